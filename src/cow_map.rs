@@ -18,7 +18,7 @@ type Leaf<K, V> = Vec<(K, V)>;
 /// A copy-on-write ordered map; see the [module](self).
 ///
 /// Invariant: no leaf is empty; keys ascend within each leaf and from leaf to leaf.
-pub(crate) struct CowMap<K, V> {
+pub struct CowMap<K, V> {
     leaves: Arc<Vec<Arc<Leaf<K, V>>>>,
     len: usize,
 }
@@ -79,7 +79,8 @@ impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
         Some((leaf, at))
     }
 
-    pub(crate) fn get<Q: Ord + ?Sized>(&self, key: &Q) -> Option<&V>
+    /// Returns the value of a key.
+    pub fn get<Q: Ord + ?Sized>(&self, key: &Q) -> Option<&V>
     where
         K: Borrow<Q>,
     {
@@ -145,7 +146,7 @@ impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
     }
 
     /// Iterates in the order of the keys.
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (&K, &V)> {
+    pub fn iter(&self) -> impl Iterator<Item = (&K, &V)> {
         self.leaves.iter().flat_map(|leaf| leaf.iter()).map(|(k, v)| (k, v))
     }
 

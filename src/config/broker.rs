@@ -418,10 +418,11 @@ pub(super) fn parse_durability(text: Option<&str>) -> Durability {
     if text == Some("written") { Durability::Written } else { Durability::Durable }
 }
 
-#[cfg(test)]
+#[cfg(any(test, feature = "testing"))]
 impl BrokerConfig {
     /// Reads settings that are valid.
-    pub(crate) fn of(settings: &[(&str, &str)]) -> Self {
+    #[must_use]
+    pub fn of(settings: &[(&str, &str)]) -> Self {
         let settings = settings.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned()));
         Self::from_settings(settings).expect("valid settings")
     }

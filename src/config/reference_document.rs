@@ -91,7 +91,7 @@ mod tests {
 
     #[test]
     fn the_configuration_document_is_up_to_date() {
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/src/docs/configuration.md");
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/configuration.md");
         let made = reference_markdown();
         if std::env::var_os("UPDATE_DOCS").is_some() {
             std::fs::write(path, &made).expect("the document is writable");

@@ -22,7 +22,7 @@ impl VariableSource for Nothing {
 
 /// Reads a file of `testdata/server-properties` as a node does.
 fn read(name: &str) -> Result<BrokerConfig, Vec<ConfigError>> {
-    let path = format!("{}/src/config/testdata/server-properties/{name}.properties", env!("CARGO_MANIFEST_DIR"));
+    let path = format!("{}/config/testdata/server-properties/{name}.properties", env!("CARGO_MANIFEST_DIR"));
     let bytes = std::fs::read(&path).expect(&path);
     let mut settings: BTreeMap<String, String> =
         read_properties(&bytes).expect("properties").into_iter().map(|p| (p.key, p.value)).collect();

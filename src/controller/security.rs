@@ -207,7 +207,7 @@ pub struct SecurityImage {
     pub quotas: Arc<Quotas>,
     /// The delegation tokens by id. Every client that has logged in may create some, so a new one must not cost a copy
     /// of all others.
-    pub(crate) tokens: CowMap<String, DelegationToken>,
+    pub tokens: CowMap<String, DelegationToken>,
     /// With it, the credentials of users who do not exist are made up; `None` before the first user of SCRAM.
     pub unknown_users_secret: Option<Secret>,
 }

@@ -66,7 +66,9 @@ pub struct Unregistered {
 }
 
 impl Refused {
-    pub(crate) fn new(code: ErrorCode, message: impl Into<String>) -> Self {
+    /// Refuses a batch as a whole.
+    #[must_use]
+    pub fn new(code: ErrorCode, message: impl Into<String>) -> Self {
         Self { code, message: message.into(), record_errors: Vec::new(), unregistered: None }
     }
 }

@@ -12,7 +12,7 @@ use crate::ids::{LeaderEpoch, Offset, PartitionId, PartitionIndex, ProducerEpoch
 use std::fmt::Write as _;
 use uuid::Uuid;
 
-const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/docs/log.md");
+const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/log.md");
 const PARTITION: PartitionId = PartitionId {
     topic: TopicId(Uuid::from_u128(0x0001_0203_0405_0607_0809_0a0b_0c0d_0e0f)),
     index: PartitionIndex(3),

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 const ADDED: [&str; 3] = ["instance", "job", "le"];
 
 fn script(name: &str) -> String {
-    let path = format!("{}/scripts/{name}", env!("CARGO_MANIFEST_DIR"));
+    let path = format!("{}/../scripts/{name}", env!("CARGO_MANIFEST_DIR"));
     std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{path}: {error}"))
 }
 

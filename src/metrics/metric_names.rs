@@ -346,7 +346,7 @@ mod tests {
     /// `UPDATE_DOCS=1 cargo test --lib the_document_lists_every_metric` writes the table into the document.
     #[test]
     fn the_document_lists_every_metric() {
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/src/docs/metrics.md");
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/metrics.md");
         let document = std::fs::read_to_string(path).expect("the document");
         let (before, rest) = document.split_once(BEGIN).expect("the begin of the table");
         let (found, after) = rest.split_once(END).expect("the end of the table");

@@ -213,8 +213,8 @@ impl Walk<'_> {
 }
 
 /// Writes a body that follows a schema. Each text is `text`, each byte `byte`, and each array has one element.
-#[cfg(test)]
-pub(crate) fn put_example(
+#[cfg(any(test, feature = "testing"))]
+pub fn put_example(
     buf: &mut bytes::BytesMut,
     schema: Schema,
     (version, flexible): (i16, bool),

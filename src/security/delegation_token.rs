@@ -108,11 +108,7 @@ impl TokenRules {
 
     /// Returns the token with this HMAC.
     #[must_use]
-    pub(crate) fn find<'a>(
-        &self,
-        tokens: &'a CowMap<String, DelegationToken>,
-        hmac: &[u8],
-    ) -> Option<&'a DelegationToken> {
+    pub fn find<'a>(&self, tokens: &'a CowMap<String, DelegationToken>, hmac: &[u8]) -> Option<&'a DelegationToken> {
         let (_, id) = hmac.split_at_checked(MAC_LEN)?;
         tokens.get(std::str::from_utf8(id).ok()?).filter(|token| token.hmac(&self.secret_key).is(hmac))
     }

@@ -27,6 +27,7 @@
 //! | `quota_throttling` | how much of a quota may be used at once, and how long a client is held back after more |
 //! | `time_quota` | counts for how long requests hold cores, for other cores, too |
 //! | `fuzz` | entry points for fuzzing |
+//! | `test_kerberos` | stands for the Kerberos library in tests |
 
 pub mod acl;
 pub mod acls;
@@ -58,6 +59,8 @@ mod scram_server;
 pub mod secret;
 pub mod server_login;
 pub mod settings;
+#[cfg(any(test, feature = "testing"))]
+pub mod test_kerberos;
 pub mod time_quota;
 pub mod tls_errors;
 

@@ -365,9 +365,9 @@ impl Exchange for OtherMechanism {
 pub(super) mod tests {
     use super::*;
     use crate::security::client_login::ClientExchange;
-    use crate::security::gssapi::tests::FakeContext;
     use crate::security::kerberos_rules::KerberosRules;
     use crate::security::settings::ClientLogin;
+    use crate::security::test_kerberos::FakeContext;
     use std::collections::BTreeMap;
     use std::sync::Arc;
 

@@ -118,7 +118,7 @@ fn about(address: &Address, why: &str) -> String {
 mod tests {
     use super::*;
     use crate::broker::security::provider_request::tests::{answer, provider};
-    use crate::security::oauth::tests::Provider;
+    use crate::security::oauth::test_provider::Provider;
     use base64::Engine as _;
     use base64::engine::general_purpose::STANDARD;
     use serde_json::json;

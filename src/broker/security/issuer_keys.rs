@@ -169,7 +169,7 @@ mod tests {
     use super::*;
     use crate::broker::security::provider_request::tests::{answer, provider};
     use crate::security::oauth::key_refresh::RefreshTimes;
-    use crate::security::oauth::tests::Provider;
+    use crate::security::oauth::test_provider::Provider;
     use crate::security::settings::TlsSettings;
     use futures_util::FutureExt;
     use serde_json::json;

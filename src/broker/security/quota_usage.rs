@@ -78,7 +78,8 @@ impl Known {
             (key, ledger.owner(key, found.limit, name))
         };
         let owners: BTreeMap<QuotaKey, Owner> = quotas.of_client(user, id).into_iter().map(owner).collect();
-        let time = owners.get(&QuotaKey::RequestPercentage).map(|owner| TimeQuota::new((Arc::clone(ledger), *owner)));
+        let time =
+            owners.get(&QuotaKey::RequestPercentage).map(|owner| TimeQuota::new(Account(Arc::clone(ledger), *owner)));
         Self {
             quotas: Arc::downgrade(quotas),
             principal: Arc::clone(&identity.principal),
@@ -102,10 +103,14 @@ impl Known {
     }
 }
 
-impl TimeAccount for (Arc<Ledger>, Owner) {
+/// The place in the ledger where the time of a client is counted.
+#[derive(Debug)]
+struct Account(Arc<Ledger>, Owner);
+
+impl TimeAccount for Account {
     /// If it is too much, the client learns it with the next response whose own time is counted.
     fn spend(&self, now: u64, held: u64) {
-        let (ledger, owner) = self;
+        let Self(ledger, owner) = self;
         ledger.spend(owner, Monotonic { nanos: now }, held as f64);
     }
 }

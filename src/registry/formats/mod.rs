@@ -7,7 +7,7 @@ mod readable;
 
 pub use avro::AvroSchema;
 pub use json::JsonSchema;
-pub(crate) use json::string_len;
+pub use json::string_len;
 pub use protobuf::{ProtobufSchema, text_of_descriptor};
 pub use readable::hex;
 

@@ -181,7 +181,7 @@ fn no_key(token: &SignedToken<'_>) -> String {
 mod tests {
     use super::*;
     use crate::security::oauth::signed_token::unsigned;
-    use crate::security::oauth::tests::Provider;
+    use crate::security::oauth::test_provider::Provider;
     use serde_json::json;
 
     /// The time in all tests, in seconds.

@@ -193,7 +193,7 @@ fn point(x: &str, y: &str, size: usize) -> Option<Vec<u8>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::security::oauth::tests::Provider;
+    use crate::security::oauth::test_provider::Provider;
     use proptest::prelude::*;
     use serde_json::json;
 

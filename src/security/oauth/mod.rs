@@ -10,6 +10,7 @@
 //! | `key_refresh` | when to fetch the keys again |
 //! | `token_request` | how a client asks for a token |
 //! | `unsecured_login` | tokens that a client makes itself, for tests |
+//! | `test_provider` | an identity provider for tests |
 
 pub mod claims;
 pub(super) mod exchange;
@@ -17,8 +18,8 @@ pub mod key_refresh;
 pub mod key_set;
 pub(super) mod message;
 mod signed_token;
-#[cfg(test)]
-pub(crate) mod tests;
+#[cfg(any(test, feature = "testing"))]
+pub mod test_provider;
 pub mod token_request;
 pub mod unsecured_login;
 

@@ -26,7 +26,7 @@ mod values;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use text::string_len;
+pub use text::string_len;
 
 use super::{Incompatibility, InvalidSchema, Referenced};
 use jsonschema::{Draft, ValidationError, Validator, draft201909, draft202012};

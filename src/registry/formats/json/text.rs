@@ -18,7 +18,7 @@ pub(super) fn without_blanks(text: &str) -> String {
 }
 
 /// Returns the length of the string that a text begins with, with both quotes.
-pub(crate) fn string_len(text: &str) -> usize {
+pub fn string_len(text: &str) -> usize {
     let mut is_escaped = false;
     for (at, byte) in text.bytes().enumerate().skip(1) {
         match byte {
