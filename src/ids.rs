@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
+use std::hash::{Hash, Hasher};
 use uuid::Uuid;
 
 macro_rules! number {
@@ -44,8 +45,16 @@ number!(
 );
 
 /// A topic's id (KIP-516). Unlike the name it is never used again after the topic is deleted.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct TopicId(pub Uuid);
+
+impl Hash for TopicId {
+    /// As one number, which [`IdHasher`](crate::id_map::IdHasher) takes in a few instructions.
+    #[inline]
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        state.write_u128(self.0.as_u128());
+    }
+}
 
 impl fmt::Display for TopicId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -77,6 +86,7 @@ impl Offset {
 }
 
 /// Hashes a number, so that neighbours end up far apart (SplitMix64, public domain).
+#[inline]
 #[must_use]
 pub fn mix(n: u64) -> u64 {
     let n = n.wrapping_add(0x9e37_79b9_7f4a_7c15);

@@ -11,6 +11,6 @@ mod line_limit;
 
 // The modules without I/O, see `pure.rs`.
 pub use coreline_pure::{
-    config, controller, coordinator, error_code, groups, ids, latency, log, metrics, protocol, registry, replication,
-    security, transactions,
+    config, controller, coordinator, error_code, groups, id_map, ids, latency, log, metrics, protocol, registry,
+    replication, security, transactions,
 };

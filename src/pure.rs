@@ -7,6 +7,7 @@ pub mod coordinator;
 pub mod cow_map;
 pub mod error_code;
 pub mod groups;
+pub mod id_map;
 pub mod ids;
 pub mod latency;
 pub mod log;

@@ -27,6 +27,7 @@ const LINES_MAX: usize = 1000;
 /// Modules of the root package without I/O, clock and randomness.
 const PURE: &[&str] = &[
     "ids",
+    "id_map",
     "error_code",
     "cow_map",
     "line_limit",
@@ -47,6 +48,7 @@ const PURE: &[&str] = &[
 /// Which modules of the root package each module may import, besides itself.
 const EDGES: &[(&str, &[&str])] = &[
     ("ids", &[]),
+    ("id_map", &["ids"]),
     ("error_code", &[]),
     ("cow_map", &[]),
     ("line_limit", &[]),
@@ -67,6 +69,7 @@ const EDGES: &[(&str, &[&str])] = &[
         "broker",
         &[
             "ids",
+            "id_map",
             "error_code",
             "line_limit",
             "latency",
@@ -356,7 +359,7 @@ fn is_within(file: &str, allowed: &str) -> bool {
 
 #[test]
 fn modules_import_only_what_they_may() {
-    let (sources, outside) = (sources(), ["lib", "main", "docs"]);
+    let (sources, outside) = (sources(), ["lib", "pure", "main", "docs", "packaging"]);
     let mut problems = wrong_edges(&Imports::with_tests(&sources), "", EDGES, &outside);
     problems.extend(wrong_edges(&Imports::read(&sources), "broker/", BROKER_EDGES, &["mod"]));
     let is_known = |module: &str| outside.contains(&module) || EDGES.iter().any(|(known, _)| *known == module);

@@ -15,6 +15,7 @@ use crate::broker::Shard;
 use crate::broker::cores::messages::Event;
 use crate::broker::store::{EndOffsets, Isolation};
 use crate::controller::ClusterImage;
+use crate::id_map::IdMap;
 use crate::ids::{Offset, PartitionId};
 use coreline_io::sync::Notify;
 use coreline_io::{Runtime, TaskGroup};
@@ -49,7 +50,7 @@ pub(super) struct Watches {
     here: ShardId,
     next_id: Cell<u64>,
     /// Holds exactly the partitions of the watches in `watched`.
-    by_partition: RefCell<HashMap<PartitionId, Vec<Watching>>>,
+    by_partition: RefCell<IdMap<Vec<Watching>>>,
     watched: RefCell<HashMap<Key, Vec<PartitionId>>>,
     waiting: RefCell<HashMap<u64, Rc<Waiter>>>,
     /// Sends an event without waiting.

@@ -21,7 +21,8 @@ use crate::broker::store::{Acks, AppendError, Appended, CommitTimes, UntilCommit
 use crate::config::{BrokerConfig, ListenerId};
 use crate::controller::{ClusterImage, TopicImage};
 use crate::error_code::ErrorCode;
-use crate::ids::{PartitionId, TopicId};
+use crate::id_map::TopicMap;
+use crate::ids::PartitionId;
 use crate::latency::{Flush, Stage, Timeline};
 use crate::protocol::produce::{self, PartitionOutcome, ProduceRequest, ProduceTopic, TopicOutcome};
 use crate::protocol::{self, ApiKey, ResponseFrame};
@@ -33,7 +34,7 @@ use coreline_io::{Monotonic, Runtime};
 use coreline_shards::{CallPermit, PostPermit, ShardId};
 use futures_util::future::LocalBoxFuture;
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -60,7 +61,7 @@ const ZSTD_SINCE: i16 = 7;
 struct MinInSync {
     /// The index of the image, and how often the settings had changed.
     version: Cell<(u64, usize)>,
-    by_topic: RefCell<HashMap<TopicId, i32>>,
+    by_topic: RefCell<TopicMap<i32>>,
 }
 
 impl MinInSync {

@@ -1,18 +1,17 @@
 //! Counters for the metrics of a shard's log. [`partition_metrics`](super::partition_metrics) reads them.
 
 use super::types::{StoreStats, TopicIntake};
+use crate::id_map::TopicMap;
 use crate::ids::TopicId;
 use crate::metrics::Times;
 use std::cell::{Cell, RefCell};
-use std::collections::HashMap;
-use std::hash::{BuildHasherDefault, DefaultHasher};
 
 #[derive(Debug, Default)]
 pub(super) struct Counters {
     stats: Cell<StoreStats>,
     commit_times: RefCell<Times>,
     /// What was appended to each topic, and how much was refused.
-    appended: RefCell<HashMap<TopicId, TopicIntake, BuildHasherDefault<DefaultHasher>>>,
+    appended: RefCell<TopicMap<TopicIntake>>,
 }
 
 impl Counters {

@@ -2,9 +2,9 @@
 //! cores. Each append and read is counted once, not each record, and only while counting is switched on. Idle
 //! partitions cost nothing.
 
-use super::types::IdMap;
 use super::types::ReadResult;
 use crate::controller::core_balancing::PartitionLoad;
+use crate::id_map::IdMap;
 use crate::ids::PartitionId;
 use bytes::Bytes;
 use std::cell::{Cell, RefCell};

@@ -3,7 +3,8 @@
 
 use super::LogStore;
 use super::partition::Log;
-use super::types::{IdMap, Role, StoreStats, TopicIntake};
+use super::types::{Role, StoreStats, TopicIntake};
+use crate::id_map::IdMap;
 use crate::ids::{PartitionId, TopicId};
 use crate::metrics::Times;
 use coreline_io::Runtime;

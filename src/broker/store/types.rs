@@ -12,16 +12,11 @@ use bytes::Bytes;
 use coreline_io::Monotonic;
 use coreline_shards::Blocking;
 use std::any::Any;
-use std::collections::HashMap;
 use std::fmt;
-use std::hash::{BuildHasherDefault, DefaultHasher};
 use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
-
-/// A map by partition. Its iteration order depends only on earlier operations, so that simulations are reproducible.
-pub(in crate::broker::store) type IdMap<V> = HashMap<PartitionId, V, BuildHasherDefault<DefaultHasher>>;
 
 /// Why the process must stop: durability is in doubt. `broker/fatal.rs` has the exit codes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

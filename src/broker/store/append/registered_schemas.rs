@@ -6,14 +6,13 @@
 //! Unknown ids that were looked for are then refused for good. For others, clients get an error after which they try
 //! again, and the registry follows meanwhile.
 
+use crate::id_map::TopicMap;
 use crate::ids::TopicId;
 use crate::log::log_config::LogConfig;
 use crate::log::schema_ids::{KnownSchemas, SchemaIds};
 use coreline_io::{Clock, Monotonic};
 use futures_util::future::{Either, select};
 use std::cell::{Ref, RefCell};
-use std::collections::HashMap;
-use std::hash::{BuildHasherDefault, DefaultHasher};
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -57,7 +56,7 @@ pub(in crate::broker::store) struct RegisteredSchemas {
     known: KnownSchemas,
     /// The ids, and their version in `known`.
     copy: RefCell<(u64, Arc<SchemaIds>)>,
-    vain: RefCell<HashMap<TopicId, Vain, BuildHasherDefault<DefaultHasher>>>,
+    vain: RefCell<TopicMap<Vain>>,
 }
 
 impl RegisteredSchemas {

@@ -1,8 +1,8 @@
 //! Work for the next group commit, and acknowledged records that wait for a sync.
 
 use crate::broker::store::partition::Partition;
-use crate::broker::store::types::IdMap;
 use crate::error_code::ErrorCode;
+use crate::id_map::IdMap;
 use crate::ids::{Offset, PartitionId};
 use crate::log::journal::{ENTRY_HEADER_LEN, EncodedFrame, Entry, FrameBuilder};
 use crate::log::segment_mark::{MARK_LEN_MAX, SegmentMark};

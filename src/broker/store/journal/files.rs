@@ -17,8 +17,8 @@
 //! exist already. But a lap without frames does not end: behind another one, it would be a gap.
 
 use super::last_lap::Begun;
-use crate::broker::store::types::IdMap;
 use crate::broker::store::types::{StoreError, StoreOptions};
+use crate::id_map::IdMap;
 use crate::ids::PartitionId;
 use crate::log::journal::{Entry, Lap};
 use bytes::Bytes;

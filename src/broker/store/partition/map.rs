@@ -2,7 +2,7 @@
 
 use super::Partition;
 use super::carried_state::Handed;
-use crate::broker::store::types::IdMap;
+use crate::id_map::IdMap;
 use crate::ids::PartitionId;
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;

@@ -1,7 +1,8 @@
 //! A cache of pieces of segments that were read from the device or are being read, for readers that need them a little
 //! later.
 
-use crate::broker::store::types::{IdMap, ReadError};
+use crate::broker::store::types::ReadError;
+use crate::id_map::IdMap;
 use bytes::Bytes;
 use coreline_io::Monotonic;
 use coreline_io::sync::{Notify, Semaphore};

@@ -1,7 +1,7 @@
 //! The contents of the journal when the store was opened, by partition. The load of a partition takes the partition's
 //! part.
 
-use crate::broker::store::types::IdMap;
+use crate::id_map::IdMap;
 use crate::ids::PartitionId;
 use crate::log::batch;
 use crate::log::segment_mark::SegmentMark;
@@ -56,6 +56,10 @@ impl Recovered {
     /// last added batch.
     pub(super) fn add(&mut self, base_offset: i64, bytes: &Bytes) -> Result<Option<i64>, batch::BatchError> {
         self.cut(base_offset);
+        if self.batches.is_empty() {
+            // Of very many partitions, most have one batch. A vector would begin with room for four.
+            self.batches.reserve_exact(1);
+        }
         let mut next = base_offset;
         for found in batch::batches(bytes) {
             let (header, range) = found?;

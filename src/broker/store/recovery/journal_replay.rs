@@ -19,13 +19,12 @@ use super::refused_partitions::list_refused;
 use super::states_file::{STATES_FILE, States};
 use crate::broker::store::journal::files::{JournalFiles, LapState, Live, Ring, file_name, make_dir, parse_file_name};
 use crate::broker::store::journal::size_limit;
-use crate::broker::store::types::IdMap;
 use crate::broker::store::types::{StoreError, StoreOptions};
-use crate::ids::PartitionId;
+use crate::id_map::IdMap;
 use crate::log::journal::{Entry, Lap};
 use crate::log::recovery_time::RecoveryCosts;
 use coreline_io::{File, OpenOptions, Runtime};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::path::Path;
 
 /// The result of reading the journal.
@@ -215,18 +214,13 @@ fn apply(entry: Entry, found: &mut FoundInFrames, live: &mut IdMap<Live>) -> Res
 
 /// Removes truncated and deleted records from what the laps hold, so that these records do not keep a lap in use.
 fn keep_live(laps: &mut VecDeque<LapState>, partitions: &IdMap<Recovered>) {
-    let ends: BTreeMap<PartitionId, i64> = partitions
-        .iter()
-        .filter(|(_, r)| !r.batches.is_empty() || r.log_start.is_some())
-        .map(|(id, r)| (*id, r.batches.last().map_or(0, |b| b.1 + 1)))
-        .collect();
     for lap in laps {
-        lap.live.retain(|id, live| match ends.get(id) {
-            Some(end) => {
-                live.end = live.end.min(*end);
+        lap.live.retain(|id, live| match partitions.get(id) {
+            Some(found) if !found.batches.is_empty() || found.log_start.is_some() => {
+                live.end = live.end.min(found.end_after(0));
                 true
             }
-            None => false,
+            _ => false,
         });
     }
 }

@@ -1,6 +1,6 @@
 //! Segment lists from the last time they were written, for partitions that are not loaded yet.
 
-use crate::broker::store::types::IdMap;
+use crate::id_map::IdMap;
 use crate::ids::PartitionId;
 use crate::log::partition_state::segment_list::SegmentList;
 use coreline_io::Monotonic;

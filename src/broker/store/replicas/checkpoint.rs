@@ -13,7 +13,8 @@
 use super::checkpoint_numbers::CheckpointNumbers;
 use super::state::Replicas;
 use crate::broker::store::LogStore;
-use crate::broker::store::types::{IdMap, Role};
+use crate::broker::store::types::Role;
+use crate::id_map::IdMap;
 use crate::ids::{Offset, PartitionId};
 use crate::log::journal::{Entry, FrameBuilder, Lap, decode_frame, encode_frames};
 use bytes::{Buf, Bytes};

@@ -1,7 +1,7 @@
 //! What a shard remembers of replicated partitions besides their logs: the high watermarks of those that are not
 //! loaded, which logs are being truncated, and which are damaged.
 
-use crate::broker::store::types::IdMap;
+use crate::id_map::IdMap;
 use crate::ids::{LeaderEpoch, PartitionId, PartitionIndex, TopicId};
 use coreline_io::Monotonic;
 use coreline_io::sync::{Notify, Semaphore};
