@@ -278,6 +278,22 @@ mod tests {
     }
 
     #[test]
+    fn every_command_with_a_result_can_print_json() {
+        // Servers, and commands whose result is a document.
+        let without = ["start", "demo", "registry", "manual", "bench-table", "bench-page", "help"];
+        let mut all = Arguments::command();
+        all.build();
+        let mut commands: Vec<&clap::Command> = all.get_subcommands().collect();
+        while let Some(command) = commands.pop() {
+            if !without.contains(&command.get_name()) {
+                let has_json = command.get_arguments().any(|argument| argument.get_long() == Some("json"));
+                assert!(has_json || command.has_subcommands(), "{:?}", command.get_bin_name());
+                commands.extend(command.get_subcommands());
+            }
+        }
+    }
+
+    #[test]
     fn flags_of_kafkas_tools_are_explained() {
         let said =
             |line: &str| with_tip(Arguments::try_parse_from(line.split(' ')).expect_err("no such flag")).to_string();

@@ -3,6 +3,7 @@
 use crate::config::Endpoint;
 use crate::security::certificate_authority::Authority;
 use clap::Subcommand;
+use serde_json::{Value, json};
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write};
 use std::ops::Range;
@@ -49,6 +50,9 @@ struct InitArgs {
     /// How many days the certificates are valid.
     #[arg(long, default_value_t = 730, value_parser = clap::value_parser!(u32).range(1..=i64::from(AUTHORITY_DAYS)))]
     days: u32,
+    /// Print the paths of the files as JSON, instead of the settings.
+    #[arg(long)]
+    json: bool,
 }
 
 /// Somebody who gets a certificate.
@@ -82,7 +86,8 @@ fn init(args: &InitArgs, now: SystemTime) -> Result<String, String> {
     for Owner { name, hosts, file } in owners() {
         write_new(file, &authority.issue(name, hosts.clone(), valid(now, args.days))?, KEY_MODE)?;
     }
-    Ok(settings(&directory.join("ca.pem"), &nodes, &clients))
+    let describe = if args.json { files_json } else { settings };
+    Ok(describe(&directory.join("ca.pem"), &nodes, &clients))
 }
 
 /// Returns the time for which a certificate is valid. It begins an hour ago, because clocks differ.
@@ -131,6 +136,16 @@ fn write_new(path: &Path, text: &str, mode: u32) -> Result<(), String> {
     let opened = OpenOptions::new().write(true).create_new(true).mode(mode).open(path);
     let written = opened.and_then(|mut file| file.write_all(text.as_bytes()).and_then(|()| file.sync_all()));
     written.map_err(|cause| format!("{}: {cause}", path.display()))
+}
+
+/// Returns the paths of the files in JSON, by the names of their owners.
+fn files_json(authority: &Path, nodes: &[Owner<'_>], clients: &[Owner<'_>]) -> String {
+    let files =
+        |owners: &[Owner<'_>]| Value::from_iter(owners.iter().map(|one| (one.name, one.file.to_string_lossy())));
+    format!(
+        "{}\n",
+        json!({ "authority": authority.to_string_lossy(), "nodes": files(nodes), "clients": files(clients) })
+    )
 }
 
 /// Returns the settings that use the files.
@@ -232,6 +247,15 @@ mod tests {
         fs::remove_file(directory.join("ca-key.pem")).expect("removed");
         let refused = run_init(directory, "--host c").expect_err("half an authority");
         assert!(refused.contains("ca-key.pem: ") && refused.contains("expected both files"), "{refused}");
+    }
+
+    #[test]
+    fn json_names_the_files() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let output = run_init(directory.path(), "--json --host a,10.0.0.1 --client alice").expect("made");
+        let file = |name: &str| Some(directory.path().join(name)).filter(|file| file.exists());
+        let expected = json!({ "authority": file("ca.pem"), "nodes": { "a": file("a.pem") }, "clients": { "alice": file("alice.pem") } });
+        assert_eq!(serde_json::from_str::<Value>(&output).expect("JSON"), expected);
     }
 
     #[test]

@@ -3,6 +3,7 @@
 
 use super::{ToolResult, print};
 use crate::controller::features::{Feature, GROUP_VERSION, METADATA_VERSION, METADATA_VERSIONS, MetadataVersion};
+use serde_json::{Value, json};
 use std::fmt::Write as _;
 
 /// Kafka's features besides `metadata.version`, in the order in which its tools print them. For each level from 1 on,
@@ -65,16 +66,27 @@ pub(super) fn version_mapping(release: Option<&str>) -> ToolResult {
     Ok(())
 }
 
-fn mapping(release: Option<&str>) -> Result<String, String> {
-    let newest = Feature::find(METADATA_VERSION).map_or(0, |feature| feature.max);
-    let newest = level_name(METADATA_VERSION, newest);
-    let release = release.unwrap_or(&newest);
-    let metadata = find(release)?.level;
+/// Returns the name of a release; by default that of the newest that this version stands for.
+fn or_newest(release: Option<&str>) -> String {
+    let newest = || level_name(METADATA_VERSION, Feature::find(METADATA_VERSION).map_or(0, |feature| feature.max));
+    release.map_or_else(newest, str::to_owned)
+}
+
+/// Returns what [`version_mapping`] prints.
+pub(super) fn mapping(release: Option<&str>) -> Result<String, String> {
+    let release = or_newest(release);
+    let metadata = find(&release)?.level;
     let mut out = format!("metadata.version={metadata} ({release})\n");
     for (name, level) in levels(metadata) {
         let _ = writeln!(out, "{name}={level}");
     }
     Ok(out)
+}
+
+/// Returns the levels of all features for a release, in JSON.
+pub(super) fn mapping_json(release: Option<&str>) -> Result<String, String> {
+    let metadata = find(&or_newest(release))?.level;
+    Ok(format!("{}\n", Value::from_iter(levels(metadata).chain([(METADATA_VERSION, metadata)]))))
 }
 
 /// Prints which other levels each of these feature levels needs.
@@ -88,11 +100,28 @@ pub(super) fn feature_dependencies(features: &[String]) -> ToolResult {
 fn dependencies(feature: &str) -> Result<String, String> {
     let (name, level) = parse_level(feature)?;
     let metadata = |level: i16| level_name(METADATA_VERSION, level);
+    Ok(match needed_metadata_version(&name, level)? {
+        Some(needs) => format!("{name}={level} requires:\n    metadata.version={needs} ({})\n", metadata(needs)),
+        None if name == METADATA_VERSION => format!("{name}={level} ({}) has no dependencies.\n", metadata(level)),
+        None => format!("{name}={level} has no dependencies.\n"),
+    })
+}
+
+/// Returns which other levels each of these feature levels needs, in JSON.
+pub(super) fn dependencies_json(features: &[String]) -> Result<String, String> {
+    let describe = |feature: &String| {
+        let (name, level) = parse_level(feature)?;
+        let requires = Value::from_iter(needed_metadata_version(&name, level)?.map(|needs| (METADATA_VERSION, needs)));
+        Ok(json!({ "feature": name, "level": level, "requires": requires }))
+    };
+    Ok(format!("{}\n", features.iter().map(describe).collect::<Result<Value, String>>()?))
+}
+
+/// Returns the level of `metadata.version` that a feature level needs, if the lowest is not enough.
+fn needed_metadata_version(name: &str, level: i16) -> Result<Option<i16>, String> {
     if name == METADATA_VERSION {
-        return match METADATA_VERSIONS.iter().any(|version| version.level == level) {
-            true => Ok(format!("{name}={level} ({}) has no dependencies.\n", metadata(level))),
-            false => Err(format!("Unknown metadata.version {level}")),
-        };
+        let is_known = METADATA_VERSIONS.iter().any(|version| version.level == level);
+        return if is_known { Ok(None) } else { Err(format!("Unknown metadata.version {level}")) };
     }
     let known = TURNED_ON.iter().find(|(known, _)| *known == name);
     let (_, from) = known.ok_or_else(|| format!("Unknown feature: {name}"))?;
@@ -100,10 +129,7 @@ fn dependencies(feature: &str) -> Result<String, String> {
         return Err(format!("No feature:{name} with feature level {level}"));
     }
     let (dependent, lowest, needs) = DEPENDENCY;
-    Ok(match name == dependent && level >= lowest {
-        true => format!("{name}={level} requires:\n    metadata.version={needs} ({})\n", metadata(needs)),
-        false => format!("{name}={level} has no dependencies.\n"),
-    })
+    Ok((name == dependent && level >= lowest).then_some(needs))
 }
 
 #[cfg(test)]

@@ -11,7 +11,7 @@ mod first_users;
 mod first_voters;
 mod format;
 
-use super::release_versions::{feature_dependencies, version_mapping};
+use super::release_versions::{dependencies_json, feature_dependencies, mapping, mapping_json};
 use super::{ToolResult, print};
 use crate::cli::log::data_dir::{properties, random_bytes};
 use crate::cli::start::{StartArgs, read_config};
@@ -27,6 +27,9 @@ use std::path::{Path, PathBuf};
 pub(in crate::cli) struct Args {
     #[command(subcommand)]
     command: Command,
+    /// Print JSON.
+    #[arg(long, global = true)]
+    json: bool,
 }
 
 #[derive(Debug, Subcommand)]
@@ -36,9 +39,6 @@ enum Command {
         /// The configuration file of the node.
         #[arg(short, long, value_name = "FILE")]
         config: PathBuf,
-        /// Print JSON.
-        #[arg(long)]
-        json: bool,
     },
     /// Prepare a new data directory for a node of this cluster.
     Format(format::Format),
@@ -60,24 +60,30 @@ enum Command {
 
 /// Runs the tool.
 pub(in crate::cli) fn run(args: &Args) -> ToolResult {
-    match &args.command {
-        Command::Info { config, json } => {
-            let describe = if *json { info_json } else { info };
-            let (out, is_good) = describe(&read(config)?.data_dir);
-            print(&out);
-            if is_good { Ok(()) } else { Err(String::new()) }
+    let (out, is_good) = output(args)?;
+    print(&out);
+    if is_good { Ok(()) } else { Err(String::new()) }
+}
+
+/// Returns what to print, and false if that tells of a problem.
+fn output(args: &Args) -> Result<(String, bool), String> {
+    let out = match (&args.command, args.json) {
+        (Command::Info { config }, false) => return Ok(info(&read(config)?.data_dir)),
+        (Command::Info { config }, true) => return Ok(info_json(&read(config)?.data_dir)),
+        (Command::Format(flags), json) => {
+            let config = read(&flags.config)?;
+            let said = format::format(flags, &config)?;
+            if json { info_json(&config.data_dir).0 } else { said }
         }
-        Command::Format(args) => {
-            print(&format::format(args, &read(&args.config)?)?);
-            Ok(())
-        }
-        Command::VersionMapping { release_version } => version_mapping(release_version.as_deref()),
-        Command::FeatureDependencies { features } => feature_dependencies(features),
-        Command::RandomUuid => {
-            print(&format!("{}\n", new_id(random_bytes)));
-            Ok(())
-        }
-    }
+        (Command::VersionMapping { release_version }, false) => mapping(release_version.as_deref())?,
+        (Command::VersionMapping { release_version }, true) => mapping_json(release_version.as_deref())?,
+        // As in Kafka, each is printed before a later one is refused.
+        (Command::FeatureDependencies { features }, false) => feature_dependencies(features).map(|()| String::new())?,
+        (Command::FeatureDependencies { features }, true) => dependencies_json(features)?,
+        (Command::RandomUuid, false) => format!("{}\n", new_id(random_bytes)),
+        (Command::RandomUuid, true) => format!("{}\n", json!({ "id": new_id(random_bytes) })),
+    };
+    Ok((out, true))
 }
 
 /// Formats a new data directory, as `kafka-storage format` does with these further flags.
@@ -135,4 +141,35 @@ fn info(directory: &Path) -> (String, bool) {
         Err(problem) => problem,
     };
     (out + &format!("Found problem:\n  {problem}\n\n"), false)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::Value;
+
+    fn json_of(line: &str) -> Value {
+        let args = Args::try_parse_from(format!("storage {line} --json").split(' ')).expect("valid flags");
+        serde_json::from_str(&output(&args).expect("it works").0).expect("JSON")
+    }
+
+    #[test]
+    fn every_command_prints_json() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let config = directory.path().join("server.properties");
+        let settings = format!("node.id=7\nlog.dirs={}\n", directory.path().join("data").display());
+        std::fs::write(&config, settings).expect("written");
+        let id = json_of("random-uuid")["id"].as_str().expect("a text").to_owned();
+        let formatted = json_of(&format!("format --cluster-id={id} -c {}", config.display()));
+        assert_eq!((&formatted["cluster_id"], &formatted["node_id"]), (&json!(id), &json!(7)));
+        assert_eq!(json_of(&format!("info -c {}", config.display())), formatted);
+        let levels = json_of("version-mapping -r 3.9");
+        assert_eq!((&levels["metadata.version"], &levels["kraft.version"]), (&json!(21), &json!(1)));
+        let needed = json_of("feature-dependencies -f group.version=1 -f eligible.leader.replicas.version=1");
+        let expected = json!([
+            { "feature": "group.version", "level": 1, "requires": {} },
+            { "feature": "eligible.leader.replicas.version", "level": 1, "requires": { "metadata.version": 23 } },
+        ]);
+        assert_eq!(needed, expected);
+    }
 }
