@@ -47,6 +47,12 @@ impl PartitionImage {
         self.replicas.contains(&broker)
     }
 
+    /// Returns true if every replica is in sync, also those that a reassignment adds.
+    #[must_use]
+    pub fn all_in_sync(&self) -> bool {
+        self.isr.len() >= self.replicas.len()
+    }
+
     /// Returns true while a partition that has come back to this node waits for the core that had it before. Only images
     /// for the shards of one node contain such a partition. It has no replicas, because nobody may use it yet.
     #[must_use]

@@ -64,6 +64,9 @@ pub async fn apply_image<R: Runtime>(
             let (leader_epoch, role) = (partition.leader_epoch, role_of(partition, node));
             let is_known =
                 known.is_some_and(|known| known.leader_epoch == leader_epoch && role_of(known, node) == role);
+            if is_known && known.is_some_and(|known| known.all_in_sync() != partition.all_in_sync()) {
+                store.set_all_in_sync(id, partition.all_in_sync());
+            }
             if !is_known || !has_same_settings {
                 let log = settings.get_or_insert_with(|| Arc::new(topic_config(config, new, topic).0)).clone();
                 if is_known {
@@ -72,7 +75,7 @@ pub async fn apply_image<R: Runtime>(
                     if before.and_then(|b| b.partition(id.index.0)).is_some_and(|earlier| !earlier.is_on(node)) {
                         store.begins_anew(id).await;
                     }
-                    store.assign(PartitionSpec { id, topic: topic.name.clone(), leader_epoch, config: log, role });
+                    store.assign(partition_spec(node, (topic, id), partition, log));
                 }
             }
             // A topic may have ten thousand partitions: let this core's connections run in between.
@@ -141,6 +144,17 @@ impl Here {
         let numbered = topic.partitions.iter().enumerate().map(|(index, p)| (topic.partition_id(index), p));
         numbered.filter(move |(_, partition)| self.owns(partition))
     }
+}
+
+/// Returns what the log of a node must know of a partition.
+pub fn partition_spec(
+    node: BrokerId,
+    (topic, id): (&TopicImage, PartitionId),
+    partition: &PartitionImage,
+    config: Arc<LogConfig>,
+) -> PartitionSpec {
+    let (leader_epoch, role, all_in_sync) = (partition.leader_epoch, role_of(partition, node), partition.all_in_sync());
+    PartitionSpec { id, topic: topic.name.clone(), leader_epoch, config, role, all_in_sync }
 }
 
 /// Returns the part of a node's log among the replicas of a partition.

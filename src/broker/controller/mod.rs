@@ -72,7 +72,7 @@ mod submit;
 mod tests;
 mod unanswered_commands;
 
-pub use apply_image::{apply_image, apply_settings, is_for_same_process, role_of};
+pub use apply_image::{apply_image, apply_settings, is_for_same_process, partition_spec, role_of};
 pub use change_log::Requester;
 pub use error::ControllerError;
 pub use handle::{CONTROLLER_SHARD, ControllerHandle};

@@ -107,7 +107,7 @@ impl<R: Runtime> Replication<R> {
         let Some(topic) = image.topic_by_id(id.topic) else { return false };
         let Some(partition) = topic.partition(id.index.0) else { return false };
         let others_min = partition.min_in_sync(self.min_in_sync(&image, topic)).max(OTHERS_MIN);
-        partition.isr.len() == partition.replicas.len() && partition.isr.len() > others_min
+        partition.all_in_sync() && partition.isr.len() > others_min
     }
 
     /// Returns a function that is true for a partition of which this broker has all records, or that does not exist any

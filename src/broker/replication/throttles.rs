@@ -61,7 +61,7 @@ impl Throttles {
         for id in self.topics.keys() {
             let Some(topic) = image.topic_by_id(*id) else { continue };
             for (at, partition) in topic.partitions.iter().enumerate() {
-                if partition.isr.len() >= partition.replicas.len() || !partition.is_on(broker) {
+                if partition.all_in_sync() || !partition.is_on(broker) {
                     continue;
                 }
                 let (id, core) = (topic.partition_id(at), partition.core(cores));

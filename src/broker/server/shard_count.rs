@@ -5,7 +5,7 @@ use super::node::Node;
 use super::open_shard::store_options;
 use super::unless_stopped;
 use crate::broker::controller::settings::topic_config;
-use crate::broker::controller::{ControllerHandle, role_of};
+use crate::broker::controller::{ControllerHandle, partition_spec};
 use crate::broker::cores::messages::BrokerMesh;
 use crate::broker::fatal::ExitReason;
 use crate::broker::store::{LogStore, PartitionSpec};
@@ -42,7 +42,7 @@ pub(super) async fn apply_shard_count<R: Runtime>(
     }
     // Also where the metadata have no number: after `coreline quorum recover`, they may not know the broker.
     let options = store_options(ctx, node);
-    let spec = |id: PartitionId| partition_spec(&node.config, &image, id);
+    let spec = |id: PartitionId| spec_of(&node.config, &image, id);
     let drained = LogStore::drain_journals(&ctx.runtime, &options, &spec).await;
     drained.map_err(|e| store_error(&e))?;
     let broker = (!node.config.quorum.is_alone()).then_some(id);
@@ -88,10 +88,9 @@ pub(super) async fn knows_shard_count<R: Runtime>(
     unless_stopped(ctx, is_known).await.is_some()
 }
 
-fn partition_spec(config: &BrokerConfig, image: &ClusterImage, id: PartitionId) -> Option<PartitionSpec> {
+fn spec_of(config: &BrokerConfig, image: &ClusterImage, id: PartitionId) -> Option<PartitionSpec> {
     let topic = image.topic_by_id(id.topic)?;
     let partition = topic.partition(id.index.0).filter(|partition| partition.is_on(BrokerId(config.node_id)))?;
     let (log, _) = topic_config(config, image, topic);
-    let (leader_epoch, role) = (partition.leader_epoch, role_of(partition, BrokerId(config.node_id)));
-    Some(PartitionSpec { id, topic: topic.name.clone(), leader_epoch, config: Arc::new(log), role })
+    Some(partition_spec(BrokerId(config.node_id), (topic, id), partition, Arc::new(log)))
 }

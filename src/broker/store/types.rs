@@ -218,6 +218,8 @@ pub struct PartitionSpec {
     pub config: Arc<LogConfig>,
     /// The part that this log has among the replicas of the partition.
     pub role: Role,
+    /// True if all replicas of the partition are in sync. Only then does compaction remove tombstones and markers.
+    pub all_in_sync: bool,
 }
 
 /// The part that a log has among the replicas of its partition.

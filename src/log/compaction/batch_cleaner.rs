@@ -80,7 +80,7 @@ impl<'a> BatchCleaner<'a> {
         retention: &'a Retention<'a>,
         may_go: bool,
     ) -> Result<Self, BatchError> {
-        let due = header.delete_horizon_ms().is_some_and(|horizon| horizon <= retention.now_ms);
+        let due = retention.is_past_horizon(header);
         let kept =
             Kept { records: Vec::new(), count: 0, max_timestamp: -1, tombstones: false, counts: Counts::default() };
         Ok(Self {

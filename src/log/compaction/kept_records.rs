@@ -20,6 +20,10 @@ pub struct Retention<'a> {
     pub now_ms: i64,
     /// `delete.retention.ms`.
     pub delete_retention_ms: i64,
+    /// True if all replicas of the partition are in sync. Otherwise tombstones and markers stay beyond their delete
+    /// horizon: a replica that never gets them keeps the deleted keys, and takes the next marker of a producer for the
+    /// outcome of its earlier transaction.
+    pub all_in_sync: bool,
     /// The last offset of the newest batch of each active producer. That batch stays, without records if necessary, so
     /// that a load can read the producer's sequence and epoch from the log.
     ///
@@ -45,7 +49,12 @@ impl Retention<'_> {
         }
         let Some(key) = record.key else { return false };
         let latest = self.map.get(key).is_none_or(|last| record.offset >= last);
-        latest && (record.has_value || header.delete_horizon_ms().is_none_or(|horizon| self.now_ms < horizon))
+        latest && (record.has_value || !self.is_past_horizon(header))
+    }
+
+    /// True if the batch's tombstones or marker may go.
+    pub(super) fn is_past_horizon(&self, header: &RecordBatchHeader) -> bool {
+        self.all_in_sync && header.delete_horizon_ms().is_some_and(|horizon| horizon <= self.now_ms)
     }
 
     /// Returns the time from which on the batch's tombstones or marker may go: `delete.retention.ms` after this cleaning.

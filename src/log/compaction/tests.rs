@@ -21,6 +21,7 @@ struct Cleaning {
     upper_bound: i64,
     map_bytes: usize,
     now_ms: i64,
+    all_in_sync: bool,
     last_records: HashMap<ProducerId, i64>,
     epochs: LeaderEpochs,
 }
@@ -29,7 +30,7 @@ impl Cleaning {
     fn of(log: &[Vec<u8>]) -> Self {
         let upper_bound = log.last().map_or(0, |b| header(b).next_offset().0);
         let (last_records, epochs) = (HashMap::new(), LeaderEpochs::default());
-        Self { first_dirty: 0, upper_bound, map_bytes: 1 << 20, now_ms: NOW, last_records, epochs }
+        Self { first_dirty: 0, upper_bound, map_bytes: 1 << 20, now_ms: NOW, all_in_sync: true, last_records, epochs }
     }
 
     fn map(&self, log: &[Vec<u8>]) -> (OffsetMap, i64) {
@@ -56,6 +57,7 @@ impl Cleaning {
             upper_bound: self.upper_bound,
             now_ms: self.now_ms,
             delete_retention_ms: DELETE_RETENTION,
+            all_in_sync: self.all_in_sync,
             last_records: &self.last_records,
             epochs: &self.epochs,
         };
@@ -254,6 +256,7 @@ proptest! {
         }
         let retention = Retention {
             map: &map, mapped_end: 3, upper_bound: 9, now_ms: 0, delete_retention_ms: 0, last_records: &cleaning.last_records,
+ all_in_sync: true,
             epochs: &cleaning.epochs,
         };
         if let Ok(mut cleaner) = BatchCleaner::new(&header(&bytes), &bytes, &retention, false) {
@@ -280,6 +283,7 @@ fn a_large_batch_takes_many_steps() {
             upper_bound: 370,
             now_ms: NOW,
             delete_retention_ms: 0,
+            all_in_sync: true,
             last_records: &cleaning.last_records,
             epochs: &cleaning.epochs,
         };
@@ -331,6 +335,7 @@ fn an_idle_marker_gets_a_horizon_and_goes() {
     assert_eq!(records(&once[0])[0].3, 7, "its time is kept");
     let later = Cleaning { now_ms: NOW + DELETE_RETENTION, ..cleaning };
     assert!(later.run(&once).0.is_empty());
+    assert_eq!(Cleaning { all_in_sync: false, ..later }.run(&once).0, once, "a replica may not have it yet");
 }
 
 /// A replica that copies the cleaned log must find the same leader epochs in it. The producer has expired: what stays only

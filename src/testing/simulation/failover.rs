@@ -70,10 +70,10 @@ pub(crate) fn scenario() -> Scenario {
 
 /// Starts a cluster, creates the partition, and carries out a test.
 fn with_cluster(test: impl AsyncFnOnce(&mut Cluster)) {
-    with_cluster_of(scenario(), test);
+    with_cluster_of(scenario(), &[], test);
 }
 
-fn with_cluster_of(scenario: Scenario, test: impl AsyncFnOnce(&mut Cluster)) {
+fn with_cluster_of(scenario: Scenario, topic_settings: &[(&str, &str)], test: impl AsyncFnOnce(&mut Cluster)) {
     if let Ok(filter) = std::env::var("CORELINE_LOG") {
         // Several tests of one process may try it.
         let _ = tracing_subscriber::fmt().with_ansi(false).with_env_filter(filter).try_init();
@@ -84,7 +84,7 @@ fn with_cluster_of(scenario: Scenario, test: impl AsyncFnOnce(&mut Cluster)) {
     sim.block_on(async {
         cluster.hosts.start(&cluster.rng);
         cluster.hosts.wait_until_ready().await;
-        cluster.create().await;
+        cluster.create(topic_settings).await;
         test(&mut cluster).await;
     });
 }
@@ -106,14 +106,17 @@ impl Cluster {
         }
     }
 
-    async fn create(&mut self) {
+    async fn create(&mut self, settings: &[(&str, &str)]) {
         self.until("create the topic", async |world| {
-            let min_in_sync = CreatableTopicConfig::default().with_name(text("min.insync.replicas"));
+            let settings = [("min.insync.replicas", "2")]
+                .iter()
+                .chain(settings)
+                .map(|(key, value)| CreatableTopicConfig::default().with_name(text(key)).with_value(Some(text(value))));
             let topic = CreatableTopic::default()
                 .with_name(TopicName(text(TOPIC)))
                 .with_num_partitions(1)
                 .with_replication_factor(3)
-                .with_configs(vec![min_in_sync.with_value(Some(text("2")))]);
+                .with_configs(settings.collect());
             let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(1000);
             let connection = Connection::open(world, "admin").await.map_err(lost)?;
             let answer = connection.call(7, &request, REQUEST_TIMEOUT).await.map_err(lost)?;
@@ -149,27 +152,60 @@ impl Cluster {
     /// Writes records with `acks=all`, each in a batch of its own, until all are acknowledged.
     async fn write(&mut self, count: u32) {
         for number in self.next..self.next + count {
-            let id = RecordId { producer: 0, number };
-            let batch = records::encode(0, id, &[100], false, self.world.client.wall_ms(), Codec::None, None);
-            let written = self.until("write a record", async |world| {
-                let found = find(world, &|partition: &Partition| partition.leader.is_some()).await?;
-                produce(world, found.leader.expect("it was looked for"), batch.clone()).await
-            });
-            let offset = written.await;
-            self.acknowledged.insert(offset, id);
+            self.write_one(RecordId { producer: 0, number }, false).await;
         }
         self.next += count;
     }
 
-    /// Reads everything from one replica, and checks that it has what was acknowledged. Returns its batches.
-    async fn check(&mut self, server: ServerNumber) -> Batches {
+    async fn write_one(&mut self, id: RecordId, has_key: bool) {
+        let batch = records::encode(0, id, &[100], has_key, self.world.client.wall_ms(), Codec::None, None);
+        let written = self.until("write a record", async |world| {
+            let found = find(world, &|partition: &Partition| partition.leader.is_some()).await?;
+            produce(world, found.leader.expect("it was looked for"), batch.clone()).await
+        });
+        let offset = written.await;
+        self.acknowledged.insert(offset, id);
+    }
+
+    /// Writes the next record with a key that is `wanted`.
+    async fn write_such(&mut self, wanted: impl Fn(RecordId) -> bool) -> RecordId {
+        let id = (self.next..).map(|number| RecordId { producer: 0, number }).find(|id| wanted(*id)).expect("one");
+        self.next = id.number + 1;
+        self.write_one(id, true).await;
+        id
+    }
+
+    /// Writes records, but none with `spared_key`, until a replica has compacted `record` away.
+    async fn compact_away(&mut self, record: RecordId, server: ServerNumber, spared_key: u32) {
+        let begun = self.world.handle.now();
+        while self.records(server).await.contains(&record) {
+            assert!(self.world.handle.now().since(begun) < PATIENCE, "{record:?} stays on {}", server_name(server));
+            self.write_such(|id| records::key(id) != spared_key).await;
+            self.hosts.pass(PAUSE).await;
+        }
+    }
+
+    /// Returns the records of one replica.
+    async fn records(&mut self, server: ServerNumber) -> Vec<RecordId> {
+        let batches = self.read(server).await;
+        let decoded = batches.values().flat_map(|batch| records::decode(0, batch).expect("a batch of this partition"));
+        decoded.flat_map(|batch| batch.records).map(|record| record.id).collect()
+    }
+
+    /// Reads one replica up to the last acknowledged record.
+    async fn read(&mut self, server: ServerNumber) -> Batches {
         let partition = self.partition("the partition", |_| true).await;
         let end = self.acknowledged.keys().last().map_or(0, |last| last + 1);
         let read = self.until("read a replica", async |world| {
             let connection = Connection::open_to(world, "reader", server).await.map_err(lost)?;
             replicas::read(world, &connection, &partition, (0, end)).await.map_err(|_| world.unfinished().join("; "))
         });
-        let batches = read.await;
+        read.await
+    }
+
+    /// Reads everything from one replica, and checks that it has what was acknowledged. Returns its batches.
+    async fn check(&mut self, server: ServerNumber) -> Batches {
+        let batches = self.read(server).await;
         for (offset, id) in &self.acknowledged {
             let batch = batches.get(offset).unwrap_or_else(|| panic!("{} lacks {id:?}", server_name(server)));
             let found = records::decode(0, batch).expect("a batch of this partition");
@@ -331,7 +367,7 @@ fn a_leader_whose_disk_is_full_is_replaced() {
 /// With `coreline.durability=written`, the leader may lack records that it has acknowledged.
 #[test]
 fn a_leader_that_loses_unsynced_records_gets_them_back() {
-    with_cluster_of(Scenario { written: true, ..scenario() }, async |cluster| {
+    with_cluster_of(Scenario { written: true, ..scenario() }, &[], async |cluster| {
         for _ in 0..3 {
             cluster.write(10).await;
             let leader = cluster.leader().await;
@@ -360,6 +396,40 @@ fn a_partition_that_is_missing_on_one_disk_is_fetched_again() {
             cluster.hosts.all[other].start_after(Duration::from_secs(1));
             cluster.write(10).await;
             cluster.check_all().await;
+        }
+    });
+}
+
+#[test]
+fn a_key_stays_deleted_although_a_replica_was_away_for_longer_than_tombstones_stay() {
+    let compacted = [
+        ("cleanup.policy", "compact"),
+        ("min.cleanable.dirty.ratio", "0"),
+        ("delete.retention.ms", "0"),
+        ("segment.ms", "10"),
+    ];
+    with_cluster_of(scenario(), &compacted, async |cluster| {
+        let value = cluster.write_such(|id| !records::is_tombstone(id)).await;
+        let key = records::key(value);
+        let has_key = |id: RecordId| records::key(id) == key;
+        let leader = cluster.leader().await;
+        let away = cluster.world.brokers().into_iter().find(|other| *other != leader).expect("three brokers");
+        cluster.hosts.all[away].stay_down();
+        cluster.hosts.all[away].stop().await;
+        let tombstone = cluster.write_such(|id| has_key(id) && records::is_tombstone(id)).await;
+        // The first compaction gives the tombstone its delete horizon. The one that removes a later record is after that.
+        let leader = cluster.leader().await;
+        cluster.compact_away(value, leader, key).await;
+        let replaced = cluster.write_such(|id| !has_key(id)).await;
+        cluster.write_such(|id| records::key(id) == records::key(replaced)).await;
+        cluster.compact_away(replaced, leader, key).await;
+
+        cluster.hosts.all[away].start_after(Duration::ZERO);
+        let partition = cluster.all_in_sync().await;
+        let last = cluster.records(away).await.into_iter().rfind(|id| has_key(*id));
+        assert_ne!(last, Some(value), "the deleted key is back");
+        for server in partition.replicas {
+            cluster.compact_away(tombstone, server, key).await;
         }
     });
 }

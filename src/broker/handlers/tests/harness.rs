@@ -139,8 +139,8 @@ fn apply(shard: &Shard<SimRuntime>, image: Arc<ClusterImage>) {
             if known.map(part) != Some(part(partition)) {
                 let (leader_epoch, role) = part(partition);
                 let (id, config) = (topic.partition_id(index), Arc::new(topic_config(&shard.config, &image, topic).0));
-                let topic = Arc::clone(&topic.name);
-                shard.store.assign(PartitionSpec { id, topic, leader_epoch, config, role });
+                let (topic, all_in_sync) = (Arc::clone(&topic.name), partition.all_in_sync());
+                shard.store.assign(PartitionSpec { id, topic, leader_epoch, config, role, all_in_sync });
             }
         }
     }

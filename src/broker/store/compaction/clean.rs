@@ -44,6 +44,8 @@ pub(super) struct Job {
     /// The aborted transactions that touch `segments`.
     aborted: Vec<AbortedTxn>,
     now_ms: i64,
+    /// Whether all replicas were in sync when the cleaning began: then they have all of `segments`.
+    all_in_sync: bool,
 }
 
 /// A cleaned segment. Its files are durable and still have the suffix `.cleaned`.
@@ -85,6 +87,7 @@ impl<R: Runtime> LogStore<R> {
             upper_bound: job.first_uncleanable,
             now_ms: job.now_ms,
             delete_retention_ms: job.config.delete_retention_ms,
+            all_in_sync: job.all_in_sync,
             last_records: &job.last_records,
             epochs: &job.epochs,
         };
@@ -165,6 +168,7 @@ impl<R: Runtime> LogStore<R> {
             epochs,
             aborted,
             now_ms: self.rt.wall_ms(),
+            all_in_sync: partition.spec.borrow().all_in_sync,
         })
     }
 
@@ -380,7 +384,8 @@ impl<R: Runtime> LogStore<R> {
         let (spec, begun) = (job.partition.spec.borrow(), &job.config);
         let may_remove = spec.config.compacted
             && spec.config.min_compaction_lag_ms <= begun.min_compaction_lag_ms
-            && spec.config.delete_retention_ms <= begun.delete_retention_ms;
+            && spec.config.delete_retention_ms <= begun.delete_retention_ms
+            && (spec.all_in_sync || !job.all_in_sync);
         let stays = !job.partition.leaving.get() && may_remove;
         if same && stays && self.lifecycle.is_open() { Ok(()) } else { Err(CleanError::Changed) }
     }

@@ -69,7 +69,8 @@ impl<R: Runtime> LogStore<R> {
             self.contents.keep_last_run(id);
             // Retention must not remove them before an operator has decided what they are.
             let config = Arc::new(LogConfig { retention_ms: -1, ..LogConfig::default() });
-            self.assign(PartitionSpec { id, topic, leader_epoch: LeaderEpoch(0), config, role: Role::Alone });
+            let (leader_epoch, role) = (LeaderEpoch(0), Role::Alone);
+            self.assign(PartitionSpec { id, topic, leader_epoch, config, role, all_in_sync: true });
         }
     }
 

@@ -60,6 +60,13 @@ impl<R: Runtime> LogStore<R> {
         }
     }
 
+    /// Changes [`PartitionSpec::all_in_sync`].
+    pub fn set_all_in_sync(&self, id: PartitionId, all_in_sync: bool) {
+        if let Some(partition) = self.resident(id) {
+            partition.spec.borrow_mut().all_in_sync = all_in_sync;
+        }
+    }
+
     /// Notes that the records below `to` are committed on all in-sync replicas.
     fn replicated_to(&self, partition: &Partition, to: i64) {
         let now = self.rt.now();

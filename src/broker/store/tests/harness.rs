@@ -88,6 +88,7 @@ pub(super) fn spec(n: u32, epoch: i32, config: LogConfig) -> PartitionSpec {
         leader_epoch: LeaderEpoch(epoch),
         config: Arc::new(config),
         role: Role::Alone,
+        all_in_sync: true,
     }
 }
 

@@ -469,6 +469,7 @@ fn compaction(data: &[u8]) {
             upper_bound: 0,
             now_ms,
             delete_retention_ms: 1000,
+            all_in_sync: true,
             last_records: &last_records,
             epochs: &LeaderEpochs::default(),
         };
