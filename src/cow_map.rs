@@ -1,6 +1,6 @@
 //! A copy-on-write ordered map, for many versions at a time: a clone copies one pointer, a change copies one leaf.
 //!
-//! It is a tree of two levels: a root that lists the leaves, and leaves with at most [`LEAF_MAX`] sorted entries. A
+//! It is a tree of two levels: a root that lists the leaves, and leaves with at most `LEAF_MAX` sorted entries. A
 //! change copies the root (pointers) and one leaf. A comparison of two versions skips every leaf that both share.
 //!
 //! We do not use `imbl::OrdMap`, because its `diff`, which we would need to find changed topics, missed changes in

@@ -3,7 +3,6 @@
 
 use super::{ToolResult, print};
 use crate::controller::features::{Feature, GROUP_VERSION, METADATA_VERSION, METADATA_VERSIONS, MetadataVersion};
-use serde_json::{Value, json};
 use std::fmt::Write as _;
 
 /// Kafka's features besides `metadata.version`, in the order in which its tools print them. For each level from 1 on,
@@ -67,7 +66,7 @@ pub(super) fn version_mapping(release: Option<&str>) -> ToolResult {
 }
 
 /// Returns the name of a release; by default that of the newest that this version stands for.
-fn or_newest(release: Option<&str>) -> String {
+pub(super) fn or_newest(release: Option<&str>) -> String {
     let newest = || level_name(METADATA_VERSION, Feature::find(METADATA_VERSION).map_or(0, |feature| feature.max));
     release.map_or_else(newest, str::to_owned)
 }
@@ -81,12 +80,6 @@ pub(super) fn mapping(release: Option<&str>) -> Result<String, String> {
         let _ = writeln!(out, "{name}={level}");
     }
     Ok(out)
-}
-
-/// Returns the levels of all features for a release, in JSON.
-pub(super) fn mapping_json(release: Option<&str>) -> Result<String, String> {
-    let metadata = find(&or_newest(release))?.level;
-    Ok(format!("{}\n", Value::from_iter(levels(metadata).chain([(METADATA_VERSION, metadata)]))))
 }
 
 /// Prints which other levels each of these feature levels needs.
@@ -107,18 +100,8 @@ fn dependencies(feature: &str) -> Result<String, String> {
     })
 }
 
-/// Returns which other levels each of these feature levels needs, in JSON.
-pub(super) fn dependencies_json(features: &[String]) -> Result<String, String> {
-    let describe = |feature: &String| {
-        let (name, level) = parse_level(feature)?;
-        let requires = Value::from_iter(needed_metadata_version(&name, level)?.map(|needs| (METADATA_VERSION, needs)));
-        Ok(json!({ "feature": name, "level": level, "requires": requires }))
-    };
-    Ok(format!("{}\n", features.iter().map(describe).collect::<Result<Value, String>>()?))
-}
-
 /// Returns the level of `metadata.version` that a feature level needs, if the lowest is not enough.
-fn needed_metadata_version(name: &str, level: i16) -> Result<Option<i16>, String> {
+pub(super) fn needed_metadata_version(name: &str, level: i16) -> Result<Option<i16>, String> {
     if name == METADATA_VERSION {
         let is_known = METADATA_VERSIONS.iter().any(|version| version.level == level);
         return if is_known { Ok(None) } else { Err(format!("Unknown metadata.version {level}")) };

@@ -11,14 +11,17 @@ mod first_users;
 mod first_voters;
 mod format;
 
-use super::release_versions::{dependencies_json, feature_dependencies, mapping, mapping_json};
+use super::release_versions::{
+    feature_dependencies, find, levels, mapping, needed_metadata_version, or_newest, parse_level,
+};
 use super::{ToolResult, print};
 use crate::cli::log::data_dir::{properties, random_bytes};
 use crate::cli::start::{StartArgs, read_config};
 use crate::config::BrokerConfig;
+use crate::controller::features::METADATA_VERSION;
 use crate::controller::meta_properties::new_id;
 use clap::{Parser, Subcommand};
-use serde_json::json;
+use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 
 /// Print what a data directory belongs to, and format one.
@@ -103,6 +106,22 @@ fn read(config: &Path) -> Result<BrokerConfig, String> {
     read_config(&StartArgs { config: Some(config.to_owned()), ..StartArgs::default() })
 }
 
+/// Returns the levels of all features for a release, in JSON.
+fn mapping_json(release: Option<&str>) -> Result<String, String> {
+    let metadata = find(&or_newest(release))?.level;
+    Ok(format!("{}\n", Value::from_iter(levels(metadata).chain([(METADATA_VERSION, metadata)]))))
+}
+
+/// Returns which other levels each of these feature levels needs, in JSON.
+fn dependencies_json(features: &[String]) -> Result<String, String> {
+    let describe = |feature: &String| {
+        let (name, level) = parse_level(feature)?;
+        let requires = Value::from_iter(needed_metadata_version(&name, level)?.map(|needs| (METADATA_VERSION, needs)));
+        Ok(json!({ "feature": name, "level": level, "requires": requires }))
+    };
+    Ok(format!("{}\n", features.iter().map(describe).collect::<Result<Value, String>>()?))
+}
+
 /// Describes a data directory as [`info`] does, in JSON.
 fn info_json(directory: &Path) -> (String, bool) {
     let found = match properties(directory) {
@@ -146,7 +165,6 @@ fn info(directory: &Path) -> (String, bool) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::Value;
 
     fn json_of(line: &str) -> Value {
         let args = Args::try_parse_from(format!("storage {line} --json").split(' ')).expect("valid flags");
