@@ -11,7 +11,7 @@ pub(super) const KEY: &str = "coreline.http.listener";
 /// The name of this listener in settings of its own: `listener.name.http.ssl.keystore.location`, for example.
 pub(super) const NAME: &str = "http";
 
-/// See the [module](self).
+/// The address of the console and the schema registry, and who may use them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HttpListener {
     /// Where to accept connections.

@@ -44,7 +44,7 @@ impl Which {
     }
 }
 
-/// See the [module](self). Several threads read it at a time.
+/// All subjects and schemas of a registry. Several threads read it at a time.
 #[derive(Debug, Default)]
 pub struct Registry {
     /// The versions of each subject, by number. No subject is without any.

@@ -26,7 +26,7 @@ use decode::{Layouts, to_json};
 use schema::{NamedType, Reader, Shape, Type};
 use serde_json::Value;
 
-/// See the [module](self). [`Parsed`](super::Parsed) says what each method must do.
+/// A schema in Avro. [`Parsed`](super::Parsed) says what each method must do.
 #[derive(Debug)]
 pub struct AvroSchema {
     canonical: String,

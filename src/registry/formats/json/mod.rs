@@ -37,7 +37,7 @@ use std::sync::LazyLock;
 /// A longer message is shortened: it leaves out the wrong value.
 const MESSAGE_LEN_MAX: usize = 300;
 
-/// See the [module](self). [`Parsed`](super::Parsed) says what each method must do.
+/// A schema in JSON Schema. [`Parsed`](super::Parsed) says what each method must do.
 #[derive(Debug)]
 pub struct JsonSchema {
     canonical: String,

@@ -23,7 +23,7 @@ use prost_reflect::prost::Message as _;
 use prost_reflect::prost_types::{DescriptorProto, FileDescriptorProto};
 use serde_json::Value;
 
-/// See the [module](self). [`Parsed`](super::Parsed) says what each method must do.
+/// A schema in Protobuf. [`Parsed`](super::Parsed) says what each method must do.
 #[derive(Debug)]
 pub struct ProtobufSchema {
     canonical: String,
