@@ -1,5 +1,5 @@
 //! The command line of the binary `coreline`: a file or folder for each subcommand. `kafka` replaces Kafka's own
-//! command line tools. What works with a cluster is in [`crate::client`].
+//! command line tools. What works with a cluster is in `crate::client`.
 
 mod base64;
 mod client_security;

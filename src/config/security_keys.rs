@@ -81,7 +81,7 @@ pub(super) const SECURITY_KEYS: &[Definition] = &[
     text(
         "ssl.principal.mapping.rules",
         Some("DEFAULT"),
-        "How the subject of a client's certificate becomes the name of its principal, as RULE:pattern/replacement/[LU], …",
+        "How the subject of a client's certificate becomes the name of its principal, as `RULE:pattern/replacement/[LU]`, …",
     ),
     key(
         "sasl.enabled.mechanisms",

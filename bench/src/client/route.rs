@@ -6,7 +6,7 @@ use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-/// See the [module](self). All connections of a client use it, so one object serves several threads.
+/// Another way to brokers than the network. All connections of a client use it, so one object serves several threads.
 pub trait Route: fmt::Debug + Send + Sync {
     /// Sends a request to the broker at `address` and waits for the response, `within` at most. Both are whole frames
     /// with their sizes. A request that has no response gets an empty one.

@@ -17,7 +17,7 @@ const LEAVES_WITHIN: Duration = Duration::from_millis(1500);
 
 impl<R: Runtime> Controller<R> {
     /// Has clients sent elsewhere, before this broker stops: its partitions get other leaders. Returns once all shards
-    /// know them, or after [`LEAVES_WITHIN`]; they get no metadata after that. Another call does nothing.
+    /// know them, or after `LEAVES_WITHIN`; they get no metadata after that. Another call does nothing.
     pub async fn stop_serving(&self) {
         if self.config.quorum.is_alone() || self.leaves.replace(true) {
             return;

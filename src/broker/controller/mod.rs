@@ -202,7 +202,7 @@ impl<R: Runtime> Controller<R> {
     }
 
     /// Accepts no more commands and waits until the last one is answered. Another voter becomes the leader, if there is
-    /// one. Then the metadata log ends. Neither takes longer than [`CLOSES_WITHIN`].
+    /// one. Then the metadata log ends. Neither takes longer than `CLOSES_WITHIN`.
     pub async fn shutdown(&self) {
         if let Some(replica) = self.replica.get() {
             let last_changes = async {

@@ -5,7 +5,7 @@
 //! records and keep state between requests. Share groups and Streams groups have no files here:
 //! [`unsupported_groups`] refuses their requests.
 //!
-//! Handlers of the cluster's metadata take [`MetadataAccess`] instead of the shard. Controllers serve them, too, by the
+//! Handlers of the cluster's metadata take `MetadataAccess` instead of the shard. Controllers serve them, too, by the
 //! arms in `controller_apis`.
 //!
 //! Each handler asks for the client's rights before it looks anything up: clients must not learn whether something

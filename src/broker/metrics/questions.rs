@@ -18,7 +18,7 @@ pub struct EndpointPage {
     pub body: Vec<Bytes>,
 }
 
-/// See the [module](self).
+/// What the HTTP side asks the first core.
 #[derive(Debug)]
 pub enum Question {
     /// A page of the endpoint.

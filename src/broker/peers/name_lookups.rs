@@ -33,7 +33,7 @@ enum Lookup {
 
 type Lookups = Mutex<BTreeMap<String, Lookup>>;
 
-/// See the [module](self). All cores of a node share it.
+/// Looks up the host names of other nodes. All cores of a node share it.
 #[derive(Clone, Debug)]
 pub struct NameLookups {
     helpers: Blocking,
