@@ -256,7 +256,7 @@ proptest! {
         }
         let retention = Retention {
             map: &map, mapped_end: 3, upper_bound: 9, now_ms: 0, delete_retention_ms: 0, last_records: &cleaning.last_records,
- all_in_sync: true,
+            all_in_sync: true,
             epochs: &cleaning.epochs,
         };
         if let Ok(mut cleaner) = BatchCleaner::new(&header(&bytes), &bytes, &retention, false) {
