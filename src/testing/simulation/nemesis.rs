@@ -161,7 +161,7 @@ impl Nemesis {
             return true;
         }
         for _ in 0..100 {
-            if replicas::others_have_all(&self.world, at).await {
+            if replicas::others_will_have_all(&self.world, at).await {
                 return true;
             }
             self.hosts.pass(ms(100)).await;

@@ -40,6 +40,10 @@ impl Partition {
     pub(crate) fn name(&self) -> String {
         format!("{}-{}", self.topic.0, self.index)
     }
+
+    fn is_in_sync_beside(&self, server: ServerNumber) -> bool {
+        self.in_sync.iter().any(|id| *id != server)
+    }
 }
 
 /// Returns all partitions of all topics, as a server knows them.
@@ -65,12 +69,23 @@ pub(crate) async fn partitions(world: &World, connection: &Connection) -> Result
 
 /// Returns true if each partition has an in-sync replica on another server than this one.
 pub(crate) async fn others_have_all(world: &World, server: ServerNumber) -> bool {
+    others_tell(world, server, |partition| partition.is_in_sync_beside(server)).await
+}
+
+/// As [`others_have_all`], but false while a topic has only one replica: it may get a partition on this server at any
+/// moment.
+pub(crate) async fn others_will_have_all(world: &World, server: ServerNumber) -> bool {
+    others_tell(world, server, |partition| partition.replicas.len() > 1 && partition.is_in_sync_beside(server)).await
+}
+
+/// Returns true if something holds for all partitions, as the first other server that answers knows them.
+async fn others_tell(world: &World, server: ServerNumber, holds: impl Fn(&Partition) -> bool) -> bool {
     let others: Vec<ServerNumber> = world.brokers().into_iter().filter(|other| *other != server).collect();
     for other in others {
         if let Ok(connection) = Connection::open_to(world, WHO, other).await
             && let Ok(partitions) = partitions(world, &connection).await
         {
-            return partitions.iter().all(|partition| partition.in_sync.iter().any(|id| *id != server));
+            return partitions.iter().all(holds);
         }
     }
     false
