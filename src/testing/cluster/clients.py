@@ -32,6 +32,9 @@ CLIENT = {
     "socket.timeout.ms": 10_000, "socket.connection.setup.timeout.ms": 5_000,
 }
 PRODUCER = {**CLIENT, "enable.idempotence": True, "linger.ms": 5, "request.timeout.ms": 5_000}
+# In a transaction that takes longer, a request may have timed out, and be on its way still. On any broker, a late copy of a commit
+# or abort ends the next transaction, because librdkafka keeps its epoch. So a new producer makes the next one.
+REPEATED_AFTER_S = 4
 
 # A consumer gives its statistics this often. It needs no node for that.
 STATISTICS_S = 5
@@ -101,9 +104,10 @@ class Writer(Client):
         producer.produce(topic, f"{value}|{padding}", partition=partition, on_delivery=delivered)
         self.writes.append(write)
 
-    def flush(self, producer: Producer) -> None:
+    def flush(self, *producers: Producer) -> None:
         """Waits for all acknowledgements. An idempotent producer never gives up, so none may be missing."""
-        producer.flush(self.left_s())
+        for producer in producers:
+            producer.flush(self.left_s())
         silent = [write for write in self.writes if write.outcome is not Outcome.DONE]
         if silent:
             first = f"the first is {silent[0].value!r} in {silent[0].partition}"
@@ -111,20 +115,25 @@ class Writer(Client):
 
 
 class PlainWriter(Writer):
-    """An idempotent producer that writes to random partitions of a topic."""
+    """Writes to random partitions of a topic, with an idempotent producer for each.
+
+    One for all would double records on any broker: if a batch is refused because the one before it was, librdkafka raises its
+    epoch for all partitions, and sends a batch of another one again whose acknowledgement was lost (its issue 4953).
+    """
 
     def __init__(self, name: str, topic: str) -> None:
         super().__init__(name)
         self._topic = topic
 
     def work(self) -> None:
-        producer = Producer({**PRODUCER, "message.timeout.ms": 86_400_000})
+        producers = [Producer({**PRODUCER, "message.timeout.ms": 86_400_000}) for _ in LEADERS]
         for number in count():
             if self.finishing.wait(0.005):  # limits the load
                 break
-            self.send(producer, self._topic, self.chance.randrange(len(LEADERS)), f"{self.name} {number}")
-            producer.poll(0)
-        self.flush(producer)
+            partition = self.chance.randrange(len(LEADERS))
+            self.send(producers[partition], self._topic, partition, f"{self.name} {number}")
+            producers[partition].poll(0)
+        self.flush(*producers)
 
 
 class LastWriter(Writer):
@@ -148,7 +157,8 @@ class TransactionalWriter(Writer):
     def work(self) -> None:
         producer = self._begin()
         while producer is not None and not self.finishing.wait(0.02):  # limits the load
-            if not self._transact(producer):
+            began = time.monotonic()
+            if not self._transact(producer) or time.monotonic() - began > REPEATED_AFTER_S:
                 producer = self._begin()
 
     def _begin(self) -> Producer | None:
