@@ -2,7 +2,8 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable
+from bisect import bisect_right
+from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
 
@@ -13,6 +14,13 @@ class Acknowledgement(NamedTuple):
     # When the record was to be sent. A client that is late must not make the cluster look faster.
     due: float
     received: float
+
+
+class Span(NamedTuple):
+    """Some time, without its end."""
+
+    begin: float
+    end: float
 
 
 # All acknowledgements of one client.
@@ -36,9 +44,18 @@ def seconds_until_all_write(histories: Iterable[History], since: float, partitio
     return last - since
 
 
-def p99_ms(histories: Iterable[History], begin: float, end: float) -> float:
-    """Returns the 99th percentile of the latencies of all records that were to be sent from `begin` to `end`."""
-    latencies = sorted(one.received - one.due for history in histories for one in history if begin <= one.due < end)
+def p99_ms(histories: Iterable[History], spans: Sequence[Span]) -> float:
+    """Returns the 99th percentile of the latencies of all records that were to be sent in these spans, which are in order."""
+    def counts(one: Acknowledgement) -> bool:
+        after = bisect_right(spans, (one.due, math.inf))
+        return after > 0 and one.due < spans[after - 1].end
+
+    latencies = sorted(one.received - one.due for history in histories for one in history if counts(one))
     if not latencies:
-        raise RuntimeError(f"no record was acknowledged that was to be sent within these {end - begin:.1f} s")
+        raise RuntimeError(f"no record was acknowledged that was to be sent within these {seconds_of(spans):.1f} s")
     return 1000 * latencies[math.ceil(0.99 * len(latencies)) - 1]
+
+
+def seconds_of(spans: Iterable[Span]) -> float:
+    """Returns how long spans are together."""
+    return sum(span.end - span.begin for span in spans)

@@ -3,7 +3,7 @@ from __future__ import annotations
 
 import unittest
 
-from acknowledgements import Acknowledgement, p99_ms, seconds_until_all_write
+from acknowledgements import Acknowledgement, Span, p99_ms, seconds_until_all_write
 
 KILLED = 100.0
 
@@ -30,15 +30,19 @@ class UntilAllWriteTests(unittest.TestCase):
 class PercentileTests(unittest.TestCase):
     def test_one_of_a_hundred_is_slower(self) -> None:
         records = history(*((0, second, second + 0.001 * (second + 1)) for second in range(100)))
-        self.assertAlmostEqual(p99_ms([records[:40], records[40:]], 0, 100), 99)
+        self.assertAlmostEqual(p99_ms([records[:40], records[40:]], [Span(0, 100)]), 99)
 
     def test_only_records_of_that_time_count(self) -> None:
         records = history((0, 1, 9), (0, 2, 2.004), (0, 3, 9))
-        self.assertAlmostEqual(p99_ms([records], 2, 3), 4)
+        self.assertAlmostEqual(p99_ms([records], [Span(2, 3)]), 4)
+
+    def test_records_between_spans_do_not_count(self) -> None:
+        records = history((0, 1, 1.002), (0, 2, 9), (0, 3, 3.004))
+        self.assertAlmostEqual(p99_ms([records], [Span(1, 2), Span(3, 4)]), 4)
 
     def test_no_records_are_an_error(self) -> None:
         with self.assertRaisesRegex(RuntimeError, "no record"):
-            p99_ms([[]], 0, 1)
+            p99_ms([[]], [Span(0, 1)])
 
 
 if __name__ == "__main__":

@@ -5,11 +5,12 @@ import signal
 import time
 from collections.abc import Callable, Iterator
 
-from acknowledgements import p99_ms, seconds_until_all_write
-from clusters import NODES, Cluster, eventually
+from acknowledgements import History, Span, p99_ms, seconds_of, seconds_until_all_write
+from clusters import NODES, PATIENCE_S, Cluster, eventually
 from loads import LARGE, LARGE_BYTES, ONE, SMALL, TWELVE, Load, Rates, at_full_speed, at_rate, prepare, probe
 from options import Options
 from report import Values
+from steal import Sample, StealWatcher, calm_parts
 from writers import Writer
 
 Figures = Iterator[tuple[str, Values]]
@@ -27,6 +28,8 @@ RESTING_MIB = 4
 CLIENTS, PARTITIONS = 6, 12
 # Of large records, which a node lacks that was away: with 10 MB/s, ten minutes fit on most disks.
 LARGE_RATE_MAX = 400
+# With fewer calm seconds than these, a percentile says little.
+CALM_MIN_S = 3
 
 
 def produce(cluster: Cluster, options: Options, _rates: Rates) -> Figures:
@@ -120,7 +123,7 @@ def come_back(cluster: Cluster, options: Options, rates: Rates) -> Figures:
     cluster.create_topic_on(topic, [[1, 2, 3], [2, 1, 3]] * (PARTITIONS // 2), {"retention.bytes": "-1"})
     writers = [Writer(cluster, topic, PARTITIONS, rate / CLIENTS, LARGE_BYTES, linger_ms=0) for _ in range(CLIENTS)]
     _until_all_write(writers)
-    before = time.monotonic()
+    steal, before = StealWatcher(), time.monotonic()
     time.sleep(options.seconds)
     stopped = time.monotonic()
     cluster.end_node(away, signal.SIGTERM)
@@ -128,17 +131,28 @@ def come_back(cluster: Cluster, options: Options, rates: Rates) -> Figures:
     time.sleep(max(stopped + options.away - time.monotonic(), 0))
     started = time.monotonic()
     cluster.start_node(away)
-    eventually("the node has caught up", lambda: cluster.in_sync(topic) == set(NODES))
+    eventually("the node has caught up", lambda: cluster.in_sync(topic) == set(NODES), PATIENCE_S + options.away)
     caught_up = time.monotonic()
     for writer in writers:
         writer.finish()
-    histories = [writer.acknowledged for writer in writers]
+    histories, samples = [writer.acknowledged for writer in writers], steal.finish()
     yield "return", {
         "rate": rate,
         "away_s": options.away,
         "seconds": caught_up - started,
-        "before_p99_ms": p99_ms(histories, before, stopped),
-        "meanwhile_p99_ms": p99_ms(histories, started, caught_up),
+        **_percentiles("before", histories, Span(before, stopped), samples),
+        **_percentiles("meanwhile", histories, Span(started, caught_up), samples),
+    }
+
+
+def _percentiles(name: str, histories: list[History], span: Span, samples: list[Sample]) -> Values:
+    """Returns the p99 of a span, and that of its calm seconds. If these are too few, all seconds count in their place."""
+    calm = calm_parts(samples, span)
+    counted = calm if seconds_of(calm) >= CALM_MIN_S else [span]
+    return {
+        f"{name}_p99_ms": p99_ms(histories, [span]),
+        f"{name}_calm_p99_ms": p99_ms(histories, counted),
+        f"{name}_calm_s": seconds_of(calm),
     }
 
 

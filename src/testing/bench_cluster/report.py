@@ -41,6 +41,10 @@ def _rest(found: Values) -> str:
     return f"{each(found['cpu_percent'])} %; {each(found['memory_mib'])} MiB"
 
 
+def _calm(found: Values) -> str:
+    return "; ".join(f"{short(found[f'{when}_calm_p99_ms'])} ms ({short(found[f'{when}_calm_s'])} s)" for when in ("before", "meanwhile"))
+
+
 # The name of a measurement, what the table says of it, and how the table writes its values.
 ROWS: list[tuple[str, str, Callable[[Values], str]]] = [
     ("one", "produce 1 KiB records, 1 partition", _speed),
@@ -53,6 +57,7 @@ ROWS: list[tuple[str, str, Callable[[Values], str]]] = [
         "return", "{rate:,.0f} records/s of 25 KB, p99: before; while a node catches up that was away for {away_s:.0f} s; how long that takes",
         lambda found: f"{short(found['before_p99_ms'])} ms; {short(found['meanwhile_p99_ms'])} ms; {short(found['seconds'])} s",
     ),
+    ("return", "the same in calm seconds, in which the host of a virtual machine took at most 5 %", _calm),
 ]
 
 
@@ -75,6 +80,7 @@ GOALS = [
     Goal("CPU of a node with quiet partitions, %", 1, "quiet", lambda own, _: max(own["cpu_percent"])),
     Goal("time until all clients write again, s", 3, "failover", lambda own, _: max(own["seconds"])),
     Goal("p99 while a node catches up, beside that before", 2, "return", lambda own, _: own["meanwhile_p99_ms"] / own["before_p99_ms"]),
+    Goal("the same in calm seconds", 2, "return", lambda own, _: own["meanwhile_calm_p99_ms"] / own["before_calm_p99_ms"]),
 ]
 
 
