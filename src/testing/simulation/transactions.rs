@@ -19,6 +19,7 @@ use crate::links::{Coordinates, Links, find_coordinator};
 use crate::producer::REQUEST_TIMEOUT;
 use crate::records::{self, Codec, RecordId, Sequence};
 use crate::scenario::TransactionPlan;
+use crate::topics::ServerNumber;
 use crate::transaction_oracle::{RECORDS_MAX, TransactionOracle};
 use crate::world::{World, fail};
 use bytes::{Bytes, BytesMut};
@@ -79,6 +80,8 @@ struct Identity {
     epoch: i16,
     /// The producer uses version 2 of the protocol.
     second: bool,
+    /// The coordinator that has told it.
+    told_by: ServerNumber,
 }
 
 impl Identity {
@@ -126,6 +129,8 @@ struct Producer {
     rng: SimRng,
     links: Links,
     identity: Rc<Cell<Identity>>,
+    /// The server that got the last request.
+    last_asked: ServerNumber,
     sequences: BTreeMap<i32, i32>,
     /// With version 1: the partitions that were added to the transaction.
     added: BTreeSet<i32>,
@@ -161,7 +166,8 @@ pub(crate) fn start(
             number,
             rng: world.rng(),
             links: Links::new(world, &name_of(number)),
-            identity: Rc::new(Cell::new(Identity { id: -1, epoch: -1, second: false })),
+            identity: Rc::new(Cell::new(Identity { id: -1, epoch: -1, second: false, told_by: 0 })),
+            last_asked: 0,
             sequences: BTreeMap::new(),
             added: BTreeSet::new(),
             positions: [0; LOGS as usize],
@@ -258,8 +264,9 @@ impl Producer {
     where
         Q::Response: Debug,
     {
-        let answer = self.connected(to).await?.call(version, request, REQUEST_TIMEOUT);
-        answer.await
+        let connection = self.connected(to).await?;
+        self.last_asked = connection.server;
+        connection.call(version, request, REQUEST_TIMEOUT).await
     }
 
     /// Sends a request. If the answer is lost, often repeats the request, although the broker may have handled it.
@@ -302,7 +309,9 @@ impl Producer {
             if let Ok(connection) = connect(&mut links, number, to).await
                 && (then.second || identity.get() != then)
             {
-                let past = identity.get().is_past(then);
+                // As in Kafka, a coordinator that does not know of its successor confirms what it has done already.
+                let is_other = matches!(to, To::Transactions) && connection.server != identity.get().told_by;
+                let past = identity.get().is_past(then) && !(is_other && world.may_be_stale());
                 let answer = connection.call(version, &request, REQUEST_TIMEOUT).await;
                 world.trace(|| format!("{name}: API {} as {then:?}: {answer:?}", Q::KEY));
                 if past && answer.as_ref().is_ok_and(taken) {
@@ -420,7 +429,7 @@ impl Producer {
     }
 
     fn is_now(&mut self, id: i64, epoch: i16, second: bool) {
-        let before = self.identity.replace(Identity { id, epoch, second });
+        let before = self.identity.replace(Identity { id, epoch, second, told_by: self.last_asked });
         self.sequences.clear();
         self.added.clear();
         self.world.trace(|| format!("{} is {:?}", self.name, self.identity.get()));

@@ -3,6 +3,7 @@
 //! If other servers have the records, the server fetches them again, and its disk need not recover.
 
 use crate::broker::Hosts;
+use crate::cluster::Beginning;
 use crate::nemesis::ms;
 use crate::probe::{self, BATCH_BYTES, PARTITIONS, Probe};
 use crate::replicas;
@@ -17,7 +18,10 @@ pub(crate) async fn run(world: &Rc<World>, hosts: &mut Hosts) {
     hosts.until("create the topic of the probe", async || probe.create().await).await;
     let Some((at, partition)) = choose(world, &rng) else { return };
     // With fewer in-sync replicas than two, nothing is acknowledged then: so others have all records from now on.
-    let is_replaced = world.scenario.replication().is_some_and(|r| r.factor > 1 && r.min_in_sync > 1);
+    let has_replicas = world.scenario.replication().is_some_and(|r| r.factor > 1 && r.min_in_sync > 1);
+    // Topics that a single node has created by itself keep their one replica.
+    let has_grown = world.scenario.cluster.as_ref().is_some_and(|plan| plan.beginning == Beginning::Grown);
+    let is_replaced = has_replicas && !has_grown;
     if is_replaced {
         let others_have_all = async || match replicas::others_have_all(world, at).await {
             true => Ok(()),
