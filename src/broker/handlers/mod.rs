@@ -97,6 +97,7 @@ mod report;
 mod response_of;
 mod sasl_authenticate;
 mod sasl_handshake;
+mod sequence_gaps;
 mod slow_decoding;
 mod sync_group;
 mod transaction_client;

@@ -5,6 +5,7 @@
 //! first batch of a transaction waits before that, for its coordinator.
 
 use super::current_leaders::tell_producer;
+use super::sequence_gaps::GapCheck;
 use crate::broker::Shard;
 use crate::broker::controller::settings::topic_config;
 use crate::broker::coordinator::transactions::Transactions;
@@ -202,13 +203,15 @@ impl<R: Runtime> ProduceHandler<R> {
             admin: request.header.client_id.as_deref() == Some(ADMIN_CLIENT_ID),
         };
         // Without a clone of the image: all shards would write to its counter with each request.
-        let (mut outcomes, routed) = self.shard.controller.look(|image| self.route(image, produce, &rights, checks));
+        let route = |image: &ClusterImage| (self.route(image, produce, &rights, checks), image.index);
+        let ((mut outcomes, routed), index) = self.shard.controller.look(route);
         // Held until all shards have their batches.
         let (mut routed, _permit) = self.enter_gate(routed).await;
         routed.take_memory(memory);
         for (target, batches) in &routed.by_target {
             session.borrow_mut().touched.add(target.shard, batches.places.len());
         }
+        let gaps = GapCheck::new(session, routed.by_target.keys().any(|target| target.waits).then_some(index));
         let appends = match transactional_id {
             Some(id) => {
                 timeline.mark_now(Stage::Parse, || self.shard.runtime.now().nanos);
@@ -217,7 +220,7 @@ impl<R: Runtime> ProduceHandler<R> {
             }
             None => self.append(rule, routed, &mut timeline).await,
         };
-        let client = (Rc::clone(&self.shard), listener);
+        let client = (Rc::clone(&self.shard), listener, gaps);
         Ok(Handled::Pending(Box::pin(respond(client, request, acks, outcomes, appends, timeline))))
     }
 
@@ -464,7 +467,7 @@ fn is_zstd(batch: &[u8]) -> bool {
 
 /// Waits for all appends and builds the response.
 async fn respond<R: Runtime>(
-    (shard, listener): (Rc<Shard<R>>, ListenerId),
+    (shard, listener, gaps): (Rc<Shard<R>>, ListenerId, GapCheck),
     request: protocol::Request,
     acks: i16,
     mut outcomes: Vec<TopicOutcome>,
@@ -491,6 +494,10 @@ async fn respond<R: Runtime>(
         }
     }
     let timeline = slowest;
+    if outcomes.iter().flat_map(|topic| &topic.partitions).any(|outcome| outcome.error.is_error()) {
+        // In a box: otherwise the future of each request would have room for it.
+        Box::pin(gaps.excuse(&shard, &mut outcomes)).await;
+    }
     for outcome in outcomes.iter().flat_map(|topic| &topic.partitions).filter(|outcome| outcome.error.is_error()) {
         shard.meters.count_error(ApiKey::Produce, outcome.error);
     }

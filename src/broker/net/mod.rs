@@ -9,6 +9,7 @@
 //! | `request_memory` | limits the memory of all requests of a shard |
 //! | `on_behalf` | requests of users who have no connection here |
 //! | `session` | what a connection remembers between requests |
+//! | `recent_refusals` | the partitions that have just refused a batch of a connection |
 //! | `service` | what handles requests, as connections see it |
 //! | `max_connections` | how many connections the node accepts, from one address, and of clients that have not authenticated |
 //! | `timeline` | the latency stages of the request that is being handled |
@@ -19,6 +20,7 @@ pub mod listener;
 mod max_connections;
 pub mod on_behalf;
 pub mod pipeline;
+pub mod recent_refusals;
 pub mod request_memory;
 mod service;
 mod session;

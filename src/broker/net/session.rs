@@ -1,5 +1,6 @@
 //! What a connection remembers between requests, and the context of one request.
 
+use super::recent_refusals::RecentRefusals;
 use super::timeline::RequestClient;
 use crate::broker::cores::connection_steering::Touched;
 use crate::broker::security::quota_usage::Usage;
@@ -42,6 +43,8 @@ pub struct Session {
     pub fetch_sessions: Vec<i32>,
     /// The shards whose partitions the current request uses.
     pub touched: Touched,
+    /// The partitions that have just refused a batch.
+    pub refusals: RecentRefusals,
 }
 
 impl Session {
@@ -50,8 +53,21 @@ impl Session {
     pub fn new(peer: SocketAddr, identity: Identity, listener: ListenerId, core: Option<ShardId>) -> Self {
         let host = Arc::from(format!("/{}", peer.ip()));
         let (software, login, home, fetch_sessions, touched) = (None, None, None, Vec::new(), Touched::default());
-        let gives_way = false;
-        Self { peer, host, identity, login, listener, core, software, home, gives_way, fetch_sessions, touched }
+        let (gives_way, refusals) = (false, RecentRefusals::default());
+        Self {
+            peer,
+            host,
+            identity,
+            login,
+            listener,
+            core,
+            software,
+            home,
+            gives_way,
+            fetch_sessions,
+            touched,
+            refusals,
+        }
     }
 
     /// Remembers the fetch session of a Fetch response. The id 0 means that there is no session.

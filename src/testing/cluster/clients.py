@@ -104,10 +104,9 @@ class Writer(Client):
         producer.produce(topic, f"{value}|{padding}", partition=partition, on_delivery=delivered)
         self.writes.append(write)
 
-    def flush(self, *producers: Producer) -> None:
+    def flush(self, producer: Producer) -> None:
         """Waits for all acknowledgements. An idempotent producer never gives up, so none may be missing."""
-        for producer in producers:
-            producer.flush(self.left_s())
+        producer.flush(self.left_s())
         silent = [write for write in self.writes if write.outcome is not Outcome.DONE]
         if silent:
             first = f"the first is {silent[0].value!r} in {silent[0].partition}"
@@ -115,25 +114,20 @@ class Writer(Client):
 
 
 class PlainWriter(Writer):
-    """Writes to random partitions of a topic, with an idempotent producer for each.
-
-    One for all would double records on any broker: if a batch is refused because the one before it was, librdkafka raises its
-    epoch for all partitions, and sends a batch of another one again whose acknowledgement was lost (its issue 4953).
-    """
+    """An idempotent producer that writes to random partitions of a topic."""
 
     def __init__(self, name: str, topic: str) -> None:
         super().__init__(name)
         self._topic = topic
 
     def work(self) -> None:
-        producers = [Producer({**PRODUCER, "message.timeout.ms": 86_400_000}) for _ in LEADERS]
+        producer = Producer({**PRODUCER, "message.timeout.ms": 86_400_000})
         for number in count():
             if self.finishing.wait(0.005):  # limits the load
                 break
-            partition = self.chance.randrange(len(LEADERS))
-            self.send(producers[partition], self._topic, partition, f"{self.name} {number}")
-            producers[partition].poll(0)
-        self.flush(*producers)
+            self.send(producer, self._topic, self.chance.randrange(len(LEADERS)), f"{self.name} {number}")
+            producer.poll(0)
+        self.flush(producer)
 
 
 class LastWriter(Writer):

@@ -12,7 +12,7 @@ use crate::client::{Connection, Lost};
 use crate::cluster::ClusterPlan;
 use crate::groups::text;
 use crate::producer::REQUEST_TIMEOUT;
-use crate::records::{self, Codec, RecordId};
+use crate::records::{self, Codec, RecordId, Sequence};
 use crate::replicas::{self, Batches, Partition};
 use crate::run::{Stage, set_up};
 use crate::scenario::{Bias, CleanerPlan, Scenario};
@@ -314,6 +314,35 @@ fn nothing_is_acknowledged_by_one_of_three() {
         }
         cluster.write(10).await;
         cluster.check_all().await;
+    });
+}
+
+#[test]
+fn a_leader_that_was_replaced_does_not_blame_a_producer_for_a_gap() {
+    with_cluster(async |cluster| {
+        let now_ms = cluster.world.client.wall_ms();
+        let batch = |number: u32| {
+            let sequence = Sequence { producer_id: 5, epoch: 0, base: number as i32 };
+            records::encode(0, RecordId { producer: 0, number }, &[100], false, now_ms, Codec::None, Some(sequence))
+        };
+        let is_refused = |answer: &Result<i64, String>, code: ErrorCode| {
+            answer.as_ref().is_err_and(|answer| answer.contains(&format!("error_code: {},", code.code())))
+        };
+        let old = cluster.leader().await;
+        cluster.until("write the first record", async |world| produce(world, old, batch(0)).await).await;
+        let servers = &cluster.world.servers;
+        for other in cluster.world.brokers().into_iter().filter(|other| *other != old) {
+            cluster.world.handle.partition(&servers[old].machine, &servers[other].machine);
+        }
+        let new = cluster.next_leader(old).await;
+        cluster.until("write the second record", async |world| produce(world, new, batch(1)).await).await;
+        let answer = produce(&cluster.world, old, batch(2)).await;
+        assert!(is_refused(&answer, ErrorCode::NotLeaderOrFollower), "{answer:?}");
+        let is_named = async |world: &World| {
+            let answer = produce(world, new, batch(7)).await;
+            if is_refused(&answer, ErrorCode::OutOfOrderSequenceNumber) { Ok(()) } else { Err(format!("{answer:?}")) }
+        };
+        cluster.until("a real gap is named", is_named).await;
     });
 }
 

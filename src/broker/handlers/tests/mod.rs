@@ -25,6 +25,7 @@ mod replicas;
 mod reports;
 mod rights;
 mod schemas;
+mod sequence_gaps;
 mod single_node;
 mod steering;
 mod topic_rights;
