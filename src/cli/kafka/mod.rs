@@ -61,8 +61,22 @@ type Tool = fn(&mut dyn Iterator<Item = OsString>) -> ExitCode;
 
 /// Finds a tool by the name of the program, which may be a path and may end with `.sh`.
 pub(super) fn tool(program: &Path) -> Option<Tool> {
+    #[cfg(feature = "uring")]
+    if name_of(program)? == "kafka-server-start" {
+        return Some(server_start::main);
+    }
+    tool_without_node(program)
+}
+
+fn name_of(program: &Path) -> Option<&str> {
     let name = program.file_name()?.to_str()?;
-    Some(match name.strip_suffix(".sh").unwrap_or(name) {
+    Some(name.strip_suffix(".sh").unwrap_or(name))
+}
+
+/// As [`tool`], without the one that runs a node. Unit tests call this one: with the other, their program would contain
+/// the whole broker a second time, for the real machine.
+fn tool_without_node(program: &Path) -> Option<Tool> {
+    Some(match name_of(program)? {
         "kafka-acls" => |args| run(args, acls::run),
         "kafka-broker-api-versions" => |args| run(args, broker_api_versions::run),
         "kafka-cluster" => |args| run(args, cluster::run),
@@ -84,8 +98,6 @@ pub(super) fn tool(program: &Path) -> Option<Tool> {
         "kafka-metadata-quorum" => |args| run(args, metadata_quorum::run),
         "kafka-producer-perf-test" => |args| run(args, producer_perf_test::run),
         "kafka-reassign-partitions" => |args| run(args, reassign_partitions::run),
-        #[cfg(feature = "uring")]
-        "kafka-server-start" => server_start::main,
         "kafka-server-stop" => |args| run(args, server_stop::run),
         "kafka-topics" => |args| run(args, topics::run),
         "kafka-transactions" => |args| run(args, transactions::run),
@@ -200,10 +212,10 @@ mod tests {
     #[test]
     fn tools_are_found_by_program_name() {
         for name in ["kafka-topics", "/usr/local/bin/kafka-topics.sh", "./kafka-get-offsets"] {
-            assert!(tool(Path::new(name)).is_some(), "{name}");
+            assert!(tool_without_node(Path::new(name)).is_some(), "{name}");
         }
         for name in ["coreline", "kafka-", "kafka-nothing.sh", ""] {
-            assert!(tool(Path::new(name)).is_none(), "{name}");
+            assert!(tool_without_node(Path::new(name)).is_none(), "{name}");
         }
     }
 
@@ -278,7 +290,8 @@ mod tests {
     #[test]
     fn the_tools_arguments_are_consistent() {
         for command in commands() {
-            assert!(tool(Path::new(command.get_name())).is_some(), "{}", command.get_name());
+            let name = command.get_name();
+            assert!(name == "kafka-server-start" || tool_without_node(Path::new(name)).is_some(), "{name}");
             command.debug_assert();
         }
     }
