@@ -160,7 +160,9 @@ impl Nemesis {
         if !self.world.servers[at].is_broker {
             return true;
         }
-        for _ in 0..100 {
+        // By the time, not by attempts: one may take seconds, and an earlier fault lasts meanwhile.
+        let until = self.world.handle.now().plus(ms(10_000));
+        while self.world.handle.now() < until {
             if replicas::others_will_have_all(&self.world, at).await {
                 return true;
             }

@@ -112,6 +112,11 @@ impl MeshHandler<BrokerMesh> for MeshRouter {
                     reply.send(Reply::Submitted(handlers.shard().controller.submit(*command).await));
                 }));
             }
+            Request::CallQuorum(call) => {
+                drop(self.runtime.spawn(TaskGroup::Requests, "quorum", async move {
+                    reply.send(Reply::Quorum(Box::new(handlers.shard().controller.call_quorum(*call).await)));
+                }));
+            }
             Request::LogSizes(ids) => {
                 drop(self.runtime.spawn(TaskGroup::Requests, "log sizes", async move {
                     reply.send(Reply::LogSizes(handlers.shard().log_sizes(ids).await));
