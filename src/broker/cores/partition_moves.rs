@@ -234,6 +234,10 @@ pub(in crate::broker) async fn carry_out<R: Runtime>(
         MoveStep::TakeOver(partition) => drop(store.load_end_offsets(partition).await),
         MoveStep::Open(partition) => {
             store.move_is_over(partition);
+            if !store.has(partition) && shard.image().partition(partition).is_some_and(|found| shard.owns(found)) {
+                // A node that stops publishes no more metadata, so requests still come here.
+                store.moves_away(partition);
+            }
             gate.open(partition);
         }
     }

@@ -181,8 +181,8 @@ impl<R: Runtime> LogStore<R> {
         self.cleaner.configure(options);
     }
 
-    /// Notes that other brokers go on with a partition whose replica here is about to be deleted. Requests that found
-    /// it here get `NOT_LEADER_OR_FOLLOWER`, and their clients look for the others.
+    /// Notes that other brokers go on with a partition whose replica here is about to be deleted, or another shard does.
+    /// Requests that found it here get `NOT_LEADER_OR_FOLLOWER`, and their clients look for the others.
     pub fn moves_away(&self, id: PartitionId) {
         self.replicas.moves_away(id, self.rt.now());
     }

@@ -1,8 +1,10 @@
 //! Partitions that the metadata give to another broker: this node has nothing of them, and says who has.
 
 use super::harness::*;
+use super::replicas::{LONG_MS, to_first, write};
 use crate::broker::Shard;
-use crate::broker::cores::partition_moves::run_move;
+use crate::broker::cores::messages::MoveStep;
+use crate::broker::cores::partition_moves::{carry_out, run_move};
 use crate::broker::handlers::move_partition;
 use crate::controller::{Command, Member, NamedAddress, NewTopic};
 use crate::error_code::ErrorCode;
@@ -10,6 +12,7 @@ use crate::ids::BrokerId;
 use crate::protocol::codec::text;
 use crate::protocol::move_partition::MovePartitionRequest;
 use coreline_io::sim::SimRuntime;
+use coreline_io::{TaskGroup, Tasks};
 use coreline_shards::ShardId;
 use kafka_protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
 use kafka_protocol::messages::list_partition_reassignments_request::ListPartitionReassignmentsTopics;
@@ -124,5 +127,25 @@ fn a_reassignment_is_listed_until_it_is_cancelled() {
         }
         let partition = node.image().topic("t").expect("created").partitions[0].clone();
         assert_eq!((partition.replicas, partition.leader), (vec![BrokerId(1)], BrokerId(1)));
+    });
+}
+
+/// When a node stops during a move, its shards do not get the metadata with the new owner.
+#[test]
+fn a_partition_that_was_handed_over_does_not_count_as_unknown() {
+    let node = Node::start(1, &[]);
+    node.world.block_on(async {
+        node.create("t", 1, &[]).await;
+        let mut client = node.connect().await;
+        let id = node.image().topic("t").expect("the topic exists").partition_id(0);
+        let shards: Vec<_> = node.handlers.borrow().iter().map(|handlers| Rc::clone(handlers.shard())).collect();
+        let owner = shards.into_iter().find(|shard| shard.store.has(id)).expect("a shard has the partition");
+        let moved = owner.runtime.clone().spawn(TaskGroup::Requests, "move", async move {
+            for step in [MoveStep::HandOver(id), MoveStep::Open(id)] {
+                assert!(carry_out(&owner, step, drop).await.is_ok());
+            }
+        });
+        moved.await;
+        assert_eq!(write(&mut client, &to_first(-1, LONG_MS, "v")).await, [ErrorCode::NotLeaderOrFollower.code()]);
     });
 }

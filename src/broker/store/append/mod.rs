@@ -29,7 +29,7 @@ impl<R: Runtime> LogStore<R> {
     /// Returns the error for a partition that this shard does not have.
     pub(super) fn unknown_partition(&self, id: PartitionId) -> AppendError {
         if self.replicas.has_moved_away(id) {
-            return AppendError::new(ErrorCode::NotLeaderOrFollower, format!("partition {id} is on other brokers"));
+            return AppendError::new(ErrorCode::NotLeaderOrFollower, format!("partition {id} has left this shard"));
         }
         AppendError::new(ErrorCode::UnknownTopicOrPartition, format!("partition {id} is not on this shard"))
     }
