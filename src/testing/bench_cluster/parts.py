@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable, Iterator
 
 from acknowledgements import History, Span, p99_ms, seconds_of, seconds_until_all_write
-from clusters import NODES, PATIENCE_S, Cluster, eventually
+from clusters import NODES, Cluster, eventually
 from loads import LARGE, LARGE_BYTES, ONE, SMALL, TWELVE, Load, Rates, at_full_speed, at_rate, prepare, probe
 from options import Options
 from report import Values
@@ -131,7 +131,7 @@ def come_back(cluster: Cluster, options: Options, rates: Rates) -> Figures:
     time.sleep(max(stopped + options.away - time.monotonic(), 0))
     started = time.monotonic()
     cluster.start_node(away)
-    eventually("the node has caught up", lambda: cluster.in_sync(topic) == set(NODES), PATIENCE_S + options.away)
+    eventually("the node has caught up", lambda: cluster.in_sync(topic) == set(NODES))
     caught_up = time.monotonic()
     for writer in writers:
         writer.finish()

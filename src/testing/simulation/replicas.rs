@@ -67,9 +67,9 @@ pub(crate) async fn partitions(world: &World, connection: &Connection) -> Result
     Ok(all)
 }
 
-/// Returns true if each partition has an in-sync replica on another server than this one.
+/// Returns true if each partition with several replicas has one in sync on another server than this one.
 pub(crate) async fn others_have_all(world: &World, server: ServerNumber) -> bool {
-    others_tell(world, server, |partition| partition.is_in_sync_beside(server)).await
+    others_tell(world, server, |partition| partition.replicas.len() == 1 || partition.is_in_sync_beside(server)).await
 }
 
 /// As [`others_have_all`], but false while a topic has only one replica: it may get a partition on this server at any

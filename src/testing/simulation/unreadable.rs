@@ -19,9 +19,7 @@ pub(crate) async fn run(world: &Rc<World>, hosts: &mut Hosts) {
     let Some((at, partition)) = choose(world, &rng) else { return };
     // With fewer in-sync replicas than two, nothing is acknowledged then: so others have all records from now on.
     let has_replicas = world.scenario.replication().is_some_and(|r| r.factor > 1 && r.min_in_sync > 1);
-    // Topics that a single node has created by itself keep their one replica.
-    let has_grown = world.scenario.cluster.as_ref().is_some_and(|plan| plan.beginning == Beginning::Grown);
-    let is_replaced = has_replicas && !has_grown;
+    let is_replaced = has_replicas && !may_have_one_replica(world, &partition);
     if is_replaced {
         let others_have_all = async || match replicas::others_have_all(world, at).await {
             true => Ok(()),
@@ -61,6 +59,13 @@ pub(crate) async fn run(world: &Rc<World>, hosts: &mut Hosts) {
     node.repair_files();
     hosts.pass(ms(20)).await;
     hosts.all[at].may_exit_with.clear();
+}
+
+/// Returns true for the partitions of a topic that a node may have created by itself before others joined it.
+fn may_have_one_replica(world: &World, partition: &str) -> bool {
+    let has_grown = world.scenario.cluster.as_ref().is_some_and(|plan| plan.beginning == Beginning::Grown);
+    let topic = partition.rsplit_once('-').map(|(topic, _)| topic);
+    has_grown && world.scenario.topics.iter().any(|plan| plan.auto && Some(plan.name.as_str()) == topic)
 }
 
 /// Returns a server, and the name of a partition that has a segment there and is not deleted later.
