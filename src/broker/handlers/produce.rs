@@ -494,12 +494,10 @@ async fn respond<R: Runtime>(
         }
     }
     let timeline = slowest;
-    if outcomes.iter().flat_map(|topic| &topic.partitions).any(|outcome| outcome.error.is_error()) {
+    if errors_of(&outcomes).next().is_some() {
         // In a box: otherwise the future of each request would have room for it.
         Box::pin(gaps.excuse(&shard, &mut outcomes)).await;
-    }
-    for outcome in outcomes.iter().flat_map(|topic| &topic.partitions).filter(|outcome| outcome.error.is_error()) {
-        shard.meters.count_error(ApiKey::Produce, outcome.error);
+        errors_of(&outcomes).for_each(|code| shard.meters.count_error(ApiKey::Produce, code));
     }
     if acks != 0 {
         let leaders = tell_producer(&shard, listener, request.header.api_version, &mut outcomes);
@@ -514,6 +512,10 @@ async fn respond<R: Runtime>(
             Err(Close(format!("acks=0 and {} for {name}-{}", p.error, p.index)))
         }
     }
+}
+
+fn errors_of(topics: &[TopicOutcome]) -> impl Iterator<Item = ErrorCode> {
+    topics.iter().flat_map(|topic| &topic.partitions).map(|outcome| outcome.error).filter(|code| code.is_error())
 }
 
 /// Adds the stages of an append to a request's timeline. `received` is when the reply arrived, if from another shard.

@@ -3,7 +3,7 @@
 //! | why the numbers have a gap | the producer is told | what librdkafka does with the error that Kafka gives |
 //! | --- | --- | --- |
 //! | the batch before was refused, for example just before this broker began to lead | the error of that batch | It takes a new epoch and sends everything again that is not acknowledged: what had arrived is stored twice |
-//! | this broker does not know yet that another one leads, and has the batches in between | `NOT_LEADER_OR_FOLLOWER` | It ends with a fatal error |
+//! | the batches in between went to a new leader, of which this broker does not know yet | `NOT_LEADER_OR_FOLLOWER` | It ends with a fatal error |
 
 use crate::broker::Shard;
 use crate::broker::net::Session;
