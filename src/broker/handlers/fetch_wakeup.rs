@@ -52,7 +52,8 @@ pub(super) struct Watches {
     /// Holds exactly the partitions of the watches in `watched`.
     by_partition: RefCell<IdMap<Vec<Watching>>>,
     watched: RefCell<HashMap<Key, Vec<PartitionId>>>,
-    waiting: RefCell<HashMap<u64, Rc<Waiter>>>,
+    /// Ordered, so that a stop ends the waits in the same order each time: simulations must be reproducible.
+    waiting: RefCell<BTreeMap<u64, Rc<Waiter>>>,
     /// Sends an event without waiting.
     post: Box<dyn Fn(ShardId, Event)>,
     /// Returns the current end offsets of a partition if it is loaded, and [`BEYOND_ALL`] if it is not on this shard.

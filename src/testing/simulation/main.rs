@@ -108,9 +108,9 @@ fn text(panic: &(dyn std::any::Any + Send)) -> String {
 #[test]
 fn the_same_seed_gives_the_same_run() {
     let run = |number| seed(number, false).expect("passes");
-    // The last seed runs four times: when its node stops, two group members wait for another shard, and their answers must
-    // come in the same order each time.
-    for (number, again) in [(1, 1), (7, 1), (2000, 3)] {
+    // When the nodes of the last two seeds stop, several group members wait for another shard, or several fetches for
+    // records. Their answers must come in the same order each time.
+    for (number, again) in [(1, 1), (7, 1), (2000, 3), (970_916_000, 3)] {
         let first = run(number);
         for _ in 0..again {
             assert_eq!(first, run(number), "seed {number}");
