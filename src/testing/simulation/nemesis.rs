@@ -312,7 +312,8 @@ impl Nemesis {
 
     async fn has_room(&mut self, at: ServerNumber) {
         self.host(at).node().set_disk_capacity(None);
-        self.hosts.pass(ms(1)).await;
+        // A start that has just failed takes a moment to end.
+        self.hosts.pass(ms(if self.host(at).is_ready() { 1 } else { 20 })).await;
         self.hosts.all[at].check_exit();
         self.hosts.all[at].may_exit_with.clear();
     }
