@@ -352,7 +352,7 @@ impl Oracle {
         if start < floor || (start > log.start.1 && !log.cleanup.moves_start()) {
             return Err(format!("{}: begins at {start}, expected {floor}..={}", log.name, log.start.1));
         }
-        let last_of_keys = if log.cleanup.compacted { Some(log.last_of_keys()) } else { None };
+        let last_of_keys = if log.cleanup.compacted { Some(log.last_of_keys(start)) } else { None };
         for offset in log.start.1..start {
             // Other records may have been removed by compaction before.
             if last_of_keys.as_ref().is_some_and(|last| !last.contains(&offset)) {
@@ -484,10 +484,18 @@ impl Log {
         known.skip_while(|(offset, _)| *offset < self.start.1)
     }
 
-    /// Returns the offsets of the last known record of each key, without tombstones, which may be removed.
-    fn last_of_keys(&self) -> BTreeSet<i64> {
+    /// Returns the offsets of the records that compaction must keep, in a log that reaches at least to `end`: the last one of
+    /// each key, unless it is a tombstone, or a later offset may have a record of that key that nobody has seen.
+    fn last_of_keys(&self, end: i64) -> BTreeSet<i64> {
         let last: BTreeMap<u32, (i64, RecordId)> = self.known().map(|(at, id)| (key(id), (at, id))).collect();
-        last.into_values().filter(|(_, id)| !is_tombstone(*id)).map(|(at, _)| at).collect()
+        let is_unseen = |at: &i64| self.records.get(*at as usize).is_none_or(Option::is_none);
+        let last_unseen = (0..end.max(self.records.len() as i64)).rfind(is_unseen);
+        let open_keys: BTreeSet<u32> = self.open().into_iter().map(key).collect();
+        let may_be_replaced = |at: i64, id: RecordId| last_unseen > Some(at) && open_keys.contains(&key(id));
+        last.into_values()
+            .filter(|(at, id)| !is_tombstone(*id) && !may_be_replaced(*at, *id))
+            .map(|(at, _)| at)
+            .collect()
     }
 
     /// Records that were sent more often than they were seen, so that there may be further copies in the log.
@@ -672,5 +680,22 @@ mod tests {
         assert_eq!(oracle.deleted_to(0), 2);
         assert_eq!(oracle.read(0, 2, 0, 3, &[batch(2, &[id(1, 4)])]), Ok(3));
         oracle.finish(0, 3).expect("records before the start do not matter");
+    }
+
+    #[test]
+    fn retention_may_pass_a_new_record_only_if_compaction_may_have_removed_it() {
+        let first = id(1, 0);
+        let same_key = (1..).map(|number| id(1, number)).find(|other| key(*other) == key(first)).expect("one");
+        let begins_at = |start: i64, last_sent: RecordId| {
+            let mut oracle = oracle();
+            oracle.logs[0].cleanup = Cleanup { compacted: true, retention_ms: Some(100), retention_bytes: None };
+            oracle.logs[0].sent.clear();
+            oracle.sending(0, first, &vec![0; last_sent.number as usize + 1], true);
+            oracle.read(0, 0, 0, 9, &[batch(0, &[first])]).expect("the only record that was seen");
+            oracle.start_seen(0, 0, start, 0)
+        };
+        begins_at(9, same_key).expect("a record that nobody has seen may have replaced it");
+        assert!(begins_at(9, first).is_err(), "no other record of its key was sent");
+        assert!(begins_at(1, same_key).is_err(), "the log has no offset for another record");
     }
 }
