@@ -51,7 +51,7 @@ struct Process {
 /// The machine of a server.
 pub(crate) struct Host {
     world: Rc<World>,
-    server: ServerNumber,
+    pub(crate) server: ServerNumber,
     process: Option<Process>,
     /// Reasons for which the current faults may end the process.
     pub(crate) may_exit_with: Vec<ExitReason>,
@@ -262,8 +262,17 @@ impl Host {
         }
     }
 
-    /// Replaces the data directory by a newly formatted one. No process may run.
-    fn format(&self, files: Vec<NewFile>) {
+    /// Returns a copy of the data directory.
+    pub(crate) fn copy_directory(&self) -> Vec<NewFile> {
+        let copy = |(path, _): (PathBuf, u64)| {
+            let name = path.strip_prefix(DATA_DIR).ok()?.to_str()?.to_owned();
+            Some((name, self.node().file_contents(&path)?.into()))
+        };
+        self.node().files().into_iter().filter_map(copy).collect()
+    }
+
+    /// Replaces the data directory by a newly formatted one, or by a copy. No process may run.
+    pub(crate) fn replace_directory(&self, files: Vec<NewFile>) {
         assert!(self.process.is_none(), "a running server has its directory locked");
         self.node().remove_path(DATA_DIR);
         for (path, contents) in files {
@@ -301,7 +310,7 @@ impl Host {
     pub(crate) fn lose_disk(&mut self, rng: &SimRng, down: Duration) {
         let cluster_id = self.cluster_id();
         self.crash_for(false, down);
-        self.format(later_directory(self.server, &cluster_id, rng));
+        self.replace_directory(later_directory(self.server, &cluster_id, rng));
     }
 }
 
@@ -321,7 +330,7 @@ impl Hosts {
                     host.is_alone = host.server == 0;
                     host.starts_at = if host.is_alone { host.starts_at } else { NEVER };
                 } else {
-                    host.format(cluster.first_directory(host.server));
+                    host.replace_directory(cluster.first_directory(host.server));
                 }
             }
         }
@@ -347,7 +356,7 @@ impl Hosts {
         first.is_alone = false;
         first.start_after(Duration::from_micros(rng.below(500_000)));
         for host in others {
-            host.format(later_directory(host.server, &cluster_id, rng));
+            host.replace_directory(later_directory(host.server, &cluster_id, rng));
             host.start_after(Duration::from_micros(rng.below(2_000_000)));
         }
     }
@@ -384,7 +393,8 @@ impl Hosts {
         self.wait_for(|_| true).await;
     }
 
-    async fn wait_for(&mut self, wanted: impl Fn(&Host) -> bool) {
+    /// Waits until the servers that are `wanted` serve requests.
+    pub(crate) async fn wait_for(&mut self, wanted: impl Fn(&Host) -> bool) {
         let begun = self.world.handle.now();
         let start_max = if self.world.is_cluster() { CLUSTER_START_MAX } else { START_MAX };
         loop {

@@ -189,6 +189,19 @@ impl ClusterPlan {
         }
     }
 
+    /// Three brokers, and a fourth server as the only controller: elections go on whichever brokers fail. A follower is late
+    /// long before the session of a broker ends.
+    pub(crate) fn of_three_with_a_controller(rng: &SimRng) -> Self {
+        let three = Self::of_three(rng);
+        let server = |role| ServerPlan { role, shards: 1, directory: random_id(rng) };
+        Self {
+            servers: [Role::Broker, Role::Broker, Role::Broker, Role::Controller].map(server).into(),
+            session_ms: 9000,
+            replication: three.replication.map(|replication| Replication { lag_ms: 1000, ..replication }),
+            ..three
+        }
+    }
+
     /// Gives partitions several replicas, if there are several brokers.
     fn replicate(&mut self, rng: &SimRng) {
         let brokers = self.servers.iter().filter(|server| server.role.is_broker()).count();

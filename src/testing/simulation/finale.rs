@@ -94,7 +94,7 @@ pub(crate) async fn play_last(world: &Rc<World>, hosts: &mut Hosts) {
 
 #[test]
 fn few_seeds_have_a_finale() {
-    for scenario in [Scenario::new(&SimRng::new(1), None), crate::failover::scenario()] {
+    for scenario in [Scenario::new(&SimRng::new(1), None), crate::small_cluster::scenario()] {
         let chosen: Vec<Finale> = (0..2000).filter_map(|seed| Finale::choose(seed, &scenario, None)).collect();
         assert!((400..600).contains(&chosen.len()), "{} of 2000", chosen.len());
         assert!(CHOSEN.iter().all(|finale| chosen.contains(finale) == finale.fits(&scenario)));

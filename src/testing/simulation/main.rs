@@ -8,7 +8,7 @@
 //! | file | content |
 //! | --- | --- |
 //! | `scenario`, `cluster` | the choices of a seed: servers, topics, clients, settings, faults |
-//! | `failover` | replication without seeds: one small test for each step |
+//! | `failover`, `lost_writes`, `small_cluster` | replication without seeds: a test for each step, and for rare ways to lose records |
 //! | `rights` | ACLs that change while clients work and servers fail |
 //! | `oracle`, `topics`, `epochs`, `cleanup` | checks answers about topics and records; pure |
 //! | `group_oracle` | checks answers about consumer groups; pure |
@@ -43,6 +43,7 @@ mod half_sent;
 mod handovers;
 mod kills;
 mod links;
+mod lost_writes;
 mod mover;
 mod nemesis;
 mod oracle;
@@ -55,6 +56,7 @@ mod rights;
 mod run;
 mod scenario;
 mod shrinking;
+mod small_cluster;
 mod topics;
 mod transaction_oracle;
 mod transactions;

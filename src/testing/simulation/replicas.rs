@@ -23,6 +23,10 @@ use uuid::Uuid;
 const WHO: &str = "replicas";
 /// From this version on, Fetch names topics by their ids.
 const BY_ID: i16 = 13;
+/// The replica id of a consumer: only leaders answer it.
+pub(crate) const CONSUMER: BrokerId = BrokerId(-1);
+/// The replica id of a tool that compares replicas.
+const TOOL: BrokerId = BrokerId(-2);
 
 /// A partition, as a server tells it.
 #[derive(Clone, Debug)]
@@ -239,15 +243,24 @@ pub(crate) fn none_is_damaged(world: &World) {
     }
 }
 
-/// Asks a replica for its first offset, or for its end.
+/// Asks any replica for its first offset, or for its end.
 pub(crate) async fn offset(connection: &Connection, partition: &Partition, time: i64) -> Result<i64, Lost> {
+    offset_for(TOOL, connection, partition, time).await
+}
+
+/// Asks for an offset with this replica id in the request.
+pub(crate) async fn offset_for(
+    asker: BrokerId,
+    connection: &Connection,
+    partition: &Partition,
+    time: i64,
+) -> Result<i64, Lost> {
     let wanted = ListOffsetsPartition::default()
         .with_partition_index(partition.index)
         .with_timestamp(time)
         .with_current_leader_epoch(-1);
     let topic = ListOffsetsTopic::default().with_name(partition.topic.clone()).with_partitions(vec![wanted]);
-    // As a tool that compares replicas.
-    let request = ListOffsetsRequest::default().with_replica_id(BrokerId(-2)).with_topics(vec![topic]);
+    let request = ListOffsetsRequest::default().with_replica_id(asker).with_topics(vec![topic]);
     let answer = connection.call(7, &request, REQUEST_TIMEOUT).await?;
     let found = answer.topics.first().and_then(|topic| topic.partitions.first()).ok_or(Lost)?;
     if found.error_code == 0 { Ok(found.offset) } else { Err(Lost) }

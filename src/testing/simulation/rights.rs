@@ -4,12 +4,12 @@
 use crate::broker::Hosts;
 use crate::client::{Connection, Lost};
 use crate::cluster::ClusterPlan;
-use crate::failover;
 use crate::groups::text;
 use crate::producer::REQUEST_TIMEOUT;
 use crate::records::{self, Codec, RecordId};
 use crate::run::{Stage, set_up};
 use crate::scenario::Scenario;
+use crate::small_cluster;
 use crate::topics::ServerNumber;
 use crate::world::{World, fail, server_name};
 use coreline::error_code::ErrorCode;
@@ -228,7 +228,7 @@ async fn change_rights(world: &Rc<World>, hosts: &mut Hosts, rng: &SimRng) {
 fn what_was_taken_away_is_refused_by_every_server() {
     for seed in 0..4 {
         let plan = ClusterPlan { has_users: true, ..ClusterPlan::of_three(&SimRng::new(seed)) };
-        let scenario = Scenario { cluster: Some(plan), ..failover::scenario() };
+        let scenario = Scenario { cluster: Some(plan), ..small_cluster::scenario() };
         let Stage { sim, world, client: _ } = set_up(seed, scenario, std::env::var_os("CORELINE_LOG").is_some());
         let (mut hosts, rng) = (Hosts::new(&world), sim.rng());
         sim.block_on(async {

@@ -280,7 +280,8 @@ async fn finish(world: &Rc<World>, nemesis: &mut Nemesis) {
     }
 }
 
-async fn within<T>(handle: &SimHandle, time: Duration, future: impl Future<Output = T>) -> Option<T> {
+/// Returns `None` if the future takes longer than `time`.
+pub(crate) async fn within<T>(handle: &SimHandle, time: Duration, future: impl Future<Output = T>) -> Option<T> {
     use futures_util::future::{Either, select};
     match select(std::pin::pin!(future), std::pin::pin!(handle.sleep(time))).await {
         Either::Left((value, _)) => Some(value),
