@@ -297,6 +297,11 @@ impl Coordinator {
         let answer = |outcome| Verdict::Answer(Response::EndTxn(outcome));
         let Some(entry) = self.entries.get_mut(id) else { return answer(Err(ErrorCode::InvalidProducerIdMapping)) };
         let ending = if v2 { entry.txn.check_end_v2(producer, commit) } else { entry.txn.check_end(producer, commit) };
+        if matches!(ending, Ok(EndCheck::Done) | Err(ErrorCode::InvalidTxnState)) {
+            // Another coordinator may have taken over and begun the next transaction: then these answers are about the
+            // previous one. They wait for this record, which a coordinator that was replaced cannot commit.
+            write(id, &entry.txn, effects);
+        }
         match ending {
             Err(code) => answer(Err(code)),
             Ok(EndCheck::Done) => answer(Ok(entry.txn.producer)),

@@ -9,6 +9,7 @@
 //! | --- | --- |
 //! | `scenario`, `cluster` | the choices of a seed: servers, topics, clients, settings, faults |
 //! | `failover`, `lost_writes`, `small_cluster` | replication without seeds: a test for each step, and for rare ways to lose records |
+//! | `replaced_coordinator` | what a coordinator of transactions answers that does not know of its successor |
 //! | `rights` | ACLs that change while clients work and servers fail |
 //! | `oracle`, `topics`, `epochs`, `cleanup` | checks answers about topics and records; pure |
 //! | `group_oracle` | checks answers about consumer groups; pure |
@@ -50,6 +51,7 @@ mod oracle;
 mod probe;
 mod producer;
 mod records;
+mod replaced_coordinator;
 mod replicas;
 mod retention;
 mod rights;

@@ -22,7 +22,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-const TOPIC: &str = "t";
+pub(crate) const TOPIC: &str = "t";
 /// The value of `acks` that means all in-sync replicas.
 pub(crate) const ALL: i16 = -1;
 /// How long the cluster may take for anything, in virtual time.
@@ -290,7 +290,7 @@ impl Cluster {
     }
 }
 
-fn lost(_: Lost) -> String {
+pub(crate) fn lost(_: Lost) -> String {
     "no answer".to_owned()
 }
 
