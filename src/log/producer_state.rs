@@ -145,6 +145,21 @@ impl ProducerStates {
         self.open.iter().map(|(first, id)| (*first, *id))
     }
 
+    /// Returns what a log that begins at `start` cannot learn from its own batches. With these applied, the result
+    /// is this state again.
+    #[must_use]
+    pub fn before(mut self, start: Offset) -> Self {
+        self.producers.retain(|_, producer| {
+            // It is known only by a marker, and nothing says where that was.
+            let has_no_batches = producer.batches.is_empty();
+            producer.batches.retain(|batch| batch.last_offset < start);
+            producer.current_txn_first_offset.take_if(|first| *first >= start);
+            has_no_batches || !producer.batches.is_empty() || producer.current_txn_first_offset.is_some()
+        });
+        self.open.retain(|first, _| *first < start);
+        Self { producers: self.producers, open: self.open, ..Self::default() }
+    }
+
     /// Applies an appended or replayed batch, whose offsets are assigned. Returns how to revert it.
     pub fn update(&mut self, batch: &RecordBatchHeader) -> Option<Undo> {
         if !batch.is_idempotent() || batch.is_control() {
@@ -491,6 +506,24 @@ mod tests {
             let read = ProducerStates::decode_snapshot(&states.encode_snapshot()).expect("whole");
             prop_assert_eq!(read.open_transactions().collect::<Vec<_>>(), states.open_transactions().collect::<Vec<_>>());
             prop_assert_eq!(read.first_unstable(), states.first_unstable());
+        }
+
+        #[test]
+        fn a_log_that_begins_later_gets_the_same_state(
+            steps in proptest::collection::vec((0i64..4, 0u8..4, Just(0)), 1..60),
+            start: prop::sample::Index,
+        ) {
+            let batches: Vec<_> = steps.iter().zip(0..).map(|(step, offset)| one_batch(step, offset)).collect();
+            let start = start.index(batches.len() + 1);
+            let mut whole = ProducerStates::default();
+            batches.iter().for_each(|(header, bytes)| drop(whole.note(header, bytes)));
+            let mut later = whole.clone().before(Offset(start as i64));
+            batches[start..].iter().for_each(|(header, bytes)| drop(later.note(header, bytes)));
+            let checked = |states: &ProducerStates| -> Vec<_> {
+                states.iter().map(|(id, p)| (id, p.epoch, p.batches.clone(), p.current_txn_first_offset)).collect()
+            };
+            prop_assert_eq!(checked(&later), checked(&whole));
+            prop_assert_eq!(&later.open, &whole.open);
         }
 
         #[test]

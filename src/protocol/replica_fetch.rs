@@ -17,12 +17,18 @@
 //!
 //! A follower may have two sessions with a core of a leader. One is for partitions near the end of the leader's log,
 //! and says so by `lag bytes max`. The other one is for those that are far behind.
+//!
+//! A log that begins after offset 0 lacks the producers of the deleted batches, and says so by [`LACKS_PRODUCERS`]. If the
+//! leader knows any, it answers with `UNKNOWN_PRODUCER_ID`, and with a snapshot of them instead of records.
 
 use super::frame::{Request, ResponseFrame, begin_response, finish_response, insert_records};
 use super::own_api_codec::{encoded_as_fields, own_api};
 use crate::error_code::ErrorCode;
 use bytes::{BufMut, Bytes};
 use uuid::Uuid;
+
+/// The last epoch of an empty log that asks for the producers. Leaders that cannot tell them take it for -1.
+pub const LACKS_PRODUCERS: i32 = -2;
 
 /// Asks for new records.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -61,7 +67,7 @@ pub struct Position {
     pub leader_epoch: i32,
     /// The end of what is committed on the follower's disk.
     pub end: i64,
-    /// The leader epoch of the last record before it; -1 if there is none.
+    /// The leader epoch of the last record before it; -1 or [`LACKS_PRODUCERS`] if there is none.
     pub last_epoch: i32,
     /// The log start offset of the follower.
     pub log_start: i64,

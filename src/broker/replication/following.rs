@@ -11,7 +11,9 @@ use crate::broker::store::{AppendError, Diverged};
 use crate::error_code::ErrorCode;
 use crate::ids::{LeaderEpoch, Offset, PartitionId, PartitionIndex, TopicId};
 use crate::log::batch;
-use crate::protocol::replica_fetch::{Position, ReplicaFetchRequest, ReplicaFetchResponse, ReplicaNews};
+use crate::protocol::replica_fetch::{
+    LACKS_PRODUCERS, Position, ReplicaFetchRequest, ReplicaFetchResponse, ReplicaNews,
+};
 use crate::replication::catching_up::{CatchingUp, lag_bytes_max};
 use crate::replication::following::{Changes, Following, LogEnd};
 use coreline_io::Runtime;
@@ -276,7 +278,10 @@ impl<R: Runtime> Replication<R> {
             index: id.index.0,
             leader_epoch: end.leader_epoch.0,
             end: end.end,
-            last_epoch: end.last_epoch.0,
+            last_epoch: match end.last_epoch.0 {
+                ..0 if self.shard.store.lacks_producers(id) => LACKS_PRODUCERS,
+                epoch => epoch,
+            },
             log_start: self.shard.store.end_offsets(id).map_or(-1, |ends| ends.log_start.0),
         };
         let request = ReplicaFetchRequest {
@@ -435,6 +440,8 @@ impl<R: Runtime> Replication<R> {
             store.truncate_to(id, epoch, diverged).await.map(drop)
         } else if news.error_code == ErrorCode::OffsetOutOfRange.code() && news.log_start >= 0 {
             store.follow_log_start(id, epoch, Offset(news.log_start)).await
+        } else if news.error_code == ErrorCode::UnknownProducerId.code() {
+            store.take_over_producers(id, epoch, Offset(news.log_start), news.records).await
         } else {
             self.shard.runtime.sleep(pause_after(news.error_code)).await;
             Ok(())

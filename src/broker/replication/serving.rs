@@ -4,7 +4,7 @@ use super::Replication;
 use crate::broker::store::{Isolation, ReadRequest};
 use crate::error_code::ErrorCode;
 use crate::ids::{BrokerId, LeaderEpoch, Offset, PartitionId, PartitionIndex, TopicId};
-use crate::protocol::replica_fetch::{Position as ToldPosition, ReplicaFetchRequest, ReplicaNews};
+use crate::protocol::replica_fetch::{LACKS_PRODUCERS, Position as ToldPosition, ReplicaFetchRequest, ReplicaNews};
 use crate::replication::session::{FetchSession, Position, SentOffsets};
 use bytes::Bytes;
 use coreline_io::sync::Notify;
@@ -123,9 +123,13 @@ impl<R: Runtime> Replication<R> {
         // Logs that are not loaded yet load together.
         request.positions.iter().for_each(|told| self.shard.store.start_load(id((told.topic, told.index))));
         let loaded_until = runtime.now().plus(LOADED_WITHIN);
-        let mut news = Vec::new();
+        let (mut news, mut snapshot_bytes) = (Vec::new(), 0);
         for position in request.positions {
-            news.extend(self.take_position(serving, position, loaded_until).await);
+            let has_room = snapshot_bytes <= limits.max_bytes;
+            if let Some(found) = self.take_position(serving, position, loaded_until, has_room).await {
+                snapshot_bytes += found.1.iter().map(Bytes::len).sum::<usize>();
+                news.push(found);
+            }
             runtime.yield_if_due().await;
         }
         loop {
@@ -150,7 +154,14 @@ impl<R: Runtime> Replication<R> {
     }
 
     /// Notes the position of a follower in one partition. Returns news if it cannot go on from there.
-    async fn take_position(&self, serving: &Rc<Serving>, told: ToldPosition, loaded_until: Monotonic) -> Option<News> {
+    /// `has_room`: the answer may have another snapshot of producers.
+    async fn take_position(
+        &self,
+        serving: &Rc<Serving>,
+        told: ToldPosition,
+        loaded_until: Monotonic,
+        has_room: bool,
+    ) -> Option<News> {
         let id = PartitionId { topic: TopicId(told.topic), index: PartitionIndex(told.index) };
         let position = Position { leader_epoch: LeaderEpoch(told.leader_epoch), end: told.end };
         let store = &self.shard.store;
@@ -164,7 +175,7 @@ impl<R: Runtime> Replication<R> {
             .map(|led| led.leading.may_lead(serving.follower.0));
         let found = if let Some(may_lead) = may_lead {
             serving.session.borrow_mut().put(id, position);
-            let (epoch, end) = (position.leader_epoch, (Offset(told.end), LeaderEpoch(told.last_epoch)));
+            let (epoch, end) = (position.leader_epoch, (Offset(told.end), LeaderEpoch(told.last_epoch.max(-1))));
             match self.loaded(id, loaded_until).await {
                 Ok(()) => store.find_divergence(id, epoch, end, may_lead).await.map_err(|error| error.code),
                 Err(code) => Err(code),
@@ -173,7 +184,19 @@ impl<R: Runtime> Replication<R> {
             // This broker may not know yet that it leads, or the follower that another one does.
             Err(ErrorCode::NotLeaderOrFollower)
         };
+        let asks_for_producers = told.last_epoch == LACKS_PRODUCERS && found == Ok(None);
+        // Until the follower has them, its position does not count: it must not get in sync.
+        if asks_for_producers
+            && has_room
+            && let Some(snapshot) = store.producers_before(id, Offset(told.end))
+        {
+            (news.error_code, news.log_start) = (ErrorCode::UnknownProducerId.code(), told.end);
+            serving.session.borrow_mut().answered(id, SentOffsets::default());
+            return Some((news, vec![snapshot]));
+        }
         match found {
+            // The follower asks again.
+            Ok(None) if asks_for_producers && !has_room => news.error_code = ErrorCode::LeaderNotAvailable.code(),
             Ok(None) => {
                 let own = store.end_offsets(id)?;
                 if told.log_start < own.log_start.0 {

@@ -3,9 +3,12 @@
 
 use crate::cluster::ClusterPlan;
 use crate::nemesis::ms;
+use crate::records::{self, Codec, RecordId, Sequence};
 use crate::scenario::Scenario;
-use crate::small_cluster::{ALL, Cluster, scenario, with_cluster_of};
+use crate::small_cluster::{ALL, Cluster, produce, scenario, with_cluster_of};
 use crate::topics::ServerNumber;
+use coreline::error_code::ErrorCode;
+use coreline_io::Clock;
 use coreline_io::sim::SimRng;
 
 /// The server that is the controller, and no broker.
@@ -24,8 +27,8 @@ fn loses_nothing_in(scenario: Scenario, test: impl AsyncFnOnce(&mut Cluster, Ord
     let plan = ClusterPlan::of_three_with_a_controller(&SimRng::new(1));
     with_cluster_of(Scenario { cluster: Some(plan), ..scenario }, &[], async |cluster| {
         cluster.write(5).await;
-        // Followers learn the high watermark.
-        cluster.hosts.pass(ms(1000)).await;
+        // A follower shows records only once it has learnt the high watermark.
+        cluster.check_all().await;
         let partition = cluster.all_in_sync().await;
         let order = Order::try_from(partition.replicas).expect("three replicas");
         assert_eq!(partition.leader, Some(order[0]));
@@ -41,12 +44,10 @@ fn loses_nothing_in(scenario: Scenario, test: impl AsyncFnOnce(&mut Cluster, Ord
     });
 }
 
-/// Kills a follower, and waits until it has left the in-sync replicas.
+/// Kills a follower, and waits until all brokers know that it has left the in-sync replicas.
 async fn leave(cluster: &mut Cluster, follower: ServerNumber) {
     cluster.kill(&[follower]);
-    cluster.partition("a follower leaves", |partition| !partition.in_sync.contains(&follower)).await;
-    // All brokers learn of it.
-    cluster.hosts.pass(ms(100)).await;
+    cluster.all_tell("a follower leaves", |partition| !partition.in_sync.contains(&follower)).await;
 }
 
 /// Starts a follower, and waits until the first broker knows that it is in sync.
@@ -55,11 +56,11 @@ async fn join(cluster: &mut Cluster, follower: ServerNumber) {
     cluster.partition("a follower joins", |partition| partition.in_sync.contains(&follower)).await;
 }
 
-/// Starts a broker, and waits until it serves clients and all know that.
-async fn come_back(cluster: &mut Cluster, broker: ServerNumber) {
+/// Starts a broker, and waits until it serves clients and `other` knows that.
+async fn come_back(cluster: &mut Cluster, broker: ServerNumber, other: ServerNumber) {
     cluster.start(&[broker]);
     cluster.hosts.wait_for(|host| host.server == broker).await;
-    cluster.hosts.pass(ms(50)).await;
+    cluster.knows(other, broker).await;
 }
 
 #[test]
@@ -80,7 +81,7 @@ fn the_last_replica_in_sync_loses_its_disk() {
         leave(cluster, next).await;
         assert!(!cluster.try_write(leader, ALL).await, "one replica is less than min.insync.replicas");
         assert!(cluster.try_write(leader, 1).await);
-        assert_eq!(cluster.latest(leader).await, Some(cluster.end()), "consumers see a record that only one disk has");
+        assert_eq!(cluster.latest(leader).await, Ok(cluster.end()), "consumers see a record that only one disk has");
         cluster.hosts.all[leader].lose_disk(&cluster.rng, ms(100));
     });
 }
@@ -93,8 +94,12 @@ fn a_new_leader_does_not_know_the_high_watermark() {
         cluster.write(1).await;
         cluster.kill(&[leader]);
         assert_eq!(cluster.next_leader(leader).await, next);
-        cluster.hosts.pass(ms(100)).await;
-        assert_eq!(cluster.latest(next).await, None, "the end is {}", cluster.end());
+        assert_eq!(
+            cluster.latest(next).await,
+            Err(Some(ErrorCode::OffsetNotAvailable)),
+            "the end is {}",
+            cluster.end()
+        );
     });
 }
 
@@ -141,12 +146,12 @@ fn a_replica_loses_its_disk_while_the_request_to_add_it_is_on_its_way() {
         leave(cluster, last).await;
         // The leader learns that the broker is back before it hears from it.
         cluster.delay(leader, last, ms(200));
-        come_back(cluster, last).await;
+        come_back(cluster, last, leader).await;
         cluster.world.handle.partition_one_way(cluster.machine(leader), cluster.machine(CONTROLLER));
         cluster.hosts.pass(ms(1500)).await;
         cluster.cut(leader, last);
         cluster.hosts.all[last].lose_disk(&cluster.rng, ms(1));
-        come_back(cluster, last).await;
+        come_back(cluster, last, next).await;
         cluster.heal(leader, CONTROLLER);
         cluster.hosts.pass(ms(500)).await;
         cluster.kill(&[leader, next]);
@@ -161,7 +166,7 @@ fn an_eligible_replica_has_lost_its_power() {
         cluster.write(20).await;
         cluster.hosts.all[next].crash_for(true, ms(100));
         cluster.cut(leader, next);
-        come_back(cluster, next).await;
+        come_back(cluster, next, leader).await;
         cluster.kill(&[leader]);
     });
 }
@@ -178,7 +183,36 @@ fn an_eligible_replica_comes_back_with_an_older_copy_of_its_disk() {
         leave(cluster, next).await;
         cluster.hosts.all[next].replace_directory(copy);
         cluster.cut(leader, next);
-        come_back(cluster, next).await;
+        come_back(cluster, next, leader).await;
         cluster.kill(&[leader]);
     });
+}
+
+/// The producer has not got the answer, and sends the batch again. The new leader has never had it.
+#[test]
+fn a_batch_is_repeated_that_was_deleted_before_the_leader_began() {
+    for loses_power in [false, true] {
+        let plan = ClusterPlan::of_three_with_a_controller(&SimRng::new(1));
+        with_cluster_of(Scenario { cluster: Some(plan), ..scenario() }, &[], async |cluster| {
+            let [leader, next, _] = Order::try_from(cluster.all_in_sync().await.replicas).expect("three replicas");
+            let (id, now_ms) = (RecordId { producer: 1, number: 0 }, cluster.world.client.wall_ms());
+            let sequence = Sequence { producer_id: 5, epoch: 0, base: 0 };
+            let batch = records::encode(0, id, &[100], false, now_ms, Codec::None, Some(sequence));
+            let first = cluster.until("write it", async |world| produce(world, leader, ALL, batch.clone()).await).await;
+            cluster.write(1).await;
+            cluster.delete_records().await;
+            leave(cluster, next).await;
+            cluster.hosts.all[next].lose_disk(&cluster.rng, ms(1));
+            join(cluster, next).await;
+            if loses_power {
+                cluster.hosts.all[next].crash_for(true, ms(1));
+                come_back(cluster, next, leader).await;
+                cluster.all_tell("it is in sync again", |partition| partition.in_sync.contains(&next)).await;
+            }
+            cluster.kill(&[leader]);
+            assert_eq!(cluster.next_leader(leader).await, next);
+            let again = cluster.until("repeat it", async |world| produce(world, next, ALL, batch.clone()).await).await;
+            assert_eq!(again, first, "it is stored twice");
+        });
+    }
 }

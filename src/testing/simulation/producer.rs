@@ -189,10 +189,6 @@ impl Producer {
         let server = self.links.leader(&next.topic, next.index).await?;
         for lane in self.lanes.iter_mut().filter(|lane| !lane.dead) {
             lane.here = self.links.known_leader(&lane.topic, lane.index) == Some(server);
-            // As in Kafka, a replica that was added after all records of the producer were deleted does not know it.
-            let oracle = self.world.oracle.borrow();
-            let is_deleted = oracle.life_of(lane.partition).cleanup.moves_start() || oracle.start(lane.partition).1 > 0;
-            lane.known &= !(is_deleted && self.world.is_replicated());
         }
         let opened = Connection::open_to(&self.world, &self.name, server).await;
         if opened.is_err() {

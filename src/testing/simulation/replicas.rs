@@ -245,7 +245,7 @@ pub(crate) fn none_is_damaged(world: &World) {
 
 /// Asks any replica for its first offset, or for its end.
 pub(crate) async fn offset(connection: &Connection, partition: &Partition, time: i64) -> Result<i64, Lost> {
-    offset_for(TOOL, connection, partition, time).await
+    offset_for(TOOL, connection, partition, time).await?.map_err(|_| Lost)
 }
 
 /// Asks for an offset with this replica id in the request.
@@ -254,7 +254,7 @@ pub(crate) async fn offset_for(
     connection: &Connection,
     partition: &Partition,
     time: i64,
-) -> Result<i64, Lost> {
+) -> Result<Result<i64, Option<ErrorCode>>, Lost> {
     let wanted = ListOffsetsPartition::default()
         .with_partition_index(partition.index)
         .with_timestamp(time)
@@ -263,7 +263,7 @@ pub(crate) async fn offset_for(
     let request = ListOffsetsRequest::default().with_replica_id(asker).with_topics(vec![topic]);
     let answer = connection.call(7, &request, REQUEST_TIMEOUT).await?;
     let found = answer.topics.first().and_then(|topic| topic.partitions.first()).ok_or(Lost)?;
-    if found.error_code == 0 { Ok(found.offset) } else { Err(Lost) }
+    Ok(if found.error_code == 0 { Ok(found.offset) } else { Err(ErrorCode::from_code(found.error_code)) })
 }
 
 #[cfg(test)]

@@ -16,8 +16,9 @@ use coreline::error_code::ErrorCode;
 use coreline_io::Clock;
 use coreline_io::sim::{SimNode, SimRng};
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use kafka_protocol::messages::{CreateTopicsRequest, ProduceRequest, TopicName};
+use kafka_protocol::messages::{CreateTopicsRequest, DeleteRecordsRequest, MetadataRequest, ProduceRequest, TopicName};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
@@ -170,6 +171,27 @@ impl Cluster {
         self.until(what, async |world| find(world, &right).await).await
     }
 
+    /// Waits until each server that serves clients tells the partition so that it is `right`.
+    pub(crate) async fn all_tell(&mut self, what: &str, right: impl Fn(&Partition) -> bool) {
+        for server in self.world.brokers() {
+            if self.hosts.all[server].is_ready() {
+                self.until(what, async |world| find_at(world, [server], &right).await).await;
+            }
+        }
+    }
+
+    /// Waits until one broker names another one to its clients.
+    pub(crate) async fn knows(&mut self, server: ServerNumber, other: ServerNumber) {
+        let request = MetadataRequest::default().with_topics(Some(Vec::new()));
+        let ask = async |world: &World| {
+            let connection = Connection::open_to(world, "observer", server).await.map_err(lost)?;
+            let brokers = connection.call(12, &request, REQUEST_TIMEOUT).await.map_err(lost)?.brokers;
+            let is_named = brokers.iter().any(|broker| world.server_with_id(broker.node_id.0, None) == other);
+            if is_named { Ok(()) } else { Err(format!("{brokers:?}")) }
+        };
+        self.until("a broker learns of another one", ask).await;
+    }
+
     pub(crate) async fn leader(&mut self) -> ServerNumber {
         let found = self.partition("a leader", |partition| partition.leader.is_some()).await;
         found.leader.expect("it was looked for")
@@ -224,11 +246,32 @@ impl Cluster {
         self.acknowledged.keys().last().map_or(0, |last| last + 1)
     }
 
-    /// Asks a server for the latest offset, as a consumer does. Returns `None` if it tells none.
-    pub(crate) async fn latest(&mut self, server: ServerNumber) -> Option<i64> {
+    /// Waits until a server knows that it leads, and asks it for the latest offset, as a consumer does.
+    pub(crate) async fn latest(&mut self, server: ServerNumber) -> Result<i64, Option<ErrorCode>> {
         let partition = self.partition("the partition", |_| true).await;
-        let connection = Connection::open_to(&self.world, "reader", server).await.ok()?;
-        replicas::offset_for(CONSUMER, &connection, &partition, LATEST).await.ok()
+        let ask = async |world: &World| {
+            let connection = Connection::open_to(world, "reader", server).await.map_err(lost)?;
+            match replicas::offset_for(CONSUMER, &connection, &partition, LATEST).await.map_err(lost)? {
+                Err(Some(ErrorCode::NotLeaderOrFollower)) => Err("it does not lead".to_owned()),
+                answer => Ok(answer),
+            }
+        };
+        self.until("ask for the latest offset", ask).await
+    }
+
+    /// Deletes all records, on all replicas that may lead.
+    pub(crate) async fn delete_records(&mut self) {
+        let wanted = DeleteRecordsPartition::default().with_partition_index(0).with_offset(self.end());
+        let topic = DeleteRecordsTopic::default().with_name(TopicName(text(TOPIC))).with_partitions(vec![wanted]);
+        let request = DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(1000);
+        let leader = self.leader().await;
+        let delete = async |world: &World| {
+            let connection = Connection::open_to(world, "admin", leader).await.map_err(lost)?;
+            let answer = connection.call(2, &request, REQUEST_TIMEOUT).await.map_err(lost)?;
+            if answer.topics[0].partitions[0].error_code == 0 { Ok(()) } else { Err(format!("{answer:?}")) }
+        };
+        self.until("delete the records", delete).await;
+        self.acknowledged.clear();
     }
 
     /// Writes the next record with a key that is `wanted`.
@@ -296,8 +339,16 @@ pub(crate) fn lost(_: Lost) -> String {
 
 /// Asks all servers for the partition. Returns it as the first one tells it for which it is `right`.
 async fn find(world: &World, right: &impl Fn(&Partition) -> bool) -> Result<Partition, String> {
+    find_at(world, world.brokers(), right).await
+}
+
+async fn find_at(
+    world: &World,
+    servers: impl IntoIterator<Item = ServerNumber>,
+    right: &impl Fn(&Partition) -> bool,
+) -> Result<Partition, String> {
     let mut told = Vec::new();
-    for server in world.brokers() {
+    for server in servers {
         let Ok(connection) = Connection::open_to(world, "observer", server).await else { continue };
         let Ok(partitions) = replicas::partitions(world, &connection).await else { continue };
         match partitions.into_iter().find(|partition| partition.topic.0.as_str() == TOPIC) {

@@ -203,13 +203,16 @@ impl Producers {
 
     /// Returns a snapshot of the state at `end`, a batch's base offset or the log end.
     pub(super) fn snapshot_at(&self, end: i64) -> Vec<u8> {
-        let mut later = self.undo.iter().rev().take_while(|(offset, _)| *offset >= end).peekable();
-        if later.peek().is_none() {
-            return self.states.encode_snapshot();
-        }
+        let has_changed = self.undo.back().is_some_and(|(offset, _)| *offset >= end);
+        if has_changed { self.states_at(end).encode_snapshot() } else { self.states.encode_snapshot() }
+    }
+
+    /// Returns the state at `end`, or as near to it as batches can be taken back.
+    pub(in crate::broker::store) fn states_at(&self, end: i64) -> ProducerStates {
         let mut states = self.states.clone();
+        let later = self.undo.iter().rev().take_while(|(offset, _)| *offset >= end);
         later.for_each(|(_, undo)| states.undo(undo.clone()));
-        states.encode_snapshot()
+        states
     }
 
     /// Removes producers that are due. Returns the producer to continue with; `None` at the end.

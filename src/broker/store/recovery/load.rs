@@ -276,7 +276,7 @@ impl<R: Runtime> LogStore<R> {
         // From here on the partition's files may differ from what the journal says about flushes.
         self.contents.forget_flushes(partition.id);
         if new_start > log.end() {
-            log = self.start_over(partition, &log, new_start).await?;
+            log = self.start_over(partition, &log, new_start, producers_to).await?;
         }
         // A start that came from the file need not be written to it again.
         log.load_start(new_start, journaled_start <= start);
@@ -303,7 +303,7 @@ impl<R: Runtime> LogStore<R> {
             expected = last + 1;
         }
         if let Some(base) = anew {
-            *log = self.start_over(partition, log, base).await?;
+            *log = self.start_over(partition, log, base, producers_to).await?;
         }
         replay_into(log, partition, recovered, producers_to, self.committed_before(partition))
     }
@@ -311,7 +311,13 @@ impl<R: Runtime> LogStore<R> {
     /// Empties a log that ends before its start, and continues it at `start`. This happens to a follower that was away
     /// until its leader had deleted the records which it needs next. It also happens if a power loss took records that
     /// were written but not synced, after the first of them were deleted: their offsets must not be assigned again.
-    async fn start_over(self: &Rc<Self>, partition: &Rc<Partition>, log: &Log, start: i64) -> Result<Log, StoreError> {
+    async fn start_over(
+        self: &Rc<Self>,
+        partition: &Rc<Partition>,
+        log: &Log,
+        start: i64,
+        producers_to: i64,
+    ) -> Result<Log, StoreError> {
         let (partition_name, end) = (partition.dir_name(), log.end());
         let segments = log.segments.iter().rev().filter(|s| s.is_on_disk()).map(|s| s.base);
         let mut old: Vec<(i64, FileKind)> =
@@ -319,10 +325,13 @@ impl<R: Runtime> LogStore<R> {
         let is_follower = partition.spec.borrow().role == Role::Follower;
         if is_follower {
             tracing::info!(partition = %partition_name, start, end, "the log ends before that of its leader begins: it begins there");
-            // Transactions may have ended in what this log lacks, so nothing is known of the producers.
-            old.extend(log.snapshots.files().iter().map(|offset| (*offset, FileKind::Snapshot)));
         } else {
             tracing::warn!(partition = %partition_name, start, end, "the log ends before its log start offset: it is empty now, and begins there");
+        }
+        // Transactions may have ended in what a follower lacks. So it knows the producers only if its leader has told them.
+        let keeps_producers = !is_follower || start <= producers_to;
+        if !keeps_producers {
+            old.extend(log.snapshots.files().iter().map(|offset| (*offset, FileKind::Snapshot)));
         }
         for (base, kind) in old {
             let path = self.segment_path(partition, base, kind);
@@ -334,12 +343,12 @@ impl<R: Runtime> LogStore<R> {
                 _ => {}
             }
         }
-        if is_follower && !log.snapshots.files().is_empty() {
+        if !keeps_producers && !log.snapshots.files().is_empty() {
             // A power loss must not bring them back once the log goes on.
             let synced = self.rt.sync_dir(&self.dir(partition)).await;
             synced.map_err(|e| StoreError::io("remove the snapshots of producers")(self.sync_failed(e)))?;
         }
-        Ok(log.emptied(start, !is_follower))
+        Ok(log.emptied(start, keeps_producers))
     }
 
     async fn load_segments(self: &Rc<Self>, partition: &Rc<Partition>) -> Result<OnDisk, StoreError> {

@@ -80,7 +80,8 @@ impl Found {
                 self.first_timestamp = Some(header.max_timestamp);
             }
         }
-        if base >= self.producers_from {
+        // The first snapshot of a new replica is at its log start, which may be inside a batch.
+        if last >= self.producers_from {
             let noted = self.producers.note(header, bytes);
             self.producers.committed(header.next_offset().min(self.committed));
             // Aborted transactions of sealed segments are in their index files.

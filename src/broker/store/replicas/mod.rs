@@ -7,6 +7,7 @@
 //! | `fetched` | appends batches as a leader has sent them |
 //! | `follower_truncation` | finds where the log of a follower parts from that of its leader, and cuts it there |
 //! | `log_start` | moves the start of a follower's log; logs that begin anew |
+//! | `earlier_producers` | producers whose batches were deleted before a replica began |
 //! | `damaged` | sets damaged files aside, so that a follower fetches everything again |
 //! | `unreadable` | finds damage of logs in use, after a read has failed |
 //! | `lag_in_bytes` | how much of a log a follower lacks |
@@ -16,6 +17,7 @@
 mod checkpoint;
 pub(super) mod checkpoint_numbers;
 mod damaged;
+mod earlier_producers;
 mod fetched;
 mod follower_truncation;
 mod lag_in_bytes;

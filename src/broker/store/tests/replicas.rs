@@ -38,7 +38,15 @@ pub(super) async fn open_as(node: &SimNode, fatals: &Fatals, role: Role, epoch: 
 pub(super) async fn fetch(leader: &Store, follower: &Store, epoch: i32, end: End) -> Result<(End, bool), ErrorCode> {
     let epoch = LeaderEpoch(epoch);
     match leader.find_divergence(id(0), epoch, end, false).await {
-        Ok(None) => leader.set_high_watermark(id(0), epoch, end.0),
+        Ok(None) => {
+            if let Some(snapshot) =
+                follower.lacks_producers(id(0)).then(|| leader.producers_before(id(0), end.0)).flatten()
+            {
+                follower.take_over_producers(id(0), epoch, end.0, snapshot).await.map_err(|error| error.code)?;
+                return Ok((follower.committed_end(id(0)).await.map_err(|error| error.code)?, true));
+            }
+            leader.set_high_watermark(id(0), epoch, end.0);
+        }
         Ok(Some(diverged)) => {
             let end = follower.truncate_to(id(0), epoch, diverged).await.map_err(|error| error.code)?;
             return Ok((end, true));
@@ -394,6 +402,47 @@ fn a_follower_deletes_what_its_leader_has_deleted_although_its_disk_is_full() {
         assert!(segments() < before, "{:?}", node.files());
     });
     assert!(fatals.borrow().is_empty());
+}
+
+/// The follower has older batches in its journal, or none. The log start is at the end, at a batch, or inside one.
+#[test]
+fn a_follower_that_begins_anew_keeps_the_producers_of_its_leader() {
+    for seed in 0..24 {
+        let (has_older, is_flushed, start) = (seed % 2 == 0, seed / 2 % 2 == 0, [2, 3, 4][seed as usize / 4 % 3]);
+        let (world, one, two) = two_nodes(seed);
+        let fatals = Fatals::default();
+        let batches = [(7, 0, &[0][..]), (7, 1, &[1]), (8, 0, &[2, 3])];
+        let batch = |(producer, sequence, numbers): (i64, i32, &[u64])| {
+            with_producer(numbers, 100, Some((producer, 0, sequence)))
+        };
+        world.block_on(async {
+            let leader = open_as(&one, &fatals, Role::Leader, 1).await;
+            let follower = open_as(&two, &fatals, Role::Follower, 1).await;
+            for (at, next) in batches.into_iter().enumerate() {
+                leader.append(id(0), batch(next), LOCAL).await.expect("committed here");
+                if at == 0 && has_older {
+                    catch_up(&leader, &follower, 1).await;
+                }
+            }
+            leader.set_high_watermark(id(0), LeaderEpoch(1), Offset(4));
+            leader.delete_records(id(0), Offset(start)).await.expect("deleted");
+            catch_up(&leader, &follower, 1).await;
+            if is_flushed {
+                follower.shutdown().await.expect("closes");
+            }
+        });
+        crash_all(&[&two]);
+        world.block_on(async {
+            let store = open_as(&two, &fatals, Role::Follower, 1).await;
+            store.committed_end(id(0)).await.expect("it loads");
+            store.assign(replica(Role::Leader, 2, small_config()));
+            for next in batches {
+                let appended = store.append(id(0), batch(next), LOCAL).await.expect("a duplicate");
+                assert_eq!(appended.base_offset.0, next.2[0] as i64, "seed {seed}");
+            }
+        });
+        assert!(fatals.borrow().is_empty());
+    }
 }
 
 /// Files are missing, or cannot be read, perhaps not even the one with the topic's id. Half of the runs lose power while
