@@ -3,6 +3,7 @@
 
 use crate::client::put_varint;
 use bytes::{BufMut, Bytes, BytesMut};
+use std::time::SystemTime;
 
 /// The length of the stamp at the beginning of each value: nanoseconds since the start of the run.
 pub(super) const STAMP_BYTES: usize = 8;
@@ -18,13 +19,14 @@ pub struct BatchBuilder {
 }
 
 impl BatchBuilder {
-    /// Creates a builder. Each value has `record_size` bytes, at least 8; all records have the same timestamp.
+    /// Creates a builder. Each value has `record_size` bytes, at least 8. All records have the time of this call:
+    /// with an old one, the broker's retention would delete them during a measurement.
     #[must_use]
-    pub fn new(record_size: usize, timestamp_ms: i64) -> Self {
+    pub fn new(record_size: usize) -> Self {
         assert!(record_size >= STAMP_BYTES, "a value has room for its stamp");
         // The bytes are neither constant nor random, so that they compress about as well as log lines do.
         let filler = (0..record_size).map(|i| (i as u8).wrapping_mul(31) ^ (i >> 8) as u8).collect();
-        Self { filler, record_size, timestamp_ms }
+        Self { filler, record_size, timestamp_ms: now_ms() }
     }
 
     /// Returns an upper limit for the bytes of a batch with `count` records.
@@ -80,6 +82,10 @@ impl BatchBuilder {
         b.put_slice(&self.filler[STAMP_BYTES..]);
         put_varint(b, 0); // headers
     }
+}
+
+fn now_ms() -> i64 {
+    SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64)
 }
 
 /// Returns the number of bytes that [`put_varint`] adds.
@@ -159,12 +165,14 @@ mod tests {
     proptest! {
         #[test]
         fn batches_decode_and_keep_their_stamps(size in 8_usize..3000, stamps in prop::collection::vec(any::<u64>(), 1..50)) {
-            let batch = BatchBuilder::new(size, 1234).build(stamps.iter().copied());
+            let before = now_ms();
+            let batch = BatchBuilder::new(size).build(stamps.iter().copied());
             let decoded = RecordBatchDecoder::decode(&mut batch.clone()).expect("a valid batch");
             prop_assert_eq!(decoded.records.len(), stamps.len());
             for (record, stamp) in decoded.records.iter().zip(&stamps) {
                 let value = record.value.as_ref().expect("a value");
                 prop_assert_eq!(value.len(), size);
+                prop_assert!(record.timestamp >= before);
                 prop_assert_eq!(&value[..8], &stamp.to_be_bytes()[..]);
             }
             let mut seen = Vec::new();

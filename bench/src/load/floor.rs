@@ -106,7 +106,7 @@ struct Producer<'a> {
 
 impl<'a> Producer<'a> {
     fn open(workload: &'a Workload, share: &Share) -> Result<Self, LoadError> {
-        let builder = BatchBuilder::new(workload.record_size, 0);
+        let builder = BatchBuilder::new(workload.record_size);
         let connection = Connection::open(&share.address, &workload.connection())?;
         Ok(Self { workload, connection, partition: share.partitions[0], builder, correlation_id: 0 })
     }

@@ -25,7 +25,7 @@ pub(super) fn run(workload: &Workload, shares: &[Share]) -> Result<RunResult, Lo
     let partition = share.partitions[0];
     let open = || Connection::open(&share.address, &workload.connection());
     let (producer, consumer) = (open()?, open()?);
-    let builder = BatchBuilder::new(workload.record_size, 0);
+    let builder = BatchBuilder::new(workload.record_size);
     let phases = Phases::new(workload);
     let mut latencies = LatencyHistograms::new();
     let (mut correlation_id, mut records, mut before) = (0_i32, 0_u64, None);

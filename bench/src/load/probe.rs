@@ -127,7 +127,7 @@ fn list_offsets(client: &mut Client, workload: &Workload, partitions: &[i32]) ->
 }
 
 fn produce(client: &mut Client, workload: &Workload, partitions: &[i32]) -> Result<Vec<(i32, i16)>, LoadError> {
-    let batch = BatchBuilder::new(8, 0).build([0].into_iter());
+    let batch = BatchBuilder::new(8).build([0].into_iter());
     let request = produce_request(&workload.topic, -1, partitions.iter().map(|p| (*p, batch.clone())));
     let response = client.call_version(&request, PRODUCE_VERSION)?;
     let returned: Vec<_> =

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{ProduceRequest, ProduceResponse};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 /// The version of Produce requests. It identifies topics by name, and every broker since Kafka 2.4 supports it.
 pub(super) const PRODUCE_VERSION: i16 = 9;
@@ -169,11 +169,6 @@ fn connection(schedule: &Schedule<'_>) -> Result<Outcome, LoadError> {
     })
 }
 
-fn builder(workload: &Workload) -> BatchBuilder {
-    let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).map_or(0, |d| d.as_millis() as i64);
-    BatchBuilder::new(workload.record_size, now)
-}
-
 /// Returns how many records one request may have that a sender which is late sends at once.
 fn records_per_request(builder: &BatchBuilder, partitions: usize) -> u64 {
     (builder.count_for(BATCH_BYTES_MAX) * partitions).min(RECORDS_PER_REQUEST_MAX) as u64
@@ -185,7 +180,7 @@ fn send_at_rate(
     pending: &PendingRequests<Sent>,
 ) -> Result<(), LoadError> {
     let workload = schedule.workload;
-    let builder = builder(workload);
+    let builder = BatchBuilder::new(workload.record_size);
     let partitions = &schedule.share.partitions;
     let records_max = records_per_request(&builder, partitions.len());
     let (mut next, mut correlation_id) = (0_u64, 0_i32);
@@ -222,7 +217,7 @@ fn send_at_full_speed(
     pending: &PendingRequests<Sent>,
 ) -> Result<(), LoadError> {
     let workload = schedule.workload;
-    let builder = builder(workload);
+    let builder = BatchBuilder::new(workload.record_size);
     let per_batch = builder.count_for(workload.batch_bytes);
     // All requests send the same batch: the broker assigns the offsets, and the rest may repeat.
     let batch = builder.build(vec![0; per_batch].into_iter());
@@ -311,7 +306,7 @@ mod tests {
     #[test]
     fn a_late_sender_keeps_to_the_largest_batch() {
         for record_size in [8, 100, 1_024, 100_000] {
-            let builder = BatchBuilder::new(record_size, 0);
+            let builder = BatchBuilder::new(record_size);
             for partitions in [1, 4, 100] {
                 let records = records_per_request(&builder, partitions) as usize;
                 let batch = builder.build(vec![0; records.div_ceil(partitions)].into_iter());
