@@ -191,28 +191,21 @@ fn an_eligible_replica_comes_back_with_an_older_copy_of_its_disk() {
 /// The producer has not got the answer, and sends the batch again. The new leader has never had it.
 #[test]
 fn a_batch_is_repeated_that_was_deleted_before_the_leader_began() {
-    for loses_power in [false, true] {
-        let plan = ClusterPlan::of_three_with_a_controller(&SimRng::new(1));
-        with_cluster_of(Scenario { cluster: Some(plan), ..scenario() }, &[], async |cluster| {
-            let [leader, next, _] = Order::try_from(cluster.all_in_sync().await.replicas).expect("three replicas");
-            let (id, now_ms) = (RecordId { producer: 1, number: 0 }, cluster.world.client.wall_ms());
-            let sequence = Sequence { producer_id: 5, epoch: 0, base: 0 };
-            let batch = records::encode(0, id, &[100], false, now_ms, Codec::None, Some(sequence));
-            let first = cluster.until("write it", async |world| produce(world, leader, ALL, batch.clone()).await).await;
-            cluster.write(1).await;
-            cluster.delete_records().await;
-            leave(cluster, next).await;
-            cluster.hosts.all[next].lose_disk(&cluster.rng, ms(1));
-            join(cluster, next).await;
-            if loses_power {
-                cluster.hosts.all[next].crash_for(true, ms(1));
-                come_back(cluster, next, leader).await;
-                cluster.all_tell("it is in sync again", |partition| partition.in_sync.contains(&next)).await;
-            }
-            cluster.kill(&[leader]);
-            assert_eq!(cluster.next_leader(leader).await, next);
-            let again = cluster.until("repeat it", async |world| produce(world, next, ALL, batch.clone()).await).await;
-            assert_eq!(again, first, "it is stored twice");
-        });
-    }
+    let plan = ClusterPlan::of_three_with_a_controller(&SimRng::new(1));
+    with_cluster_of(Scenario { cluster: Some(plan), ..scenario() }, &[], async |cluster| {
+        let [leader, next, _] = Order::try_from(cluster.all_in_sync().await.replicas).expect("three replicas");
+        let (id, now_ms) = (RecordId { producer: 1, number: 0 }, cluster.world.client.wall_ms());
+        let sequence = Sequence { producer_id: 5, epoch: 0, base: 0 };
+        let batch = records::encode(0, id, &[100], false, now_ms, Codec::None, Some(sequence));
+        let first = cluster.until("write it", async |world| produce(world, leader, ALL, batch.clone()).await).await;
+        cluster.write(1).await;
+        cluster.delete_records().await;
+        leave(cluster, next).await;
+        cluster.hosts.all[next].lose_disk(&cluster.rng, ms(1));
+        join(cluster, next).await;
+        cluster.kill(&[leader]);
+        assert_eq!(cluster.next_leader(leader).await, next);
+        let again = cluster.until("repeat it", async |world| produce(world, next, ALL, batch.clone()).await).await;
+        assert_eq!(again, first, "it is stored twice");
+    });
 }

@@ -432,6 +432,11 @@ fn a_follower_that_begins_anew_keeps_the_producers_of_its_leader() {
             }
         });
         crash_all(&[&two]);
+        if is_flushed && start < 4 {
+            // The stop has written a newer snapshot. Without it, the load goes on from that of the leader.
+            let newest = two.files().into_iter().find(|(path, _)| path.to_string_lossy().ends_with("04.snapshot"));
+            assert!(two.remove_path(newest.expect("a snapshot at the end").0));
+        }
         world.block_on(async {
             let store = open_as(&two, &fatals, Role::Follower, 1).await;
             store.committed_end(id(0)).await.expect("it loads");
