@@ -22,7 +22,9 @@ use crate::log::journal::Entry;
 use crate::protocol::topic_name::{DAMAGED_SUFFIX, DELETED_SUFFIX, parse_directory_aside};
 use coreline_io::sync::Notified;
 use coreline_io::{Runtime, TaskGroup};
+use futures_util::future::{Either, select};
 use std::path::Path;
+use std::pin::pin;
 use std::rc::Rc;
 
 /// The largest number of directories with damaged files that a node keeps.
@@ -81,6 +83,25 @@ impl<R: Runtime> LogStore<R> {
         };
         // It must not end halfway, as in `truncate_to`.
         self.rt.spawn(TaskGroup::Replication, "set damaged files aside", setting_aside).await
+    }
+
+    /// Awaits the load of a partition for a flush round. Returns `None` once its files are being set aside instead. That needs
+    /// the journal, whose writer may be waiting for the round.
+    pub(in crate::broker::store) async fn unless_set_aside<T>(
+        &self,
+        partition: &Partition,
+        load: impl Future<Output = T>,
+    ) -> Option<T> {
+        let is_loading = || partition.with_phase(|phase| matches!(phase, Phase::Loading(_)));
+        let set_aside = async {
+            while !(self.replicas.is_given_up(partition.id) && self.replicas.has_turn(partition.id) && is_loading()) {
+                partition.changed.notified().await;
+            }
+        };
+        match select(pin!(load), pin!(set_aside)).await {
+            Either::Left((loaded, _)) => Some(loaded),
+            Either::Right(_) => None,
+        }
     }
 
     /// Lets an empty log take the place of one that is given up and not loaded. It must still follow the leader of

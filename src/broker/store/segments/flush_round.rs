@@ -32,7 +32,8 @@ impl<R: Runtime> LogStore<R> {
     /// Flushes each partition of `due` as [`LogStore::flush_partition`] does. Returns those that failed.
     pub(in crate::broker::store) async fn flush_round(self: &Rc<Self>, due: Vec<Rc<Partition>>) -> Vec<FailedFlush> {
         let loads = stream::iter(due).map(|partition| async move {
-            let loaded = partition.is_ready() || self.load(&partition).await.is_ok();
+            let loaded =
+                partition.is_ready() || self.unless_set_aside(&partition, self.load(&partition)).await == Some(Ok(()));
             (partition, loaded)
         });
         let loaded: Vec<_> = loads.buffered(WRITES_IN_FLIGHT).collect().await;
@@ -57,7 +58,12 @@ impl<R: Runtime> LogStore<R> {
         let mut failed: Vec<FailedFlush> =
             taken.into_iter().zip(results).filter_map(|(p, r)| Some((p, r.err()?))).collect();
         for partition in alone {
-            if let Err(error) = self.flush_partition(&partition).await {
+            let flushed = match self.unless_set_aside(&partition, self.load_to_flush(&partition)).await {
+                Some(Ok(true)) => self.write_out(&partition, Limit::Committed, true).await,
+                Some(Ok(false)) | None => Ok(()),
+                Some(Err(error)) => Err(error),
+            };
+            if let Err(error) = flushed {
                 failed.push((partition, Rc::new(error)));
             }
         }

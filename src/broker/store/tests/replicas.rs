@@ -2,6 +2,7 @@
 
 use super::harness::*;
 use super::txn::marker;
+use crate::broker::store::partition::Phase;
 use crate::broker::store::*;
 use crate::error_code::ErrorCode;
 use crate::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
@@ -13,6 +14,7 @@ use coreline_io::{Clock, TaskGroup, Tasks};
 use futures_util::FutureExt;
 use std::cell::RefCell;
 use std::path::PathBuf;
+use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -514,18 +516,45 @@ fn a_follower_with_damaged_files_begins_anew() {
     }
 }
 
+/// The journal may have to wait for that flush, while the files wait for the journal.
+#[test]
+fn a_flush_does_not_wait_for_files_that_are_being_set_aside() {
+    let (world, node) = world(13);
+    let fatals = Fatals::default();
+    with_damaged_log_start(&world, &node, &fatals);
+    world.block_on(async {
+        let store = open_as(&node, &fatals, Role::Follower, 2).await;
+        store.committed_end(id(0)).await.expect_err("damaged");
+        store.give_up_damaged(id(0), true);
+        let partition = store.partition(id(0)).expect("assigned");
+        let mut setting_aside = pin!(store.set_damaged_aside(id(0), |_, _| false));
+        while !partition.with_phase(|phase| matches!(phase, Phase::Loading(_))) {
+            assert_eq!(setting_aside.as_mut().now_or_never(), None);
+            node.runtime().yield_now().await;
+        }
+        assert!(store.flush_round(vec![partition]).now_or_never().is_some(), "the flush waits");
+        setting_aside.await.expect("set aside");
+    });
+}
+
+/// Leaves the files of a log whose start is after its end. Returns the file with the start.
+fn with_damaged_log_start(world: &SimWorld, node: &SimNode, fatals: &Fatals) -> PathBuf {
+    let log_start = PathBuf::from(SimNode::DATA_DIR).join("topic0-0").join("log-start-offset-checkpoint");
+    world.block_on(async {
+        let store = open_as(node, fatals, Role::Leader, 1).await;
+        append(&store, 0..3).await;
+        store.shutdown().await.expect("closes");
+    });
+    crash_all(&[node]);
+    node.put_file(&log_start, b"0\n1\ntopic0 0 50\n");
+    log_start
+}
+
 #[test]
 fn a_log_that_leads_keeps_its_damaged_files() {
     let (world, node) = world(12);
     let fatals = Fatals::default();
-    let log_start = PathBuf::from(SimNode::DATA_DIR).join("topic0-0").join("log-start-offset-checkpoint");
-    world.block_on(async {
-        let store = open_as(&node, &fatals, Role::Leader, 1).await;
-        append(&store, 0..3).await;
-        store.shutdown().await.expect("closes");
-    });
-    crash_all(&[&node]);
-    node.put_file(&log_start, b"0\n1\ntopic0 0 50\n");
+    let log_start = with_damaged_log_start(&world, &node, &fatals);
     world.block_on(async {
         let store = open_as(&node, &fatals, Role::Leader, 2).await;
         store.load_end_offsets(id(0)).await.expect_err("it ends before its start");
