@@ -214,6 +214,16 @@ impl<R: Runtime> LogStore<R> {
         self.write_lists().await;
     }
 
+    /// Writes the lists after segments were cut: the old list may end later than the log ever will. Once retention has
+    /// deleted all segments, a load would miss the rest. One write is enough for all partitions that were cut together.
+    pub(in crate::broker::store) async fn write_lists_after_cut(&self) {
+        let asked = self.rt.now();
+        let _turn = self.lists().turn.acquire(1).await;
+        if self.lists().written.get() <= asked {
+            self.write_lists().await;
+        }
+    }
+
     /// Writes the lists if a partition has begun anew, and this shard's file does not say so yet. One write is enough
     /// for all partitions that came together. Returns false if it failed: a full disk has no room for it, although the
     /// journal may still have some for records.

@@ -156,7 +156,11 @@ impl<R: Runtime> LogStore<R> {
             Cut::Nothing | Cut::Done(_) => true,
             Cut::Files(to) => {
                 let still_follows = || check_follows(partition, leader_epoch);
-                self.cut_segments(partition, Offset(to), still_follows).await?
+                let is_cut = self.cut_segments(partition, Offset(to), still_follows).await?;
+                if is_cut {
+                    self.write_lists_after_cut().await;
+                }
+                is_cut
             }
             Cut::All => false,
         };

@@ -467,3 +467,27 @@ fn a_failed_flush_leaves_no_producers_behind() {
     });
     assert!(fatals.borrow().is_empty());
 }
+
+/// The list of segments still had the end from before the truncation.
+#[test]
+fn a_truncated_log_whose_records_are_all_deleted_is_not_damaged() {
+    let (world, node) = world(1);
+    let fatals = Fatals::default();
+    world.block_on(async {
+        let store = open_as(&node, &fatals, Role::Leader, 1).await;
+        append(&store, 0..10).await;
+        store.flush_partition(&store.partition(id(0)).expect("assigned")).await.expect("flushed");
+        store.write_segment_lists().await;
+        store.assign(replica(Role::Follower, 2, small_config()));
+        let diverged = Diverged { epoch: LeaderEpoch(1), end: Offset(4) };
+        store.truncate_to(id(0), LeaderEpoch(2), diverged).await.expect("truncated");
+        store.follow_log_start(id(0), LeaderEpoch(2), Offset(4)).await.expect("deleted");
+    });
+    // A power loss could bring the segment back.
+    node.crash_by(CrashKind::Kill);
+    node.restart();
+    world.block_on(async {
+        let store = open_as(&node, &fatals, Role::Follower, 2).await;
+        assert_eq!(store.committed_end(id(0)).await.map(|(end, _)| end), Ok(Offset(4)));
+    });
+}
