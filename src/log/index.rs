@@ -3,13 +3,15 @@
 //! Both consist of big-endian entries in ascending order: `.index` of `[relative offset i32][position i32]`,
 //! `.timeindex` of `[timestamp i64][relative offset i32]`. Offsets are relative to the segment's base offset.
 
+use serde::{Deserialize, Serialize};
+
 /// Bytes of an offset index entry.
 pub const OFFSET_ENTRY_LEN: usize = 8;
 /// Bytes of a time index entry.
 pub const TIME_ENTRY_LEN: usize = 12;
 
 /// The batch that contains `offset` begins at byte `position`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OffsetEntry {
     /// An absolute offset.
     pub offset: i64,
@@ -18,7 +20,7 @@ pub struct OffsetEntry {
 }
 
 /// No record up to and including `offset` has a later timestamp than `timestamp`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TimeEntry {
     /// Milliseconds since the epoch.
     pub timestamp: i64,

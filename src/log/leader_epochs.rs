@@ -1,10 +1,11 @@
 //! Which leader epoch began at which offset: Kafka's `leader-epoch-checkpoint` (KIP-101).
 
 use crate::ids::{LeaderEpoch, Offset};
+use serde::{Deserialize, Serialize};
 use std::fmt::Write as _;
 
 /// The leader of `epoch` wrote the records from `start` on, up to the start of the next entry.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EpochStart {
     /// The epoch.
     pub epoch: LeaderEpoch,
@@ -13,7 +14,7 @@ pub struct EpochStart {
 }
 
 /// The epochs of one log. Invariant: both numbers grow strictly.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LeaderEpochs {
     entries: Vec<EpochStart>,
 }

@@ -7,6 +7,7 @@ use crate::ids::{Offset, ProducerEpoch, ProducerId};
 use crate::log::batch::RecordBatchHeader;
 use crate::log::txn_index::AbortedTxn;
 use crate::log::txn_marker::{EndTxnMarker, read_marker};
+use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
 
 pub use epoch_and_sequence_checks::{Check, ProducerError};
@@ -16,7 +17,7 @@ pub use snapshot_file::{SnapshotEntry, snapshot_entries};
 pub const BATCHES_REMEMBERED: usize = 5;
 
 /// The fields of a batch that the duplicate check compares.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BatchMetadata {
     /// The last record's sequence number.
     pub last_sequence: i32,
@@ -44,7 +45,7 @@ impl BatchMetadata {
 }
 
 /// State of one producer.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProducerEntry {
     /// The newest epoch; -1 if there is none.
     pub epoch: ProducerEpoch,
@@ -59,7 +60,7 @@ pub struct ProducerEntry {
 }
 
 /// The producers of one partition.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProducerStates {
     /// A tree, so that expiry can visit a few producers at a time and frees memory with each. Boxed entries, because a
     /// tree node has room for eleven and most partitions have only one producer.

@@ -16,10 +16,11 @@ use crate::error_code::ErrorCode;
 use crate::ids::{ProducerEpoch, ProducerId};
 use crate::log::batch::RecordBatchHeader;
 use crate::log::producer_state::{ExpiryStep, ProducerError, ProducerStates};
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// Identifies a verification by the coordinator; invalid once the transaction has ended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VerificationGuard(u64);
 
 /// A transactional producer and the batch that it wants to append.
@@ -35,7 +36,7 @@ pub struct TxnProducer {
     pub v2: bool,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 struct Waiting {
     guard: VerificationGuard,
     epoch: ProducerEpoch,
@@ -47,7 +48,7 @@ struct Waiting {
 }
 
 /// Producers whose transactions are being verified.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Verifications {
     last: u64,
     waiting: BTreeMap<ProducerId, Waiting>,

@@ -9,6 +9,7 @@
 
 use crate::ids::{Offset, ProducerId};
 use bytes::{Buf, BufMut};
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
@@ -17,7 +18,7 @@ pub const ENTRY_LEN: usize = 2 + 4 * 8;
 const VERSION: i16 = 0;
 
 /// An aborted transaction.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AbortedTxn {
     /// The producer.
     pub producer_id: ProducerId,
@@ -97,7 +98,7 @@ pub fn without_empty(file: &[u8]) -> Vec<u8> {
 
 /// Entry count and CRC-32C of a `.txnindex` file, stored in another file. Kafka has no such check and cannot notice
 /// that a file lost whole entries.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FileNote {
     entries: u32,
     crc: u32,

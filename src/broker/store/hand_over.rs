@@ -146,7 +146,10 @@ impl<R: Runtime> LogStore<R> {
         partition.with(refuse);
         let segments = self.current_list(partition);
         let (runs, handed) = partition.with_phase(|phase| match std::mem::replace(phase, Phase::Deleted) {
-            Phase::Ready(mut log) => Ok((log.take_runs(), Handed::of(*log, segments))),
+            Phase::Ready(log) => {
+                let mut log = log.into_log();
+                Ok((log.take_runs(), Handed::of(*log, segments)))
+            }
             _ => Err(StoreError::Stopped),
         })?;
         self.free_runs(runs);

@@ -38,7 +38,8 @@ impl<R: Runtime> LogStore<R> {
         self.sync_journal().await?;
         self.write_high_watermarks().await;
         self.partitions.for_each(|partition| {
-            partition.with(|log| log.refuse_acks_all(ErrorCode::KafkaStorageError, "the store is stopping"));
+            partition
+                .with_unless_packed(|log| log.refuse_acks_all(ErrorCode::KafkaStorageError, "the store is stopping"));
         });
         // Usually the closing of a partition ends its state, and those that are not closed in time keep theirs for the
         // next start. Without a limit all are closed, and one removal saves a note for each. A full disk may have no
@@ -133,7 +134,7 @@ impl<R: Runtime> LogStore<R> {
             if !self.lifecycle.is_running() {
                 return Err(StoreError::Stopped);
             }
-            let has_uncommitted = |p: &Partition| p.with(|log| log.has_uncommitted()) == Some(true);
+            let has_uncommitted = |p: &Partition| p.with_unless_packed(|log| log.has_uncommitted()) == Some(true);
             if !self.commits.busy.get() && !self.has_work() && !self.partitions.any(has_uncommitted) {
                 return Ok(());
             }

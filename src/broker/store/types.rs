@@ -91,6 +91,8 @@ pub struct StoreOptions {
     pub cleaner: CleanerOptions,
     /// Interval of checks for segments to delete (`log.retention.check.interval.ms`).
     pub retention_check_interval: Duration,
+    /// If the shard has more partitions than this, each of these checks also packs idle logs, which saves memory.
+    pub pack_above_partitions: usize,
     /// If set, markers of transaction version 2 are written a second time after this period, as may happen in a
     /// cluster. For simulations.
     pub markers_again: Option<Duration>,
@@ -163,6 +165,7 @@ impl StoreOptions {
             producer_id_expiration_ms: 86_400_000,
             cleaner: CleanerOptions::default(),
             retention_check_interval: Duration::from_secs(300),
+            pack_above_partitions: if cfg!(test) { 0 } else { 20_000 },
             markers_again: None,
             schemas: KnownSchemas::default(),
             late_deletions: LateDeletions::default(),

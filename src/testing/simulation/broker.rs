@@ -146,6 +146,7 @@ impl Host {
             // Flushes often wait for a group commit.
             options.flush_pace_bytes = flush_bytes / 4;
             options.reserve_bytes = 16 << 10;
+            options.pack_above_partitions = 0;
             options.markers_again = markers_again;
         }));
         // Move connections quickly, because runs are short.

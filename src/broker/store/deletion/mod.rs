@@ -48,7 +48,8 @@ impl<R: Runtime> LogStore<R> {
         self.hold(&partition).await;
         self.journal.release_all(id);
         let (unflushed, runs) = partition.with_phase(|phase| match std::mem::replace(phase, Phase::Deleted) {
-            Phase::Ready(mut log) => {
+            Phase::Ready(log) => {
+                let mut log = log.into_log();
                 let unknown = self.unknown_partition(id);
                 log.refuse_acks_all(unknown.code, &unknown.message);
                 log.undo_uncommitted(unknown.code, &unknown.message);
@@ -362,7 +363,8 @@ impl<R: Runtime> LogStore<R> {
     /// Takes a log out of memory, because its files change: the next load finds that it ends at `end`.
     pub(super) fn unload(self: &Rc<Self>, partition: &Partition, end: i64) {
         let runs = partition.with_phase(|phase| match std::mem::replace(phase, Phase::Unloaded) {
-            Phase::Ready(mut log) => {
+            Phase::Ready(log) => {
+                let mut log = log.into_log();
                 log.refuse_acks_all(ErrorCode::NotLeaderOrFollower, "the log is being truncated");
                 self.replicas.keep(partition.id, log.ends().high_watermark.0.min(end));
                 log.take_runs()

@@ -1,7 +1,9 @@
 //! How far the directory of a log is behind the log in memory, apart from the batches.
 
+use serde::{Deserialize, Serialize};
+
 /// State of a partition's directory and of the file `partition.metadata` in it.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::broker::store) enum Directory {
     /// One of them is missing or may not be durable.
     #[default]
@@ -12,7 +14,7 @@ pub(in crate::broker::store) enum Directory {
 }
 
 /// What flushes must still do in the directory of a log besides writing batches.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 pub(in crate::broker::store) struct Files {
     directory: Directory,
     /// Where a failed write may have left bytes after the batches of a segment: its base offset, and the position.

@@ -7,9 +7,10 @@
 use crate::log::index::{OFFSET_ENTRY_LEN, OffsetEntry, TIME_ENTRY_LEN, TimeEntry};
 use crate::log::segment_mark::SegmentMark;
 use coreline_io::BLOCK;
+use serde::{Deserialize, Serialize};
 
 /// An index file that grows: whole blocks that are written, and the entries after them.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 pub(in crate::broker::store) struct GrowingIndex {
     /// Length of the final part of the file; a multiple of [`BLOCK`].
     pub(in crate::broker::store) written: u64,
@@ -53,7 +54,7 @@ impl GrowingIndex {
 }
 
 /// Both indexes of one segment.
-#[derive(Debug)]
+#[derive(Debug, Serialize, Deserialize)]
 pub(in crate::broker::store) struct IndexBuilder {
     base: i64,
     pub(in crate::broker::store) offsets: GrowingIndex,

@@ -9,6 +9,7 @@
 //! | `reading` | where a reader finds batches |
 //! | `truncating`, `cleanup` | removal of batches from the end, removal and replacement of old segments |
 //! | `segments`, `tail`, `producers`, `producer_snapshots`, `unsynced`, `replica` | parts of a log that keep their state to themselves |
+//! | `packed`, `only_if_empty` | an idle log in a few bytes |
 //! | `map`, `pending_appends`, `carried_state` | the partitions of a shard; appends that wait for a load; moves between shards |
 
 mod appending;
@@ -19,6 +20,8 @@ mod files;
 mod flushing;
 pub(super) mod index_builder;
 pub(super) mod map;
+mod only_if_empty;
+mod packed;
 pub(super) mod pending_appends;
 mod producer_snapshots;
 mod producers;
@@ -45,6 +48,7 @@ pub(in crate::broker::store) use files::Directory;
 use files::Files;
 pub(in crate::broker::store) use flushing::{Flushed, PIECE_BYTES_MAX, Piece};
 use index_builder::IndexBuilder;
+pub(in crate::broker::store) use packed::LoadedLog;
 use pending_appends::{AnswerSender, PendingAppends, QueuedAppend};
 use producer_snapshots::ProducerSnapshots;
 use producers::Producers;
@@ -54,6 +58,7 @@ use replica::Replica;
 pub(in crate::broker::store) use segment::{Segment, TxnFile};
 use segments::Segments;
 use segments_lock::SegmentsLock;
+use serde::{Deserialize, Serialize};
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::num::NonZeroI64;
@@ -96,7 +101,7 @@ pub(super) enum Phase {
     Unloaded,
     /// The appends that arrived during the load, in order.
     Loading(Vec<QueuedAppend>),
-    Ready(Box<Log>),
+    Ready(LoadedLog),
     Deleted,
 }
 
@@ -146,9 +151,34 @@ impl Partition {
     /// Runs `f` on the log if it is loaded. `f` must not call back into the store.
     pub(super) fn with<T>(&self, f: impl FnOnce(&mut Log) -> T) -> Option<T> {
         match &mut *self.phase.borrow_mut() {
-            Phase::Ready(log) => Some(f(log)),
+            Phase::Ready(log) => Some(log.with(f)),
             _ => None,
         }
+    }
+
+    /// As [`Self::with`], but leaves out a packed log: it has no batches in memory, and no append waits for it.
+    pub(super) fn with_unless_packed<T>(&self, f: impl FnOnce(&mut Log) -> T) -> Option<T> {
+        if self.packed_bytes().is_some() { None } else { self.with(f) }
+    }
+
+    /// [Packs](packed) the log if it is idle.
+    pub(super) fn pack(&self) {
+        if let Phase::Ready(log) = &mut *self.phase.borrow_mut() {
+            log.pack();
+        }
+    }
+
+    /// Unpacks the log for somebody who will look at it often. Returns false if it is not loaded.
+    pub(super) fn unpack(&self) -> bool {
+        let Phase::Ready(log) = &mut *self.phase.borrow_mut() else { return false };
+        log.unpack();
+        true
+    }
+
+    /// Returns the size of the log if it is packed.
+    pub(super) fn packed_bytes(&self) -> Option<usize> {
+        let Phase::Ready(log) = &*self.phase.borrow() else { return None };
+        log.packed_bytes()
     }
 
     pub(super) fn with_phase<T>(&self, f: impl FnOnce(&mut Phase) -> T) -> T {
@@ -166,7 +196,7 @@ impl Partition {
 }
 
 /// How the newest batches of a log are being committed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 enum Commit {
     /// By group commits.
     Journal {
@@ -202,7 +232,7 @@ struct Waiter {
 /// log_start ≤ high_watermark ≤ committed_end ≤ submitted_end ≤ log_end
 /// synced_end ≤ flushed_end ≤ log_end        batches from flushed_end on are in the tail
 /// ```
-#[derive(Debug)]
+#[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Log {
     log_start: i64,
     /// End of the batches that this replica acknowledges. They are durable or, with `coreline.durability=written`, at
@@ -224,6 +254,7 @@ pub(super) struct Log {
     /// Bytes that were committed through the journal and are not flushed yet.
     journaled_bytes: usize,
     unsynced: Unsynced,
+    #[serde(with = "only_if_empty")]
     waiters: VecDeque<Waiter>,
     /// `None` if the partition has no other replica. The high watermark is the committed end then.
     replica: Option<Box<Replica>>,

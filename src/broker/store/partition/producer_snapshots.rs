@@ -2,6 +2,7 @@
 //! durable.
 
 use crate::log::producer_state::ProducerStates;
+use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 
 /// The least number of snapshot files to keep. If the newest one is damaged, a load uses the one before it.
@@ -11,7 +12,7 @@ const KEPT_MAX: usize = 32;
 /// Record bytes after which a snapshot is due. This bounds what a load after a crash has to scan.
 const INTERVAL_BYTES: u64 = 64 << 20;
 
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 pub(in crate::broker::store) struct ProducerSnapshots {
     /// Offsets of the existing files, oldest first.
     files: Vec<i64>,

@@ -7,6 +7,7 @@ use crate::log::producer_state::{Check, ExpiryStep, Noted, ProducerError, Produc
 use crate::log::transaction_verification::{TxnProducer, VerificationGuard, Verifications};
 use crate::log::txn_index::AbortedTxn;
 use crate::log::txn_marker::EndTxnMarker;
+use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 
 /// A replicated log remembers for at most this many batches how to take the producer state back. The high watermark may
@@ -14,15 +15,17 @@ use std::collections::VecDeque;
 const UNDO_MAX: usize = 32;
 
 /// The producers of a log, and their transactions.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 pub(in crate::broker::store) struct Producers {
     /// The state at the log end.
     states: ProducerStates,
     /// How to revert what batches above the high watermark have changed in `states`, with their offsets.
+    #[serde(with = "super::only_if_empty")]
     undo: VecDeque<(i64, Undo)>,
     /// Producers whose transactions are being verified with the coordinator.
     verifications: Verifications,
     /// Transaction markers that are not committed yet, with their offsets.
+    #[serde(with = "super::only_if_empty")]
     markers: VecDeque<(i64, TxnMarker)>,
 }
 

@@ -1,7 +1,9 @@
 //! Positions where readers of a log stopped. The next read from there needs no index.
 
+use serde::{Deserialize, Serialize};
+
 /// Where a sequential reader continues: the batch that holds `offset` begins at `position` of `segment`.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(in crate::broker::store) struct Hint {
     pub(in crate::broker::store) segment: i64,
     pub(in crate::broker::store) offset: i64,
@@ -9,10 +11,10 @@ pub(in crate::broker::store) struct Hint {
 }
 
 /// The last few places where readers stopped. Takes no room in the logs that nobody reads from the disk: most of them.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 pub(in crate::broker::store) struct Hints(Option<Box<Places>>);
 
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 struct Places {
     places: [Option<Hint>; 3],
     next: usize,

@@ -4,6 +4,7 @@ use super::pending_appends::AnswerSender;
 use crate::broker::store::types::{AppendError, Appended, CommitTimes};
 use crate::error_code::ErrorCode;
 use coreline_io::Monotonic;
+use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 
 /// An append that is committed here, and is answered once the high watermark has reached `end`.
@@ -16,7 +17,7 @@ struct Replicating {
 }
 
 /// The state of a log that has other replicas.
-#[derive(Debug)]
+#[derive(Debug, Serialize, Deserialize)]
 pub(in crate::broker::store) struct Replica {
     /// The log takes appends. Otherwise it takes only what its leader sends.
     pub(super) is_leader: bool,
@@ -34,6 +35,7 @@ pub(in crate::broker::store) struct Replica {
     /// The task that fetches from the leader knows the log end. False after a truncation, until it asks for the end.
     pub(super) end_is_told: bool,
     /// Sorted by `end`.
+    #[serde(with = "super::only_if_empty")]
     waiting: VecDeque<Replicating>,
 }
 

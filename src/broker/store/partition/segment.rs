@@ -4,9 +4,10 @@ use super::index_builder::IndexBuilder;
 use crate::broker::store::types::ReadError;
 use crate::error_code::ErrorCode;
 use crate::log::txn_index::{AbortedTxn, FileNote};
+use serde::{Deserialize, Serialize};
 
 /// A segment of a log, on disk or still to be written.
-#[derive(Debug)]
+#[derive(Debug, Serialize, Deserialize)]
 pub(in crate::broker::store) struct Segment {
     /// Offset of its first record, which also names its files.
     pub(in crate::broker::store) base: i64,
@@ -23,7 +24,7 @@ pub(in crate::broker::store) struct Segment {
     stage: Stage,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Serialize, Deserialize)]
 enum Stage {
     /// Batches can be added. `index` builds the index files.
     Growing { index: Box<IndexBuilder>, files: GrowingFiles },
@@ -36,7 +37,7 @@ enum Stage {
     },
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 enum GrowingFiles {
     /// Nothing is written yet.
     Missing,
@@ -47,7 +48,7 @@ enum GrowingFiles {
 }
 
 /// An index of a sealed segment.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 enum IndexFile {
     Found,
     /// The index was compared with the batches, or built from them.
@@ -55,7 +56,7 @@ enum IndexFile {
 }
 
 /// State of a segment's transaction index file.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::broker::store) enum TxnFile {
     /// There is no file.
     Missing,

@@ -6,10 +6,11 @@ use super::tail::TailBatch;
 use crate::log::batch::RecordBatchHeader;
 use crate::log::log_config::LogConfig;
 use crate::log::segment_roll::{ActiveSegment, roll_jitter_ms};
+use serde::{Deserialize, Serialize};
 use std::ops::Deref;
 
 /// The segments of a log, oldest first. There is at least one: the last one is active.
-#[derive(Debug)]
+#[derive(Debug, Serialize, Deserialize)]
 pub(in crate::broker::store) struct Segments {
     list: Vec<Segment>,
     /// Changes when bytes that a reader may be using are removed or replaced.

@@ -1,8 +1,9 @@
 //! The lock on a log's segments. Only its holder may write to the segments, remove some, or replace them.
 
 use super::Log;
+use serde::{Deserialize, Serialize};
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::broker::store) enum SegmentsLock {
     #[default]
     Free,

@@ -6,6 +6,7 @@
 
 use bytes::Bytes;
 use coreline_io::AppendBuf;
+use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 use std::ops::Range;
 
@@ -116,9 +117,11 @@ pub(super) struct Gathered {
 /// The recent batches of a log. See the module documentation.
 ///
 /// Invariants: batches are contiguous (`batches[i].last + 1 == batches[i + 1].base`); each run holds ≥ 1 batch.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct Tail {
+    #[serde(with = "super::only_if_empty")]
     batches: VecDeque<TailBatch>,
+    #[serde(with = "super::only_if_empty")]
     runs: VecDeque<Run>,
     first_run: u64,
     chunk_bytes: usize,

@@ -1,8 +1,9 @@
 //! Acknowledged batches of a log that are not synced yet (`durability=written`).
 
 use coreline_io::Monotonic;
+use serde::{Deserialize, Serialize};
 
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct Unsynced {
     /// Bytes written directly to the segment. While there are any, the journal is not used, because its batches must
     /// continue where the durable part of the segments ends.
@@ -10,6 +11,7 @@ pub(super) struct Unsynced {
     /// Records since the last sync, for `flush.messages`.
     records: i64,
     /// When the first of these records was acknowledged, for `flush.ms`.
+    #[serde(with = "super::only_if_empty")]
     since: Option<Monotonic>,
 }
 

@@ -144,7 +144,7 @@ impl<R: Runtime> LogStore<R> {
     /// Returns the partition, and loads it if necessary.
     pub(in crate::broker::store) async fn loaded(self: &Rc<Self>, id: PartitionId) -> Result<Rc<Partition>, ReadError> {
         let partition = self.partition(id).ok_or_else(|| self.unknown_partition(id))?;
-        if !partition.is_ready() {
+        if !partition.unpack() {
             self.load(&partition).await?;
         }
         Ok(partition)

@@ -7,7 +7,7 @@ use crate::broker::store::disk_full::storage_full;
 use crate::broker::store::lifecycle::StoreState;
 use crate::broker::store::partition::pending_appends::QueuedAppend;
 use crate::broker::store::partition::tail::OWNED_BYTES_MIN;
-use crate::broker::store::partition::{Log, Partition, Phase, Segment};
+use crate::broker::store::partition::{LoadedLog, Log, Partition, Phase, Segment};
 use crate::broker::store::segments::file_names::{DELETED_FILE_SUFFIX, TXN_INDEXES_FILE};
 use crate::broker::store::types::{AppendError, ReadError, Role, StoreError};
 use crate::broker::store::{LOADS_MAX, LogStore};
@@ -135,7 +135,7 @@ impl<R: Runtime> LogStore<R> {
                 let synced = log.synced_end();
                 let flush = log.journaled_bytes() > 0 || !log.files.has_start();
                 let rebuild = log.segments.iter().any(Segment::is_rebuilding);
-                partition.with_phase(|phase| *phase = Phase::Ready(Box::new(log)));
+                partition.with_phase(|phase| *phase = Phase::Ready(LoadedLog::new(log)));
                 partition.load_error.take();
                 self.report(partition, &begun);
                 let entered = self.rt.now();

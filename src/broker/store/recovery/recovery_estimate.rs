@@ -16,7 +16,8 @@ impl<R: Runtime> LogStore<R> {
     pub(in crate::broker::store) fn remains(&self) -> Remains {
         let mut remains = Remains { journal_bytes: self.journal.held_bytes(), ..Remains::default() };
         self.partitions.for_each(|partition| {
-            let known = partition.stated.get() || partition.with(|log| is_empty(log)) == Some(true);
+            // A group commit waits for this, so a packed log counts like one that is not loaded.
+            let known = partition.stated.get() || partition.with_unless_packed(|log| is_empty(log)) == Some(true);
             *if known { &mut remains.known } else { &mut remains.unknown } += 1;
         });
         remains

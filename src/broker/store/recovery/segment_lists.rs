@@ -217,11 +217,7 @@ impl<R: Runtime> LogStore<R> {
     /// Writes the lists after segments were cut: the old list may end later than the log ever will. Once retention has
     /// deleted all segments, a load would miss the rest. One write is enough for all partitions that were cut together.
     pub(in crate::broker::store) async fn write_lists_after_cut(&self) {
-        let asked = self.rt.now();
-        let _turn = self.lists().turn.acquire(1).await;
-        if self.lists().written.get() <= asked {
-            self.write_lists().await;
-        }
+        self.write_lists_together(|| true).await;
     }
 
     /// Writes the lists if a partition has begun anew, and this shard's file does not say so yet. One write is enough
@@ -229,14 +225,19 @@ impl<R: Runtime> LogStore<R> {
     /// journal may still have some for records.
     pub(in crate::broker::store) async fn write_if_anew(&self, id: PartitionId) -> bool {
         if self.lists().has_begun(id) {
-            let asked = self.rt.now();
-            let _turn = self.lists().turn.acquire(1).await;
-            // A write that began after the call was for this partition, too. If it has failed, there is still no room.
-            if self.lists().has_begun(id) && self.lists().written.get() <= asked {
-                self.write_lists().await;
-            }
+            self.write_lists_together(|| self.lists().has_begun(id)).await;
         }
         !self.lists().has_begun(id)
+    }
+
+    /// Waits for the turn, and writes the lists if that `is_needed` still. A write that began after the call was for this
+    /// caller, too. If it has failed, there is still no room.
+    async fn write_lists_together(&self, is_needed: impl Fn() -> bool) {
+        let asked = self.rt.now();
+        let _turn = self.lists().turn.acquire(1).await;
+        if is_needed() && self.lists().written.get() <= asked {
+            self.write_lists().await;
+        }
     }
 
     /// See [`Self::write_segment_lists`]. The caller has the turn.

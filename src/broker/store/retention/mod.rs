@@ -14,8 +14,8 @@
 //! ```
 //! A follower does not decide by itself: it moves its log start when its leader does.
 //!
-//! The same task expires idle producers, see [`expiration`], and forgets partitions that moved away. For records without
-//! timestamps, see [`untimed_segments`].
+//! The same task packs idle logs, expires idle producers, see [`expiration`], and forgets partitions that moved away. For
+//! records without timestamps, see [`untimed_segments`].
 //!
 //! If a segment is deleted while a client reads from it, the read is repeated and fails with `OFFSET_OUT_OF_RANGE`.
 //! After a crash during a deletion, the log start offset has its old or its new value. The next pass deletes segments
@@ -81,6 +81,9 @@ impl<R: Runtime> LogStore<R> {
             let Some(partition) = self.partition(id) else { continue };
             if let Err(error) = self.retain(&partition).await {
                 tracing::warn!(partition = %partition.dir_name(), %error, "retention is tried again at the next check");
+            }
+            if self.partitions.len() > self.options.pack_above_partitions {
+                partition.pack();
             }
             self.rt.yield_if_due().await;
         }

@@ -18,6 +18,7 @@
 //! | `marks` | loads that do not read the flushed part of a segment |
 //! | `states` | loads that do not read the partition's directory; repeated flushes; stops; lost segments; directories without a topic |
 //! | `moves` | partitions that move between shards |
+//! | `packed_logs` | idle logs that take little memory |
 //! | `reading` | reads from disk |
 //! | `replicas` | logs that have other replicas: who may append, what consumers see, how a follower follows |
 //! | `replica_simulation` | two replicas that take turns as leader, over many seeds |
@@ -52,6 +53,7 @@ mod indexes;
 mod joined;
 mod marks;
 mod moves;
+mod packed_logs;
 mod producer_expiry;
 mod reading;
 #[cfg(feature = "uring")]

@@ -1,0 +1,74 @@
+//! Packs the state of an idle log into a few bytes, so that a shard can keep very many of them.
+//!
+//! Packing loses nothing and needs no I/O. So a packed log counts as loaded, and does all that another one does.
+//! The bytes stay in the memory of this process: they are not a stored format.
+
+use super::segments_lock::SegmentsLock;
+use super::{Commit, Log};
+
+/// A log whose state is larger is not packed, because each look at it unpacks all of it.
+const PACKED_BYTES_MAX: usize = 1 << 10;
+
+/// A log that is loaded.
+#[derive(Debug)]
+pub(in crate::broker::store) enum LoadedLog {
+    Unpacked(Box<Log>),
+    Packed(Box<[u8]>),
+}
+
+impl LoadedLog {
+    pub(in crate::broker::store) fn new(log: Log) -> Self {
+        Self::Unpacked(Box::new(log))
+    }
+
+    /// Runs `f` on the log. A packed log is packed again if it is still idle: retention and metrics look at all logs.
+    pub(super) fn with<T>(&mut self, f: impl FnOnce(&mut Log) -> T) -> T {
+        let was_packed = self.packed_bytes().is_some();
+        let result = f(self.unpack());
+        if was_packed {
+            self.pack();
+        }
+        result
+    }
+
+    pub(in crate::broker::store) fn into_log(self) -> Box<Log> {
+        match self {
+            Self::Unpacked(log) => log,
+            Self::Packed(bytes) => decode(&bytes),
+        }
+    }
+
+    /// Returns the size of a packed log.
+    pub(super) fn packed_bytes(&self) -> Option<usize> {
+        match self {
+            Self::Unpacked(_) => None,
+            Self::Packed(bytes) => Some(bytes.len()),
+        }
+    }
+
+    #[inline]
+    pub(super) fn unpack(&mut self) -> &mut Log {
+        if let Self::Packed(bytes) = self {
+            *self = Self::Unpacked(decode(bytes));
+        }
+        let Self::Unpacked(log) = self else { unreachable!("it was just unpacked") };
+        log
+    }
+
+    /// Packs the log, unless it is in use, has batches in memory, or is too large.
+    #[cold]
+    pub(super) fn pack(&mut self) {
+        let Self::Unpacked(log) = self else { return };
+        if log.tail.len() > 0 || log.commit != Commit::IDLE || log.segments_lock != SegmentsLock::Free {
+            return;
+        }
+        if let Ok(bytes) = postcard::to_slice(log, &mut [0; PACKED_BYTES_MAX]) {
+            *self = Self::Packed(Box::from(&*bytes));
+        }
+    }
+}
+
+#[cold]
+fn decode(bytes: &[u8]) -> Box<Log> {
+    postcard::from_bytes(bytes).expect("this process has packed the log")
+}
