@@ -19,6 +19,9 @@ use std::sync::Arc;
 #[derive(Debug)]
 pub struct AppendBuf {
     memory: Arc<Memory>,
+    /// Those of `memory`, again: with many buffers, each look at it would wait for the processor's cache.
+    start: NonNull<u8>,
+    capacity: usize,
     len: usize,
 }
 
@@ -75,7 +78,7 @@ impl AppendBuf {
         #[allow(unsafe_code)]
         let start = unsafe { alloc(layout) };
         let Some(start) = NonNull::new(start) else { handle_alloc_error(layout) };
-        Self { memory: Arc::new(Memory { start, layout }), len: 0 }
+        Self { memory: Arc::new(Memory { start, layout }), start, capacity, len: 0 }
     }
 
     /// Returns the number of bytes written so far.
@@ -93,7 +96,7 @@ impl AppendBuf {
     /// Returns the number of bytes that fit in the whole buffer.
     #[must_use]
     pub fn capacity(&self) -> usize {
-        self.memory.layout.size()
+        self.capacity
     }
 
     /// Returns the number of bytes that still fit.
@@ -109,7 +112,7 @@ impl AppendBuf {
         // them: a reference into this memory always ends at or below `len`. `&mut self` makes this the only writer.
         #[allow(unsafe_code)]
         unsafe {
-            let target = self.memory.start.as_ptr().add(self.len);
+            let target = self.start.as_ptr().add(self.len);
             std::ptr::copy_nonoverlapping(bytes.as_ptr(), target, bytes.len());
         }
         let start = self.len;
@@ -123,7 +126,7 @@ impl AppendBuf {
         // SAFETY: the bytes below `len` are initialised, never written again, and live as long as `memory`.
         #[allow(unsafe_code)]
         unsafe {
-            std::slice::from_raw_parts(self.memory.start.as_ptr(), self.len)
+            std::slice::from_raw_parts(self.start.as_ptr(), self.len)
         }
     }
 

@@ -25,6 +25,7 @@ pub mod kernel;
 #[cfg(feature = "uring")]
 pub mod linux;
 pub mod net;
+mod prefetch;
 pub mod runtime;
 pub mod sim;
 pub mod sync;
@@ -39,6 +40,7 @@ pub use disk::{DirContents, DirEntry, Disk, File, OpenOptions, PickFiles};
 pub use error::{IoError, IoErrorKind, IoResult, WriteSyncError};
 pub use give_way::give_way;
 pub use net::{ListenOptions, Listener, Net, Stream};
+pub use prefetch::prefetch;
 pub use runtime::{Clock, Entropy, JoinHandle, Meter, Monotonic, Runtime, TaskGroup, Tasks};
 
 /// Alignment of every direct-I/O offset, length and buffer, in bytes.

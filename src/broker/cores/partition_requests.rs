@@ -49,7 +49,12 @@ pub(crate) fn append<R: Runtime>(
     let AppendRequest { acks, now_ms, batches, within } = request;
     let (store, runtime, shard) = (&shard.store, &shard.runtime, shard.id);
     let origin = AppendOrigin { acks, now_ms };
-    let appends = batches.into_iter().map(|(id, batch, guard)| (id, batch, TxnAppend { guard, by_coordinator: false }));
+    let mut batches = batches.into_iter();
+    let appends = (0..batches.len()).map(move |done| {
+        store.prefetch(done, batches.as_slice().iter().map(|(id, ..)| *id));
+        let (id, batch, guard) = batches.next().expect("they were counted");
+        (id, batch, TxnAppend { guard, by_coordinator: false })
+    });
     let outcomes = match within {
         None => Either::Left(store.append_each(appends, origin)),
         Some(time) => {

@@ -250,6 +250,15 @@ impl<R: Runtime> LogStore<R> {
         async move { receiver.await.unwrap_or_else(|| Err(AppendError::stopped())) }
     }
 
+    /// Makes appends to many partitions cheaper. Call this before each: `done` of them were made, and `next` are the
+    /// partitions of the others.
+    #[inline]
+    pub fn prefetch(&self, done: usize, next: impl ExactSizeIterator<Item = PartitionId>) {
+        if partition::prefetch::is_due(done, next.len()) {
+            self.partitions.prefetch(next);
+        }
+    }
+
     /// Appends to many partitions, in this order. Each append is as [`Self::append_timed`].
     pub fn append_each(
         self: &Rc<Self>,

@@ -8,7 +8,7 @@ use super::commit_queue::{Control, FLUSHED_PART};
 use super::files::Live;
 use crate::broker::store::LogStore;
 use crate::broker::store::disk_full::{DISK_FULL_CODE, storage_full};
-use crate::broker::store::partition::{Partition, Progress, Submitted};
+use crate::broker::store::partition::{Partition, Progress, Submitted, prefetch};
 use crate::broker::store::segments::flush::Limit;
 use crate::broker::store::types::{CommitTimes, FatalReason, Role};
 use crate::error_code::ErrorCode;
@@ -152,8 +152,10 @@ impl<R: Runtime> LogStore<R> {
         if !alone {
             self.take_joined(&mut group);
         }
+        let mut taken = 0;
         while !alone && group.frame.bytes() < self.options.group_bytes_max {
-            let Some(partition) = self.commits.partitions.borrow_mut().pop_front() else { break };
+            let Some(partition) = self.next_to_commit(taken) else { break };
+            taken += 1;
             partition.commit_queued.set(false);
             let waiting = partition.with(|log| (log.bytes_to_submit(), log.needs_direct_write()));
             let Some((waiting, direct)) = waiting.filter(|w| w.0 > 0) else { continue };
@@ -178,6 +180,15 @@ impl<R: Runtime> LogStore<R> {
             group.sync = true;
         }
         group
+    }
+
+    /// Takes the next partition from the queue, after `taken` others for the same group.
+    fn next_to_commit(&self, taken: usize) -> Option<Rc<Partition>> {
+        let mut queue = self.commits.partitions.borrow_mut();
+        if prefetch::is_due(taken, queue.len()) {
+            prefetch::first_of(queue.iter().map(Rc::as_ref));
+        }
+        queue.pop_front()
     }
 
     /// Adds a partition's waiting batches below `limit` to a group.
@@ -283,7 +294,10 @@ impl<R: Runtime> LogStore<R> {
 
     fn group_done(self: &Rc<Self>, group: Group) {
         let now = group.times.done;
-        for Member { partition, bytes, end } in group.members {
+        for (done, &Member { ref partition, bytes, end }) in group.members.iter().enumerate() {
+            if prefetch::is_due(done, group.members.len() - done) {
+                prefetch::first_of(group.members[done..].iter().map(|member| &*member.partition));
+            }
             self.journal.note(partition.id, Live { end, log_start: false });
             self.pending.add_unflushed(bytes);
             let progress = partition.with(|log| {
@@ -292,14 +306,14 @@ impl<R: Runtime> LogStore<R> {
             });
             let Some((progress, flush)) = progress else { continue };
             if flush {
-                self.queue_flush(&partition);
+                self.queue_flush(partition);
             }
             if !group.sync {
-                self.note_journal_unsynced(&partition, bytes, now);
+                self.note_journal_unsynced(partition, bytes, now);
             }
-            self.report(&partition, &progress);
+            self.report(partition, &progress);
             partition.changed.notify_all();
-            self.queue_commit(&partition);
+            self.queue_commit(partition);
         }
         if group.sync {
             self.all_synced();

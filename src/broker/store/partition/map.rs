@@ -1,7 +1,7 @@
 //! The partitions of a shard: those that it owns, and those that move from or to another shard.
 
-use super::Partition;
 use super::carried_state::Handed;
+use super::{Partition, prefetch};
 use crate::id_map::IdMap;
 use crate::ids::PartitionId;
 use std::cell::{Cell, RefCell};
@@ -20,6 +20,12 @@ pub(in crate::broker::store) struct Partitions {
 impl Partitions {
     pub(in crate::broker::store) fn get(&self, id: PartitionId) -> Option<Rc<Partition>> {
         self.here.borrow().get(&id).cloned()
+    }
+
+    /// Prefetches the first of these partitions.
+    pub(in crate::broker::store) fn prefetch(&self, ids: impl Iterator<Item = PartitionId>) {
+        let here = self.here.borrow();
+        prefetch::first_of(ids.map_while(|id| here.get(&id)).map(Rc::as_ref));
     }
 
     pub(in crate::broker::store) fn contains(&self, id: PartitionId) -> bool {

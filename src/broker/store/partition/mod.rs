@@ -10,6 +10,7 @@
 //! | `truncating`, `cleanup` | removal of batches from the end, removal and replacement of old segments |
 //! | `segments`, `tail`, `producers`, `producer_snapshots`, `unsynced`, `replica` | parts of a log that keep their state to themselves |
 //! | `packed`, `only_if_empty` | an idle log in a few bytes |
+//! | `prefetch` | many logs into the processor's cache at once |
 //! | `map`, `pending_appends`, `carried_state` | the partitions of a shard; appends that wait for a load; moves between shards |
 
 mod appending;
@@ -23,6 +24,7 @@ pub(super) mod map;
 mod only_if_empty;
 mod packed;
 pub(super) mod pending_appends;
+pub(super) mod prefetch;
 mod producer_snapshots;
 mod producers;
 pub(super) mod read_hints;

@@ -22,9 +22,14 @@ impl LoadedLog {
     }
 
     /// Runs `f` on the log. A packed log is packed again if it is still idle: retention and metrics look at all logs.
+    #[inline]
     pub(super) fn with<T>(&mut self, f: impl FnOnce(&mut Log) -> T) -> T {
-        let was_packed = self.packed_bytes().is_some();
-        let result = f(self.unpack());
+        let was_packed = matches!(self, Self::Packed(_));
+        if was_packed {
+            self.unpack();
+        }
+        let Self::Unpacked(log) = self else { unreachable!("it was unpacked") };
+        let result = f(log);
         if was_packed {
             self.pack();
         }
@@ -46,17 +51,17 @@ impl LoadedLog {
         }
     }
 
-    #[inline]
-    pub(super) fn unpack(&mut self) -> &mut Log {
+    /// Not inlined: each of the many uses of a log would get a copy.
+    #[inline(never)]
+    pub(super) fn unpack(&mut self) {
         if let Self::Packed(bytes) = self {
             *self = Self::Unpacked(decode(bytes));
         }
-        let Self::Unpacked(log) = self else { unreachable!("it was just unpacked") };
-        log
     }
 
     /// Packs the log, unless it is in use, has batches in memory, or is too large.
     #[cold]
+    #[inline(never)]
     pub(super) fn pack(&mut self) {
         let Self::Unpacked(log) = self else { return };
         if log.tail.len() > 0 || log.commit != Commit::IDLE || log.segments_lock != SegmentsLock::Free {
@@ -68,7 +73,6 @@ impl LoadedLog {
     }
 }
 
-#[cold]
 fn decode(bytes: &[u8]) -> Box<Log> {
     postcard::from_bytes(bytes).expect("this process has packed the log")
 }

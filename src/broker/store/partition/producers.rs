@@ -7,6 +7,7 @@ use crate::log::producer_state::{Check, ExpiryStep, Noted, ProducerError, Produc
 use crate::log::transaction_verification::{TxnProducer, VerificationGuard, Verifications};
 use crate::log::txn_index::AbortedTxn;
 use crate::log::txn_marker::EndTxnMarker;
+use coreline_io::prefetch;
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 
@@ -46,6 +47,14 @@ impl Producers {
 
     pub(in crate::broker::store) fn states(&self) -> &ProducerStates {
         &self.states
+    }
+
+    /// [Prefetches](super::prefetch) the first producer, which is often the only one, and how to take back a batch.
+    pub(super) fn prefetch(&self) {
+        if let Some((_, producer)) = self.states.iter().next() {
+            prefetch(producer);
+            prefetch(self.undo.as_slices().0.as_ptr());
+        }
     }
 
     /// Returns the state of a producer's transaction. Begins its verification if no transaction is open.

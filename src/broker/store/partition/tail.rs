@@ -5,7 +5,7 @@
 //! as a cache until the store evicts them, oldest run first. This module does no I/O.
 
 use bytes::Bytes;
-use coreline_io::AppendBuf;
+use coreline_io::{AppendBuf, prefetch};
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -143,6 +143,22 @@ impl Tail {
 
     pub(super) fn last(&self) -> Option<&TailBatch> {
         self.batches.back()
+    }
+
+    /// [Prefetches](super::prefetch) the first batch, the last one with the place after it, and the last run.
+    pub(super) fn prefetch_lists(&self) {
+        if let (Some(first), Some(last), Some(run)) = (self.batches.front(), self.batches.back(), self.runs.back()) {
+            prefetch(first);
+            prefetch(std::ptr::from_ref(last).cast::<[TailBatch; 2]>());
+            prefetch(run);
+        }
+    }
+
+    /// Prefetches the place of the next small batch.
+    pub(super) fn prefetch_chunk(&self) {
+        if let Some(Run { data: RunData::Chunk(chunk), .. }) = self.runs.back() {
+            prefetch(chunk.written().as_ptr_range().end);
+        }
     }
 
     /// Returns the memory held, in bytes.
