@@ -34,7 +34,7 @@ pub const FRAME_HEADER_LEN: usize = 32;
 pub const ENTRY_HEADER_LEN: usize = 36;
 /// Largest frame. Longer ones are never written, and are treated as damage when read.
 pub const FRAME_BYTES_MAX: usize = 64 << 20;
-/// Bytes of entries in a frame of [`encode_frames`]. The last entry may exceed them.
+/// Bytes of entries in a frame of a [`FileBuilder`]. The last entry may exceed them.
 pub const FRAME_BYTES: usize = 1 << 20;
 /// The first bytes of a frame: "CLJ1".
 pub const MAGIC: u32 = 0x434c_4a31;
@@ -339,21 +339,46 @@ impl FrameBuilder {
     }
 }
 
-/// Encodes the frames of a file that is written as a whole. Returns them and their number: none without entries.
-#[must_use]
-pub fn encode_frames(lap: Lap, entries: impl IntoIterator<Item = Entry>) -> (Vec<u8>, u64) {
-    let (mut bytes, mut sequence, mut entries) = (Vec::new(), 0, entries.into_iter().peekable());
-    while entries.peek().is_some() {
-        let mut frame = FrameBuilder::default();
-        while frame.bytes() < FRAME_BYTES
-            && let Some(entry) = entries.next()
-        {
-            frame.push(&entry);
-        }
-        bytes.extend_from_slice(&frame.finish(lap, sequence).bytes);
-        sequence += 1;
+/// Builds the frames of a file that is written as a whole, one entry at a time: its caller may pause in between.
+#[derive(Debug)]
+pub struct FileBuilder {
+    lap: Lap,
+    /// The complete frames, and their number.
+    bytes: Vec<u8>,
+    frames: u64,
+    frame: FrameBuilder,
+}
+
+impl FileBuilder {
+    /// Creates a builder with room for `capacity` bytes. A longer file is copied when it grows.
+    #[must_use]
+    pub fn new(lap: Lap, capacity: usize) -> Self {
+        Self { lap, bytes: Vec::with_capacity(capacity), frames: 0, frame: FrameBuilder::default() }
     }
-    (bytes, sequence)
+
+    /// Adds an entry.
+    pub fn push(&mut self, entry: &Entry) {
+        self.frame.push(entry);
+        if self.frame.bytes() >= FRAME_BYTES {
+            self.end_frame();
+        }
+    }
+
+    fn end_frame(&mut self) {
+        let frame = std::mem::take(&mut self.frame).finish(self.lap, self.frames);
+        self.bytes.extend_from_slice(&frame.bytes);
+        self.frames += 1;
+        self.frame = FrameBuilder::reusing(frame.into_memory().unwrap_or_default());
+    }
+
+    /// Returns the file and the number of its frames: none without entries.
+    #[must_use]
+    pub fn finish(mut self) -> (Vec<u8>, u64) {
+        if !self.frame.is_empty() {
+            self.end_frame();
+        }
+        (self.bytes, self.frames)
+    }
 }
 
 /// The header of a frame. Only its shape has been checked, not the checksum.

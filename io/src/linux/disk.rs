@@ -6,8 +6,12 @@ use super::runtime::{LinuxRuntime, with_backend};
 use crate::counters::add;
 use crate::disk::{DirContents, DirEntry, Disk, OpenOptions, PickFiles};
 use crate::error::{IoError, IoResult};
+use crate::runtime::Tasks;
 use std::io;
 use std::path::{Path, PathBuf};
+
+/// Bytes that are copied for a helper thread before other tasks may run. Files about all partitions have many megabytes.
+const COPIED_AT_ONCE: usize = 128 << 10;
 
 impl LinuxRuntime {
     /// Runs `job` on a helper thread while other tasks run.
@@ -46,8 +50,14 @@ impl Disk for LinuxRuntime {
     }
 
     async fn write_file_atomic(&self, path: &Path, contents: &[u8]) -> IoResult<()> {
-        let contents = contents.to_vec();
-        self.call("write", path, move |path| file_calls::write_file_atomic(path, &contents)).await
+        let mut copy = Vec::with_capacity(contents.len());
+        for piece in contents.chunks(COPIED_AT_ONCE) {
+            if !copy.is_empty() {
+                self.yield_if_due().await;
+            }
+            copy.extend_from_slice(piece);
+        }
+        self.call("write", path, move |path| file_calls::write_file_atomic(path, &copy)).await
     }
 
     async fn create_dir_all(&self, path: &Path) -> IoResult<()> {

@@ -12,7 +12,7 @@ async fn names<R: Runtime>(rt: &R, dir: &Path) -> Vec<String> {
 
 pub(crate) async fn atomic_replace<R: Runtime>(rt: R, env: Env) {
     let path = env.path("meta");
-    for contents in [&b"first"[..], b"", b"the second, which is longer", &pattern(1, 10_000), b"short again"] {
+    for contents in [&b"first"[..], b"", b"the second, which is longer", &pattern(1, 300_000), b"short again"] {
         rt.write_file_atomic(&path, contents).await.unwrap();
         assert_eq!(rt.read_file(&path).await.unwrap(), contents);
     }

@@ -16,8 +16,9 @@
 //! Older versions take it for an empty list.
 
 use crate::ids::{LeaderEpoch, PartitionId, PartitionIndex, TopicId};
+use crate::log::crc_combine;
 use bytes::{Buf, BufMut};
-use crc32c::crc32c;
+use crc32c::{crc32c, crc32c_append};
 use uuid::Uuid;
 
 const MAGIC: u32 = u32::from_be_bytes(*b"CLSL");
@@ -86,30 +87,62 @@ impl SegmentList {
     }
 }
 
-/// Encodes the file.
-#[must_use]
-pub fn encode<'a>(lists: impl Iterator<Item = (PartitionId, &'a SegmentList)>) -> Vec<u8> {
-    let (mut out, mut count) = (vec![0; HEADER_LEN], 0_u32);
-    let mut put = |id: PartitionId, (end, rewrite): (i64, u64), bases: &[i64]| {
+/// Encodes the file one list at a time: its caller may pause in between.
+#[derive(Debug)]
+pub struct Encoder {
+    out: Vec<u8>,
+    entries: u32,
+    /// The checksum of the entries.
+    crc: u32,
+}
+
+impl Encoder {
+    /// Creates an encoder with room for this many lists of a few segments. A longer file is copied when it grows.
+    #[must_use]
+    pub fn with_capacity(lists: usize) -> Self {
+        let mut out = Vec::with_capacity(HEADER_LEN + lists * 3 * ENTRY_LEN);
+        out.put_bytes(0, HEADER_LEN);
+        Self { out, entries: 0, crc: 0 }
+    }
+
+    /// Adds the list of a partition.
+    pub fn push(&mut self, id: PartitionId, list: &SegmentList) {
+        if let Some(epoch) = list.epoch {
+            self.put(id, EPOCH, &[i64::from(epoch.0)]);
+        }
+        self.put(id, (list.end, list.rewrite), &list.bases);
+    }
+
+    fn put(&mut self, id: PartitionId, (end, rewrite): (i64, u64), bases: &[i64]) {
+        let (start, out) = (self.out.len(), &mut self.out);
         out.put_u128(id.topic.0.as_u128());
         out.put_i32(id.index.0);
         out.put_i64(end);
         out.put_u64(rewrite);
         out.put_u32(u32::try_from(bases.len()).expect("segments are counted in 32 bits"));
         bases.iter().for_each(|base| out.put_i64(*base));
-        count += 1;
-    };
-    for (id, list) in lists {
-        if let Some(epoch) = list.epoch {
-            put(id, EPOCH, &[i64::from(epoch.0)]);
-        }
-        put(id, (list.end, list.rewrite), &list.bases);
+        self.crc = crc32c_append(self.crc, &out[start..]);
+        self.entries += 1;
     }
-    out[8..HEADER_LEN].copy_from_slice(&count.to_be_bytes());
-    let crc = crc32c(&out[8..]);
-    out[..4].copy_from_slice(&MAGIC.to_be_bytes());
-    out[4..8].copy_from_slice(&crc.to_be_bytes());
-    out
+
+    /// Returns the file.
+    #[must_use]
+    pub fn finish(self) -> Vec<u8> {
+        let (mut out, entries) = (self.out, self.entries.to_be_bytes());
+        let len = u32::try_from(out.len() - HEADER_LEN).expect("the lists of a shard take less than 4 GiB");
+        let crc = crc_combine::combine(crc32c(&entries), self.crc, len);
+        out[..HEADER_LEN].copy_from_slice([MAGIC.to_be_bytes(), crc.to_be_bytes(), entries].as_flattened());
+        out
+    }
+}
+
+/// Encodes the file at once.
+#[cfg(any(test, feature = "testing"))]
+#[must_use]
+pub fn encode<'a>(lists: impl Iterator<Item = (PartitionId, &'a SegmentList)>) -> Vec<u8> {
+    let mut file = Encoder::with_capacity(0);
+    lists.for_each(|(id, list)| file.push(id, list));
+    file.finish()
 }
 
 /// Decodes the file; `None` if it is damaged. An entry with a leader epoch counts as an empty list.

@@ -340,7 +340,7 @@ impl<R: Runtime> LogStore<R> {
     /// Writes the file again, without outdated states. Removes it if it is damaged.
     async fn compact_states(&self) -> IoResult<()> {
         let file = self.rt.open(&self.states.path, OpenOptions::default()).await?;
-        let words = match read_states::<R>(&self.rt, &file).await {
+        let words = match read_states::<R>(&self.rt, &file, self.partitions.len()).await {
             // The last frame must be whole, too: it was synced, and may have ended a state.
             Ok(words) if !words.damaged && words.sequence >= self.states.sequence.get() => words,
             damaged => {
@@ -350,15 +350,12 @@ impl<R: Runtime> LogStore<R> {
                 return self.remove_file_of_states().await;
             }
         };
-        let mut states = words.states;
-        states.retain(|id, _| self.partitions.contains(*id));
-        self.states.strangers.borrow_mut().retain(|id| self.partitions.contains(*id));
-        let written = self.states.write_anew(&self.rt, &states).await;
+        let written = self.states.write_anew(&self.rt, words.states, |id| self.partitions.contains(id)).await;
         if written.is_err() {
             // Either the old or the new file may be in place, and the open file may have been replaced.
             self.states.file.take();
             let file = self.rt.open(&self.states.path, OpenOptions::default()).await?;
-            let words = read_states::<R>(&self.rt, &file).await.map_err(unreadable)?;
+            let words = read_states::<R>(&self.rt, &file, self.partitions.len()).await.map_err(unreadable)?;
             self.states.position.set(words.position);
             self.states.sequence.set(words.sequence);
         }

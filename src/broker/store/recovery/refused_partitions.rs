@@ -17,7 +17,7 @@ use crate::broker::store::segments::flush::RETRY_AFTER;
 use crate::broker::store::types::StoreError;
 use crate::ids::{Offset, PartitionId};
 use crate::log::batch;
-use crate::log::journal::{Entry, Lap, encode_frames};
+use crate::log::journal::{Entry, FileBuilder, Lap};
 use crate::log::partition_metadata;
 use coreline_io::{File, IoErrorKind, IoResult, OpenOptions, Runtime, TaskGroup};
 use std::collections::BTreeSet;
@@ -57,7 +57,9 @@ fn encode(id: PartitionId, recovered: &Recovered) -> Vec<u8> {
         base_offset: Offset(*base),
         bytes: bytes.clone(),
     });
-    encode_frames(LAP, start.into_iter().chain(batches)).0
+    let mut file = FileBuilder::new(LAP, 0);
+    start.into_iter().chain(batches).for_each(|entry| file.push(&entry));
+    file.finish().0
 }
 
 impl<R: Runtime> LogStore<R> {

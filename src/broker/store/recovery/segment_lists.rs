@@ -17,7 +17,7 @@ use crate::broker::store::partition::Partition;
 use crate::broker::store::segments::file_names::REWRITTEN_FILE;
 use crate::broker::store::types::StoreError;
 use crate::ids::PartitionId;
-use crate::log::partition_state::segment_list::{Found, SegmentList, decode, encode};
+use crate::log::partition_state::segment_list::{Encoder, Found, SegmentList, decode};
 use coreline_io::{DirContents, IoErrorKind, IoResult, Runtime};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -254,7 +254,7 @@ impl<R: Runtime> LogStore<R> {
         let written = async {
             self.read_segment_lists().await;
             let ids = self.partitions.ids();
-            let mut lists = Vec::with_capacity(ids.len());
+            let mut lists = Encoder::with_capacity(ids.len());
             for id in ids {
                 let Some(partition) = self.resident(id) else { continue };
                 // If the log is held, it may be about to be truncated. Its older list is used. So is that of a topic
@@ -264,16 +264,16 @@ impl<R: Runtime> LogStore<R> {
                 let known = now.or_else(|| self.lists().lists.borrow().get(&id).cloned());
                 // Without a list, another shard's of an earlier replica would count.
                 let epoch = Some(partition.spec.borrow().leader_epoch);
-                lists.push((id, known.unwrap_or_else(|| SegmentList { epoch, ..SegmentList::default() })));
+                lists.push(id, &known.unwrap_or_else(|| SegmentList { epoch, ..SegmentList::default() }));
                 self.rt.yield_if_due().await;
             }
             if !self.lists().is_complete.get() {
                 // Some partitions are not assigned yet: they keep their lists.
                 let known = self.lists().lists.borrow();
                 let others = known.iter().filter(|(id, _)| !self.partitions.contains(**id));
-                lists.extend(others.map(|(id, list)| (*id, list.clone())));
+                others.for_each(|(id, list)| lists.push(*id, list));
             }
-            let bytes = encode(lists.iter().map(|(id, list)| (*id, list)));
+            let bytes = lists.finish();
             let dir = self.lists_dir();
             self.rt.create_dir_all(&dir).await.map_err(StoreError::io("write the segment lists"))?;
             self.rt.sync_dir(&self.options.data_dir).await.map_err(StoreError::io("write the segment lists"))?;

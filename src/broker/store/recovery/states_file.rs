@@ -7,7 +7,7 @@ use crate::broker::store::partition::Partition;
 use crate::broker::store::types::StoreError;
 use crate::id_map::IdMap;
 use crate::ids::{Offset, PartitionId};
-use crate::log::journal::{Entry, FRAME_BYTES, FRAME_HEADER_LEN, FrameHeader, Lap, encode_frames};
+use crate::log::journal::{Entry, FRAME_BYTES, FRAME_HEADER_LEN, FileBuilder, FrameHeader, Lap};
 use bytes::Bytes;
 use coreline_io::{BLOCK, File, IoErrorKind, IoResult, OpenOptions, Runtime};
 use std::cell::{Cell, RefCell};
@@ -121,7 +121,7 @@ impl<R: Runtime> States<R> {
         let file = rt.open(&self.path, OpenOptions::default()).await;
         let file = file.map_err(StoreError::io("read the partitions' states"))?;
         let read = async {
-            let words = read_states::<R>(rt, &file).await?;
+            let words = read_states::<R>(rt, &file, 0).await?;
             let damaged = words.damaged || was_whole::<R>(&file, words.position).await?;
             Ok::<_, StoreError>(Words { damaged, ..words })
         };
@@ -196,13 +196,23 @@ impl<R: Runtime> States<R> {
         }
     }
 
-    pub(super) async fn write_anew(&self, rt: &R, states: &IdMap<(i64, Bytes)>) -> IoResult<()> {
-        let entry = |(partition, (to, state)): (&PartitionId, &(i64, Bytes))| Entry::State {
-            partition: *partition,
-            to: Offset(*to),
-            state: state.clone(),
-        };
-        let (bytes, sequence) = encode_frames(LAP, states.iter().map(entry));
+    /// Replaces the file by one with these states, as far as their partitions are still on this shard.
+    pub(super) async fn write_anew(
+        &self,
+        rt: &R,
+        states: IdMap<(i64, Bytes)>,
+        is_here: impl Fn(PartitionId) -> bool,
+    ) -> IoResult<()> {
+        let mut file = FileBuilder::new(LAP, usize::try_from(self.position.get()).unwrap_or(0));
+        for (partition, (to, state)) in states {
+            if is_here(partition) {
+                file.push(&Entry::State { partition, to: Offset(to), state });
+            }
+            rt.yield_if_due().await;
+        }
+        // Not before the pauses: a stranger that came back in one would keep its state, and nobody would end it.
+        self.strangers.borrow_mut().retain(|id| is_here(*id));
+        let (bytes, sequence) = file.finish();
         rt.write_file_atomic(&self.path, &bytes).await?;
         self.file.take();
         self.position.set(bytes.len() as u64);
@@ -236,9 +246,11 @@ pub(super) struct Words {
     pub(super) damaged: bool,
 }
 
-pub(super) async fn read_states<R: Runtime>(rt: &R, file: &R::File) -> Result<Words, StoreError> {
+/// Reads the file. It has the states of about `expected` partitions: a map that grows moves its entries in one long step.
+pub(super) async fn read_states<R: Runtime>(rt: &R, file: &R::File, expected: usize) -> Result<Words, StoreError> {
     let mut reader = FrameReader::<R>::new(file);
     let (mut sequence, mut last, mut position, mut states) = (0, 0, 0, IdMap::default());
+    states.reserve(expected);
     while let Some((_, entries)) = reader.next(Some((LAP, sequence))).await? {
         sequence += 1;
         last = position;
@@ -251,8 +263,8 @@ pub(super) async fn read_states<R: Runtime>(rt: &R, file: &R::File) -> Result<Wo
                 Entry::Touched { partition } => drop(states.remove(&partition)),
                 _ => {}
             }
+            rt.yield_if_due().await;
         }
-        rt.yield_if_due().await;
     }
     let damaged = goes_on::<R>(file, position, sequence).await?;
     Ok(Words { states, last, position, sequence, damaged })

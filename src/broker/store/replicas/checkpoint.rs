@@ -16,9 +16,9 @@ use crate::broker::store::LogStore;
 use crate::broker::store::types::Role;
 use crate::id_map::IdMap;
 use crate::ids::{Offset, PartitionId};
-use crate::log::journal::{Entry, FrameBuilder, Lap, decode_frame, encode_frames};
+use crate::log::journal::{ENTRY_HEADER_LEN, Entry, FileBuilder, FrameBuilder, Lap, decode_frame};
 use bytes::{Buf, Bytes};
-use coreline_io::{IoErrorKind, IoResult, Runtime};
+use coreline_io::{BLOCK, IoErrorKind, IoResult, Runtime};
 use std::path::Path;
 use std::rc::Rc;
 use std::time::Duration;
@@ -29,12 +29,9 @@ const FILE_PREFIX: &str = "high-watermarks-";
 /// Time from a change to the checkpoint that has it.
 const WRITTEN_AFTER: Duration = Duration::from_secs(5);
 
-fn encode(number: u64, high_watermarks: &[(PartitionId, i64)]) -> Vec<u8> {
-    let entry = |(partition, offset): &(PartitionId, i64)| Entry::HighWatermark {
-        partition: *partition,
-        offset: Offset(*offset),
-    };
-    let (mut bytes, frames) = encode_frames(Lap(number), high_watermarks.iter().map(entry));
+/// Returns the file of the checkpoint with this number.
+fn finish(number: u64, high_watermarks: FileBuilder) -> Vec<u8> {
+    let (mut bytes, frames) = high_watermarks.finish();
     if frames == 0 {
         // The number counts even so.
         bytes.extend_from_slice(&FrameBuilder::default().finish(Lap(number), 0).bytes);
@@ -121,7 +118,7 @@ impl<R: Runtime> LogStore<R> {
             return true;
         }
         let number = self.options.checkpoint_numbers.next();
-        let bytes = encode(number, &self.high_watermarks().await);
+        let bytes = finish(number, self.high_watermarks(number).await);
         let written: IoResult<()> = async {
             let journal = self.options.data_dir.join("journal");
             let dir = journal.join(DIRECTORY);
@@ -144,14 +141,17 @@ impl<R: Runtime> LogStore<R> {
         !replicas.has_failed.get()
     }
 
-    async fn high_watermarks(&self) -> Vec<(PartitionId, i64)> {
-        let mut found = Vec::new();
+    async fn high_watermarks(&self, number: u64) -> FileBuilder {
+        // With room for the headers and the padding of frames.
+        let mut found = FileBuilder::new(Lap(number), self.partitions.len() * (ENTRY_HEADER_LEN + 1) + BLOCK);
         for partition in self.partitions.ids().into_iter().filter_map(|id| self.resident(id)) {
             if partition.spec.borrow().role != Role::Alone {
                 let loaded = partition.with(|log| log.ends().high_watermark.0);
                 let known = loaded.or_else(|| self.replicas.known(partition.id));
                 // Without a high watermark of its own, the log may have grown by the next start.
-                found.extend(known.filter(|known| *known < i64::MAX).map(|known| (partition.id, known)));
+                if let Some(known) = known.filter(|known| *known < i64::MAX) {
+                    found.push(&Entry::HighWatermark { partition: partition.id, offset: Offset(known) });
+                }
             }
             self.rt.yield_if_due().await;
         }
@@ -168,6 +168,14 @@ mod tests {
 
     fn partition(index: i32) -> PartitionId {
         PartitionId { index: PartitionIndex(index), ..PartitionId::default() }
+    }
+
+    fn encode(number: u64, high_watermarks: &[(PartitionId, i64)]) -> Vec<u8> {
+        let mut file = FileBuilder::new(Lap(number), 0);
+        for &(partition, offset) in high_watermarks {
+            file.push(&Entry::HighWatermark { partition, offset: Offset(offset) });
+        }
+        finish(number, file)
     }
 
     #[test]
