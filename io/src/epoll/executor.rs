@@ -136,13 +136,8 @@ impl EpollRuntime {
         if limit.is_zero() {
             self.wait(events, Duration::ZERO);
         } else if !self.spin(events, began, limit) && ready.begin_sleep() {
-            if limit < Duration::from_millis(1) {
-                self.0.sockets.wait_briefly(limit);
-                self.wait(events, Duration::ZERO);
-            } else {
-                // This ends up to a millisecond before the next timer; the rest is a brief wait.
-                self.wait(events, limit);
-            }
+            // This may end up to a millisecond before the next timer; the rest is another wait.
+            self.wait(events, limit);
             let counters = &self.0.counters;
             add(&counters.idle_waits, 1);
             add(&counters.idle_waits_notified, usize::from(ready.end_sleep()));

@@ -146,14 +146,11 @@ impl Sockets {
         Ok(())
     }
 
-    /// Waits for events for at most `wait`, in whole milliseconds, and wakes the tasks that wait for them. Returns the
-    /// number of events.
+    /// Waits for events for at most `wait`, and wakes the tasks that wait for them. Returns the number of events. A wait of
+    /// a millisecond or more is rounded down to whole ones.
     pub(crate) fn deliver(&self, events: &mut [libc::epoll_event], wait: Duration) -> usize {
-        let most = i32::try_from(events.len()).expect("the buffer has few events");
-        let wait = i32::try_from(wait.as_millis()).expect("a short time");
-        // SAFETY: pointer and length describe a live buffer.
-        #[allow(unsafe_code)]
-        let count = check(unsafe { libc::epoll_wait(self.epoll.as_raw_fd(), events.as_mut_ptr(), most, wait) });
+        let is_brief = !wait.is_zero() && wait < Duration::from_millis(1);
+        let count = if is_brief { self.wait_briefly(events, wait) } else { self.wait(events, wait) };
         let count = match count {
             Ok(count) => usize::try_from(count).expect("not negative"),
             Err(error) if error.kind() == io::ErrorKind::Interrupted => 0,
@@ -168,10 +165,43 @@ impl Sockets {
         count
     }
 
-    /// Waits until there are events, for at most `wait`, which must be shorter than a second. Unlike
-    /// [`Sockets::deliver`], it is exact below a millisecond, and takes no events.
-    pub(crate) fn wait_briefly(&self, wait: Duration) {
-        debug_assert!(wait < Duration::from_secs(1), "{wait:?}");
+    fn wait(&self, events: &mut [libc::epoll_event], wait: Duration) -> io::Result<i32> {
+        let most = i32::try_from(events.len()).expect("the buffer has few events");
+        let wait = i32::try_from(wait.as_millis()).expect("a short time");
+        // SAFETY: pointer and length describe a live buffer.
+        #[allow(unsafe_code)]
+        check(unsafe { libc::epoll_wait(self.epoll.as_raw_fd(), events.as_mut_ptr(), most, wait) })
+    }
+
+    /// As [`Sockets::wait`], for less than a millisecond. Each request that comes while a group commit pauses ends such a
+    /// wait, so it takes one call where the kernel allows that.
+    fn wait_briefly(&self, events: &mut [libc::epoll_event], wait: Duration) -> io::Result<i32> {
+        let (fd, no_mask) = (self.as_raw_fd(), std::ptr::null::<libc::sigset_t>());
+        // The kernel's own `timespec`, which has 64 bits on every processor.
+        let limit = [0, i64::from(wait.subsec_nanos())];
+        // SAFETY: pointer and length describe a live buffer, `limit` is live, and a null pointer for the mask is allowed.
+        #[allow(unsafe_code)]
+        let count = unsafe {
+            libc::syscall(
+                libc::SYS_epoll_pwait2,
+                fd,
+                events.as_mut_ptr(),
+                events.len(),
+                &raw const limit,
+                no_mask,
+                0usize,
+            )
+        };
+        match check(count as i32) {
+            // Linux before 5.11, or a sandbox that does not know the call.
+            Err(error) if error.kind() != io::ErrorKind::Interrupted => self.poll_briefly(wait),
+            waited => return waited,
+        }
+        self.wait(events, Duration::ZERO)
+    }
+
+    /// Waits until there are events, for less than a second, and takes none.
+    fn poll_briefly(&self, wait: Duration) {
         let mut set = libc::pollfd { fd: self.as_raw_fd(), events: libc::POLLIN, revents: 0 };
         let wait = libc::timespec { tv_sec: 0, tv_nsec: wait.subsec_nanos() as _ };
         // SAFETY: both structs are live, and a null pointer for the signal mask is allowed.

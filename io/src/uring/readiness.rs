@@ -170,13 +170,8 @@ impl Readiness {
         if self.spin(runtime, events, began, most) || !idle.begin_wait() {
             return;
         }
-        let count = if most < Duration::from_millis(1) {
-            self.sockets.wait_briefly(most);
-            self.take(runtime, events, Duration::ZERO)
-        } else {
-            // This may end up to a millisecond before the next timer; the rest is a brief wait.
-            self.take(runtime, events, most)
-        };
+        // This may end up to a millisecond before the next timer; the rest is another wait.
+        let count = self.take(runtime, events, most);
         let notified = idle.end_wait();
         let now = Instant::now();
         runtime.0.slice.slept(now);

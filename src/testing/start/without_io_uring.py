@@ -2,7 +2,8 @@
 
     without_io_uring.py PROGRAM [ARGUMENT...]
 
-The program and all that it starts get EPERM from the three system calls of io_uring.
+The program and all that it starts get EPERM from the three system calls of io_uring, and from epoll_pwait2, which
+older profiles do not know.
 """
 
 import ctypes
@@ -10,8 +11,8 @@ import errno
 import os
 import sys
 
-# io_uring_setup, io_uring_enter, io_uring_register: the same numbers on x86-64, ARM and RISC-V.
-FORBIDDEN = (425, 426, 427)
+# io_uring_setup, io_uring_enter, io_uring_register, epoll_pwait2: the same numbers on x86-64, ARM and RISC-V.
+FORBIDDEN = (425, 426, 427, 441)
 
 # Operations of a filter, from linux/bpf_common.h: load a word, compare with a constant, return a constant.
 LOAD, IS_EQUAL, RETURN = 0x20, 0x15, 0x06
