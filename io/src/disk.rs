@@ -104,6 +104,10 @@ pub trait Disk {
     /// Replaces a small file: temporary file, fsync, rename, fsync of the directory. A crash leaves either the old or
     /// the new contents. So does an error, and the temporary file is removed then, because others may need the room.
     fn write_file_atomic(&self, path: &Path, contents: &[u8]) -> impl Future<Output = IoResult<()>>;
+    /// As [`Disk::write_file_atomic`], for a file that may be large: its contents are not copied.
+    fn write_large_file_atomic(&self, path: &Path, contents: Bytes) -> impl Future<Output = IoResult<()>> {
+        async move { self.write_file_atomic(path, &contents).await }
+    }
     /// Creates a directory and its missing parents; succeeds if it exists. Durable after [`Disk::sync_dir`] of the
     /// parent.
     fn create_dir_all(&self, path: &Path) -> impl Future<Output = IoResult<()>>;

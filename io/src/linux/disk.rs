@@ -7,6 +7,7 @@ use crate::counters::add;
 use crate::disk::{DirContents, DirEntry, Disk, OpenOptions, PickFiles};
 use crate::error::{IoError, IoResult};
 use crate::runtime::Tasks;
+use bytes::Bytes;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -57,7 +58,11 @@ impl Disk for LinuxRuntime {
             }
             copy.extend_from_slice(piece);
         }
-        self.call("write", path, move |path| file_calls::write_file_atomic(path, &copy)).await
+        self.write_large_file_atomic(path, copy.into()).await
+    }
+
+    async fn write_large_file_atomic(&self, path: &Path, contents: Bytes) -> IoResult<()> {
+        self.call("write", path, move |path| file_calls::write_file_atomic(path, &contents)).await
     }
 
     async fn create_dir_all(&self, path: &Path) -> IoResult<()> {
