@@ -176,6 +176,8 @@ pub struct BrokerConfig {
     pub journal_bytes: u64,
     /// `coreline.recovery.max.ms`.
     pub recovery_max: Duration,
+    /// `coreline.commit.pause.max.us`.
+    pub commit_pause_max: Duration,
     /// `coreline.cache.bytes`.
     pub cache_bytes: usize,
     /// The size to which the cache may grow by itself. It does not if this is less than `cache_bytes`.

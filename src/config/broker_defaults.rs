@@ -833,6 +833,14 @@ const GENERAL_KEYS: &[Definition] = &[
         "Target for the time of a start after a crash. Each shard keeps its journal short enough for it, based on the speed of the last start and the number of partitions.",
     ),
     key(
+        "coreline.commit.pause.max.us",
+        Kind::Int,
+        Some("1000"),
+        Rule::AtLeast(0),
+        false,
+        "The longest time that a group commit waits for more records, in microseconds; 0 for never. It waits only while small requests come faster than the disk commits them, and at most four times as long as a commit takes.",
+    ),
+    key(
         "coreline.cache.bytes",
         Kind::Long,
         Some("67108864"),

@@ -3,6 +3,7 @@
 
 pub mod append_validation;
 pub mod batch;
+pub mod commit_pace;
 pub mod compaction;
 pub mod compression;
 mod crc_combine;

@@ -36,6 +36,7 @@ pub(super) fn store_options<R: Runtime>(ctx: &ShardContext<R, BrokerMesh>, node:
         reserve_bytes: RESERVE_BYTES,
         journal_file_bytes: config.journal_bytes / JOURNAL_FILES as u64,
         recovery_max: config.recovery_max,
+        commit_pause_max: config.commit_pause_max,
         unflushed_bytes_max: config.unflushed_bytes,
         cache_bytes_max: config.cache_bytes,
         cache_bytes_grown: config.cache_bytes_grown,

@@ -43,6 +43,7 @@ impl<R: Runtime> LogStore<R> {
         let store = Rc::new(Self {
             files: SegmentFiles::new(options.open_files_max),
             rt: runtime,
+            commits: CommitQueue::new(options.commit_pause_max),
             options,
             lifecycle: Lifecycle::default(),
             partitions: Partitions::default(),
@@ -52,7 +53,6 @@ impl<R: Runtime> LogStore<R> {
             counters: Counters::default(),
             contents: replay.contents,
             journal: Rc::new(replay.files),
-            commits: CommitQueue::default(),
             flushes: FlushQueue::default(),
             cleaner,
             reserve,

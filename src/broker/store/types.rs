@@ -57,6 +57,8 @@ pub struct StoreOptions {
     /// Target for the duration of a start after a crash (`coreline.recovery.max.ms`). If it would take longer, records
     /// move from the journal to segments early, even if the journal has room.
     pub recovery_max: Duration,
+    /// The longest time that a group commit waits for more appends (`coreline.commit.pause.max.us`).
+    pub commit_pause_max: Duration,
     /// Disk space reserved for deletions on a full disk, in bytes; 0 for none.
     pub reserve_bytes: u64,
     /// Maximum number of record bytes in a group commit. The last partition in the group may exceed it.
@@ -150,6 +152,7 @@ impl StoreOptions {
             journal_file_bytes: 64 << 20,
             journal_fill_bytes: 256 << 10,
             recovery_max: Duration::from_secs(1),
+            commit_pause_max: Duration::from_millis(1),
             reserve_bytes: 0,
             group_bytes_max: 1 << 20,
             direct_bytes_min: 128 << 10,

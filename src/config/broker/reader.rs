@@ -131,6 +131,7 @@ impl Reader<'_> {
             },
             durability: parse_durability(self.text("coreline.durability").as_deref()),
             journal_bytes: self.integer("coreline.journal.bytes") as u64,
+            commit_pause_max: Duration::from_micros(self.integer("coreline.commit.pause.max.us") as u64),
             recovery_max: Duration::from_millis(self.integer("coreline.recovery.max.ms") as u64),
             cache_bytes: self.size("coreline.cache.bytes"),
             cache_bytes_grown: 0,

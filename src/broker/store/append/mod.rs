@@ -134,6 +134,7 @@ impl<R: Runtime> LogStore<R> {
                     });
                     let records = done.end - done.appended.base_offset.0;
                     self.counters.count_appended(partition.id.topic, bytes, records);
+                    self.gathered(bytes);
                 }
                 self.activity.was_used(partition.id, done.added.unwrap_or(0), 0);
                 self.queue_commit(partition);

@@ -4,6 +4,7 @@ use crate::broker::store::partition::Partition;
 use crate::error_code::ErrorCode;
 use crate::id_map::IdMap;
 use crate::ids::{Offset, PartitionId};
+use crate::log::commit_pace::CommitPace;
 use crate::log::journal::{ENTRY_HEADER_LEN, EncodedFrame, Entry, FrameBuilder};
 use crate::log::segment_mark::{MARK_LEN_MAX, SegmentMark};
 use bytes::BytesMut;
@@ -12,6 +13,7 @@ use coreline_io::sync::{Notify, OneshotSender};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeSet, VecDeque};
 use std::rc::Rc;
+use std::time::Duration;
 
 /// The memory of a frame is kept for the next one if it is not larger than this.
 const FRAME_MEMORY_MAX: usize = 4 << 20;
@@ -29,6 +31,9 @@ pub(in crate::broker::store) struct CommitQueue {
     /// Partitions that must go into the next group together.
     pub(in crate::broker::store) joined: Joined,
     pub(in crate::broker::store) wake: Notify,
+    pub(super) pace: RefCell<CommitPace>,
+    /// Notified when the next group is full, or must not wait.
+    pub(super) pause_ends: Notify,
     /// When the oldest acknowledged but unsynced record in the journal must be synced (`flush.ms`).
     pub(super) sync_due: Cell<Option<Monotonic>>,
     /// Partitions with a task that syncs their segments in time (`flush.ms`).
@@ -46,6 +51,11 @@ pub(in crate::broker::store) struct CommitQueue {
 }
 
 impl CommitQueue {
+    /// Creates a queue whose commits wait for more appends for `pause_max` at most.
+    pub(in crate::broker::store) fn new(pause_max: Duration) -> Self {
+        Self { pace: RefCell::new(CommitPace::new(pause_max)), ..Self::default() }
+    }
+
     /// Keeps the memory of a frame for the next one.
     pub(super) fn keep(&self, frame: EncodedFrame) {
         if let Some(memory) = frame.into_memory().filter(|memory| memory.capacity() <= FRAME_MEMORY_MAX) {

@@ -1,8 +1,8 @@
 //! Group commit: one task per shard writes everything that waits as one frame, then answers the appends.
 //!
-//! There is no linger time. An idle writer writes a batch at once; while a write is in progress, the next group
-//! gathers. If much data of one partition waits, it is written directly to the segment, in parallel with the journal
-//! (see [`crate::broker::store::segments::flush`]).
+//! An idle writer writes a batch at once; while a write is in progress, the next group gathers. A writer that would never
+//! be idle [pauses](super::commit_pause). If much data of one partition waits, it is written directly to the segment, in
+//! parallel with the journal (see [`crate::broker::store::segments::flush`]).
 
 use super::commit_queue::{Control, FLUSHED_PART};
 use super::files::Live;
@@ -79,6 +79,7 @@ impl<R: Runtime> LogStore<R> {
         }
         let (done, receiver) = oneshot();
         self.commits.control.borrow_mut().push_back(Control { entry, done });
+        self.hurry_commit();
         self.commits.wake.notify_all();
         // The writer may wait for room that only this entry makes: see `truncates`.
         self.journal.changed.notify_all();
@@ -97,6 +98,7 @@ impl<R: Runtime> LogStore<R> {
                 continue;
             }
             self.commits.busy.set(true);
+            self.pause_before_commit().await;
             self.wait_for_flush_room().await;
             let group = self.take_group();
             if !group.frame.is_empty() {
@@ -164,6 +166,9 @@ impl<R: Runtime> LogStore<R> {
             } else {
                 self.add_member(&mut group, partition, i64::MAX);
             }
+        }
+        if self.commits.partitions.borrow().is_empty() {
+            self.commits.pace.borrow_mut().all_taken();
         }
         let mut control = self.commits.control.borrow_mut();
         if !group.frame.is_empty() || !control.is_empty() {
@@ -236,6 +241,7 @@ impl<R: Runtime> LogStore<R> {
             s.journal_bytes += len;
         });
         self.counters.count_commit(times.done.nanos.saturating_sub(times.began.nanos));
+        self.note_commit_time(times.began, times.done);
         self.lifecycle.disk_has_room();
         self.group_done(group);
         let store = self.clone();

@@ -57,6 +57,7 @@ impl<R: Runtime> LogStore<R> {
             }
         }
         joined.bytes.set(joined.bytes.get() + all);
+        self.hurry_commit();
         self.commits.wake.notify_all();
     }
 

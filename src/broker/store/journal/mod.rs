@@ -1,5 +1,6 @@
 //! The journal of one core: a ring of files that every partition of the core shares, written in group commits.
 
+mod commit_pause;
 pub(super) mod commit_queue;
 pub(super) mod disk_reserve;
 pub(super) mod files;

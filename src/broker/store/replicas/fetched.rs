@@ -92,6 +92,10 @@ impl<R: Runtime> LogStore<R> {
             stats.bytes += added.bytes as u64;
         });
         self.activity.was_used(partition.id, added.bytes, 0);
+        // The leader has grouped these batches already, and sends no more before they are committed.
+        if added.bytes > 0 {
+            self.hurry_commit();
+        }
         self.queue_commit(partition);
         Ok(fetched)
     }

@@ -37,6 +37,7 @@
 mod basic;
 mod budget;
 mod cache;
+mod commit_pause;
 mod commits;
 mod compacted_replicas;
 mod compaction;
