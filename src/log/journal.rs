@@ -35,7 +35,7 @@ pub const ENTRY_HEADER_LEN: usize = 36;
 /// Largest frame. Longer ones are never written, and are treated as damage when read.
 pub const FRAME_BYTES_MAX: usize = 64 << 20;
 /// Bytes of entries in a frame of a [`FileBuilder`]. The last entry may exceed them.
-pub const FRAME_BYTES: usize = 1 << 20;
+pub const FRAME_BYTES: usize = 128 << 10;
 /// The first bytes of a frame: "CLJ1".
 pub const MAGIC: u32 = 0x434c_4a31;
 const CRC_START: usize = 8;

@@ -202,7 +202,7 @@ impl Watches {
         }
         let mut by_partition = self.by_partition.borrow_mut();
         for (id, seen, isolation) in partitions {
-            by_partition.entry(*id).or_default().push((*seen, *isolation, key));
+            by_partition.get_or_default(*id).push((*seen, *isolation, key));
         }
         let before = self.watched.borrow_mut().insert(key, partitions.iter().map(|(id, ..)| *id).collect());
         assert!(before.is_none(), "the id of a watch is used once");

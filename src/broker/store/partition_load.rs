@@ -24,7 +24,7 @@ impl Activity {
 
     /// Returns the loads since the last call.
     pub(super) fn take(&self) -> Vec<(PartitionId, PartitionLoad)> {
-        self.loads.take().into_iter().collect()
+        self.loads.take().into_entries().collect()
     }
 
     pub(super) fn was_used(&self, id: PartitionId, bytes_in: usize, bytes_out: usize) {
@@ -32,7 +32,7 @@ impl Activity {
             return;
         }
         let (bytes_in, bytes_out) = (bytes_in as u64, bytes_out as u64);
-        self.loads.borrow_mut().entry(id).or_default().add(PartitionLoad { bytes_in, bytes_out, requests: 1 });
+        self.loads.borrow_mut().get_or_default(id).add(PartitionLoad { bytes_in, bytes_out, requests: 1 });
     }
 
     pub(super) fn was_read(&self, id: PartitionId, result: &ReadResult) {

@@ -67,20 +67,17 @@ impl<R: Runtime> LogStore<R> {
     /// if the last batch of its producer has a timestamp before `late_before_ms`. `known` tells whether a topic still
     /// exists: the counters of other topics are dropped.
     pub async fn survey(&self, late_before_ms: i64, known: impl Fn(TopicId) -> bool, pause: &impl AsyncFn()) -> Survey {
-        let ids: Vec<PartitionId> = self.partitions.ids();
-        let mut survey = Survey { partitions: ids.len() as u64, ..Survey::default() };
-        // With room for all: a map that grows would move its entries in one long step.
-        survey.logs.reserve(ids.len());
-        pause().await;
-        for step in ids.chunks(STEP) {
-            for partition in step.iter().filter_map(|id| self.resident(*id)) {
-                let has_failed = partition.load_error.borrow().is_some();
-                let is_led = partition.spec.borrow().role != Role::Follower;
-                survey.failed += u64::from(has_failed);
-                survey.failed_leaders += u64::from(has_failed && is_led);
-                partition.with(|log| survey.look_at(partition.id, log, is_led, late_before_ms));
+        let mut survey = Survey::default();
+        for (done, partition) in self.partitions.ids().filter_map(|id| self.resident(id)).enumerate() {
+            let has_failed = partition.load_error.borrow().is_some();
+            let is_led = partition.spec.borrow().role != Role::Follower;
+            survey.partitions += 1;
+            survey.failed += u64::from(has_failed);
+            survey.failed_leaders += u64::from(has_failed && is_led);
+            partition.with(|log| survey.look_at(partition.id, log, is_led, late_before_ms));
+            if done.is_multiple_of(STEP) {
+                pause().await;
             }
-            pause().await;
         }
         survey.intake = self.intake(known, pause).await;
         survey.uncleanable = self.uncleanable(NAMED_MAX);

@@ -60,7 +60,7 @@ impl<R: Runtime> LogStore<R> {
             tracing::warn!(partitions = full, "the disk is full: what is in no segment yet stays in the journal");
         }
         // If the journal still holds records, some partitions could not be flushed: the next start must read it.
-        if result.is_ok() && left == 0 && full == 0 && self.journal.all_live().is_empty() {
+        if result.is_ok() && left == 0 && full == 0 && self.journal.all_live().next().is_none() {
             let mark = CleanMark { lap: self.journal.last_lap(), unsettled: self.still_unsettled() };
             // Without disk space for the mark, the next start loads partitions as after a crash.
             result = match self.write_clean_mark(mark).await {
@@ -228,7 +228,7 @@ impl<R: Runtime> LogStore<R> {
             }
             store.assignments_complete();
             store.shutdown().await?;
-            if !store.journal.all_live().is_empty() {
+            if store.journal.all_live().next().is_some() {
                 if store.lifecycle.disk_is_full() {
                     let cause = std::io::Error::from(std::io::ErrorKind::StorageFull);
                     let error = IoError::new("move the journal to segments", cause).on(&store.journal.dir);

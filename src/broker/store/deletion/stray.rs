@@ -55,7 +55,7 @@ impl<R: Runtime> LogStore<R> {
     /// Their records go into directories named after the topic ID, so that they are not lost with the journal. Call
     /// this before [`LogStore::assignments_complete`].
     pub fn keep_unknown(&self, is_known: impl Fn(PartitionId) -> bool) {
-        for id in self.contents.ids_with_records().into_iter().filter(|id| !is_known(*id)) {
+        for id in self.contents.ids_with_records(|id| !is_known(id)) {
             let topic: Arc<str> = partition_metadata::encode_id(id.topic).into();
             tracing::warn!(
                 topic_id = %topic,

@@ -77,7 +77,7 @@ impl CommitQueue {
         now: impl Fn(PartitionId) -> Option<(i64, Option<SegmentMark>)>,
     ) {
         let mut flushed = self.flushed.borrow_mut();
-        let ids: Vec<PartitionId> = flushed.keys().take(bytes_max / ENTRY_HEADER_LEN).copied().collect();
+        let ids: Vec<PartitionId> = flushed.keys().take(bytes_max / ENTRY_HEADER_LEN).collect();
         let end = frame.bytes() + bytes_max;
         for partition in ids {
             if frame.bytes() + ENTRY_HEADER_LEN + MARK_LEN_MAX > end {

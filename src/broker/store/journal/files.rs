@@ -18,7 +18,7 @@
 
 use super::last_lap::Begun;
 use crate::broker::store::types::{StoreError, StoreOptions};
-use crate::id_map::IdMap;
+use crate::id_map::{IdMap, walk};
 use crate::ids::PartitionId;
 use crate::log::journal::{Entry, Lap};
 use bytes::Bytes;
@@ -31,8 +31,6 @@ use std::rc::Rc;
 
 /// Zeros are written up to this many slices ahead of the writer.
 const FILL_AHEAD_SLICES: u64 = 16;
-/// A lap may hold half a million partitions with one record each, and appends wait while their flush is queued.
-const OLDEST_AT_ONCE: usize = 16 << 10;
 
 /// The part of a partition that a lap holds and that is not durable in segments yet.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -198,7 +196,7 @@ impl<R: Runtime> JournalFiles<R> {
 
     /// Makes sure that the current file has room for `len` bytes; begins a new lap if necessary, or if the disk had no
     /// room for the last frame. Returns `Ok(false)` if the ring is full: the caller must flush the partitions that
-    /// [`JournalFiles::oldest_live`] returns, and wait for `changed`. With `may_grow`, the ring gets one more file
+    /// [`JournalFiles::oldest_live_after`] leads to, and wait for `changed`. With `may_grow`, the ring gets one more file
     /// instead.
     pub(in crate::broker::store) async fn make_room(&self, len: usize, may_grow: bool) -> Result<bool, WriteSyncError> {
         assert!(len as u64 <= self.file_bytes, "a frame of {len} bytes in files of {}", self.file_bytes);
@@ -414,7 +412,7 @@ impl<R: Runtime> JournalFiles<R> {
     /// Notes what a frame of the current lap holds of a partition.
     pub(in crate::broker::store) fn note(&self, id: PartitionId, note: Live) {
         let mut state = self.state.borrow_mut();
-        let live = state.laps.back_mut().expect("a lap was begun").live.entry(id).or_default();
+        let live = state.laps.back_mut().expect("a lap was begun").live.get_or_default(id);
         live.end = live.end.max(note.end);
         live.log_start |= note.log_start;
     }
@@ -499,20 +497,19 @@ impl<R: Runtime> JournalFiles<R> {
         state.free.is_empty() && state.current.as_ref().map_or(state.begun, |current| current.was_refused.get())
     }
 
-    /// Returns partitions that keep the oldest lap from being freed, at most [`OLDEST_AT_ONCE`].
-    pub(in crate::broker::store) fn oldest_live(&self) -> Vec<PartitionId> {
-        let state = self.state.borrow();
-        state.laps.front().map(|l| l.live.keys().take(OLDEST_AT_ONCE).copied().collect()).unwrap_or_default()
+    /// Returns the first partition after `last` that keeps the oldest lap from being freed.
+    pub(in crate::broker::store) fn oldest_live_after(&self, last: Option<PartitionId>) -> Option<PartitionId> {
+        self.state.borrow().laps.front()?.live.after(last)
     }
 
-    /// Returns the partitions that keep any lap from being freed.
-    pub(in crate::broker::store) fn all_live(&self) -> Vec<PartitionId> {
-        let (state, mut ids) = (self.state.borrow(), Vec::new());
-        for (at, lap) in state.laps.iter().enumerate() {
-            let is_new = |id: &&PartitionId| !state.laps.range(..at).any(|earlier| earlier.live.contains_key(*id));
-            ids.extend(lap.live.keys().filter(is_new).copied());
-        }
-        ids
+    /// Returns the first partition after `last` that keeps any lap from being freed.
+    pub(in crate::broker::store) fn live_after(&self, last: Option<PartitionId>) -> Option<PartitionId> {
+        self.state.borrow().laps.iter().filter_map(|lap| lap.live.after(last)).min()
+    }
+
+    /// [Walks](walk) through the partitions that keep any lap from being freed.
+    pub(in crate::broker::store) fn all_live(&self) -> impl Iterator<Item = PartitionId> {
+        walk(|last| self.live_after(last))
     }
 
     /// Closes the current lap when the store is closed.

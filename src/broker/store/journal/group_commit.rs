@@ -138,7 +138,7 @@ impl<R: Runtime> LogStore<R> {
         let max = self.options.unflushed_bytes_max;
         while self.pending.unflushed() > max && self.lifecycle.is_running() && !self.lifecycle.disk_is_full() {
             let progress = self.lifecycle.next_progress();
-            self.start_flush_pass(|| self.journal.all_live());
+            self.start_flush_pass(|last| self.journal.live_after(last));
             progress.await;
         }
     }
@@ -265,7 +265,7 @@ impl<R: Runtime> LogStore<R> {
             if !self.lifecycle.is_running() {
                 std::future::pending::<()>().await;
             }
-            self.start_flush_pass(|| self.journal.oldest_live());
+            self.start_flush_pass(|last| self.journal.oldest_live_after(last));
             let progress = self.lifecycle.next_progress();
             select(pin!(changed), pin!(progress)).await;
         }
@@ -334,7 +334,7 @@ impl<R: Runtime> LogStore<R> {
             || self.journal.is_short()
             || self.journal_is_long()
         {
-            self.start_flush_pass(|| self.journal.oldest_live());
+            self.start_flush_pass(|last| self.journal.oldest_live_after(last));
         }
     }
 

@@ -2,7 +2,7 @@
 
 use super::carried_state::Handed;
 use super::{Partition, prefetch};
-use crate::id_map::IdMap;
+use crate::id_map::{IdMap, walk};
 use crate::ids::PartitionId;
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -50,13 +50,27 @@ impl Partitions {
         self.here.borrow().values().cloned().collect()
     }
 
-    pub(in crate::broker::store) fn ids(&self) -> Vec<PartitionId> {
-        self.here.borrow().keys().copied().collect()
+    /// [Walks](walk) through the partitions: the caller may pause between them.
+    pub(in crate::broker::store) fn ids(&self) -> impl Iterator<Item = PartitionId> {
+        walk(|last| self.after(last))
+    }
+
+    /// See [`IdMap::after`].
+    pub(in crate::broker::store) fn after(&self, last: Option<PartitionId>) -> Option<PartitionId> {
+        self.here.borrow().after(last)
     }
 
     /// Calls `f` for each partition, without copying the list. `f` must not call back into the store.
     pub(in crate::broker::store) fn for_each(&self, mut f: impl FnMut(&Partition)) {
         self.here.borrow().values().for_each(|partition| f(partition));
+    }
+
+    /// Returns for about how many partitions `f` returns true. It is asked about at most `asked_max`, which are evenly
+    /// spread. `f` must not call back into the store.
+    pub(in crate::broker::store) fn estimate_count(&self, asked_max: usize, f: impl Fn(&Partition) -> bool) -> usize {
+        let here = self.here.borrow();
+        let step = here.len().div_ceil(asked_max).max(1);
+        (here.values().step_by(step).filter(|partition| f(partition)).count() * step).min(here.len())
     }
 
     /// Returns true if `f` returns true for some partition. `f` must not call back into the store.

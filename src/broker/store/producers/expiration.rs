@@ -20,8 +20,7 @@ impl<R: Runtime> LogStore<R> {
     /// Removes expired producers and transaction verifications from all loaded partitions.
     pub(in crate::broker::store) async fn expire_producers(&self) {
         let expiration_ms = self.options.producer_id_expiration_ms;
-        let ids: Vec<PartitionId> = self.partitions.ids();
-        for id in ids {
+        for id in self.partitions.ids() {
             let first = ExpiryStep { most: AT_A_TIME, ..ExpiryStep::all(self.rt.wall_ms(), expiration_ms) };
             self.in_steps(id, first, |log, step| log.producers.expire_some(step)).await;
             self.in_steps(id, first, |log, step| log.producers.expire_verifications(step)).await;

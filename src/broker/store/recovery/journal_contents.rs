@@ -160,13 +160,13 @@ impl JournalContents {
     }
 
     pub(in crate::broker::store) fn ids(&self) -> Vec<PartitionId> {
-        self.recovered.borrow().keys().copied().collect()
+        self.recovered.borrow().keys().collect()
     }
 
-    /// Returns the partitions that have batches in the journal.
-    pub(in crate::broker::store) fn ids_with_records(&self) -> Vec<PartitionId> {
+    /// Returns those of the `wanted` partitions that have batches in the journal.
+    pub(in crate::broker::store) fn ids_with_records(&self, wanted: impl Fn(PartitionId) -> bool) -> Vec<PartitionId> {
         let recovered = self.recovered.borrow();
-        recovered.iter().filter(|(_, found)| !found.batches.is_empty()).map(|(id, _)| *id).collect()
+        recovered.entries().filter(|(id, found)| !found.batches.is_empty() && wanted(*id)).map(|(id, _)| id).collect()
     }
 
     /// Runs `f` on the partition's part. `f` must not call back into the store.
@@ -205,10 +205,10 @@ impl JournalContents {
     /// Forgets the partitions that this shard does not have, and returns them.
     pub(in crate::broker::store) fn keep_only(&self, is_here: impl Fn(PartitionId) -> bool) -> BTreeSet<PartitionId> {
         let (mut recovered, mut flushed) = (self.recovered.borrow_mut(), self.flushed.borrow_mut());
-        let all = recovered.keys().chain(flushed.keys()).copied();
+        let all = recovered.keys().chain(flushed.keys());
         let others: BTreeSet<PartitionId> = all.filter(|id| !is_here(*id)).collect();
-        recovered.retain(|id, _| !others.contains(id));
-        flushed.retain(|id, _| !others.contains(id));
+        recovered.retain(|id, _| !others.contains(&id));
+        flushed.retain(|id, _| !others.contains(&id));
         others
     }
 

@@ -183,24 +183,24 @@ fn apply(entry: Entry, found: &mut FoundInFrames, live: &mut IdMap<Live>) -> Res
     let partitions = &mut found.recovered;
     match entry {
         Entry::Batches { partition, base_offset, bytes } => {
-            let end = partitions.entry(partition).or_default().add(base_offset.0, &bytes);
+            let end = partitions.get_or_default(partition).add(base_offset.0, &bytes);
             let end = end.map_err(|e| StoreError::Corrupt(format!("journal, {partition}: {e}")))?;
             if let Some(end) = end {
-                let live = live.entry(partition).or_default();
+                let live = live.get_or_default(partition);
                 live.end = live.end.max(end);
             }
         }
         Entry::Truncate { partition, to } => {
-            partitions.entry(partition).or_default().cut(to.0);
+            partitions.get_or_default(partition).cut(to.0);
             if let Some(note) = found.flushed.get_mut(&partition) {
                 note.cut(to.0);
             }
         }
-        Entry::Flushed { partition, to, mark } => found.flushed.entry(partition).or_default().flushed(to.0, mark),
+        Entry::Flushed { partition, to, mark } => found.flushed.get_or_default(partition).flushed(to.0, mark),
         Entry::LogStart { partition, start } => {
-            let recovered = partitions.entry(partition).or_default();
+            let recovered = partitions.get_or_default(partition);
             recovered.log_start = recovered.log_start.max(Some(start.0));
-            live.entry(partition).or_default().log_start = true;
+            live.get_or_default(partition).log_start = true;
         }
         Entry::Deleted { partition } => {
             partitions.remove(&partition);
@@ -215,7 +215,7 @@ fn apply(entry: Entry, found: &mut FoundInFrames, live: &mut IdMap<Live>) -> Res
 /// Removes truncated and deleted records from what the laps hold, so that these records do not keep a lap in use.
 fn keep_live(laps: &mut VecDeque<LapState>, partitions: &IdMap<Recovered>) {
     for lap in laps {
-        lap.live.retain(|id, live| match partitions.get(id) {
+        lap.live.retain(|id, live| match partitions.get(&id) {
             Some(found) if !found.batches.is_empty() || found.log_start.is_some() => {
                 live.end = live.end.min(found.end_after(0));
                 true

@@ -59,9 +59,14 @@ impl SegmentLists {
         }
     }
 
+    /// Returns the first partition after `last` that has a list.
+    pub(super) fn after(&self, last: Option<PartitionId>) -> Option<PartitionId> {
+        self.lists.borrow().after(last)
+    }
+
     /// Drops the lists of partitions that this shard does not have, now that it knows its own.
     pub(in crate::broker::store) fn keep_only(&self, is_here: impl Fn(PartitionId) -> bool) {
-        self.lists.borrow_mut().retain(|id, _| is_here(*id));
+        self.lists.borrow_mut().retain(|id, _| is_here(id));
         self.is_complete.set(true);
     }
 
@@ -74,7 +79,7 @@ impl SegmentLists {
     /// fit the directory otherwise, and a load could check only the first segment.
     pub(super) fn keep_rewrite(&self, id: PartitionId) {
         if let Some(list) = self.lists.borrow().get(&id).filter(|list| list.rewrite != 0) {
-            self.rewrites.borrow_mut().entry(id).or_insert(list.rewrite);
+            self.rewrites.borrow_mut().get_or_insert_with(id, || list.rewrite);
         }
     }
 

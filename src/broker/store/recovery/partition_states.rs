@@ -232,9 +232,10 @@ impl<R: Runtime> LogStore<R> {
 
     /// Writes the states of idle partitions that had a direct write, or whose directory a load has read.
     pub(in crate::broker::store) async fn note_idle(self: &Rc<Self>) {
-        let ids: Vec<PartitionId> = self.states.not_noted.take().into_iter().collect();
-        for some in ids.chunks(NOTED_AT_A_TIME) {
-            let partitions: Vec<_> = some.iter().filter_map(|id| self.partition(*id)).collect();
+        let mut ids = self.states.not_noted.take().into_entries().peekable();
+        while ids.peek().is_some() {
+            let some = ids.by_ref().take(NOTED_AT_A_TIME);
+            let partitions: Vec<_> = some.filter_map(|(id, ())| self.partition(id)).collect();
             let idle = |p: &&Rc<Partition>| {
                 let taken = p.with(|log| !log.is_held() && log.flushed_end() == log.end() && log.take_segments());
                 taken == Some(true)
@@ -340,7 +341,7 @@ impl<R: Runtime> LogStore<R> {
     /// Writes the file again, without outdated states. Removes it if it is damaged.
     async fn compact_states(&self) -> IoResult<()> {
         let file = self.rt.open(&self.states.path, OpenOptions::default()).await?;
-        let words = match read_states::<R>(&self.rt, &file, self.partitions.len()).await {
+        let words = match read_states::<R>(&self.rt, &file).await {
             // The last frame must be whole, too: it was synced, and may have ended a state.
             Ok(words) if !words.damaged && words.sequence >= self.states.sequence.get() => words,
             damaged => {
@@ -355,7 +356,7 @@ impl<R: Runtime> LogStore<R> {
             // Either the old or the new file may be in place, and the open file may have been replaced.
             self.states.file.take();
             let file = self.rt.open(&self.states.path, OpenOptions::default()).await?;
-            let words = read_states::<R>(&self.rt, &file, self.partitions.len()).await.map_err(unreadable)?;
+            let words = read_states::<R>(&self.rt, &file).await.map_err(unreadable)?;
             self.states.position.set(words.position);
             self.states.sequence.set(words.sequence);
         }

@@ -6,6 +6,9 @@ use crate::broker::store::partition::Log;
 use crate::log::recovery_time::Remains;
 use coreline_io::Runtime;
 
+/// An estimate looks at so many partitions at most: a group commit waits for it.
+const LOOKED_AT_MAX: usize = 2048;
+
 /// Returns true if nothing of the log is on disk: a load would find no directory.
 fn is_empty(log: &Log) -> bool {
     log.segments.iter().all(|s| !s.is_on_disk())
@@ -14,20 +17,18 @@ fn is_empty(log: &Log) -> bool {
 impl<R: Runtime> LogStore<R> {
     /// Returns what a start would have to recover if the process died now.
     pub(in crate::broker::store) fn remains(&self) -> Remains {
-        let mut remains = Remains { journal_bytes: self.journal.held_bytes(), ..Remains::default() };
-        self.partitions.for_each(|partition| {
+        let unknown = self.partitions.estimate_count(LOOKED_AT_MAX, |partition| {
             // A group commit waits for this, so a packed log counts like one that is not loaded.
-            let known = partition.stated.get() || partition.with_unless_packed(|log| is_empty(log)) == Some(true);
-            *if known { &mut remains.known } else { &mut remains.unknown } += 1;
+            !partition.stated.get() && partition.with_unless_packed(|log| is_empty(log)) != Some(true)
         });
-        remains
+        let known = self.partitions.len() - unknown;
+        Remains { journal_bytes: self.journal.held_bytes(), known: known as u64, unknown: unknown as u64 }
     }
 
     /// Calculates again how long the journal may be.
     pub(in crate::broker::store) fn plan_recovery(&self) {
         let target = self.options.recovery_max;
-        // A group commit waits for this. If there are too many partitions even where all have a state, it does not look
-        // at each of them.
+        // A group commit waits for this. If there are too many partitions even where all have a state, it looks at none.
         let at_best = Remains { known: self.partitions.len() as u64, ..Remains::default() };
         let remains = if self.size_limit.leaves_time(target, at_best) { self.remains() } else { at_best };
         self.size_limit.plan(target, remains, self.journal.file_bytes());

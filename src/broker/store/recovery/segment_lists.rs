@@ -16,6 +16,7 @@ use crate::broker::store::LogStore;
 use crate::broker::store::partition::Partition;
 use crate::broker::store::segments::file_names::REWRITTEN_FILE;
 use crate::broker::store::types::StoreError;
+use crate::id_map::walk;
 use crate::ids::PartitionId;
 use crate::log::partition_state::segment_list::{Encoder, Found, SegmentList, decode};
 use coreline_io::{DirContents, IoErrorKind, IoResult, Runtime};
@@ -197,7 +198,9 @@ impl<R: Runtime> LogStore<R> {
 
     /// Adds the list of a partition that came from another shard.
     pub(in crate::broker::store) fn list_came(&self, id: PartitionId, list: Option<SegmentList>) {
-        self.lists().lists.borrow_mut().extend(list.map(|list| (id, list)));
+        if let Some(list) = list {
+            self.lists().lists.borrow_mut().insert(id, list);
+        }
     }
 
     /// Writes the lists if the last write is long enough ago.
@@ -240,6 +243,22 @@ impl<R: Runtime> LogStore<R> {
         }
     }
 
+    /// Returns what the file is to say about a partition.
+    fn list_to_write(&self, id: PartitionId) -> Option<SegmentList> {
+        let older = || self.lists().lists.borrow().get(&id).cloned();
+        let Some(partition) = self.resident(id) else {
+            // Partitions that are not assigned yet keep their lists.
+            return older().filter(|_| !self.lists().is_complete.get());
+        };
+        // If the log is held, it may be about to be truncated. Its older list is used. So is that of a topic that was
+        // unknown at the start: its newest segments are in another directory.
+        let is_current = partition.with(|log| !log.is_held()) == Some(true) && !partition.is_kept_aside();
+        let now = if is_current { self.current_list(&partition) } else { None };
+        // Without a list, another shard's of an earlier replica would count.
+        let epoch = Some(partition.spec.borrow().leader_epoch);
+        Some(now.or_else(older).unwrap_or_else(|| SegmentList { epoch, ..SegmentList::default() }))
+    }
+
     /// See [`Self::write_segment_lists`]. The caller has the turn.
     async fn write_lists(&self) {
         if self.lists().is_partial.get() || !self.lifecycle.is_running() {
@@ -253,32 +272,24 @@ impl<R: Runtime> LogStore<R> {
         }
         let written = async {
             self.read_segment_lists().await;
-            let ids = self.partitions.ids();
-            let mut lists = Encoder::with_capacity(ids.len());
-            for id in ids {
-                let Some(partition) = self.resident(id) else { continue };
-                // If the log is held, it may be about to be truncated. Its older list is used. So is that of a topic
-                // that was unknown at the start: its newest segments are in another directory.
-                let is_current = partition.with(|log| !log.is_held()) == Some(true) && !partition.is_kept_aside();
-                let now = if is_current { self.current_list(&partition) } else { None };
-                let known = now.or_else(|| self.lists().lists.borrow().get(&id).cloned());
-                // Without a list, another shard's of an earlier replica would count.
-                let epoch = Some(partition.spec.borrow().leader_epoch);
-                lists.push(id, &known.unwrap_or_else(|| SegmentList { epoch, ..SegmentList::default() }));
+            let mut lists = Encoder::with_capacity(self.partitions.len());
+            // One walk through both, because partitions may be assigned during its pauses.
+            let after = |last| self.partitions.after(last).into_iter().chain(self.lists().after(last)).min();
+            for id in walk(after) {
+                if let Some(list) = self.list_to_write(id) {
+                    lists.push(id, &list);
+                }
                 self.rt.yield_if_due().await;
-            }
-            if !self.lists().is_complete.get() {
-                // Some partitions are not assigned yet: they keep their lists.
-                let known = self.lists().lists.borrow();
-                let others = known.iter().filter(|(id, _)| !self.partitions.contains(**id));
-                others.for_each(|(id, list)| lists.push(*id, list));
             }
             let bytes = lists.finish();
             let dir = self.lists_dir();
             self.rt.create_dir_all(&dir).await.map_err(StoreError::io("write the segment lists"))?;
             self.rt.sync_dir(&self.options.data_dir).await.map_err(StoreError::io("write the segment lists"))?;
             let path = dir.join(self.list_name());
-            self.rt.write_file_atomic(&path, &bytes).await.map_err(StoreError::io("write the segment lists"))
+            self.rt
+                .write_large_file_atomic(&path, bytes.into())
+                .await
+                .map_err(StoreError::io("write the segment lists"))
         };
         match written.await {
             Ok(()) => {

@@ -60,7 +60,7 @@ pub(in crate::broker::store) struct States<R: Runtime> {
     /// True once the file was removed: nothing is written any more.
     pub(super) closed: Cell<bool>,
     /// Partitions without a state that may get one when they are idle.
-    pub(super) not_noted: RefCell<BTreeSet<PartitionId>>,
+    pub(super) not_noted: RefCell<IdMap<()>>,
     /// Partitions that were loaded without a look at their directories, which may contain files of segments that were
     /// deleted before a crash.
     pub(super) unswept: RefCell<BTreeSet<PartitionId>>,
@@ -121,7 +121,7 @@ impl<R: Runtime> States<R> {
         let file = rt.open(&self.path, OpenOptions::default()).await;
         let file = file.map_err(StoreError::io("read the partitions' states"))?;
         let read = async {
-            let words = read_states::<R>(rt, &file, 0).await?;
+            let words = read_states::<R>(rt, &file).await?;
             let damaged = words.damaged || was_whole::<R>(&file, words.position).await?;
             Ok::<_, StoreError>(Words { damaged, ..words })
         };
@@ -159,7 +159,7 @@ impl<R: Runtime> States<R> {
     /// Ignores the states of partitions that this shard does not have, and returns these.
     pub(in crate::broker::store) fn keep_only(&self, is_here: impl Fn(PartitionId) -> bool) -> Vec<PartitionId> {
         let mut found = self.found.borrow_mut();
-        let others: Vec<PartitionId> = found.keys().copied().filter(|id| !is_here(*id)).collect();
+        let others: Vec<PartitionId> = found.keys().filter(|id| !is_here(*id)).collect();
         others.iter().for_each(|id| drop(found.remove(id)));
         self.strangers.borrow_mut().extend(&others);
         others
@@ -182,7 +182,7 @@ impl<R: Runtime> States<R> {
     /// follow.
     pub(in crate::broker::store) fn not_noted(&self, partition: &Partition) {
         if !partition.stated.get() {
-            self.not_noted.borrow_mut().insert(partition.id);
+            self.not_noted.borrow_mut().insert(partition.id, ());
         }
     }
 
@@ -191,7 +191,7 @@ impl<R: Runtime> States<R> {
     pub(in crate::broker::store) fn remember_producers(&self, id: PartitionId, at: Option<(i64, Vec<u8>)>) {
         let mut producers = self.producers.borrow_mut();
         match at {
-            Some(at) => drop(producers.insert(id, at)),
+            Some(at) => producers.insert(id, at),
             None => drop(producers.remove(&id)),
         }
     }
@@ -204,7 +204,7 @@ impl<R: Runtime> States<R> {
         is_here: impl Fn(PartitionId) -> bool,
     ) -> IoResult<()> {
         let mut file = FileBuilder::new(LAP, usize::try_from(self.position.get()).unwrap_or(0));
-        for (partition, (to, state)) in states {
+        for (partition, (to, state)) in states.into_entries() {
             if is_here(partition) {
                 file.push(&Entry::State { partition, to: Offset(to), state });
             }
@@ -213,11 +213,12 @@ impl<R: Runtime> States<R> {
         // Not before the pauses: a stranger that came back in one would keep its state, and nobody would end it.
         self.strangers.borrow_mut().retain(|id| is_here(*id));
         let (bytes, sequence) = file.finish();
-        rt.write_file_atomic(&self.path, &bytes).await?;
+        let len = bytes.len() as u64;
+        rt.write_large_file_atomic(&self.path, bytes.into()).await?;
         self.file.take();
-        self.position.set(bytes.len() as u64);
+        self.position.set(len);
         self.sequence.set(sequence);
-        self.compact_len.set(bytes.len() as u64);
+        self.compact_len.set(len);
         Ok(())
     }
 
@@ -246,11 +247,10 @@ pub(super) struct Words {
     pub(super) damaged: bool,
 }
 
-/// Reads the file. It has the states of about `expected` partitions: a map that grows moves its entries in one long step.
-pub(super) async fn read_states<R: Runtime>(rt: &R, file: &R::File, expected: usize) -> Result<Words, StoreError> {
+/// Reads the file.
+pub(super) async fn read_states<R: Runtime>(rt: &R, file: &R::File) -> Result<Words, StoreError> {
     let mut reader = FrameReader::<R>::new(file);
     let (mut sequence, mut last, mut position, mut states) = (0, 0, 0, IdMap::default());
-    states.reserve(expected);
     while let Some((_, entries)) = reader.next(Some((LAP, sequence))).await? {
         sequence += 1;
         last = position;
@@ -259,7 +259,7 @@ pub(super) async fn read_states<R: Runtime>(rt: &R, file: &R::File, expected: us
         position = reader.position().next_multiple_of(BLOCK as u64);
         for entry in entries {
             match entry {
-                Entry::State { partition, to, state } => drop(states.insert(partition, (to.0, state))),
+                Entry::State { partition, to, state } => states.insert(partition, (to.0, state)),
                 Entry::Touched { partition } => drop(states.remove(&partition)),
                 _ => {}
             }

@@ -84,13 +84,13 @@ pub(in crate::broker::store) async fn read_checkpoints<R: Runtime>(
         };
         numbers.continue_after(number);
         for (id, high_watermark) in found {
-            let known = newest.entry(id).or_insert((number, high_watermark));
+            let known = newest.get_or_insert_with(id, || (number, high_watermark));
             if known.0 <= number {
                 *known = (number, high_watermark);
             }
         }
     }
-    Replicas::new(newest.into_iter().map(|(id, (_, high_watermark))| (id, high_watermark)).collect())
+    Replicas::new(newest.into_entries().map(|(id, (_, high_watermark))| (id, high_watermark)).collect())
 }
 
 impl<R: Runtime> LogStore<R> {
@@ -128,7 +128,7 @@ impl<R: Runtime> LogStore<R> {
                 replicas.has_directory.set(true);
             }
             let path = dir.join(format!("{FILE_PREFIX}{:04}", self.options.shard));
-            self.rt.write_file_atomic(&path, &bytes).await
+            self.rt.write_large_file_atomic(&path, bytes.into()).await
         }
         .await;
         let had_failed = replicas.has_failed.replace(written.is_err());
@@ -144,7 +144,7 @@ impl<R: Runtime> LogStore<R> {
     async fn high_watermarks(&self, number: u64) -> FileBuilder {
         // With room for the headers and the padding of frames.
         let mut found = FileBuilder::new(Lap(number), self.partitions.len() * (ENTRY_HEADER_LEN + 1) + BLOCK);
-        for partition in self.partitions.ids().into_iter().filter_map(|id| self.resident(id)) {
+        for partition in self.partitions.ids().filter_map(|id| self.resident(id)) {
             if partition.spec.borrow().role != Role::Alone {
                 let loaded = partition.with(|log| log.ends().high_watermark.0);
                 let known = loaded.or_else(|| self.replicas.known(partition.id));

@@ -117,7 +117,7 @@ impl Replicas {
 
     /// Forgets the partitions that this shard does not have.
     pub(in crate::broker::store) fn keep_only(&self, is_here: impl Fn(PartitionId) -> bool) {
-        self.unloaded.borrow_mut().retain(|id, _| is_here(*id));
+        self.unloaded.borrow_mut().retain(|id, _| is_here(id));
     }
 
     /// Notes that a high watermark has changed, or counts no more. The next checkpoint is written accordingly.

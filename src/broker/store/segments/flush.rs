@@ -56,12 +56,15 @@ impl<R: Runtime> LogStore<R> {
         }
     }
 
-    /// Queues the partitions that `live` returns, unless a flush is still queued or under way. Tasks that wait until
+    /// Queues partitions that `live_after` leads to, unless a flush is still queued or under way. Tasks that wait until
     /// flushes make room call this repeatedly. Without the check, a partition that is being flushed would be queued
     /// again for the few batches that arrived meanwhile.
-    pub(in crate::broker::store) fn start_flush_pass(&self, live: impl FnOnce() -> Vec<PartitionId>) {
+    pub(in crate::broker::store) fn start_flush_pass(
+        &self,
+        live_after: impl Fn(Option<PartitionId>) -> Option<PartitionId>,
+    ) {
         if self.flushes.is_idle() {
-            self.queue_flush_all(live());
+            self.queue_flush_all(self.flushes.next_pass(live_after));
         } else if self.flush_hurries() {
             self.flushes.wake.notify_all();
         }
@@ -161,7 +164,7 @@ impl<R: Runtime> LogStore<R> {
         self.flushes.wake.notify_all();
         self.replicas.wake();
         self.lifecycle.progressed();
-        let partitions = self.journal.all_live().len();
+        let partitions = self.journal.all_live().count();
         tracing::info!(
             partitions,
             "the disk is too slow to flush all in time: the next start reads them from the journal"

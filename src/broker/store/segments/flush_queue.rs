@@ -2,12 +2,16 @@
 
 use super::flush::Limit;
 use crate::broker::store::partition::{PIECE_BYTES_MAX, Partition};
+use crate::id_map::walk;
+use crate::ids::PartitionId;
 use coreline_io::sync::Notify;
 use coreline_io::{BLOCK, Monotonic};
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::rc::Rc;
 
+/// Maximum partitions in one pass. A lap may hold half a million, and appends wait while their flush is queued.
+const PASS_PARTITIONS: usize = 8 << 10;
 /// Maximum partitions in one round. A direct write to any of them may have to wait until the round ends.
 const ROUND_PARTITIONS: usize = 256;
 /// When there is no hurry, a round takes one in this many of the queued partitions.
@@ -23,6 +27,8 @@ pub(in crate::broker::store) struct FlushQueue {
     pub(super) due: RefCell<VecDeque<Rc<Partition>>>,
     pub(super) wake: Notify,
     pub(super) age_armed: Cell<bool>,
+    /// The last partition of the latest pass, if that could not take all.
+    end_of_pass: Cell<Option<PartitionId>>,
     /// Number of rounds under way.
     pub(super) rounds: Cell<usize>,
     /// True while the flushers pause after a round that nobody waited for, to leave the device to other I/O.
@@ -71,6 +77,15 @@ impl FlushQueue {
         self.rounds.get() == 0 && self.due.borrow().is_empty()
     }
 
+    /// Chooses the partitions of the next pass. If there are too many for one, each pass goes on where the one before
+    /// has ended: otherwise the first partitions would be flushed again and again, and the others never.
+    pub(super) fn next_pass(&self, after: impl Fn(Option<PartitionId>) -> Option<PartitionId>) -> Vec<PartitionId> {
+        let from = self.end_of_pass.get().filter(|end| after(Some(*end)).is_some());
+        let pass: Vec<PartitionId> = walk(|last| after(last.or(from))).take(PASS_PARTITIONS).collect();
+        self.end_of_pass.set(pass.get(PASS_PARTITIONS - 1).copied());
+        pass
+    }
+
     /// Takes the partitions of the next round from the queue. In a hurry, that is half of the queue, so that the other
     /// flushers get a share. Otherwise it is a small part, and nothing while another round is under way or the flushers
     /// pause.
@@ -93,6 +108,29 @@ impl FlushQueue {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::id_map::IdMap;
+    use crate::ids::PartitionIndex;
+
+    #[test]
+    fn passes_take_turns_if_there_are_too_many_partitions_for_one() {
+        const PASS: i32 = PASS_PARTITIONS as i32;
+        let id = |index| PartitionId { index: PartitionIndex(index), ..PartitionId::default() };
+        let queue = FlushQueue::default();
+        // Partitions that have records in the journal → those of the next pass
+        let table = [
+            (0..3, 0..3),
+            (0..5, 0..5),
+            (0..PASS + 2, 0..PASS),
+            (0..PASS + 2, PASS..PASS + 2),
+            (0..PASS, 0..PASS),
+            (0..PASS, 0..PASS),
+        ];
+        for (live, expected) in table {
+            let live: IdMap<()> = live.map(|index| (id(index), ())).collect();
+            let pass = queue.next_pass(|last| live.after(last));
+            assert!(pass.into_iter().eq(expected.clone().map(id)), "{expected:?}");
+        }
+    }
 
     #[test]
     fn writes_of_different_kinds_can_use_threads_at_the_same_time() {

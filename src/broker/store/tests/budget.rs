@@ -46,3 +46,15 @@ fn the_journal_is_as_long_as_a_start_may_take() {
     assert!(short <= 256 * 1024 + 2 * FILE_BYTES, "{short} bytes");
     assert!(long > FILE_BYTES * (FILES as u64 - 3), "{long} bytes");
 }
+
+/// Of so many, the estimate looks only at some.
+#[test]
+fn the_estimate_counts_thousands_of_partitions_nearly_right() {
+    let (world, node) = world(1);
+    world.block_on(async {
+        let store = open(&node, &Fatals::default(), 5000, 1).await;
+        (0..1000).for_each(|n| store.resident(id(n)).expect("assigned").stated.set(true));
+        let remains = store.remains();
+        assert!(remains.unknown.abs_diff(4000) < 5 && remains.known + remains.unknown == 5000, "{remains:?}");
+    });
+}

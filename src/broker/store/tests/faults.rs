@@ -265,7 +265,7 @@ fn an_unreadable_segment_is_an_error_of_its_partition_only() {
             store.append(id(1), batch_of(&[100 + n], 4000), LOCAL).await.expect("acked");
         }
         // Then the first records are no longer in memory, and a read needs the disk.
-        until(&node, || store.journal.all_live().is_empty()).await;
+        until(&node, || store.journal.all_live().count() == 0).await;
         node.disk_faults(|f| f.fail_every(DiskOp::Read, "topic0-0"));
         let error = store.read(id(0), request(0, 1000)).await.expect_err("EIO");
         assert_eq!(error.code, ErrorCode::KafkaStorageError);
@@ -421,7 +421,7 @@ fn deletions_at_the_same_time_share_their_syncs_and_are_durable() {
             store.append(id(n), batch_of(&[0], 14_000), LOCAL).await.expect("acked");
         }
         // A flush that is under way would sync, too.
-        until(&node, || store.journal.all_live().is_empty()).await;
+        until(&node, || store.journal.all_live().count() == 0).await;
         assert!(of_topics(&node) >= count as usize, "{:?}", paths(&node));
         node.disk_faults(|f| f.slow(DiskOp::Sync, "", Duration::from_millis(5)));
         let before = node.disk_faults(|f| f.hits());

@@ -201,10 +201,10 @@ fn states_without_room_end_once_the_journal_needs_a_file() {
         node.disk_faults(|f| f.no_room(DiskOp::Write, "journal/shard-0000"));
         let partition = store.partition(id(0)).expect("assigned");
         store.flush_partition(&partition).await.expect_err("there is no room for the state");
-        assert!(has_states() && !store.journal.all_live().is_empty());
+        assert!(has_states() && store.journal.all_live().count() > 0);
         append(2).await.expect_err("there is no room in the journal");
         flush(&store, id(0)).await;
-        assert!(!has_states() && store.journal.all_live().is_empty());
+        assert!(!has_states() && store.journal.all_live().count() == 0);
         node.disk_faults(|f| f.clear());
         node.crash();
         node.restart();

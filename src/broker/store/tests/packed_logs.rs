@@ -42,7 +42,7 @@ fn a_log_is_packed_once_its_batches_have_left_the_memory() {
         assert!(packed_bytes(&store).is_some_and(|bytes| bytes <= 128), "{:?}", packed_bytes(&store));
 
         let survey = store.survey(0, |_| true, &async || {}).await;
-        assert_eq!(survey.logs[&id(0)].log_end, 1);
+        assert_eq!(survey.logs.get(&id(0)).map(|log| log.log_end), Some(1));
         assert!(packed_bytes(&store).is_some(), "metrics leave it packed");
         assert_eq!(read_all(&store, id(0), 0, 1 << 20).await, [(0, 0)]);
         assert_eq!(packed_bytes(&store), None, "a reader will come again");
