@@ -29,7 +29,7 @@ pub(super) mod tests;
 pub use error::ServerError;
 pub use node::{Node, Ready, StoreTuning};
 
-use super::controller::{ConnectionHelpers, Controller, ControllerHandle};
+use super::controller::{Controller, ControllerHandle, ControllerHelpers};
 use super::cores::balancing;
 use super::cores::connection_hand_over::{Arrivals, ConnectionMover};
 use super::cores::connection_steering::SteeringRules;
@@ -117,7 +117,7 @@ async fn open_metadata<R: Runtime>(
         loaded.map_err(|message| ServerError::new(ExitReason::Configuration, message))?;
     }
     let observed = start_endpoint(ctx, node).await?;
-    let helpers = ConnectionHelpers { lookups: node.lookups.clone(), logins: node.helpers.clone() };
+    let helpers = ControllerHelpers { lookups: node.lookups.clone(), workers: node.helpers.clone() };
     let controller = Controller::open(rt.clone(), config.clone(), node.fatal.clone(), helpers)
         .await
         .map_err(|e| controller_error(config, &e))?;

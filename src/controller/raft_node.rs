@@ -446,16 +446,23 @@ impl RaftNode {
         Some(message)
     }
 
-    /// Replaces the log up to the last applied entry by a snapshot with the state `records`. Returns the snapshot to
-    /// write, and the entries and the vote that follow it. `None` while a change of the voters is not complete: a
-    /// snapshot cannot say that.
-    pub fn compact(&mut self, records: Bytes) -> Option<(SnapshotFile, Vec<Entry>, HardState)> {
-        if !self.members.voters_outgoing.is_empty() {
+    /// Returns a snapshot at the last applied entry, without records: the caller adds the state of this moment. `None`
+    /// while a change of the voters is not complete, which a snapshot cannot say, or the leader's snapshot is not applied.
+    #[must_use]
+    pub fn begin_snapshot(&self) -> Option<SnapshotFile> {
+        let (index, voters) = (self.applied, self.members.voters.clone());
+        let term = self.raw.store().term(index).ok()?;
+        self.members.voters_outgoing.is_empty().then(|| SnapshotFile { index, term, voters, records: Bytes::new() })
+    }
+
+    /// Replaces the start of the log by a snapshot from [`Self::begin_snapshot`]. This node may have gone on since.
+    /// Returns the entries and the vote that follow the snapshot; `None` if there is a newer one by now.
+    pub fn compact(&mut self, snapshot: SnapshotFile) -> Option<(Vec<Entry>, HardState)> {
+        if snapshot.index < self.raw.store().snapshot.index {
             return None;
         }
-        self.raw.mut_store().compact(self.applied, records, &self.members.voters);
-        let log = self.raw.store();
-        Some((log.snapshot.clone(), log.entries.clone(), self.raw.raft.hard_state()))
+        self.raw.mut_store().compact(snapshot);
+        Some((self.raw.store().entries.clone(), self.raw.raft.hard_state()))
     }
 
     fn receive(&mut self, mut message: Message, effects: &mut Vec<Effect>) {
@@ -831,14 +838,11 @@ impl MemoryLog {
         ConfState { voters: self.snapshot.voters.clone(), ..ConfState::default() }
     }
 
-    fn compact(&mut self, index: u64, records: Bytes, voters: &[u64]) {
-        if index <= self.snapshot.index {
-            return;
+    fn compact(&mut self, snapshot: SnapshotFile) {
+        if snapshot.index > self.snapshot.index {
+            self.entries.drain(..=self.at(snapshot.index));
+            self.snapshot = snapshot;
         }
-        let end = self.at(index) + 1;
-        let term = self.entries[end - 1].term;
-        self.entries.drain(..end);
-        self.snapshot = SnapshotFile { index, term, voters: voters.to_vec(), records };
     }
 }
 

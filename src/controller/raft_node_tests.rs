@@ -61,6 +61,8 @@ struct Voter {
     writing: VecDeque<Persist>,
     /// All applied proposals, including those from snapshots.
     state: Vec<(u64, Bytes)>,
+    /// A snapshot that is being encoded, while the node goes on.
+    begun: Option<SnapshotFile>,
 }
 
 fn encode_state(state: &[(u64, Bytes)]) -> Bytes {
@@ -141,7 +143,7 @@ impl Cluster {
         let durable = disk.read();
         let state = durable.snapshot.as_ref().map(|s| decode_state(&s.records)).unwrap_or_default();
         let node = RaftNode::new(options, durable).expect("its own disk");
-        Voter { node, disk, writing: VecDeque::new(), state }
+        Voter { node, disk, writing: VecDeque::new(), state, begun: None }
     }
 
     fn input(&mut self, at: usize, input: Input) {
@@ -246,6 +248,7 @@ impl Cluster {
             60..=84 => self.write_one(at),
             85..=94 => self.propose(at),
             95 => self.crash(at),
+            96 if self.voters[at].begun.is_none() && self.random.chance(50) => self.begin_snapshot(at),
             96 => self.compact(at),
             97 => self.unreachable = self.random.chance(40).then(|| self.random.below(size) + 1),
             98 => {
@@ -371,16 +374,21 @@ impl Cluster {
         self.check_prefix(at);
     }
 
-    fn compact(&mut self, at: usize) {
+    fn begin_snapshot(&mut self, at: usize) {
         let voter = &mut self.voters[at];
-        if !voter.writing.is_empty() || voter.node.applied() == 0 {
-            return;
-        }
-        let index = voter.node.applied();
         // Not while the voters change.
-        let compacted = voter.node.compact(encode_state(&voter.state));
-        let Some((snapshot, entries, hard_state)) = compacted else { return };
-        if snapshot.index == index {
+        let begun = voter.node.begin_snapshot().filter(|begun| begun.index > 0);
+        voter.begun = begun.map(|begun| SnapshotFile { records: encode_state(&voter.state), ..begun });
+    }
+
+    fn compact(&mut self, at: usize) {
+        if self.voters[at].begun.is_none() {
+            self.begin_snapshot(at);
+        }
+        let voter = &mut self.voters[at];
+        if let Some(snapshot) = voter.begun.take_if(|_| voter.writing.is_empty())
+            && let Some((entries, hard_state)) = voter.node.compact(snapshot.clone())
+        {
             voter.disk.compact(&snapshot, &entries, &hard_state);
         }
     }

@@ -66,6 +66,23 @@ pub(super) struct Opened<R: Runtime> {
     pub(super) is_new: bool,
 }
 
+/// A snapshot, with what follows it in the log.
+pub(super) struct Compacted {
+    /// The index of the snapshot's last entry.
+    pub(super) index: u64,
+    /// The encoded snapshot.
+    pub(super) file: Bytes,
+    pub(super) entries: Vec<Entry>,
+    pub(super) hard_state: HardState,
+}
+
+impl Compacted {
+    pub(super) fn new(snapshot: &SnapshotFile, entries: &[Entry], hard_state: &HardState) -> Self {
+        let (index, file) = (snapshot.index, encode_snapshot(snapshot));
+        Self { index, file, entries: entries.to_vec(), hard_state: hard_state.clone() }
+    }
+}
+
 /// The metadata log on the disk. One group is written at a time.
 ///
 /// Invariant: `end ≤ filled`, both multiples of [`BLOCK`].
@@ -230,7 +247,7 @@ impl<R: Runtime> MetadataLog<R> {
     /// disk is full nothing has changed.
     pub(super) async fn append(&mut self, persist: &Persist) -> IoResult<()> {
         if let Some(snapshot) = &persist.snapshot {
-            return self.replace(snapshot, &persist.entries, &persist.hard_state).await;
+            return self.replace(&Compacted::new(snapshot, &persist.entries, &persist.hard_state)).await;
         }
         // The leader has reserved the room already, other nodes have not.
         self.reserve(persist.entries.iter().map(|e| e.data.len() + e.context.len() + ENTRY_OVERHEAD).sum(), true)
@@ -263,21 +280,16 @@ impl<R: Runtime> MetadataLog<R> {
 
     /// Replaces the log by a snapshot and a log with the later entries. If the disk is full, and the reserve too small,
     /// the old files stay in use.
-    pub(super) async fn replace(
-        &mut self,
-        snapshot: &SnapshotFile,
-        entries: &[Entry],
-        hard_state: &HardState,
-    ) -> IoResult<()> {
-        let path = log_path(&self.directory, snapshot.index);
+    pub(super) async fn replace(&mut self, with: &Compacted) -> IoResult<()> {
+        let Compacted { index, file: bytes, entries, hard_state } = with;
+        let path = log_path(&self.directory, *index);
         if path == self.path {
             return Ok(());
         }
-        let bytes = encode_snapshot(snapshot);
         let mut has_shrunk = false;
         let new = loop {
-            let error = match self.write_next(&path, &bytes, entries, hard_state).await {
-                Err(error) if error.kind == IoErrorKind::StorageFull => self.keep_old(error, &path, &bytes).await,
+            let error = match self.write_next(&path, bytes, entries, hard_state).await {
+                Err(error) if error.kind == IoErrorKind::StorageFull => self.keep_old(error, &path, bytes).await,
                 written => break written?,
             };
             if error.kind != IoErrorKind::StorageFull || has_shrunk || !self.shrink(bytes.len()).await? {
@@ -292,7 +304,7 @@ impl<R: Runtime> MetadataLog<R> {
         }
         // An open file keeps its space.
         let _ = old.file.close().await;
-        match self.runtime.write_file_atomic(&self.directory.join(SNAPSHOT_COPY), &bytes).await {
+        match self.runtime.write_large_file_atomic(&self.directory.join(SNAPSHOT_COPY), bytes.clone()).await {
             Err(error) if error.kind == IoErrorKind::StorageFull => {
                 tracing::warn!("the metadata snapshot has no copy: {error}");
             }
@@ -325,7 +337,7 @@ impl<R: Runtime> MetadataLog<R> {
     async fn write_next(
         &self,
         path: &Path,
-        snapshot: &[u8],
+        snapshot: &Bytes,
         entries: &[Entry],
         hard_state: &HardState,
     ) -> IoResult<Self> {
@@ -346,7 +358,7 @@ impl<R: Runtime> MetadataLog<R> {
         new.fill((records as u64 + GROUP_OVERHEAD + RESERVE_MIN).next_multiple_of(FILL_STEP)).await?;
         new.write(entries, hard_state).await?;
         self.runtime.sync_dir(&self.directory).await?;
-        self.runtime.write_file_atomic(&self.directory.join(SNAPSHOT), snapshot).await?;
+        self.runtime.write_large_file_atomic(&self.directory.join(SNAPSHOT), snapshot.clone()).await?;
         Ok(new)
     }
 

@@ -1,13 +1,11 @@
 //! Writes the metadata log in a task of its own, in the order of the jobs: Raft goes on while the disk works.
 
-use super::log::MetadataLog;
+use super::log::{Compacted, MetadataLog};
 use crate::broker::fatal::{ExitReason, FatalHandler};
-use crate::controller::raft_log::SnapshotFile;
 use crate::controller::raft_node::Persist;
 use coreline_io::sync::{Notify, OneshotSender, oneshot};
 use coreline_io::{IoErrorKind, IoResult, Runtime};
 use futures_util::future::select;
-use raft::eraftpb::{Entry, HardState};
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::pin::pin;
@@ -17,9 +15,6 @@ use std::time::Duration;
 const FULL_DISK_RETRY: Duration = Duration::from_secs(1);
 /// The size of entries and snapshots that may wait before this node takes no more.
 const BACKLOG_MAX: usize = 64 << 20;
-
-/// A snapshot of the node's own, with what follows it in the log.
-pub(super) type Compacted = (SnapshotFile, Vec<Entry>, HardState);
 
 enum Job {
     Append(Persist),
@@ -167,8 +162,7 @@ impl LogWriter {
                     done.send(reserved);
                 }
                 Some(Job::Replace { with, done }) => {
-                    let (snapshot, entries, hard_state) = &*with;
-                    match log.replace(snapshot, entries, hard_state).await {
+                    match log.replace(&with).await {
                         Err(error) if error.kind == IoErrorKind::StorageFull => {
                             tracing::warn!("no metadata snapshot was written, the log keeps growing: {error}");
                         }

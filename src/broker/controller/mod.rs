@@ -77,7 +77,7 @@ pub use change_log::Requester;
 pub use error::ControllerError;
 pub use handle::{CONTROLLER_SHARD, ControllerHandle};
 pub(super) use log::read_image;
-pub use node_connections::ConnectionHelpers;
+pub use node_connections::ControllerHelpers;
 pub use status::QuorumStatus;
 
 use crate::broker::fatal::FatalHandler;
@@ -96,7 +96,7 @@ use crate::protocol::node_call::{NodeCallRequest, NodeCallResponse};
 use bytes::Bytes;
 use command_queue::CommandQueue;
 use coreline_io::sync::Notify;
-use coreline_io::{Runtime, TaskGroup};
+use coreline_io::{Blocking, Runtime, TaskGroup};
 use first_users::FirstUsers;
 use futures_util::future::{Either, select};
 use log::Opened;
@@ -121,6 +121,7 @@ pub struct Controller<R: Runtime> {
     runtime: R,
     config: Arc<BrokerConfig>,
     fatal: FatalHandler,
+    helpers: Blocking,
     lines: Lines<R>,
     log_bytes_max: u64,
     /// This node's number in Raft.

@@ -8,7 +8,7 @@
 
 use super::Controller;
 use super::error::ControllerError;
-use super::log::Opened;
+use super::log::{Compacted, Opened};
 use crate::controller::features::FeatureLevels;
 use crate::controller::format::first_snapshot;
 use crate::controller::node_messages::QuorumView;
@@ -102,7 +102,7 @@ impl<R: Runtime> Controller<R> {
         let cluster_id = self.cluster_id();
         tracing::info!(cluster_id, voters = voters.len(), "a new cluster begins");
         let (snapshot, hard_state) = first_snapshot(&cluster_id, voters, &FeatureLevels::default());
-        opened.log.replace(&snapshot, &[], &hard_state).await?;
+        opened.log.replace(&Compacted::new(&snapshot, &[], &hard_state)).await?;
         let log = Replayed { hard_state: Some(hard_state), ..Replayed::default() };
         opened.durable = Durable { snapshot: Some(snapshot), log };
         Ok(())

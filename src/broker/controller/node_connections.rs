@@ -14,13 +14,13 @@ use std::rc::Rc;
 /// Raft's messages of this size do not hold up its heartbeats.
 const LARGE: usize = 2 << 20;
 
-/// Threads for what would block a core while a connection to another node opens.
+/// Threads for work of the controller that would block its core.
 #[derive(Clone, Debug)]
-pub struct ConnectionHelpers {
+pub struct ControllerHelpers {
     /// They look up names.
     pub lookups: NameLookups,
-    /// They complete TLS handshakes, and hash passwords.
-    pub logins: Blocking,
+    /// They complete TLS handshakes, hash passwords, and encode snapshots.
+    pub workers: Blocking,
 }
 
 /// See the [module](self).
@@ -35,9 +35,9 @@ pub(super) struct Lines<R: Runtime> {
 }
 
 impl<R: Runtime> Lines<R> {
-    pub(super) fn new(runtime: &R, helpers: ConnectionHelpers, config: &BrokerConfig) -> Self {
-        let ConnectionHelpers { lookups, logins } = helpers;
-        let security = Outgoing::new(config.to_controllers.clone(), logins);
+    pub(super) fn new(runtime: &R, helpers: ControllerHelpers, config: &BrokerConfig) -> Self {
+        let ControllerHelpers { lookups, workers } = helpers;
+        let security = Outgoing::new(config.to_controllers.clone(), workers);
         let line = || {
             let (runtime, security, name) = (runtime.clone(), Rc::clone(&security), format!("node-{}", config.node_id));
             Peers::secure(runtime, lookups.clone(), security, name, TaskGroup::Cluster)

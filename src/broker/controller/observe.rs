@@ -240,7 +240,7 @@ impl<R: Runtime> Controller<R> {
             }
             // Without a snapshot nobody could tell a new node who the first voters were.
             if !replica.raft(RaftNode::has_snapshot) {
-                replica.snapshot().await;
+                replica.snapshot(&self.helpers).await;
             }
             if let Some(message) = replica.raft(|node| node.message_for_observer(observer.id, next)) {
                 return Some(Some(encode_message(&message)));

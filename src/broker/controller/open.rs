@@ -4,7 +4,7 @@ use super::command_queue::CommandQueue;
 use super::error::ControllerError;
 use super::first_users::FirstUsers;
 use super::log::{self, MetadataLog, Opened};
-use super::node_connections::{ConnectionHelpers, Lines};
+use super::node_connections::{ControllerHelpers, Lines};
 use super::publisher::Publisher;
 use super::replica::Replica;
 use super::{Controller, ControllerHandle, LOG_BYTES_MAX, meta_properties};
@@ -37,7 +37,7 @@ impl<R: Runtime> Controller<R> {
         runtime: R,
         config: Arc<BrokerConfig>,
         fatal: FatalHandler,
-        helpers: ConnectionHelpers,
+        helpers: ControllerHelpers,
     ) -> Result<Rc<Self>, ControllerError> {
         Self::open_with(runtime, config, fatal, helpers, LOG_BYTES_MAX).await
     }
@@ -46,7 +46,7 @@ impl<R: Runtime> Controller<R> {
         runtime: R,
         config: Arc<BrokerConfig>,
         fatal: FatalHandler,
-        helpers: ConnectionHelpers,
+        helpers: ControllerHelpers,
         log_bytes_max: u64,
     ) -> Result<Rc<Self>, ControllerError> {
         let properties = meta_properties::check_directory(&runtime, &config).await?;
@@ -70,6 +70,7 @@ impl<R: Runtime> Controller<R> {
         let first_users = FirstUsers::read(&runtime, log.directory(), image.as_ref()).await?;
         let session = Duration::from_millis(config.integer("broker.session.timeout.ms").unsigned_abs());
         Ok(Rc::new(Self {
+            helpers: helpers.workers.clone(),
             lines: Lines::new(&runtime, helpers, &config),
             id: joined.unwrap_or_else(|| first_voter_id(BrokerId(config.node_id))),
             directory: Cell::new(directory.unwrap_or_default()),

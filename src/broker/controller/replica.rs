@@ -3,15 +3,17 @@
 //! [`Replica::step`] never waits. What Raft wants written or sent goes to the [`LogWriter`] and the [`Outbox`], which
 //! come back with further events.
 
+use super::log::Compacted;
 use super::log_writer::LogWriter;
 use super::outbox::Outbox;
 use super::unanswered_commands::UnansweredCommands;
 use crate::broker::fatal::{ExitReason, FatalHandler};
-use crate::controller::raft_log::SnapshotFile;
+use crate::controller::raft_log::{SnapshotFile, encode_snapshot};
 use crate::controller::raft_node::{Effect, Input, NotLeader, Proposed, RaftNode, VoterChange, VoterChangeError};
 use crate::controller::records::{decode_records, encode_image, encode_records};
 use crate::controller::{ClusterImage, MetadataRecord};
 use bytes::Bytes;
+use coreline_io::Blocking;
 use coreline_io::sync::{Notify, OneshotReceiver, OneshotSender, oneshot};
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -196,14 +198,19 @@ impl Replica {
         fate
     }
 
-    /// Replaces the log by a snapshot. Does nothing while the voters change.
-    pub(super) async fn snapshot(&self) {
-        let records = encode_image(&self.image());
-        let compacted = self.node.borrow_mut().compact(records);
-        if let Some(compacted) = compacted {
-            self.needs_snapshot.set(false);
-            self.writer.replace(compacted).await;
-        }
+    /// Replaces the log up to the last applied entry by a snapshot. Does nothing while the voters change.
+    pub(super) async fn snapshot(&self, helpers: &Blocking) {
+        let Some(begun) = self.raft(RaftNode::begin_snapshot) else { return };
+        self.needs_snapshot.set(false);
+        let image = self.image();
+        // With a million partitions, this would hold the core for a tenth of a second.
+        let encoded = helpers.run(move || {
+            let snapshot = SnapshotFile { records: encode_image(&image), ..begun };
+            (snapshot.index, encode_snapshot(&snapshot), snapshot)
+        });
+        let (index, file, snapshot) = encoded.await.expect("a panic ends the process");
+        let Some((entries, hard_state)) = self.node.borrow_mut().compact(snapshot) else { return };
+        self.writer.replace(Compacted { index, file, entries, hard_state }).await;
     }
 
     /// Returns true if older versions need a snapshot to read what was applied.

@@ -22,7 +22,7 @@ impl<R: Runtime> Controller<R> {
                 self.wait_for_observers().await;
             }
             if is_long || replica.writer.is_short() || replica.needs_snapshot() {
-                replica.snapshot().await;
+                replica.snapshot(&self.helpers).await;
             }
             self.settled.set(index);
             self.settled_changed.notify_all();

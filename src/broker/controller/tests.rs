@@ -38,8 +38,8 @@ fn fatal() -> FatalHandler {
 }
 
 /// Returns helpers without threads.
-fn helpers() -> ConnectionHelpers {
-    ConnectionHelpers { lookups: NameLookups::new(Blocking::inline()), logins: Blocking::inline() }
+fn helpers() -> ControllerHelpers {
+    ControllerHelpers { lookups: NameLookups::new(Blocking::inline()), workers: Blocking::inline() }
 }
 
 type Opened = (Rc<Controller<SimRuntime>>, ControllerHandle);
