@@ -142,8 +142,8 @@ mod tests {
         let (broker, id) = (BrokerId(1), TopicId(Uuid::from_u128(7)));
         let partition = |leader| PartitionImage {
             leader: BrokerId(leader),
-            replicas: vec![broker, BrokerId(2)],
-            isr: vec![broker],
+            replicas: [broker, BrokerId(2)].into(),
+            isr: [broker].into(),
             ..PartitionImage::default()
         };
         let (host, partitions) = ("h".to_owned(), vec![partition(1), partition(2)]);

@@ -1,6 +1,7 @@
 //! Tests of commands: tables of requests and the error codes that Kafka answers.
 
 use super::*;
+use crate::controller::BrokerList;
 use crate::controller::{NamedAddress, PartitionImage};
 use crate::error_code::ErrorCode;
 use uuid::Uuid;
@@ -468,7 +469,7 @@ fn partitions_are_spread_over_the_brokers_that_serve() {
         there.map(|p| (p.replicas, p.isr, p.shard)).collect::<Vec<_>>()
     };
     for broker in 1..=3 {
-        let id = vec![BrokerId(broker)];
+        let id = BrokerList::from([BrokerId(broker)]);
         let mut there = on(&image, broker);
         there.sort_by_key(|(_, _, shard)| *shard);
         assert_eq!(there, [(id.clone(), id.clone(), 0), (id.clone(), id, 1)], "one on each core of broker {broker}");

@@ -214,7 +214,7 @@ mod tests {
     fn unplaced<'p>(replicas: impl IntoIterator<Item = &'p [BrokerId]>) -> Vec<PartitionImage> {
         let partition = |replicas: &[BrokerId]| PartitionImage {
             leader: replicas[0],
-            replicas: replicas.to_vec(),
+            replicas: replicas.to_vec().into(),
             ..PartitionImage::default()
         };
         replicas.into_iter().map(partition).collect()

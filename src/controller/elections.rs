@@ -29,6 +29,7 @@
 //! 1 does not: its session ends  2        2
 //! ```
 
+use super::broker_list::BrokerList;
 use super::broker_sessions::DiskState;
 use super::image::{ClusterImage, PartitionImage, TopicImage};
 use super::records::MetadataRecord;
@@ -139,7 +140,7 @@ impl ElectionRules<'_> {
         after.eligible = if is_clean && !may_acknowledge {
             safe.into_iter().filter(|id| !after.isr.contains(id)).collect()
         } else {
-            Vec::new()
+            BrokerList::default()
         };
         if after == *before {
             return None;
@@ -157,7 +158,7 @@ impl ElectionRules<'_> {
     /// records. Returns false if the new leader is none of them.
     fn elect(&self, partition: &mut PartitionImage, safe: &[BrokerId]) -> bool {
         let old = partition.leader;
-        let in_sync: Vec<BrokerId> = partition.isr.iter().copied().filter(|id| self.can_lead(*id)).collect();
+        let in_sync: BrokerList = partition.isr.iter().copied().filter(|id| self.can_lead(*id)).collect();
         if !in_sync.is_empty() {
             let is_in_sync = |id: &BrokerId| in_sync.contains(id);
             let preferred = self.preferred.filter(is_in_sync);
@@ -168,14 +169,14 @@ impl ElectionRules<'_> {
             return true;
         }
         if let Some(leader) = safe.iter().copied().find(|id| self.can_lead(*id)) {
-            (partition.leader, partition.isr) = (leader, vec![leader]);
+            (partition.leader, partition.isr) = (leader, [leader].into());
             return true;
         }
         let present = partition.replicas.iter().copied().filter(|id| self.can_lead(*id));
         // One that a reassignment adds comes last: it may have next to nothing yet.
         let any = present.min_by_key(|id| partition.adding.contains(id));
         if let Some(leader) = any.filter(|_| self.settings.unclean) {
-            (partition.leader, partition.isr) = (leader, vec![leader]);
+            (partition.leader, partition.isr) = (leader, [leader].into());
             return false;
         }
         if partition.isr.is_empty() {

@@ -149,9 +149,4 @@ impl Decoder {
         }
         Ok(count)
     }
-
-    pub(super) fn ints(&mut self) -> Result<Vec<i32>, DecodeError> {
-        let count = self.count(4)?;
-        (0..count).map(|_| self.i32()).collect()
-    }
 }

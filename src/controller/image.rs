@@ -1,6 +1,7 @@
 //! The cluster's metadata as of one record of the metadata log. Immutable and shared: every shard holds the newest
 //! image.
 
+use super::broker_list::BrokerList;
 use super::core_loads::CoreLoads;
 use super::features::{FeatureLevels, KRAFT_VERSION, SupportedLevels};
 use super::records::{ConfigResource, MetadataRecord};
@@ -25,16 +26,16 @@ pub struct PartitionImage {
     /// Increases with every change of this partition's metadata.
     pub partition_epoch: i32,
     /// Node ids of the replicas, the preferred leader first.
-    pub replicas: Vec<BrokerId>,
+    pub replicas: BrokerList,
     /// Node ids of the in-sync replicas.
-    pub isr: Vec<BrokerId>,
+    pub isr: BrokerList,
     /// Node ids of replicas that are not in sync, but have all that was acknowledged with `acks=all`: they may lead,
     /// too (eligible leader replicas, KIP-966).
-    pub eligible: Vec<BrokerId>,
+    pub eligible: BrokerList,
     /// Node ids of the replicas that a reassignment adds. They are in `replicas`, too.
-    pub adding: Vec<BrokerId>,
+    pub adding: BrokerList,
     /// Node ids of the replicas that a reassignment removes once the new ones are in sync. They are in `replicas`, too.
-    pub removing: Vec<BrokerId>,
+    pub removing: BrokerList,
     /// The core that owns it on the brokers that have a replica, or a number that each of them maps to one of its cores;
     /// see [`core`](Self::core).
     pub shard: u16,
@@ -618,8 +619,8 @@ mod tests {
     fn sample() -> Vec<MetadataRecord> {
         let id = TopicId(Uuid::from_u128(7));
         let partition = |shard| PartitionImage {
-            replicas: vec![BrokerId(1)],
-            isr: vec![BrokerId(1)],
+            replicas: [BrokerId(1)].into(),
+            isr: [BrokerId(1)].into(),
             shard,
             ..PartitionImage::default()
         };
@@ -669,7 +670,7 @@ mod tests {
         assert_eq!(topic.partitions[1].partition_epoch, 1);
         assert_eq!(image.topic_by_id(topic.id).map(|t| &*t.name), Some("t"));
         // The record of a topic has another version while a replica is added to it.
-        let adding = PartitionImage { adding: vec![BrokerId(2)], ..topic.partitions[0].clone() };
+        let adding = PartitionImage { adding: [BrokerId(2)].into(), ..topic.partitions[0].clone() };
         let mut moving = image.clone();
         let partitions = vec![(PartitionIndex(0), adding)];
         moving.apply(&MetadataRecord::PartitionsChanged { topic: topic.id, partitions });

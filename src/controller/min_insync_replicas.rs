@@ -41,10 +41,16 @@ mod tests {
             [(&[1], &[], [1, 2, 3]), (&[1], &[2], [2, 2, 3]), (&[1, 2], &[3], [3, 3, 3])];
         for (isr, eligible, expected) in cases {
             let (isr, eligible) = (ids(isr), ids(eligible));
-            let partition = PartitionImage { replicas: ids(&[1, 2, 3]), isr, eligible, ..PartitionImage::default() };
+            let partition = PartitionImage {
+                replicas: ids(&[1, 2, 3]).into(),
+                isr: isr.into(),
+                eligible: eligible.into(),
+                ..PartitionImage::default()
+            };
             assert_eq!([1, 2, 3].map(|wanted| partition.min_to_write(wanted)), expected, "{partition:?}");
         }
-        let partition = PartitionImage { replicas: ids(&[1, 2, 3]), isr: ids(&[1, 2]), ..PartitionImage::default() };
+        let partition =
+            PartitionImage { replicas: ids(&[1, 2, 3]).into(), isr: ids(&[1, 2]).into(), ..PartitionImage::default() };
         assert_eq!([1, 2, 3].map(|wanted| partition.lacks_in_sync(wanted)), [None, None, Some(3)]);
     }
 }

@@ -13,7 +13,7 @@
 //! | `min_insync_replicas` | how many replicas must be in sync for a write with `acks=all` |
 //! | `replication_factor` | changes the number of replicas of partitions that exist |
 //! | `core_balancing` | decides which partition moves to another shard |
-//! | `image` | the metadata at one index of the log |
+//! | `image`, `broker_list` | the metadata at one index of the log |
 //! | `core_loads` | how many partitions each core has |
 //! | `security` | ACLs, credentials, quotas and delegation tokens |
 //! | `records`, `encoding` | records of the log |
@@ -30,6 +30,7 @@
 //! | `quorum_recovery` | makes one directory the only voter |
 
 pub mod automatic_voters;
+mod broker_list;
 pub mod broker_sessions;
 pub mod commands;
 pub mod core_balancing;
@@ -58,6 +59,7 @@ pub mod salvage;
 pub mod security;
 pub mod voters;
 
+pub use broker_list::BrokerList;
 pub use commands::{Command, CommandError, Context, NewTopic, Outcome, TopicOutcome, evaluate};
 pub use encoding::DecodeError;
 pub use image::{ClusterImage, Member, NamedAddress, PartitionImage, Registration, TopicImage};

@@ -409,7 +409,7 @@ fn encode_partition(b: &mut BytesMut, p: &PartitionImage, more: bool) {
 }
 
 fn decode_partition(d: &mut Decoder, more: bool) -> Result<PartitionImage, DecodeError> {
-    let brokers = |d: &mut Decoder| Ok(d.ints()?.into_iter().map(BrokerId).collect());
+    let brokers = |d: &mut Decoder| (0..d.count(4)?).map(|_| d.i32().map(BrokerId)).collect::<Result<_, _>>();
     let mut partition = PartitionImage {
         leader: BrokerId(d.i32()?),
         leader_epoch: LeaderEpoch(d.i32()?),
@@ -436,10 +436,12 @@ pub fn encode_records<'a>(records: impl IntoIterator<Item = &'a MetadataRecord>)
 }
 
 /// Encodes the records that build an image: the same bytes as those of [`ClusterImage::to_records`], but without a copy
-/// of all partitions. There may be a million, and the core does nothing else meanwhile.
+/// of all partitions. There may be a million.
 #[must_use]
 pub fn encode_image(image: &ClusterImage) -> Bytes {
-    let mut b = BytesMut::new();
+    // Enough for three replicas. New memory is slow, and a buffer that grows would use twice as much of it.
+    const PARTITION_BYTES: usize = 64;
+    let mut b = BytesMut::with_capacity(image.topics().map(|topic| topic.partitions.len() * PARTITION_BYTES).sum());
     image.records_before_topics().iter().for_each(|record| record.encode(&mut b));
     for topic in image.topics() {
         MetadataRecord::TopicCreated { id: topic.id, name: topic.name.to_string() }.encode(&mut b);
@@ -480,11 +482,11 @@ pub(super) mod tests {
                 leader_epoch: LeaderEpoch(leader_epoch),
                 partition_epoch,
                 shard,
-                replicas,
-                isr,
-                eligible: more.0,
-                adding: more.1,
-                removing: more.2,
+                replicas: replicas.into(),
+                isr: isr.into(),
+                eligible: more.0.into(),
+                adding: more.1.into(),
+                removing: more.2.into(),
             },
         )
     }

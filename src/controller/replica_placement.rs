@@ -139,7 +139,7 @@ mod tests {
     }
 
     fn led_by(leader: BrokerId) -> PartitionImage {
-        PartitionImage { leader, replicas: vec![leader], ..PartitionImage::default() }
+        PartitionImage { leader, replicas: [leader].into(), ..PartitionImage::default() }
     }
 
     fn numbers(placed: &[Vec<BrokerId>]) -> Vec<Vec<i32>> {

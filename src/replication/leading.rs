@@ -13,7 +13,7 @@ mod high_watermark;
 mod isr;
 pub mod lag_metrics;
 
-use crate::controller::PartitionImage;
+use crate::controller::{BrokerList, PartitionImage};
 use crate::ids::{BrokerId, LeaderEpoch, PartitionId};
 use std::time::Duration;
 
@@ -62,11 +62,11 @@ pub struct Leading {
     /// The leader's log start offset.
     log_start: i64,
     partition_epoch: i32,
-    isr: Vec<BrokerId>,
+    isr: BrokerList,
     /// The replicas of which some must be in sync: those that are not being added.
     settled: usize,
     /// The replicas outside of the ISR that may lead: they must keep all that is acknowledged.
-    eligible: Vec<BrokerId>,
+    eligible: BrokerList,
     /// The in-sync replicas that the leader has asked for, until it knows what became of that.
     asked: Option<Vec<BrokerId>>,
     /// When it last asked for a change of the partition as it is.
@@ -90,9 +90,9 @@ impl Leading {
             joins_with: end,
             log_start: UNKNOWN,
             partition_epoch: partition.partition_epoch,
-            isr: Vec::new(),
+            isr: BrokerList::default(),
             settled: 1,
-            eligible: Vec::new(),
+            eligible: BrokerList::default(),
             asked: None,
             asked_at: None,
             in_doubt: Vec::new(),
@@ -237,7 +237,13 @@ mod tests {
     fn partition(isr: &[i32], partition_epoch: i32) -> PartitionImage {
         let ids = |ids: &[i32]| ids.iter().copied().map(BrokerId).collect::<Vec<_>>();
         let (replicas, isr) = (ids(&[1, 2, 3]), ids(isr));
-        PartitionImage { leader: LEADER, replicas, isr, partition_epoch, ..PartitionImage::default() }
+        PartitionImage {
+            leader: LEADER,
+            replicas: replicas.into(),
+            isr: isr.into(),
+            partition_epoch,
+            ..PartitionImage::default()
+        }
     }
 
     fn leading(isr: &[i32], end: i64) -> Leading {
@@ -336,7 +342,7 @@ mod tests {
     /// The controller may know a higher `min.insync.replicas` than the leader.
     #[test]
     fn the_high_watermark_stands_still_while_replicas_that_have_left_may_lead() {
-        let eligible = PartitionImage { eligible: vec![BrokerId(2)], ..partition(&[1], 0) };
+        let eligible = PartitionImage { eligible: [BrokerId(2)].into(), ..partition(&[1], 0) };
         let mut leading = Leading::new(PartitionId::default(), &eligible, 5, Duration::ZERO);
         assert_eq!(leading.high_watermark(9, 1), None);
         leading.update(&partition(&[1], 1), ms(1));
@@ -506,7 +512,7 @@ mod tests {
 
     #[test]
     fn the_low_watermark_waits_for_eligible_replicas() {
-        let eligible = PartitionImage { eligible: vec![BrokerId(2)], ..partition(&[1], 0) };
+        let eligible = PartitionImage { eligible: [BrokerId(2)].into(), ..partition(&[1], 0) };
         let mut leading = Leading::new(PartitionId::default(), &eligible, 9, Duration::ZERO);
         assert_eq!(leading.low_watermark(), UNKNOWN);
         for (id, log_start) in [(2, 4), (3, 0)] {

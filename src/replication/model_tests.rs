@@ -5,8 +5,8 @@
 //! several leaders at a time; processes die, and one node may lose its disk.
 
 use super::leading::{IsrRules, Leading};
-use crate::controller::PartitionImage;
 use crate::controller::commands::IsrChange;
+use crate::controller::{BrokerList, PartitionImage};
 use crate::ids::{BrokerId, LeaderEpoch, PartitionId};
 use proptest::prelude::*;
 use std::collections::BTreeMap;
@@ -133,7 +133,8 @@ impl Cluster {
     fn new() -> Self {
         let mut cluster = Self::default();
         let all: Vec<BrokerId> = (0..NODES).map(id).collect();
-        cluster.partition = PartitionImage { replicas: all.clone(), isr: all, ..PartitionImage::default() };
+        cluster.partition =
+            PartitionImage { replicas: all.clone().into(), isr: all.into(), ..PartitionImage::default() };
         (0..NODES).for_each(|node| cluster.restart(node));
         cluster
     }
@@ -331,10 +332,10 @@ impl Cluster {
     fn change(&mut self, leader: BrokerId, isr: Vec<BrokerId>, lost: Option<BrokerId>) {
         let before = self.partition.clone();
         let left = before.isr.iter().chain(&before.eligible).filter(|id| !isr.contains(id) && Some(**id) != lost);
-        self.partition.eligible = if isr.len() < MIN_IN_SYNC { left.copied().collect() } else { Vec::new() };
+        self.partition.eligible = if isr.len() < MIN_IN_SYNC { left.copied().collect() } else { BrokerList::default() };
         self.partition.leader_epoch.0 += i32::from(leader != before.leader);
         self.partition.partition_epoch += 1;
-        (self.partition.leader, self.partition.isr) = (leader, isr);
+        (self.partition.leader, self.partition.isr) = (leader, isr.into());
     }
 
     /// Gives the partition another leader if it has none.

@@ -11,6 +11,7 @@ use crate::log::log_config::LogConfig;
 use coreline_io::{BLOCK, Runtime};
 use coreline_shards::ShardId;
 use futures_util::stream::{self, StreamExt};
+use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -170,7 +171,12 @@ pub fn role_of(partition: &PartitionImage, node: BrokerId) -> Role {
 /// also those that the metadata give to another broker are kept until somebody decides.
 fn announce_partitions<R: Runtime>(store: &Rc<LogStore<R>>, here: Here, image: &ClusterImage) {
     let is_here = move |partition: &PartitionImage| partition.is_on(here.node);
-    store.keep_unknown(|id| image.partition(id).is_some_and(is_here));
+    // The partitions of a topic come one after the other, and to find a topic takes longer than all the rest.
+    let last: Cell<Option<&TopicImage>> = Cell::new(None);
+    store.keep_unknown(|id| {
+        last.set(last.get().filter(|topic| topic.id == id.topic).or_else(|| image.topic_by_id(id.topic).map(|t| &**t)));
+        last.get().and_then(|topic| topic.partition(id.index.0)).is_some_and(is_here)
+    });
     if here.shard == CONTROLLER_SHARD {
         let image = image.clone();
         store.partitions_known(move |topic, index| {
@@ -255,7 +261,7 @@ mod tests {
     fn a_shard_owns_only_partitions_of_its_node() {
         let placed = |broker, shard| {
             let replicas = vec![BrokerId(broker)];
-            PartitionImage { leader: BrokerId(broker), replicas, shard, ..PartitionImage::default() }
+            PartitionImage { leader: BrokerId(broker), replicas: replicas.into(), shard, ..PartitionImage::default() }
         };
         let mut image = ClusterImage::default();
         create(&mut image, 1, "t");
@@ -295,7 +301,7 @@ mod tests {
         let (node, topic) = (BrokerId(1), TopicId(Uuid::from_u128(1)));
         let on = |brokers: &[i32]| {
             let replicas: Vec<BrokerId> = brokers.iter().copied().map(BrokerId).collect();
-            PartitionImage { leader: replicas[0], replicas, ..PartitionImage::default() }
+            PartitionImage { leader: replicas[0], replicas: replicas.into(), ..PartitionImage::default() }
         };
         let mut before = ClusterImage::default();
         create(&mut before, 1, "t");
@@ -319,7 +325,11 @@ mod tests {
         let config = BrokerConfig::default();
         let (here, there) = (BrokerId(config.node_id), BrokerId(config.node_id + 1));
         let id = PartitionId { topic: TopicId(Uuid::from_u128(1)), index: PartitionIndex(0) };
-        let on = |replicas: Vec<BrokerId>| PartitionImage { leader: there, replicas, ..PartitionImage::default() };
+        let on = |replicas: Vec<BrokerId>| PartitionImage {
+            leader: there,
+            replicas: replicas.into(),
+            ..PartitionImage::default()
+        };
         let records = [
             MetadataRecord::TopicCreated { id: id.topic, name: "t".into() },
             MetadataRecord::PartitionsCreated { topic: id.topic, first: id.index, partitions: vec![on(vec![there])] },
@@ -354,7 +364,7 @@ mod tests {
         let (here, there) = (BrokerId(config.node_id), BrokerId(config.node_id + 1));
         let id = PartitionId { topic: TopicId(Uuid::from_u128(1)), index: PartitionIndex(0) };
         let image = |index, leader, shard| {
-            let partition = PartitionImage { leader, replicas: vec![leader], shard, ..PartitionImage::default() };
+            let partition = PartitionImage { leader, replicas: [leader].into(), shard, ..PartitionImage::default() };
             let records = [
                 MetadataRecord::ShardsChanged { broker: Some(here), shards: 2 },
                 MetadataRecord::TopicCreated { id: id.topic, name: "t".into() },

@@ -110,9 +110,9 @@ mod tests {
         let ids = |ids: &[i32]| ids.iter().copied().map(BrokerId).collect::<Vec<_>>();
         let partition = |leader, replicas: &[i32], isr: &[i32], eligible: &[i32]| PartitionImage {
             leader: BrokerId(leader),
-            replicas: ids(replicas),
-            isr: ids(isr),
-            eligible: ids(eligible),
+            replicas: ids(replicas).into(),
+            isr: ids(isr).into(),
+            eligible: ids(eligible).into(),
             ..PartitionImage::default()
         };
         let count = NAMED_MAX as i32 + 6;
@@ -153,11 +153,20 @@ mod tests {
     #[test]
     fn a_reassignment_loses_records_if_the_old_leader_was_gone() {
         let (topic, old, new) = (TopicId(Uuid::from_u128(7)), BrokerId(1), BrokerId(3));
-        let led_by =
-            |leader| PartitionImage { leader, replicas: vec![leader], isr: vec![leader], ..PartitionImage::default() };
+        let led_by = |leader| PartitionImage {
+            leader,
+            replicas: [leader].into(),
+            isr: [leader].into(),
+            ..PartitionImage::default()
+        };
         let moving = |leader| {
             let (replicas, adding, removing) = (vec![new, old], vec![new], vec![old]);
-            PartitionImage { replicas, adding, removing, ..led_by(leader) }
+            PartitionImage {
+                replicas: replicas.into(),
+                adding: adding.into(),
+                removing: removing.into(),
+                ..led_by(leader)
+            }
         };
         let fences = |id| MetadataRecord::BrokerFenced { id, fenced: true };
         let registers = |id| {

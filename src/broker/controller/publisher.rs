@@ -235,7 +235,7 @@ mod tests {
         let topic = TopicId(Uuid::from_u128(1));
         let on = |replicas: &[i32], shard| {
             let replicas: Vec<BrokerId> = replicas.iter().copied().map(BrokerId).collect();
-            PartitionImage { leader: replicas[0], replicas, shard, ..PartitionImage::default() }
+            PartitionImage { leader: replicas[0], replicas: replicas.into(), shard, ..PartitionImage::default() }
         };
         let image = |index, partitions| {
             let records = [

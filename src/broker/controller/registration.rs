@@ -405,9 +405,9 @@ mod tests {
         let ids = |ids: &[i32]| ids.iter().copied().map(BrokerId).collect::<Vec<_>>();
         let partition = |replicas: &[i32], isr: &[i32], eligible: &[i32]| PartitionImage {
             leader: BrokerId(isr[0]),
-            replicas: ids(replicas),
-            isr: ids(isr),
-            eligible: ids(eligible),
+            replicas: ids(replicas).into(),
+            isr: ids(isr).into(),
+            eligible: ids(eligible).into(),
             ..PartitionImage::default()
         };
         let mut image = ClusterImage::default();

@@ -299,7 +299,7 @@ mod tests {
     fn image() -> ClusterImage {
         let (id, topic) = (BrokerId(1), PARTITION.topic);
         let partition =
-            PartitionImage { leader: id, partition_epoch: EPOCH, replicas: vec![id], ..PartitionImage::default() };
+            PartitionImage { leader: id, partition_epoch: EPOCH, replicas: [id].into(), ..PartitionImage::default() };
         let records = [
             MetadataRecord::ShardsChanged { broker: None, shards: 2 },
             MetadataRecord::TopicCreated { id: topic, name: "t".into() },

@@ -196,7 +196,7 @@ mod tests {
         };
         let partition = |isr: &[i32]| PartitionImage {
             leader: here,
-            replicas: vec![here, BrokerId(2)],
+            replicas: [here, BrokerId(2)].into(),
             isr: isr.iter().copied().map(BrokerId).collect(),
             ..PartitionImage::default()
         };

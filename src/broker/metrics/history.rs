@@ -122,7 +122,7 @@ mod tests {
             (partition(1, &[1, 2]), partition(1, &[2, 1]), (0, 0)),
             (partition(2, &[2, 1]), partition(1, &[1]), (1, 0)),
             (partition(1, &[1, 2]), partition(2, &[2]), (0, 0)),
-            (partition(1, &[1, 2, 3]), PartitionImage { replicas: vec![HERE], ..partition(1, &[1]) }, (0, 0)),
+            (partition(1, &[1, 2, 3]), PartitionImage { replicas: [HERE].into(), ..partition(1, &[1]) }, (0, 0)),
         ];
         for (before, after, (shrinks, expands)) in table {
             let mut changes = IsrChanges::default();

@@ -223,7 +223,7 @@ fn partitions_are_counted_as_in_kafka() {
 
 #[test]
 fn replicas_that_a_reassignment_adds_do_not_count_yet() {
-    let moving = |isr: &[i32]| PartitionImage { adding: vec![BrokerId(4)], ..partition(0, NODE, &[1, 2, 4], isr) };
+    let moving = |isr: &[i32]| PartitionImage { adding: [BrokerId(4)].into(), ..partition(0, NODE, &[1, 2, 4], isr) };
     let text = text_of(node(image(vec![("t", vec![moving(&[1, 2]), moving(&[1])])]), &[], vec![]));
     assert_eq!(samples(&text, "kafka_server_replicamanager_underreplicatedpartitions"), expected(&[("", 1.0)]));
     let replicas = expected(&[("{topic=t,partition=0}", 2.0), ("{topic=t,partition=1}", 2.0)]);

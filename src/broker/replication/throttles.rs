@@ -115,8 +115,8 @@ mod tests {
         let ids = |ids: &[i32]| ids.iter().copied().map(BrokerId).collect::<Vec<_>>();
         let of_core = |shard: u16| PartitionImage {
             leader: BrokerId(1),
-            replicas: ids(&[1, 2, 3]),
-            isr: if shard == 0 { ids(&[1, 2, 3]) } else { ids(&[1, 2]) },
+            replicas: ids(&[1, 2, 3]).into(),
+            isr: if shard == 0 { ids(&[1, 2, 3]).into() } else { ids(&[1, 2]).into() },
             shard,
             ..PartitionImage::default()
         };

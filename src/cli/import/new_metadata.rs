@@ -87,8 +87,8 @@ pub(super) fn new_metadata(
         let partitions = topic.partitions.iter().map(|partition| PartitionImage {
             leader: owner.node,
             leader_epoch: partition.leader_epoch,
-            replicas: vec![owner.node],
-            isr: vec![owner.node],
+            replicas: [owner.node].into(),
+            isr: [owner.node].into(),
             ..PartitionImage::default()
         });
         let partitions = partitions.collect();

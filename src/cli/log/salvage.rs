@@ -372,7 +372,12 @@ mod tests {
     fn broker(in_sync: usize, damaged: [bool; 2]) -> tempfile::TempDir {
         let replicas = vec![BrokerId(1), BrokerId(2)];
         let isr = replicas[..in_sync].to_vec();
-        let image = PartitionImage { leader: BrokerId(1), replicas, isr, ..PartitionImage::default() };
+        let image = PartitionImage {
+            leader: BrokerId(1),
+            replicas: replicas.into(),
+            isr: isr.into(),
+            ..PartitionImage::default()
+        };
         let PartitionId { topic: id, index: first } = partition(0);
         let records = [
             MetadataRecord::TopicCreated { id, name: "t".into() },

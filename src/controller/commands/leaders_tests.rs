@@ -42,7 +42,12 @@ impl Cluster {
         (1..=brokers).for_each(|id| cluster.start(id, true));
         let partition = |replicas: &&[i32]| {
             let (leader, replicas) = (BrokerId(replicas[0]), ids(replicas));
-            PartitionImage { leader, isr: replicas.clone(), replicas, ..PartitionImage::default() }
+            PartitionImage {
+                leader,
+                isr: replicas.clone().into(),
+                replicas: replicas.into(),
+                ..PartitionImage::default()
+            }
         };
         let (first, partitions) = (PartitionIndex(0), partitions.iter().map(partition).collect());
         cluster.image.apply(&MetadataRecord::TopicCreated { id: TOPIC, name: "t".into() });
@@ -733,7 +738,7 @@ impl History {
     fn alter_isr(&mut self, change: impl FnOnce(&mut Vec<BrokerId>)) {
         let partition = self.cluster.partition();
         if self.cluster.image.is_active(partition.leader) {
-            let mut isr = partition.isr.clone();
+            let mut isr = partition.isr.to_vec();
             change(&mut isr);
             self.cluster.alter_isr(&isr);
         }

@@ -3,6 +3,7 @@
 use super::replicas::replicas_of_more;
 use super::topics::unknown_topic;
 use super::{CommandError, Evaluated, MorePartitions, Outcome, PARTITIONS_PER_COMMAND_MAX, TopicOutcome};
+use crate::controller::BrokerList;
 use crate::controller::core_placement::Placer;
 use crate::controller::image::{ClusterImage, PartitionImage, Registration};
 use crate::controller::records::MetadataRecord;
@@ -112,10 +113,10 @@ pub(super) fn place_partitions(
     replicas: Vec<Vec<BrokerId>>,
 ) -> Vec<PartitionImage> {
     let new = |replicas: Vec<BrokerId>| {
-        let isr: Vec<BrokerId> = replicas.iter().copied().filter(|broker| image.is_active(*broker)).collect();
+        let isr: BrokerList = replicas.iter().copied().filter(|broker| image.is_active(*broker)).collect();
         let leader = isr[0];
         let leader_epoch = image.brokers.get(&leader).map_or(LeaderEpoch(0), Registration::leader_epoch);
-        PartitionImage { leader, leader_epoch, replicas, isr, ..PartitionImage::default() }
+        PartitionImage { leader, leader_epoch, replicas: replicas.into(), isr, ..PartitionImage::default() }
     };
     let mut partitions: Vec<PartitionImage> = replicas.into_iter().map(new).collect();
     placer.place(topic, existing, &mut partitions);

@@ -13,6 +13,7 @@
 
 use super::replicas::check_replicas;
 use super::{CommandError, Context, Evaluated, Outcome, Reassignment};
+use crate::controller::BrokerList;
 use crate::controller::core_placement::slot_of_shared;
 use crate::controller::image::{ClusterImage, PartitionImage, Registration, TopicImage};
 use crate::controller::records::MetadataRecord;
@@ -111,11 +112,11 @@ fn change(
 
 /// Returns a partition that is getting `target` as its replicas. Nobody leaves before they are in sync.
 pub(super) fn reassigned(partition: &PartitionImage, target: &[BrokerId]) -> PartitionImage {
-    let mut removing: Vec<BrokerId> = partition.replicas.iter().copied().filter(|id| !target.contains(id)).collect();
+    let mut removing: BrokerList = partition.replicas.iter().copied().filter(|id| !target.contains(id)).collect();
     removing.sort_unstable();
-    let replicas: Vec<BrokerId> = target.iter().chain(&removing).copied().collect();
+    let replicas: BrokerList = target.iter().chain(&removing).copied().collect();
     let is_new = |id: &BrokerId| !partition.is_on(*id) || partition.adding.contains(id);
-    let mut adding: Vec<BrokerId> = replicas.iter().copied().filter(is_new).collect();
+    let mut adding: BrokerList = replicas.iter().copied().filter(is_new).collect();
     adding.sort_unstable();
     PartitionImage { replicas, adding, removing, ..partition.clone() }
 }
@@ -231,8 +232,8 @@ fn without(partition: &PartitionImage, gone: &[BrokerId]) -> PartitionImage {
         replicas: left(&partition.replicas),
         isr: left(&partition.isr),
         eligible: left(&partition.eligible),
-        adding: Vec::new(),
-        removing: Vec::new(),
+        adding: BrokerList::default(),
+        removing: BrokerList::default(),
         ..partition.clone()
     }
 }
@@ -271,7 +272,13 @@ mod tests {
     /// Returns a partition that its first in-sync replica leads, in leader epoch 5.
     fn partition(replicas: &[i32], isr: &[i32]) -> PartitionImage {
         let (leader, leader_epoch) = (BrokerId(isr.first().copied().unwrap_or(-1)), LeaderEpoch(5));
-        PartitionImage { leader, leader_epoch, replicas: ids(replicas), isr: ids(isr), ..PartitionImage::default() }
+        PartitionImage {
+            leader,
+            leader_epoch,
+            replicas: ids(replicas).into(),
+            isr: ids(isr).into(),
+            ..PartitionImage::default()
+        }
     }
 
     /// Returns the replicas, those that are added, and those that are removed.
@@ -338,7 +345,7 @@ mod tests {
         let moving = |isr: &[i32], eligible: &[i32]| {
             let moving = reassigned(&partition(&[1, 2, 3], &[1]), &ids(&[4]));
             let leader = BrokerId(isr.first().copied().unwrap_or(-1));
-            PartitionImage { leader, isr: ids(isr), eligible: ids(eligible), ..moving }
+            PartitionImage { leader, isr: ids(isr).into(), eligible: ids(eligible).into(), ..moving }
         };
         let cancel = |partition: &PartitionImage, unclean| {
             let after = cancelled(partition, unclean, |id| id != BrokerId(1))?;
@@ -381,7 +388,7 @@ mod tests {
         let isr: Vec<BrokerId> = partition.replicas.iter().copied().filter(is_in_sync).collect();
         let had = partition.isr.iter().chain(&partition.eligible).copied();
         let eligible = if isr.len() < 2 { had.filter(|id| !isr.contains(id)).collect() } else { Vec::new() };
-        PartitionImage { isr, eligible, ..partition.clone() }
+        PartitionImage { isr: isr.into(), eligible: eligible.into(), ..partition.clone() }
     }
 
     proptest! {
@@ -394,7 +401,7 @@ mod tests {
                 let before = now.clone();
                 now = match &step {
                     Step::Ask(asked) => {
-                        target = ids(asked);
+                        target = ids(asked).into();
                         reassigned(&now, &target)
                     }
                     Step::Cancel => match cancelled(&now, false, |_| true) {

@@ -70,8 +70,8 @@ mod tests {
         let brokers = [1, 2, 3].map(BrokerId).to_vec();
         let image = PartitionImage {
             leader: BrokerId(1),
-            replicas: brokers.clone(),
-            isr: brokers,
+            replicas: brokers.clone().into(),
+            isr: brokers.into(),
             ..PartitionImage::default()
         };
         let mut leading = Leading::new(PartitionId::default(), &image, 100, at(0));

@@ -83,7 +83,7 @@ mod tests {
         for (number, name) in names.enumerate() {
             let topic = TopicId(Uuid::from_u128(number as u128 + 1));
             let partition =
-                PartitionImage { leader: id, replicas: vec![id], isr: vec![id], ..PartitionImage::default() };
+                PartitionImage { leader: id, replicas: [id].into(), isr: [id].into(), ..PartitionImage::default() };
             records.push(MetadataRecord::TopicCreated { id: topic, name });
             records.push(MetadataRecord::PartitionsCreated {
                 topic,
@@ -100,9 +100,9 @@ mod tests {
         let ids = |ids: &[i32]| ids.iter().copied().map(BrokerId).collect::<Vec<_>>();
         let partition = |leader, replicas: &[i32], isr: &[i32], adding: &[i32]| PartitionImage {
             leader: BrokerId(leader),
-            replicas: ids(replicas),
-            isr: ids(isr),
-            adding: ids(adding),
+            replicas: ids(replicas).into(),
+            isr: ids(isr).into(),
+            adding: ids(adding).into(),
             ..PartitionImage::default()
         };
         let partitions = vec![

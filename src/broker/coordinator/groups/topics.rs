@@ -107,7 +107,7 @@ mod tests {
         let mut view = TopicsView::new(Arc::default());
         let created = MetadataRecord::TopicCreated { id, name: "t".into() };
         let replicas = vec![BrokerId(1)];
-        let partitions = vec![PartitionImage { replicas, ..PartitionImage::default() }; 3];
+        let partitions = vec![PartitionImage { replicas: replicas.into(), ..PartitionImage::default() }; 3];
         let more = MetadataRecord::PartitionsCreated { topic: id, first: PartitionIndex(0), partitions };
         assert_eq!(view.follow(with(view.image(), &[created, more])), Some(vec![]));
         assert_eq!(view.follow(with(view.image(), &[MetadataRecord::ProducerIdsAllocated { next: 5 }])), None);
@@ -139,7 +139,7 @@ mod tests {
         let (id, leader) = (TopicId(Uuid::from_u128(5)), BrokerId(1));
         let (host, rack, member) = ("h".to_owned(), None, None);
         let registered = MetadataRecord::BrokerRegistered { id: leader, host, port: 1, rack, epoch: 0, member };
-        let partitions = vec![PartitionImage { leader, replicas: vec![leader], ..PartitionImage::default() }];
+        let partitions = vec![PartitionImage { leader, replicas: [leader].into(), ..PartitionImage::default() }];
         let first = [
             registered.clone(),
             MetadataRecord::TopicCreated { id, name: "t".into() },

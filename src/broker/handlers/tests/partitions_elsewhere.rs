@@ -126,7 +126,7 @@ fn a_reassignment_is_listed_until_it_is_cancelled() {
             assert_eq!(reassign(&mut client, version, None).await, ErrorCode::NoReassignmentInProgress.code());
         }
         let partition = node.image().topic("t").expect("created").partitions[0].clone();
-        assert_eq!((partition.replicas, partition.leader), (vec![BrokerId(1)], BrokerId(1)));
+        assert_eq!((partition.replicas, partition.leader), ([BrokerId(1)].into(), BrokerId(1)));
     });
 }
 

@@ -118,7 +118,7 @@ fn deleted_records_stay_away_from_replicas_that_get_in_sync() {
         let topic = nodes[0].image().topic("t").expect("the topic exists").id;
         let mut alone = partitions(1, 0);
         for partition in &mut alone {
-            partition.isr.truncate(1);
+            partition.isr = [partition.isr[0]].into();
             partition.partition_epoch += 1;
         }
         let partitions = (0..).map(PartitionIndex).zip(alone).collect();
@@ -149,7 +149,10 @@ fn deletions_wait_for_an_eligible_replica_even_if_its_broker_is_down() {
         assert_eq!(delete_two(client, 1).await, late);
         let topic = nodes[0].image().topic("t").expect("the topic exists").id;
         let (isr, eligible) = (vec![BrokerId(1)], vec![BrokerId(2)]);
-        let partitions = vec![(PartitionIndex(0), PartitionImage { partition_epoch: 1, isr, eligible, ..both })];
+        let partitions = vec![(
+            PartitionIndex(0),
+            PartitionImage { partition_epoch: 1, isr: isr.into(), eligible: eligible.into(), ..both },
+        )];
         Node::decide(&nodes, &[MetadataRecord::PartitionsChanged { topic, partitions }]);
         assert_eq!(delete_two(client, 1000).await, late);
         Node::decide(&nodes, &[MetadataRecord::BrokerFenced { id: BrokerId(2), fenced: true }]);

@@ -38,8 +38,8 @@ pub(super) fn partition_on(nodes: &[i32], leader: i32, leader_epoch: i32) -> Par
         leader: BrokerId(leader),
         leader_epoch: LeaderEpoch(leader_epoch),
         partition_epoch: leader_epoch,
-        isr: replicas.clone(),
-        replicas,
+        isr: replicas.clone().into(),
+        replicas: replicas.into(),
         ..PartitionImage::default()
     }
 }
@@ -279,7 +279,7 @@ fn acks_all_is_refused_while_replicas_that_are_not_in_sync_may_lead() {
         // Otherwise the second node would get in sync.
         cut_off(&nodes, 1, true);
         let (isr, eligible) = (vec![BrokerId(1)], vec![BrokerId(2)]);
-        let partition = PartitionImage { isr, eligible, ..partition_on(&[1, 2], 1, 0) };
+        let partition = PartitionImage { isr: isr.into(), eligible: eligible.into(), ..partition_on(&[1, 2], 1, 0) };
         let mut clients = start_with(&nodes, [("t", vec![partition])]).await;
         for (acks, expected) in [(-1, ErrorCode::NotEnoughReplicas), (1, ErrorCode::None)] {
             assert_eq!(write(&mut clients[0], &to_first(acks, 1000, "v")).await, [expected.code()], "acks={acks}");
@@ -523,7 +523,7 @@ pub(super) async fn leave_behind(nodes: &[Node], client: &mut Client, is_in_sync
         let topic = nodes[0].image().topic("t").expect("the topic exists").id;
         let mut without_third = partitions(1, 0);
         for partition in &mut without_third {
-            partition.isr.pop();
+            partition.isr = [partition.isr[0], partition.isr[1]].into();
             partition.partition_epoch += 1;
         }
         let partitions = (0..).map(PartitionIndex).zip(without_third).collect();

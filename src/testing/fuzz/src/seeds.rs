@@ -213,8 +213,8 @@ fn records() -> Vec<MetadataRecord> {
         leader_epoch: LeaderEpoch(0),
         partition_epoch: 0,
         shard: 1,
-        replicas: vec![BrokerId(1)],
-        isr: vec![BrokerId(1)],
+        replicas: [BrokerId(1)].into(),
+        isr: [BrokerId(1)].into(),
         ..PartitionImage::default()
     };
     let setting = |resource, value: Option<&str>| MetadataRecord::ConfigChanged {

@@ -146,7 +146,7 @@ fn a_broker_that_lacks_records_waits_for_one_that_reads_its_journals() {
     let serves = |id: i32| cluster.image(leader).is_some_and(|image| image.is_active(BrokerId(id)));
     cluster.until("both brokers serve", 30, || serves(4) && serves(5));
     let PartitionImage { isr, eligible, .. } = partitions(&cluster, leader, "t").remove(0);
-    assert_eq!((isr, eligible), (vec![BrokerId(5)], Vec::new()));
+    assert_eq!((isr, eligible), ([BrokerId(5)].into(), [].into()));
 }
 
 /// The other one ends at every start, and begins another session each time.
@@ -267,7 +267,7 @@ fn a_broker_with_a_salvaged_journal_waits_until_another_one_can_lead() {
     cluster.restart(4);
     cluster.until("both brokers serve", 30, || is_active(4) && is_active(5));
     let PartitionImage { isr, eligible, .. } = partitions(&cluster, leader, "t").remove(0);
-    assert_eq!((isr, eligible), (vec![BrokerId(5)], Vec::new()));
+    assert_eq!((isr, eligible), ([BrokerId(5)].into(), [].into()));
 }
 
 /// None of them can lead before the others.
