@@ -18,7 +18,7 @@ use crate::broker::server::{Node, Ready, ServerError, run_shard};
 use crate::config::{BrokerConfig, CoreChoice, Endpoint, IoChoice, MemoryPlan, PollChoice, parse_override};
 use crate::log::log_config::Durability;
 use coreline_io::linux::{
-    Backend, HostProblem, LinuxOptions, LinuxRuntime, Polling, check_directory, give_back_freed_memory,
+    Backend, HostProblem, LinuxOptions, LinuxRuntime, Polling, check_directory, expect_growth, give_back_freed_memory,
     keep_freed_memory, put_code_on_huge_pages, raise_open_files,
 };
 use coreline_shards::threads::{self, ShardsError, ShardsOptions};
@@ -132,6 +132,7 @@ pub fn run(args: &StartArgs) -> ExitCode {
     share_descriptors(&mut config, raise_open_files(), shards);
     let usable_bytes = plan_memory(&mut config, shards);
     keep_freed_memory(usize::try_from(usable_bytes / 16).unwrap_or(usize::MAX));
+    expect_growth(true);
     if config.huge_code
         && let Err(reason) = put_code_on_huge_pages()
     {
@@ -306,7 +307,10 @@ fn new_node(
     allow_buffered: bool,
 ) -> std::io::Result<Node> {
     let announced_config = config.clone();
-    let on_ready = Arc::new(move |ready: &Ready| announce(&announced_config, ready, http));
+    let on_ready = Arc::new(move |ready: &Ready| {
+        expect_growth(false);
+        announce(&announced_config, ready, http);
+    });
     let mut node = Node::new(config.clone(), Arc::new(end_process), on_ready);
     node.http = Some(link_to_cores);
     node.process = Some(process_usage);

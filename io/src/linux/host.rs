@@ -180,18 +180,32 @@ fn memlock_limit() -> (u64, u64) {
 pub fn keep_freed_memory(most: usize) {
     #[cfg(target_env = "gnu")]
     {
-        let int = |bytes: usize| libc::c_int::try_from(bytes).expect("below 2 GiB");
-        let kept = int(most.min(256 << 20));
-        for (parameter, bytes) in [(libc::M_TRIM_THRESHOLD, kept), (libc::M_MMAP_THRESHOLD, int(crate::FRESH_BUFFER))] {
-            // SAFETY: a call without pointers. If it fails, the default stays.
-            #[allow(unsafe_code)]
-            unsafe {
-                libc::mallopt(parameter, bytes);
-            }
-        }
+        set_for_allocator(libc::M_TRIM_THRESHOLD, most.min(256 << 20));
+        set_for_allocator(libc::M_MMAP_THRESHOLD, crate::FRESH_BUFFER);
     }
     #[cfg(not(target_env = "gnu"))]
     let _ = most;
+}
+
+/// Tells the C library whether much memory is about to be allocated. Usually it makes a system call for each page by
+/// which the heap of a thread grows: a sixth of a start with a million partitions. But while it takes whole heaps at
+/// once, it does not give empty ones back.
+pub fn expect_growth(is_expected: bool) {
+    // The size of a heap, and the library's default.
+    #[cfg(target_env = "gnu")]
+    set_for_allocator(libc::M_TOP_PAD, if is_expected { 64 << 20 } else { 128 << 10 });
+    #[cfg(not(target_env = "gnu"))]
+    let _ = is_expected;
+}
+
+#[cfg(target_env = "gnu")]
+fn set_for_allocator(parameter: libc::c_int, bytes: usize) {
+    let bytes = libc::c_int::try_from(bytes).expect("below 2 GiB");
+    // SAFETY: a call without pointers. If it fails, the default stays.
+    #[allow(unsafe_code)]
+    unsafe {
+        libc::mallopt(parameter, bytes);
+    }
 }
 
 /// Returns the memory that the C library kept to the kernel, after work that needed much memory once. Takes some

@@ -30,8 +30,8 @@ pub use file::LinuxFile;
 pub use file_calls::{LinuxLock, free_bytes};
 pub(crate) use host::thread_cpu_nanos;
 pub use host::{
-    HostProblem, ProcessUsed, check_directory, check_io_uring, give_back_freed_memory, io_memory_per_shard,
-    keep_freed_memory, process_usage, raise_open_files,
+    HostProblem, ProcessUsed, check_directory, check_io_uring, expect_growth, give_back_freed_memory,
+    io_memory_per_shard, keep_freed_memory, process_usage, raise_open_files,
 };
 pub use huge_code::put_code_on_huge_pages;
 pub use idle_polling::Polling;
