@@ -69,7 +69,7 @@ impl<R: Runtime> LogStore<R> {
     pub async fn survey(&self, late_before_ms: i64, known: impl Fn(TopicId) -> bool, pause: &impl AsyncFn()) -> Survey {
         let mut survey = Survey::default();
         for (done, partition) in self.partitions.ids().filter_map(|id| self.resident(id)).enumerate() {
-            let has_failed = partition.load_error.borrow().is_some();
+            let has_failed = partition.load_error.is_some();
             let is_led = partition.spec.borrow().role != Role::Follower;
             survey.partitions += 1;
             survey.failed += u64::from(has_failed);

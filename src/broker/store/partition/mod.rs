@@ -9,7 +9,7 @@
 //! | `reading` | where a reader finds batches |
 //! | `truncating`, `cleanup` | removal of batches from the end, removal and replacement of old segments |
 //! | `segments`, `tail`, `producers`, `producer_snapshots`, `unsynced`, `replica` | parts of a log that keep their state to themselves |
-//! | `packed`, `only_if_empty` | an idle log in a few bytes |
+//! | `packed`, `only_if_empty`, `seldom` | an idle partition in a few bytes |
 //! | `prefetch` | many logs into the processor's cache at once |
 //! | `map`, `pending_appends`, `carried_state` | the partitions of a shard; appends that wait for a load; moves between shards |
 
@@ -34,6 +34,7 @@ mod replica;
 mod segment;
 mod segments;
 pub(super) mod segments_lock;
+mod seldom;
 mod summaries;
 pub(super) mod tail;
 mod truncating;
@@ -60,6 +61,7 @@ use replica::Replica;
 pub(in crate::broker::store) use segment::{Segment, TxnFile};
 use segments::Segments;
 use segments_lock::SegmentsLock;
+use seldom::Seldom;
 use serde::{Deserialize, Serialize};
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -79,7 +81,7 @@ pub(super) struct Partition {
     /// Notified when the phase changes, a commit or flush ends, or the segments become free.
     pub(super) changed: Notify,
     /// Why the last load failed.
-    pub(super) load_error: RefCell<Option<String>>,
+    pub(super) load_error: Seldom<String>,
     /// While the partition is not loaded, none of its records expire before this time (wall clock, milliseconds).
     pub(super) retention_due_ms: Cell<i64>,
     /// True while the partition is in the flusher's queue.
@@ -115,7 +117,7 @@ impl Partition {
             phase: RefCell::new(Phase::Unloaded),
             pending_appends: PendingAppends::default(),
             changed: Notify::default(),
-            load_error: RefCell::default(),
+            load_error: Seldom::default(),
             retention_due_ms: Cell::new(i64::MIN),
             flush_queued: Cell::new(false),
             commit_queued: Cell::new(false),

@@ -1,6 +1,7 @@
 //! Appends that are not in the log yet. They wait until the log is loaded, until a helper thread has validated or
 //! recompressed their records, or for earlier appends that do.
 
+use super::seldom::Seldom;
 use crate::broker::store::types::{
     AppendError, AppendOrigin, Appended, CommitTimes, TxnAppend, TxnMarker, UntilCommitted,
 };
@@ -69,33 +70,32 @@ pub(in crate::broker::store) type Place = Rc<RefCell<Option<Outcome>>>;
 
 /// Appends of a partition that a helper thread validates, and the appends that arrived after them.
 #[derive(Debug, Default)]
-pub(in crate::broker::store) struct PendingAppends(RefCell<VecDeque<Place>>);
+pub(in crate::broker::store) struct PendingAppends(Seldom<VecDeque<Place>>);
 
 impl PendingAppends {
     pub(in crate::broker::store) fn is_empty(&self) -> bool {
-        self.0.borrow().is_empty()
+        !self.0.is_some()
     }
 
     #[cfg(test)]
     pub(in crate::broker::store) fn len(&self) -> usize {
-        self.0.borrow().len()
+        self.0.get().map_or(0, |queue| queue.len())
     }
 
     pub(in crate::broker::store) fn push(&self, outcome: Option<Outcome>) -> Place {
         let place = Rc::new(RefCell::new(outcome));
-        self.0.borrow_mut().push_back(place.clone());
+        self.0.with(|queue| queue.get_or_insert_default().push_back(place.clone()));
         place
     }
 
     /// Removes the first append and returns it, if its validation is done.
     pub(in crate::broker::store) fn take_ready(&self) -> Option<Outcome> {
-        let mut queue = self.0.borrow_mut();
-        let outcome = queue.front()?.borrow_mut().take()?;
-        queue.pop_front();
-        if queue.is_empty() {
-            // Free the memory: most partitions are idle.
-            *queue = VecDeque::new();
-        }
-        Some(outcome)
+        self.0.with(|queue| {
+            let places = queue.as_mut()?;
+            let outcome = places.front()?.borrow_mut().take()?;
+            places.pop_front();
+            queue.take_if(|places| places.is_empty());
+            Some(outcome)
+        })
     }
 }

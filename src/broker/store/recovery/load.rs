@@ -100,7 +100,7 @@ impl<R: Runtime> LogStore<R> {
                 None => changed.await,
             }
             if partition.with_phase(|phase| matches!(phase, Phase::Unloaded)) {
-                let why = partition.load_error.borrow().clone().unwrap_or_default();
+                let why = partition.load_error.get().unwrap_or_default();
                 let message = format!("{} could not be loaded: {why}", partition.dir_name());
                 return Err(ReadError::new(ErrorCode::KafkaStorageError, message));
             }
@@ -136,7 +136,7 @@ impl<R: Runtime> LogStore<R> {
                 let flush = log.journaled_bytes() > 0 || !log.files.has_start();
                 let rebuild = log.segments.iter().any(Segment::is_rebuilding);
                 partition.with_phase(|phase| *phase = Phase::Ready(LoadedLog::new(log)));
-                partition.load_error.take();
+                partition.load_error.replace(None);
                 self.report(partition, &begun);
                 let entered = self.rt.now();
                 for append in queued {
@@ -195,7 +195,7 @@ impl<R: Runtime> LogStore<R> {
             return Err(StoreError::Stopped);
         }
         if self.replicas.is_given_up(partition.id) {
-            let why = partition.load_error.borrow().clone().unwrap_or_default();
+            let why = partition.load_error.get().unwrap_or_default();
             return Err(StoreError::Corrupt(why));
         }
         if self.options.late_deletions.contains(partition.id) {

@@ -295,7 +295,7 @@ fn an_unreadable_block_ends_the_process_only_once() {
             let store = open(&node, &fatals, 2, 0).await;
             let partition = store.partition(id(0)).expect("assigned");
             // Its flush ends the process, or the load before that refuses it.
-            until(&node, || node.exited().is_some() || partition.load_error.borrow().is_some()).await;
+            until(&node, || node.exited().is_some() || partition.load_error.is_some()).await;
         });
         restart(&node);
     }
