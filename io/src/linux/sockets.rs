@@ -202,6 +202,7 @@ impl Sockets {
 
     /// Waits until there are events, for less than a second, and takes none.
     fn poll_briefly(&self, wait: Duration) {
+        debug_assert!(wait < Duration::from_secs(1), "{wait:?}");
         let mut set = libc::pollfd { fd: self.as_raw_fd(), events: libc::POLLIN, revents: 0 };
         let wait = libc::timespec { tv_sec: 0, tv_nsec: wait.subsec_nanos() as _ };
         // SAFETY: both structs are live, and a null pointer for the signal mask is allowed.
