@@ -11,10 +11,11 @@
 //! wait for a large one. Most shards need one thread, which starts before the shard's executor: if the host allows no more
 //! threads, the process ends before it serves anybody. Meant for files with one write at a time, such as a log.
 
+use super::copy_memory::CopyMemory;
 use crate::BLOCK;
 use crate::blocking::with_thread_advice;
 use crate::error::{IoError, WriteSyncError};
-use bytes::{Buf, BufMut, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
 use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::fs::File;
@@ -28,18 +29,6 @@ use std::thread::{self, Thread};
 
 /// The most threads of a shard. Further writes wait.
 const THREADS_MAX: usize = 5;
-/// Memory for copies of up to this size is kept for the next write.
-const KEPT_MEMORY_BYTES_MAX: usize = 2 << 20;
-
-/// Returns empty memory for `len` bytes that begins on a block boundary. It is not cleared: that would cost as much as
-/// the copy that fills it.
-fn block_memory(len: usize) -> BytesMut {
-    let mut memory = BytesMut::with_capacity(len + BLOCK);
-    let skip = memory.as_ptr().align_offset(BLOCK);
-    memory.put_bytes(0, skip);
-    memory.advance(skip);
-    memory
-}
 
 /// The step of a durable write that failed.
 #[derive(Debug)]
@@ -59,7 +48,7 @@ impl Failure {
     }
 }
 
-/// The bytes to write: in the caller's memory, or copied into [`block_memory`].
+/// The bytes to write: in the caller's memory, or copied into [`CopyMemory`].
 #[derive(Debug)]
 enum Blocks {
     Lent(Bytes),
@@ -142,8 +131,7 @@ impl Future for Waiting {
 pub struct DurableWrites {
     /// At least one. The others start when they are needed.
     threads: RefCell<Vec<WriteThread>>,
-    /// The memory of an earlier copy, for the next one: empty.
-    spare: RefCell<BytesMut>,
+    memory: CopyMemory,
 }
 
 /// The jobs that wait for one thread: usually one at most. `None` comes after the last one.
@@ -242,14 +230,16 @@ impl DurableWrites {
     /// The process can have no more threads.
     pub fn start() -> io::Result<Self> {
         let first = WriteThread::start().map_err(with_thread_advice)?;
-        Ok(Self { threads: RefCell::new(vec![first]), spare: RefCell::default() })
+        Ok(Self { threads: RefCell::new(vec![first]), memory: CopyMemory::default() })
     }
 
     /// Writes `parts`, which have `len` bytes, at `offset`. When this returns, they and all earlier writes to the file
     /// are durable.
     pub(crate) async fn write(&self, file: Arc<File>, offset: u64, parts: &[Bytes], len: usize) -> Result<(), Failure> {
         let Done { result, blocks } = self.submit(file, offset, parts, len).await;
-        self.keep(blocks);
+        if let Blocks::Copied(copy) = blocks {
+            self.memory.keep(copy);
+        }
         result
     }
 
@@ -262,37 +252,12 @@ impl DurableWrites {
         let thread = threads.iter().min_by_key(|thread| thread.jobs_under_way()).expect("at least one");
         let blocks = match parts {
             [whole] if whole.as_ptr().addr().is_multiple_of(BLOCK) => Blocks::Lent(whole.clone()),
-            parts => Blocks::Copied(self.copied(parts, len)),
+            parts => Blocks::Copied(self.memory.copy(parts, len)),
         };
         let answer = Arc::new(Answer::default());
         let job = Job { file, offset, blocks, answer: answer.clone(), under_way: thread.under_way.clone() };
         thread.give(Some(job));
         Waiting(answer)
-    }
-
-    /// Copies `parts`, which have `len` bytes, into [`block_memory`].
-    fn copied(&self, parts: &[Bytes], len: usize) -> BytesMut {
-        let may_keep = len <= KEPT_MEMORY_BYTES_MAX;
-        let mut memory = if may_keep { self.spare.take() } else { BytesMut::new() };
-        if memory.capacity() < len {
-            // What is kept should have room for later writes, too, which may be a little larger.
-            memory = block_memory(if may_keep { len.next_power_of_two() } else { len });
-        }
-        parts.iter().for_each(|part| memory.extend_from_slice(part));
-        assert_eq!(memory.len(), len, "the length of all parts");
-        memory
-    }
-
-    /// Keeps the memory of a copy for the next one, unless there is a larger one.
-    fn keep(&self, blocks: Blocks) {
-        let mut spare = self.spare.borrow_mut();
-        if let Blocks::Copied(mut memory) = blocks
-            && memory.capacity() <= KEPT_MEMORY_BYTES_MAX + BLOCK
-            && memory.capacity() > spare.capacity()
-        {
-            memory.clear();
-            *spare = memory;
-        }
     }
 }
 
@@ -312,27 +277,6 @@ mod tests {
             }
             std::thread::yield_now();
         }
-    }
-
-    #[test]
-    fn copies_are_aligned_and_their_memory_is_used_again() {
-        let writes = DurableWrites::start().expect("a thread");
-        let copy = |len: usize| {
-            let whole: Bytes = (0..len).map(|at| (at % 251) as u8).collect();
-            let parts = [whole.slice(..1), Bytes::new(), whole.slice(1..len / 3), whole.slice(len / 3..)];
-            let copied = writes.copied(&parts, len);
-            let address = copied.as_ptr().addr();
-            assert!(copied[..] == whole[..] && address.is_multiple_of(BLOCK), "{len} bytes");
-            writes.keep(Blocks::Copied(copied));
-            address
-        };
-        let first = copy(3 * BLOCK);
-        assert_eq!(copy(BLOCK), first);
-        assert_eq!(copy(4 * BLOCK), first, "there is some more room");
-        copy(KEPT_MEMORY_BYTES_MAX + BLOCK);
-        assert_eq!(copy(BLOCK), first, "what is too large to be kept takes no memory from others");
-        copy(KEPT_MEMORY_BYTES_MAX);
-        assert!(writes.spare.borrow().capacity() >= KEPT_MEMORY_BYTES_MAX, "the largest that is kept");
     }
 
     #[test]

@@ -11,7 +11,7 @@ use std::io::{self, Error, ErrorKind};
 use std::ops::Range;
 
 /// The size of a huge page. Machines with larger pages may have huge pages of up to 512 MiB, which this cannot use.
-const HUGE: usize = 2 << 20;
+pub(super) const HUGE: usize = 2 << 20;
 
 /// Moves this program's code to huge pages. Call it before other threads start: they wait meanwhile. Returns the number
 /// of bytes moved.
