@@ -24,6 +24,12 @@ impl Monotonic {
         Duration::from_nanos(self.nanos.saturating_sub(earlier.nanos))
     }
 
+    /// Returns the time since the clock's zero. State machines count in that.
+    #[must_use]
+    pub fn since_start(self) -> Duration {
+        Duration::from_nanos(self.nanos)
+    }
+
     /// Returns the point that is `duration` later.
     #[must_use]
     pub fn plus(self, duration: Duration) -> Self {

@@ -1,8 +1,8 @@
 //! An ordered map by partition, for up to millions of them.
 //!
 //! Partitions of a topic that follow each other share a page, and a B-tree finds the pages. Unlike a hash map, it never
-//! sorts all entries in again when it grows, stores no key for each entry, and keeps neighbours together in memory: requests and
-//! starts go through the partitions of a topic in order. And a task can [walk] through it with pauses.
+//! sorts all entries in again when it grows, stores no key for each entry, and keeps neighbours together in memory:
+//! requests and starts go through the partitions of a topic in order. And a task can [walk] through it with pauses.
 
 use crate::ids::{PartitionId, PartitionIndex, TopicId};
 use std::collections::BTreeMap;

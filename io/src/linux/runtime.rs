@@ -117,7 +117,7 @@ impl Tasks for LinuxRuntime {
     }
 
     fn longest_stall_between(&self, from: Monotonic, to: Monotonic) -> Option<(&'static str, Duration)> {
-        let at = |time: Monotonic| process_start() + Duration::from_nanos(time.nanos);
+        let at = |time: Monotonic| process_start() + time.since_start();
         self.stalls().longest_between(at(from), at(to)).map(|stall| (stall.task, stall.took))
     }
 }

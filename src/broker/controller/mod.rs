@@ -77,7 +77,7 @@ pub use change_log::Requester;
 pub use error::ControllerError;
 pub use handle::{CONTROLLER_SHARD, ControllerHandle};
 pub(super) use log::read_image;
-pub use node_connections::ControllerHelpers;
+pub use open::ControllerHelpers;
 pub use status::QuorumStatus;
 
 use crate::broker::fatal::FatalHandler;
@@ -290,7 +290,7 @@ impl<R: Runtime> Controller<R> {
 
     /// Returns the time of the monotonic clock.
     fn now(&self) -> Duration {
-        Duration::from_nanos(self.runtime.now().nanos)
+        self.runtime.now().since_start()
     }
 
     /// Starts a task that ends with the node.

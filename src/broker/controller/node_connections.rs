@@ -2,26 +2,17 @@
 //! connection in order, and a request without an answer in time closes its connection. So requests that wait for each
 //! other must not share one, and those that must not be late share none with any that may take long.
 
-use crate::broker::peers::{NameLookups, Peers};
+use super::open::ControllerHelpers;
+use crate::broker::peers::Peers;
 use crate::broker::security::outgoing::Outgoing;
 use crate::config::BrokerConfig;
 use crate::controller::Command;
 use crate::controller::node_messages::NodeRequest;
 use coreline_io::{Runtime, TaskGroup};
-use coreline_shards::Blocking;
 use std::rc::Rc;
 
 /// Raft's messages of this size do not hold up its heartbeats.
 const LARGE: usize = 2 << 20;
-
-/// Threads for work of the controller that would block its core.
-#[derive(Clone, Debug)]
-pub struct ControllerHelpers {
-    /// They look up names.
-    pub lookups: NameLookups,
-    /// They complete TLS handshakes, hash passwords, and encode snapshots.
-    pub workers: Blocking,
-}
 
 /// See the [module](self).
 pub(super) struct Lines<R: Runtime> {

@@ -4,11 +4,12 @@ use super::command_queue::CommandQueue;
 use super::error::ControllerError;
 use super::first_users::FirstUsers;
 use super::log::{self, MetadataLog, Opened};
-use super::node_connections::{ControllerHelpers, Lines};
+use super::node_connections::Lines;
 use super::publisher::Publisher;
 use super::replica::Replica;
 use super::{Controller, ControllerHandle, LOG_BYTES_MAX, meta_properties};
 use crate::broker::fatal::FatalHandler;
+use crate::broker::peers::NameLookups;
 use crate::config::BrokerConfig;
 use crate::controller::broker_sessions::Sessions;
 use crate::controller::meta_properties::{MetaProperties, new_id};
@@ -21,12 +22,22 @@ use crate::ids::BrokerId;
 use bytes::Bytes;
 use coreline_io::sync::Notify;
 use coreline_io::{Runtime, TaskGroup};
+use coreline_shards::Blocking;
 use std::cell::{Cell, OnceCell, RefCell};
 use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 use uuid::Uuid;
+
+/// Threads for work of the controller that would block its core.
+#[derive(Clone, Debug)]
+pub struct ControllerHelpers {
+    /// They look up names.
+    pub lookups: NameLookups,
+    /// They complete TLS handshakes, hash passwords, and encode snapshots.
+    pub workers: Blocking,
+}
 
 impl<R: Runtime> Controller<R> {
     /// Reads the metadata of this node. [`start`](Self::start) begins to use it.
@@ -86,7 +97,7 @@ impl<R: Runtime> Controller<R> {
             followers: RefCell::default(),
             sessions: RefCell::new(Sessions::new(session)),
             unclean_elections: Cell::new(0),
-            lag: RefCell::new(MetadataLag::new(Duration::from_nanos(runtime.now().nanos))),
+            lag: RefCell::new(MetadataLag::new(runtime.now().since_start())),
             commands: CommandQueue::default(),
             publisher: Publisher::default(),
             settled: Cell::new(0),

@@ -9,7 +9,6 @@ use coreline_io::Runtime;
 use coreline_shards::ShardId;
 use futures_util::future::join_all;
 use std::rc::Rc;
-use std::time::Duration;
 
 /// Balances until the node stops.
 pub async fn run<R: Runtime>(shard: Rc<Shard<R>>, rules: BalanceRules) {
@@ -22,7 +21,7 @@ pub async fn run<R: Runtime>(shard: Rc<Shard<R>>, rules: BalanceRules) {
     loop {
         shard.runtime.sleep(interval).await;
         let Some(placed) = partition_loads(&shard).await else { return };
-        let Some(planned) = balancer.plan(Duration::from_nanos(shard.runtime.now().nanos), &placed) else { continue };
+        let Some(planned) = balancer.plan(shard.runtime.now().since_start(), &placed) else { continue };
         tracing::info!(partition = %planned.partition, from = planned.from, to = planned.to, "a core is busy: a partition moves to another core");
         // `run_move` logs the outcome. If the move fails, the next plan takes the new loads into account.
         drop(run_move(&shard, planned.partition, planned.to).await);

@@ -186,7 +186,7 @@ impl<R: Runtime, V: Service> Server<R, V> {
         let OpenListener { socket, id, core } = listener;
         let (runtime, slots, security) = (&self.runtime, &self.options.slots, &self.options.limits.security);
         let (mut full_lines, mut error_lines) = (LineLimit::new(1, WARN_EVERY), LineLimit::new(1, WARN_EVERY));
-        let has_line = |lines: &mut LineLimit| lines.count(Duration::from_nanos(runtime.now().nanos), 1).0;
+        let has_line = |lines: &mut LineLimit| lines.count(runtime.now().since_start(), 1).0;
         loop {
             if let Some(full) = slots.full(*id) {
                 // New connections wait in the kernel's backlog, as with Kafka.
@@ -270,7 +270,7 @@ impl<R: Runtime, V: Service> Server<R, V> {
 
     /// Logs why a connection is refused, unless another one was just logged.
     fn log_refused(&self, address: IpAddr, why: &str) {
-        let now = Duration::from_nanos(self.runtime.now().nanos);
+        let now = self.runtime.now().since_start();
         let (has_line, _) = self.refusal_lines.borrow_mut().count(now, 1);
         if has_line {
             tracing::info!(client = %address, "connection refused: {why}");

@@ -138,7 +138,7 @@ impl<R: Runtime> Replication<R> {
     }
 
     fn now(&self) -> Duration {
-        Duration::from_nanos(self.shard.runtime.now().nanos)
+        self.shard.runtime.now().since_start()
     }
 
     async fn follow_images(self: Rc<Self>) {

@@ -46,7 +46,7 @@ impl LimitedLog {
     /// after it.
     #[must_use]
     pub fn note(&self, now: Monotonic, peer: SocketAddr, why: &str) -> Option<Duration> {
-        let now = Duration::from_nanos(now.nanos);
+        let now = now.since_start();
         let mut limit = self.limit();
         let (has_line, others) = limit.count(now, 1);
         let is_first_without = !has_line && limit.left_out == 1;
@@ -64,7 +64,7 @@ impl LimitedLog {
     /// the number.
     pub fn log_others(&self, now: Monotonic) {
         let mut limit = self.limit();
-        let is_over = limit.rest(Duration::from_nanos(now.nanos)).is_zero();
+        let is_over = limit.rest(now.since_start()).is_zero();
         let others = if is_over { std::mem::take(&mut limit.left_out) } else { 0 };
         drop(limit);
         self.log_number(others);

@@ -25,7 +25,7 @@ impl Default for RebalanceLog {
 impl RebalanceLog {
     /// Logs a rebalance that was completed at `now`, unless the period has too many lines.
     pub(super) fn add(&self, now: Monotonic, rebalance: &Rebalance) {
-        let (has_line, left_out) = self.0.borrow_mut().count(Duration::from_nanos(now.nanos), 1);
+        let (has_line, left_out) = self.0.borrow_mut().count(now.since_start(), 1);
         if left_out > 0 {
             tracing::info!("{left_out} more rebalances of groups are not in the log");
         }

@@ -4,7 +4,6 @@ use crate::broker::store::LogStore;
 use coreline_io::{Monotonic, Runtime};
 use futures_util::future::select;
 use std::pin::pin;
-use std::time::Duration;
 
 impl<R: Runtime> LogStore<R> {
     /// Counts an append for the next group.
@@ -23,17 +22,13 @@ impl<R: Runtime> LogStore<R> {
     /// Waits for more appends, if that is worth it.
     pub(super) async fn pause_before_commit(&self) {
         let pace = &self.commits.pace;
-        let Some(pause) = pace.borrow().pause_left(since_start(self.rt.now())) else { return };
+        let Some(pause) = pace.borrow().pause_left(self.rt.now().since_start()) else { return };
         select(pin!(self.commits.pause_ends.notified()), pin!(self.rt.sleep(pause))).await;
-        pace.borrow_mut().pause_ended(since_start(self.rt.now()));
+        pace.borrow_mut().pause_ended(self.rt.now().since_start());
     }
 
     /// Tells the pace when a group commit was written.
     pub(super) fn note_commit_time(&self, began: Monotonic, done: Monotonic) {
-        self.commits.pace.borrow_mut().committed(since_start(began), since_start(done));
+        self.commits.pace.borrow_mut().committed(began.since_start(), done.since_start());
     }
-}
-
-fn since_start(time: Monotonic) -> Duration {
-    Duration::from_nanos(time.nanos)
 }
