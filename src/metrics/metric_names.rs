@@ -223,7 +223,7 @@ families! {
     IoBackend Gauge "coreline_io_backend" ["shard" "backend"]
         "Always 1. The label tells how the core reads and writes files: io_uring or epoll, which takes more CPU.";
     CopiedBytes Counter "coreline_copied_bytes" ["shard" "where"]
-        "Bytes copied in user space, by reason. frame: requests that arrived in pieces. chunk: small batches that are combined in memory. write: buffers for writes. read: reads that returned several pieces.";
+        "Bytes copied in user space, by reason. frame: requests that arrived in pieces. batch: batches that are a small part of their request. chunk: small batches that are combined in memory. write: buffers for writes. read: reads that returned several pieces.";
     Allocations Counter "coreline_allocations" ["shard"]
         "Memory allocations on the core's thread.";
     ResidentBytes Gauge "process_resident_memory_bytes" []

@@ -64,7 +64,7 @@ impl Counters {
             requests: of("kafka_network_requestmetrics_requests_total", ""),
             received_bytes: of("coreline_received_bytes_total", ""),
             sent_bytes: of("coreline_sent_bytes_total", ""),
-            copied_in_bytes: copied("frame") + copied("chunk") + copied("write"),
+            copied_in_bytes: copied("frame") + copied("batch") + copied("chunk") + copied("write"),
             copied_out_bytes: copied("read"),
             allocations: of("coreline_allocations_total", ""),
             system_calls: of("coreline_system_calls_total", ""),

@@ -25,6 +25,7 @@ mod alter_partition_reassignments;
 mod alter_replica_log_dirs;
 mod alter_user_scram_credentials;
 pub(in crate::broker) mod api_versions;
+mod batch_memory;
 mod change_quota;
 mod client_view;
 mod cluster_rights;

@@ -4,6 +4,7 @@
 //! are in the log in the order in which they were sent, while their responses wait for group commits together. Only the
 //! first batch of a transaction waits before that, for its coordinator.
 
+use super::batch_memory::separate_batches;
 use super::current_leaders::tell_producer;
 use super::sequence_gaps::GapCheck;
 use crate::broker::Shard;
@@ -192,7 +193,9 @@ impl<R: Runtime> ProduceHandler<R> {
     ) -> Result<Handled, Close> {
         let listener = context.listener();
         let RequestContext { request, session, mut timeline, rights, .. } = context;
+        let (request_bytes, copied) = (body.len(), &self.shard.meters.batch_copied_bytes);
         let mut produce = produce::parse(&request, body).map_err(Close::because)?;
+        copied.set(copied.get() + separate_batches(&mut produce, request_bytes) as u64);
         let transactional_id = produce.transactional_id.take();
         let (acks, timeout_ms) = (produce.acks, u64::try_from(produce.timeout_ms).unwrap_or(0));
         let rule = AckRule { acks, timeout: Duration::from_millis(timeout_ms) };

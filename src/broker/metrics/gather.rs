@@ -181,6 +181,7 @@ fn log(survey: &Survey, loaded: u64, samples: &mut Samples) {
 fn copied_bytes<R: Runtime>(shard: &Shard<R>, survey: &Survey, counters: &Counters, samples: &mut Samples) {
     let copies = [
         ("frame", shard.meters.frame_copied_bytes.get()),
+        ("batch", shard.meters.batch_copied_bytes.get()),
         ("chunk", survey.stats.copied_bytes),
         ("write", counters.write_bytes),
         ("read", counters.read_copied_bytes),

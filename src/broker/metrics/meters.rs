@@ -52,6 +52,8 @@ pub struct Meters {
     pub unauthenticated: [Cell<u64>; 2],
     /// Bytes of requests that were copied because they came in pieces.
     pub frame_copied_bytes: Cell<u64>,
+    /// Bytes of batches that were copied so that they do not keep their requests in memory.
+    pub batch_copied_bytes: Cell<u64>,
     /// Bytes of records that Fetch requests have read, while they go on to read.
     pub gathered_bytes: Cell<usize>,
     /// Bytes of records sent to followers.

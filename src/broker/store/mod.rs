@@ -68,6 +68,7 @@ use partition::Partition;
 pub use partition::carried_state::Handed;
 use partition::map::Partitions;
 use partition::pending_appends::{AnswerSender, Payload};
+pub use partition::tail::OWNED_BYTES_MIN;
 use partition_load::Activity;
 pub use partition_metrics::{LogFacts, LogsById, Survey};
 use reads::disk_read_cache::SharedReads;

@@ -296,3 +296,18 @@ fn duplicates_get_their_first_offset_and_gaps_are_refused() {
         }
     });
 }
+
+/// Otherwise a quiet partition would keep the records of a busy one in memory, which no limit counts.
+#[test]
+fn a_batch_does_not_keep_a_much_larger_request_in_memory() {
+    let node = Node::start(1, &[]);
+    node.world.block_on(async {
+        node.create("t", 2, &[]).await;
+        let (large, small) = (batch(&[&"x".repeat(100_000)]), batch(&[&"y".repeat(9_000)]));
+        let parts = vec![(0, Some(large)), (1, Some(small.clone()))];
+        let response = node.connect().await.ask(9, &produce(-1, vec![topic_data(9, "t", Uuid::nil(), parts)])).await;
+        assert!(response.responses[0].partition_responses.iter().all(|partition| partition.error_code == 0));
+        let copied: u64 = node.handlers.borrow().iter().map(|of| of.shard().meters.batch_copied_bytes.get()).sum();
+        assert_eq!(copied, small.len() as u64);
+    });
+}

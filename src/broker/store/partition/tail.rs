@@ -11,7 +11,7 @@ use std::collections::VecDeque;
 use std::ops::Range;
 
 /// Batches of at least this size keep the buffer in which they arrived; smaller ones are copied into a chunk.
-pub(in crate::broker::store) const OWNED_BYTES_MIN: usize = 8 << 10;
+pub const OWNED_BYTES_MIN: usize = 8 << 10;
 const CHUNK_BYTES_MIN: usize = 1 << 10;
 const CHUNK_BYTES_MAX: usize = 64 << 10;
 /// Number of batches at the end that a search checks first.
