@@ -269,6 +269,8 @@ pub(super) struct Log {
     pub(super) segments: Segments,
     segments_lock: SegmentsLock,
     pub(super) files: Files,
+    /// The highest offset that a consumer has asked for since the load.
+    consumer_offset: Option<i64>,
     /// End of the compacted part of the log; `None` until the checkpoint is read.
     compacted_end: Option<i64>,
     /// True if batches were appended since the load, or replayed from the journal by it.
@@ -300,6 +302,7 @@ impl Log {
             segments: Segments::new(segments),
             segments_lock: SegmentsLock::Free,
             files: Files::default(),
+            consumer_offset: None,
             compacted_end: None,
             touched: false,
         }

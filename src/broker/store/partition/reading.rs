@@ -157,6 +157,16 @@ impl Log {
         self.tail.len()
     }
 
+    /// Notes that a consumer reads from `offset` on.
+    pub(in crate::broker::store) fn consumer_is_at(&mut self, offset: Offset) {
+        self.consumer_offset = self.consumer_offset.max(Some(offset.0));
+    }
+
+    /// Returns true if the log has consumers, and none has got past a run yet.
+    pub(in crate::broker::store) fn is_unread(&self, run: RunRef) -> bool {
+        self.consumer_offset.is_some_and(|offset| self.tail.last_of_run(run.run).is_some_and(|last| offset <= last))
+    }
+
     /// Frees a run of batches that readers had a while to use, and those before it, as far as they are in segments.
     pub(in crate::broker::store) fn evict(&mut self, run: RunRef) {
         self.tail.evict(run.run, self.flushed_end.min(self.committed_end));

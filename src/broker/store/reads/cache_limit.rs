@@ -24,14 +24,14 @@ use std::time::Duration;
 const INTERVAL: Duration = Duration::from_secs(1);
 
 /// Returns the new limit of a cache that holds `held` bytes, if it may take `spare` more bytes. If `spare` is negative,
-/// memory is short, and the limit is one step below `held`. It stays between [`CACHE_SMALL`] and `most`.
-fn next_limit(held: usize, spare: i64, most: usize) -> usize {
+/// memory is short, and the limit is one step below `held`. It is at least [`CACHE_SMALL`].
+fn next_limit(held: usize, spare: i64) -> usize {
     let wanted = if spare < 0 {
         held.saturating_sub(GIVEN_BACK_AT_ONCE)
     } else {
         held.saturating_add(usize::try_from(spare).unwrap_or(usize::MAX))
     };
-    wanted.max(CACHE_SMALL).min(most)
+    wanted.max(CACHE_SMALL)
 }
 
 impl<R: Runtime> LogStore<R> {
@@ -46,7 +46,7 @@ impl<R: Runtime> LogStore<R> {
         let (store, spare_memory) = (self.clone(), spare_memory.clone());
         drop(self.rt.spawn(TaskGroup::Background, "cache limit", async move {
             store.adapt_cache(spare_memory).await;
-            store.flushed_batches.set_limit(store.flushed_batches.most());
+            store.flushed_batches.allow(usize::MAX);
             store.flushed_batches.adapting.set(false);
         }));
     }
@@ -60,7 +60,7 @@ impl<R: Runtime> LogStore<R> {
             let ask = spare_memory.clone();
             let Ok(spare) = self.options.helpers.run(move || ask()).await else { return };
             highest = highest.max(cache.bytes());
-            cache.set_limit(next_limit(cache.bytes(), spare, cache.most()));
+            cache.allow(next_limit(cache.bytes(), spare));
             while cache.evict_some(FREED_AT_ONCE) {
                 self.rt.yield_if_due().await;
             }
@@ -88,22 +88,19 @@ mod tests {
     fn the_limit_follows_the_spare_memory() {
         const STEP: usize = GIVEN_BACK_AT_ONCE;
         const SMALL: usize = CACHE_SMALL;
-        // held, spare and configured bytes → limit
+        // held and spare bytes → limit
         let table = [
-            (2 * SMALL, i64::MAX, 20 * SMALL, 20 * SMALL),
-            (2 * SMALL, 50, 20 * SMALL, 2 * SMALL + 50),
-            (9 * SMALL, 0, 20 * SMALL, 9 * SMALL),
-            (9 * SMALL, 0, 5 * SMALL, 5 * SMALL),
-            (9 * SMALL, -1, 20 * SMALL, 9 * SMALL - STEP),
-            (9 * SMALL, i64::MIN, 20 * SMALL, 9 * SMALL - STEP),
-            (SMALL + 1, -1, 20 * SMALL, SMALL),
-            (0, -1, 20 * SMALL, SMALL),
-            (0, i64::MAX, usize::MAX, i64::MAX as usize),
-            (usize::MAX, i64::MAX, usize::MAX, usize::MAX),
-            (0, 0, SMALL / 2, SMALL / 2),
+            (2 * SMALL, 50, 2 * SMALL + 50),
+            (9 * SMALL, 0, 9 * SMALL),
+            (9 * SMALL, -1, 9 * SMALL - STEP),
+            (9 * SMALL, i64::MIN, 9 * SMALL - STEP),
+            (SMALL + 1, -1, SMALL),
+            (0, -1, SMALL),
+            (0, i64::MAX, i64::MAX as usize),
+            (usize::MAX, i64::MAX, usize::MAX),
         ];
-        for (held, spare, most, expected) in table {
-            assert_eq!(next_limit(held, spare, most), expected, "{held} held, {spare} spare, {most} configured");
+        for (held, spare, expected) in table {
+            assert_eq!(next_limit(held, spare), expected, "{held} held, {spare} spare");
         }
     }
 }

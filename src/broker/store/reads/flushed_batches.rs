@@ -1,7 +1,12 @@
 //! The flushed batches of all partitions that stay in memory for readers. The oldest flush is evicted first.
+//!
+//! The cache takes more memory only where that saves reads: a record that is kept costs its producer more, because memory
+//! that was not in use lately is slow. It grows by what a consumer has yet to read when its turn to be evicted comes, and by
+//! what readers had to get from the disk.
 
 use crate::broker::store::partition::Partition;
 use crate::broker::store::partition::tail::RunRef;
+use crate::broker::store::types::Role;
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::rc::Rc;
@@ -16,15 +21,19 @@ pub(in crate::broker::store) const CACHE_SMALL: usize = if cfg!(test) { 64 << 10
 /// limit does not hold the core.
 const EVICTED_AT_ONCE: usize = 16;
 
+type Cached = (Rc<Partition>, RunRef);
+
 #[derive(Debug)]
 pub(in crate::broker::store) struct FlushedBatches {
-    runs: RefCell<VecDeque<(Rc<Partition>, RunRef)>>,
-    /// Memory of these runs. Runs of deleted or compacted batches are freed, but count until their turn comes.
+    runs: RefCell<VecDeque<Cached>>,
+    /// Older runs, which have stayed for their consumers.
+    awaited: RefCell<VecDeque<Cached>>,
+    /// Memory of all these runs. Runs of deleted or compacted batches are freed, but count until their turn comes.
     bytes: Cell<usize>,
     batches: Cell<usize>,
-    /// The present limit in bytes: lower than `most` while the machine is short of memory.
-    limit: Cell<usize>,
-    /// The limit while there is enough memory. Readers that miss batches raise it, up to `grown`.
+    /// The limit in bytes that the machine's free memory sets.
+    allowed: Cell<usize>,
+    /// The limit while there is enough memory. Readers that are behind raise it, up to `grown`.
     most: Cell<usize>,
     grown: usize,
     /// A task adapts the limit to the free memory.
@@ -38,9 +47,10 @@ impl FlushedBatches {
     pub(in crate::broker::store) fn new(limit: usize, grown: usize) -> Self {
         Self {
             runs: RefCell::default(),
+            awaited: RefCell::default(),
             bytes: Cell::new(0),
             batches: Cell::new(0),
-            limit: Cell::new(limit),
+            allowed: Cell::new(usize::MAX),
             most: Cell::new(limit),
             grown: grown.max(limit),
             adapting: Cell::new(false),
@@ -57,26 +67,26 @@ impl FlushedBatches {
         self.most.get()
     }
 
-    /// Returns true if misses may raise the limit.
+    /// Returns true if readers may raise the limit.
     pub(super) fn may_grow(&self) -> bool {
         self.most.get() < self.grown
     }
 
+    fn grow(&self, bytes: usize) {
+        self.most.set(self.most.get().saturating_add(bytes).min(self.grown));
+    }
+
     /// Notes that a reader got `bytes` from the disk, `behind` bytes before the end of their log. If a larger cache could
-    /// have had them, it may grow by as much. So it takes memory only where that saves reads: a record that is kept
-    /// costs its producer more, because memory that was not in use lately is slow.
+    /// have had them, it may grow by as much.
     pub(super) fn missed(&self, bytes: usize, behind: u64) {
-        if self.may_grow() && behind < self.grown as u64 {
-            self.most.set(self.most.get().saturating_add(bytes).min(self.grown));
-            if !self.adapting.get() {
-                self.limit.set(self.most.get());
-            }
+        if behind < self.grown as u64 {
+            self.grow(bytes);
         }
     }
 
-    /// Changes the limit. [`Self::evict_some`] then brings the cache below it.
-    pub(super) fn set_limit(&self, limit: usize) {
-        self.limit.set(limit);
+    /// Sets how many bytes the machine has for the cache. [`Self::evict_some`] then brings it below that.
+    pub(super) fn allow(&self, bytes: usize) {
+        self.allowed.set(bytes);
     }
 
     /// Adds runs of a partition, then evicts the oldest runs while there are too many. While a task adapts the limit, it
@@ -94,21 +104,46 @@ impl FlushedBatches {
     /// Evicts the oldest runs while there are too many, at most `most`. Returns true if there are still too many.
     pub(super) fn evict_some(&self, most: usize) -> bool {
         for _ in 0..most {
-            if !self.is_too_large() {
+            if !self.is_too_large() || !self.take_turn() {
                 return false;
             }
-            let Some((partition, run)) = self.runs.borrow_mut().pop_front() else { return false };
-            self.bytes.set(self.bytes.get() - run.memory);
-            self.batches.set(self.batches.get() - run.batches);
-            partition.with(|log| log.evict(run));
         }
         self.is_too_large()
     }
 
+    /// Evicts the next run, or grows by it. Returns false if there is none.
+    fn take_turn(&self) -> bool {
+        let has_room = self.may_grow() && self.most.get() < self.allowed.get() && self.batches.get() <= BATCHES_MAX;
+        let stays = |cached: &Cached| has_room && is_awaited(cached);
+        let (mut runs, mut awaited) = (self.runs.borrow_mut(), self.awaited.borrow_mut());
+        let older = awaited.pop_front_if(|oldest| runs.is_empty() || !stays(oldest));
+        if older.is_none()
+            && let Some(next) = runs.pop_front_if(|next| stays(next))
+        {
+            self.grow(next.1.memory);
+            awaited.push_back(next);
+            return true;
+        }
+        let Some((partition, run)) = older.or_else(|| runs.pop_front()) else { return false };
+        self.bytes.set(self.bytes.get() - run.memory);
+        self.batches.set(self.batches.get() - run.batches);
+        partition.with(|log| log.evict(run));
+        true
+    }
+
     fn is_too_large(&self) -> bool {
         let bytes = self.bytes.get();
-        bytes > self.limit.get() || bytes > CACHE_SMALL && self.batches.get() > BATCHES_MAX
+        bytes > self.most.get().min(self.allowed.get()) || bytes > CACHE_SMALL && self.batches.get() > BATCHES_MAX
     }
+}
+
+/// Returns true if a consumer is expected to read a run. Those of a follower have usually gone to its leader. A compacted
+/// topic is often read only once, as when a coordinator loads its state.
+fn is_awaited((partition, run): &Cached) -> bool {
+    let spec = partition.spec.borrow();
+    spec.role != Role::Follower
+        && !spec.config.compacted
+        && partition.with_unless_packed(|log| log.is_unread(*run)) == Some(true)
 }
 
 #[cfg(test)]
@@ -122,7 +157,7 @@ mod tests {
         for (bytes, behind, expected) in [(50, 1000, 100), (50, 999, 150), (300, 0, 450), (5000, 0, 1000), (1, 0, 1000)]
         {
             cache.missed(bytes, behind);
-            assert_eq!((cache.most(), cache.limit.get()), (expected, expected), "{bytes} bytes, {behind} behind");
+            assert_eq!(cache.most(), expected, "{bytes} bytes, {behind} behind");
         }
         let fixed = FlushedBatches::new(100, 0);
         fixed.missed(50, 0);

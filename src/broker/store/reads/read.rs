@@ -68,7 +68,11 @@ impl<R: Runtime> LogStore<R> {
             let changed = partition.changed.notified();
             let plan = self.with_log(&partition, |log, epoch| {
                 check_epoch(request.current_leader_epoch, epoch, log)?;
-                log.plan_read(request, after)
+                let plan = log.plan_read(request, after);
+                if plan.is_ok() && request.isolation != Isolation::Replica {
+                    log.consumer_is_at(request.offset);
+                }
+                plan
             })?;
             match plan? {
                 ReadPlan::Done(result, end) => {

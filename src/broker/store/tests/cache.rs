@@ -4,6 +4,7 @@ use super::harness::*;
 use crate::broker::store::reads::flushed_batches::CACHE_SMALL;
 use crate::broker::store::*;
 use crate::ids::Offset;
+use crate::log::log_config::LogConfig;
 use bytes::Bytes;
 use coreline_io::Clock;
 use coreline_io::sim::SimNode;
@@ -92,14 +93,19 @@ fn the_cache_follows_the_free_memory() {
 
 /// Opens a store with one partition and a cache of 50,000 bytes that may grow.
 async fn open_growing(node: &SimNode) -> Store {
+    open_growing_with(node, small_config(), CACHE_MAX as i64).await
+}
+
+/// The same for a partition with these settings. `spare` is the number of bytes that the machine has left.
+async fn open_growing_with(node: &SimNode, config: LogConfig, spare: i64) -> Store {
     let options = StoreOptions {
         cache_bytes_max: 50_000,
         cache_bytes_grown: CACHE_MAX,
-        spare_memory: Some(Arc::new(|| CACHE_MAX as i64)),
+        spare_memory: Some(Arc::new(move || spare)),
         ..dying_options(0, &Fatals::default())
     };
     let store = LogStore::open(node.runtime(), options).await.expect("the store opens");
-    store.assign(spec(0, 0, small_config()));
+    store.assign(spec(0, 0, config));
     store.assignments_complete();
     store
 }
@@ -123,6 +129,47 @@ fn the_cache_grows_as_far_as_readers_need_it() {
     });
 }
 
+#[test]
+fn a_consumer_that_falls_behind_reads_from_memory() {
+    let (world, node) = world(7);
+    world.block_on(async {
+        let store = open_growing(&node).await;
+        assert_eq!(read_all(&store, id(0), 0, 50_000).await, []);
+        for round in 0..3 {
+            fill(&store).await;
+            assert_eq!(read_all(&store, id(0), round * 40, 50_000).await.len(), 40);
+            let StoreStats { cold_bytes, cache_bytes, .. } = store.stats();
+            assert!(cold_bytes == 0 && cache_bytes < FILLED + 20_000, "{cold_bytes} from disk, {cache_bytes} kept");
+        }
+        for _ in 0..3 {
+            fill(&store).await;
+        }
+        let cached = store.stats().cache_bytes;
+        assert!((1_000_000..=CACHE_MAX as u64).contains(&cached), "it has stopped: {cached} bytes");
+        assert_eq!((read_all(&store, id(0), 140, 50_000).await.len(), store.stats().cold_bytes), (100, 0));
+    });
+}
+
+#[test]
+fn the_cache_stays_small_if_nobody_needs_more_or_memory_is_short() {
+    for why in ["no consumer", "it keeps up", "compacted", "memory is short"] {
+        let (world, node) = world(8);
+        world.block_on(async {
+            let config = LogConfig { compacted: why == "compacted", ..small_config() };
+            let store = open_growing_with(&node, config, if why == "memory is short" { -1 } else { 1 << 30 }).await;
+            for n in 0..40 {
+                if why == "it keeps up" || n == 0 && why != "no consumer" {
+                    store.read(id(0), request(n, 1)).await.expect("readable");
+                }
+                store.append(id(0), one_record(NOW, Some(b"key"), &[0; 10_000]), LOCAL).await.expect("acked");
+                flush(&store, id(0)).await;
+            }
+            let cached = store.stats().cache_bytes;
+            assert!(cached <= CACHE_SMALL as u64, "{why}: {cached} bytes");
+        });
+    }
+}
+
 /// The disk is read in large pieces, however little a reader gets.
 #[test]
 fn the_cache_grows_only_by_what_readers_got() {
@@ -131,7 +178,9 @@ fn the_cache_grows_only_by_what_readers_got() {
         let store = open_growing(&node).await;
         fill(&store).await;
         for offset in 0..5 {
-            let read = store.read(id(0), request(offset, 1)).await.expect("readable");
+            // For a consumer, the cache would also keep what follows.
+            let asked = ReadRequest { isolation: Isolation::Replica, ..request(offset, 1) };
+            let read = store.read(id(0), asked).await.expect("readable");
             assert_eq!(decode(&read), [(offset, offset as u64)]);
         }
         fill(&store).await;
