@@ -822,7 +822,7 @@ const GENERAL_KEYS: &[Definition] = &[
         Some("268435456"),
         Rule::AtLeast(16 << 20),
         false,
-        "Size of each shard's journal. The journal is read at start, so its size bounds the time of recovery.",
+        "Size of each shard's journal. The journal is read at start, so its size bounds the time of recovery. While tens of thousands of partitions are flushed, it may grow by 4 KiB for each.",
     ),
     key(
         "coreline.recovery.max.ms",

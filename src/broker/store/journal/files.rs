@@ -13,6 +13,9 @@
 //! A start refuses a journal with a gap between its laps. So a file is reused or removed only after a durable note says
 //! that its lap is not needed ([`last_lap`](super::last_lap)).
 //!
+//! Freeing a lap of very many partitions takes minutes, because each needs writes of its own, however little it has. So
+//! the ring may grow meanwhile, by a block for each partition that is flushed ([`JournalFiles::has_earned_file`]).
+//!
 //! On a full disk, a file may not grow. Then its lap ends early, and the next one begins in a free file, whose blocks
 //! exist already. But a lap without frames does not end: behind another one, it would be a gap.
 
@@ -31,6 +34,8 @@ use std::rc::Rc;
 
 /// Zeros are written up to this many slices ahead of the writer.
 const FILL_AHEAD_SLICES: u64 = 16;
+/// A ring that has grown loses at most this many files with each new lap, because a group commit waits for that.
+const REMOVED_AT_ONCE: usize = 2;
 
 /// The part of a partition that a lap holds and that is not durable in segments yet.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -108,6 +113,8 @@ struct State<F> {
     frames_before: Option<u64>,
     /// This process has begun a lap.
     begun: bool,
+    /// Number of partitions that flushes have released from the oldest lap since the newest one began.
+    released: u64,
 }
 
 /// The journal files of one shard.
@@ -142,8 +149,8 @@ impl<R: Runtime> JournalFiles<R> {
     pub(in crate::broker::store) fn new(rt: R, options: &StoreOptions, file_bytes: u64, ring: Ring) -> Self {
         let Ring { laps, free, last, frames } = ring;
         let next_file = laps.iter().map(|l| l.file).chain(free.iter().copied()).max().map_or(0, |n| n + 1);
-        let (current, begun) = (None, false);
-        let state = State { laps, free, next_file, current, last_lap: last, frames_before: frames, begun };
+        let (current, begun, released) = (None, false, 0);
+        let state = State { laps, free, next_file, current, last_lap: last, frames_before: frames, begun, released };
         let ring = Self {
             rt,
             dir: journal_dir(options),
@@ -232,6 +239,12 @@ impl<R: Runtime> JournalFiles<R> {
         current.was_refused.get() && current.sequence.get() > 0 && !self.state.borrow().free.is_empty()
     }
 
+    /// Returns true if flushes have got far enough with the oldest lap for the ring to grow by a file. A partition counts
+    /// once while a lap is in the ring, because its flush releases it from all laps. So their number limits the growth.
+    pub(in crate::broker::store) fn has_earned_file(&self) -> bool {
+        self.state.borrow().released * BLOCK as u64 >= self.file_bytes
+    }
+
     /// Returns the number of a free file, or of a new one. Returns `None` if the ring is full.
     fn take_file(&self, may_grow: bool) -> Option<usize> {
         let mut state = self.state.borrow_mut();
@@ -248,12 +261,12 @@ impl<R: Runtime> JournalFiles<R> {
         Some(index)
     }
 
-    /// Returns the oldest lap that is needed, or `next` if there is none. Also takes the free files that the ring does
+    /// Returns the oldest lap that is needed, or `next` if there is none. Also takes free files that the ring does
     /// not need once a lap begins in another file.
     fn spare_files(&self, next: Lap) -> (Lap, Vec<usize>) {
         let mut state = self.state.borrow_mut();
         let surplus = (state.laps.len() + state.free.len() + 1).saturating_sub(self.files_max);
-        let surplus = surplus.min(state.free.len());
+        let surplus = surplus.min(state.free.len()).min(REMOVED_AT_ONCE);
         (state.laps.front().map_or(next, |l| l.lap), state.free.drain(..surplus).collect())
     }
 
@@ -278,7 +291,7 @@ impl<R: Runtime> JournalFiles<R> {
         }
         let mut state = self.state.borrow_mut();
         state.last_lap = lap;
-        state.begun = true;
+        (state.begun, state.released) = (true, 0);
         state.laps.push_back(LapState { lap, file: index, full: false, bytes: 0, live: IdMap::default() });
         state.current = Some(Rc::new(Current {
             lap,
@@ -421,11 +434,13 @@ impl<R: Runtime> JournalFiles<R> {
     /// `log_start` also the moves of the log start.
     pub(in crate::broker::store) fn release(&self, id: PartitionId, synced_end: i64, log_start: bool) {
         let mut state = self.state.borrow_mut();
-        for lap in &mut state.laps {
+        let State { laps, released, .. } = &mut *state;
+        for (at, lap) in laps.iter_mut().enumerate() {
             if let Some(live) = lap.live.get_mut(&id) {
                 live.log_start &= !log_start;
                 if live.end <= synced_end && !live.log_start {
                     lap.live.remove(&id);
+                    *released += u64::from(at == 0 && lap.full);
                 }
             }
         }

@@ -249,12 +249,17 @@ impl<R: Runtime> LogStore<R> {
     }
 
     /// Waits until the ring has room for a group. On a full disk, the ring grows for a group without records, because
-    /// such a group may free space. It also grows for a truncation.
+    /// such a group may free space. Otherwise it grows while the flush of many partitions gets on, unless a start would
+    /// take too long then. It always grows for a truncation.
     async fn make_room(self: &Rc<Self>, group: &Group) -> Result<(), WriteSyncError> {
         loop {
             let changed = self.journal.changed.notified();
-            let frees_space = group.members.is_empty() && self.lifecycle.disk_is_full();
-            if self.journal.make_room(group.frame_len(), frees_space || self.truncates(group)).await? {
+            let may_grow = if self.lifecycle.disk_is_full() {
+                group.members.is_empty()
+            } else {
+                self.journal.has_earned_file() && !self.journal_is_too_long()
+            };
+            if self.journal.make_room(group.frame_len(), may_grow || self.truncates(group)).await? {
                 return Ok(());
             }
             if self.lifecycle.disk_is_full() {

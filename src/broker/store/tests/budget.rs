@@ -1,8 +1,11 @@
-//! Tests `recovery_max`, the target for a start after a crash: it limits the length of the journal.
+//! Tests `recovery_max`, the target for a start after a crash: it limits the length of the journal, unless the
+//! partitions alone take longer.
 
 use super::harness::*;
 use crate::broker::store::*;
-use coreline_io::Clock;
+use coreline_io::sim::SimNode;
+use coreline_io::{BLOCK, Clock};
+use futures_util::future::join_all;
 use std::time::Duration;
 
 const FILES: usize = 8;
@@ -56,5 +59,68 @@ fn the_estimate_counts_thousands_of_partitions_nearly_right() {
         (0..1000).for_each(|n| store.resident(id(n)).expect("assigned").stated.set(true));
         let remains = store.remains();
         assert!(remains.unknown.abs_diff(4000) < 5 && remains.known + remains.unknown == 5000, "{remains:?}");
+    });
+}
+
+const MANY: u32 = 600;
+/// The journal's ring has three files of this size.
+const SMALL_FILE_BYTES: u64 = 96 << 10;
+
+async fn open_many(node: &SimNode, recovery_max: Duration) -> Store {
+    let (journal_file_bytes, shared_sync_partitions) = (SMALL_FILE_BYTES, usize::MAX);
+    let options = dying_options(0, &Fatals::default());
+    let options = StoreOptions { recovery_max, journal_file_bytes, shared_sync_partitions, ..options };
+    let store = LogStore::open(node.runtime(), options).await.expect("opens");
+    (0..=MANY).for_each(|n| store.assign(spec(n, 0, small_config())));
+    store.assignments_complete();
+    store
+}
+
+fn journal_files(node: &SimNode) -> u64 {
+    paths(node).iter().filter(|path| path.ends_with(".journal")).count() as u64
+}
+
+/// Gives each of many partitions a record, then appends to one more until these have left the journal, or its ring has
+/// `files_max` files. Returns the number of these appends.
+async fn append_behind_many(node: &SimNode, store: &Store, files_max: u64) -> u64 {
+    let first = (1..=MANY).map(|n| store.append(id(n), batch_of(&[n.into()], 8), LOCAL));
+    assert!(join_all(first).await.iter().all(Result::is_ok));
+    let mut count = 0;
+    while store.journal.live_after(Some(id(0))).is_some() && journal_files(node) < files_max {
+        store.append(id(0), batch_of(&[count], 8), LOCAL).await.expect("acked");
+        count += 1;
+    }
+    count
+}
+
+/// The flush of a million partitions takes minutes. Producers must not wait that long.
+#[test]
+fn the_journal_grows_while_many_partitions_are_flushed() {
+    let (world, node) = world(2);
+    world.block_on(async {
+        let store = open_many(&node, Duration::ZERO).await;
+        let count = append_behind_many(&node, &store, u64::MAX).await;
+        let most = 3 + u64::from(MANY) * BLOCK as u64 / SMALL_FILE_BYTES;
+        assert!((4..=most).contains(&journal_files(&node)), "{} files, {count} appends", journal_files(&node));
+        for number in 0..u64::from(MANY) {
+            store.append(id(0), batch_of(&[number], 8), LOCAL).await.expect("acked");
+        }
+        assert_eq!(journal_files(&node), 3, "the files go again");
+    });
+}
+
+#[test]
+fn a_journal_that_has_grown_is_read_after_a_crash() {
+    let (world, node) = world(3);
+    let count = world.block_on(async { append_behind_many(&node, &open_many(&node, Duration::ZERO).await, 5).await });
+    assert_eq!(journal_files(&node), 5);
+    node.crash();
+    node.restart();
+    world.block_on(async {
+        let store = open_many(&node, Duration::ZERO).await;
+        assert_eq!(read_all(&store, id(0), 0, 100_000).await, (0..count).map(|n| (n as i64, n)).collect::<Vec<_>>());
+        for n in 1..=MANY {
+            assert_eq!(read_all(&store, id(n), 0, 100_000).await, [(0, n.into())]);
+        }
     });
 }
