@@ -63,7 +63,8 @@ pub struct StoreOptions {
     pub reserve_bytes: u64,
     /// Maximum number of record bytes in a group commit. The last partition in the group may exceed it.
     pub group_bytes_max: usize,
-    /// A partition with this many waiting bytes is written directly to its segment, without the journal.
+    /// A partition with this many waiting bytes is written directly to its segment, without the journal. Half as many
+    /// may be enough if nothing else waits.
     pub direct_bytes_min: usize,
     /// Number of unflushed bytes at which a partition is flushed to its segment. Each partition has its own limit
     /// between half and one and a half times this.

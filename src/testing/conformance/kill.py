@@ -5,7 +5,8 @@
 COMMAND starts the broker and prints one line when it serves requests. Two producers (librdkafka) write numbered records
 to several partitions all the time and never give up. One is idempotent; the other one may duplicate records, but not
 lose them. At the end, each partition of the idempotent producer must hold exactly 0, 1, 2, … in order, and each partition
-of the other one every acknowledged number.
+of the other one every acknowledged number. In every third round a third one, idempotent too, is alone with records of
+about 100 KB, one at a time: only so are they written past the journal.
 """
 import json
 import os
@@ -37,8 +38,9 @@ def start():
 class Writer:
     """A producer that writes numbers to each partition of a topic, and remembers which were acknowledged."""
 
-    def __init__(self, topic, **config):
+    def __init__(self, topic, sizes=(10, 10, 100, 1000, 20_000), **config):
         self.topic = topic
+        self.sizes = sizes
         self.next = [0] * PARTITIONS
         self.acked = [set() for _ in range(PARTITIONS)]
         self.failed = []
@@ -58,7 +60,7 @@ class Writer:
     def write(self, count):
         for _ in range(count):
             p = chance.randrange(PARTITIONS)
-            size = chance.choice([10, 10, 100, 1000, 20_000])
+            size = chance.choice(self.sizes)
             value = str(self.next[p]).encode() + b" " + b"x" * size
             try:
                 self.producer.produce(self.topic, value=value, partition=p, on_delivery=self.delivered(p, self.next[p]))
@@ -90,46 +92,53 @@ def read(topic, partition):
 def main():
     broker, _ = start()
     admin = AdminClient({"bootstrap.servers": BOOTSTRAP})
-    for future in admin.create_topics([NewTopic("kill-idempotent", PARTITIONS, 1), NewTopic("kill-plain", PARTITIONS, 1)]).values():
+    for future in admin.create_topics([NewTopic(f"kill-{name}", PARTITIONS, 1) for name in ("idempotent", "plain", "alone")]).values():
         future.result()
     idempotent = Writer("kill-idempotent", **{"enable.idempotence": True})
     plain = Writer("kill-plain", **{"enable.idempotence": False, "max.in.flight.requests.per.connection": 1})
-    starts = []
+    alone = Writer("kill-alone", (70_000, 120_000), **{"enable.idempotence": True, "queue.buffering.max.messages": 1, "linger.ms": 0})
+    writers, starts = (idempotent, plain, alone), []
     for round_ in range(ROUNDS):
         end = time.monotonic() + chance.uniform(0.05, 1.2)
         while time.monotonic() < end:
-            idempotent.write(50)
-            plain.write(20)
+            if round_ % 3 == 1:
+                alone.write(1)
+                alone.producer.poll(0.01)
+            else:
+                idempotent.write(50)
+                plain.write(20)
         os.kill(broker.pid, signal.SIGKILL)
         broker.wait()
         broker, seconds = start()
         starts.append(seconds)
         if (round_ + 1) % 10 == 0:
-            print(f"{round_ + 1} kills, {sum(map(len, idempotent.acked))} + {sum(map(len, plain.acked))} acknowledged", flush=True)
-    for writer in (idempotent, plain):
+            print(f"{round_ + 1} kills, {[sum(map(len, writer.acked)) for writer in writers]} acknowledged", flush=True)
+    for writer in writers:
         left = writer.producer.flush(120)
         if left:
             sys.exit(f"{writer.topic}: {left} records were never acknowledged")
     lost = doubled = disordered = 0
     for p in range(PARTITIONS):
-        numbers, offsets = read("kill-idempotent", p)
-        disordered += numbers != list(range(idempotent.next[p])) or offsets != list(range(len(offsets)))
-        lost += len(idempotent.acked[p] - set(numbers))
-        doubled += len(numbers) - len(set(numbers))
+        for writer in (idempotent, alone):
+            numbers, offsets = read(writer.topic, p)
+            disordered += numbers != list(range(writer.next[p])) or offsets != list(range(len(offsets)))
+            lost += len(writer.acked[p] - set(numbers))
+            doubled += len(numbers) - len(set(numbers))
         numbers, offsets = read("kill-plain", p)
         lost += len(plain.acked[p] - set(numbers))
         disordered += offsets != list(range(len(offsets)))
     broker.terminate()
     code = broker.wait()
     starts.sort()
+    failed = [failure for writer in writers for failure in writer.failed]
     print(json.dumps({
-        "kills": ROUNDS, "seed": SEED, "acknowledged": sum(map(len, idempotent.acked)) + sum(map(len, plain.acked)),
-        "failed": len(idempotent.failed) + len(plain.failed), "lost": lost, "doubled": doubled, "partitions out of order": disordered,
+        "kills": ROUNDS, "seed": SEED, "acknowledged": sum(len(acked) for writer in writers for acked in writer.acked),
+        "failed": len(failed), "lost": lost, "doubled": doubled, "partitions out of order": disordered,
         "start median s": round(starts[len(starts) // 2], 3) if starts else None, "start max s": round(starts[-1], 3) if starts else None,
         "clean stop": code == 0,
     }))
-    if lost or doubled or disordered or code or idempotent.failed or plain.failed:
-        sys.exit(f"FAILED; the data is kept in {DATA}: {(idempotent.failed + plain.failed)[:5]}")
+    if lost or doubled or disordered or code or failed:
+        sys.exit(f"FAILED; the data is kept in {DATA}: {failed[:5]}")
 
 
 main()

@@ -2,20 +2,19 @@
 //!
 //! An idle writer writes a batch at once; while a write is in progress, the next group gathers. A writer that would never
 //! be idle [pauses](super::commit_pause). If much data of one partition waits, it is written directly to the segment, in
-//! parallel with the journal (see [`crate::broker::store::segments::flush`]).
+//! parallel with the journal (see [`super::direct_write`]).
 
 use super::commit_queue::{Control, FLUSHED_PART};
 use super::files::Live;
 use crate::broker::store::LogStore;
 use crate::broker::store::disk_full::{DISK_FULL_CODE, storage_full};
 use crate::broker::store::partition::{Partition, Progress, Submitted, prefetch};
-use crate::broker::store::segments::flush::Limit;
 use crate::broker::store::types::{CommitTimes, FatalReason, Role};
 use crate::error_code::ErrorCode;
 use crate::ids::Offset;
 use crate::log::journal::{Entry, FrameBuilder};
 use coreline_io::sync::oneshot;
-use coreline_io::{IoErrorKind, Runtime, TaskGroup, WriteSyncError};
+use coreline_io::{IoErrorKind, Runtime, WriteSyncError};
 use futures_util::future::{Either, select};
 use std::pin::pin;
 use std::rc::Rc;
@@ -161,7 +160,8 @@ impl<R: Runtime> LogStore<R> {
             partition.commit_queued.set(false);
             let waiting = partition.with(|log| (log.bytes_to_submit(), log.needs_direct_write()));
             let Some((waiting, direct)) = waiting.filter(|w| w.0 > 0) else { continue };
-            if waiting >= self.options.direct_bytes_min || direct {
+            let is_alone = || taken == 1 && group.frame.is_empty() && !self.has_work();
+            if direct || self.is_better_direct(&partition, waiting, is_alone) {
                 self.start_direct(partition);
             } else {
                 self.add_member(&mut group, partition, i64::MAX);
@@ -377,50 +377,6 @@ impl<R: Runtime> LogStore<R> {
         if let Some(partition) = self.resident(*partition) {
             partition.changed.notify_all();
         }
-    }
-
-    fn start_direct(self: &Rc<Self>, partition: Rc<Partition>) {
-        let Some((end, bytes)) = partition.with(|log| log.submit_directly()) else { return };
-        self.counters.count(|s| s.direct_writes += 1);
-        self.states.not_noted(&partition);
-        let store = self.clone();
-        drop(self.rt.spawn(TaskGroup::Replication, "direct write", async move {
-            store.direct(&partition, end, bytes).await;
-        }));
-    }
-
-    /// Writes a partition's batches below `end` directly to its segment, then answers the appends.
-    async fn direct(self: &Rc<Self>, partition: &Rc<Partition>, end: i64, bytes: usize) {
-        let (sync, committed) = {
-            let spec = partition.spec.borrow().clone();
-            partition.with(|log| (log.needs_sync(&spec, end), log.ends().committed.0)).unwrap_or((true, end))
-        };
-        let began = self.rt.now();
-        let result = self.write_out(partition, Limit::To(end), sync).await;
-        let (done, partitions, bytes_written) = (self.rt.now(), 1, bytes as u64);
-        let times = CommitTimes { began, done, partitions, bytes: bytes_written, ..CommitTimes::default() };
-        let progress = match result {
-            Ok(()) => {
-                if !sync {
-                    self.note_direct_unsynced(partition, end, bytes);
-                }
-                partition.with(|log| log.direct_done(end, bytes, times))
-            }
-            Err(error) if error.kind == IoErrorKind::StorageFull => {
-                self.space_ran_out("segment", &error);
-                partition.with(|log| log.direct_failed(end, times, (DISK_FULL_CODE, &error.to_string())))
-            }
-            Err(_) => None,
-        };
-        let runs = partition.with(|log| log.newly_cached(committed)).unwrap_or_default();
-        self.keep_in_memory(partition, runs);
-        if let Some(progress) = progress {
-            self.report(partition, &progress);
-        }
-        self.arm_age_flush();
-        partition.changed.notify_all();
-        self.lifecycle.progressed();
-        self.queue_commit(partition);
     }
 
     /// Calls the hooks for a new committed end of a leader, a new high watermark, and committed markers. Tells the

@@ -2,6 +2,7 @@
 
 mod commit_pause;
 pub(super) mod commit_queue;
+mod direct_write;
 pub(super) mod disk_reserve;
 pub(super) mod files;
 pub(super) mod group_commit;

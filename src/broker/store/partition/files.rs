@@ -130,4 +130,9 @@ impl Files {
     pub(super) fn is_settled(&self) -> bool {
         self.directory == Directory::Synced && self.surplus.is_none() && !self.start_is_due
     }
+
+    /// Returns true if, besides that, the leader epochs are written.
+    pub(super) fn is_current(&self) -> bool {
+        self.is_settled() && !self.epochs_are_due
+    }
 }

@@ -1,6 +1,7 @@
 //! What a flush or a direct write moves next from a log's memory to its files, and how far they are.
 
 use super::Log;
+use super::segments_lock::SegmentsLock;
 use super::tail::{RunRef, TailBatch};
 use crate::log::partition_state::PRODUCERS_BYTES_MAX;
 use bytes::Bytes;
@@ -69,6 +70,11 @@ impl Log {
     pub(in crate::broker::store) fn flushed(&self) -> Flushed {
         let segment = self.segments.holding((self.flushed_end - 1).max(0)).base;
         Flushed { segment, end: self.flushed_end, is_synced: self.flushed_end <= self.synced_end }
+    }
+
+    /// Returns true if a write to the active segment could begin at once, and no other file would have to change with it.
+    pub(in crate::broker::store) fn lacks_only_batches(&self) -> bool {
+        self.segments_lock == SegmentsLock::Free && self.segments.active().is_on_disk() && self.files.is_current()
     }
 
     /// Returns the next write to a segment: batches of one segment that are not flushed, up to offset `limit`. At most

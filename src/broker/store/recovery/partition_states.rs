@@ -193,7 +193,7 @@ impl<R: Runtime> LogStore<R> {
     ) -> IoResult<()> {
         let mut notes = Vec::new();
         for partition in partitions {
-            let plain = {
+            let plain = note && {
                 let config = &partition.spec.borrow().config;
                 // A partition that is leaving must not get a new state after its state has ended: its files will belong
                 // to another shard. What is kept aside must not get one, because it would count for the directory with the
@@ -203,7 +203,7 @@ impl<R: Runtime> LogStore<R> {
             };
             let producers = self.states.producers.borrow_mut().remove(&partition.id);
             let state = partition.with(|log| {
-                let plain = plain && note && !log.has_unsynced();
+                let plain = plain && !log.has_unsynced();
                 plain.then(|| Some((log.synced_end(), Bytes::from(log.state(producers)?.encode()?)))).flatten()
             });
             let Some(state) = state else { continue };

@@ -72,6 +72,11 @@ impl FlushQueue {
         (Rc::strong_count(turn) == 1).then(|| Rc::clone(turn))
     }
 
+    /// Returns true while a direct write has its thread: another one would go without.
+    pub(in crate::broker::store) fn has_direct_write(&self) -> bool {
+        Rc::strong_count(&self.direct_write) > 1
+    }
+
     /// Returns true if no partition is queued and no round is under way.
     pub(in crate::broker::store) fn is_idle(&self) -> bool {
         self.rounds.get() == 0 && self.due.borrow().is_empty()

@@ -8,6 +8,7 @@
 //! | `cache` | the memory for flushed batches |
 //! | `commits` | what counts as committed in a log that has other replicas |
 //! | `compression` | batches that helper threads compress again |
+//! | `direct_writes` | which appends go past the journal |
 //! | `faults` | disks that fail, fill up, or lose files; a damaged journal, or end of a log |
 //! | `flush_pace` | how much flushes write between two group commits |
 //! | `follower_truncation` | logs that part from those of their leaders |
@@ -44,6 +45,7 @@ mod compaction;
 mod compaction_on_demand;
 mod compaction_rounds;
 mod compression;
+mod direct_writes;
 mod faults;
 mod flush_pace;
 mod follower_truncation;
