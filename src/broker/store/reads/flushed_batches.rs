@@ -63,7 +63,7 @@ impl FlushedBatches {
     }
 
     /// Returns the limit while there is enough memory.
-    pub(super) fn most(&self) -> usize {
+    pub(in crate::broker::store) fn most(&self) -> usize {
         self.most.get()
     }
 

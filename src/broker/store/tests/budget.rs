@@ -3,9 +3,11 @@
 
 use super::harness::*;
 use crate::broker::store::*;
-use coreline_io::sim::SimNode;
+use crate::log::log_config::{Durability, LogConfig};
+use coreline_io::sim::{DiskOp, SimNode};
 use coreline_io::{BLOCK, Clock};
-use futures_util::future::join_all;
+use futures_util::future::{join_all, select};
+use std::pin::pin;
 use std::time::Duration;
 
 const FILES: usize = 8;
@@ -123,4 +125,36 @@ fn a_journal_that_has_grown_is_read_after_a_crash() {
             assert_eq!(read_all(&store, id(n), 0, 100_000).await, [(0, n.into())]);
         }
     });
+}
+
+/// Otherwise a disk that is too slow would fill up with journal.
+#[test]
+fn the_journal_does_not_grow_while_flushes_stand_still() {
+    let (world, node) = world(4);
+    world.block_on(async {
+        let store = open_many(&node, Duration::ZERO).await;
+        node.disk_faults(|f| f.stuck(DiskOp::Write, ".log"));
+        let a_minute = node.runtime().sleep(Duration::from_secs(60));
+        select(pin!(append_behind_many(&node, &store, 4)), pin!(a_minute)).await;
+        assert_eq!((journal_files(&node), store.journal.needs_free_file()), (3, true));
+    });
+}
+
+#[test]
+fn the_journal_does_not_grow_if_a_start_would_take_too_long_then() {
+    // The estimate for a start: 60 ms for the process, and 0.17 ms for each partition without a state.
+    let without_journal = 60_000 + 170 * u64::from(MANY + 1);
+    for (micros, grows) in [(without_journal + 100, false), (without_journal + 10_000, true)] {
+        let (world, node) = world(5);
+        world.block_on(async {
+            let store = open_many(&node, Duration::from_micros(micros)).await;
+            for n in 0..=MANY {
+                store.assign(spec(n, 0, LogConfig { durability: Durability::Written, ..small_config() }));
+                store.append(id(n), batch_of(&[0], 8), LOCAL).await.expect("acked");
+                flush(&store, id(n)).await;
+            }
+            append_behind_many(&node, &store, 4).await;
+            assert_eq!(journal_files(&node) > 3, grows, "a start may take {micros} µs");
+        });
+    }
 }

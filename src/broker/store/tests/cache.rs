@@ -164,8 +164,8 @@ fn the_cache_stays_small_if_nobody_needs_more_or_memory_is_short() {
                 store.append(id(0), one_record(NOW, Some(b"key"), &[0; 10_000]), LOCAL).await.expect("acked");
                 flush(&store, id(0)).await;
             }
-            let cached = store.stats().cache_bytes;
-            assert!(cached <= CACHE_SMALL as u64, "{why}: {cached} bytes");
+            let (cached, limit) = (store.stats().cache_bytes, store.flushed_batches.most());
+            assert!(cached <= CACHE_SMALL as u64 && limit < 2 * CACHE_SMALL, "{why}: {cached} of {limit} bytes");
         });
     }
 }
