@@ -49,6 +49,9 @@ class Writer:
             "reconnect.backoff.ms": 20, "reconnect.backoff.max.ms": 100, "retry.backoff.ms": 20, "batch.num.messages": 200,
             "queue.buffering.max.messages": 5000, **config})
 
+    def acknowledged(self):
+        return sum(map(len, self.acked))
+
     def delivered(self, partition, number):
         def report(error, _message):
             if error is None:
@@ -65,9 +68,23 @@ class Writer:
             try:
                 self.producer.produce(self.topic, value=value, partition=p, on_delivery=self.delivered(p, self.next[p]))
             except BufferError:
+                self.producer.poll(0.001)
                 break
             self.next[p] += 1
         self.producer.poll(0)
+
+
+def load(counts):
+    """Lets writers send so many records in turn: until each is served, which may take seconds after a kill, and a moment longer."""
+    goals = {writer: writer.acknowledged() + 100 for writer in counts}
+    deadline, end = time.monotonic() + 120, None
+    while end is None or time.monotonic() < end:
+        for writer, count in counts.items():
+            writer.write(count)
+        if end is None and all(writer.acknowledged() >= goal for writer, goal in goals.items()):
+            end = time.monotonic() + chance.uniform(0.05, 1.2)
+        if time.monotonic() > deadline:
+            sys.exit("the producers were not served within two minutes")
 
 
 def read(topic, partition):
@@ -99,20 +116,13 @@ def main():
     alone = Writer("kill-alone", (70_000, 120_000), **{"enable.idempotence": True, "queue.buffering.max.messages": 1, "linger.ms": 0})
     writers, starts = (idempotent, plain, alone), []
     for round_ in range(ROUNDS):
-        end = time.monotonic() + chance.uniform(0.05, 1.2)
-        while time.monotonic() < end:
-            if round_ % 3 == 1:
-                alone.write(1)
-                alone.producer.poll(0.01)
-            else:
-                idempotent.write(50)
-                plain.write(20)
+        load({alone: 1} if round_ % 3 == 1 else {idempotent: 50, plain: 20})
         os.kill(broker.pid, signal.SIGKILL)
         broker.wait()
         broker, seconds = start()
         starts.append(seconds)
         if (round_ + 1) % 10 == 0:
-            print(f"{round_ + 1} kills, {[sum(map(len, writer.acked)) for writer in writers]} acknowledged", flush=True)
+            print(f"{round_ + 1} kills, {[writer.acknowledged() for writer in writers]} acknowledged", flush=True)
     for writer in writers:
         left = writer.producer.flush(120)
         if left:
@@ -132,7 +142,7 @@ def main():
     starts.sort()
     failed = [failure for writer in writers for failure in writer.failed]
     print(json.dumps({
-        "kills": ROUNDS, "seed": SEED, "acknowledged": sum(len(acked) for writer in writers for acked in writer.acked),
+        "kills": ROUNDS, "seed": SEED, "acknowledged": sum(writer.acknowledged() for writer in writers),
         "failed": len(failed), "lost": lost, "doubled": doubled, "partitions out of order": disordered,
         "start median s": round(starts[len(starts) // 2], 3) if starts else None, "start max s": round(starts[-1], 3) if starts else None,
         "clean stop": code == 0,
