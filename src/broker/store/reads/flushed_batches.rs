@@ -131,9 +131,14 @@ impl FlushedBatches {
         true
     }
 
+    /// Returns the present limit in bytes.
+    fn limit(&self) -> usize {
+        self.most.get().min(self.allowed.get())
+    }
+
     fn is_too_large(&self) -> bool {
         let bytes = self.bytes.get();
-        bytes > self.most.get().min(self.allowed.get()) || bytes > CACHE_SMALL && self.batches.get() > BATCHES_MAX
+        bytes > self.limit() || bytes > CACHE_SMALL && self.batches.get() > BATCHES_MAX
     }
 }
 
@@ -157,10 +162,19 @@ mod tests {
         for (bytes, behind, expected) in [(50, 1000, 100), (50, 999, 150), (300, 0, 450), (5000, 0, 1000), (1, 0, 1000)]
         {
             cache.missed(bytes, behind);
-            assert_eq!(cache.most(), expected, "{bytes} bytes, {behind} behind");
+            assert_eq!((cache.most(), cache.limit()), (expected, expected), "{bytes} bytes, {behind} behind");
         }
         let fixed = FlushedBatches::new(100, 0);
         fixed.missed(50, 0);
         assert_eq!(fixed.most(), 100);
+    }
+
+    #[test]
+    fn free_memory_lowers_the_limit_but_does_not_raise_it() {
+        let cache = FlushedBatches::new(100, 1000);
+        for (allowed, expected) in [(40, 40), (100, 100), (500, 100), (usize::MAX, 100)] {
+            cache.allow(allowed);
+            assert_eq!(cache.limit(), expected, "{allowed} bytes allowed");
+        }
     }
 }
