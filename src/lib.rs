@@ -12,5 +12,5 @@ mod line_limit;
 // The modules without I/O, see `pure.rs`.
 pub use coreline_pure::{
     config, controller, coordinator, error_code, groups, id_map, ids, latency, log, metrics, protocol, registry,
-    replication, security, transactions,
+    replication, security, stalls, transactions,
 };

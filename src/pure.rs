@@ -16,4 +16,5 @@ pub mod protocol;
 pub mod registry;
 pub mod replication;
 pub mod security;
+pub mod stalls;
 pub mod transactions;

@@ -55,7 +55,7 @@ where
     let mut mains = Vec::with_capacity(shards);
     for (index, links) in between_all(shards, || queue(RING_CAPACITY)).into_iter().enumerate() {
         let shard = ShardId::from_index(index);
-        let runtime = node.runtime();
+        let runtime = node.runtime_on(index);
         let mesh = mesh::start(&runtime, shard, links, Delivery::Delayed);
         let shutdown = Shutdown::start(&runtime, shutdown.clone());
         let running = Running { holder: holder.clone(), all_returned: all_returned.clone() };

@@ -62,6 +62,7 @@ fn a_receiver_that_does_not_reply_makes_its_caller_wait() {
 fn calls_that_take_long_do_not_keep_others_waiting() {
     for seed in seeds(20) {
         run(seed, 3, common::long_calls);
+        run(seed, 3, common::probes);
     }
 }
 

@@ -9,6 +9,7 @@
 //! | `open_controller` | the listener for other nodes |
 //! | `open_listeners` | the sockets on which a node listens |
 //! | `fatal` | exit codes |
+//! | `lease` | whether this broker can be sure that it still leads a partition |
 //! | `http_link` | requests of the HTTP side of the node, which has threads of its own |
 //! | `net` | listener, connections, frames, request memory, the timeline of a request |
 //! | `cores` | messages between cores, requests to a partition's core, moves of connections and partitions |
@@ -31,6 +32,7 @@ pub mod cores;
 pub mod fatal;
 pub mod handlers;
 pub mod http_link;
+pub mod lease;
 pub mod metrics;
 pub mod net;
 mod open_controller;

@@ -4,6 +4,7 @@ use super::controller::ControllerHandle;
 use super::cores::core_brokers::CoreBrokers;
 use super::cores::messages::BrokerMesh;
 use super::cores::partition_gate::PartitionGate;
+use super::lease::Lease;
 use super::metrics::{Latencies, Meters};
 use super::net::timeline::CurrentRequest;
 use super::peers::Peers;
@@ -52,6 +53,8 @@ pub struct Shard<R: Runtime> {
     pub gate: PartitionGate,
     /// Held while a partition moves. Only the controller's shard uses it.
     pub move_lock: Rc<Semaphore>,
+    /// Tells whether this broker may have been replaced as the leader of a partition.
+    pub lease: Lease,
 }
 
 impl<R: Runtime> Shard<R> {

@@ -833,6 +833,14 @@ const GENERAL_KEYS: &[Definition] = &[
         "Target for the time of a start after a crash. Each shard keeps its journal short enough for it, based on the speed of the last start and the number of partitions.",
     ),
     key(
+        "coreline.stall.threshold.ms",
+        Kind::Int,
+        Some("250"),
+        Rule::AtLeast(50),
+        false,
+        "A follower or a disk that takes longer than this, and several times as long as those of the other nodes, counts as stalled: the broker leaves the ISR or loses its leadership. Raise it if one replica is much farther away than the others. Use the same value on all nodes.",
+    ),
+    key(
         "coreline.commit.pause.max.us",
         Kind::Int,
         Some("1000"),

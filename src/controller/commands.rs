@@ -7,6 +7,7 @@
 //! | `reassignments` | other replicas for partitions that exist |
 //! | `internal_replicas` | more replicas for internal topics when the cluster grows |
 //! | `isr`, `leaders` | in-sync replicas; elections |
+//! | `stalled_brokers` | demotions of brokers that are slow or stalled |
 //! | `configs` | settings |
 //! | `producer_ids` | blocks of producer ids |
 //! | `broker_registration`, `brokers` | registrations; heartbeats, voters |
@@ -23,6 +24,7 @@ mod producer_ids;
 mod reassignments;
 mod replicas;
 mod security;
+mod stalled_brokers;
 mod topics;
 
 pub use internal_replicas::more_internal_replicas;
@@ -47,6 +49,7 @@ use crate::config::{AlterOperation, Scope};
 use crate::ids::{BrokerId, LeaderEpoch, PartitionId, TopicId};
 use crate::log::journal::salvage::{LogEnd, LogEnds};
 use crate::security::Acl;
+use crate::stalls::Standing;
 use reassignments::ReassignmentRules;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -291,6 +294,9 @@ pub enum Command {
     /// this, because its own settings may differ from those of the last one, one that has read its settings again, and one
     /// that has seen a broker for the first time.
     ElectMissingLeaders,
+    /// Elect other leaders in place of slow and stalled brokers, and remove stalled ones from the ISR. Only the active
+    /// controller asks for this.
+    DemoteBrokers,
     /// Set the cluster id of a new cluster.
     Format {
         /// 22 characters of base64.
@@ -392,6 +398,8 @@ pub struct Context<'a> {
     pub salvaged_end: &'a dyn Fn(BrokerId, PartitionId) -> Option<LogEnd>,
     /// Tells what is known of the disk of a broker.
     pub disk_of: &'a dyn Fn(BrokerId) -> DiskState,
+    /// Tells whether a broker is stalled, or was a short time ago.
+    pub standing_of: &'a dyn Fn(BrokerId) -> Standing,
 }
 
 impl std::fmt::Debug for Context<'_> {
@@ -461,6 +469,7 @@ fn evaluate_alone(image: &ClusterImage, command: &Command, context: &mut Context
         }
         Command::ElectLeaders { election, partitions } => leaders::elect(image, *election, partitions, context),
         Command::ElectMissingLeaders => (leaders::elect_missing(image, context), Outcome::Done),
+        Command::DemoteBrokers => (stalled_brokers::demote(image, context), Outcome::Done),
         Command::Format { cluster_id } => {
             (vec![MetadataRecord::ClusterFormatted { cluster_id: cluster_id.clone() }], Outcome::Done)
         }

@@ -3,7 +3,17 @@
 
 use super::image::PartitionImage;
 
+/// The fewest in-sync replicas after an early eviction, whatever `min.insync.replicas` says: the leader may fail next.
+pub const AFTER_EVICTION_MIN: usize = 2;
+
 impl PartitionImage {
+    /// Returns how many replicas must remain in sync if one leaves before `replica.lag.time.max.ms` has passed, because it
+    /// is stalled or its disk is full. `wanted` is `min.insync.replicas`.
+    #[must_use]
+    pub fn min_after_eviction(&self, wanted: usize) -> usize {
+        self.min_in_sync(wanted).max(AFTER_EVICTION_MIN)
+    }
+
     /// Returns how many replicas must be in sync for `acks=all`: `wanted`, which is `min.insync.replicas`, or all if
     /// there are fewer. Replicas that are being added do not count: otherwise nobody could write until the first of them
     /// has all records.

@@ -63,4 +63,5 @@ pub use broker_list::BrokerList;
 pub use commands::{Command, CommandError, Context, NewTopic, Outcome, TopicOutcome, evaluate};
 pub use encoding::DecodeError;
 pub use image::{ClusterImage, Member, NamedAddress, PartitionImage, Registration, TopicImage};
+pub use min_insync_replicas::AFTER_EVICTION_MIN;
 pub use records::{ConfigResource, MetadataRecord};

@@ -17,6 +17,7 @@ use super::format::FIRST_INDEX;
 use super::image::NamedAddress;
 use super::voters::Voter;
 use crate::ids::BrokerId;
+use crate::stalls::self_check::Report;
 use bytes::{Bytes, BytesMut};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -74,6 +75,15 @@ pub enum NodeRequest {
     Describe {
         /// The sender's cluster.
         cluster_id: String,
+    },
+    /// What a node has found in its last check for stalls, for the active controller.
+    Stalls {
+        /// The sender's cluster.
+        cluster_id: String,
+        /// The sender's node id.
+        node: BrokerId,
+        /// Its findings.
+        report: Report,
     },
 }
 
@@ -142,7 +152,7 @@ impl Observer {
 pub enum NodeResponse {
     /// To `Find`.
     Found(QuorumView),
-    /// To `Raft`.
+    /// To `Raft` and `Stalls`.
     Done,
     /// To `Fetch`: one of Raft's messages is attached, or nothing if there was nothing new.
     Fetched,
@@ -253,6 +263,7 @@ impl NodeRequest {
             | Self::Fetch { cluster_id, .. }
             | Self::Submit { cluster_id, .. }
             | Self::ChangeVoters { cluster_id, .. }
+            | Self::Stalls { cluster_id, .. }
             | Self::Describe { cluster_id } => cluster_id,
         }
     }

@@ -345,6 +345,20 @@ impl RaftNode {
         self.applied
     }
 
+    /// Returns the index, the term and the records of each committed entry after `index`, whether it is on this node's
+    /// disk or not. Returns nothing if a snapshot has replaced some of them.
+    #[must_use]
+    pub fn committed_after(&self, index: u64) -> Vec<(u64, u64, Bytes)> {
+        let log = self.raw.store();
+        let with_records = |entry: &Entry| match entry.entry_type {
+            EntryType::EntryNormal => entry.data.clone(),
+            _ => decode_voter_change(entry.context.clone()).expect("checked when the entry came").1,
+        };
+        let Some(skipped) = index.checked_sub(log.snapshot.index) else { return Vec::new() };
+        let committed = log.entries.iter().skip(skipped as usize).take_while(|entry| entry.index <= self.committed());
+        committed.map(|entry| (entry.index, entry.term, with_records(entry))).collect()
+    }
+
     /// Processes an event.
     pub fn step(&mut self, input: Input, effects: &mut Vec<Effect>) {
         match input {

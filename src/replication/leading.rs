@@ -217,6 +217,7 @@ impl Leading {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::stalls::Standing;
 
     const LAG_MAX: Duration = Duration::from_secs(1);
     const LEADER: BrokerId = BrokerId(1);
@@ -231,7 +232,47 @@ mod tests {
     }
 
     fn rules() -> IsrRules<'static> {
-        IsrRules { lag_max: LAG_MAX, active_epoch: &epoch_of }
+        IsrRules { lag_max: LAG_MAX, active_epoch: &epoch_of, min_in_sync: 1, standing_of: &|_| Standing::Healthy }
+    }
+
+    /// The ISR, `min.insync.replicas`, the standings and ends of followers 2 and 3, and the ISR that is asked for.
+    type Stall = (&'static [i32], usize, [(Standing, i64); 2], Option<&'static [i32]>);
+
+    #[test]
+    fn a_stalled_follower_stays_out_only_while_enough_others_are_in_sync() {
+        use Standing::{Healthy, OnProbation, Stalled};
+        let cases: [Stall; 9] = [
+            (&[1, 2, 3], 2, [(Healthy, 9), (Stalled, 5)], Some(&[1, 2])),
+            (&[1, 2, 3], 2, [(Healthy, 9), (Stalled, 9)], None),
+            (&[1, 2, 3], 2, [(Healthy, 9), (OnProbation, 5)], None),
+            (&[1, 2, 3], 3, [(Healthy, 9), (Stalled, 5)], None),
+            (&[1, 2, 3], 1, [(Stalled, 5), (Stalled, 5)], None),
+            (&[1, 3], 1, [(Healthy, 1), (Stalled, 5)], None),
+            (&[1, 3], 2, [(Healthy, 9), (Stalled, 5)], Some(&[1, 2])),
+            (&[1, 2], 2, [(Healthy, 9), (OnProbation, 9)], None),
+            (&[1], 1, [(Healthy, 1), (OnProbation, 9)], Some(&[1, 3])),
+        ];
+        for (isr, min_in_sync, followers, expected) in cases {
+            let mut leading = leading(isr, 0);
+            (2..).zip(followers).for_each(|(id, (_, end))| tell(&mut leading, id, end, 9, ms(1)));
+            let standing_of = |id: BrokerId| followers[id.0 as usize - 2].0;
+            let change =
+                leading.due_change(9, 5, ms(2), IsrRules { min_in_sync, standing_of: &standing_of, ..rules() });
+            let asked: Option<Vec<i32>> = change.map(|change| change.isr.iter().map(|(id, _)| id.0).collect());
+            assert_eq!(asked.as_deref(), expected, "{isr:?}, at least {min_in_sync}, {followers:?}");
+        }
+    }
+
+    #[test]
+    fn the_high_watermark_does_not_wait_for_a_follower_on_probation() {
+        for (standing, expected) in [(Standing::Healthy, 8), (Standing::OnProbation, 9)] {
+            let mut leading = leading(&[1, 2], 0);
+            tell(&mut leading, 3, 4, 5, ms(1));
+            tell(&mut leading, 3, 5, 9, ms(2));
+            tell(&mut leading, 2, 9, 9, ms(2));
+            assert_eq!(leading.due_change(9, 8, ms(3), IsrRules { standing_of: &|_| standing, ..rules() }), None);
+            assert_eq!(leading.high_watermark(9, 2), Some(expected), "{standing:?}");
+        }
     }
 
     fn partition(isr: &[i32], partition_epoch: i32) -> PartitionImage {

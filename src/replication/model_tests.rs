@@ -243,7 +243,9 @@ impl Cluster {
             return;
         }
         let active_epoch = |id: BrokerId| active.get(&id).copied();
-        let rules = IsrRules { lag_max: LAG_MAX, active_epoch: &active_epoch };
+        let standing_of = |_| crate::stalls::Standing::Healthy;
+        let rules =
+            IsrRules { lag_max: LAG_MAX, active_epoch: &active_epoch, min_in_sync: 1, standing_of: &standing_of };
         let change = leads.leading.due_change(leads.end, *high_watermark, self.now, rules);
         assert!(!leads.rests || change.is_none(), "the look was needed: {change:?}");
         leads.rests = leads.leading.is_at_rest();

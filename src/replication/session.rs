@@ -75,6 +75,12 @@ impl FetchSession {
         self.has_records(id);
     }
 
+    /// Returns true if the follower has told a position in a partition, and has not dropped it since.
+    #[must_use]
+    pub fn contains(&self, id: PartitionId) -> bool {
+        self.partitions.contains_key(&id)
+    }
+
     /// Forgets a partition.
     pub fn drop(&mut self, id: PartitionId) {
         self.partitions.remove(&id);

@@ -43,6 +43,7 @@ const PURE: &[&str] = &[
     "registry",
     "replication",
     "security",
+    "stalls",
 ];
 
 /// Which modules of the root package each module may import, besides itself.
@@ -58,8 +59,9 @@ const EDGES: &[(&str, &[&str])] = &[
     ("log", &["ids", "error_code"]),
     ("security", &["cow_map", "error_code"]),
     ("config", &["ids", "error_code", "log", "security"]),
-    ("controller", &["ids", "error_code", "cow_map", "config", "log", "protocol", "security"]),
-    ("replication", &["ids", "controller"]),
+    ("stalls", &["ids"]),
+    ("controller", &["ids", "error_code", "cow_map", "config", "log", "protocol", "security", "stalls"]),
+    ("replication", &["ids", "controller", "stalls"]),
     ("coordinator", &["ids", "log", "security"]),
     ("groups", &["ids", "error_code", "config", "coordinator", "log", "protocol", "security"]),
     ("transactions", &["ids", "error_code", "config", "coordinator", "log", "protocol"]),
@@ -83,6 +85,7 @@ const EDGES: &[(&str, &[&str])] = &[
             "config",
             "replication",
             "security",
+            "stalls",
         ],
     ),
     (
@@ -128,6 +131,7 @@ const EDGES: &[(&str, &[&str])] = &[
 /// `net/timeline` allows that file only.
 const BROKER_EDGES: &[(&str, &[&str])] = &[
     ("fatal", &[]),
+    ("lease", &[]),
     // `controller/log` names the topics of a damaged journal in the error message.
     ("store", &["fatal", "controller/log"]),
     (
@@ -137,6 +141,7 @@ const BROKER_EDGES: &[(&str, &[&str])] = &[
             "cores/core_brokers",
             "cores/messages",
             "cores/partition_gate",
+            "lease",
             "metrics",
             "net/timeline",
             "peers",
@@ -148,9 +153,9 @@ const BROKER_EDGES: &[(&str, &[&str])] = &[
     ("peers", &["security"]),
     ("controller", &["cores/messages", "fatal", "peers", "security", "store"]),
     ("metrics", &["controller/handle", "controller/settings", "controller/status", "cores/messages", "shard", "store"]),
-    ("cores", &["controller/handle", "controller/settings", "fatal", "metrics", "shard", "store"]),
+    ("cores", &["controller/handle", "controller/settings", "fatal", "lease", "metrics", "shard", "store"]),
     ("net", &["cores/connection_hand_over", "cores/connection_steering", "metrics", "security"]),
-    ("replication", &["controller/settings", "peers", "shard", "store"]),
+    ("replication", &["controller/settings", "lease", "peers", "shard", "store"]),
     ("coordinator", &["controller/settings", "cores", "net/timeline", "shard", "store"]),
     (
         "handlers",
@@ -181,6 +186,7 @@ const BROKER_EDGES: &[(&str, &[&str])] = &[
             "fatal",
             "handlers",
             "http_link",
+            "lease",
             "metrics",
             "net",
             "open_controller",

@@ -89,6 +89,8 @@ impl Wake for TaskWaker {
 struct Task {
     name: &'static str,
     node: Option<usize>,
+    /// The processor of that node on which it runs.
+    processor: usize,
     /// `None` while it is polled.
     future: Option<LocalBoxFuture<'static, ()>>,
     waker: Arc<TaskWaker>,
@@ -177,10 +179,11 @@ impl Core {
         self.trace.get()
     }
 
-    /// Starts a task. In a world that is being dropped, drops the future instead.
+    /// Starts a task on a processor of a node, or outside of all nodes. In a world that is being dropped, drops the future
+    /// instead.
     pub(super) fn spawn<T: 'static>(
         &self,
-        node: Option<usize>,
+        place: Option<(usize, usize)>,
         name: &'static str,
         task: impl Future<Output = T> + 'static,
     ) -> JoinHandle<T> {
@@ -190,7 +193,8 @@ impl Core {
             let waker = self.waker(id);
             let future: LocalBoxFuture<'static, ()> = Box::pin(async move { sender.send(task.await) });
             self.trace(1, id);
-            self.tasks.borrow_mut().insert(id, Task { name, node, future: Some(future), waker });
+            let (node, processor) = (place.map(|(node, _)| node), place.map_or(0, |(_, processor)| processor));
+            self.tasks.borrow_mut().insert(id, Task { name, node, processor, future: Some(future), waker });
         }
         JoinHandle::new(async move {
             match receiver.await {
@@ -290,7 +294,7 @@ impl Core {
         let (mut future, waker, node) = {
             let mut tasks = self.tasks.borrow_mut();
             let Some(task) = tasks.get_mut(&id) else { return };
-            if task.node.is_some_and(|node| self.nodes.borrow()[node].holds_back(id)) {
+            if task.node.is_some_and(|node| self.nodes.borrow()[node].holds_back(id, task.processor)) {
                 return;
             }
             let Some(future) = task.future.take() else { return };

@@ -286,6 +286,7 @@ impl SimRuntime {
             Some(Node::File(_)) if options.create_new => return Err(Error::from_raw_os_error(libc::EEXIST)),
             Some(Node::File(file)) => file,
             None if options.create || options.create_new => {
+                self.disk().faults.borrow().take_inode()?;
                 let file = Rc::new(FileImage::default());
                 file.set_modified_ms(self.wall_ms());
                 dir.link(name, Node::File(file.clone()));
@@ -330,7 +331,13 @@ impl Disk for SimRuntime {
     }
 
     async fn create_dir_all(&self, path: &Path) -> IoResult<()> {
-        self.submit(DiskOp::Meta, "create directory", path, |e| e.of(|| e.root().create_all(e.path).map(drop))).await
+        let create = |e: &Effect<'_>| {
+            if e.root().find_dir(e.path).is_err() {
+                e.rt.disk().faults.borrow().take_inode()?;
+            }
+            e.root().create_all(e.path).map(drop)
+        };
+        self.submit(DiskOp::Meta, "create directory", path, move |e| e.of(|| create(e))).await
     }
 
     async fn list_dir(&self, path: &Path) -> IoResult<Vec<DirEntry>> {

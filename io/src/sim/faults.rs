@@ -46,6 +46,7 @@ struct Rule {
 pub struct DiskFaults {
     rules: Vec<Rule>,
     capacity: Option<u64>,
+    lacks_inodes: bool,
     hits: u64,
 }
 
@@ -101,6 +102,11 @@ impl DiskFaults {
         self.add(DiskOp::Sync, path, Effect::FullAtSync, passing, Some(1));
     }
 
+    /// Lets the creation of files and directories fail with ENOSPC, whatever the number of free blocks.
+    pub fn no_inodes(&mut self) {
+        self.lacks_inodes = true;
+    }
+
     /// Makes all matching operations take `extra` longer.
     pub fn slow(&mut self, op: DiskOp, path: &str, extra: Duration) {
         self.add(op, path, Effect::Slow(extra), 0, None);
@@ -119,6 +125,7 @@ impl DiskFaults {
     /// Removes all rules but keeps the capacity. Operations that hang continue.
     pub fn clear(&mut self) {
         self.rules.clear();
+        self.lacks_inodes = false;
     }
 
     /// Returns how many times a rule has applied to an operation.
@@ -129,6 +136,11 @@ impl DiskFaults {
 
     pub(super) fn capacity(&self) -> Option<u64> {
         self.capacity
+    }
+
+    /// Fails if no file or directory can be created.
+    pub(super) fn take_inode(&self) -> std::io::Result<()> {
+        if self.lacks_inodes { Err(std::io::Error::from_raw_os_error(libc::ENOSPC)) } else { Ok(()) }
     }
 
     pub(super) fn has_stuck(&self) -> bool {

@@ -48,7 +48,9 @@ pub(super) struct NodeState {
     /// How often the machine has lost its power.
     power_losses: Cell<u64>,
     paused: Cell<bool>,
-    /// Tasks that were woken while the process was paused.
+    /// The processor that runs no task, while the others do.
+    stopped_processor: Cell<Option<usize>>,
+    /// Tasks that were woken while the process or their processor was paused.
     woken: RefCell<Vec<u64>>,
     clock: Cell<LocalClock>,
     wall_offset_ms: Cell<i64>,
@@ -66,6 +68,7 @@ impl NodeState {
             up: Cell::new(true),
             power_losses: Cell::new(0),
             paused: Cell::new(false),
+            stopped_processor: Cell::new(None),
             woken: RefCell::default(),
             clock: Cell::new(LocalClock { changed: (0, 0), speed: TRUE_SPEED }),
             wall_offset_ms: Cell::new(0),
@@ -96,15 +99,17 @@ impl NodeState {
     pub(super) fn mark_down(&self) {
         self.up.set(false);
         self.paused.set(false);
+        self.stopped_processor.set(None);
         self.woken.borrow_mut().clear();
     }
 
-    /// Returns true if the process is paused. It then gets the task back when it goes on.
-    pub(super) fn holds_back(&self, task: u64) -> bool {
-        if self.paused.get() {
+    /// Returns true if the process, or the task's processor, is paused. It then gets the task back when it goes on.
+    pub(super) fn holds_back(&self, task: u64, processor: usize) -> bool {
+        let is_paused = self.paused.get() || self.stopped_processor.get() == Some(processor);
+        if is_paused {
             self.woken.borrow_mut().push(task);
         }
-        self.paused.get()
+        is_paused
     }
 
     /// Returns what the node's monotonic clock shows.
@@ -177,8 +182,15 @@ impl SimNode {
     /// Creates a runtime for the current process. The node must be up (asserted).
     #[must_use]
     pub fn runtime(&self) -> SimRuntime {
+        self.runtime_on(0)
+    }
+
+    /// Works like [`SimNode::runtime`], for tasks on one processor: see [`SimNode::stop_processor`].
+    #[must_use]
+    pub fn runtime_on(&self, processor: usize) -> SimRuntime {
         assert!(self.is_up(), "node {} is down: restart it first", self.state.name);
-        SimRuntime { core: self.core.clone(), node: self.state.clone(), incarnation: self.state.incarnation.get() }
+        let incarnation = self.state.incarnation.get();
+        SimRuntime { core: self.core.clone(), node: self.state.clone(), incarnation, processor }
     }
 
     /// Returns true if the node's process runs.
@@ -222,9 +234,16 @@ impl SimNode {
         self.state.paused.set(self.is_up());
     }
 
-    /// Lets a paused process go on, as `SIGCONT` does. Does nothing if it is not paused.
+    /// Stops the tasks of one processor until [`SimNode::resume`], as a blocking call or an endless loop does.
+    pub fn stop_processor(&self, processor: usize) {
+        self.core.trace(13, self.state.index as u64);
+        self.state.stopped_processor.set(self.is_up().then_some(processor));
+    }
+
+    /// Lets a paused process go on, as `SIGCONT` does, and a stopped processor. Does nothing if neither is paused.
     pub fn resume(&self) {
-        if self.state.paused.replace(false) {
+        let had_stopped_processor = self.state.stopped_processor.take().is_some();
+        if self.state.paused.replace(false) || had_stopped_processor {
             self.core.trace(12, self.state.index as u64);
             self.core.wake_all(self.state.woken.take());
         }

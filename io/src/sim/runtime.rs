@@ -15,6 +15,8 @@ pub struct SimRuntime {
     pub(super) core: Rc<Core>,
     pub(super) node: Rc<NodeState>,
     pub(super) incarnation: u64,
+    /// The processor on which its tasks run.
+    pub(super) processor: usize,
 }
 
 impl std::fmt::Debug for SimRuntime {
@@ -75,7 +77,7 @@ impl Tasks for SimRuntime {
             drop(task);
             return JoinHandle::new(std::future::pending());
         }
-        self.core.spawn(Some(self.node.index), name, task)
+        self.core.spawn(Some((self.node.index, self.processor)), name, task)
     }
 
     fn yield_now(&self) -> impl Future<Output = ()> {

@@ -9,6 +9,7 @@
 //!   with them their credits. They cannot deadlock.
 //! * A call that **takes long** ([`Mesh::call_long`]) also holds one of [`LONG_CALLS_MAX`] turns. So the rest of the credits
 //!   is always for other calls.
+//! * A **probe** ([`Mesh::probe`]) is a call with a credit of its own, so it does not wait for other calls.
 //! * An **event** holds one of [`EVENT_CREDITS`] credits until the receiver acknowledges that it took the event off the
 //!   ring. Acknowledgements go along with other messages, or in a packet of their own after [`EVENTS_PER_ACK`] events.
 //!
@@ -22,8 +23,8 @@ mod state;
 mod tasks;
 
 use crate::ShardId;
-use coreline_io::sync::{OneshotReceiver, Permit};
-use state::MeshState;
+use coreline_io::sync::OneshotReceiver;
+use state::{Credit, MeshState};
 use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, ready};
@@ -36,6 +37,8 @@ pub(crate) use tasks::{Delivery, Host, start};
 pub const CALL_CREDITS: usize = 256;
 /// The most of these calls that may take long.
 pub const LONG_CALLS_MAX: usize = CALL_CREDITS / 4;
+/// The most probes from one shard to one peer that may wait for a reply at the same time.
+const PROBE_CREDITS: usize = 1;
 /// The most events from one shard to one peer that may be unacknowledged at the same time.
 pub const EVENT_CREDITS: usize = 256;
 /// After this many unacknowledged events, the receiver sends an acknowledgement even if it has nothing else to send.
@@ -48,7 +51,7 @@ pub const PACKET_MESSAGES_MAX: usize = 64;
 // A packet with only an acknowledgement is sent after EVENTS_PER_ACK events. Their credits are in use until it arrives, so
 // there can be only a few such packets.
 const ACK_PACKETS_MAX: usize = EVENT_CREDITS.div_ceil(EVENTS_PER_ACK);
-const _: () = assert!(RING_CAPACITY >= CALL_CREDITS + CALL_CREDITS + EVENT_CREDITS + ACK_PACKETS_MAX);
+const _: () = assert!(RING_CAPACITY >= 2 * (CALL_CREDITS + PROBE_CREDITS) + EVENT_CREDITS + ACK_PACKETS_MAX);
 // The sender must not run out of credits before the receiver acknowledges.
 const _: () = assert!(EVENTS_PER_ACK > 0 && EVENTS_PER_ACK < EVENT_CREDITS);
 
@@ -129,7 +132,14 @@ impl<P: MeshProtocol> Mesh<P> {
     /// other calls waiting.
     pub async fn call_long(&self, to: ShardId, request: P::Request) -> Result<P::Reply, MeshClosed> {
         let turn = self.0.peer(to).long_calls.acquire(1).await;
-        self.reserve(to).await?.send(request, Some(turn)).await
+        self.reserve(to).await?.send(request, Credit::Call { _turn: Some(turn) }).await
+    }
+
+    /// Works like [`Mesh::call`], for requests that the handler answers at once. It tells a stopped peer from one whose
+    /// other calls wait, for example for its disk.
+    pub async fn probe(&self, to: ShardId, request: P::Request) -> Result<P::Reply, MeshClosed> {
+        let credit = Credit::Probe { _credit: self.0.peer(to).probes.acquire(1).await };
+        CallReply::<P> { to, receiver: self.0.send_request(to, request, credit) }.await
     }
 
     /// Waits for an event credit for `to`. Waiting callers are served in order.
@@ -193,13 +203,13 @@ pub struct CallPermit<P: MeshProtocol> {
 impl<P: MeshProtocol> CallPermit<P> {
     /// Queues `request` now. The future only waits for the reply; dropping it does not cancel the request.
     pub fn call(self, request: P::Request) -> CallReply<P> {
-        self.send(request, None)
+        self.send(request, Credit::Call { _turn: None })
     }
 
-    /// Queues `request` now. The `turn` of a long call ends with the reply.
-    fn send(mut self, request: P::Request, turn: Option<Permit>) -> CallReply<P> {
+    /// Queues `request` now. The reply releases `credit`.
+    fn send(mut self, request: P::Request, credit: Credit) -> CallReply<P> {
         self.armed = false;
-        CallReply { to: self.to, receiver: self.mesh.send_request(self.to, request, turn) }
+        CallReply { to: self.to, receiver: self.mesh.send_request(self.to, request, credit) }
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::{
     CALL_CREDITS, EVENT_CREDITS, EVENTS_PER_ACK, LONG_CALLS_MAX, MeshCounters, MeshHandler, MeshProtocol,
-    PACKET_MESSAGES_MAX, ReplyTo,
+    PACKET_MESSAGES_MAX, PROBE_CREDITS, ReplyTo,
 };
 use crate::ShardId;
 use crate::credits::Credits;
@@ -58,6 +58,7 @@ pub(super) struct Peer<P: MeshProtocol> {
     pub(super) call_credits: Rc<Credits>,
     /// The turns of calls that take long.
     pub(super) long_calls: Rc<Semaphore>,
+    pub(super) probes: Rc<Semaphore>,
     pub(super) event_credits: Rc<Credits>,
     calls: RefCell<Calls<P>>,
     outbox: RefCell<Vec<Message<P>>>,
@@ -85,7 +86,7 @@ impl ParkedTask {
     }
 }
 
-/// Calls that wait for a reply. Invariant: `waiting.len() <= CALL_CREDITS`, because each call holds a credit.
+/// Calls that wait for a reply. Invariant: `waiting.len() <= CALL_CREDITS + PROBE_CREDITS`, because each call holds a credit.
 struct Calls<P: MeshProtocol> {
     waiting: Vec<Option<Call<P>>>,
     /// Unused indexes of `waiting`.
@@ -94,14 +95,21 @@ struct Calls<P: MeshProtocol> {
 
 struct Call<P: MeshProtocol> {
     sender: OneshotSender<P::Reply>,
-    /// Held until the reply arrives, also if the caller does not wait so long.
-    _turn: Option<Permit>,
+    credit: Credit,
+}
+
+/// What a call holds until the reply arrives, also if the caller does not wait so long.
+pub(super) enum Credit {
+    /// One of the call credits; for a long call, also its turn.
+    Call { _turn: Option<Permit> },
+    /// The credit of a probe.
+    Probe { _credit: Permit },
 }
 
 impl<P: MeshProtocol> Calls<P> {
     fn insert(&mut self, call: Call<P>) -> CallId {
         let slot = self.free.pop().unwrap_or_else(|| {
-            assert!(self.waiting.len() < CALL_CREDITS, "a call without a credit");
+            assert!(self.waiting.len() < CALL_CREDITS + PROBE_CREDITS, "a call without a credit");
             self.waiting.push(None);
             (self.waiting.len() - 1) as u16
         });
@@ -121,6 +129,7 @@ impl<P: MeshProtocol> Peer<P> {
         Self {
             call_credits: Credits::new(CALL_CREDITS),
             long_calls: Semaphore::new(LONG_CALLS_MAX),
+            probes: Semaphore::new(PROBE_CREDITS),
             event_credits: Credits::new(EVENT_CREDITS),
             calls: RefCell::new(Calls { waiting: Vec::new(), free: Vec::new() }),
             outbox: RefCell::default(),
@@ -186,19 +195,14 @@ impl<P: MeshProtocol> MeshState<P> {
         }
     }
 
-    pub(super) fn send_request(
-        &self,
-        to: ShardId,
-        request: P::Request,
-        turn: Option<Permit>,
-    ) -> OneshotReceiver<P::Reply> {
+    pub(super) fn send_request(&self, to: ShardId, request: P::Request, credit: Credit) -> OneshotReceiver<P::Reply> {
         let (sender, receiver) = oneshot();
         let peer = self.peer(to);
         if peer.closed.get() {
             // Dropping the sender tells the caller that there is no reply.
             return receiver;
         }
-        let call = peer.calls.borrow_mut().insert(Call { sender, _turn: turn });
+        let call = peer.calls.borrow_mut().insert(Call { sender, credit });
         self.count(|c| c.calls += 1);
         self.send(to, Message::Request(call, request));
         receiver
@@ -269,7 +273,9 @@ impl<P: MeshProtocol> MeshState<P> {
                     return;
                 }
                 let call = peer.calls.borrow_mut().remove(call);
-                peer.call_credits.release(1);
+                if matches!(call.credit, Credit::Call { .. }) {
+                    peer.call_credits.release(1);
+                }
                 // Dropping the sender tells the caller that there is no reply.
                 if let Some(reply) = reply {
                     call.sender.send(reply);

@@ -312,6 +312,26 @@ pub async fn long_calls<R: Host>(ctx: Ctx<R>) -> Outcome {
     Ok(())
 }
 
+/// A probe gets its reply while other calls hold all credits, and adds none.
+pub async fn probes<R: Host>(ctx: Ctx<R>) -> Outcome {
+    let _handler = Handler::install(&ctx);
+    if ctx.shard.0 != 0 {
+        return Ok(());
+    }
+    let (to, line) = (ShardId(1), Numbered::new(&ctx.mesh, ShardId(1)));
+    let mut calls = Vec::new();
+    for _ in 0..CALL_CREDITS {
+        calls.push(line.call(|number| Request::Hold { number }).await);
+    }
+    for value in 0..3 {
+        assert_eq!(ctx.mesh.probe(to, Request::Double { number: line.number(), value }).await, Ok(2 * value));
+        assert!(ctx.mesh.reserve(to).now_or_never().is_none());
+    }
+    line.post(|number| Event::Release { number }).await;
+    assert!(join_all(calls).await.iter().all(|reply| *reply == Ok(1)));
+    Ok(())
+}
+
 /// Events stop at their limit, and acknowledgements return their credits.
 pub async fn event_limit<R: Host>(ctx: Ctx<R>) -> Outcome {
     let _handler = Handler::install(&ctx);

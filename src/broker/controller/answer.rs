@@ -84,6 +84,10 @@ impl<R: Runtime> Controller<R> {
                 NodeResponse::Described(self.quorum_state())
             }
             NodeRequest::Describe { .. } => NodeResponse::NotLeader(self.view()),
+            NodeRequest::Stalls { node, report, .. } => {
+                self.take_report(node, report);
+                NodeResponse::Done
+            }
             NodeRequest::Find { .. } => unreachable!("answered above"),
         };
         (response, Vec::new())

@@ -199,6 +199,7 @@ impl<R: Runtime> Controller<R> {
             may_serve_soon: &may_serve_soon,
             salvaged_end: &salvaged_end,
             disk_of: &disk_of,
+            standing_of: &|id| self.standing_of(id),
         };
         for waiting in batch {
             let Work::Command(command) = &waiting.work else { unreachable!("voters change alone") };
@@ -247,7 +248,10 @@ impl<R: Runtime> Controller<R> {
             return;
         }
         match command {
-            Command::RegisterBroker { id, .. } => self.sessions.borrow_mut().heard(*id, self.now()),
+            Command::RegisterBroker { id, .. } => {
+                self.sessions.borrow_mut().heard(*id, self.now());
+                self.verdicts.borrow_mut().restarted(*id);
+            }
             Command::Heartbeat { id, serves: true, disk, .. } => {
                 let mut sessions = self.sessions.borrow_mut();
                 sessions.heard(*id, self.now());
@@ -362,6 +366,7 @@ fn is_vital(waiting: &Waiting) -> bool {
                 | Command::UnregisterBroker { .. }
                 | Command::Heartbeat { .. }
                 | Command::FenceBrokers { .. }
+                | Command::DemoteBrokers
                 | Command::ElectMissingLeaders
                 | Command::UpdateVoter { .. }
                 | Command::ChangeShards { .. }

@@ -8,6 +8,7 @@ use crate::controller::commands::Election;
 use crate::controller::elections::without_room;
 use crate::controller::raft_node::RaftNode;
 use crate::ids::BrokerId;
+use crate::stalls::Standing;
 use coreline_io::Runtime;
 use std::rc::Rc;
 use std::time::Duration;
@@ -43,9 +44,13 @@ impl<R: Runtime> Controller<R> {
         }
     }
 
-    /// Returns what this node knows, as the active controller, of the disk of a broker.
+    /// Returns what this node knows, as the active controller, of the disk of a broker. After a stall, free space is no
+    /// reason to give it partitions to lead.
     pub(super) fn disk_of(&self, id: BrokerId) -> DiskState {
-        self.sessions.borrow().disk_of(id)
+        match self.sessions.borrow().disk_of(id) {
+            DiskState::HasRoom if self.standing_of(id) != Standing::Healthy => DiskState::InDoubt,
+            reported => reported,
+        }
     }
 
     /// While this node is the active controller, gives partitions whose leaders have full disks to replicas with room.

@@ -3,6 +3,7 @@
 use super::log::{Compacted, MetadataLog};
 use crate::broker::fatal::{ExitReason, FatalHandler};
 use crate::controller::raft_node::Persist;
+use crate::stalls::write_times::WriteTimes;
 use coreline_io::sync::{Notify, OneshotSender, oneshot};
 use coreline_io::{IoErrorKind, IoResult, Runtime};
 use futures_util::future::select;
@@ -44,6 +45,8 @@ pub(super) struct LogWriter {
     ending: Cell<bool>,
     /// The writer has ended.
     ended: Cell<bool>,
+    /// The times of all operations on the disk. A wait for free space is none.
+    pub(super) times: WriteTimes,
 }
 
 impl LogWriter {
@@ -142,7 +145,7 @@ impl LogWriter {
             let job = self.jobs.borrow_mut().pop_front();
             match job {
                 // Before somebody has to wait for it.
-                None if log.may_grow() => match log.grow().await {
+                None if log.may_grow() => match self.timed(runtime, log.grow()).await {
                     Err(error) if error.kind != IoErrorKind::StorageFull => return fail("the metadata log", &error),
                     _ => {}
                 },
@@ -158,11 +161,11 @@ impl LogWriter {
                     on_persisted(persist.number);
                 }
                 Some(Job::Reserve { bytes, vital, done }) => {
-                    let reserved = log.reserve(bytes, vital).await;
+                    let reserved = self.timed(runtime, log.reserve(bytes, vital)).await;
                     done.send(reserved);
                 }
                 Some(Job::Replace { with, done }) => {
-                    match log.replace(&with).await {
+                    match self.timed(runtime, log.replace(&with)).await {
                         Err(error) if error.kind == IoErrorKind::StorageFull => {
                             tracing::warn!("no metadata snapshot was written, the log keeps growing: {error}");
                         }
@@ -187,7 +190,7 @@ impl LogWriter {
     /// to the leader, and others go on without it. Returns false if the node stops meanwhile.
     async fn write<R: Runtime>(&self, runtime: &R, log: &mut MetadataLog<R>, persist: &Persist) -> IoResult<bool> {
         loop {
-            match log.append(persist).await {
+            match self.timed(runtime, log.append(persist)).await {
                 Err(error) if error.kind == IoErrorKind::StorageFull => {
                     if self.ending.get() {
                         return Ok(false);
@@ -205,6 +208,11 @@ impl LogWriter {
                 }
             }
         }
+    }
+
+    async fn timed<R: Runtime, T>(&self, runtime: &R, operation: impl Future<Output = T>) -> T {
+        let _timed = self.times.begin(|| runtime.now().since_start());
+        operation.await
     }
 
     /// Ends the queue. Those who wait for a job are woken.

@@ -28,6 +28,7 @@
 //! | `leader_watch`, `broker_watch` | a leader, and brokers, whose processes have ended |
 //! | `preferred_leaders` | gives partitions back to their first replicas |
 //! | `full_disk_hands_over_leaders` | lets others lead the partitions of a broker whose disk is full |
+//! | `stall_watch`, `demotions` | checks this node for stalls; demotes nodes that are stalled |
 //! | `lost_records` | names partitions that have lost records |
 //! | `handle` | what a shard has of all this |
 //! | `status` | how far this node is behind, and what else the metrics show of it |
@@ -41,6 +42,7 @@ mod command_queue;
 mod commit;
 mod controlled_shutdown;
 mod deliver;
+mod demotions;
 mod error;
 mod first_users;
 mod full_disk_hands_over_leaders;
@@ -66,6 +68,7 @@ mod replica;
 mod security_changes;
 pub mod settings;
 mod snapshots;
+mod stall_watch;
 mod status;
 mod submit;
 #[cfg(test)]
@@ -93,6 +96,7 @@ use crate::controller::voters::Voter;
 use crate::controller::{ClusterImage, NamedAddress};
 use crate::ids::BrokerId;
 use crate::protocol::node_call::{NodeCallRequest, NodeCallResponse};
+use crate::stalls::verdicts::Verdicts;
 use bytes::Bytes;
 use command_queue::CommandQueue;
 use coreline_io::sync::Notify;
@@ -103,6 +107,7 @@ use log::Opened;
 use node_connections::Lines;
 use publisher::Publisher;
 use replica::Replica;
+use stall_watch::OwnStalls;
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
@@ -146,6 +151,11 @@ pub struct Controller<R: Runtime> {
     begun_term: Cell<u64>,
     followers: RefCell<Followers>,
     sessions: RefCell<Sessions>,
+    own_stalls: OwnStalls,
+    /// Which nodes are stalled, as the active controller sees it.
+    verdicts: RefCell<Verdicts>,
+    /// Notified after each judgement that finds a node stalled.
+    demotions_due: Notify,
     /// How many leaders this node has made, as the active controller, that may lack records.
     unclean_elections: Cell<u64>,
     lag: RefCell<MetadataLag>,

@@ -22,6 +22,7 @@ pub(super) struct Lines<R: Runtime> {
     fetches: Rc<Peers<R>>,
     commands: Rc<Peers<R>>,
     heartbeats: Rc<Peers<R>>,
+    stalls: Rc<Peers<R>>,
     pub(super) questions: Rc<Peers<R>>,
 }
 
@@ -34,7 +35,7 @@ impl<R: Runtime> Lines<R> {
             Peers::secure(runtime, lookups.clone(), security, name, TaskGroup::Cluster)
         };
         let (raft, slow, fetches, commands, heartbeats, questions) = (line(), line(), line(), line(), line(), line());
-        Self { raft, slow, fetches, commands, heartbeats, questions }
+        Self { raft, slow, fetches, commands, heartbeats, stalls: line(), questions }
     }
 
     /// Returns the connections for a request with attachments of this size.
@@ -45,6 +46,7 @@ impl<R: Runtime> Lines<R> {
             NodeRequest::Fetch { .. } => &self.fetches,
             NodeRequest::Submit { command: Command::Heartbeat { .. }, .. } => &self.heartbeats,
             NodeRequest::Submit { .. } => &self.commands,
+            NodeRequest::Stalls { .. } => &self.stalls,
             NodeRequest::Find { .. } | NodeRequest::Describe { .. } => &self.questions,
         }
     }

@@ -109,6 +109,11 @@ impl<R: Runtime> Controller<R> {
         }
     }
 
+    /// Sends one request for metadata to the leader at an address. Returns true if another one may follow at once.
+    pub(super) async fn follow_once(&self, address: &Endpoint) -> bool {
+        matches!(self.fetch(address, PATIENCE).await, Fetched::Followed)
+    }
+
     /// Fetches what this node lacks from the leader at an address.
     async fn fetch(&self, address: &Endpoint, patience: Duration) -> Fetched {
         let replica = self.replica();

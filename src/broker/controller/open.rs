@@ -7,6 +7,7 @@ use super::log::{self, MetadataLog, Opened};
 use super::node_connections::Lines;
 use super::publisher::Publisher;
 use super::replica::Replica;
+use super::stall_watch::OwnStalls;
 use super::{Controller, ControllerHandle, LOG_BYTES_MAX, meta_properties};
 use crate::broker::fatal::FatalHandler;
 use crate::broker::peers::NameLookups;
@@ -19,6 +20,8 @@ use crate::controller::records::encode_records;
 use crate::controller::voters::{first_voter_id, parse_directory_id};
 use crate::controller::{ClusterImage, MetadataRecord};
 use crate::ids::BrokerId;
+use crate::stalls::verdicts::Verdicts;
+use crate::stalls::{THRESHOLD_KEY, Thresholds};
 use bytes::Bytes;
 use coreline_io::sync::Notify;
 use coreline_io::{Runtime, TaskGroup};
@@ -96,6 +99,12 @@ impl<R: Runtime> Controller<R> {
             begun_term: Cell::new(0),
             followers: RefCell::default(),
             sessions: RefCell::new(Sessions::new(session)),
+            own_stalls: OwnStalls::default(),
+            verdicts: RefCell::new(Verdicts::new(
+                Thresholds::from_millis(config.integer(THRESHOLD_KEY)),
+                Duration::ZERO,
+            )),
+            demotions_due: Notify::default(),
             unclean_elections: Cell::new(0),
             lag: RefCell::new(MetadataLag::new(runtime.now().since_start())),
             commands: CommandQueue::default(),
@@ -185,6 +194,10 @@ impl<R: Runtime> Controller<R> {
             self.spawn(TaskGroup::Cluster, "preferred leaders", Rc::clone(self).return_leaders());
             self.spawn(TaskGroup::Cluster, "leaders with room", Rc::clone(self).leave_full_disks());
             self.spawn(TaskGroup::Cluster, "room for metadata", Rc::clone(self).look_for_room());
+            self.spawn(TaskGroup::Cluster, "stall watch", Rc::clone(self).watch_stalls());
+            self.spawn(TaskGroup::Cluster, "stall reports", Rc::clone(self).report_stalls());
+            self.spawn(TaskGroup::Cluster, "metadata without the disk", Rc::clone(self).follow_without_disk());
+            self.spawn(TaskGroup::Cluster, "demotions", Rc::clone(self).demote_brokers());
         }
     }
 

@@ -9,6 +9,7 @@ use crate::controller::quorum_followers::Moment;
 use crate::controller::raft_node::{ELECTION_TICKS, Input, RaftNode};
 use crate::controller::voters::Voter;
 use crate::error_code::ErrorCode;
+use crate::stalls::verdicts::Verdicts;
 use coreline_io::{IoErrorKind, Runtime};
 use std::rc::Rc;
 use std::time::Duration;
@@ -130,6 +131,7 @@ impl<R: Runtime> Controller<R> {
         if self.begun_term.replace(term) != term {
             self.sessions.borrow_mut().begin(&replica.image(), now);
             self.followers.borrow_mut().begin(now);
+            self.verdicts.replace(Verdicts::new(self.thresholds(), now));
         }
     }
 

@@ -66,6 +66,11 @@ impl Publisher {
         self.changed.notify_all();
     }
 
+    /// Returns the queues to the shards, while all of them run.
+    pub(super) fn mesh(&self) -> Option<Mesh<BrokerMesh>> {
+        self.shards.borrow().as_ref().filter(|_| self.is_active()).map(|shards| shards.mesh.clone())
+    }
+
     /// Publishes nothing more: the shards close their logs. Nobody waits for images any more.
     pub(super) fn end(&self) {
         self.has_ended.set(true);

@@ -299,11 +299,14 @@ impl<R: Runtime> Controller<R> {
         };
         let sending = async {
             loop {
-                let term = self.image().term;
+                let (term, sent) = (self.image().term, self.runtime.now());
                 let command = Command::Heartbeat { id: self.node_id(), epoch, serves: true, disk: self.disk.get() };
                 match self.within(HEARTBEAT_WITHIN, self.submit(command)).await {
                     Some(Ok(Outcome::Broker(Err(error)))) => return error,
-                    Some(_) => {
+                    Some(outcome) => {
+                        if outcome.is_ok() {
+                            self.own_stalls.heartbeat_accepted.set(Some(sent));
+                        }
                         let is_replaced = async {
                             while self.image().term == term {
                                 self.replica().changed().await;

@@ -59,6 +59,10 @@ pub(super) struct Replica {
     image: RefCell<Arc<ClusterImage>>,
     /// Images that are not published yet, in order. `None` until somebody wants them.
     unpublished: RefCell<Option<VecDeque<Arc<ClusterImage>>>>,
+    /// See [`Self::publish_before_stored`].
+    publishes_before_stored: Cell<bool>,
+    /// The image that was queued for publishing last, while it is newer than `image`.
+    ahead: RefCell<Option<Arc<ClusterImage>>>,
     pending: RefCell<Option<Pending>>,
     pub(super) writer: LogWriter,
     pub(super) outbox: Outbox,
@@ -80,6 +84,8 @@ impl Replica {
             node: RefCell::new(node),
             image: RefCell::new(Arc::new(image)),
             unpublished: RefCell::default(),
+            publishes_before_stored: Cell::new(false),
+            ahead: RefCell::default(),
             pending: RefCell::default(),
             writer: LogWriter::default(),
             outbox: Outbox::default(),
@@ -122,11 +128,49 @@ impl Replica {
 
     fn set_image(&self, image: ClusterImage) {
         let image = Arc::new(image);
-        if let Some(unpublished) = &mut *self.unpublished.borrow_mut() {
-            unpublished.truncate(IMAGES_MAX - 1);
-            unpublished.push_back(Arc::clone(&image));
+        if self.ahead.borrow().as_ref().is_none_or(|ahead| ahead.index < image.index) {
+            self.ahead.take();
+            self.queue_image(&image);
         }
         *self.image.borrow_mut() = image;
+    }
+
+    fn queue_image(&self, image: &Arc<ClusterImage>) {
+        if let Some(unpublished) = &mut *self.unpublished.borrow_mut() {
+            unpublished.truncate(IMAGES_MAX - 1);
+            unpublished.push_back(Arc::clone(image));
+        }
+    }
+
+    /// Sets whether committed entries reach the shards before they are on this node's disk. Raft applies only what is
+    /// stored, so a broker with a hung disk would never learn that it has been replaced. This is safe: a majority has
+    /// stored the entries, and the next process gets them before it opens any log.
+    pub(super) fn publish_before_stored(&self, enabled: bool) {
+        self.publishes_before_stored.set(enabled);
+        self.queue_committed();
+    }
+
+    /// See [`Self::publish_before_stored`].
+    pub(super) fn publishes_before_stored(&self) -> bool {
+        self.publishes_before_stored.get()
+    }
+
+    fn queue_committed(&self) {
+        if !self.publishes_before_stored.get() {
+            return;
+        }
+        let mut newest = self.ahead.borrow().clone().unwrap_or_else(|| self.image());
+        for (index, term, data) in self.raft(|node| node.committed_after(newest.index)) {
+            // Unknown records end the process when their entry is applied.
+            let Ok(records) = decode_records(data) else { return };
+            let mut image = ClusterImage::clone(&newest);
+            records.iter().for_each(|record| image.apply(record));
+            (image.index, image.term) = (index, term);
+            newest = Arc::new(image);
+            self.queue_image(&newest);
+            self.ahead.replace(Some(Arc::clone(&newest)));
+            self.changed.notify_all();
+        }
     }
 
     /// Waits for a new applied entry, another leader, or the end of a change of the voters.
@@ -249,6 +293,7 @@ impl Replica {
                 }
             }
         }
+        self.queue_committed();
         if self.position() != before {
             self.changed.notify_all();
         }

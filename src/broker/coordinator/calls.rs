@@ -175,6 +175,8 @@ impl<R: Runtime, K: Kind> Coordinators<R, K> {
     ) {
         self.follow_image();
         let hosted = self.hosted.borrow().get(&partition).cloned();
+        // Many responses come from memory alone, which a successor may have outdated.
+        let hosted = hosted.filter(|_| !self.shard.lease.is_in_doubt(partition, self.shard.runtime.now()));
         let Some(hosted) = hosted else { return self.reply_error(token, target, ErrorCode::NotCoordinator) };
         if let Some(InTransaction { producer_id, producer_epoch, guard }) = K::transaction(&request.1)
             && let Err(code) = self.shard.store.check_txn_batch(partition, (producer_id, producer_epoch), guard)

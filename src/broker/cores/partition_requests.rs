@@ -6,6 +6,7 @@ use super::messages::{
     PartitionRequest, Reply, Request,
 };
 use crate::broker::Shard;
+use crate::broker::lease::IN_DOUBT;
 use crate::broker::store::{
     AppendError, AppendOrigin, CommitTimes, LogStore, OffsetFound, OffsetQuery, ReadError, ReadRequest, ReadResult,
     TxnAppend, TxnMarker, TxnProducer, TxnState, UntilCommitted,
@@ -16,7 +17,7 @@ use crate::latency::Stage;
 use crate::security::time_quota::TimeQuota;
 use coreline_io::{Monotonic, Runtime, TaskGroup};
 use coreline_shards::{ReplyTo, ShardId};
-use futures_util::future::{Either, join_all, select};
+use futures_util::future::{Either, join_all, ready, select};
 use futures_util::{FutureExt, StreamExt, stream};
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -47,7 +48,7 @@ pub(crate) fn append<R: Runtime>(
     until_committed: Option<UntilCommitted>,
 ) -> impl Future<Output = AppendReply> + 'static {
     let AppendRequest { acks, now_ms, batches, within } = request;
-    let (store, runtime, shard) = (&shard.store, &shard.runtime, shard.id);
+    let (store, runtime, lease, shard) = (&shard.store, &shard.runtime, &shard.lease, shard.id);
     let origin = AppendOrigin { acks, now_ms };
     let mut batches = batches.into_iter();
     let appends = (0..batches.len()).map(move |done| {
@@ -56,11 +57,14 @@ pub(crate) fn append<R: Runtime>(
         (id, batch, TxnAppend { guard, by_coordinator: false })
     });
     let outcomes = match within {
-        None => Either::Left(store.append_each(appends, origin)),
-        Some(time) => {
-            let begin = |(id, batch, txn)| store.append_counted(id, batch, origin, txn, until_committed.clone());
+        None if lease.holds(arrived) => Either::Left(store.append_each(appends, origin)),
+        within => {
+            let begin = |(id, batch, txn)| match lease.is_in_doubt(id, arrived) {
+                true => Either::Left(ready(Err(AppendError::new(ErrorCode::NotLeaderOrFollower, IN_DOUBT)))),
+                false => Either::Right(store.append_counted(id, batch, origin, txn, until_committed.clone())),
+            };
             let appends: Vec<_> = appends.map(begin).collect();
-            Either::Right(all_within(runtime.clone(), time, appends))
+            Either::Right(all_within(runtime.clone(), within.unwrap_or(Duration::MAX), appends))
         }
     };
     async move {

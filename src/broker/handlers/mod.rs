@@ -181,6 +181,12 @@ impl<R: Runtime> Handlers<R> {
         &self.shard
     }
 
+    /// Returns the replication of the shard.
+    #[must_use]
+    pub fn replication(&self) -> &Replication<R> {
+        &self.replication
+    }
+
     /// Gets ready for clients. Call this before the first connection is accepted.
     pub fn begin_serving(&self) {
         self.producer_ids.allocate_ahead(&self.shard);

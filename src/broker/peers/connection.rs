@@ -32,7 +32,7 @@ struct Shared<S> {
     next_id: Cell<i32>,
     closed: Cell<bool>,
     /// When the other node has last sent something.
-    heard: Cell<Monotonic>,
+    heard: Rc<Cell<Monotonic>>,
     /// Why the other node does not accept the certificate of this one, if it has said so.
     refusal: RefCell<Option<String>>,
 }
@@ -109,7 +109,7 @@ impl<R: Runtime> Connection<R> {
             waiting: RefCell::default(),
             next_id: Cell::new(0),
             closed: Cell::new(false),
-            heard: Cell::new(runtime.now()),
+            heard: Rc::default(),
             refusal: RefCell::default(),
         });
         drop(runtime.spawn(group, "peer-writer", write(Rc::clone(&shared))));
@@ -130,6 +130,12 @@ impl<R: Runtime> Connection<R> {
     #[must_use]
     pub fn is_used_up(&self) -> bool {
         self.is_closed() || self.until.is_some_and(|until| self.runtime.now() >= until)
+    }
+
+    /// Returns a cell that holds when the other node has last sent something; zero before its first byte.
+    #[must_use]
+    pub fn heard(&self) -> Rc<Cell<Monotonic>> {
+        Rc::clone(&self.shared.heard)
     }
 
     /// Waits until the connection is closed.

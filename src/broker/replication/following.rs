@@ -16,10 +16,10 @@ use crate::protocol::replica_fetch::{
 };
 use crate::replication::catching_up::{CatchingUp, lag_bytes_max};
 use crate::replication::following::{Changes, Following, LogEnd};
-use coreline_io::Runtime;
 use coreline_io::sync::Notify;
+use coreline_io::{Monotonic, Runtime};
 use futures_util::future::{Either, join_all, select};
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
@@ -54,9 +54,18 @@ pub(super) struct Fetcher {
     pub(super) behind: RefCell<CatchingUp>,
     /// Notified when a partition joins.
     pub(super) joined: Notify,
+    /// Since when the leader is expected to respond; `None` while nothing is fetched, or records are being committed.
+    waits_since: Cell<Option<Monotonic>>,
+    /// When bytes last arrived on the current connection: a large response may take long on a slow link.
+    heard: RefCell<Rc<Cell<Monotonic>>>,
 }
 
 impl Fetcher {
+    /// Returns for how long the leader has sent nothing although it was expected to.
+    pub(super) fn silence(&self, now: Monotonic) -> Duration {
+        self.waits_since.get().map_or(Duration::ZERO, |since| now.since(since.max(self.heard.borrow().get())))
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.following.borrow().is_empty() && self.behind.borrow().is_empty()
     }
@@ -156,7 +165,8 @@ impl<R: Runtime> Replication<R> {
             return Rc::clone(known);
         }
         let (following, behind, joined) = (RefCell::default(), RefCell::default(), Notify::default());
-        let new = Rc::new(Fetcher { leader, purpose, following, behind, joined });
+        let (waits_since, heard) = (Cell::default(), RefCell::default());
+        let new = Rc::new(Fetcher { leader, purpose, following, behind, joined, waits_since, heard });
         self.fetchers.borrow_mut().insert((leader, purpose), Rc::clone(&new));
         self.spawn("fetch from a leader", Rc::clone(self).fetch(Rc::clone(&new)));
         new
@@ -168,9 +178,11 @@ impl<R: Runtime> Replication<R> {
         loop {
             let joined = fetcher.joined.notified();
             if fetcher.is_empty() {
+                fetcher.waits_since.set(None);
                 joined.await;
                 continue;
             }
+            fetcher.waits_since.set(fetcher.waits_since.get().or(Some(runtime.now())));
             let Some(address) = self.shard.address_of(fetcher.leader.broker) else {
                 runtime.sleep(RECONNECT).await;
                 continue;
@@ -204,6 +216,7 @@ impl<R: Runtime> Replication<R> {
     /// Fetches on one connection until it ends, or nothing is left to fetch.
     async fn fetch_on(self: &Rc<Self>, fetcher: &Rc<Fetcher>, connection: &Connection<R>) -> Result<(), End> {
         fetcher.following.borrow_mut().begin();
+        fetcher.heard.replace(connection.heard());
         let mut answer = Box::pin(self.request(fetcher, connection));
         loop {
             let joined = fetcher.joined.notified();
@@ -334,7 +347,10 @@ impl<R: Runtime> Replication<R> {
                 appends.push(async move { (id, news, append.await) });
             }
         }
-        for (id, news, appended) in join_all(appends).await {
+        fetcher.waits_since.set(None);
+        let committed = join_all(appends).await;
+        fetcher.waits_since.set(Some(self.shard.runtime.now()));
+        for (id, news, appended) in committed {
             let leader_epoch = LeaderEpoch(news.leader_epoch);
             // It may have left meanwhile, and joined again.
             let is_asked_for = fetcher.following.borrow().get(id).is_some();

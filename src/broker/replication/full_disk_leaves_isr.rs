@@ -12,9 +12,6 @@ use crate::ids::{BrokerId, PartitionId};
 use coreline_io::Runtime;
 use std::collections::BTreeMap;
 
-/// The leader and another follower.
-const LEFT_MIN: usize = 2;
-
 impl<R: Runtime> Replication<R> {
     /// Notes that there was no room for new records of a partition that another broker leads.
     pub(super) fn lacks_room(&self, id: PartitionId) {
@@ -53,7 +50,7 @@ impl<R: Runtime> Replication<R> {
         // -1 stands for any process of a broker that stays.
         let others = partition.isr.iter().filter(|other| **other != me).map(|other| (*other, -1));
         let isr: Vec<(BrokerId, i64)> = others.collect();
-        if isr.len() < partition.min_in_sync(self.min_in_sync(image, topic)).max(LEFT_MIN) {
+        if isr.len() < partition.min_after_eviction(self.min_in_sync(image, topic)) {
             return None;
         }
         let (leader_epoch, partition_epoch) = (partition.leader_epoch, partition.partition_epoch);

@@ -10,6 +10,7 @@ use crate::error_code::ErrorCode;
 use crate::ids::{BrokerId, LeaderEpoch, Offset, PartitionId};
 use crate::replication::leading::{IsrRules, Leading};
 use crate::replication::session::Position;
+use crate::stalls::Standing;
 use coreline_io::Runtime;
 use futures_util::future::select;
 use std::pin::pin;
@@ -26,7 +27,7 @@ pub(super) struct Led {
     pub(super) leading: Leading,
     min_in_sync: usize,
     /// The end of what this broker has committed.
-    end: i64,
+    pub(super) end: i64,
     /// The low watermark that the store knows.
     low_watermark: i64,
     /// Where the in-sync followers begin, as far as the store knows.
@@ -86,12 +87,28 @@ impl<R: Runtime> Replication<R> {
                 led.end = end;
                 self.watch(id, led);
                 led.sessions.retain(|session| !session.is_over());
+                self.expect_followers(id, led);
                 led.sessions.iter().filter(|session| session.has_records(id)).cloned().collect()
             }
             None => return,
         };
         waiting.iter().for_each(|session| session.wake());
         self.move_high_watermark(id);
+    }
+
+    /// Notes that the followers of a partition owe an acknowledgement. One that is known to be stalled is not waited for.
+    fn expect_followers(&self, id: PartitionId, led: &Led) {
+        let (watch, now) = (&self.follower_watch, self.now());
+        led.sessions.iter().for_each(|session| watch.expect(session, now));
+        if watch.standings.borrow().stalled().any(|follower| led.leading.is_in_sync(follower)) {
+            self.check_isr_now(id);
+        }
+    }
+
+    fn check_isr_now(&self, id: PartitionId) {
+        if self.candidates.borrow_mut().insert(id) {
+            self.has_candidates.notify_all();
+        }
     }
 
     /// Tells followers of a new high watermark or log start: with their next answer, or at once if consumers read from
@@ -136,8 +153,9 @@ impl<R: Runtime> Replication<R> {
         drop(all);
         self.move_high_watermark(id);
         self.move_low_watermark(id);
-        if may_join && self.candidates.borrow_mut().insert(id) {
-            self.has_candidates.notify_all();
+        // During a probation, the regular check is enough.
+        if may_join && self.follower_watch.standings.borrow().of(session.follower, now) == Standing::Healthy {
+            self.check_isr_now(id);
         }
         true
     }
@@ -185,6 +203,7 @@ impl<R: Runtime> Replication<R> {
             }
             let changes = self.due_changes(lag_max, &of).await;
             if !changes.is_empty() {
+                self.log_evictions(&changes);
                 self.change_isr(changes).await;
                 continue;
             }
@@ -204,7 +223,12 @@ impl<R: Runtime> Replication<R> {
                 known.map(|broker| broker.epoch)
             })
         };
-        let rules = IsrRules { lag_max, active_epoch: &active_epoch };
+        let standing_of = |id: BrokerId| {
+            let standings = self.follower_watch.standings.borrow();
+            active_epoch(id).map_or(Standing::Healthy, |epoch| standings.of((id, epoch), now))
+        };
+        // Each partition has its own minimum.
+        let rules = IsrRules { lag_max, active_epoch: &active_epoch, min_in_sync: 0, standing_of: &standing_of };
         let mut changes = Vec::new();
         for id in of {
             let Some((ends, change)) = self.look(*id, now, rules) else { continue };
@@ -236,6 +260,7 @@ impl<R: Runtime> Replication<R> {
         };
         let ends = self.shard.store.end_offsets(id)?;
         led.leading.leads_from(ends.log_start.0);
+        let rules = IsrRules { min_in_sync: led.min_in_sync, ..rules };
         let change = led.leading.due_change(led.end, ends.high_watermark.0, now, rules);
         if led.leading.is_at_rest() {
             led.is_watched = false;
@@ -265,7 +290,10 @@ impl<R: Runtime> Replication<R> {
                 continue;
             }
             if let Some(led) = self.led.borrow_mut().get_mut(&id).filter(|led| led.leading.epoch() == epoch) {
-                led.leading.refused();
+                let mut standings = self.follower_watch.standings.borrow_mut();
+                for follower in led.leading.refused().into_iter().filter(|_| code == ErrorCode::ReplicaNotAvailable) {
+                    standings.refused_by_controller(follower, self.now());
+                }
             }
             // Clients need not wait any more for the replicas that were asked for.
             self.move_high_watermark(id);

@@ -8,6 +8,8 @@
 //! | --- | --- |
 //! | `leading` | partitions that this broker leads: high watermarks, changes of the in-sync replicas |
 //! | `serving` | answers followers |
+//! | `stalled_followers` | finds followers that stall producers |
+//! | `core_check` | measurements for the node's check for stalls; the followers' proof of leadership |
 //! | `following` | fetches from one core of a leader |
 //! | `catching_up` | fetches partitions that are far behind, a few at a time |
 //! | `throttles` | limits what is sent and taken in for replicas that are not in sync |
@@ -16,17 +18,20 @@
 //! | `lag_report` | how far followers are behind, for metrics |
 
 mod catching_up;
+mod core_check;
 mod damaged;
 mod following;
 mod full_disk_leaves_isr;
 mod lag_report;
 mod leading;
 mod serving;
+mod stalled_followers;
 mod throttles;
 
 use crate::broker::Shard;
 use crate::controller::{ClusterImage, PartitionImage, TopicImage};
 use crate::ids::{BrokerId, LeaderEpoch, PartitionId};
+use crate::stalls::{THRESHOLD_KEY, Thresholds};
 use coreline_io::sync::Notify;
 use coreline_io::{Runtime, TaskGroup};
 use following::{Fetcher, Purpose};
@@ -34,6 +39,7 @@ use futures_util::future::{LocalBoxFuture, select};
 use leading::Led;
 use serving::Serving;
 pub use serving::{News, Served};
+use stalled_followers::FollowerWatch;
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
@@ -63,7 +69,7 @@ pub struct Replication<R: Runtime> {
     throttles: RefCell<Throttles>,
     /// Partitions led here in which a follower may be late, or get in sync. The others are at rest.
     watched: RefCell<BTreeSet<PartitionId>>,
-    /// Partitions with a follower that may be in sync again.
+    /// Partitions with a follower that may be in sync again, or is stalled.
     candidates: RefCell<BTreeSet<PartitionId>>,
     /// Partitions of other leaders for whose records there was no room here.
     without_room: RefCell<BTreeSet<PartitionId>>,
@@ -76,6 +82,10 @@ pub struct Replication<R: Runtime> {
     /// Consumers read from followers: these must know a new high watermark at once. Otherwise they get it with the next
     /// records, or once they have waited for long enough, which costs nothing.
     tells_offsets_at_once: bool,
+    thresholds: Thresholds,
+    /// The longest time between a fetch and its response, if both brokers are healthy.
+    silence_max: Duration,
+    follower_watch: FollowerWatch,
 }
 
 impl<R: Runtime> std::fmt::Debug for Replication<R> {
@@ -89,7 +99,12 @@ impl<R: Runtime> Replication<R> {
     /// Starts the replication of a shard. Call this once per shard: it subscribes to events of the store.
     #[must_use]
     pub fn start(shard: &Rc<Shard<R>>) -> Rc<Self> {
+        let thresholds = Thresholds::from_millis(shard.config.integer(THRESHOLD_KEY));
+        let fetch_wait = Duration::from_millis(shard.config.integer("replica.fetch.wait.max.ms").unsigned_abs());
         let this = Rc::new(Self {
+            thresholds,
+            silence_max: fetch_wait + thresholds.silent(),
+            follower_watch: FollowerWatch::new(thresholds),
             shard: Rc::clone(shard),
             led: RefCell::default(),
             sessions: RefCell::default(),
@@ -116,6 +131,9 @@ impl<R: Runtime> Replication<R> {
                 this.offsets_moved(id);
             }
         }));
+        let consulted = Rc::downgrade(&this);
+        shard.lease.consult_followers(Box::new(move |id| consulted.upgrade().is_none_or(|this| this.is_followed(id))));
+        this.spawn("stalled followers", Rc::clone(&this).watch_followers());
         this.spawn("replicas", Rc::clone(&this).follow_images());
         this.spawn("in-sync replicas", Rc::clone(&this).keep_isr());
         this.spawn("damaged replicas", Rc::clone(&this).replace_damaged());

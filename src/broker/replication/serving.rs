@@ -6,6 +6,7 @@ use crate::error_code::ErrorCode;
 use crate::ids::{BrokerId, LeaderEpoch, Offset, PartitionId, PartitionIndex, TopicId};
 use crate::protocol::replica_fetch::{LACKS_PRODUCERS, Position as ToldPosition, ReplicaFetchRequest, ReplicaNews};
 use crate::replication::session::{FetchSession, Position, SentOffsets};
+use crate::stalls::followers::Acknowledgements;
 use bytes::Bytes;
 use coreline_io::sync::Notify;
 use coreline_io::{Monotonic, Runtime};
@@ -48,11 +49,23 @@ pub(super) struct Serving {
     /// The number of the newest request. An older one does not wait any more.
     newest: Cell<i32>,
     over: Cell<bool>,
+    /// True for the connection that fetches new records; false for the one that catches up.
+    pub(super) keeps_up: bool,
+    /// When the newest request arrived.
+    pub(super) heard: Cell<Duration>,
+    pub(super) acknowledgements: RefCell<Acknowledgements>,
+    /// A partition that waited for this connection when it was last overdue.
+    pub(super) awaited_in: Cell<Option<PartitionId>>,
 }
 
 impl Serving {
     pub(super) fn is_over(&self) -> bool {
         self.over.get()
+    }
+
+    /// Returns true if the follower fetches a partition on this connection.
+    pub(super) fn fetches(&self, id: PartitionId) -> bool {
+        !self.is_over() && self.session.borrow().contains(id)
     }
 
     /// Notes that a partition has records. Returns true if the follower may be waiting for them.
@@ -88,6 +101,10 @@ impl<R: Runtime> Replication<R> {
                 woken: Notify::default(),
                 newest: Cell::new(0),
                 over: Cell::new(false),
+                keeps_up: request.lag_bytes_max >= 0,
+                heard: Cell::default(),
+                acknowledgements: RefCell::default(),
+                awaited_in: Cell::default(),
             });
             if let Some(before) = sessions.insert(key, serving) {
                 before.over.set(true);
@@ -98,6 +115,8 @@ impl<R: Runtime> Replication<R> {
         let serving = sessions.get(&key).filter(|serving| serving.peer == peer).cloned();
         drop(sessions);
         if let Some(serving) = &serving {
+            serving.heard.set(self.now());
+            serving.acknowledgements.borrow_mut().arrived(serving.heard.get());
             serving.newest.set(request.number);
             serving.wake();
         }
@@ -148,6 +167,9 @@ impl<R: Runtime> Replication<R> {
                 // Other partitions of the same group commit may follow.
                 runtime.yield_now().await;
             }
+        }
+        if serving.newest.get() == request.number && news.iter().any(|(_, records)| !records.is_empty()) {
+            self.follower_watch.expect(serving, self.now());
         }
         self.add_offsets(serving, &mut news);
         Ok(news)
@@ -317,6 +339,10 @@ impl<R: Runtime> Replication<R> {
     fn far_behind(&self, serving: &Serving, id: PartitionId, position: Position, lag_bytes: u64) -> News {
         let mut news = news_of(id, position);
         news.lag_bytes = i64::try_from(lag_bytes).unwrap_or(i64::MAX);
+        if let Some(led) = self.led.borrow_mut().get_mut(&id) {
+            // The follower may close this connection, which must not look like a stall.
+            led.sessions.retain(|session| !std::ptr::eq(&**session, serving));
+        }
         if let Some(ends) = self.shard.store.end_offsets(id) {
             (news.high_watermark, news.log_start) = (ends.high_watermark.0, ends.log_start.0);
         }

@@ -126,7 +126,13 @@ impl<R: Runtime> MeshHandler<BrokerMesh> for MeshRouter<R> {
                 });
             }
             (Request::Health, Some(handlers)) => {
-                reply.send(Reply::Health { disk_is_full: handlers.shard().store.disk_is_full() });
+                let store = &handlers.shard().store;
+                let unfinished_write = store.write_times().unfinished(self.runtime.now().since_start());
+                let may_be_replaced = handlers.replication().may_be_replaced();
+                reply.send(Reply::Health { disk_is_full: store.disk_is_full(), unfinished_write, may_be_replaced });
+            }
+            (Request::Check { lease }, Some(handlers)) => {
+                reply.send(Reply::Checked(handlers.replication().check(lease)))
             }
             (Request::Report, Some(handlers)) => {
                 let handlers = handlers.clone();

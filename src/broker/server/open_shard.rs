@@ -7,6 +7,7 @@ use crate::broker::cores::core_brokers::CoreBrokers;
 use crate::broker::cores::messages::BrokerMesh;
 use crate::broker::cores::partition_gate::PartitionGate;
 use crate::broker::fatal::ExitReason;
+use crate::broker::lease::Lease;
 use crate::broker::metrics::{Latencies, Meters};
 use crate::broker::net::timeline::{CurrentRequest, RequestClient};
 use crate::broker::peers::Peers;
@@ -110,5 +111,6 @@ pub(super) async fn open<R: Runtime>(
         current_request,
         gate: PartitionGate::default(),
         move_lock: Semaphore::new(1),
+        lease: Lease::default(),
     }))
 }

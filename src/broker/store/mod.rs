@@ -47,6 +47,7 @@ mod tests;
 use crate::controller::core_balancing::PartitionLoad;
 use crate::ids::{LeaderEpoch, Offset, PartitionId};
 use crate::log::log_config::LogConfig;
+use crate::stalls::write_times::WriteTimes;
 use append::registered_schemas::RegisteredSchemas;
 use bytes::BytesMut;
 use commit_hooks::CommitHooks;
@@ -122,6 +123,7 @@ pub struct LogStore<R: Runtime> {
     activity: Activity,
     replicas: Replicas,
     schemas: RegisteredSchemas,
+    write_times: WriteTimes,
 }
 
 impl<R: Runtime> std::fmt::Debug for LogStore<R> {
@@ -135,7 +137,7 @@ impl<R: Runtime> LogStore<R> {
     /// replaces the spec, for example when a new leadership begins with a newer leader epoch.
     ///
     /// Once a log is a [follower](Role::Follower), it refuses appends and markers with `NOT_LEADER_OR_FOLLOWER`, also
-    /// those that wait for other replicas. What it has taken before is committed here, until the new leader says
+    /// those that wait. What it has taken before is committed here, until the new leader says
     /// otherwise.
     pub fn assign(&self, spec: PartitionSpec) {
         let id = spec.id;
@@ -423,6 +425,12 @@ impl<R: Runtime> LogStore<R> {
     #[must_use]
     pub fn take_activity(&self) -> Vec<(PartitionId, PartitionLoad)> {
         self.activity.take()
+    }
+
+    /// Returns the times of the writes that appends wait for: group commits and direct writes.
+    #[must_use]
+    pub const fn write_times(&self) -> &WriteTimes {
+        &self.write_times
     }
 
     /// Returns the store's counters.

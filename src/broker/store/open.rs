@@ -24,6 +24,7 @@ use crate::broker::store::segments::flush::FLUSH_WORKERS;
 use crate::broker::store::segments::flush_queue::FlushQueue;
 use crate::broker::store::segments::segment_files::SegmentFiles;
 use crate::broker::store::types::{StoreError, StoreOptions};
+use crate::stalls::write_times::WriteTimes;
 use coreline_io::{Runtime, TaskGroup};
 use std::rc::Rc;
 impl<R: Runtime> LogStore<R> {
@@ -67,6 +68,7 @@ impl<R: Runtime> LogStore<R> {
             activity: Activity::default(),
             replicas,
             schemas,
+            write_times: WriteTimes::default(),
         });
         drop(store.rt.spawn(TaskGroup::Replication, "journal writer", store.clone().run_writer()));
         for _ in 0..FLUSH_WORKERS {

@@ -2,6 +2,7 @@
 //! KIP-841, KIP-903); and brokers that leave them, because they may lack records.
 
 use super::leaders::ChangedPartitions;
+use super::stalled_brokers::keep_out;
 use super::{CommandError, Context, Evaluated, IsrChange, Outcome};
 use crate::controller::elections::ElectionRules;
 use crate::controller::image::{ClusterImage, PartitionImage};
@@ -116,9 +117,17 @@ fn alter_one(
     };
     check_epochs(partition, leader, change)?;
     check_replicas(image, partition, change)?;
-    let isr: Vec<BrokerId> = change.isr.iter().map(|(id, _)| *id).collect();
+    let mut isr: Vec<BrokerId> = change.isr.iter().map(|(id, _)| *id).collect();
     let is_active = |id| image.is_active(id);
     let settings = context.elections.of_topic(image, topic);
+    let is_unchanged =
+        |isr: &[BrokerId]| isr.len() == partition.isr.len() && isr.iter().all(|id| partition.isr.contains(id));
+    if keep_out(partition, &mut isr, settings, context) && is_unchanged(&isr) {
+        return refuse(
+            ErrorCode::ReplicaNotAvailable,
+            "the joining replicas are on probation after a stall".to_owned(),
+        );
+    }
     let (emptied, may_have_ended) = (None, context.may_have_ended);
     let rules = ElectionRules { image, is_active: &is_active, emptied, may_have_ended, settings, preferred: None };
     // The leader waits for metadata with another epoch, also if it has asked for what is there.

@@ -8,8 +8,12 @@ use crate::controller::elections::{NO_LEADER, displaced, without_room};
 use crate::controller::image::Member;
 use crate::ids::{LeaderEpoch, Offset};
 use crate::log::journal::salvage::LogEnd;
+use crate::stalls::Standing;
 use proptest::prelude::*;
 use uuid::Uuid;
+
+#[path = "stalled_brokers_tests.rs"]
+mod stalled_brokers;
 
 const TOPIC: TopicId = TopicId(Uuid::from_u128(7));
 
@@ -27,6 +31,8 @@ struct Cluster {
     may_serve_soon: Vec<i32>,
     /// What is known of the brokers' disks. All others have room.
     disk_states: BTreeMap<i32, DiskState>,
+    /// The brokers that are not healthy.
+    standings: BTreeMap<i32, Standing>,
 }
 
 fn ids(ids: &[i32]) -> Vec<BrokerId> {
@@ -38,7 +44,16 @@ impl Cluster {
     fn new(brokers: i32, partitions: &[&[i32]], settings: ElectionSettings) -> Self {
         let (image, salvaged, disk_states) = (ClusterImage::default(), BTreeMap::new(), BTreeMap::new());
         let (unseen, may_serve_soon) = (Vec::new(), Vec::new());
-        let mut cluster = Self { image, settings, disks: 0, salvaged, unseen, may_serve_soon, disk_states };
+        let mut cluster = Self {
+            image,
+            settings,
+            disks: 0,
+            salvaged,
+            unseen,
+            may_serve_soon,
+            disk_states,
+            standings: BTreeMap::new(),
+        };
         (1..=brokers).for_each(|id| cluster.start(id, true));
         let partition = |replicas: &&[i32]| {
             let (leader, replicas) = (BrokerId(replicas[0]), ids(replicas));
@@ -73,6 +88,7 @@ impl Cluster {
                 Some(LogEnd { epoch: LeaderEpoch(1), offset })
             },
             disk_of: &|id| self.disk_of(id),
+            standing_of: &|id| self.standings.get(&id.0).copied().unwrap_or_default(),
         };
         let (records, outcome) = evaluate(&self.image, command, &mut context);
         records.iter().for_each(|record| self.image.apply(record));

@@ -10,6 +10,7 @@
 //! follower would ever reach it and get in sync. So it waits now and then for one that keeps up, as in Kafka.
 
 use super::{IsrRules, Leading, UNKNOWN};
+use crate::stalls::Standing;
 use std::time::Duration;
 
 /// A follower that has told nothing for this time may have ended: the high watermark does not begin to wait for it.
@@ -31,13 +32,15 @@ impl Leading {
     /// Lets the high watermark wait for followers that keep up with the leader, but never reach it. Ends the waits that
     /// an earlier call has begun: their followers are in sync by now, or may have ended.
     pub(super) fn await_followers(&mut self, high_watermark: i64, now: Duration, rules: IsrRules<'_>) {
+        let is_enough = self.is_enough(self.isr.len(), rules);
         for follower in &mut self.followers {
             let begins = follower.awaited_at.is_none()
                 && follower.end < high_watermark
                 && follower.keeps_up
                 && now.saturating_sub(follower.seen.1) < HEARD_WITHIN
                 && !self.isr.contains(&follower.id)
-                && (rules.active_epoch)(follower.id) == Some(follower.epoch);
+                && (rules.active_epoch)(follower.id) == Some(follower.epoch)
+                && (!is_enough || (rules.standing_of)(follower.id) == Standing::Healthy);
             follower.awaited_at = begins.then_some(high_watermark);
         }
     }

@@ -2,10 +2,15 @@
 //!
 //! A follower leaves if it has lacked a record for longer than `replica.lag.time.max.ms`. It joins once it has all records
 //! that may have been acknowledged, and those that were there when a replica last left. The controller makes the change.
+//!
+//! A [stalled](crate::stalls::followers) follower leaves as soon as it lacks a record, and does not join during its
+//! probation. Neither applies where fewer than `min.insync.replicas`, or fewer than 2, would be in sync.
 
 use super::{Follower, Leading, UNKNOWN};
+use crate::controller::AFTER_EVICTION_MIN;
 use crate::controller::commands::IsrChange;
 use crate::ids::BrokerId;
+use crate::stalls::Standing;
 use std::time::Duration;
 
 /// An answer of the controller that is not there after this time may be lost.
@@ -13,13 +18,17 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(5);
 /// The pause between two requests to the controller while the partition stays as it is.
 const ASK_AGAIN: Duration = Duration::from_millis(200);
 
-/// What decides about the in-sync replicas of all partitions.
+/// What decides about the in-sync replicas of a partition.
 #[derive(Clone, Copy)]
 pub struct IsrRules<'a> {
     /// `replica.lag.time.max.ms`.
     pub lag_max: Duration,
     /// Returns the epoch of a broker's registration, if clients may be sent to the broker.
     pub active_epoch: &'a dyn Fn(BrokerId) -> Option<i64>,
+    /// `min.insync.replicas`.
+    pub min_in_sync: usize,
+    /// Returns whether a follower is stalled, or was a short time ago.
+    pub standing_of: &'a dyn Fn(BrokerId) -> Standing,
 }
 
 impl std::fmt::Debug for IsrRules<'_> {
@@ -43,6 +52,44 @@ impl Leading {
     fn has_enough(&self, follower: &Follower, high_watermark: i64) -> bool {
         let brings_back = (0..self.log_start).contains(&follower.log_start);
         self.joins_with != UNKNOWN && follower.end >= high_watermark.max(self.joins_with) && !brings_back
+    }
+
+    /// Returns true if a follower is in the ISR.
+    #[must_use]
+    pub fn is_in_sync(&self, follower: BrokerId) -> bool {
+        self.isr.contains(&follower)
+    }
+
+    /// Returns the followers in the ISR.
+    pub fn in_sync_followers(&self) -> impl Iterator<Item = BrokerId> {
+        self.isr.iter().copied().filter(|id| *id != self.me)
+    }
+
+    /// Returns true if a follower lacks records, and has not told its position after `since`.
+    #[must_use]
+    pub fn has_waited_for(&self, id: BrokerId, leader_end: i64, since: Duration) -> bool {
+        self.followers.iter().any(|follower| follower.id == id && follower.end < leader_end && follower.seen.1 <= since)
+    }
+
+    /// Returns true if an ISR of this size can do without further replicas.
+    pub(super) fn is_enough(&self, in_sync: usize, rules: IsrRules<'_>) -> bool {
+        self.eligible.is_empty() && in_sync >= rules.min_in_sync.min(self.settled).max(AFTER_EVICTION_MIN)
+    }
+
+    /// Removes the followers that are stalled or on probation from those that belong in the ISR, unless they are needed.
+    /// Returns true if it has removed one.
+    fn keep_out(&self, belonging: &mut Vec<&Follower>, leader_end: i64, rules: IsrRules<'_>) -> bool {
+        let is_welcome = |follower: &&Follower| match (rules.standing_of)(follower.id) {
+            Standing::Healthy => true,
+            Standing::Stalled => self.isr.contains(&follower.id) && follower.end >= leader_end,
+            Standing::OnProbation | Standing::Slow => self.isr.contains(&follower.id),
+        };
+        let welcome = belonging.iter().filter(|follower| is_welcome(follower)).count();
+        let keeps_out = welcome < belonging.len() && self.is_enough(welcome + 1, rules);
+        if keeps_out {
+            belonging.retain(is_welcome);
+        }
+        keeps_out
     }
 
     /// Returns true if the leader may ask the controller now.
@@ -87,7 +134,10 @@ impl Leading {
             let is_new = self.isr.contains(&follower.id) && (rules.active_epoch)(follower.id) != Some(follower.epoch);
             (follower.id, if is_new { -1 } else { follower.epoch })
         };
-        let belonging: Vec<(BrokerId, i64)> = self.followers.iter().filter(belongs).map(with_epoch).collect();
+        let mut belonging: Vec<&Follower> = self.followers.iter().filter(belongs).collect();
+        // A probation ends with time alone.
+        let keeps_out = self.keep_out(&mut belonging, leader_end, rules);
+        let belonging: Vec<(BrokerId, i64)> = belonging.into_iter().map(with_epoch).collect();
         let is_same = belonging.len() + 1 == self.isr.len()
             && belonging.iter().all(|(id, _)| self.isr.contains(id))
             && self.isr.contains(&self.me);
@@ -95,7 +145,7 @@ impl Leading {
             let is_awaited = |follower: &Follower| {
                 follower.awaited_at.is_some() || (self.isr.contains(&follower.id) && follower.lacks_since.is_some())
             };
-            self.is_at_rest = high_watermark >= leader_end && !self.followers.iter().any(is_awaited);
+            self.is_at_rest = !keeps_out && high_watermark >= leader_end && !self.followers.iter().any(is_awaited);
             return None;
         }
         let me = (self.me, (rules.active_epoch)(self.me).unwrap_or(-1));
@@ -112,8 +162,10 @@ impl Leading {
         self.is_at_rest
     }
 
-    /// Notes that the controller has refused the change, and will not make it.
-    pub fn refused(&mut self) {
-        self.asked = None;
+    /// Notes that the controller has refused the change, and will not make it. Returns the followers that were to join.
+    pub fn refused(&mut self) -> Vec<(BrokerId, i64)> {
+        let asked = self.asked.take().unwrap_or_default();
+        let joining = self.followers.iter().filter(|f| asked.contains(&f.id) && !self.isr.contains(&f.id));
+        joining.map(|follower| (follower.id, follower.epoch)).collect()
     }
 }

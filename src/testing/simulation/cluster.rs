@@ -18,6 +18,8 @@ use uuid::Uuid;
 
 /// Where servers listen for each other.
 const CONTROLLER_PORT: u16 = 9093;
+/// A stall threshold that no fault reaches: sessions and `replica.lag.time.max.ms` alone decide.
+const NO_STALL_MS: u64 = 600_000;
 
 /// `process.roles`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -131,6 +133,8 @@ pub(crate) struct ClusterPlan {
     pub(crate) servers: Vec<ServerPlan>,
     /// `broker.session.timeout.ms`: clients are not sent to a broker that was silent for so long.
     pub(crate) session_ms: u64,
+    /// `coreline.stall.threshold.ms`.
+    pub(crate) stall_ms: u64,
     /// `None` if all partitions have one replica.
     pub(crate) replication: Option<Replication>,
     /// The only server whose disk may be lost: others have its records, and a majority of the votes.
@@ -168,6 +172,7 @@ impl ClusterPlan {
             beginning: if count >= 3 { beginning } else { Beginning::Named },
             servers,
             session_ms: pick(rng, &[1000, 3000, 9000]),
+            stall_ms: pick(rng, &[50, 250, 250, NO_STALL_MS]),
             replication: None,
             frail: only_votes,
             has_users: false,
@@ -183,6 +188,7 @@ impl ClusterPlan {
             beginning: Beginning::Named,
             servers: (0..3).map(server).collect(),
             session_ms: 3000,
+            stall_ms: NO_STALL_MS,
             replication: Some(replication),
             frail: Some(2),
             has_users: false,
@@ -200,6 +206,13 @@ impl ClusterPlan {
             replication: three.replication.map(|replication| Replication { lag_ms: 1000, ..replication }),
             ..three
         }
+    }
+
+    /// Gives each broker two cores, and sets all timeouts to their defaults.
+    pub(crate) fn with_default_timeouts(mut self) -> Self {
+        self.servers.iter_mut().filter(|server| server.role.is_broker()).for_each(|server| server.shards = 2);
+        let replication = self.replication.map(|replication| Replication { lag_ms: 30_000, ..replication });
+        Self { session_ms: 9000, stall_ms: 250, replication, ..self }
     }
 
     /// Gives partitions several replicas, if there are several brokers.
@@ -241,6 +254,7 @@ impl ClusterPlan {
             ("controller.listener.names", "CONTROLLER".to_owned()),
             ("broker.session.timeout.ms", self.session_ms.to_string()),
             ("broker.heartbeat.interval.ms", (self.session_ms / 4).to_string()),
+            ("coreline.stall.threshold.ms", self.stall_ms.to_string()),
         ];
         if self.beginning == Beginning::Formatted {
             let address = |voter| format!("{}:{CONTROLLER_PORT}", self::host(voter));
@@ -357,7 +371,7 @@ impl Scenario {
 
 fn fault_of_cluster(rng: &SimRng, plan: &ClusterPlan, written: bool) -> (Duration, Fault) {
     let power = !written && rng.one_in(2);
-    let found = match rng.below(20) {
+    let found = match rng.below(26) {
         0..=2 => Fault::Crash { power, again: rng.below(2) as u32, slow: rng.one_in(4) },
         3 => Fault::Restart,
         4 => Fault::CrashWhileStopping { power },
@@ -367,6 +381,10 @@ fn fault_of_cluster(rng: &SimRng, plan: &ClusterPlan, written: bool) -> (Duratio
         12..=14 => Fault::Pause,
         15 => Fault::ClockSpeed,
         16 | 17 if plan.frail.is_some() => Fault::EmptyDisk,
+        20 | 21 => Fault::HungDisk,
+        22 | 23 => Fault::VerySlowDisk,
+        24 => Fault::StoppedCore,
+        25 => Fault::NoInodes,
         _ => return fault(rng, written),
     };
     (Duration::from_millis(5 + rng.below(1500)), found)

@@ -10,6 +10,7 @@
 //! | `scenario`, `cluster` | the choices of a seed: servers, topics, clients, settings, faults |
 //! | `failover`, `lost_writes`, `small_cluster` | replication without seeds: a test for each step, and for rare ways to lose records |
 //! | `replaced_coordinator` | what a coordinator of transactions answers that does not know of its successor |
+//! | `stalls` | how soon writes resume while a node is stalled but not dead |
 //! | `rights` | ACLs that change while clients work and servers fail |
 //! | `oracle`, `topics`, `epochs`, `cleanup` | checks answers about topics and records; pure |
 //! | `group_oracle` | checks answers about consumer groups; pure |
@@ -59,6 +60,7 @@ mod run;
 mod scenario;
 mod shrinking;
 mod small_cluster;
+mod stalls;
 mod topics;
 mod transaction_oracle;
 mod transactions;

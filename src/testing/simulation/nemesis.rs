@@ -7,7 +7,7 @@ use crate::scenario::{Fault, pick};
 use crate::topics::ServerNumber;
 use crate::world::{World, server_name};
 use coreline::broker::fatal::ExitReason;
-use coreline_io::sim::{DiskOp, SimNode, SimRng};
+use coreline_io::sim::{DiskFaults, DiskOp, SimNode, SimRng};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -40,6 +40,11 @@ pub(crate) struct Nemesis {
 
 pub(crate) fn ms(ms: u64) -> Duration {
     Duration::from_millis(ms)
+}
+
+/// Makes everything hang that changes a disk, as a frozen file system does.
+pub(crate) fn hang(faults: &mut DiskFaults) {
+    [DiskOp::Write, DiskOp::Sync, DiskOp::Meta].into_iter().for_each(|op| faults.stuck(op, ""));
 }
 
 impl Nemesis {
@@ -134,6 +139,22 @@ impl Nemesis {
                 node.pause();
                 self.lasts(Box::new(move || node.resume())).await;
             }
+            Fault::HungDisk => {
+                self.host(at).node().disk_faults(hang);
+                self.disk_stalls(at).await;
+            }
+            Fault::VerySlowDisk => {
+                let extra = ms(pick(&self.rng, &[100, 400, 2000]));
+                self.host(at).node().disk_faults(|f| f.slow(DiskOp::Sync, "", extra));
+                self.disk_stalls(at).await;
+            }
+            Fault::StoppedCore => self.stopped_core(at).await,
+            Fault::NoInodes => {
+                self.hosts.all[at].may_exit_with = DISK_EXITS.to_vec();
+                self.host(at).node().disk_faults(DiskFaults::no_inodes);
+                self.pass_a_while().await;
+                self.disk_works(at).await;
+            }
             Fault::ClockSpeed => {
                 self.world.note_clocks();
                 let (world, node) = (self.world.clone(), self.host(at).node().clone());
@@ -180,13 +201,39 @@ impl Nemesis {
             end();
             world.reached_again();
         });
-        let most = pick(&self.rng, &[100, 1000, 5000]);
-        self.hosts.pass(ms(self.rng.below(most))).await;
+        self.pass_a_while().await;
         if self.rng.one_in(2) {
             end();
         } else {
             self.lasting.push(end);
         }
+    }
+
+    async fn pass_a_while(&mut self) {
+        let most = pick(&self.rng, &[100, 1000, 5000]);
+        self.hosts.pass(ms(self.rng.below(most))).await;
+    }
+
+    /// Lets the rules that delay a disk last for a while. They end before the next fault, which may wait for this server.
+    async fn disk_stalls(&mut self, at: ServerNumber) {
+        self.world.cut_off();
+        self.pass_a_while().await;
+        self.host(at).node().disk_faults(DiskFaults::clear);
+        // Slow operations that have begun still take their time.
+        self.hosts.pass(ms(2000)).await;
+        self.world.reached_again();
+    }
+
+    /// Stops a core for a while. The process exits if that takes too long.
+    async fn stopped_core(&mut self, at: ServerNumber) {
+        self.world.cut_off();
+        self.hosts.all[at].may_exit_with = vec![ExitReason::Shard];
+        self.host(at).node().stop_processor(self.rng.index(self.host(at).shards));
+        self.pass_a_while().await;
+        self.host(at).node().resume();
+        self.hosts.pass(ms(20)).await;
+        self.hosts.all[at].may_exit_with.clear();
+        self.world.reached_again();
     }
 
     async fn crashes(&mut self, at: ServerNumber, power: bool, again: u32, slow: bool) {

@@ -176,7 +176,7 @@ async fn play(world: &Rc<World>, transaction_oracle: &Rc<RefCell<TransactionOrac
     world.oracle.borrow_mut().is_cluster = world.is_cluster();
     world.oracle.borrow_mut().is_replicated = world.is_replicated();
     // When a paused process goes on, one of its cores may answer before it has got the news from another.
-    let lags = |fault: Fault| fault.is_of_whole_disk() || fault == Fault::Pause;
+    let lags = |fault: Fault| fault.is_of_whole_disk() || fault.is_stall();
     let lag_in_finale = matches!(world.scenario.finale, Some(Finale::Kills | Finale::Handovers));
     if lag_in_finale || world.scenario.faults.iter().any(|(_, fault)| lags(*fault)) {
         world.oracle.borrow_mut().topics.cores_lag();

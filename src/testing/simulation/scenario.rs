@@ -43,6 +43,14 @@ pub(crate) enum Fault {
     SlowNetwork,
     /// A process stands still, and its connections stay open.
     Pause,
+    /// No write or sync of a server completes.
+    HungDisk,
+    /// Each sync of a server takes up to 2 s.
+    VerySlowDisk,
+    /// One core of a server stands still.
+    StoppedCore,
+    /// A server cannot create files, although its disk has free blocks.
+    NoInodes,
     /// The clocks of a server are faster or slower than others.
     ClockSpeed,
     /// A server comes back with an empty disk: one that only votes on the metadata, or whose records others have.
@@ -54,7 +62,13 @@ pub(crate) enum Fault {
 impl Fault {
     /// Returns true if the fault may affect all files.
     pub(crate) fn is_of_whole_disk(self) -> bool {
-        matches!(self, Self::FullDisk | Self::AlmostFullDisk | Self::FailingDisk { .. } | Self::FailingReads { .. })
+        let fails = matches!(self, Self::FailingDisk { .. } | Self::FailingReads { .. });
+        fails || matches!(self, Self::FullDisk | Self::AlmostFullDisk | Self::NoInodes)
+    }
+
+    /// Returns true if a server, or a part of it, stands still for a while.
+    pub(crate) fn is_stall(self) -> bool {
+        matches!(self, Self::Pause | Self::HungDisk | Self::VerySlowDisk | Self::StoppedCore)
     }
 }
 

@@ -18,6 +18,8 @@ use crate::controller::{ClusterImage, Command, CommandError, Outcome};
 use crate::ids::{Offset, PartitionId};
 use crate::latency::{Snapshot, Span};
 use crate::security::time_quota::TimeQuota;
+use crate::stalls::self_check::CoreSample;
+use coreline_io::Monotonic;
 use coreline_shards::{HandOff, MeshProtocol, ShardId};
 use std::sync::Arc;
 use std::time::Duration;
@@ -80,6 +82,11 @@ pub enum Request {
     Report,
     /// Whether the receiver serves clients.
     Health,
+    /// The node's regular check for stalls.
+    Check {
+        /// Until when the receiver can be sure of its leaderships; `None` before the first heartbeat.
+        lease: Option<Monotonic>,
+    },
     /// A request about partitions that the receiver owns, and the quota for its time.
     Partitions(PartitionRequest, TimeQuota),
 }
@@ -116,7 +123,13 @@ pub enum Reply {
     Health {
         /// True if writes are refused because the disk is full.
         disk_is_full: bool,
+        /// The age of the oldest unfinished write.
+        unfinished_write: Duration,
+        /// True if the sender refuses requests because other brokers may lead its partitions.
+        may_be_replaced: bool,
     },
+    /// To `Check`.
+    Checked(CoreSample),
     /// To `Partitions`.
     Partitions {
         /// The answer.

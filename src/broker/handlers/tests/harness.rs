@@ -207,6 +207,7 @@ fn context(random: &mut dyn FnMut() -> u64) -> controller::Context<'_> {
         may_serve_soon: &|_, _| false,
         salvaged_end: &|_, _| None,
         disk_of: &|_| controller::broker_sessions::DiskState::HasRoom,
+        standing_of: &|_| crate::stalls::Standing::Healthy,
     }
 }
 
@@ -355,6 +356,7 @@ impl Node {
                     current_request: CurrentRequest::default(),
                     gate: PartitionGate::default(),
                     move_lock: Semaphore::new(1),
+                    lease: crate::broker::lease::Lease::default(),
                 });
                 if (id, ctx.shard) == (1, ShardId(0)) {
                     active.shard.set(Rc::clone(&shard)).expect("once");

@@ -49,7 +49,7 @@ impl<R: Runtime> LogStore<R> {
             let spec = partition.spec.borrow().clone();
             partition.with(|log| (log.needs_sync(&spec, end), log.ends().committed.0)).unwrap_or((true, end))
         };
-        let began = self.rt.now();
+        let (began, _timed) = (self.rt.now(), self.write_times.begin(|| self.rt.now().since_start()));
         let result = self.write_out(partition, Limit::To(end), sync).await;
         let (done, partitions, bytes_written) = (self.rt.now(), 1, bytes as u64);
         let times = CommitTimes { began, done, partitions, bytes: bytes_written, ..CommitTimes::default() };

@@ -92,6 +92,8 @@ impl<R: Runtime> LogStore<R> {
             if !self.lifecycle.is_running() {
                 return;
             }
+            // Waiting for space in the journal counts, too: that is how a hung flush stalls producers.
+            let _timed = self.write_times.begin(|| self.rt.now().since_start());
             self.sync_if_due().await;
             if !self.has_work() {
                 continue;

@@ -114,7 +114,7 @@ impl Log {
     /// | any | `Alone` | what is committed here is committed |
     /// | `Alone` | `Leader` | the high watermark stays, and comes from outside from then on |
     /// | `Leader` | `Leader` | appends go on waiting: their batches keep the old epoch |
-    /// | any | `Follower` | appends that wait for other replicas are refused; their batches stay until the new leader says otherwise |
+    /// | any | `Follower` | appends that wait are refused; their batches stay until the new leader says otherwise |
     pub(in crate::broker::store) fn begin_epoch(&mut self, role: Role, now: Monotonic) -> Progress {
         let (committed, end) = (self.committed_end, self.log_end);
         if role == Role::Alone {
@@ -132,8 +132,18 @@ impl Log {
         // Coordinators that wait for these markers hear from the new leader.
         replica.synced_below = replica.synced_below.max(self.producers.end_of_markers());
         self.producers.leadership_ended();
-        self.refuse_acks_all(ErrorCode::NotLeaderOrFollower, "another broker leads the partition");
+        self.refuse_waiting("another broker leads the partition");
         Progress::default()
+    }
+
+    /// Refuses all appends that wait, because another broker leads. Their batches stay in the log. That includes appends
+    /// with `acks=1`: the new leader lacks their records, and this disk may hang.
+    pub(in crate::broker::store) fn refuse_waiting(&mut self, message: &str) {
+        let Some(replica) = &mut self.replica else { return };
+        replica.refuse(ErrorCode::NotLeaderOrFollower, message);
+        for waiter in std::mem::take(&mut self.waiters) {
+            waiter.sender.send(Err(AppendError::new(ErrorCode::NotLeaderOrFollower, message)));
+        }
     }
 
     /// Refuses the appends that wait for other replicas. Their batches stay in the log.

@@ -62,6 +62,13 @@ impl<R: Runtime> LogStore<R> {
         }
     }
 
+    /// Refuses the waiting appends of a replicated partition with `NOT_LEADER_OR_FOLLOWER`. Their batches stay in the log.
+    pub fn refuse_waiting(&self, id: PartitionId, message: &str) {
+        if let Some(partition) = self.partition(id) {
+            partition.with_unless_packed(|log| log.refuse_waiting(message));
+        }
+    }
+
     /// Changes [`PartitionSpec::all_in_sync`].
     pub fn set_all_in_sync(&self, id: PartitionId, all_in_sync: bool) {
         if let Some(partition) = self.resident(id) {

@@ -1,0 +1,101 @@
+//! The active controller demotes stalled brokers, and resigns if it is stalled itself. [`crate::stalls::verdicts`] decides.
+
+use super::Controller;
+use crate::controller::raft_node::RaftNode;
+use crate::controller::{ClusterImage, Command};
+use crate::ids::BrokerId;
+use crate::stalls::Standing;
+use crate::stalls::self_check::{LeaderCore, Report};
+use crate::stalls::verdicts::Cluster;
+use coreline_io::Runtime;
+use std::collections::BTreeSet;
+use std::rc::Rc;
+use std::time::Duration;
+
+/// The cluster as the active controller sees it.
+struct View<'a, R: Runtime> {
+    controller: &'a Controller<R>,
+    image: &'a ClusterImage,
+}
+
+impl<R: Runtime> Cluster for View<'_, R> {
+    fn peers_of(&self, node: BrokerId) -> Vec<BrokerId> {
+        // A controller without the broker role has other work, and often other hardware.
+        let mut peers: Vec<BrokerId> = if self.image.brokers.contains_key(&node) {
+            self.image.brokers.keys().copied().filter(|id| self.image.is_active(*id)).collect()
+        } else {
+            self.image.voters.values().map(|voter| voter.node).collect()
+        };
+        peers.retain(|peer| *peer != node);
+        peers
+    }
+
+    fn followers_of(&self, (leader, core): LeaderCore) -> BTreeSet<BrokerId> {
+        let (cores, mut followers) = (self.image.shards_of(leader), BTreeSet::new());
+        if cores > 0 && self.image.is_active(leader) {
+            let all = self.image.topics().flat_map(|topic| &topic.partitions);
+            let led = all.filter(|partition| partition.leader == leader && partition.core(cores) == core);
+            followers.extend(led.flat_map(|partition| partition.isr.iter()).filter(|id| **id != leader));
+        }
+        followers
+    }
+
+    fn last_heartbeat(&self, broker: BrokerId) -> Option<Duration> {
+        self.controller.sessions.borrow().last_heard(broker).filter(|_| self.image.is_active(broker))
+    }
+}
+
+impl<R: Runtime> Controller<R> {
+    /// Takes the report of a node, if this one is the active controller.
+    pub(super) fn take_report(&self, node: BrokerId, report: Report) {
+        let image = self.image();
+        let is_known = image.brokers.contains_key(&node) || image.voters.values().any(|voter| voter.node == node);
+        if !is_known || !self.replica().raft(RaftNode::may_decide) {
+            return;
+        }
+        self.begin_term();
+        let is_urgent = report.symptom.is_some() && self.standing_of(node) < Standing::Stalled;
+        self.verdicts.borrow_mut().reported(node, report, self.now());
+        if is_urgent {
+            self.judge_stalls();
+        }
+    }
+
+    /// Judges all nodes, if this one is the active controller.
+    pub(super) fn judge_stalls(&self) {
+        if !self.replica().raft(RaftNode::may_decide) {
+            return;
+        }
+        self.begin_term();
+        let new = self.verdicts.borrow_mut().judge(&View { controller: self, image: &self.image() }, self.now());
+        for (node, cause) in new {
+            tracing::warn!("demoting node {node}: {cause}");
+        }
+        if !self.verdicts.borrow().demoted().is_empty() {
+            self.demotions_due.notify_all();
+        }
+        // Every ISR change in the cluster would wait for this node.
+        if self.standing_of(self.node_id()) >= Standing::Slow {
+            self.offer_leadership();
+        }
+    }
+
+    /// Returns what this node, as the active controller, holds against another one.
+    pub(super) fn standing_of(&self, node: BrokerId) -> Standing {
+        self.verdicts.borrow().standing_of(node, self.now())
+    }
+
+    /// Commits the elections and ISR changes that follow from the verdicts, until the node stops. New topics and other
+    /// elections may give partitions to a broker while it is demoted.
+    pub(super) async fn demote_brokers(self: Rc<Self>) {
+        let mut done = None;
+        loop {
+            self.demotions_due.notified().await;
+            // The command visits all partitions, so it is repeated only if something has changed.
+            let due = Some((self.image().index, self.brokers_in_doubt(), self.verdicts.borrow().demoted().clone()));
+            if done != due && self.commands.commit(Command::DemoteBrokers, None).await.is_ok() {
+                done = due;
+            }
+        }
+    }
+}

@@ -1,0 +1,162 @@
+//! Checks this node for stalls, and reports them to the active controller. [`crate::stalls::self_check`] decides.
+//!
+//! Nothing here waits for the disk, for another core or for the metadata log: any of them may be what hangs.
+
+use super::Controller;
+use super::submit::Leader;
+use crate::broker::cores::messages::{Reply, Request};
+use crate::broker::fatal::ExitReason;
+use crate::controller::node_messages::NodeRequest;
+use crate::stalls::self_check::{CoreSample, Report, SelfCheck, Symptom};
+use crate::stalls::{THRESHOLD_KEY, Thresholds};
+use coreline_io::sync::Notify;
+use coreline_io::{Monotonic, Runtime};
+use coreline_shards::ShardId;
+use futures_util::future::{LocalBoxFuture, select};
+use futures_util::stream::{FuturesUnordered, StreamExt};
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
+use std::pin::pin;
+use std::rc::Rc;
+use std::time::Duration;
+
+/// How long the active controller may take to accept a report.
+const ACCEPTED_WITHIN: Duration = Duration::from_secs(1);
+
+/// What this node knows of its own stalls.
+#[derive(Default)]
+pub(super) struct OwnStalls {
+    /// The result of the last check.
+    pub(super) symptom: Cell<Option<Symptom>>,
+    /// When the last heartbeat was sent that the active controller has accepted.
+    pub(super) heartbeat_accepted: Cell<Option<Monotonic>>,
+    /// The newest report, until it is sent.
+    unsent: RefCell<Option<Report>>,
+    checked: Notify,
+}
+
+/// The checks that cores have not responded to yet. A core gets no further one meanwhile.
+#[derive(Default)]
+struct OpenChecks {
+    cores: BTreeSet<ShardId>,
+    responses: FuturesUnordered<LocalBoxFuture<'static, (ShardId, CoreSample)>>,
+}
+
+impl<R: Runtime> Controller<R> {
+    pub(super) fn thresholds(&self) -> Thresholds {
+        Thresholds::from_millis(self.config.integer(THRESHOLD_KEY))
+    }
+
+    /// Checks this node until it stops.
+    pub(super) async fn watch_stalls(self: Rc<Self>) {
+        let (replica, thresholds) = (Rc::clone(self.replica()), self.thresholds());
+        let (mut check, mut open) = (SelfCheck::new(thresholds), OpenChecks::default());
+        let session = Duration::from_millis(self.config.integer("broker.session.timeout.ms").unsigned_abs());
+        loop {
+            let next = self.runtime.now().plus(thresholds.check_interval());
+            // While one core is stopped, the others get no new metadata.
+            let lease = match self.own_stalls.symptom.get() {
+                Some(Symptom::StoppedCore(_)) => Some(Monotonic::default()),
+                _ => self.own_stalls.heartbeat_accepted.get().map(|sent| sent.plus(session / 2)),
+            };
+            let cores = self.sample_cores(&mut open, lease, next).await;
+            let report = check.check(replica.writer.times.sample(self.now()), &cores, self.now());
+            if let Some(core) = check.core_silent_for(thresholds.dead()) {
+                let seconds = thresholds.dead().as_secs_f64();
+                (self.fatal)(ExitReason::Shard, &format!("core {core} has not responded for {seconds} s"));
+            }
+            self.note_symptom(report.symptom);
+            // A node that is starting up relies on its own copy of the metadata being as new as that of its shards.
+            replica.publish_before_stored(check.is_waiting_for_disk() && !cores.is_empty());
+            if report != Report::default() {
+                *self.own_stalls.unsent.borrow_mut() = Some(report);
+            }
+            self.own_stalls.checked.notify_all();
+            self.judge_stalls();
+            self.runtime.sleep(next.since(self.runtime.now())).await;
+        }
+    }
+
+    /// Returns the sample of each core that responds before `until`; no core while the shards do not run.
+    async fn sample_cores(
+        &self,
+        open: &mut OpenChecks,
+        lease: Option<Monotonic>,
+        until: Monotonic,
+    ) -> Vec<Option<CoreSample>> {
+        let Some(mesh) = self.publisher.mesh() else { return Vec::new() };
+        for core in ShardId::all(mesh.count()).filter(|core| open.cores.insert(*core)) {
+            let mesh = mesh.clone();
+            open.responses.push(Box::pin(async move {
+                match mesh.probe(core, Request::Check { lease }).await {
+                    Ok(Reply::Checked(sample)) => (core, sample),
+                    Ok(other) => unreachable!("expected the sample of a core, got {other:?}"),
+                    // The node is shutting down.
+                    Err(_) => (core, CoreSample::default()),
+                }
+            }));
+        }
+        let mut samples = vec![None; mesh.count()];
+        let collect = async {
+            while let Some((core, sample)) = open.responses.next().await {
+                open.cores.remove(&core);
+                samples[usize::from(core.0)] = Some(sample);
+            }
+        };
+        select(pin!(collect), pin!(self.runtime.sleep(until.since(self.runtime.now())))).await;
+        samples
+    }
+
+    fn note_symptom(&self, symptom: Option<Symptom>) {
+        if self.own_stalls.symptom.replace(symptom) == symptom {
+            return;
+        }
+        let directory = self.config.data_dir.display();
+        match symptom {
+            Some(Symptom::SlowDisk) => tracing::warn!("writes to {directory} are slow; check the disk and its load"),
+            Some(Symptom::HungDisk) => {
+                tracing::warn!("a write to {directory} hangs; check the disk and the kernel log")
+            }
+            Some(Symptom::StoppedCore(core)) => {
+                tracing::warn!("core {core} does not respond; check what else runs on its processor");
+            }
+            None => tracing::info!("the disk and all cores respond in time again"),
+        }
+    }
+
+    /// Sends reports to the active controller until the node stops. A report is no command: it needs neither a commit nor
+    /// current metadata. One that is lost, or refused by an older version, is replaced by the next.
+    pub(super) async fn report_stalls(self: Rc<Self>) {
+        loop {
+            let Some(report) = self.own_stalls.unsent.take() else {
+                self.own_stalls.checked.notified().await;
+                continue;
+            };
+            match self.leader() {
+                Leader::Here => self.take_report(self.node_id(), report),
+                Leader::At(address) => {
+                    let request = NodeRequest::Stalls { cluster_id: self.cluster_id(), node: self.node_id(), report };
+                    drop(self.ask(&address, &request, &[], ACCEPTED_WITHIN).await);
+                }
+                Leader::Unknown => {}
+            }
+        }
+    }
+
+    /// Fetches committed metadata while the disk of this voter hangs. The leader of the quorum may have stopped sending
+    /// it, because this voter confirms nothing; the shards would never learn that other brokers lead their partitions.
+    pub(super) async fn follow_without_disk(self: Rc<Self>) {
+        let replica = Rc::clone(self.replica());
+        loop {
+            let checked = self.own_stalls.checked.notified();
+            if replica.publishes_before_stored()
+                && replica.raft(|node| node.is_voter() && node.is_led())
+                && let Leader::At(address) = self.leader()
+                && self.follow_once(&address).await
+            {
+                continue;
+            }
+            checked.await;
+        }
+    }
+}

@@ -1,0 +1,126 @@
+//! Finds followers that stall producers, long before `replica.lag.time.max.ms`. [`crate::stalls::followers`] decides.
+//!
+//! The check visits connections, not partitions, and runs only while records are being replicated.
+
+use super::Replication;
+use super::serving::Serving;
+use crate::controller::commands::IsrChange;
+use crate::ids::{BrokerId, PartitionId};
+use crate::stalls::Thresholds;
+use crate::stalls::followers::{FollowerStandings, Process};
+use coreline_io::Runtime;
+use coreline_io::sync::Notify;
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+use std::time::Duration;
+
+/// The number of checks within the stall threshold. A stall is noticed at most one check late.
+const CHECKS: u32 = 5;
+
+/// The state of the check on one shard.
+pub(super) struct FollowerWatch {
+    pub(super) standings: RefCell<FollowerStandings>,
+    /// True if a follower has been sent records, or has owed an acknowledgement, since the last check.
+    is_due: Cell<bool>,
+    became_due: Notify,
+}
+
+impl FollowerWatch {
+    pub(super) fn new(thresholds: Thresholds) -> Self {
+        let standings = RefCell::new(FollowerStandings::new(thresholds));
+        Self { standings, is_due: Cell::new(false), became_due: Notify::default() }
+    }
+
+    /// Notes that there are records for a connection of a follower.
+    pub(super) fn expect(&self, session: &Serving, now: Duration) {
+        // A follower that catches up rests between its requests.
+        if session.keeps_up {
+            session.acknowledgements.borrow_mut().owe(now);
+            if !self.is_due.replace(true) {
+                self.became_due.notify_all();
+            }
+        }
+    }
+}
+
+impl<R: Runtime> Replication<R> {
+    /// Checks the followers until the node stops.
+    pub(super) async fn watch_followers(self: Rc<Self>) {
+        let (watch, interval) = (&self.follower_watch, self.thresholds.slow() / CHECKS);
+        loop {
+            while !watch.is_due.replace(false) {
+                watch.became_due.notified().await;
+            }
+            let due = self.now() + interval;
+            self.shard.runtime.sleep(interval).await;
+            let now = self.now();
+            watch.standings.borrow_mut().leader_took(now.saturating_sub(due), now);
+            self.check_followers(now);
+        }
+    }
+
+    fn check_followers(&self, now: Duration) {
+        let (watch, sessions) = (&self.follower_watch, self.sessions.borrow());
+        let timed = |session: &Rc<Serving>| (session.follower.0, *session.acknowledgements.borrow());
+        let mut stalled: Vec<Process> = Vec::new();
+        for session in sessions.values() {
+            let Some(since) = session.acknowledgements.borrow().owed_since() else { continue };
+            watch.is_due.set(true);
+            let all = sessions.values().filter(|other| other.keeps_up).map(timed);
+            if !watch.standings.borrow().is_overdue(timed(session), all, now) {
+                continue;
+            }
+            if self.is_awaited(session, since) {
+                stalled.push(session.follower);
+            } else {
+                session.acknowledgements.borrow_mut().cancel();
+            }
+        }
+        let new = watch.standings.borrow_mut().set_stalled(&stalled, now);
+        if !new.is_empty() {
+            self.evict(&new);
+        }
+    }
+
+    /// Returns true if a partition has waited for a connection since this time. A follower also closes connections that it
+    /// no longer needs, without a last request.
+    fn is_awaited(&self, session: &Rc<Serving>, since: Duration) -> bool {
+        let led = self.led.borrow();
+        let waits = |id: &PartitionId| {
+            led.get(id).is_some_and(|led| {
+                led.sessions.iter().any(|known| Rc::ptr_eq(known, session))
+                    && led.leading.has_waited_for(session.follower.0, led.end, since)
+            })
+        };
+        let found = session.awaited_in.get().filter(waits);
+        session.awaited_in.set(found.or_else(|| self.watched.borrow().iter().copied().find(waits)));
+        session.awaited_in.get().is_some()
+    }
+
+    /// Has the ISR checked at once in the partitions that wait for these followers. Idle partitions keep them until their
+    /// next write: a brief stall must not rewrite the metadata of all partitions.
+    fn evict(&self, followers: &[BrokerId]) {
+        let (led, mut candidates) = (self.led.borrow(), self.candidates.borrow_mut());
+        let has_one = |id: &PartitionId| {
+            led.get(id).is_some_and(|led| followers.iter().any(|follower| led.leading.is_in_sync(*follower)))
+        };
+        candidates.extend(self.watched.borrow().iter().copied().filter(has_one));
+        self.has_candidates.notify_all();
+    }
+
+    /// Logs the stalled followers that these changes remove from an ISR.
+    pub(super) fn log_evictions(&self, changes: &[IsrChange]) {
+        for follower in self.follower_watch.standings.borrow().stalled() {
+            let removes = |change: &&IsrChange| {
+                self.is_in_sync(change.partition, follower) && change.isr.iter().all(|(id, _)| *id != follower)
+            };
+            let partitions = changes.iter().filter(removes).count();
+            if partitions > 0 {
+                tracing::warn!(
+                    partitions,
+                    "removing broker {follower} from the ISR: it acknowledges records much later than the other replicas"
+                );
+            }
+        }
+    }
+}

@@ -1,0 +1,74 @@
+//! What the [standing](crate::stalls::verdicts) of a broker means for its partitions. Unlike fencing, a demotion never
+//! takes a partition offline and never leaves too few replicas in sync:
+//!
+//! ```text
+//! broker 1 is   leader   ISR          leader   ISR
+//! slow          1        1 2 3   ──▶  2        1 2 3
+//! stalled       1        1 2 3   ──▶  2        2 3
+//! stalled       1        1 2     ──▶  2        1 2
+//! stalled       1        1       ──▶  1        1
+//! ```
+
+use super::Context;
+use crate::controller::broker_sessions::DiskState;
+use crate::controller::elections::{ElectionRules, ElectionSettings};
+use crate::controller::image::{ClusterImage, PartitionImage, TopicImage};
+use crate::controller::records::MetadataRecord;
+use crate::ids::{BrokerId, PartitionIndex};
+use crate::stalls::Standing;
+
+/// Returns the records that take leadership away from slow and stalled brokers, and the latter out of the ISR.
+pub(super) fn demote(image: &ClusterImage, context: &Context<'_>) -> Vec<MetadataRecord> {
+    let demoted: Vec<BrokerId> =
+        image.brokers.keys().copied().filter(|id| (context.standing_of)(*id) >= Standing::Slow).collect();
+    let of_topic = |topic: &TopicImage| {
+        let settings = context.elections.of_topic(image, topic);
+        let numbered = (0..).map(PartitionIndex).zip(&topic.partitions);
+        let affected = numbered.filter(|(_, partition)| partition.isr.iter().any(|id| demoted.contains(id)));
+        let changed =
+            affected.filter_map(|(index, before)| Some((index, demote_in(image, before, settings, context)?)));
+        let partitions: Vec<_> = changed.collect();
+        (!partitions.is_empty()).then_some(MetadataRecord::PartitionsChanged { topic: topic.id, partitions })
+    };
+    image.topics().filter_map(|topic| of_topic(topic)).collect()
+}
+
+/// Returns what becomes of one partition, or `None` if it stays as it is.
+fn demote_in(
+    image: &ClusterImage,
+    partition: &PartitionImage,
+    settings: ElectionSettings,
+    context: &Context<'_>,
+) -> Option<PartitionImage> {
+    let (leader, Context { standing_of, may_have_ended, disk_of, .. }) = (image.leader_of(partition)?, context);
+    let is_active = |id| image.is_active(id);
+    let works = |id: &BrokerId| {
+        partition.isr.contains(id) && is_active(*id) && !may_have_ended(*id) && standing_of(*id) < Standing::Slow
+    };
+    let working = || partition.replicas.iter().copied().filter(works);
+    let successor = || working().filter(|id| disk_of(*id) != DiskState::Full).min_by_key(|id| standing_of(*id));
+    let preferred = if standing_of(leader) >= Standing::Slow { successor() } else { None };
+    let may_shrink = working().count() >= partition.min_after_eviction(settings.min_in_sync);
+    let stays =
+        |id: &BrokerId| !may_shrink || standing_of(*id) < Standing::Stalled || *id == preferred.unwrap_or(leader);
+    let isr: Vec<BrokerId> = partition.isr.iter().copied().filter(stays).collect();
+    let rules = ElectionRules { image, is_active: &is_active, emptied: None, may_have_ended, settings, preferred };
+    rules.settle(partition, &isr)
+}
+
+/// Removes the brokers that are demoted or on probation from those that a leader wants to add to the ISR, unless the
+/// partition needs them. Returns true if it has removed one.
+pub(super) fn keep_out(
+    partition: &PartitionImage,
+    isr: &mut Vec<BrokerId>,
+    settings: ElectionSettings,
+    context: &Context<'_>,
+) -> bool {
+    let may_join = |id: &BrokerId| partition.isr.contains(id) || (context.standing_of)(*id) == Standing::Healthy;
+    let left = isr.iter().filter(|id| may_join(id)).count();
+    let keeps_out = left < isr.len() && left >= partition.min_after_eviction(settings.min_in_sync);
+    if keeps_out {
+        isr.retain(may_join);
+    }
+    keeps_out
+}

@@ -1,0 +1,367 @@
+//! How soon writes resume while one node is stalled but not dead, with the default timeouts. All times are virtual, so the
+//! bounds are those of the protocol and do not depend on the machine.
+
+use crate::client::Connection;
+use crate::cluster::ClusterPlan;
+use crate::groups::text;
+use crate::links::{Coordinates, find_coordinator};
+use crate::nemesis::{hang, ms};
+use crate::producer::REQUEST_TIMEOUT;
+use crate::replicas::{self, Partition};
+use crate::run::within;
+use crate::scenario::Scenario;
+use crate::small_cluster::{ALL, Cluster, TOPIC, lost, scenario, with_cluster_of};
+use crate::topics::ServerNumber;
+use crate::world::World;
+use coreline::broker::fatal::ExitReason;
+use coreline::error_code::ErrorCode;
+use coreline_io::sim::{DiskFaults, DiskOp, SimRng};
+use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
+use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
+use kafka_protocol::messages::{GroupId, OffsetCommitRequest, OffsetFetchRequest, TopicName};
+use std::cell::Cell;
+use std::rc::Rc;
+use std::time::Duration;
+
+/// The request timeout of the producer.
+const CLIENT_TIMEOUT: Duration = Duration::from_millis(1500);
+/// From this time after the start of a fault, no write may take longer than [`SETTLED_MAX`].
+const SETTLED_AFTER: Duration = Duration::from_secs(5);
+const SETTLED_MAX: Duration = Duration::from_millis(50);
+/// What the election of another active controller may add.
+const ELECTION: Duration = Duration::from_secs(2);
+/// The server that [`with_brokers`] adds to the brokers.
+const CONTROLLER: ServerNumber = 3;
+const GROUP: &str = "group";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Stall {
+    Pause,
+    HungDisk,
+    /// The disk hangs for 400 ms of each second.
+    StutteringDisk,
+    StoppedCore(usize),
+}
+
+impl Stall {
+    /// Returns the bound for the slowest write.
+    fn bound(self, leads: bool) -> Duration {
+        match self {
+            _ if !leads => ms(500),
+            Self::Pause | Self::StoppedCore(_) => ms(3500),
+            Self::HungDisk | Self::StutteringDisk => ms(2000),
+        }
+    }
+
+    /// Begins the fault. Returns the function that ends it.
+    fn begin(self, cluster: &Cluster, server: ServerNumber) -> impl FnOnce() + use<> {
+        let (machine, handle) = (cluster.machine(server).clone(), cluster.world.handle.clone());
+        let lasts = Rc::new(Cell::new(true));
+        match self {
+            Self::Pause => machine.pause(),
+            Self::HungDisk => machine.disk_faults(hang),
+            Self::StoppedCore(core) => machine.stop_processor(core),
+            Self::StutteringDisk => {
+                let (machine, lasts) = (machine.clone(), Rc::clone(&lasts));
+                drop(cluster.world.handle.spawn("stutter", async move {
+                    while lasts.get() {
+                        machine.disk_faults(hang);
+                        handle.sleep(ms(400)).await;
+                        machine.disk_faults(DiskFaults::clear);
+                        handle.sleep(ms(600)).await;
+                    }
+                }));
+            }
+        }
+        move || {
+            lasts.set(false);
+            machine.resume();
+            machine.disk_faults(DiskFaults::clear);
+        }
+    }
+}
+
+fn run(plan: fn(&SimRng) -> ClusterPlan, settings: &[(&str, &str)], test: impl AsyncFnOnce(&mut Cluster)) {
+    let cluster = Some(plan(&SimRng::new(1)).with_default_timeouts());
+    with_cluster_of(Scenario { cluster, ..scenario() }, settings, async |cluster| {
+        cluster.write(5).await;
+        test(cluster).await;
+    });
+}
+
+/// Runs a test on three brokers and a separate controller.
+fn with_brokers(test: impl AsyncFnOnce(&mut Cluster)) {
+    run(ClusterPlan::of_three_with_a_controller, &[], test);
+}
+
+fn others(server: ServerNumber) -> [ServerNumber; 2] {
+    [(server + 1) % 3, (server + 2) % 3]
+}
+
+/// Returns the partition as a server knows it.
+async fn partition_at(cluster: &mut Cluster, server: ServerNumber) -> Partition {
+    let ask = async |world: &World| {
+        let connection = Connection::open_to(world, "observer", server).await.map_err(lost)?;
+        let partitions = replicas::partitions(world, &connection).await.map_err(lost)?;
+        partitions.into_iter().find(|partition| partition.topic.0.as_str() == TOPIC).ok_or("no topic".to_owned())
+    };
+    cluster.until("ask for the partition", ask).await
+}
+
+/// Writes one record with `acks=all`, and returns how long that took. The metadata come from the server `informant`.
+async fn timed_write(cluster: &mut Cluster, informant: ServerNumber) -> Duration {
+    let (handle, begun) = (cluster.world.handle.clone(), cluster.world.handle.now());
+    loop {
+        if let Some(leader) = partition_at(cluster, informant).await.leader
+            && within(&handle, CLIENT_TIMEOUT, cluster.try_write(leader, ALL)).await == Some(true)
+        {
+            return handle.now().since(begun);
+        }
+        assert!(handle.now().since(begun) < ms(20_000), "writes do not resume");
+        cluster.hosts.pass(ms(50)).await;
+    }
+}
+
+/// Writes for 8 s while a server is stalled. Checks the latency, and that the server returns with all records.
+async fn write_through(cluster: &mut Cluster, stall: Stall, server: ServerNumber, allowance: Duration) {
+    let informant = others(server)[0];
+    let leads = partition_at(cluster, informant).await.leader == Some(server);
+    let (end, begun) = (stall.begin(cluster, server), cluster.world.handle.now());
+    while let at = cluster.world.handle.now().since(begun)
+        && at < ms(8000)
+    {
+        let took = timed_write(cluster, informant).await;
+        let bound = if at < SETTLED_AFTER { stall.bound(leads) + allowance } else { SETTLED_MAX };
+        assert!(took <= bound, "{stall:?} of server {server} (leads: {leads}): the write at {at:?} took {took:?}");
+        cluster.hosts.pass(ms(40)).await;
+    }
+    end();
+    cluster.check_all().await;
+}
+
+const STALLS: [Stall; 5] =
+    [Stall::Pause, Stall::HungDisk, Stall::StutteringDisk, Stall::StoppedCore(0), Stall::StoppedCore(1)];
+
+#[test]
+fn a_stalled_follower_delays_writes_once_by_less_than_half_a_second() {
+    for stall in STALLS {
+        with_brokers(async |cluster| {
+            let follower = others(cluster.leader().await)[0];
+            write_through(cluster, stall, follower, Duration::ZERO).await;
+        });
+    }
+}
+
+#[test]
+fn a_stalled_leader_is_replaced_within_seconds() {
+    for stall in STALLS {
+        with_brokers(async |cluster| {
+            let leader = cluster.leader().await;
+            write_through(cluster, stall, leader, Duration::ZERO).await;
+        });
+    }
+}
+
+/// One of the three servers is the active controller.
+#[test]
+fn a_stalled_active_controller_adds_only_its_election() {
+    for stall in [Stall::Pause, Stall::HungDisk, Stall::StutteringDisk] {
+        for server in 0..3 {
+            run(ClusterPlan::of_three, &[], async |cluster| write_through(cluster, stall, server, ELECTION).await);
+        }
+    }
+}
+
+#[test]
+fn a_leader_with_a_hung_disk_refuses_waiting_writes_and_names_its_successor() {
+    for plan in [ClusterPlan::of_three, ClusterPlan::of_three_with_a_controller] {
+        for acks in [1, ALL] {
+            run(plan, &[], async |cluster| {
+                let (old, begun) = (cluster.leader().await, cluster.world.handle.now());
+                let end = Stall::HungDisk.begin(cluster, old);
+                assert!(!cluster.try_write(old, acks).await);
+                let waited = cluster.world.handle.now().since(begun);
+                assert!(waited < ms(1900), "acks={acks}: only a timeout ended the request, after {waited:?}");
+                assert!(partition_at(cluster, old).await.leader.is_some_and(|leader| leader != old));
+                end();
+                cluster.write(5).await;
+                cluster.check_all().await;
+            });
+        }
+    }
+}
+
+#[test]
+fn no_replica_is_removed_when_all_disks_are_slow_alike() {
+    for plan in [ClusterPlan::of_three, ClusterPlan::of_three_with_a_controller] {
+        for sync_ms in [300, 900, 1700] {
+            run(plan, &[], async |cluster| {
+                (0..3)
+                    .for_each(|server| cluster.machine(server).disk_faults(|f| f.slow(DiskOp::Sync, "", ms(sync_ms))));
+                let until = cluster.world.handle.now().plus(ms(12_000));
+                while cluster.world.handle.now() < until {
+                    let partition = partition_at(cluster, 0).await;
+                    assert_eq!(partition.in_sync.len(), 3, "each sync takes {sync_ms} ms");
+                    cluster.try_write(partition.leader.expect("no broker is fenced"), ALL).await;
+                    cluster.hosts.pass(ms(40)).await;
+                }
+            });
+        }
+    }
+}
+
+#[test]
+fn a_stalled_follower_stays_in_sync_where_min_insync_replicas_needs_it() {
+    with_brokers(async |cluster| {
+        let leader = cluster.leader().await;
+        let [killed, hung] = others(leader);
+        cluster.kill(&[killed]);
+        cluster.write(1).await;
+        let end = Stall::HungDisk.begin(cluster, hung);
+        for _ in 0..3 {
+            assert!(!cluster.try_write(leader, ALL).await, "acknowledged by a single disk");
+            assert!(partition_at(cluster, leader).await.in_sync.contains(&hung));
+        }
+        end();
+    });
+}
+
+#[test]
+fn the_probation_grows_when_a_follower_stalls_again() {
+    with_brokers(async |cluster| {
+        let leader = cluster.leader().await;
+        for probation in [ms(5000), ms(10_000), ms(20_000)] {
+            let end = Stall::Pause.begin(cluster, others(leader)[0]);
+            timed_write(cluster, leader).await;
+            end();
+            let ended = cluster.world.handle.now();
+            while partition_at(cluster, leader).await.in_sync.len() < 3 {
+                cluster.hosts.pass(ms(200)).await;
+            }
+            let out = cluster.world.handle.now().since(ended);
+            assert!(out.abs_diff(probation) < ms(1000), "out for {out:?}, expected {probation:?}");
+        }
+    });
+}
+
+#[test]
+fn a_leader_that_its_followers_cannot_reach_is_replaced_and_evicts_neither() {
+    with_brokers(async |cluster| {
+        let old = cluster.leader().await;
+        others(old).into_iter().for_each(|follower| cluster.cut(old, follower));
+        let took = timed_write(cluster, others(old)[0]).await;
+        let in_sync = partition_at(cluster, others(old)[0]).await.in_sync;
+        assert!(took <= ms(3500) && others(old).iter().all(|other| in_sync.contains(other)), "{took:?}: {in_sync:?}");
+        others(old).into_iter().for_each(|follower| cluster.heal(old, follower));
+        cluster.check_all().await;
+    });
+}
+
+#[test]
+fn a_node_exits_when_a_core_stays_stopped() {
+    with_brokers(async |cluster| {
+        let server = cluster.leader().await;
+        let processes = |cluster: &Cluster| cluster.world.servers[server].processes.get();
+        cluster.machine(server).stop_processor(1);
+        cluster.hosts.pass(ms(9000)).await;
+        cluster.hosts.all[server].may_exit_with = vec![ExitReason::Shard];
+        cluster.hosts.pass(ms(2000)).await;
+        assert_eq!(processes(cluster), 2);
+        cluster.write(5).await;
+        cluster.check_all().await;
+    });
+}
+
+#[test]
+fn a_leader_without_inodes_is_replaced() {
+    run(ClusterPlan::of_three_with_a_controller, &[("segment.ms", "10")], async |cluster| {
+        let full = cluster.leader().await;
+        cluster.machine(full).disk_faults(DiskFaults::no_inodes);
+        // The journal takes some more records.
+        while cluster.leader().await == full {
+            cluster.write(1).await;
+        }
+        cluster.write(10).await;
+        cluster.machine(full).disk_faults(DiskFaults::clear);
+        cluster.check_all().await;
+    });
+}
+
+/// Waits until `asked` names a coordinator of the group other than `than`.
+async fn coordinator(cluster: &mut Cluster, asked: ServerNumber, than: Option<ServerNumber>) -> ServerNumber {
+    let find = async |world: &World| {
+        let connection = Connection::open_to(world, GROUP, asked).await.map_err(lost)?;
+        let found = find_coordinator(world, &connection, Coordinates::Group, GROUP).await.map_err(lost)?;
+        found.ok().filter(|found| Some(*found) != than).ok_or(format!("{found:?}"))
+    };
+    cluster.until("find the coordinator", find).await
+}
+
+async fn commit(cluster: &mut Cluster, server: ServerNumber, offset: i64) {
+    let partition = OffsetCommitRequestPartition::default().with_committed_offset(offset);
+    let topic = OffsetCommitRequestTopic::default().with_name(TopicName(text(TOPIC))).with_partitions(vec![partition]);
+    let request = OffsetCommitRequest::default().with_group_id(GroupId(text(GROUP))).with_topics(vec![topic]);
+    let attempt = async |world: &World| {
+        let connection = Connection::open_to(world, GROUP, server).await.map_err(lost)?;
+        let response = connection.call(8, &request, REQUEST_TIMEOUT).await.map_err(lost)?;
+        if response.topics[0].partitions[0].error_code == 0 { Ok(()) } else { Err(format!("{response:?}")) }
+    };
+    cluster.until("commit an offset", attempt).await;
+}
+
+async fn committed(world: &World, server: ServerNumber) -> Result<i64, Option<ErrorCode>> {
+    let topic = OffsetFetchRequestTopic::default().with_name(TopicName(text(TOPIC))).with_partition_indexes(vec![0]);
+    let request = OffsetFetchRequest::default().with_group_id(GroupId(text(GROUP))).with_topics(Some(vec![topic]));
+    let connection = Connection::open_to(world, GROUP, server).await.map_err(|_| None)?;
+    let response = connection.call(7, &request, REQUEST_TIMEOUT).await.map_err(|_| None)?;
+    match response.error_code {
+        0 => Ok(response.topics[0].partitions[0].committed_offset),
+        code => Err(ErrorCode::from_code(code)),
+    }
+}
+
+#[test]
+fn a_follower_with_a_slow_disk_does_not_stop_offset_commits() {
+    with_brokers(async |cluster| {
+        let coordinator = coordinator(cluster, 0, None).await;
+        commit(cluster, coordinator, 1).await;
+        cluster.machine(others(coordinator)[0]).disk_faults(|f| f.slow(DiskOp::Sync, "", ms(6000)));
+        let begun = cluster.world.handle.now();
+        for offset in 2..10 {
+            commit(cluster, coordinator, offset).await;
+        }
+        assert!(cluster.world.handle.now().since(begun) < ms(500));
+    });
+}
+
+#[test]
+fn a_replaced_broker_serves_no_outdated_offsets_and_acknowledges_no_writes() {
+    with_brokers(async |cluster| {
+        let old = coordinator(cluster, 0, None).await;
+        commit(cluster, old, 100).await;
+        cluster.cut(old, CONTROLLER);
+        let new = coordinator(cluster, others(old)[0], Some(old)).await;
+        commit(cluster, new, 200).await;
+        cluster.hosts.pass(ms(1500)).await;
+        assert_eq!(committed(&cluster.world, old).await, Err(Some(ErrorCode::NotCoordinator)));
+    });
+    with_brokers(async |cluster| {
+        let old = cluster.leader().await;
+        cluster.cut(old, CONTROLLER);
+        cluster.next_leader(old).await;
+        cluster.hosts.pass(ms(1500)).await;
+        assert!(!cluster.try_write(old, 1).await);
+    });
+}
+
+#[test]
+fn leaders_and_coordinators_serve_without_a_controller_while_their_followers_do() {
+    with_brokers(async |cluster| {
+        let (leader, coordinator) = (cluster.leader().await, coordinator(cluster, 0, None).await);
+        commit(cluster, coordinator, 100).await;
+        cluster.kill(&[CONTROLLER]);
+        cluster.hosts.pass(ms(12_000)).await;
+        assert!(cluster.try_write(leader, 1).await && cluster.try_write(leader, ALL).await);
+        assert_eq!(committed(&cluster.world, coordinator).await, Ok(100));
+    });
+}
