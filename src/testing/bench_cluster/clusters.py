@@ -124,7 +124,7 @@ class Cluster(ABC):
         """Starts all nodes, and returns when they know each other."""
         with INTERRUPTS.deferred():
             self._start_new()
-        eventually(f"three brokers of {self.title}", lambda: len(self._metadata().brokers) == len(NODES))
+        eventually(f"three brokers of {self.title}", lambda: self.brokers() == set(NODES))
 
     def start_node(self, node: int) -> None:
         """Starts a node that has ended."""
@@ -134,6 +134,10 @@ class Cluster(ABC):
     def end_node(self, node: int, how: signal.Signals) -> None:
         """Ends a node, and returns when its process is gone."""
         end_process(self.pid_file(node), how)
+
+    def signal_node(self, node: int, how: signal.Signals) -> None:
+        """Sends a signal that does not end the node."""
+        os.kill(self._pids()[NODES.index(node)], how)
 
     @classmethod
     def end_all(cls) -> None:
@@ -148,6 +152,10 @@ class Cluster(ABC):
             return self._admin.list_topics(topic, timeout=5)
         except KafkaException:
             return ClusterMetadata()
+
+    def brokers(self) -> set[int]:
+        """Returns the nodes that serve clients."""
+        return set(self._metadata().brokers)
 
     def in_sync(self, topic: str) -> set[int]:
         """Returns the nodes whose replicas of a topic are all in sync; none while the cluster does not answer."""

@@ -93,7 +93,8 @@ class Benchmark:
             for figure, values in PARTS[name](cluster, self._options, self._rates):
                 self.figures.append(Figure(number, system.system, figure, values))
                 self._file.write_text(json.dumps([asdict(one) for one in self.figures], indent=1) + "\n")
-            if name == "quiet" and has_many and name != parts[-1]:
+            # The data of the earlier parts would not fit on the small disk that `stalls` freezes.
+            if name != parts[-1] and (name == "quiet" and has_many or parts[parts.index(name) + 1] == "stalls"):
                 cluster = start(system)
 
 

@@ -5,6 +5,7 @@ import signal
 import time
 from collections.abc import Callable, Iterator
 
+import stalls
 from acknowledgements import History, Span, p99_ms, seconds_of, seconds_until_all_write
 from clusters import NODES, Cluster, eventually
 from loads import LARGE, LARGE_BYTES, ONE, SMALL, TWELVE, Load, Rates, at_full_speed, at_rate, prepare, probe
@@ -156,9 +157,10 @@ def _percentiles(name: str, histories: list[History], span: Span, samples: list[
     }
 
 
-# In the order in which they run: `failover` leaves a node behind that has ended.
+# In the order in which they run: `failover` and `stalls` leave a node behind that has ended.
 PARTS: dict[str, Callable[[Cluster, Options, Rates], Figures]] = {
     "quiet": quiet, "produce": produce, "latency": latency, "return": come_back, "failover": failover,
+    "stalls": lambda cluster, options, _rates: stalls.measure(cluster, options),
 }
 # Parts that need to know what each cluster can take.
 AT_A_RATE: dict[str, Load] = {"latency": SMALL, "return": LARGE}

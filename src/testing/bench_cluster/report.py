@@ -45,6 +45,17 @@ def _calm(found: Values) -> str:
     return "; ".join(f"{short(found[f'{when}_calm_p99_ms'])} ms ({short(found[f'{when}_calm_s'])} s)" for when in ("before", "meanwhile"))
 
 
+def _stall(role: str) -> Callable[[Values], str]:
+    return lambda found: f"{short(found[f'{role}_slowest_s'])} s; {short(found[f'{role}_settled_p99_ms'])} ms"
+
+
+# What stalls, and the goal for the slowest record in seconds, by the role of the node.
+STALLS = {
+    "pause": ("the process of a {role} is paused", {"follower": 0.5, "leader": 3.5}),
+    "hang": ("the disk of a {role} hangs", {"follower": 0.5, "leader": 2}),
+    "stutter": ("the disk of a {role} hangs for 400 ms of each second", {"follower": 0.5, "leader": 2}),
+}
+
 # The name of a measurement, what the table says of it, and how the table writes its values.
 ROWS: list[tuple[str, str, Callable[[Values], str]]] = [
     ("one", "produce 1 KiB records, 1 partition", _speed),
@@ -58,6 +69,7 @@ ROWS: list[tuple[str, str, Callable[[Values], str]]] = [
         lambda found: f"{short(found['before_p99_ms'])} ms; {short(found['meanwhile_p99_ms'])} ms; {short(found['seconds'])} s",
     ),
     ("return", "the same in calm seconds, in which the host of a virtual machine took at most 5 %", _calm),
+    *((name, f"{words.format(role=role)}: slowest record; p99 after 5 s", _stall(role)) for name, (words, roles) in STALLS.items() for role in roles),
 ]
 
 
@@ -73,6 +85,14 @@ class Goal:
     needs_kafka: bool = False
 
 
+def _stall_goals(name: str, role: str) -> list[Goal]:
+    words, limits = STALLS[name]
+    return [
+        Goal(f"slowest record while {words.format(role=role)}, s", limits[role], name, lambda own, _: own[f"{role}_slowest_s"]),
+        Goal("its p99 after 5 s, ms", 50, name, lambda own, _: own[f"{role}_settled_p99_ms"]),
+    ]
+
+
 GOALS = [
     Goal("CPU of producing to 1 partition, beside Kafka's", 0.33, "one", lambda own, kafka: own["cpu_s_per_gib"] / kafka["cpu_s_per_gib"], True),
     Goal("CPU of producing to 12 partitions, beside Kafka's", 0.33, "twelve", lambda own, kafka: own["cpu_s_per_gib"] / kafka["cpu_s_per_gib"], True),
@@ -81,6 +101,7 @@ GOALS = [
     Goal("time until all clients write again, s", 3, "failover", lambda own, _: max(own["seconds"])),
     Goal("p99 while a node catches up, beside that before", 2, "return", lambda own, _: own["meanwhile_p99_ms"] / own["before_p99_ms"]),
     Goal("the same in calm seconds", 2, "return", lambda own, _: own["meanwhile_calm_p99_ms"] / own["before_calm_p99_ms"]),
+    *(goal for name, (_, roles) in STALLS.items() for role in roles for goal in _stall_goals(name, role)),
 ]
 
 

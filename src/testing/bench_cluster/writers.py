@@ -4,6 +4,7 @@ from __future__ import annotations
 import random
 import threading
 import time
+from collections.abc import Mapping
 from itertools import count
 
 from confluent_kafka import KafkaError, KafkaException, Message, Producer
@@ -15,11 +16,12 @@ from clusters import PATIENCE_S, Cluster
 class Writer(threading.Thread):
     """Writes records of one size at a fixed rate, to all partitions of a topic in turn. Waits for all in-sync replicas."""
 
-    def __init__(self, cluster: Cluster, topic: str, partitions: int, rate: float, record_size: int, linger_ms: int) -> None:
+    def __init__(self, cluster: Cluster, topic: str, partitions: int, rate: float, record_size: int, linger_ms: int,
+                 settings: Mapping[str, object] | None = None) -> None:
         super().__init__(daemon=True)
         self.acknowledged: History = []
         self._topic, self._partitions, self._rate, self._value = topic, partitions, rate, bytes(record_size)
-        self._producer = Producer({"bootstrap.servers": cluster.servers, "log_level": 0, "acks": "all", "linger.ms": linger_ms})
+        self._producer = Producer({"bootstrap.servers": cluster.servers, "log_level": 0, "acks": "all", "linger.ms": linger_ms, **(settings or {})})
         self._stopped = threading.Event()
         self._problem: str | None = None
         self._receiver = threading.Thread(target=self._receive, daemon=True)

@@ -35,6 +35,14 @@ class NodeFault:
 
 
 @dataclass(frozen=True)
+class CoreFault:
+    """Stops the thread of one core of a node. A node with fewer cores counts them round."""
+
+    node: int
+    core: int
+
+
+@dataclass(frozen=True)
 class HardwareFault:
     """Each flush of a node's disk takes longer, or its clock is ahead; with a negative number, it is behind."""
 
@@ -50,7 +58,7 @@ class Fault:
     begins: float
     ends: float
     words: str
-    what: LinkFault | NodeFault | HardwareFault
+    what: LinkFault | NodeFault | CoreFault | HardwareFault
 
 
 @dataclass(frozen=True)
@@ -63,8 +71,11 @@ class Pace:
 
 CUTS = Pace((1, 4), {"cut": 16, "one way": 16, "alone": 16})
 LINKS = Pace((1, 4), {**CUTS.longest, "delay": 16, "loss": 16, "rate": 16})
-PROCESSES = Pace((3, 8), {"kill": 8, "pause": 30, "restart": 3, "kill all": 5, "restart all": 3})
-HARDWARE = Pace((3, 12), {"disk": 20, "clock": 20})
+# A node exits when a core has been stopped for 10 s.
+PROCESSES = Pace((3, 8), {"kill": 8, "pause": 30, "restart": 3, "kill all": 5, "restart all": 3, "core": 7})
+HARDWARE = Pace((3, 12), {"disk": 20, "hung disk": 20, "clock": 20})
+# Longer than any fault.
+HUNG_MS = 3_600_000
 
 SIGNALS = {"kill": SIGKILL, "pause": SIGSTOP, "restart": SIGTERM}
 
@@ -77,7 +88,7 @@ def plan(seed: str, seconds: float, netem: bool = True) -> list[Fault]:
     return sorted([*links, *processes, *hardware], key=lambda fault: fault.begins)
 
 
-What = TypeVar("What", LinkFault, NodeFault, HardwareFault)
+What = TypeVar("What", bound="LinkFault | NodeFault | CoreFault | HardwareFault")
 
 
 def _one_after_the_other(
@@ -120,7 +131,10 @@ def _link_fault(chance: Random, kind: str) -> tuple[str, LinkFault]:
     return f"the links of {_name(node)} have {how}", LinkFault(around, how)
 
 
-def _node_fault(chance: Random, kind: str) -> tuple[str, NodeFault]:
+def _node_fault(chance: Random, kind: str) -> tuple[str, NodeFault | CoreFault]:
+    if kind == "core":
+        node, core = chance.choice(NODES), chance.randrange(2)
+        return f"core {core} of {_name(node)} is stopped", CoreFault(node, core)
     nodes: Sequence[int] = NODES if kind.endswith(" all") else [chance.choice(NODES)]
     how = SIGNALS[kind.split()[0]]
     return f"{how.name} for {' and '.join(map(_name, nodes))}", NodeFault(tuple(nodes), how)
@@ -128,8 +142,10 @@ def _node_fault(chance: Random, kind: str) -> tuple[str, NodeFault]:
 
 def _hardware_fault(chance: Random, kind: str) -> tuple[str, HardwareFault]:
     node = chance.choice(NODES)
+    if kind == "hung disk":
+        return f"the disk of {_name(node)} hangs", HardwareFault(node, slow_ms=HUNG_MS)
     if kind == "disk":
-        slow_ms = chance.choice([20, 100, 500])
+        slow_ms = chance.choice([20, 100, 500, 6000])
         return f"each flush of {_name(node)} takes {slow_ms} ms longer", HardwareFault(node, slow_ms=slow_ms)
     # By default, a node refuses records that are an hour ahead of its clock.
     ahead_s = chance.choice([-1, 1]) * chance.randint(2, 1800)

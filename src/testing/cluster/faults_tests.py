@@ -4,7 +4,7 @@ from __future__ import annotations
 import unittest
 from signal import SIGSTOP
 
-from faults import CUT, LINKS, PROCESSES, Fault, HardwareFault, LinkFault, NodeFault, plan
+from faults import CUT, HUNG_MS, LINKS, PROCESSES, CoreFault, Fault, HardwareFault, LinkFault, NodeFault, plan
 
 SEEDS = [str(seed) for seed in range(200)]
 TWO_MINUTES = 120
@@ -13,7 +13,7 @@ TWO_MINUTES = 120
 def split(faults: list[Fault]) -> tuple[list[Fault], list[Fault], list[Fault]]:
     """Returns the faults of links, of processes and of hardware."""
     of = lambda kind: [fault for fault in faults if isinstance(fault.what, kind)]
-    return of(LinkFault), of(NodeFault), of(HardwareFault)
+    return of(LinkFault), of((NodeFault, CoreFault)), of(HardwareFault)
 
 
 class PlanTests(unittest.TestCase):
@@ -39,11 +39,12 @@ class PlanTests(unittest.TestCase):
     def test_two_minutes_have_every_kind_of_fault(self) -> None:
         for seed in SEEDS:
             links, processes, hardware = split(plan(seed, TWO_MINUTES))
-            found = {(fault.what.how, len(fault.what.nodes)) for fault in processes if isinstance(fault.what, NodeFault)}
+            found = {(fault.what.how, len(fault.what.nodes)) if isinstance(fault.what, NodeFault) else "core" for fault in processes}
             self.assertEqual(len(found), len(PROCESSES.longest), seed)
             kinds = {_kind(fault.what) for fault in links if isinstance(fault.what, LinkFault)}
             self.assertEqual(len(kinds), len(LINKS.longest), seed)
-            self.assertEqual({fault.what.slow_ms == 0 for fault in hardware if isinstance(fault.what, HardwareFault)}, {True, False}, seed)
+            disks = {(fault.what.slow_ms > 0, fault.what.slow_ms == HUNG_MS) for fault in hardware}
+            self.assertEqual(disks, {(False, False), (True, False), (True, True)}, seed)
 
     def test_without_netem_links_are_only_cut(self) -> None:
         for seed in SEEDS:

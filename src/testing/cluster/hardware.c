@@ -32,12 +32,17 @@ int clock_gettime(clockid_t clock, struct timespec *time) {
   return result;
 }
 
-#define SLOW(flush)                                   \
-  int flush(int file) {                               \
-    static int (*real)(int);                          \
-    if (!real) real = dlsym(RTLD_NEXT, #flush);       \
-    if (faults) usleep((useconds_t)faults[0] * 1000); \
-    return real(file);                                \
+// In steps, so that a flush that hangs returns when the fault is over.
+static void stall(void) {
+  for (int64_t waited_ms = 0; faults && waited_ms < faults[0]; waited_ms += 10) usleep(10000);
+}
+
+#define SLOW(flush)                             \
+  int flush(int file) {                         \
+    static int (*real)(int);                    \
+    if (!real) real = dlsym(RTLD_NEXT, #flush); \
+    stall();                                    \
+    return real(file);                          \
   }
 
 SLOW(fsync)

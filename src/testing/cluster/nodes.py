@@ -4,11 +4,13 @@ from __future__ import annotations
 import os
 import struct
 import subprocess
+import sys
 from collections.abc import Iterable
+from contextlib import suppress
 from pathlib import Path
 from signal import SIGCONT, SIGKILL, SIGSTOP, SIGTERM, Signals
 
-from faults import NODES, HardwareFault, NodeFault
+from faults import NODES, CoreFault, HardwareFault, NodeFault
 from network import Network, address, host, run
 
 CONTROLLER_PORT = 9093
@@ -26,6 +28,7 @@ class Nodes:
         self.problems: list[str] = []
         self._home, self._binary, self._network = home, binary, network
         self._processes: dict[int, subprocess.Popen[bytes]] = {}
+        self._tracer: subprocess.Popen[bytes] | None = None
         cluster_id = run(binary, "storage", "random-uuid").strip()
         voters = ",".join(f"{node}@{host(node)}:{CONTROLLER_PORT}" for node in NODES)
         for node in NODES:
@@ -98,6 +101,7 @@ class Nodes:
                 self.problems.append(f"node {node} stopped with exit code {code}: see {self.log(node)}")
 
     def kill(self) -> None:
+        self._resume_core()
         self.stop(NODES, SIGKILL)
 
     def transactions(self, topic: str) -> str:
@@ -123,17 +127,41 @@ class Nodes:
             if node in self._processes:
                 self._processes[node].send_signal(what)
 
-    def begin(self, fault: NodeFault | HardwareFault) -> None:
+    def _stop_core(self, fault: CoreFault) -> None:
+        """Does nothing if the node has no shards yet."""
+        process = self._processes.get(fault.node)
+        shards: dict[frozenset[int], int] = {}
+        for thread in sorted(map(int, os.listdir(f"/proc/{process.pid}/task"))) if process else ():
+            # The helper threads of a shard may have its name and its core, but start later.
+            with suppress(FileNotFoundError, ProcessLookupError):
+                if Path(f"/proc/{thread}/comm").read_text().startswith("coreline-shard"):
+                    shards.setdefault(frozenset(os.sched_getaffinity(thread)), thread)
+        if shards:
+            thread = list(shards.values())[fault.core % len(shards)]
+            self._tracer = subprocess.Popen([sys.executable, Path(__file__).with_name("stop_thread.py"), str(thread)], stdin=subprocess.PIPE)
+
+    def _resume_core(self) -> None:
+        tracer, self._tracer = self._tracer, None
+        if tracer is not None:
+            tracer.communicate(timeout=END_S)
+            if tracer.returncode != 0:
+                self.problems.append(f"a core could not be stopped: ptrace failed with {os.strerror(tracer.returncode)}")
+
+    def begin(self, fault: NodeFault | CoreFault | HardwareFault) -> None:
         if isinstance(fault, HardwareFault):
             self._set_hardware(fault)
+        elif isinstance(fault, CoreFault):
+            self._stop_core(fault)
         elif fault.how == SIGSTOP:
             self._signal(fault.nodes, fault.how)
         else:
             self.stop(fault.nodes, fault.how)
 
-    def end(self, fault: NodeFault | HardwareFault) -> None:
+    def end(self, fault: NodeFault | CoreFault | HardwareFault) -> None:
         if isinstance(fault, HardwareFault):
             self._set_hardware(HardwareFault(fault.node))
+        elif isinstance(fault, CoreFault):
+            self._resume_core()
         elif fault.how == SIGSTOP:
             self._signal(fault.nodes, SIGCONT)
         else:
