@@ -1,64 +1,44 @@
 //! The pages of `src/docs`, as documentation of the crate: rustdoc fails on a link to a missing page or item.
 //!
-//! A page links to another by reference, `[durability][durability.md]`, and defines the reference at its own end,
-//! `[durability.md]: durability.md`, so the link works wherever the file is read. Here the same reference means the
-//! module, because the definitions below come first. `src/testing/tidy/links.rs` checks the links of the files themselves.
+//! A page links to another page, or to one of its sections, by reference: `[steering][cores.md#connection-steering]`. It
+//! defines the reference at its end, `[cores.md#connection-steering]: cores.md#connection-steering`, so the link works
+//! wherever the file is read. In rustdoc the same reference leads to the page's module, because the definitions in
+//! `rustdoc_links.txt` come first. `src/testing/tidy/links.rs` generates that file, and checks files and headings.
 
-/// Declares one module for each page. `$links` are the definitions that precede the text of every page.
+/// Declares one module for each page.
 macro_rules! pages {
-    ($links:literal $($page:ident)*) => {
+    ($($module:ident: $file:literal,)*) => {
         $(
-            #[doc = $links]
-            #[doc = include_str!(concat!(stringify!($page), ".md"))]
-            pub mod $page {}
+            #[doc = include_str!("rustdoc_links.txt")]
+            #[doc = ""]
+            #[doc = include_str!($file)]
+            pub mod $module {}
         )*
     };
 }
 
 pages! {
-    "[architecture.md]: crate::docs::architecture
-[cluster.md]: crate::docs::cluster
-[commands.md]: crate::docs::commands
-[compaction.md]: crate::docs::compaction
-[configuration.md]: crate::docs::configuration
-[console.md]: crate::docs::console
-[contributing.md]: crate::docs::contributing
-[coordinators.md]: crate::docs::coordinators
-[cores.md]: crate::docs::cores
-[differences.md]: crate::docs::differences
-[durability.md]: crate::docs::durability
-[log.md]: crate::docs::log
-[metadata.md]: crate::docs::metadata
-[metrics.md]: crate::docs::metrics
-[operations.md]: crate::docs::operations
-[performance.md]: crate::docs::performance
-[platforms.md]: crate::docs::platforms
-[replication.md]: crate::docs::replication
-[schemas.md]: crate::docs::schemas
-[security.md]: crate::docs::security
-[testing.md]: crate::docs::testing
-[tuning.md]: crate::docs::tuning
-"
-    architecture
-    cluster
-    commands
-    compaction
-    configuration
-    console
-    contributing
-    coordinators
-    cores
-    differences
-    durability
-    log
-    metadata
-    metrics
-    operations
-    performance
-    platforms
-    replication
-    schemas
-    security
-    testing
-    tuning
+    architecture: "architecture.md",
+    cluster: "cluster.md",
+    commands: "commands.md",
+    compaction: "compaction.md",
+    configuration: "configuration.md",
+    console: "console.md",
+    contributing: "contributing.md",
+    coordinators: "coordinators.md",
+    cores: "cores.md",
+    differences: "differences.md",
+    durability: "durability.md",
+    getting_started: "getting-started.md",
+    log: "log.md",
+    metadata: "metadata.md",
+    metrics: "metrics.md",
+    operations: "operations.md",
+    performance: "performance.md",
+    platforms: "platforms.md",
+    replication: "replication.md",
+    schemas: "schemas.md",
+    security: "security.md",
+    testing: "testing.md",
+    tuning: "tuning.md",
 }
