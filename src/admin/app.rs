@@ -11,7 +11,6 @@ use crate::broker::net::on_behalf::Asker;
 use crate::client::ClusterAccess;
 use crate::config::BrokerConfig;
 use crate::controller::ClusterImage;
-use crate::metrics::http::Resource;
 use hyper::StatusCode;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
@@ -20,7 +19,7 @@ use tokio::time::timeout;
 
 /// Pages and requests that wait for brokers at a time. Each has a thread meanwhile.
 pub(super) const WORK_MAX: usize = 16;
-/// How long others wait for a thread.
+/// How long others wait for a thread, and how long a request waits for the metadata.
 const WAIT_MAX: Duration = Duration::from_secs(10);
 /// How long work may go on that looks for more and more.
 const SEARCH_MAX: Duration = Duration::from_secs(30);
@@ -97,9 +96,14 @@ impl App {
     /// Returns the newest metadata of the cluster. They hold everything: a page shows what its user may see.
     ///
     /// # Errors
-    /// The node is starting or stopping.
+    /// The node is starting or stopping, or core 0 does not respond.
     pub async fn metadata(&self) -> Result<Arc<ClusterImage>, Refusal> {
-        Ok(self.link.metadata().await?)
+        // Without a limit, requests would take all connections while core 0 is stopped, and keep out health checks.
+        let stopped = |_| {
+            let why = format!("core 0 has not responded for {} s; see GET /health/live", WAIT_MAX.as_secs());
+            Refusal::new(StatusCode::SERVICE_UNAVAILABLE, why)
+        };
+        Ok(timeout(WAIT_MAX, self.link.metadata()).await.map_err(stopped)??)
     }
 
     /// Returns what was measured in the last hour. Do not hold it while you wait for something.
@@ -147,10 +151,8 @@ impl App {
         place.map_err(|_| Refusal::new(StatusCode::SERVICE_UNAVAILABLE, why))
     }
 
-    /// Returns a page of the endpoint for metrics and health checks: the code of its status, its type and the body.
-    pub(super) async fn endpoint(&self, resource: Resource) -> Result<(StatusCode, &'static str, Vec<u8>), Refusal> {
-        let page = self.link.page(resource).await?;
-        let code = page.status.split(' ').next().and_then(|code| code.parse().ok());
-        Ok((code.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR), page.content_type, page.body.concat()))
+    /// Returns the queues to the cores.
+    pub(super) fn link(&self) -> &HttpLink {
+        &self.link
     }
 }

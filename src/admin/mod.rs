@@ -1,6 +1,6 @@
-//! The HTTP side of a node: the console, the schema registry, metrics and health checks. It has a thread of its own, with
-//! the libraries that everybody uses, and never runs on a core's thread: what it needs of the cores, it asks for by the
-//! queues of [`crate::broker::http_link`].
+//! The HTTP side of a node: the console, the schema registry, metrics and health checks. Each listener has a thread of its
+//! own, so the console never delays a probe of the metrics listener. Nothing here runs on a core's thread: it reaches the
+//! cores through the queues of [`crate::broker::http_link`].
 //!
 //! ```text
 //! connection ─▶ server: TLS, limits ─▶ request ─▶ site: who is it? ─▶ console, registry or metrics ─▶ answer
@@ -13,6 +13,7 @@
 //! | `request`, `answer` | what came, and what goes back |
 //! | `login` | who sends a request |
 //! | `site` | what a node serves, by path |
+//! | `endpoint` | metrics and health checks; the site of the metrics listener |
 //! | `app` | what all pages of a node share |
 //! | `cluster_status` | whether the cluster works, asked once for all pages |
 //! | `to_cores` | the client of `src/client` on the queues to the cores |
@@ -24,6 +25,7 @@ pub mod answer;
 pub mod app;
 mod cluster_status;
 pub mod console;
+mod endpoint;
 pub mod history;
 mod login;
 pub mod registry;
@@ -37,15 +39,17 @@ use crate::broker::fatal::ExitReason;
 use crate::broker::http_link::HttpLink;
 use crate::broker::open_http_listener;
 use crate::broker::security::tls::HttpCertificate;
-use crate::config::{BrokerConfig, HttpListener};
+use crate::broker::server::open_metrics_listener;
+use crate::config::BrokerConfig;
 use app::App;
 use coreline_io::blocking::with_thread_advice;
 use coreline_io::{Blocking, Monotonic, give_way};
+use endpoint::MetricsSite;
 use server::{Server, Tls};
 use site::NodeSite;
 use std::net::{SocketAddr, TcpListener};
 use std::rc::Rc;
-use std::sync::mpsc::{Sender, channel};
+use std::sync::mpsc::channel;
 use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 use tokio::runtime::{Builder, Runtime};
@@ -60,6 +64,12 @@ const THREADS_MAX: usize = app::WORK_MAX + registry::DECISIONS_MAX + login::CHEC
 const IDLE_MAX: Duration = Duration::from_secs(u32::MAX as u64);
 /// Parsers of schemas recurse.
 const STACK_BYTES: usize = 8 << 20;
+
+/// The limit on open connections of the metrics listener.
+pub(crate) const METRICS_CONNECTIONS_MAX: usize = 64;
+
+/// The exit code of the process, and what is wrong.
+type StartError = (ExitReason, String);
 
 /// Returns the time on the clock of the HTTP side.
 fn now() -> Monotonic {
@@ -89,51 +99,55 @@ pub(crate) fn runtime() -> std::io::Result<Runtime> {
 /// The exit code of the process, and what is wrong.
 pub fn start(config: &Arc<BrokerConfig>, link: HttpLink) -> Result<Option<SocketAddr>, (ExitReason, String)> {
     let app = App::new(Arc::clone(config), link);
-    let Some(http) = &config.http_listener else { return Ok(None) };
+    let Some(http) = config.http_listener.clone() else { return Ok(None) };
     let listener = open_http_listener(&http.address)?;
-    let no_address = |cause| (ExitReason::Listen, format!("coreline.http.listener: it has no address: {cause}"));
-    let address = listener.local_addr().map_err(no_address)?;
-    let (http, (started, when_started)) = (http.clone(), channel());
-    let thread = std::thread::Builder::new().name("coreline-http".to_owned());
-    let no_thread =
-        |cause| (ExitReason::Host, format!("cannot start the thread of the HTTP side: {}", with_thread_advice(cause)));
-    thread.spawn(move || serve(&http, listener, app, &started)).map_err(no_thread)?;
-    // The thread tells whether it has started, and only then begins to serve.
-    when_started.recv().unwrap_or_else(|_| Err((ExitReason::Host, "the HTTP side has not started".to_owned())))?;
-    Ok(Some(address))
+    let prepare = async move || {
+        let tls = match &http.tls {
+            None => None,
+            Some(settings) => Some(Tls(HttpCertificate::load(settings, &Blocking::inline()).await?)),
+        };
+        app.begin();
+        Ok(Server::new(Rc::new(NodeSite(app)), tls, http.is_loopback() && !http.needs_login))
+    };
+    serve_on_thread("coreline-http", listener, prepare).map(Some)
 }
 
-/// Serves until the process ends.
-fn serve(
-    http: &HttpListener,
-    listener: TcpListener,
-    app: Arc<App>,
-    started: &Sender<Result<(), (ExitReason, String)>>,
-) {
-    let runtime = match runtime() {
-        Ok(runtime) => runtime,
-        Err(cause) => {
-            let why = format!("cannot start the HTTP side: {cause}");
-            return drop(started.send(Err((ExitReason::Host, why))));
-        }
+/// Starts serving `coreline.metrics.listener`, on a thread that ends with the process. Returns its address, if it is set.
+///
+/// # Errors
+/// The exit code of the process, and what is wrong.
+pub fn start_metrics(config: &BrokerConfig, link: HttpLink) -> Result<Option<SocketAddr>, (ExitReason, String)> {
+    let Some(address) = &config.metrics_listener else { return Ok(None) };
+    let prepare = async move || {
+        Ok(Server::new(Rc::new(MetricsSite(link)), None, false).with_connections_max(METRICS_CONNECTIONS_MAX))
     };
-    LocalSet::new().block_on(&runtime, async {
-        let opened = async {
-            let listener = tokio::net::TcpListener::from_std(listener).map_err(|cause| cause.to_string())?;
-            let tls = match &http.tls {
-                None => None,
-                Some(settings) => Some(Tls(HttpCertificate::load(settings, &Blocking::inline()).await?)),
-            };
-            Ok::<_, String>((listener, tls))
-        };
-        match opened.await {
-            Ok((listener, tls)) => {
+    serve_on_thread("coreline-probes", open_metrics_listener(address)?, prepare).map(Some)
+}
+
+/// Starts a thread that calls `prepare`, and runs its server until the process ends. Returns the address once it serves.
+fn serve_on_thread(
+    name: &str,
+    listener: TcpListener,
+    prepare: impl AsyncFnOnce() -> Result<Server, String> + Send + 'static,
+) -> Result<SocketAddr, StartError> {
+    let failed = |cause: String| (ExitReason::Host, format!("failed to start the HTTP server: {cause}"));
+    let address = listener.local_addr().map_err(|cause| failed(cause.to_string()))?;
+    let (started, when_started) = channel();
+    let serve = move || {
+        let served = runtime().map_err(|cause| failed(cause.to_string())).and_then(|runtime| {
+            LocalSet::new().block_on(&runtime, async {
+                let listener =
+                    tokio::net::TcpListener::from_std(listener).map_err(|cause| failed(cause.to_string()))?;
+                let server = prepare().await.map_err(|why| (ExitReason::Configuration, why))?;
                 let _ = started.send(Ok(()));
-                app.begin();
-                let only_local_names = http.is_loopback() && !http.needs_login;
-                Server::new(Rc::new(NodeSite(app)), tls, only_local_names).serve(listener).await;
-            }
-            Err(why) => drop(started.send(Err((ExitReason::Configuration, why)))),
-        }
-    });
+                server.serve(listener).await;
+                Ok(())
+            })
+        });
+        let _ = started.send(served);
+    };
+    let thread = std::thread::Builder::new().name(name.to_owned());
+    thread.spawn(serve).map_err(|cause| failed(with_thread_advice(cause).to_string()))?;
+    when_started.recv().unwrap_or_else(|_| Err(failed("its thread has ended".to_owned())))?;
+    Ok(address)
 }

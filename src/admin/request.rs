@@ -191,15 +191,29 @@ impl Head {
     /// # Errors
     /// A browser uses another name.
     pub fn check_own_name(&self, is_own: impl Fn(&str) -> bool) -> Result<(), Refusal> {
-        // Whatever a page changes has an origin.
-        let is_of_browser = self.parts().first() == Some(&"console") || self.header("origin").is_some();
-        let foreign = self.called_name().filter(|name| is_of_browser && name.contains('.') && !is_own(name));
-        let Some(name) = foreign else { return Ok(()) };
+        let Some(name) = self.foreign_name(is_own) else { return Ok(()) };
         let why = format!(
             "{name} is not known as a name of this node: use its address, or add the name to advertised.listeners. Where users \
              log in, or with https, any name will do"
         );
         Err(Refusal::new(StatusCode::MISDIRECTED_REQUEST, why))
+    }
+
+    /// Returns the name by which a browser calls this machine, if another site may control that name (DNS rebinding).
+    pub(super) fn foreign_name(&self, is_own: impl Fn(&str) -> bool) -> Option<&str> {
+        self.called_name().filter(|name| name.contains('.') && !is_own(name) && self.may_be_of_foreign_page())
+    }
+
+    fn may_be_of_foreign_page(&self) -> bool {
+        // Every request by which a page changes something has an origin.
+        if self.parts().first() == Some(&"console") || self.header("origin").is_some() {
+            return true;
+        }
+        // A GET to the page's own origin has none. PowerShell also calls itself Mozilla.
+        let is_browser = |agent: &str| agent.starts_with("Mozilla/") && !agent.contains("PowerShell");
+        let is_of_browser = self.header("referer").is_some() || self.header("user-agent").is_some_and(is_browser);
+        // Browsers send this header only with HTTPS, and scripts cannot set it: a proxy has a certificate for the name.
+        is_of_browser && self.header("sec-fetch-site").is_none()
     }
 }
 
@@ -300,6 +314,13 @@ pub(super) mod tests {
         let (foreign, page) = (("host", "example.com:8081"), ("origin", "http://example.com:8081"));
         assert!(!is_served("/console/", &[foreign]) && !is_served("/subjects", &[foreign, page]));
         assert!(is_served("/subjects", &[foreign]), "a program");
+        let browser = ("user-agent", "Mozilla/5.0 (X11; Linux x86_64; rv:128.0) Gecko/20100101 Firefox/128.0");
+        assert!(!is_served("/subjects", &[foreign, browser]), "a GET has no origin");
+        assert!(!is_served("/metrics", &[foreign, ("referer", "http://example.com:8081/")]));
+        assert!(is_served("/subjects", &[foreign, browser, ("sec-fetch-site", "none")]), "through a proxy with TLS");
+        for program in ["Prometheus/2.42.0", "Java/21", "Mozilla/5.0 (Windows NT 10.0) WindowsPowerShell/5.1"] {
+            assert!(is_served("/subjects", &[foreign, ("user-agent", program)]), "{program}");
+        }
     }
 
     proptest! {

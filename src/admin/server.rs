@@ -1,6 +1,8 @@
 //! Accepts connections, reads requests and writes answers, for whatever is served. Everything is bounded: connections,
 //! their time, headers and bodies.
 
+mod slots;
+
 use super::answer::{Answer, AnswerBody, Refusal};
 use super::request::{Asked, Head, Params, parts_of};
 use super::{User, now};
@@ -11,15 +13,16 @@ use futures_util::future::{Either, LocalBoxFuture, select};
 use http_body_util::{BodyExt, Limited};
 use hyper::body::{Body as _, Incoming, SizeHint};
 use hyper::header::{CONNECTION, HeaderValue};
+use hyper::http::request::Parts;
 use hyper::server::conn::http1::Builder;
 use hyper::service::service_fn;
 use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
+use slots::{Slot, Slots};
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::rc::Rc;
-use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
@@ -27,11 +30,15 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 
-/// More connections wait in the kernel's backlog.
+/// The default limit on open connections. At the limit, idle connections are closed for new ones: see [`slots`].
 const CONNECTIONS_MAX: usize = 256;
-/// Once fewer places are free, each connection ends after an answer. Clients that keep theirs, in case they need it again, would
-/// otherwise keep out all others, and health checks with them.
+/// Once fewer slots are free, each connection ends after its response. The client then knows, whereas an eviction may cross
+/// its next request.
 const FREE_MIN: usize = 64;
+/// How long a connection without a request is safe from eviction. New clients wait that long at most for idle ones.
+const IDLE_GRACE: Duration = Duration::from_millis(100);
+/// The same for a connection in the middle of a TLS handshake, a request body or a large response.
+const TRANSFER_GRACE: Duration = Duration::from_secs(2);
 /// How long a connection may last. Browsers open another one when they need it.
 const CONNECTION_MAX: Duration = Duration::from_secs(3600);
 /// How long the last answer may take then.
@@ -55,6 +62,14 @@ const ACCEPT_AGAIN: Duration = Duration::from_millis(500);
 
 /// What a server serves.
 pub trait Site {
+    /// Changes the HTTP options of a new connection.
+    fn configure(&self, _http: &mut Builder) {}
+
+    /// Returns the response to a request that the site rejects by its method or path alone, before any other check.
+    fn screen(&self, _request: &Parts) -> Option<Answer> {
+        None
+    }
+
     /// Finds out who sends a request, before its body is read.
     ///
     /// # Errors
@@ -88,8 +103,7 @@ pub struct Server {
     tls: Option<Tls>,
     /// Refuses clients that call this machine by another name than `localhost` or its address.
     only_local_names: bool,
-    /// A place for each connection.
-    places: Arc<Semaphore>,
+    slots: Rc<Slots>,
     /// The bytes that large bodies may still take.
     room: Semaphore,
 }
@@ -105,24 +119,29 @@ impl Server {
     /// [`Head::check_local_name`].
     #[must_use]
     pub fn new(site: Rc<dyn Site>, tls: Option<Tls>, only_local_names: bool) -> Self {
-        let (places, room) = (Arc::new(Semaphore::new(CONNECTIONS_MAX)), Semaphore::new(BODIES_BYTES_MAX));
-        Self { site, tls, only_local_names, places, room }
+        Self { site, tls, only_local_names, slots: Slots::new(CONNECTIONS_MAX), room: Semaphore::new(BODIES_BYTES_MAX) }
+    }
+
+    /// Sets the limit on open connections.
+    #[must_use]
+    pub fn with_connections_max(self, connections_max: usize) -> Self {
+        Self { slots: Slots::new(connections_max), ..self }
     }
 
     /// Accepts connections until the future is dropped.
     pub async fn serve(self, listener: TcpListener) {
         let server = Rc::new(self);
-        while let Ok(place) = Arc::clone(&server.places).acquire_owned().await {
+        loop {
             match listener.accept().await {
                 Ok((stream, peer)) => {
-                    let server = Rc::clone(&server);
+                    let (slot, server) = (server.slots.acquire().await, Rc::clone(&server));
                     tokio::task::spawn_local(async move {
-                        server.serve_connection(stream, peer, sleep(CONNECTION_MAX)).await;
-                        drop(place);
+                        let served = server.serve_connection(stream, (peer, &slot), sleep(CONNECTION_MAX));
+                        select(pin!(slot.evicted()), pin!(served)).await;
                     });
                 }
                 Err(error) => {
-                    tracing::warn!("a connection to the HTTP side could not be accepted: {error}");
+                    tracing::warn!("failed to accept an HTTP connection: {error}");
                     sleep(ACCEPT_AGAIN).await;
                 }
             }
@@ -130,12 +149,26 @@ impl Server {
     }
 
     /// Serves a connection until the client ends it, or `end` is there.
-    async fn serve_connection(&self, stream: TcpStream, peer: SocketAddr, end: impl Future<Output = ()>) {
+    async fn serve_connection(
+        &self,
+        stream: TcpStream,
+        (peer, slot): (SocketAddr, &Slot),
+        end: impl Future<Output = ()>,
+    ) {
         // Without this, answers are only slower.
         let _ = stream.set_nodelay(true);
-        let Some(tls) = &self.tls else { return self.serve_stream(stream, peer, end).await };
-        match timeout(HANDSHAKE_MAX, tls.acceptor().await.accept(stream)).await {
-            Ok(Ok(stream)) => self.serve_stream(stream, peer, end).await,
+        slot.wait_for_client(IDLE_GRACE);
+        let Some(tls) = &self.tls else { return self.serve_stream(stream, (peer, slot), end).await };
+        let handshake = async {
+            stream.peek(&mut [0]).await?;
+            slot.wait_for_client(TRANSFER_GRACE);
+            tls.acceptor().await.accept(stream).await
+        };
+        match timeout(HANDSHAKE_MAX, handshake).await {
+            Ok(Ok(stream)) => {
+                slot.wait_for_client(IDLE_GRACE);
+                self.serve_stream(stream, (peer, slot), end).await;
+            }
             Ok(Err(error)) => tracing::debug!(%peer, "the TLS handshake of a browser has failed: {error}"),
             Err(_) => tracing::debug!(%peer, "the TLS handshake of a browser takes too long"),
         }
@@ -144,14 +177,16 @@ impl Server {
     async fn serve_stream(
         &self,
         stream: impl AsyncRead + AsyncWrite + Unpin,
-        peer: SocketAddr,
+        (peer, slot): (SocketAddr, &Slot),
         end: impl Future<Output = ()>,
     ) {
-        let answer =
-            move |request: Request<Incoming>| async move { Ok::<_, Infallible>(self.respond(request, peer).await) };
+        let answer = move |request: Request<Incoming>| async move {
+            Ok::<_, Infallible>(self.respond(request, peer, slot).await)
+        };
         let mut http = Builder::new();
         http.timer(TokioTimer::new()).header_read_timeout(HEAD_MAX);
         http.max_header_size(HEAD_BYTES_MAX).max_buf_size(BUFFER_BYTES);
+        self.site.configure(&mut http);
         let connection = pin!(http.serve_connection(TokioIo::new(stream), service_fn(answer)));
         let served = match select(connection, pin!(end)).await {
             Either::Left((served, _)) => served,
@@ -166,30 +201,48 @@ impl Server {
         }
     }
 
-    async fn respond(&self, request: Request<Incoming>, peer: SocketAddr) -> Response<AnswerBody> {
-        let (parts, body) = request.into_parts();
-        let query = Params::parse(parts.uri.query().unwrap_or_default().as_bytes());
-        let path = match parts_of(parts.uri.path()) {
-            Ok(path) => path,
-            Err(refusal) => return self.site.refused(&[], refusal).into_response(),
+    async fn respond(&self, request: Request<Incoming>, peer: SocketAddr, slot: &Slot) -> Response<AnswerBody> {
+        slot.work();
+        let answer = self.route(request, peer, slot).await;
+        let is_stream = match &answer.body {
+            AnswerBody::Whole(body) => {
+                slot.wait_for_client(if body.len() > BUFFER_BYTES { TRANSFER_GRACE } else { IDLE_GRACE });
+                false
+            }
+            // It keeps its slot, and must not stay behind as an idle connection. Sites limit the number of streams.
+            AnswerBody::Stream(_) => true,
         };
-        let head = Head { method: parts.method, path, query, headers: parts.headers, peer };
-        let path = head.path.clone();
-        let answered = self.answer(head, body).await;
-        let answer = answered.unwrap_or_else(|refusal| self.site.refused(&path, refusal));
-        let is_last = self.places.available_permits() < FREE_MIN;
+        let is_last = is_stream || self.slots.free() < FREE_MIN;
         let answer = if is_last { answer.with(CONNECTION, HeaderValue::from_static("close")) } else { answer };
         answer.into_response()
     }
 
-    async fn answer(&self, head: Head, body: Incoming) -> Result<Answer, Refusal> {
+    async fn route(&self, request: Request<Incoming>, peer: SocketAddr, slot: &Slot) -> Answer {
+        let (parts, body) = request.into_parts();
+        if let Some(rejection) = self.site.screen(&parts) {
+            return rejection;
+        }
+        let query = Params::parse(parts.uri.query().unwrap_or_default().as_bytes());
+        let path = match parts_of(parts.uri.path()) {
+            Ok(path) => path,
+            Err(refusal) => return self.site.refused(&[], refusal),
+        };
+        let head = Head { method: parts.method, path, query, headers: parts.headers, peer };
+        let path = head.path.clone();
+        self.answer(head, body, slot).await.unwrap_or_else(|refusal| self.site.refused(&path, refusal))
+    }
+
+    async fn answer(&self, head: Head, body: Incoming, slot: &Slot) -> Result<Answer, Refusal> {
         if self.only_local_names {
             head.check_local_name()?;
         }
         head.check_origin()?;
         let user = self.site.user(&head).await?;
+        // Nothing has changed yet, so an eviction is still harmless.
+        slot.wait_for_client(TRANSFER_GRACE);
         // The room is free again once there is an answer.
         let (body, _room) = self.read(body).await?;
+        slot.work();
         self.site.answer(&Asked { head, body, user }).await
     }
 
@@ -306,8 +359,7 @@ mod tests {
         let runtime = super::super::runtime().expect("a runtime");
         LocalSet::new().block_on(&runtime, async {
             let (listener, address) = listen().await;
-            let server = Server::new(Rc::new(Echo), None, only_local_names);
-            server.places.forget_permits(CONNECTIONS_MAX - places);
+            let server = Server::new(Rc::new(Echo), None, only_local_names).with_connections_max(places);
             // One large body has room.
             server.room.forget_permits(BODIES_BYTES_MAX - BODY_BYTES_MAX);
             spawn_local(server.serve(listener));
@@ -375,7 +427,29 @@ mod tests {
                 site.was_asked.notified().await;
                 site.has_ended.notify_one();
             };
-            Server::new(site.clone(), None, false).serve_connection(stream, peer, end).await;
+            let server = Server::new(site.clone(), None, false);
+            server.serve_connection(stream, (peer, &server.slots.acquire().await), end).await;
+            let answer = client.await.expect("the client ends");
+            assert!(answer.ends_with("\r\n\r\nlate\n"), "{answer}");
+        });
+    }
+
+    #[test]
+    fn a_request_in_progress_is_not_evicted() {
+        let runtime = super::super::runtime().expect("a runtime");
+        LocalSet::new().block_on(&runtime, async {
+            let (listener, address) = listen().await;
+            let site = Rc::new(Late::default());
+            spawn_local(Server::new(site.clone(), None, false).with_connections_max(2).serve(listener));
+            let client = spawn_blocking(move || exchange(address, KEEPS));
+            site.was_asked.notified().await;
+            let evicted = spawn_blocking(move || {
+                let [mut idle, _next] = [(); 2].map(|()| std::net::TcpStream::connect(address).expect("it listens"));
+                idle.set_read_timeout(Some(HEAD_MAX / 2)).expect("a timeout");
+                idle.read(&mut [0]).ok()
+            });
+            assert_eq!(evicted.await.expect("the client ends"), Some(0), "the newer, idle connection is closed");
+            site.has_ended.notify_one();
             let answer = client.await.expect("the client ends");
             assert!(answer.ends_with("\r\n\r\nlate\n"), "{answer}");
         });

@@ -11,9 +11,9 @@ use super::answer::{Answer, Refusal};
 use super::app::App;
 use super::request::{Asked, Head};
 use super::server::Site;
-use super::{User, console, registry};
+use super::{User, console, endpoint, registry};
 use crate::controller::ClusterImage;
-use crate::metrics::http::{Resource, resource_at};
+use crate::metrics::http::Resource;
 use crate::security::Resource as Secured;
 use crate::security::acl::Operation;
 use futures_util::future::LocalBoxFuture;
@@ -28,15 +28,10 @@ const ASK_AGAIN: Duration = Duration::from_millis(500);
 /// The site of a node.
 pub(super) struct NodeSite(pub(super) Arc<App>);
 
-fn endpoint_resource(head: &Head) -> Option<Resource> {
-    let accepted = head.headers.get_all("accept").iter().map(|value| value.as_bytes());
-    resource_at(&format!("/{}", head.path.join("/")), accepted)
-}
-
 impl NodeSite {
     async fn find_user(&self, head: &Head) -> Result<User, Refusal> {
         let Self(app) = self;
-        match endpoint_resource(head) {
+        match endpoint::resource_of(head) {
             // Load balancers and Kubernetes have no password.
             Some(Resource::Live | Resource::Serving | Resource::Ready) => Ok(User::stranger(head.peer)),
             _ if app.logins.are_needed() => app.logins.log_in(head, &self.metadata(head).await?.security).await,
@@ -63,12 +58,11 @@ impl NodeSite {
 
     async fn find_answer(&self, asked: &Asked) -> Result<Answer, Refusal> {
         let Self(app) = self;
-        if let Some(resource) = endpoint_resource(&asked.head) {
+        if let Some(resource) = endpoint::resource_of(&asked.head) {
             if matches!(resource, Resource::Metrics(_)) {
                 asked.user.check(Operation::Describe, Secured::Cluster)?;
             }
-            let (status, content_type, body) = app.endpoint(resource).await?;
-            return Ok(Answer::new(status, content_type, body));
+            return endpoint::respond(app.link(), resource).await;
         }
         if !app.config.quorum.is_broker {
             let why =

@@ -28,6 +28,7 @@ use flume::{Receiver, Sender, TrySendError, bounded};
 use futures_util::stream::{LocalBoxStream, StreamExt, unfold};
 use std::rc::Rc;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::Notify;
 
@@ -71,6 +72,8 @@ pub struct HttpLink {
     questions: Sender<Question>,
     /// Does the same for questions.
     asked: Arc<Notify>,
+    /// True once the first core has shut down. Other cores may keep the queue open for longer.
+    has_ended: Arc<AtomicBool>,
 }
 
 /// The end of the cores. Each of them has a clone.
@@ -82,6 +85,17 @@ pub struct HttpLinkToCores {
     came: Arc<Notify>,
     questions: Receiver<Question>,
     asked: Arc<Notify>,
+    has_ended: Arc<AtomicBool>,
+}
+
+/// The first core's end of the queue of questions. Dropping it tells the HTTP side that no more responses will come.
+struct Questions(HttpLinkToCores);
+
+impl Drop for Questions {
+    fn drop(&mut self) {
+        self.0.has_ended.store(true, Ordering::Relaxed);
+        self.0.questions.drain().for_each(drop);
+    }
 }
 
 /// Creates both ends.
@@ -95,8 +109,10 @@ pub fn http_link() -> (HttpLink, HttpLinkToCores) {
         came: Arc::clone(&came),
         questions: taken_questions,
         asked: Arc::clone(&asked),
+        has_ended: Arc::default(),
     };
-    (HttpLink { schemas, requests, came, questions, asked }, to_cores)
+    let has_ended = Arc::clone(&to_cores.has_ended);
+    (HttpLink { schemas, requests, came, questions, asked, has_ended }, to_cores)
 }
 
 /// Takes the next entry of a queue. Waits for one if there is none.
@@ -141,6 +157,9 @@ impl HttpLink {
     }
 
     async fn question<T>(&self, question: impl FnOnce(Sender<T>) -> Question) -> Result<T, NotAnswered> {
+        if self.has_ended.load(Ordering::Relaxed) {
+            return Err(stopping());
+        }
         let (answer, answered) = bounded(1);
         self.questions.send_async(question(answer)).await.map_err(|_| stopping())?;
         self.asked.notify_one();
@@ -153,6 +172,12 @@ impl HttpLink {
     /// The node is stopping.
     pub async fn page(&self, resource: Resource) -> Result<EndpointPage, NotAnswered> {
         self.question(|answer| Question::Page { resource, answer }).await
+    }
+
+    /// Completes when the first core has reacted, or has shut down.
+    pub async fn ping(&self) {
+        // The core responds to this question without waiting for anything.
+        let _ = self.question(|answer| Question::Metadata { answer }).await;
     }
 
     /// Returns the newest metadata.
@@ -168,10 +193,9 @@ impl HttpLink {
 impl HttpLinkToCores {
     /// Returns the questions for the first core. They never end.
     pub fn questions(&self) -> LocalBoxStream<'static, Question> {
-        let ends = (self.questions.clone(), Arc::clone(&self.asked));
-        let stream = unfold(ends, |(questions, asked)| async move {
-            let question = take_next(&questions, &asked).await;
-            Some((question, (questions, asked)))
+        let stream = unfold(Questions(self.clone()), |end| async move {
+            let question = take_next(&end.0.questions, &end.0.asked).await;
+            Some((question, end))
         });
         stream.boxed_local()
     }

@@ -1,5 +1,5 @@
 //! Opens the listening sockets of a node: those that all shards share, one for each listener of the configuration, the port
-//! of each core (`coreline.core.port`), and the one for metrics.
+//! of each core (`coreline.core.port`), and those for HTTP.
 
 use super::cores::core_brokers::{CORES_LISTENER, CoreBrokers};
 use super::fatal::ExitReason;
@@ -11,9 +11,6 @@ use std::net::{SocketAddr, TcpListener, ToSocketAddrs};
 
 /// Why a socket cannot be opened, with the exit code.
 pub(super) type Refused = (ExitReason, String);
-
-/// The backlog of the metrics listener.
-const METRICS_BACKLOG: u32 = 16;
 
 /// Binds each address once without sharing, to make sure that no other process uses it. Returns the port of each listener,
 /// which the system chooses if the configured port is 0.
@@ -58,19 +55,6 @@ pub(super) async fn open_listeners<R: Runtime>(
     Ok(open)
 }
 
-/// Opens the listener for metrics, if the configuration has one.
-pub(super) async fn open_metrics_listener<R: Runtime>(
-    runtime: &R,
-    config: &BrokerConfig,
-) -> Result<Option<R::Listener>, Refused> {
-    let key = "coreline.metrics.listener";
-    let Some(Endpoint { host, port }) = &config.metrics_listener else { return Ok(None) };
-    let wanted = resolve(key, host, *port)?;
-    let options = ListenOptions { reuse_port: false, backlog: METRICS_BACKLOG };
-    let refused = |e: IoError| (ExitReason::Listen, format!("{key}: cannot listen on {wanted}: {e}"));
-    runtime.listen(wanted, options).await.map(Some).map_err(refused)
-}
-
 /// Opens the listener for other nodes, if the configuration has one. Only the controller's shard does.
 pub(super) async fn open_controller_listener<R: Runtime>(
     runtime: &R,
@@ -97,7 +81,18 @@ pub(super) async fn open_controller_listener<R: Runtime>(
 /// # Errors
 /// The exit code, and why nobody can connect there.
 pub fn open_http_listener(address: &Endpoint) -> Result<TcpListener, (ExitReason, String)> {
-    let key = "coreline.http.listener";
+    open_for_http("coreline.http.listener", address)
+}
+
+/// Opens the listener for metrics and health checks, which `src/admin` serves, too.
+///
+/// # Errors
+/// The exit code, and why the address cannot be bound.
+pub fn open_metrics_listener(address: &Endpoint) -> Result<TcpListener, (ExitReason, String)> {
+    open_for_http("coreline.metrics.listener", address)
+}
+
+fn open_for_http(key: &str, address: &Endpoint) -> Result<TcpListener, Refused> {
     let wanted = resolve(key, &address.host, address.port)?;
     let refused = |e: std::io::Error| (ExitReason::Listen, format!("{key}: cannot listen on {wanted}: {e}"));
     let listener = TcpListener::bind(wanted).map_err(refused)?;

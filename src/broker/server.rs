@@ -1,7 +1,7 @@
 //! Starts, runs and stops a node over its shards. The same code runs on glommio and in the simulator.
 //!
 //! ```text
-//! shard 0: lock the data directory → answer health checks → load the metadata → find the ports → register
+//! shard 0: answer health checks → lock the data directory → load the metadata → find the ports → register
 //!          → (new number of shards: drain all journals, place partitions again)
 //!          → send Start(image, ports) to the others → open the own log → all ready → bind
 //!          → send Serve
@@ -26,6 +26,7 @@ mod shard_count;
 #[cfg(test)]
 pub(super) mod tests;
 
+pub use super::open_listeners::open_metrics_listener;
 pub use error::ServerError;
 pub use node::{Node, Ready, StoreTuning};
 
@@ -36,19 +37,18 @@ use super::cores::connection_steering::SteeringRules;
 use super::cores::messages::{BrokerMesh, Event, Reply, Request};
 use super::fatal::ExitReason;
 use super::handlers::Handlers;
-use super::http_link::HttpLinkToCores;
 use super::metrics::endpoint::{Endpoint as MetricsEndpoint, GatherReport, ReadQuorum};
 use super::metrics::{RoutingCounts, has_full_disk};
 use super::net::connection::ConnectionLimits;
 use super::net::listener::{self, ListenerOptions, OpenListener};
 use super::net::request_memory::RequestMemory;
 use super::open_controller::serve_nodes;
-use super::open_listeners::{open_listeners, open_metrics_listener, probe_ports};
+use super::open_listeners::{open_listeners, probe_ports};
 use super::shard::Shard;
 use crate::config::{BrokerConfig, Endpoint, Listener, ListenerId};
 use crate::controller::{ClusterImage, NamedAddress};
 use coreline_io::sync::{OneshotReceiver, OneshotSender, oneshot};
-use coreline_io::{IoErrorKind, IoResult, Listener as _, Runtime, TaskGroup};
+use coreline_io::{IoErrorKind, IoResult, Runtime, TaskGroup};
 use coreline_shards::{ShardContext, ShardId};
 use error::{controller_error, data_dir_error, store_error};
 use futures_util::future::LocalBoxFuture;
@@ -102,12 +102,14 @@ async fn make_data_dir<R: Runtime>(rt: &R, dir: &Path) -> IoResult<()> {
     Ok(())
 }
 
-/// Opens the data directory and the metadata in it. From then on, health checks and other nodes are answered.
+/// Opens the data directory and the metadata in it. From then on, other nodes are answered.
 async fn open_metadata<R: Runtime>(
     ctx: &ShardContext<R, BrokerMesh>,
     node: &Node,
 ) -> Result<(Rc<Controller<R>>, Observed<R>), ServerError> {
     let (rt, config) = (&ctx.runtime, &node.config);
+    // First of all: until then, health checks report that core 0 does not respond.
+    let observed = start_endpoint(ctx, node);
     make_data_dir(rt, &config.data_dir).await.map_err(|e| data_dir_error(config, &e))?;
     Controller::check_directory(rt, config).await.map_err(|e| controller_error(config, &e))?;
     let lock = rt.try_lock(&config.data_dir.join(".lock")).map_err(|e| data_dir_error(config, &e))?;
@@ -116,7 +118,7 @@ async fn open_metadata<R: Runtime>(
         let loaded = security.load(&node.helpers).await;
         loaded.map_err(|message| ServerError::new(ExitReason::Configuration, message))?;
     }
-    let observed = start_endpoint(ctx, node).await?;
+    node.metrics_address.clone()?;
     let helpers = ControllerHelpers { lookups: node.lookups.clone(), workers: node.helpers.clone() };
     let controller = Controller::open(rt.clone(), config.clone(), node.fatal.clone(), helpers)
         .await
@@ -239,7 +241,7 @@ async fn serve_clients<R: Runtime>(
         listeners: addresses(&node.config, &listeners),
         shards: ctx.shards,
         cluster_id: shard.image().cluster_id.clone(),
-        metrics: observed.address,
+        metrics: node.metrics_address.clone().unwrap_or_default(),
     };
     observed.endpoint.serves(shard.clone(), gather_report(handlers.clone()), read_quorum(controller));
     if let Some(rules) = node.balance.clone() {
@@ -267,7 +269,8 @@ async fn run_controller<R: Runtime>(
 ) -> Result<(), ServerError> {
     observed.endpoint.serves_as_controller(node.config.clone(), handle, read_quorum(controller));
     let cluster_id = controller.cluster_id();
-    let ready = Ready { listeners: Vec::new(), shards: ctx.shards, cluster_id, metrics: observed.address };
+    let metrics = node.metrics_address.clone().unwrap_or_default();
+    let ready = Ready { listeners: Vec::new(), shards: ctx.shards, cluster_id, metrics };
     let on_ready = node.on_ready.clone();
     ctx.runtime.spawn(TaskGroup::Requests, "ready", async move { on_ready(&ready) });
     ctx.shutdown.requested().await;
@@ -408,30 +411,21 @@ fn gather_report<R: Runtime>(handlers: Rc<Handlers<R>>) -> GatherReport {
 /// The endpoint for metrics and health checks of a node that runs. Dropping this ends it.
 struct Observed<R: Runtime> {
     endpoint: Rc<MetricsEndpoint<R>>,
-    /// The address; `None` if no endpoint is configured. Then nobody can ask it.
-    address: Option<SocketAddr>,
     _end: OneshotSender<()>,
 }
 
-/// Starts the endpoint for metrics and health checks, if somebody can ask it.
-async fn start_endpoint<R: Runtime>(
-    ctx: &ShardContext<R, BrokerMesh>,
-    node: &Node,
-) -> Result<Observed<R>, ServerError> {
+/// Starts the endpoint for metrics and health checks, if the node has a listener for it.
+fn start_endpoint<R: Runtime>(ctx: &ShardContext<R, BrokerMesh>, node: &Node) -> Observed<R> {
     let (endpoint, (_end, ended)) =
         (MetricsEndpoint::new(ctx.runtime.clone(), node.helpers.clone(), node.process), oneshot::<()>());
-    let listener = open_metrics_listener(&ctx.runtime, &node.config).await?;
-    let http = node.http.as_ref().filter(|_| node.config.http_listener.is_some());
-    let questions = http.map(HttpLinkToCores::questions);
-    if listener.is_none() && questions.is_none() {
-        return Ok(Observed { endpoint, address: None, _end });
+    let has_listener = node.config.http_listener.is_some() || node.config.metrics_listener.is_some();
+    if let Some(http) = node.http.as_ref().filter(|_| has_listener) {
+        let serving = endpoint.clone().serve(http.questions());
+        ctx.runtime.spawn(TaskGroup::Background, "metrics endpoint", async move {
+            futures_util::future::select(std::pin::pin!(serving), std::pin::pin!(ended)).await;
+        });
     }
-    let address = listener.as_ref().map(|listener| listener.local_addr());
-    let serving = endpoint.clone().serve(listener, questions);
-    ctx.runtime.spawn(TaskGroup::Background, "metrics listener", async move {
-        futures_util::future::select(std::pin::pin!(serving), std::pin::pin!(ended)).await;
-    });
-    Ok(Observed { endpoint, address, _end })
+    Observed { endpoint, _end }
 }
 
 /// Records the addresses of this node for other nodes and their clients in the metadata.

@@ -76,7 +76,8 @@ pub fn run(args: &RegistryArgs) -> Result<String, String> {
         let ready = format!("coreline {} registry ready on {address}", env!("CARGO_PKG_VERSION"));
         // Whoever started it may not read the line.
         let _ = writeln!(out, "{ready} brokers={}", args.bootstrap_server).and_then(|()| out.flush());
-        let serving = Server::new(Rc::new(RegistrySite(registry)), None, is_local).serve(listener);
+        let host = args.listener.rsplit_once(':').unwrap_or_default().0.to_owned();
+        let serving = Server::new(Rc::new(RegistrySite { registry, host }), None, is_local).serve(listener);
         select(pin!(serving), stopped).await;
         Ok(String::new())
     })

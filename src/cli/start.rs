@@ -33,7 +33,7 @@ use std::time::Duration;
 /// What the long help of `coreline start` ends with.
 const HEALTH_HELP: &str = "\
 Health checks: with --override coreline.metrics.listener=0.0.0.0:9644 the node answers
-  GET /health/live     200 while the process works
+  GET /health/live     200 while the process works, otherwise 503 and the reason
   GET /health/serving  200 while it serves clients, otherwise 503 and the reason
   GET /health/ready    the same, and all replicas of its partitions are in sync: the next node may be restarted
 for example to load balancers and the probes of Kubernetes, and GET /metrics to Prometheus.
@@ -201,7 +201,8 @@ const DESCRIPTORS_FOR_NODES: u64 = 16;
 fn share_descriptors(config: &mut BrokerConfig, limit: u64, shards: usize) {
     let shards = shards as u64;
     let of_http = if config.http_listener.is_some() { DESCRIPTORS_OF_HTTP } else { 0 };
-    let free = limit.saturating_sub(DESCRIPTORS_OF_NODE + DESCRIPTORS_OF_SHARD * shards + of_http);
+    let of_metrics = if config.metrics_listener.is_some() { admin::METRICS_CONNECTIONS_MAX as u64 } else { 0 };
+    let free = limit.saturating_sub(DESCRIPTORS_OF_NODE + DESCRIPTORS_OF_SHARD * shards + of_http + of_metrics);
     let of_nodes = match (config.quorum.is_broker, &config.quorum.listener) {
         (true, None) => 0,
         (true, Some(_)) => free / DESCRIPTORS_FOR_NODES,
@@ -265,14 +266,15 @@ fn serve(
         ..ShardsOptions::default()
     };
     let (link, link_to_cores) = http_link();
-    let http = match admin::start(config, link) {
+    let http = match admin::start(config, link.clone()) {
         Ok(address) => address,
         Err((reason, message)) => return fail(reason, &message),
     };
-    let node = match new_node(config, (link_to_cores, http), (shards, usable_bytes), allow_buffered) {
+    let mut node = match new_node(config, (link_to_cores, http), (shards, usable_bytes), allow_buffered) {
         Ok(node) => node,
         Err(cause) => return fail(ExitReason::Host, &format!("cannot start helper threads: {cause}")),
     };
+    node.metrics_address = admin::start_metrics(config, link);
     if !config.quorum.is_alone() {
         // It may serve only when others run, too: who starts them one after the other must not wait for that.
         service_manager::tell_ready("joins its cluster");
@@ -398,6 +400,10 @@ fn controller_address(config: &BrokerConfig) -> String {
 /// Reads the settings of a node.
 pub(super) fn read_config(args: &StartArgs) -> Result<BrokerConfig, String> {
     let loaded = args.load()?;
+    // Before the errors, which they may explain.
+    for mistyped in &loaded.mistyped {
+        tracing::warn!("{mistyped}");
+    }
     let config = loaded.config.map_err(|errors| {
         let lines: Vec<String> = errors.iter().map(ToString::to_string).collect();
         lines.join("\ncoreline: ")

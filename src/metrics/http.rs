@@ -1,12 +1,6 @@
-//! Requests and response headers of the metrics endpoint. It supports only what scrapes and health checks need: HTTP/1
-//! with one request per connection, without a body.
+//! The paths of metrics and health checks, and the format that a scrape asks for. The HTTP server is in `src/admin`.
 
 use super::Format;
-
-/// Largest size of a request line with its headers, in bytes.
-pub const HEAD_MAX: usize = 8 << 10;
-/// Largest number of headers in a request.
-const HEADERS_MAX: usize = 64;
 
 /// What the endpoint serves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,26 +15,6 @@ pub enum Resource {
     Ready,
 }
 
-/// The response to a request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Verdict {
-    /// The resource exists.
-    Serve {
-        /// The resource.
-        resource: Resource,
-        /// The client wants only the headers (HEAD).
-        head_only: bool,
-    },
-    /// There is nothing at this path.
-    NotFound,
-    /// The method is neither GET nor HEAD.
-    MethodNotAllowed,
-    /// The request is not valid HTTP/1.
-    BadRequest,
-    /// The request has too many or too long headers.
-    TooLarge,
-}
-
 /// The code and phrase of a status line.
 pub type Status = &'static str;
 
@@ -48,46 +22,6 @@ pub type Status = &'static str;
 pub const OK: Status = "200 OK";
 /// The status of a node that does not serve clients.
 pub const UNAVAILABLE: Status = "503 Service Unavailable";
-const METHOD_NOT_ALLOWED: Status = "405 Method Not Allowed";
-
-impl Verdict {
-    /// Returns the status of a refused request; [`OK`] for one to serve.
-    #[must_use]
-    pub const fn status(self) -> Status {
-        match self {
-            Self::Serve { .. } => OK,
-            Self::NotFound => "404 Not Found",
-            Self::MethodNotAllowed => METHOD_NOT_ALLOWED,
-            Self::BadRequest => "400 Bad Request",
-            Self::TooLarge => "431 Request Header Fields Too Large",
-        }
-    }
-}
-
-/// Returns the response to a request that begins with `bytes`; `None` until its headers are complete.
-#[must_use]
-pub fn judge(bytes: &[u8]) -> Option<Verdict> {
-    let mut headers = [httparse::EMPTY_HEADER; HEADERS_MAX];
-    let mut request = httparse::Request::new(&mut headers);
-    match request.parse(bytes) {
-        Ok(httparse::Status::Complete(_)) => {
-            let path = request.path.unwrap_or_default();
-            let path = path.split_once('?').map_or(path, |(path, _)| path);
-            let accept = request.headers.iter().filter(|header| header.name.eq_ignore_ascii_case("accept"));
-            let Some(resource) = resource_at(path, accept.map(|header| header.value)) else {
-                return Some(Verdict::NotFound);
-            };
-            Some(match request.method {
-                Some(method @ ("GET" | "HEAD")) => Verdict::Serve { resource, head_only: method == "HEAD" },
-                _ => Verdict::MethodNotAllowed,
-            })
-        }
-        Ok(httparse::Status::Partial) if bytes.len() >= HEAD_MAX => Some(Verdict::TooLarge),
-        Ok(httparse::Status::Partial) => None,
-        Err(httparse::Error::TooManyHeaders) => Some(Verdict::TooLarge),
-        Err(_) => Some(Verdict::BadRequest),
-    }
-}
 
 /// Returns what the endpoint serves at a path; `None` if there is nothing. `accept` has the values of the `Accept`
 /// headers.
@@ -124,57 +58,29 @@ fn accepted_format<'a>(accept: impl Iterator<Item = &'a [u8]>) -> Format {
     if open_metrics > 0.0 && open_metrics >= text { Format::OpenMetrics } else { Format::Text }
 }
 
-/// Returns the status line and the headers of a response. `length` is the size of the body in bytes; `None` if it is
-/// not known, which is allowed only without a body. The connection is closed after the response.
-#[must_use]
-pub fn head(status: Status, content_type: &str, length: Option<usize>) -> String {
-    let allow = if status == METHOD_NOT_ALLOWED { "Allow: GET, HEAD\r\n" } else { "" };
-    let length = length.map_or_else(String::new, |length| format!("Content-Length: {length}\r\n"));
-    format!("HTTP/1.1 {status}\r\nContent-Type: {content_type}\r\n{length}{allow}Connection: close\r\n\r\n")
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    const METRICS: Resource = Resource::Metrics(Format::OpenMetrics);
-
-    fn serve(resource: Resource) -> Option<Verdict> {
-        Some(Verdict::Serve { resource, head_only: false })
+    fn format_for(accept: &[&str]) -> Option<Resource> {
+        resource_at("/metrics", accept.iter().map(|value| value.as_bytes()))
     }
 
     #[test]
     fn only_known_paths_are_served() {
         let table = [
-            ("GET /metrics HTTP/1.1\r\nHost: a\r\n\r\n", serve(METRICS)),
-            ("GET /metrics HTTP/1.0\r\n\r\n", serve(METRICS)),
-            ("GET /metrics?name%5B%5D=x HTTP/1.1\r\n\r\n", serve(METRICS)),
-            ("GET /health/live HTTP/1.1\r\n\r\n", serve(Resource::Live)),
-            ("GET /health/serving HTTP/1.1\r\n\r\n", serve(Resource::Serving)),
-            ("GET /health/ready HTTP/1.1\r\n\r\n", serve(Resource::Ready)),
-            ("HEAD /metrics HTTP/1.1\r\n\r\n", Some(Verdict::Serve { resource: METRICS, head_only: true })),
-            (
-                "HEAD /health/ready HTTP/1.1\r\n\r\n",
-                Some(Verdict::Serve { resource: Resource::Ready, head_only: true }),
-            ),
-            ("POST /metrics HTTP/1.1\r\nContent-Length: 9\r\n\r\n", Some(Verdict::MethodNotAllowed)),
-            ("DELETE /health/live HTTP/1.1\r\n\r\n", Some(Verdict::MethodNotAllowed)),
-            ("GET /metrics/ HTTP/1.1\r\n\r\n", Some(Verdict::NotFound)),
-            ("GET /health HTTP/1.1\r\n\r\n", Some(Verdict::NotFound)),
-            ("GET / HTTP/1.1\r\n\r\n", Some(Verdict::NotFound)),
-            ("GET /metrics HTTP/1.1\r\nHost: a\r\n", None),
-            ("", None),
-            ("GET /metrics HTTP/2.0\r\n\r\n", Some(Verdict::BadRequest)),
-            ("\0\0\0\x2f\0\x12\0\x04", Some(Verdict::BadRequest)),
+            ("/metrics", Some(Resource::Metrics(Format::OpenMetrics))),
+            ("/health/live", Some(Resource::Live)),
+            ("/health/serving", Some(Resource::Serving)),
+            ("/health/ready", Some(Resource::Ready)),
+            ("/metrics/", None),
+            ("/health", None),
+            ("/", None),
         ];
-        for (bytes, verdict) in table {
-            assert_eq!(judge(bytes.as_bytes()), verdict, "{bytes:?}");
+        for (path, resource) in table {
+            assert_eq!(resource_at(path, std::iter::empty()), resource, "{path}");
         }
-        let many = format!("GET /metrics HTTP/1.1\r\n{}\r\n", "a: b\r\n".repeat(65));
-        assert_eq!(judge(many.as_bytes()), Some(Verdict::TooLarge));
-        let long = format!("GET /metrics HTTP/1.1\r\na: {}", "b".repeat(HEAD_MAX));
-        assert_eq!(judge(long.as_bytes()), Some(Verdict::TooLarge));
     }
 
     #[test]
@@ -193,41 +99,16 @@ mod tests {
             ("", Format::Text),
         ];
         for (accept, format) in table {
-            let request = format!("GET /metrics HTTP/1.1\r\naccept: {accept}\r\n\r\n");
-            assert_eq!(judge(request.as_bytes()), serve(Resource::Metrics(format)), "{accept:?}");
+            assert_eq!(format_for(&[accept]), Some(Resource::Metrics(format)), "{accept:?}");
         }
-        let twice = b"GET /metrics HTTP/1.1\r\nAccept: */*\r\nAccept: application/openmetrics-text\r\n\r\n";
-        assert_eq!(judge(twice), serve(METRICS));
+        let twice = format_for(&["*/*", "application/openmetrics-text"]);
+        assert_eq!(twice, Some(Resource::Metrics(Format::OpenMetrics)));
     }
 
     proptest! {
-        /// A request is answered at the latest when its headers reach their largest size.
         #[test]
-        fn arbitrary_bytes_get_a_response(bytes in prop::collection::vec(any::<u8>(), 0..HEAD_MAX + 9)) {
-            let verdict = judge(&bytes);
-            prop_assert!(verdict.is_some() || bytes.len() < HEAD_MAX);
-        }
-
-        /// A request that arrives in pieces is answered only when its headers are complete.
-        #[test]
-        fn incomplete_requests_are_not_answered(
-            method in "GET|POST|PUT", path in "/metrics|/[a-z]{0,9}",
-            headers in prop::collection::vec("[A-Za-z]{1,9}: [ -~]{0,20}", 0..8),
-        ) {
-            let mut head = format!("{method} {path} HTTP/1.1\r\n");
-            headers.iter().for_each(|header| head += &format!("{header}\r\n"));
-            head += "\r\n";
-            let whole = judge(head.as_bytes());
-            prop_assert!(whole.is_some());
-            for end in 0..head.len() - 1 {
-                prop_assert_eq!(judge(&head.as_bytes()[..end]), None, "after {} bytes", end);
-            }
-            let expected = match (method.as_str(), path.as_str()) {
-                ("GET", "/metrics") => OK,
-                (_, "/metrics") => METHOD_NOT_ALLOWED,
-                _ => Verdict::NotFound.status(),
-            };
-            prop_assert_eq!(whole.map(Verdict::status), Some(expected));
+        fn any_accept_header_has_a_format(accept in prop::collection::vec(any::<u8>(), 0..64)) {
+            prop_assert!(matches!(resource_at("/metrics", std::iter::once(&accept[..])), Some(Resource::Metrics(_))));
         }
     }
 }

@@ -322,15 +322,26 @@ pub(super) fn refused(refusal: &Refusal) -> Answer {
 }
 
 /// A server that has only the REST interface. Whoever reaches it may do everything.
-pub(crate) struct RegistrySite(pub(crate) SharedRegistry);
+pub(crate) struct RegistrySite {
+    pub(crate) registry: SharedRegistry,
+    /// The host in the address of its listener. Browsers may use no other domain name.
+    pub(crate) host: String,
+}
 
 impl Site for RegistrySite {
     fn user<'a>(&'a self, head: &'a Head) -> LocalBoxFuture<'a, Result<User, Refusal>> {
-        Box::pin(async move { Ok(User::anybody(head.peer)) })
+        Box::pin(async move {
+            let Some(name) = head.foreign_name(|name| name.eq_ignore_ascii_case(&self.host)) else {
+                return Ok(User::anybody(head.peer));
+            };
+            let why =
+                format!("{name} is not known as a name of this registry: use its address, or the name in --listener");
+            Err(Refusal::new(StatusCode::MISDIRECTED_REQUEST, why))
+        })
     }
 
     fn answer<'a>(&'a self, asked: &'a Asked) -> LocalBoxFuture<'a, Result<Answer, Refusal>> {
-        Box::pin(async move { Ok(self.0.serve(asked).await) })
+        Box::pin(async move { Ok(self.registry.serve(asked).await) })
     }
 
     fn refused(&self, _path: &[String], refusal: Refusal) -> Answer {

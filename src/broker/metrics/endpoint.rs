@@ -1,5 +1,5 @@
-//! The listener for metrics and health checks, on shard 0, in the background task group. It answers from the moment the
-//! node starts until it has stopped. It serves few connections at a time, each for one request and for a limited time.
+//! Produces the pages of metrics and the results of health checks, on shard 0, in the background task group, from the
+//! moment the node starts until it has stopped. HTTP is the job of `src/admin`, which sends [`Question`]s from its threads.
 
 use super::health;
 use super::history::History;
@@ -14,34 +14,21 @@ use crate::broker::controller::{ControllerHandle, QuorumStatus};
 use crate::broker::cores::messages::{Reply, Request};
 use crate::config::BrokerConfig;
 use crate::ids::BrokerId;
-use crate::metrics::http::{HEAD_MAX, OK, Resource, Status, UNAVAILABLE, Verdict, head, judge};
+use crate::metrics::http::{OK, Resource, Status, UNAVAILABLE};
 use crate::metrics::{Format, Page};
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use coreline_io::sync::{Notify, Semaphore};
-use coreline_io::{IoResult, Listener, Runtime, Stream, TaskGroup};
+use coreline_io::{Runtime, TaskGroup};
 use coreline_shards::{Blocking, ShardId};
 use flume::Sender;
-use futures_util::future::{Either, LocalBoxFuture, join3, select};
+use futures_util::future::{Either, LocalBoxFuture, join, select};
 use futures_util::stream::{LocalBoxStream, StreamExt};
 use std::cell::{Cell, OnceCell, RefCell};
-use std::collections::VecDeque;
 use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The maximum number of connections that are served at a time. More connections wait in the kernel's backlog.
-const CONNECTIONS_MAX: usize = 8;
-/// How long a connection may take, from its first byte to its last.
-const CONNECTION_MAX: Duration = Duration::from_secs(30);
-/// How long a client may take to send its request.
-const HEAD_WAIT: Duration = Duration::from_secs(5);
-/// How long a client may take to close its side after the response.
-const CLOSE_WAIT: Duration = Duration::from_secs(1);
-/// The maximum number of bytes that a client may send in that time.
-const CLOSE_BYTES: usize = 64 << 10;
-/// How long to wait after an accept has failed.
-const ACCEPT_AGAIN: Duration = Duration::from_millis(500);
 /// How often to look whether the HTTP side still waits for a page.
 const LOOK_AGAIN: Duration = Duration::from_secs(1);
 /// The content type of everything but metrics.
@@ -92,19 +79,9 @@ impl<R: Runtime> std::fmt::Debug for Endpoint<R> {
     }
 }
 
-/// A response. The body is in pieces.
-struct Response {
-    status: Status,
-    content_type: &'static str,
-    /// `None` if only the headers are wanted, and the length of the body is not known.
-    body: Option<VecDeque<Bytes>>,
-}
-
-impl Response {
-    fn line(status: Status, text: &str) -> Self {
-        let body = VecDeque::from([Bytes::from(format!("{text}\n"))]);
-        Self { status, content_type: PLAIN, body: Some(body) }
-    }
+/// Returns a page of one line.
+fn line(status: Status, text: &str) -> EndpointPage {
+    EndpointPage { status, content_type: PLAIN, body: vec![Bytes::from(format!("{text}\n"))] }
 }
 
 impl<R: Runtime> Endpoint<R> {
@@ -138,24 +115,9 @@ impl<R: Runtime> Endpoint<R> {
         self.began.notify_all();
     }
 
-    /// Accepts connections, and answers the HTTP side of the node, until the future is dropped. Connections that are open
-    /// then are still served to their end.
-    pub async fn serve(
-        self: Rc<Self>,
-        listener: Option<R::Listener>,
-        questions: Option<LocalBoxStream<'static, Question>>,
-    ) {
-        let accepting = async {
-            if let Some(listener) = listener {
-                Rc::clone(&self).accept(listener).await;
-            }
-        };
-        let answering = async {
-            if let Some(questions) = questions {
-                self.answer_all(questions).await;
-            }
-        };
-        join3(accepting, answering, self.watch()).await;
+    /// Answers the HTTP side of the node until the future is dropped.
+    pub async fn serve(self: Rc<Self>, questions: LocalBoxStream<'static, Question>) {
+        join(self.answer_all(questions), self.watch()).await;
     }
 
     async fn answer_all(self: &Rc<Self>, mut questions: LocalBoxStream<'static, Question>) {
@@ -171,10 +133,9 @@ impl<R: Runtime> Endpoint<R> {
     async fn answer_question(&self, question: Question) {
         match question {
             Question::Page { resource, answer } => {
-                let verdict = Verdict::Serve { resource, head_only: false };
-                let response = self.while_awaited(&answer, self.respond(verdict)).await;
-                let Some(Response { status, content_type, body }) = response else { return };
-                let _ = answer.send(EndpointPage { status, content_type, body: body.into_iter().flatten().collect() });
+                if let Some(page) = self.while_awaited(&answer, self.respond(resource)).await {
+                    let _ = answer.send(page);
+                }
             }
             Question::Metadata { answer } => {
                 let serving = self.serving.get().ok_or(self.phase.get());
@@ -208,70 +169,20 @@ impl<R: Runtime> Endpoint<R> {
         self.history.follow(&self.runtime, &serving.metadata, BrokerId(serving.config.node_id)).await;
     }
 
-    async fn accept(self: Rc<Self>, listener: R::Listener) {
-        let places = Semaphore::new(CONNECTIONS_MAX);
-        loop {
-            let place = places.acquire(1).await;
-            match listener.accept().await {
-                Ok(stream) => {
-                    let endpoint = Rc::clone(&self);
-                    drop(self.runtime.spawn(TaskGroup::Background, "metrics", async move {
-                        let too_long = endpoint.runtime.sleep(CONNECTION_MAX);
-                        select(pin!(endpoint.answer(&stream)), pin!(too_long)).await;
-                        stream.shutdown();
-                        drop(place);
-                    }));
-                }
-                Err(error) => {
-                    tracing::warn!("a connection to the metrics endpoint could not be accepted: {error}");
-                    self.runtime.sleep(ACCEPT_AGAIN).await;
-                }
-            }
-        }
-    }
-
-    async fn answer(&self, stream: &R::Stream) {
-        let answered = async {
-            let (reading, too_long) = (pin!(read_head(stream)), pin!(self.runtime.sleep(HEAD_WAIT)));
-            let verdict = match select(reading, too_long).await {
-                Either::Left((read, _)) => read?,
-                Either::Right(_) => None,
-            };
-            let Some(verdict) = verdict else { return Ok(()) };
-            let Response { status, content_type, body } = self.respond(verdict).await;
-            let length = body.as_ref().map(|body| body.iter().map(Bytes::len).sum());
-            let mut parts = VecDeque::from([Bytes::from(head(status, content_type, length))]);
-            if !matches!(verdict, Verdict::Serve { head_only: true, .. }) {
-                parts.extend(body.into_iter().flatten());
-            }
-            stream.write_all(&mut parts).await?;
-            // Closing a socket with unread bytes resets the connection, and the client may lose the response.
-            select(pin!(drain(stream)), pin!(self.runtime.sleep(CLOSE_WAIT))).await;
-            IoResult::Ok(())
-        };
-        if let Err(error) = answered.await {
-            tracing::debug!(peer = %stream.peer_addr(), "a scrape ended early: {error}");
-        }
-    }
-
-    async fn respond(&self, verdict: Verdict) -> Response {
-        let Verdict::Serve { resource, head_only } = verdict else {
-            return Response::line(verdict.status(), verdict.status());
-        };
+    async fn respond(&self, resource: Resource) -> EndpointPage {
         match (resource, self.serving.get()) {
-            (Resource::Live, _) => Response::line(OK, "alive"),
+            (Resource::Live, _) => line(OK, "alive"),
             (Resource::Serving | Resource::Ready | Resource::Metrics(_), None) => {
-                Response::line(UNAVAILABLE, &format!("not ready: the node is starting: {}", self.phase.get()))
+                line(UNAVAILABLE, &format!("not ready: the node is starting: {}", self.phase.get()))
             }
             (Resource::Serving | Resource::Ready, Some(serving)) => {
                 match self.check(serving, resource == Resource::Ready).await {
-                    Ok(()) => Response::line(OK, "ready"),
-                    Err(missing) => Response::line(UNAVAILABLE, &format!("not ready: {missing}")),
+                    Ok(()) => line(OK, "ready"),
+                    Err(missing) => line(UNAVAILABLE, &format!("not ready: {missing}")),
                 }
             }
             (Resource::Metrics(format), Some(serving)) => {
-                let body = if head_only { None } else { Some(self.page(serving, format).await) };
-                Response { status: OK, content_type: format.content_type(), body }
+                EndpointPage { status: OK, content_type: format.content_type(), body: self.page(serving, format).await }
             }
         }
     }
@@ -295,7 +206,7 @@ impl<R: Runtime> Endpoint<R> {
     }
 
     /// Gathers the report of every shard and makes the page. Works on one core at a time.
-    async fn page(&self, serving: &Serving<R>, format: Format) -> VecDeque<Bytes> {
+    async fn page(&self, serving: &Serving<R>, format: Format) -> Vec<Bytes> {
         let _lock = self.lock.acquire(1).await;
         let (mut shards, mut is_stopping, none) = (Vec::new(), false, Cell::default());
         let mut longest_step = &none;
@@ -334,39 +245,12 @@ async fn report_of<R: Runtime>(serving: &ServingShard<R>, id: ShardId) -> Option
     }
 }
 
-/// Reads the request and decides what to answer. Returns `None` if the client closes before the request is complete.
-async fn read_head<S: Stream>(stream: &S) -> IoResult<Option<Verdict>> {
-    let mut bytes = BytesMut::with_capacity(HEAD_MAX);
-    loop {
-        if stream.read(&mut bytes).await? == 0 {
-            return Ok(None);
-        }
-        if let Some(verdict) = judge(&bytes) {
-            return Ok(Some(verdict));
-        }
-        bytes.reserve(HEAD_MAX);
-    }
-}
-
-async fn drain<S: Stream>(stream: &S) {
-    let mut bytes = BytesMut::with_capacity(HEAD_MAX);
-    let mut drained = 0;
-    while drained < CLOSE_BYTES {
-        bytes.clear();
-        bytes.reserve(HEAD_MAX);
-        match stream.read(&mut bytes).await {
-            Ok(read) if read > 0 => drained += read,
-            _ => return,
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use coreline_io::Clock as _;
     use coreline_io::sim::{SimOptions, SimRuntime, SimWorld};
-    use futures_util::future::{join, pending, ready};
+    use futures_util::future::{pending, ready};
 
     #[test]
     fn a_page_that_nobody_waits_for_is_given_up() {
@@ -384,10 +268,8 @@ mod tests {
     }
 
     fn ask(world: &SimWorld, endpoint: &Endpoint<SimRuntime>, resource: Resource) -> (Status, String) {
-        let verdict = Verdict::Serve { resource, head_only: false };
-        let Response { status, body, .. } = world.block_on(endpoint.respond(verdict));
-        let body: Vec<u8> = body.into_iter().flatten().flatten().collect();
-        (status, String::from_utf8(body).expect("text"))
+        let EndpointPage { status, body, .. } = world.block_on(endpoint.respond(resource));
+        (status, String::from_utf8(body.concat()).expect("text"))
     }
 
     #[test]

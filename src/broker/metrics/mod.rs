@@ -13,7 +13,7 @@
 //! | `node_report`, `write_page` | the page: samples of all shards, and those of the node |
 //! | `request_times`, `topic_metrics`, `group_lag`, `replica_lag` | parts of the page about several shards |
 //! | `history` | what happened to partitions and brokers since the start |
-//! | `endpoint`, `health` | the listener; whether the node is ready |
+//! | `endpoint`, `health` | responses to scrapes and health checks; whether the node is ready |
 //! | `questions` | what the HTTP side of the node asks the endpoint |
 
 mod core_load;

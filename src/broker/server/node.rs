@@ -1,7 +1,7 @@
 //! What all shards of a node share, and what the node reports.
 
 use crate::broker::cores::connection_steering::SteeringRules;
-use crate::broker::fatal::FatalHandler;
+use crate::broker::fatal::{ExitReason, FatalHandler};
 use crate::broker::http_link::HttpLinkToCores;
 use crate::broker::metrics::ProcessUsage;
 use crate::broker::net::ConnectionSlots;
@@ -52,6 +52,9 @@ pub struct Node {
     pub process: Option<fn() -> ProcessUsage>,
     /// The requests of the node's HTTP side; `None` if it has none.
     pub http: Option<HttpLinkToCores>,
+    /// The address of the metrics listener, or why it cannot be opened. Shard 0 reports that error only after it has locked
+    /// the data directory, so that a second process with the same settings exits with the code for the lock.
+    pub metrics_address: Result<Option<SocketAddr>, (ExitReason, String)>,
     pub(super) slots: ConnectionSlots,
     pub(super) over_limit: OverLimit,
     pub(super) late_deletions: LateDeletions,
@@ -94,6 +97,7 @@ impl Node {
             balance,
             process,
             http: None,
+            metrics_address: Ok(None),
             slots,
         }
     }

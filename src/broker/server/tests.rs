@@ -2,9 +2,11 @@
 
 use super::*;
 use crate::broker::fatal::FatalHandler;
-use bytes::{Bytes, BytesMut};
+use crate::broker::http_link::http_link;
+use crate::metrics::Format;
+use crate::metrics::http::{OK, Resource};
+use coreline_io::Disk;
 use coreline_io::sim::{DiskOp, SimNode, SimOptions, SimWorld};
-use coreline_io::{Disk, Net, Stream};
 use coreline_shards::sim::{SimShards, start};
 use std::cell::RefCell;
 
@@ -91,25 +93,18 @@ fn the_data_directory_stays_locked_while_a_shard_is_slow_to_stop() {
 fn health_and_metrics_are_those_of_all_shards() {
     let world = SimWorld::new(1, SimOptions::default());
     let machine = world.node("broker");
-    let (shards, when_ready) = start_node(&machine, config());
-    let client = world.node("client").runtime();
-    let get = async |address, path: &str| {
-        let stream = client.connect(address).await.expect("connects");
-        let request = Bytes::from(format!("GET {path} HTTP/1.1\r\n\r\n"));
-        stream.write_all(&mut [request].into()).await.expect("sent");
-        let mut answer = BytesMut::new();
-        loop {
-            answer.reserve(1 << 16);
-            if !matches!(stream.read(&mut answer).await, Ok(read) if read > 0) {
-                return String::from_utf8(answer.into()).expect("text");
-            }
-        }
+    let ((mut node, when_ready), (link, to_cores)) = (node(config()), http_link());
+    node.http = Some(to_cores);
+    let shards = start::<BrokerMesh, _, _, _>(&machine, 2, move |ctx| run_shard(ctx, node.clone()));
+    let get = async |resource| {
+        let page = link.page(resource).await.expect("the node runs");
+        assert_eq!(page.status, OK);
+        String::from_utf8(page.body.concat()).expect("text")
     };
     world.block_on(async {
-        let address = when_ready.recv_async().await.expect("the node gets ready").metrics.expect("the endpoint");
-        let health = get(address, "/health/ready").await;
-        assert!(health.starts_with("HTTP/1.1 200 OK\r\n") && health.ends_with("\r\n\r\nready\n"), "{health}");
-        let page = get(address, "/metrics").await;
+        when_ready.recv_async().await.expect("the node gets ready");
+        assert_eq!(get(Resource::Ready).await, "ready\n");
+        let page = get(Resource::Metrics(Format::Text)).await;
         for shard in 0..2 {
             let line = format!("\nkafka_server_replicamanager_partitioncount{{shard=\"{shard}\"}} 0\n");
             assert!(page.contains(&line), "{page}");

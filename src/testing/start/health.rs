@@ -1,12 +1,15 @@
 //! Health checks of a real node, as load balancers and Kubernetes make them.
 
 use super::metrics::{ANY_PORT, ask, endpoint};
-use super::{Node, PATIENCE, SmallDisk, directory};
+use super::{Node, PATIENCE, SmallDisk, directory, http, refused, start_command};
+use std::io::{ErrorKind, Write};
+use std::net::TcpStream;
 use std::time::Instant;
 
 /// Returns the status code and the body of a response.
 fn check(address: &str, method: &str, path: &str) -> (String, String) {
-    let answer = ask(address, format!("{method} {path} HTTP/1.1\r\nHost: node\r\n\r\n").as_bytes());
+    let answer =
+        ask(address, format!("{method} {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n").as_bytes());
     let (head, body) = answer.split_once("\r\n\r\n").expect("a head and a body");
     (head.split(' ').nth(1).expect("a status").to_owned(), body.to_owned())
 }
@@ -28,6 +31,35 @@ fn a_node_that_serves_is_alive_and_ready() {
     for (method, path, status, body) in table {
         assert_eq!(check(address, method, path), (status.to_owned(), body.to_owned()), "{method} {path}");
     }
+    node.stop();
+}
+
+#[test]
+fn idle_connections_do_not_delay_a_health_check() {
+    let dir = directory();
+    let node = Node::start(dir.path(), &[ANY_PORT, http::ANY_PORT, "coreline.cores=1"]);
+    for (address, count) in [(endpoint(&node), 100), (http::address(&node), 300)] {
+        let mut idle: Vec<TcpStream> = (0..count).map(|_| TcpStream::connect(address).expect("connects")).collect();
+        idle.iter_mut().step_by(2).for_each(|stream| drop(stream.write_all(b"GET /hea")));
+        assert_eq!(check(address, "GET", "/health/live"), ("200".to_owned(), "alive\n".to_owned()));
+        // Had the check waited for idle connections to time out, none of the first 50 would be left.
+        let is_open = |stream: &&TcpStream| {
+            stream.set_nonblocking(true).expect("a socket");
+            stream.peek(&mut [0]).is_err_and(|error| error.kind() == ErrorKind::WouldBlock)
+        };
+        let open = idle[..50].iter().filter(is_open).count();
+        assert!((1..50).contains(&open), "{address}: {open} of the oldest connections are open");
+    }
+    node.stop();
+}
+
+#[test]
+fn a_second_process_with_the_same_metrics_listener_reports_the_lock() {
+    let dir = directory();
+    let node = Node::start(dir.path(), &[ANY_PORT, "coreline.cores=1"]);
+    let same = format!("coreline.metrics.listener={}", endpoint(&node));
+    let (code, error) = refused(start_command(dir.path(), &[&same, "coreline.cores=1"]));
+    assert_eq!(code, Some(11), "{error}");
     node.stop();
 }
 

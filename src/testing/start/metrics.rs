@@ -4,7 +4,7 @@ use super::{Node, directory, expected, lines, refused, start_command, text};
 use prometheus_parse::{Sample, Scrape, Value};
 use std::ffi::OsStr;
 use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::{Shutdown, TcpListener, TcpStream};
 use std::process::{Command, Stdio};
 
 pub(super) const ANY_PORT: &str = "coreline.metrics.listener=127.0.0.1:0";
@@ -21,7 +21,7 @@ const NAMES_OF_KAFKA: [&str; 4] = [
 
 pub(super) fn endpoint(node: &Node) -> &str {
     let (_, address) = node.ready.rsplit_once(" metrics=").expect("the ready line names the endpoint");
-    address
+    address.split(' ').next().unwrap_or(address)
 }
 
 /// Sends a request and returns the whole answer.
@@ -231,10 +231,13 @@ fn all_other_requests_are_refused() {
         let answer = ask(&address, request);
         assert!(answer.starts_with(expected), "{answer:?}");
     }
-    // Connections without a request must not block others.
-    let silent: Vec<TcpStream> = (0..4).map(|_| TcpStream::connect(&address).expect("connects")).collect();
-    scrape(&address);
-    drop(silent);
+    // As `nc -N` does, the client shuts down its side after the request.
+    let (mut stream, mut answer) = (TcpStream::connect(&address).expect("connects"), String::new());
+    stream.write_all(b"GET /metrics HTTP/1.1\r\n\r\n").and_then(|()| stream.shutdown(Shutdown::Write)).expect("sent");
+    stream.read_to_string(&mut answer).expect("an answer");
+    assert!(answer.contains("\r\nConnection: close\r\n") && answer.ends_with("# EOF\n"), "{answer}");
+    let head = ask(&address, b"HEAD /metrics HTTP/1.1\r\n\r\n");
+    assert!(head.contains("Content-Type: application/openmetrics-text") && !head.contains("Content-Length"), "{head}");
     node.stop();
 }
 

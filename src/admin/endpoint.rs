@@ -1,0 +1,173 @@
+//! Metrics and health checks, on both listeners, and the site of `coreline.metrics.listener`, which has nothing else.
+//!
+//! Core 0 produces the responses. This side only waits for them, so it can tell a probe that core 0 has stopped.
+
+use super::User;
+use super::answer::{Answer, Refusal};
+use super::request::{Asked, Head};
+use super::server::Site;
+use crate::broker::http_link::HttpLink;
+use crate::metrics::http::{Resource, resource_at};
+use bytes::Bytes;
+use futures_util::future::{Either, LocalBoxFuture, select};
+use hyper::header::{ALLOW, HeaderValue};
+use hyper::http::request::Parts;
+use hyper::server::conn::http1::Builder;
+use hyper::{Method, StatusCode};
+use std::pin::pin;
+use std::time::Duration;
+use tokio::time::{sleep, timeout};
+
+/// How long core 0 may take to react. A core that takes longer does not serve its clients either.
+const CORE_MAX: Duration = Duration::from_secs(1);
+/// How often core 0 is pinged while a health check is in progress.
+const PING_INTERVAL: Duration = Duration::from_millis(100);
+/// How long a health check may take while core 0 reacts. The check waits for the other cores and the disk.
+const CHECK_MAX: Duration = Duration::from_secs(5);
+/// How long a scrape may take.
+const SCRAPE_MAX: Duration = Duration::from_secs(30);
+
+/// The next step after a timeout.
+const ADVICE: &str = "check the node's log, its disk (dmesg) and its CPU limits, and restart the node if this persists";
+
+/// Returns the resource that a request asks for; `None` for all other paths.
+pub(super) fn resource_of(head: &Head) -> Option<Resource> {
+    let accepted = head.headers.get_all("accept").iter().map(HeaderValue::as_bytes);
+    resource_at(&format!("/{}", head.path.join("/")), accepted)
+}
+
+/// Responds to a scrape or a health check, within a time limit.
+///
+/// # Errors
+/// Status 503: the node is stopping, or does not respond.
+pub(super) async fn respond(link: &HttpLink, resource: Resource) -> Result<Answer, Refusal> {
+    let failure = async {
+        match resource {
+            Resource::Metrics(_) => {
+                sleep(SCRAPE_MAX).await;
+                let seconds = SCRAPE_MAX.as_secs();
+                format!("failed to collect the metrics within {seconds} s; GET /health/serving reports the cause")
+            }
+            Resource::Live => format!("not alive: {}", stall(link, CHECK_MAX).await),
+            Resource::Serving | Resource::Ready => format!("not ready: {}", stall(link, CHECK_MAX).await),
+        }
+    };
+    let page = match select(pin!(link.page(resource)), pin!(failure)).await {
+        Either::Left((page, _)) => page?,
+        Either::Right((why, _)) => return Err(Refusal::new(StatusCode::SERVICE_UNAVAILABLE, why)),
+    };
+    let status = page.status.split(' ').next().and_then(|code| code.parse().ok());
+    Ok(Answer::new(status.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR), page.content_type, page.body.concat()))
+}
+
+/// Completes when core 0 stops reacting, or else after `limit`. Returns the cause and the next step.
+///
+/// A limit on the check alone would blame core 0 for the time that it waits for another core.
+async fn stall(link: &HttpLink, limit: Duration) -> String {
+    let pings = async {
+        while timeout(CORE_MAX, link.ping()).await.is_ok() {
+            sleep(PING_INTERVAL).await;
+        }
+    };
+    match timeout(limit, pings).await {
+        Ok(()) => format!("core 0 has not responded for {} s; {ADVICE}", CORE_MAX.as_secs()),
+        Err(_) => format!("the check has waited {} s for the disk or for other cores; {ADVICE}", limit.as_secs()),
+    }
+}
+
+/// The site of `coreline.metrics.listener`: no authentication, and one request for each connection.
+pub(super) struct MetricsSite(pub(super) HttpLink);
+
+fn status_line(status: StatusCode) -> Answer {
+    Answer::text(status, status.to_string())
+}
+
+impl Site for MetricsSite {
+    fn configure(&self, http: &mut Builder) {
+        // Scripts speak to this listener through plain sockets: they may shut down their side after the request, read
+        // until the end of the stream, and look for `Content-Length`.
+        http.keep_alive(false).half_close(true).title_case_headers(true);
+    }
+
+    fn screen(&self, request: &Parts) -> Option<Answer> {
+        if resource_at(request.uri.path(), std::iter::empty()).is_none() {
+            return Some(status_line(StatusCode::NOT_FOUND));
+        }
+        let is_read = [Method::GET, Method::HEAD].contains(&request.method);
+        (!is_read)
+            .then(|| status_line(StatusCode::METHOD_NOT_ALLOWED).with(ALLOW, HeaderValue::from_static("GET, HEAD")))
+    }
+
+    fn user<'a>(&'a self, head: &'a Head) -> LocalBoxFuture<'a, Result<User, Refusal>> {
+        Box::pin(async move { Ok(User::stranger(head.peer)) })
+    }
+
+    fn answer<'a>(&'a self, asked: &'a Asked) -> LocalBoxFuture<'a, Result<Answer, Refusal>> {
+        Box::pin(async move {
+            match resource_of(&asked.head) {
+                None => Ok(status_line(StatusCode::NOT_FOUND)),
+                // The status does not need the page, which is work for every core.
+                Some(Resource::Metrics(format)) if asked.head.method == Method::HEAD => {
+                    let started = timeout(CORE_MAX, self.0.metadata()).await;
+                    let has_started = started.is_ok_and(|metadata| metadata.is_ok());
+                    let status = if has_started { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
+                    Ok(Answer::new(status, format.content_type(), Bytes::new()))
+                }
+                Some(resource) => respond(&self.0, resource).await,
+            }
+        })
+    }
+
+    fn refused(&self, _path: &[String], refusal: Refusal) -> Answer {
+        refusal.into_text()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::broker::http_link::http_link;
+    use crate::broker::metrics::Question;
+    use futures_util::StreamExt;
+    use futures_util::future::join_all;
+    use tokio::task::{LocalSet, spawn_local};
+
+    fn run<T>(test: impl Future<Output = T>) -> T {
+        LocalSet::new().block_on(&crate::admin::runtime().expect("a runtime"), test)
+    }
+
+    #[test]
+    fn all_health_checks_fail_with_the_cause_when_core_0_is_stopped() {
+        let (link, _stopped_core) = http_link();
+        let checks = [Resource::Live, Resource::Serving, Resource::Ready].map(|check| respond(&link, check));
+        for (response, verdict) in run(join_all(checks)).into_iter().zip(["not alive", "not ready", "not ready"]) {
+            let Refusal { status, why } = response.expect_err("nothing responds");
+            assert_eq!(status, StatusCode::SERVICE_UNAVAILABLE);
+            assert!(why.starts_with(&format!("{verdict}: core 0 has not responded for 1 s; ")), "{why}");
+            assert!(why.contains("restart the node"), "{why}");
+        }
+    }
+
+    #[test]
+    fn core_0_is_not_blamed_while_it_reacts() {
+        let (link, to_cores) = http_link();
+        let why = run(async {
+            let mut questions = to_cores.questions();
+            spawn_local(async move {
+                while let Some(Question::Metadata { answer }) = questions.next().await {
+                    let _ = answer.send(Err("it reads its journals"));
+                }
+            });
+            stall(&link, CORE_MAX + 3 * PING_INTERVAL).await
+        });
+        assert!(why.starts_with("the check has waited 1 s for the disk or for other cores"), "{why}");
+    }
+
+    #[test]
+    fn core_0_is_not_blamed_after_it_has_shut_down() {
+        let (link, to_cores) = http_link();
+        drop(to_cores.questions());
+        let refusal = run(respond(&link, Resource::Ready)).expect_err("nothing responds");
+        assert_eq!(refusal, Refusal::new(StatusCode::SERVICE_UNAVAILABLE, "the node is stopping"));
+    }
+}
