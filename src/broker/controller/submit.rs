@@ -147,16 +147,17 @@ impl<R: Runtime> Controller<R> {
 
     /// Returns the address that the settings have for a voter.
     fn named_address(&self, id: u64) -> Option<Endpoint> {
-        let node = self.image().voters.get(&id)?.node;
+        // A new node has no metadata yet, and must still respond to the election that brings them.
+        let stored = self.image().voters.get(&id).map(|voter| voter.node);
+        let node = stored.or_else(|| self.learned.borrow().get(&id).map(|voter| voter.node))?;
         let named = self.config.quorum.voters.iter().find(|named| named.node == node.0)?;
         Some(named.address.clone())
     }
 
     /// Returns the address that a voter has told last.
     fn told_address(&self, id: u64) -> Option<Endpoint> {
-        let learned = self.learned.borrow().get(&id).cloned();
-        let stored = |voter: &Voter| Endpoint { host: voter.host.clone(), port: voter.port };
-        learned.or_else(|| self.image().voters.get(&id).map(stored))
+        let learned = self.learned.borrow().get(&id).map(advertised);
+        learned.or_else(|| self.image().voters.get(&id).map(advertised))
     }
 
     /// Looks for a voter that could not be reached. While addresses change, and nodes restart one after the other, the
@@ -182,10 +183,9 @@ impl<R: Runtime> Controller<R> {
         let quorum = &self.config.quorum;
         let image = self.image();
         let named = quorum.voters.iter().filter(|named| named.node != self.config.node_id).map(|named| &named.address);
-        let stored = image.voters.values().filter(|voter| voter.id != self.id);
-        let stored = stored.map(|voter| Endpoint { host: voter.host.clone(), port: voter.port });
+        let stored = image.voters.values().filter(|voter| voter.id != self.id).map(advertised);
         let mut all: Vec<Endpoint> = named.chain(&quorum.servers).cloned().chain(stored).collect();
-        all.extend(self.learned.borrow().values().cloned());
+        all.extend(self.learned.borrow().values().map(advertised));
         if let Some(own) = &*self.address.borrow() {
             all.retain(|address| (&address.host, address.port) != (&own.host, own.port));
         }
@@ -206,10 +206,10 @@ impl<R: Runtime> Controller<R> {
     }
 
     /// Remembers the address of a voter, in the place of an earlier one.
-    pub(super) fn learn_address(&self, Voter { id, host, port, .. }: &Voter) {
+    pub(super) fn learn_address(&self, voter: &Voter) {
         let mut learned = self.learned.borrow_mut();
-        if *id != self.id && (learned.len() < LEARNED_MAX || learned.contains_key(id)) {
-            learned.insert(*id, Endpoint { host: host.clone(), port: *port });
+        if voter.id != self.id && (learned.len() < LEARNED_MAX || learned.contains_key(&voter.id)) {
+            learned.insert(voter.id, voter.clone());
         }
     }
 
@@ -251,6 +251,11 @@ impl<R: Runtime> Controller<R> {
             self.runtime.yield_now().await;
         }
     }
+}
+
+/// Returns the address that a voter advertises.
+fn advertised(voter: &Voter) -> Endpoint {
+    Endpoint { host: voter.host.clone(), port: voter.port }
 }
 
 fn conclude(verdict: Verdict, why: &str) -> Done {
