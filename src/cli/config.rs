@@ -7,7 +7,7 @@ mod this_host;
 
 use crate::broker::fatal::ExitReason;
 use crate::config::{Explained, Origin, Override, Unused, explain, parse_override, unused_settings};
-use load::{Loaded, environment, load};
+use load::{Loaded, environment, is_formatted, load};
 use std::fmt::Write as _;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -93,7 +93,8 @@ struct Findings<'a> {
 
 impl<'a> Findings<'a> {
     fn of(loaded: &'a Loaded) -> Self {
-        let Loaded { settings, config, other_variables, open_secrets } = loaded;
+        let Loaded { settings, config, other_variables, open_secrets, mistyped } = loaded;
+        let mistyped = mistyped.iter().map(ToString::to_string);
         let config = match config {
             Ok(config) => config,
             Err(errors) => {
@@ -103,19 +104,19 @@ impl<'a> Findings<'a> {
                     errors: errors.iter().map(ToString::to_string).collect(),
                     cluster: None,
                     not_opened: Vec::new(),
-                    notes: open_secrets.clone(),
+                    notes: mistyped.chain(open_secrets.iter().cloned()).collect(),
                     unused: unused_settings(&pairs),
                     other_variables,
                 };
             }
         };
         let advice = "before its first start, format the data directory with coreline storage format";
-        let format = config.quorum.needs_others().then(|| advice.to_owned());
+        let format = (config.quorum.needs_others() && !is_formatted(&config.data_dir)).then(|| advice.to_owned());
         Self {
             errors: Vec::new(),
             cluster: Some(config.part_in_cluster()),
             not_opened: config.closed_listeners.clone(),
-            notes: format.into_iter().chain(config.notices()).chain(open_secrets.iter().cloned()).collect(),
+            notes: mistyped.chain(format).chain(config.notices()).chain(open_secrets.iter().cloned()).collect(),
             unused: config.unused.clone(),
             other_variables,
         }
@@ -326,5 +327,13 @@ mod tests {
         );
         assert_eq!(entry("num.partitions")["source"], "override");
         assert!(entry("broker.rack")["value"].is_null() && entry("ssl.key.password")["no_effect"].is_string());
+    }
+
+    #[test]
+    fn a_check_explains_values_that_are_written_for_a_shell() {
+        let said = checked(&loaded(&[("num.partitions", "3 # enough")]));
+        assert!(said.starts_with("error: invalid value") && said.contains("did you mean num.partitions=3?"), "{said}");
+        let said = checked(&loaded(&[("broker.rack", "\"a\"")]));
+        assert!(said.ends_with("did you mean broker.rack=a?\nThe settings are valid.\n"), "{said}");
     }
 }

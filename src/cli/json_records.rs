@@ -104,14 +104,13 @@ fn bytes_of(written: &str) -> Result<Option<Bytes>, String> {
     Ok(Some(digits.and_then(from_hex).map_or_else(|| written.to_owned().into(), Bytes::from)))
 }
 
-/// Returns the bytes of hexadecimal digits; `None` for everything else, and for text: `coreline consume` prints that as text, so
-/// an object whose bytes would be text is a value of its own.
+/// Returns the bytes of hexadecimal digits; `None` for everything else.
 fn from_hex(digits: &str) -> Option<Vec<u8>> {
     let (pairs, rest) = digits.as_bytes().as_chunks::<2>();
     let number = |digit: u8| char::from(digit).to_digit(16);
     let byte = |pair: &[u8; 2]| u8::try_from((number(pair[0])? << 4) | number(pair[1])?).ok();
     let bytes = pairs.iter().map(byte).collect::<Option<Vec<u8>>>()?;
-    (rest.is_empty() && std::str::from_utf8(&bytes).is_err()).then_some(bytes)
+    rest.is_empty().then_some(bytes)
 }
 
 #[cfg(test)]
@@ -173,9 +172,9 @@ mod tests {
             record.value.expect("a value").to_vec()
         };
         assert_eq!(value(r#"{"hex":"00ff"}"#), b"\0\xff");
-        for other in
-            [r#"{"hex":"6869"}"#, r#"{"hex":"fff"}"#, r#"{"hex":"fx"}"#, r#"{"a":1,"hex":"ff"}"#, r#"{"hex":1}"#]
-        {
+        assert_eq!((value(r#"{ "hex": "6869" }"#), value(r#"{"hex":""}"#)), (b"hi".to_vec(), Vec::new()));
+        assert_eq!(value(r#""{\"hex\":\"6869\"}""#), br#"{"hex":"6869"}"#, "as a string, it is stored as it is");
+        for other in [r#"{"hex":"fff"}"#, r#"{"hex":"fx"}"#, r#"{"a":1,"hex":"ff"}"#, r#"{"hex":1}"#] {
             assert_eq!(value(other), other.as_bytes(), "{other}");
         }
     }

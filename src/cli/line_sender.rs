@@ -1,7 +1,7 @@
 //! Makes records of the lines of standard input, and sends them, for `coreline produce` and `kafka-console-producer`.
 
 use crate::cli::terminal::{Progress, note};
-use crate::cli::text_input::Lines;
+use crate::cli::text_input::{Lines, LoneCr};
 use crate::client::record_sender::{LineError, Sender};
 use coreline_bench::client::NewRecord;
 use coreline_shards::signals;
@@ -22,10 +22,10 @@ const LINE_BYTES_MAX: u64 = 256 << 20;
 pub(super) type Parsed = (Option<i32>, NewRecord);
 
 /// Reads standard input on a thread of its own, because its reads have no timeout. The thread ends with the process.
-fn read_stdin() -> Receiver<std::io::Result<Vec<u8>>> {
+fn read_stdin(lone_cr: LoneCr) -> Receiver<std::io::Result<Vec<u8>>> {
     let (lines, received) = sync_channel(LINES_AHEAD);
     std::thread::spawn(move || {
-        let mut input = Lines::new(std::io::stdin().lock(), LINE_BYTES_MAX);
+        let mut input = Lines::new(std::io::stdin().lock(), LINE_BYTES_MAX, lone_cr);
         while let Some(line) = input.next().transpose() {
             let is_last = line.is_err();
             if lines.send(line).is_err() || is_last {
@@ -49,12 +49,13 @@ pub(super) fn split_once<'a>(line: &'a [u8], separator: &[u8]) -> Option<(&'a [u
 pub(super) fn send_lines(
     sender: &mut Sender,
     linger: Duration,
+    lone_cr: LoneCr,
     mut parse: impl FnMut(u64, &[u8]) -> Result<Option<Parsed>, String>,
     prompt: impl Fn(),
 ) -> Result<(), String> {
     // `send_all` looks for the first signal. The second one ends the process at once.
     signals::on_terminate(|| {}).map_err(|cause| format!("cannot wait for signals: {cause}"))?;
-    let mut done = send_all(sender, linger, &mut parse, prompt);
+    let mut done = send_all(sender, linger, lone_cr, &mut parse, prompt);
     while let Err(LineError { line, is_disconnected: false, .. }) = done {
         match sender.flush_before(line) {
             Ok(()) => break,
@@ -86,11 +87,12 @@ fn describe(error: &LineError, sent: u64, last_line: u64) -> String {
 fn send_all(
     sender: &mut Sender,
     linger: Duration,
+    lone_cr: LoneCr,
     parse: &mut impl FnMut(u64, &[u8]) -> Result<Option<Parsed>, String>,
     prompt: impl Fn(),
 ) -> Result<(), LineError> {
     let at = |line, why| LineError { line, why, is_disconnected: false };
-    let received = read_stdin();
+    let received = read_stdin(lone_cr);
     // Progress would disturb somebody who types.
     let mut progress = (!std::io::stdin().is_terminal()).then(Progress::start);
     let (mut number, mut due) = (0, None::<Instant>);

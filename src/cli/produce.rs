@@ -3,6 +3,7 @@
 use super::CommonArgs;
 use super::json_records::parse_line;
 use super::line_sender::{Parsed, send_lines, split_once};
+use super::text_input::LoneCr;
 use crate::client::now_ms;
 use crate::client::record_sender::{BUFFER_BYTES, SendOptions, Sender};
 use crate::config::utf8_or_latin1;
@@ -27,7 +28,7 @@ pub enum InputFormat {
     /// The line is the value (or key and value, with --key-separator).
     Text,
     /// A JSON object, as `coreline consume --json` prints it: {"key": …, "value": …, "headers": {…}, "partition": N, "timestamp":
-    /// MS}. The value null makes a tombstone. Bytes that are not UTF-8 are {"hex": "…"}. An offset is ignored.
+    /// MS}. The value null makes a tombstone. {"hex": "…"} stands for any bytes. An offset is ignored.
     Json,
 }
 
@@ -97,7 +98,7 @@ pub fn run(args: &ProduceArgs) -> Result<String, String> {
             (partition, record)
         }))
     };
-    send_lines(&mut sender, LINGER, parse, || {})?;
+    send_lines(&mut sender, LINGER, LoneCr::EndsLineWithoutLf, parse, || {})?;
     Ok(if args.common.json {
         format!("{}\n", json!({ "topic": args.topic, "records": sender.sent }))
     } else {

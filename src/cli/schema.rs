@@ -2,7 +2,7 @@
 //! one is needed.
 
 use super::terminal::with_clock;
-use super::text_input::decode;
+use super::text_input::{decode, with_line_feeds};
 use super::transaction::table;
 use super::{CommonArgs, print_error, print_output};
 use crate::admin::registry::SharedRegistry;
@@ -124,7 +124,7 @@ fn read(file: &Path) -> std::io::Result<String> {
     } else {
         bytes = std::fs::read(file)?;
     }
-    Ok(decode(&bytes).into_owned())
+    Ok(with_line_feeds(decode(&bytes).into_owned()))
 }
 
 /// A registry that lives as long as the command.

@@ -1,5 +1,5 @@
-//! Text as people save it: with or without a byte order mark, in UTF-8, UTF-16 or Latin-1, with Unix or Windows line
-//! ends.
+//! Text as people save it: with or without a byte order mark, in UTF-8, UTF-16 or Latin-1, with LF, CRLF or CR as line
+//! ending.
 
 use crate::config::utf8_or_latin1;
 use std::borrow::Cow;
@@ -56,6 +56,20 @@ pub(super) fn read_file(path: &Path) -> Result<String, String> {
     Ok(decode(&bytes).into_owned())
 }
 
+/// Returns a text whose lines end with LF or CRLF. CR counts as in [`LoneCr::EndsLineWithoutLf`].
+pub(super) fn with_line_feeds(text: String) -> String {
+    if text.contains('\n') { text } else { text.replace('\r', "\n") }
+}
+
+/// The meaning of a CR that no LF follows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum LoneCr {
+    /// It ends a line, as in Java's `BufferedReader`, and so in Kafka's tools.
+    EndsLine,
+    /// It ends a line only if the input has no LF. Otherwise it is data, as between the segments of an HL7 message.
+    EndsLineWithoutLf,
+}
+
 /// Reads lines without their ends. A byte order mark is no part of the first line; UTF-16 becomes UTF-8.
 #[derive(Debug)]
 pub(super) struct Lines<R> {
@@ -63,33 +77,57 @@ pub(super) struct Lines<R> {
     /// `None` before the first line.
     encoding: Option<Encoding>,
     bytes_max: u64,
+    /// `None` until the first chunk has decided it.
+    cr_ends_line: Option<bool>,
+    /// The input up to the next LF, which may hold several lines, and how much of it was returned.
+    chunk: Vec<u8>,
+    taken: usize,
 }
 
 impl<R: BufRead> Lines<R> {
-    /// Lines of more than `bytes_max` are split, so that input without line ends does not fill the memory.
-    pub(super) fn new(input: R, bytes_max: u64) -> Self {
-        Self { input, encoding: None, bytes_max }
+    /// Lines of more than `bytes_max` are split, so that input without line ends does not fill the memory. The search for
+    /// the first LF ends there, too.
+    pub(super) fn new(input: R, bytes_max: u64, lone_cr: LoneCr) -> Self {
+        let cr_ends_line = (lone_cr == LoneCr::EndsLine).then_some(true);
+        Self { input, encoding: None, bytes_max, cr_ends_line, chunk: Vec::new(), taken: 0 }
     }
 
     /// Returns the next line; `None` at the end of the input.
     pub(super) fn next(&mut self) -> io::Result<Option<Vec<u8>>> {
-        let (mut line, encoding) = match self.encoding {
+        if self.taken == self.chunk.len() {
+            (self.chunk, self.taken) = (self.read_chunk()?, 0);
+            if self.chunk.is_empty() {
+                return Ok(None);
+            }
+        }
+        let cr_ends_line = *self.cr_ends_line.get_or_insert(!self.chunk.ends_with(b"\n"));
+        let find_end = |rest: &[u8]| rest.iter().position(|byte| *byte == b'\n' || (cr_ends_line && *byte == b'\r'));
+        let mut end = find_end(&self.chunk[self.taken..]);
+        if end.is_none() && self.taken > 0 {
+            // The chunk has reached its limit in the middle of a short line.
+            let more = self.read_chunk()?;
+            (self.chunk, self.taken) = ([&self.chunk[self.taken..], &more].concat(), 0);
+            end = find_end(&self.chunk);
+        }
+        let (line, after) = self.chunk[self.taken..].split_at(end.unwrap_or(self.chunk.len() - self.taken));
+        self.taken += line.len() + if after == b"\r\n" { 2 } else { after.len().min(1) };
+        let line = if after == b"\n" { line.strip_suffix(b"\r").unwrap_or(line) } else { line };
+        Ok(Some(line.to_vec()))
+    }
+
+    /// Reads up to and including the next LF. Returns nothing at the end of the input.
+    fn read_chunk(&mut self) -> io::Result<Vec<u8>> {
+        let (mut chunk, encoding) = match self.encoding {
             Some(encoding) => (Vec::new(), encoding),
             None => self.begin()?,
         };
         if encoding != Encoding::Bytes {
-            return self.next_utf16(line, encoding);
+            return self.read_utf16(chunk, encoding);
         }
-        if !line.ends_with(b"\n") {
-            self.input.by_ref().take(self.bytes_max).read_until(b'\n', &mut line)?;
+        if !chunk.ends_with(b"\n") {
+            self.input.by_ref().take(self.bytes_max).read_until(b'\n', &mut chunk)?;
         }
-        if line.is_empty() {
-            return Ok(None);
-        }
-        if line.pop_if(|end| *end == b'\n').is_some() {
-            line.pop_if(|end| *end == b'\r');
-        }
-        Ok(Some(line))
+        Ok(chunk)
     }
 
     /// Reads the first bytes to find a mark. Returns what follows the mark.
@@ -110,8 +148,8 @@ impl<R: BufRead> Lines<R> {
         Ok((first.split_off(mark), encoding))
     }
 
-    /// Reads a line of UTF-16. `bytes` has those of its first half unit that were read already.
-    fn next_utf16(&mut self, mut bytes: Vec<u8>, encoding: Encoding) -> io::Result<Option<Vec<u8>>> {
+    /// Reads a chunk of UTF-16. `bytes` has those of its first half unit that were read already.
+    fn read_utf16(&mut self, mut bytes: Vec<u8>, encoding: Encoding) -> io::Result<Vec<u8>> {
         let end = if encoding == Encoding::Utf16Be { [0, b'\n'] } else { [b'\n', 0] };
         while (bytes.len() as u64) < self.bytes_max {
             let had = bytes.len();
@@ -120,14 +158,7 @@ impl<R: BufRead> Lines<R> {
                 break;
             }
         }
-        if bytes.is_empty() {
-            return Ok(None);
-        }
-        let mut line = decode_utf16(&bytes, encoding).into_bytes();
-        if line.pop_if(|end| *end == b'\n').is_some() {
-            line.pop_if(|end| *end == b'\r');
-        }
-        Ok(Some(line))
+        Ok(decode_utf16(&bytes, encoding).into_bytes())
     }
 }
 
@@ -137,7 +168,11 @@ mod tests {
     use proptest::prelude::*;
 
     fn lines(input: &[u8]) -> Vec<String> {
-        let (mut lines, mut found) = (Lines::new(input, 1 << 20), Vec::new());
+        read_all(Lines::new(input, 1 << 20, LoneCr::EndsLineWithoutLf))
+    }
+
+    fn read_all(mut lines: Lines<&[u8]>) -> Vec<String> {
+        let mut found = Vec::new();
         while let Some(line) = lines.next().expect("memory can be read") {
             found.push(String::from_utf8(line).expect("text"));
         }
@@ -150,12 +185,13 @@ mod tests {
 
     #[test]
     fn lines_lose_their_ends_and_the_mark() {
-        let table: [(&[u8], &[&str]); 9] = [
+        let table: [(&[u8], &[&str]); 10] = [
             (b"", &[]),
             (b"\n", &[""]),
             (b"a", &["a"]),
             (b"a b\r\n\r\n c\n", &["a b", "", " c"]),
-            (b"a\r", &["a\r"]),
+            (b"a\rb\r\rc\r", &["a", "b", "", "c"]),
+            (b"a\rb\r\nc\rd\r", &["a\rb", "c\rd\r"]),
             (b"\xef\xbb\xbf", &[]),
             (b"\xef\xbb\xbfa\nb", &["a", "b"]),
             (b"\xef\xbb\xbf\n", &[""]),
@@ -172,8 +208,16 @@ mod tests {
     }
 
     #[test]
+    fn a_lone_cr_may_end_every_line() {
+        assert_eq!(read_all(Lines::new(b"a\rb\r\nc\n\rd", 99, LoneCr::EndsLine)), ["a", "b", "c", "", "d"]);
+        let longer_than_the_limit = Lines::new(&b"abc\rdef\rghi\rjkl"[..], 6, LoneCr::EndsLineWithoutLf);
+        assert_eq!(read_all(longer_than_the_limit), ["abc", "def", "ghi", "jkl"]);
+        assert_eq!(["a\rb\r", "a\rb\n"].map(|text| with_line_feeds(text.to_owned())), ["a\nb\n", "a\rb\n"]);
+    }
+
+    #[test]
     fn long_lines_are_split() {
-        let mut lines = Lines::new(&b"abcdefgh\nij"[..], 4);
+        let mut lines = Lines::new(&b"abcdefgh\nij"[..], 4, LoneCr::EndsLine);
         let mut found = Vec::new();
         while let Some(line) = lines.next().expect("memory can be read") {
             found.push(line);
@@ -201,6 +245,11 @@ mod tests {
         fn every_encoding_gives_the_same_lines(text in "[^\r\n\u{feff}\u{0}]{0,8}(\n[^\r\n\u{0}]{0,8}){0,5}") {
             let plain = lines(text.as_bytes());
             prop_assert_eq!(&plain, &text.lines().map(str::to_owned).collect::<Vec<_>>());
+            for ending in ["\r", "\r\n"] {
+                let other = text.replace('\n', ending);
+                prop_assert_eq!(&lines(other.as_bytes()), &plain);
+                prop_assert_eq!(&lines(&utf16(&other, u16::to_le_bytes)), &plain);
+            }
             let marked = [UTF8_MARK, text.as_bytes()].concat();
             prop_assert_eq!(&lines(&marked), &plain);
             prop_assert_eq!(&lines(&utf16(&text, u16::to_le_bytes)), &plain);
@@ -209,7 +258,7 @@ mod tests {
 
         #[test]
         fn any_bytes_are_read(input in prop::collection::vec(any::<u8>(), 0..40)) {
-            let mut lines = Lines::new(&input[..], 16);
+            let mut lines = Lines::new(&input[..], 16, LoneCr::EndsLine);
             while lines.next().expect("memory can be read").is_some() {}
             decode(&input);
         }

@@ -79,6 +79,7 @@ impl BrokerConfig {
             self.controller_host_notice(),
             self.controller_port_notice(),
             if self.quorum.is_alone() { self.one_replica_notice() } else { self.in_sync_notice() },
+            self.default_replicas_notice(),
             self.selector_notice(),
             self.users_notice(),
             self.believed_notice(),
@@ -172,6 +173,17 @@ impl BrokerConfig {
                 "while one broker is down, writes with acks=all are refused, because min.insync.replicas={min} is not \
                  less than default.replication.factor={factor}: lower the first or raise the second"
             )
+        })
+    }
+
+    /// Returns a notice if topics of a cluster get Kafka's default of one replica without anybody having chosen that. The
+    /// setting of the active controller counts.
+    fn default_replicas_notice(&self) -> Option<String> {
+        let is_default = self.explicit("default.replication.factor").is_none() && self.in_sync_notice().is_none();
+        (self.quorum.needs_others() && self.quorum.is_controller && is_default).then(|| {
+            "new topics get a single replica, and lose records if one disk fails, because default.replication.factor is \
+             not set: with three or more brokers, set default.replication.factor=3 and min.insync.replicas=2"
+                .to_owned()
         })
     }
 
@@ -320,7 +332,8 @@ mod tests {
 
     #[test]
     fn settings_that_may_surprise_are_explained() {
-        let servers = "controller.listener.names=C controller.quorum.bootstrap.servers=a:9093,b:9093";
+        let servers = "controller.listener.names=C controller.quorum.bootstrap.servers=a:9093,b:9093 \
+                       default.replication.factor=1";
         let member = format!("listeners=PLAINTEXT://h:9092,C://h:9093 {servers}");
         let controller = format!("process.roles=controller listeners=C://h:9093 {servers}");
         let replicas = "default.replication.factor=3 min.insync.replicas=2";
@@ -397,6 +410,21 @@ mod tests {
     }
 
     #[test]
+    fn a_cluster_with_the_default_of_one_replica_is_told() {
+        let member = "listeners=PLAINTEXT://h:9092,C://h:9093 controller.listener.names=C \
+                      controller.quorum.voters=1@h:9093,2@b:9093,3@c:9093";
+        for (more, expected) in [
+            ("node.id=1", &["new topics get a single replica"][..]),
+            ("min.insync.replicas=2", &["topics have one replica unless"]),
+            ("default.replication.factor=1", &[]),
+        ] {
+            let told = read(&format!("{member} {more}")).notices();
+            let fits = told.len() == expected.len() && told.iter().zip(expected).all(|(told, is)| told.starts_with(is));
+            assert!(fits, "{more}: {told:?}");
+        }
+    }
+
+    #[test]
     fn data_that_the_system_may_remove_are_named() {
         let notices = |settings: &str| read(settings).notices();
         let expected = "the system may remove the data in /tmp/kraft-combined-logs, because it empties /tmp at boot or \
@@ -452,7 +480,8 @@ mod tests {
     #[test]
     fn an_authorizer_that_refuses_nodes_or_everybody_is_explained() {
         let authorizer = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
-        let servers = "controller.listener.names=C controller.quorum.bootstrap.servers=a:9093,b:9093";
+        let servers = "controller.listener.names=C controller.quorum.bootstrap.servers=a:9093,b:9093 \
+                       default.replication.factor=1";
         let member = format!("listeners=PLAINTEXT://h:9092,C://h:9093 {servers} {authorizer}");
         let notices = |settings: &str| read(settings).notices();
         let told = notices(&member);

@@ -114,7 +114,7 @@ pub(super) fn is_setting(key: &str) -> bool {
 }
 
 /// Returns the definition of a key that the broker obeys.
-fn obeyed_key(key: &str) -> Option<&'static Definition> {
+pub(super) fn obeyed_key(key: &str) -> Option<&'static Definition> {
     BROKER_KEYS.iter().find(|d| d.name == key).or_else(|| key_of_one(key))
 }
 

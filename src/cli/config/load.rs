@@ -5,8 +5,8 @@ use super::this_host::this_host;
 use crate::broker::security::secret_files::warn_if_open;
 use crate::cli::kerberos_environment::files_of_node;
 use crate::config::{
-    BrokerConfig, ConfigError, Origin, Override, Property, Setting, VariableSource, add_variables, is_password,
-    is_value_used, read_properties, replace_variables,
+    BrokerConfig, ConfigError, Mistyped, Origin, Override, Property, Setting, VariableSource, add_variables,
+    is_password, is_value_used, read_properties, replace_variables,
 };
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -31,6 +31,8 @@ pub(in crate::cli) struct Loaded {
     /// A warning for each file with passwords or keys that every user of this machine may read. Files with the
     /// keys of certificates are checked when the certificates are loaded.
     pub(in crate::cli) open_secrets: Vec<String>,
+    /// The values that are written as for a shell. They may be the cause of errors in `config`.
+    pub(in crate::cli) mistyped: Vec<Mistyped>,
 }
 
 /// Loads the settings for `coreline start` and `coreline config`. Those of the environment variables take precedence over the
@@ -67,9 +69,34 @@ pub(in crate::cli) fn load(
         setting.value.clone_from(&values[&setting.key]);
     }
     let config = replaced.and_then(|()| config_of(settings.iter().map(|s| (s.key.clone(), s.value.clone()))));
+    let home = ThisProcess.environment("HOME");
+    let mistyped: Vec<_> = settings.iter().filter_map(|s| Mistyped::find(&s.key, &s.value, home.as_deref())).collect();
+    let config = config.and_then(|config| check_data_dir(&config, &mistyped).map(|()| config));
     let of_kerberos = config.as_ref().map(files_of_node).unwrap_or_default();
     open_secrets.extend(of_kerberos.iter().filter_map(|file| warn_if_open(file, "keys or tickets of Kerberos")));
-    Ok(Loaded { settings, config, other_variables, open_secrets })
+    Ok(Loaded { settings, config, other_variables, open_secrets, mistyped })
+}
+
+/// Returns true if a directory is the data directory of a node.
+pub(in crate::cli) fn is_formatted(directory: &Path) -> bool {
+    directory.join("meta.properties").exists()
+}
+
+/// Refuses a mistyped data directory that is new, if the one that was meant has data. Otherwise a warning is enough.
+fn check_data_dir(config: &BrokerConfig, mistyped: &[Mistyped]) -> Result<(), Vec<ConfigError>> {
+    let is_data_dir =
+        |found: &&Mistyped| found.key.starts_with("log.dir") && config.data_dir == Path::new(&found.value);
+    match mistyped.iter().find(is_data_dir) {
+        Some(Mistyped { key, value, meant, .. })
+            if is_formatted(Path::new(meant)) && !is_formatted(&config.data_dir) =>
+        {
+            Err(vec![ConfigError::Conflict(format!(
+                "with {key}={value} the node would begin with an empty data directory, although {meant} has the data of a \
+                 node: correct the value"
+            ))])
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Reads settings whose variables are replaced. Of several values for a key the last one counts.

@@ -33,6 +33,7 @@ fn reload(args: &StartArgs, config: &BrokerConfig) {
         return;
     };
     let loaded = args.load().and_then(|loaded| {
+        loaded.mistyped.iter().for_each(|mistyped| tracing::warn!("{mistyped}"));
         loaded.config.map_err(|errors| errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))
     });
     let later = match loaded {

@@ -3,6 +3,7 @@
 use super::client_config::{ClientConfig, read_settings};
 use super::{TIMEOUT, ToolResult};
 use crate::cli::line_sender::{send_lines, split_once};
+use crate::cli::text_input::LoneCr;
 use crate::client::now_ms;
 use crate::client::record_sender::{BUFFER_BYTES, SendOptions, Sender};
 use bytes::Bytes;
@@ -133,7 +134,7 @@ pub(super) fn run(args: &Args) -> ToolResult {
         }
     };
     let parse = |number, line: &[u8]| Ok(Some((None, lines.record(number, line)?)));
-    send_lines(&mut sender, linger, parse, prompt)?;
+    send_lines(&mut sender, linger, LoneCr::EndsLine, parse, prompt)?;
     // Each refused record has its own message.
     if sender.refused > 0 { Err(String::new()) } else { Ok(()) }
 }

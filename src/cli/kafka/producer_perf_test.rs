@@ -3,7 +3,7 @@
 use super::client_config::ClientConfig;
 use super::console_producer::{acks, codec};
 use super::{TIMEOUT, ToolResult, print};
-use crate::cli::text_input::read_file;
+use crate::cli::text_input::{read_file, with_line_feeds};
 use crate::client::error_reason;
 use crate::ids::mix;
 use bytes::Bytes;
@@ -187,7 +187,7 @@ impl Values {
     }
 }
 
-/// Reads the records of a file. Lines may have Windows' ends.
+/// Reads the records of a file. Lines may end with LF, CRLF or CR.
 fn read_payloads(file: &Path, delimiter: &str) -> Result<Vec<Bytes>, String> {
     print(&format!("Reading payloads from: {}\n", std::path::absolute(file).as_deref().unwrap_or(file).display()));
     let text = read_file(file)?;
@@ -195,7 +195,7 @@ fn read_payloads(file: &Path, delimiter: &str) -> Result<Vec<Bytes>, String> {
         return Err(format!("{}: expected records, the file is empty", file.display()));
     }
     let values: Vec<Bytes> = if delimiter == "\\n" {
-        text.lines().map(|line| line.to_owned().into()).collect()
+        with_line_feeds(text).lines().map(|line| line.to_owned().into()).collect()
     } else {
         let delimiter = Regex::new(delimiter).map_err(|e| format!("--payload-delimiter {delimiter}: {e}"))?;
         let mut values: Vec<&str> = delimiter.split(&text).collect();

@@ -188,7 +188,7 @@ fn partitions_to_reset(
 
 /// Parses lines of `[group,]topic,partition,offset`, and skips those of other groups.
 fn parse_csv(file: &str, group: &str, only: bool) -> Result<Offsets, String> {
-    let mut found = Offsets::new();
+    let (mut found, file) = (Offsets::new(), file.replace("\r\n", "\n").replace('\r', "\n"));
     // Spreadsheets save empty rows as separators.
     let is_blank = |line: &str| line.chars().all(|c| c.is_whitespace() || [',', ';'].contains(&c));
     for (index, line) in file.lines().enumerate().filter(|(_, line)| !is_blank(line)) {
@@ -259,6 +259,10 @@ mod tests {
             "a-topic-with-a-very-long-name;0;20\n;;\nb;1;0\n".to_owned(),
             "g,a-topic-with-a-very-long-name,0,20,\nother,b,7,7\n\"g\", b, 1, 0".to_owned(),
         ] {
+            for ending in ["\n", "\r"] {
+                let file = file.replace("\r\n", "\n").replace('\n', ending);
+                assert_eq!(parse_csv(&file, "g", true), Ok(plan.clone()), "{file:?}");
+            }
             assert_eq!(parse_csv(&file, "g", true), Ok(plan.clone()), "{file}");
         }
     }
