@@ -11,7 +11,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.instance }} does not answer"
-          description: "The node is down or still starting. GET /health/ready says what it does."
+          description: "The node is down or still starting, or one of its cores has stopped. GET /health/ready gives the cause."
 
       - alert: CorelineNoActiveController
         expr: max by (job) (kafka_controller_kafkacontroller_activecontrollercount) == 0
@@ -28,8 +28,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $value }} brokers are not there"
-          description: "Their partitions lack a replica, or cannot be used if there is no other. coreline status names the brokers."
+          summary: "{{ $value }} brokers are fenced"
+          description: "Their partitions lack a replica, or cannot be used if there is no other. coreline status names the brokers, and says whether their processes still respond."
 
       - alert: CorelineOfflinePartitions
         expr: max by (job) (kafka_controller_kafkacontroller_offlinepartitionscount) > 0
@@ -38,7 +38,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $value }} partitions cannot be used"
-          description: "Their brokers are down, or could not load them. coreline status names them and the reason."
+          description: "Their brokers are down or could not load them, or they need an unclean election. coreline status names them, the cause and the next step."
 
       - alert: CorelineOfflineReplicas
         expr: sum by (instance) (kafka_server_replicamanager_offlinereplicacount) > 0

@@ -5,6 +5,7 @@ use super::answer::Refusal;
 use super::app::App;
 use super::history::EVERY;
 use super::login::{Limits, User};
+use crate::client::reassignments::{Reassignment, Reassignments};
 use crate::client::status::Status;
 use crate::controller::{ClusterImage, PartitionImage, TopicImage};
 use crate::ids::BrokerId;
@@ -102,8 +103,8 @@ impl App {
         let gathered = self.on_thread(user.asker(), move |work| {
             let mut tell = |_: fmt::Arguments<'_>| work.check();
             let sees_group = |group: &str| user.may(Operation::Describe, Resource::Group(group));
-            let (access, topics) = (&work.access, topics(&image, &user));
-            Status::gather(&access.servers, &access.options, Some(topics), sees_nodes, sees_group, &mut tell)
+            let (access, known) = (&work.access, (topics(&image, &user), reassignments(&image)));
+            Status::gather(&access.servers, &access.options, Some(known), sees_nodes, sees_group, &mut tell)
         });
         gathered.await
     }
@@ -115,8 +116,24 @@ fn topics(image: &ClusterImage, user: &User) -> BTreeMap<String, Topic> {
     seen.map(|topic| (topic.name.to_string(), described(image, topic))).collect()
 }
 
+/// Returns the partitions that are getting new replicas. Users who may not list them would otherwise see these as out of sync.
+fn reassignments(image: &ClusterImage) -> Reassignments {
+    let mut found = Reassignments::new();
+    for topic in image.topics() {
+        for (index, partition) in (0..).zip(&topic.partitions).filter(|(_, partition)| !partition.adding.is_empty()) {
+            let (replicas, adding, removing) =
+                (ids(&partition.replicas), ids(&partition.adding), ids(&partition.removing));
+            found.insert((topic.name.to_string(), index), Reassignment { replicas, adding, removing });
+        }
+    }
+    found
+}
+
+fn ids(brokers: &[BrokerId]) -> Vec<i32> {
+    brokers.iter().map(|id| id.0).collect()
+}
+
 fn described(image: &ClusterImage, topic: &TopicImage) -> Topic {
-    let ids = |brokers: &[BrokerId]| brokers.iter().map(|id| id.0).collect::<Vec<_>>();
     let leader = |partition: &PartitionImage| image.leader_of(partition).map_or(-1, |id| id.0);
     Topic {
         id: topic.id.0,

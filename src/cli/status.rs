@@ -3,10 +3,11 @@
 
 use super::terminal::{Colour, Progress, has_colours, paint};
 use super::{CommonArgs, print_error, print_output};
+use crate::client::advice::FOR_SINGLE_REPLICA;
 use crate::client::groups::TopicPartition;
 use crate::client::missing_replicas::MissingReplicas;
 use crate::client::quorum::progress_in_words;
-use crate::client::status::{Broker, Directory, LaggingGroup, Status};
+use crate::client::status::{Broker, Directory, LaggingGroup, Status, Unavailable};
 use serde_json::{Value, json};
 use std::fmt::Write as _;
 use std::process::ExitCode;
@@ -18,8 +19,8 @@ const NAMED_MAX: usize = 10;
 
 /// Print whether the cluster works: brokers, partitions without a leader, groups that lag, and the use of the disks.
 ///
-/// The exit code is 1 if a broker or a controller does not answer, if a partition is not available, or if a replica is not
-/// in sync.
+/// The exit code is 1 if a broker or a controller does not answer, if a broker is fenced, if a partition is not available, or
+/// if a replica is not in sync.
 #[derive(Debug, clap::Args)]
 pub struct StatusArgs {
     #[command(flatten)]
@@ -62,9 +63,10 @@ fn to_json(status: &Status) -> Value {
     };
     let broker = |b: &Broker| {
         json!({ "id": b.id, "address": b.address, "version": b.version, "io_backend": b.io_backend,
-            "error": b.problem, "directories": b.directories.iter().map(directory).collect::<Vec<_>>() })
+            "error": b.problem, "fenced": b.is_fenced, "responds": b.responds,
+            "directories": b.directories.iter().map(directory).collect::<Vec<_>>() })
     };
-    let unavailable = |(at, why): &(TopicPartition, String)| json!({ "topic": at.0, "partition": at.1, "error": why });
+    let unavailable = |Unavailable { partition: (topic, index), why, advice }: &Unavailable| json!({ "topic": topic, "partition": index, "error": why, "advice": advice });
     let missing = |(at, late): (&TopicPartition, &Vec<i32>)| {
         let (topic, partition) = at;
         json!({ "topic": topic, "partition": partition, "not_in_sync": late })
@@ -83,6 +85,8 @@ fn to_json(status: &Status) -> Value {
         "partitions": status.partitions,
         "offline_partitions": status.unavailable.iter().map(unavailable).collect::<Vec<_>>(),
         "under_replicated_partitions": status.missing.iter().map(missing).collect::<Vec<_>>(),
+        "reassigning_partitions": status.reassigning,
+        "single_replica_topics": status.single_replica,
         "groups": groups.map(|(count, _)| count),
         "lagging_groups": groups.map(|(_, lagging)| lagging.iter().map(group).collect::<Vec<_>>()),
         "groups_error": status.groups.as_ref().err(),
@@ -126,11 +130,12 @@ fn to_text(status: &Status, colours: bool) -> String {
     let offline = status.unavailable.len();
     let state = if offline == 0 { good("all are available") } else { bad(&format!("{offline} are not available")) };
     let _ = writeln!(out, "partitions  {} in {} topics; {state}", status.partitions, status.topics);
-    for ((topic, partition), why) in status.unavailable.iter().take(NAMED_MAX) {
-        let _ = writeln!(out, "            {topic}-{partition}: {why}");
-    }
-    print_rest(&mut out, offline);
+    print_unavailable(&mut out, &status.unavailable);
     print_missing(&mut out, &status.missing, colours);
+    if let Some(partitions) = status.reassigning_in_words() {
+        let _ = writeln!(out, "reassigning {partitions}");
+    }
+    print_single_replica(&mut out, &status.single_replica, colours);
     match &status.groups {
         Err(why) => drop(writeln!(out, "groups      unknown: {why}")),
         Ok((count, lagging)) => {
@@ -146,6 +151,30 @@ fn to_text(status: &Status, colours: bool) -> String {
         }
     }
     out
+}
+
+/// Names the partitions that are not available. Neighbours with the same advice share it.
+fn print_unavailable(out: &mut String, unavailable: &[Unavailable]) {
+    for alike in unavailable[..unavailable.len().min(NAMED_MAX)].chunk_by(|a, b| a.advice == b.advice) {
+        for Unavailable { partition: (topic, index), why, .. } in alike {
+            let _ = writeln!(out, "            {topic}-{index}: {why}");
+        }
+        if !alike[0].advice.is_empty() {
+            let _ = writeln!(out, "              {}", alike[0].advice);
+        }
+    }
+    print_rest(out, unavailable.len());
+}
+
+/// Names the topics with a single replica, if there are any.
+fn print_single_replica(out: &mut String, topics: &[String], colours: bool) {
+    if topics.is_empty() {
+        return;
+    }
+    let named = format!("topics with a single replica: {}", topics[..topics.len().min(NAMED_MAX)].join(", "));
+    let _ = writeln!(out, "redundancy  {}", paint(&named, Colour::Yellow, colours));
+    print_rest(out, topics.len());
+    let _ = writeln!(out, "              {FOR_SINGLE_REPLICA}");
 }
 
 /// Names the replicas that are not in sync, if there are any.
@@ -172,7 +201,7 @@ fn print_rest(out: &mut String, count: usize) {
 mod tests {
     use super::*;
     use crate::client::quorum::tests::three;
-    use crate::client::status::tests::healthy;
+    use crate::client::status::tests::{healthy, unavailable};
 
     #[test]
     fn a_healthy_cluster_has_a_short_status() {
@@ -194,11 +223,14 @@ mod tests {
     #[test]
     fn problems_are_named_up_to_a_number() {
         let mut sick = healthy();
-        sick.unavailable = (0..12).map(|n| (("t".to_owned(), n), "WHY".to_owned())).collect();
+        sick.unavailable = (0..12).map(|n| unavailable("t", n)).collect();
         sick.groups = Ok((5, vec![LaggingGroup { name: "g".into(), state: "Empty".into(), lag: 7 }]));
         let text = to_text(&sick, false);
         assert!(text.contains("12 in 2 topics; 12 are not available\n            t-0: WHY\n"), "{text}");
-        assert!(text.contains("t-9: WHY\n            and 2 more\n") && !text.contains("t-10"), "{text}");
+        assert!(
+            text.contains("t-9: WHY\n              DO THIS\n            and 2 more\n") && !text.contains("t-10"),
+            "{text}"
+        );
         assert!(text.ends_with("groups      5; 1 lag\n            g: 7 records behind (Empty)\n"), "{text}");
         let json = to_json(&sick);
         assert_eq!((&json["healthy"], &json["lagging_groups"][0]["lag"]), (&false.into(), &7.into()));
@@ -219,6 +251,17 @@ mod tests {
         let json = to_json(&late);
         let first = json!({ "topic": "t", "partition": 0, "not_in_sync": [2, 3] });
         assert_eq!((&json["healthy"], &json["under_replicated_partitions"][0]), (&false.into(), &first));
+    }
+
+    #[test]
+    fn reassignments_and_single_replicas_are_named_but_healthy() {
+        let status = Status { reassigning: 2, single_replica: vec!["a".into(), "b".into()], ..healthy() };
+        let expected = "all are available\nreassigning 2 partitions; new replicas are catching up\n\
+                        redundancy  topics with a single replica: a, b\n";
+        assert!(to_text(&status, false).contains(expected), "{}", to_text(&status, false));
+        let json = to_json(&status);
+        assert_eq!((&json["healthy"], &json["reassigning_partitions"]), (&true.into(), &2.into()));
+        assert_eq!(json["single_replica_topics"], json!(["a", "b"]));
     }
 
     #[test]

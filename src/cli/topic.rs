@@ -3,6 +3,8 @@
 mod replication_factor;
 
 use super::CommonArgs;
+use super::terminal::note;
+use crate::client::advice::{FOR_SINGLE_REPLICA, can_replicate};
 use crate::client::groups::TopicPartition;
 use crate::client::leaders::Leaders;
 use crate::client::reassignments::{Reassignments, visible_reassignments};
@@ -200,12 +202,30 @@ pub(super) fn create(
     let request =
         CreateTopicsRequest::default().with_topics(names.iter().map(topic).collect()).with_timeout_ms(TIMEOUT_MS);
     let response = client.call(&request)?;
+    if replicas == -1 {
+        warn_of_single_replicas(client, &response.topics);
+    }
     let change = |t: &CreatableTopicResult| match t.error_code {
         0 => Ok((t.name.to_string(), true)),
         TOPIC_ALREADY_EXISTS if if_not_exists => Ok((t.name.to_string(), false)),
         code => Err(refusal(t.name.as_str(), code, t.error_message.as_ref())),
     };
     response.topics.iter().map(change).collect()
+}
+
+/// Warns of new topics that got one replica by default, although the cluster could hold more.
+fn warn_of_single_replicas(client: &mut Client, created: &[CreatableTopicResult]) {
+    let single = created.iter().filter(|topic| topic.error_code == 0 && topic.replication_factor == 1);
+    let names: Vec<&str> = single.map(|topic| topic.name.as_str()).collect();
+    if names.is_empty() {
+        return;
+    }
+    // The topics exist, so the command has succeeded even if this request fails.
+    let Ok(cluster) = client.call(&MetadataRequest::default().with_topics(Some(Vec::new()))) else { return };
+    if can_replicate(cluster.brokers.iter().map(|broker| (broker.node_id.0, broker.host.as_str()))) {
+        let verb = if names.len() == 1 { "has" } else { "have" };
+        note(format_args!("WARNING: {} {verb} a single replica. {FOR_SINGLE_REPLICA}", names.join(", ")));
+    }
 }
 
 fn metadata(client: &mut Client, names: &[String]) -> Result<MetadataResponse, String> {

@@ -21,8 +21,11 @@
 //! | `slow_requests` | say what slow requests waited for |
 //! | `in_words` | durations and sizes as people read them |
 //! | `status` | find out whether the cluster works |
+//! | `partition_survey` | find out which partitions are available and in sync |
+//! | `advice` | the next step for an operator |
 //! | `record_sender`, `record_batch`, `broker_threads` | send records to a topic |
 
+pub(crate) mod advice;
 mod broker_threads;
 pub(crate) mod coordinators;
 pub(crate) mod fetched_records;
@@ -35,6 +38,7 @@ pub(crate) mod missing_replicas;
 pub(crate) mod offset_reset;
 #[cfg(test)]
 mod old_kafka;
+mod partition_survey;
 pub(crate) mod quorum;
 pub(crate) mod reassignments;
 mod record_batch;

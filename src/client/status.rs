@@ -1,26 +1,33 @@
 //! Finds out whether a cluster works, for `coreline status` and the console: do all controllers and brokers answer, are all
 //! partitions available and their replicas in sync, which groups lag, and how full are the disks.
 
+use super::advice::{self, can_replicate};
 use super::error_reason;
-use super::groups::{Groups, Listed, PARTITIONS_MAX, TopicPartition};
+use super::groups::{Groups, Listed, TopicPartition};
 use super::leaders::Leaders;
-use super::missing_replicas::{MissingReplicas, missing_replicas, not_in_sync};
+use super::missing_replicas::MissingReplicas;
+use super::partition_survey::{Connections, Ends, Survey, Topics};
 use super::quorum::{Quorum, progress_in_words};
+use super::reassignments::Reassignments;
 use super::removed_brokers::RemovedBrokers;
-use crate::error_code::ErrorCode;
+use crate::config::Endpoint;
 use crate::protocol::describe_node::DescribeNodeRequest;
-use coreline_bench::client::{Client, Cluster, ConnectOptions, Node, OffsetSpec, Topic};
+use coreline_bench::client::{Client, ConnectOptions, Node};
 use kafka_protocol::messages::{
     DescribeClusterRequest, DescribeClusterResponse, DescribeLogDirsRequest, DescribeQuorumRequest,
 };
-use std::collections::BTreeMap;
 use std::fmt;
+use std::time::Duration;
 
 /// The metadata of a broker is reported as behind after this time. While topics change, that of all brokers is behind
 /// for a moment.
 const BEHIND_MS: i64 = 2000;
 /// The first version of DescribeCluster that also returns brokers to which clients are not sent.
 const WITH_FENCED: i16 = 2;
+/// How long a fenced broker may take for each step of a connection. Most are down, and their machines may not respond at all.
+const FENCED_TIMEOUT: Duration = Duration::from_secs(1);
+/// At most this many fenced brokers are contacted.
+const FENCED_ASKED_MAX: usize = 5;
 
 /// Is called regularly with the progress of the work. An error ends it.
 pub(crate) type Tell<'a> = &'a mut dyn FnMut(fmt::Arguments<'_>) -> Result<(), String>;
@@ -45,6 +52,19 @@ pub(crate) struct Broker {
     pub directories: Vec<Directory>,
     /// The reason why the broker or one of its directories cannot be used.
     pub problem: Option<String>,
+    /// True if the controller has fenced the broker, so that clients are not sent to it.
+    pub is_fenced: bool,
+    /// True if its process accepts connections and responds.
+    pub responds: bool,
+}
+
+/// A partition that cannot be read.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Unavailable {
+    pub partition: TopicPartition,
+    pub why: String,
+    /// The next step, in whole sentences; empty if `why` has it.
+    pub advice: String,
 }
 
 /// A group with records after its committed offsets.
@@ -65,10 +85,13 @@ pub(crate) struct Status {
     pub brokers: Vec<Broker>,
     pub topics: usize,
     pub partitions: usize,
-    /// The partitions that cannot be read, each with the reason.
-    pub unavailable: Vec<(TopicPartition, String)>,
+    pub unavailable: Vec<Unavailable>,
     /// The replicas of the other partitions that are not in sync.
     pub missing: MissingReplicas,
+    /// The number of partitions whose new replicas are catching up in a reassignment. That is no problem.
+    pub reassigning: usize,
+    /// The topics that have a partition with a single replica, although the cluster has several brokers. That may be intended.
+    pub single_replica: Vec<String>,
     /// The number of all groups, and those that lag; the reason if they are unknown.
     pub groups: Result<(usize, Vec<LaggingGroup>), String>,
 }
@@ -92,14 +115,25 @@ impl Status {
         is_behind.then(|| format!("its metadata {}", progress_in_words(quorum, follower)))
     }
 
-    /// Asks the cluster, beginning with the first of `servers` that answers. `topics` are those of the metadata. With `None`, a
-    /// broker is asked for them, which keeps one of its cores busy for long if there are thousands. Without `sees_nodes`, the
+    /// Returns what a broker has said about itself; `None` if it is unknown, or the user may not see it.
+    pub(crate) fn broker(&self, id: i32) -> Option<&Broker> {
+        self.brokers.iter().find(|broker| broker.id == id)
+    }
+
+    /// Returns how many partitions are being reassigned, in words that follow the verb; `None` if there are none.
+    pub(crate) fn reassigning_in_words(&self) -> Option<String> {
+        let plural = if self.reassigning == 1 { "" } else { "s" };
+        (self.reassigning > 0).then(|| format!("{} partition{plural}; new replicas are catching up", self.reassigning))
+    }
+
+    /// Asks the cluster, beginning with the first of `servers` that answers. `known` is from one image of the metadata. With
+    /// `None`, a broker is asked, which keeps one of its cores busy for long if there are thousands of topics. Without `sees_nodes`, the
     /// user may not describe the cluster: brokers and controllers are not asked about themselves. Nobody is asked about groups
     /// for which `sees_group` is false.
     pub(crate) fn gather(
         servers: &str,
         options: &ConnectOptions,
-        topics: Option<BTreeMap<String, Topic>>,
+        known: Option<(Topics, Reassignments)>,
         sees_nodes: bool,
         sees_group: impl Fn(&str) -> bool,
         tell: Tell<'_>,
@@ -109,37 +143,46 @@ impl Status {
         let knows_quorum = sees_nodes && client.version_of::<DescribeQuorumRequest>().is_ok();
         let controllers = knows_quorum.then(|| Quorum::describe_patiently(&mut client));
         let mut leaders = Leaders::connect(servers, options)?;
-        let cluster = match topics {
-            None => leaders.refresh(None)?.clone(),
-            Some(topics) => Cluster { topics, ..leaders.refresh(Some(&[]))?.clone() },
-        };
-        let mut missing =
-            if sees_nodes { missing_replicas(&mut client, &cluster.topics) } else { not_in_sync(&cluster.topics) };
+        let cluster = leaders.refresh(known.is_some().then_some(&[]))?.clone();
+        let (topics, reassignments) = known.map_or((cluster.topics, None), |(topics, moves)| (topics, Some(moves)));
+        let mut connections = Connections { leaders: &mut leaders, admin: sees_nodes.then_some(&mut client) };
+        let Survey { topics, ends, missing, reassigning } =
+            Survey::take(&mut connections, topics, reassignments, tell)?;
         let mut brokers: Vec<Broker> = Vec::new();
         if sees_nodes {
-            brokers.extend(cluster.nodes.iter().map(|node| broker(node, options)));
-            brokers.extend(fenced_brokers(&described));
+            let quorum = controllers.as_ref().and_then(|quorum| quorum.as_ref().ok());
+            brokers.extend(fenced_brokers(&described, quorum, |address| responds(address, options)));
+            // While all brokers are fenced, the metadata name them all the same.
+            let active = cluster.nodes.iter().filter(|node| !brokers.iter().any(|fenced| fenced.id == node.id));
+            brokers.extend(active.map(|node| broker(node, options)).collect::<Vec<_>>());
             brokers.sort_by_key(|broker| broker.id);
         }
-        let ends = end_offsets(&mut leaders, &cluster, tell)?;
         let groups = lagging_groups((servers, options), &ends, sees_group, tell);
-        missing.retain(|partition, _| ends.get(partition).is_some_and(Result::is_ok));
         let is_any_missing = ends.values().any(Result::is_err);
         let removed = if is_any_missing { RemovedBrokers::ask(&mut client) } else { RemovedBrokers::default() };
+        let is_active = |id: i32| described.brokers.iter().any(|broker| broker.broker_id.0 == id && !broker.is_fenced);
         let unavailable = ends.iter().filter_map(|(at, end)| {
-            let error = end.clone().err()?;
-            let topic = cluster.topics.get(&at.0);
-            let replicas = topic.and_then(|topic| topic.replicas.get(usize::try_from(at.1).ok()?));
-            Some((at.clone(), replicas.and_then(|replicas| removed.explain(replicas)).unwrap_or(error)))
+            let (error, topic) = (end.clone().err()?, topics.get(&at.0)?);
+            let replicas = usize::try_from(at.1).ok().and_then(|index| topic.replicas.get(index));
+            let (why, advice) = match replicas.and_then(|replicas| removed.explain(replicas)) {
+                Some(why) => (why, String::new()),
+                None => (error, advice::for_offline(at, topic, is_active)),
+            };
+            Some(Unavailable { partition: at.clone(), why, advice })
         });
+        let has_several =
+            can_replicate(described.brokers.iter().map(|broker| (broker.broker_id.0, broker.host.as_str())));
+        let single = topics.iter().filter(|(_, topic)| has_several && topic.replicas.iter().any(|all| all.len() == 1));
         Ok(Self {
             cluster_id: described.cluster_id.to_string(),
             controllers,
             brokers,
-            topics: cluster.topics.len(),
+            topics: topics.len(),
             partitions: ends.len(),
             unavailable: unavailable.collect(),
             missing,
+            reassigning,
+            single_replica: single.map(|(name, _)| name.clone()).collect(),
             groups,
         })
     }
@@ -151,17 +194,46 @@ fn describe(client: &mut Client) -> Result<DescribeClusterResponse, String> {
     Ok(client.call(&DescribeClusterRequest::default().with_include_fenced_brokers(with_fenced))?)
 }
 
-/// Returns the brokers to which clients are not sent.
-fn fenced_brokers(described: &DescribeClusterResponse) -> impl Iterator<Item = Broker> {
-    described.brokers.iter().filter(|broker| broker.is_fenced).map(|fenced| {
-        let id = fenced.broker_id.0;
-        let why = format!(
-            "stopped, or the controllers do not hear of it; if it is gone for good: kafka-cluster unregister --id {id} \
-             --bootstrap-server HOST:PORT"
-        );
-        let address = format!("{}:{}", fenced.host.as_str(), fenced.port);
-        Broker { id, address, problem: Some(why), ..Broker::default() }
-    })
+/// Returns true if a broker responds at an address, without waiting long.
+fn responds(address: &str, options: &ConnectOptions) -> bool {
+    let options =
+        ConnectOptions { connect_timeout: FENCED_TIMEOUT, response_timeout: FENCED_TIMEOUT, ..options.clone() };
+    Client::connect(address, options).is_ok()
+}
+
+/// Returns the brokers to which clients are not sent, each with the cause, as far as it shows from outside, and the next step.
+fn fenced_brokers(
+    described: &DescribeClusterResponse,
+    quorum: Option<&Quorum>,
+    responds: impl Fn(&str) -> bool,
+) -> Vec<Broker> {
+    let fenced = described.brokers.iter().filter(|broker| broker.is_fenced).enumerate().map(|(number, fenced)| {
+        let (id, host) = (fenced.broker_id.0, fenced.host.to_string());
+        let port = u16::try_from(fenced.port).unwrap_or_default();
+        let address = Endpoint { host, port }.to_string();
+        let responds = number < FENCED_ASKED_MAX && responds(&address);
+        let reaches_controller = quorum.map(|quorum| {
+            quorum.voters.iter().chain(&quorum.observers).any(|node| node.id == id && !quorum.is_silent(node))
+        });
+        let why = match (responds, reaches_controller) {
+            (false, _) => format!(
+                "fenced: it is stopped, starting or unreachable. Start it, or check its log; if it is gone for good: \
+                 kafka-cluster unregister --id {id} --bootstrap-server HOST:PORT"
+            ),
+            (true, Some(false)) => {
+                "fenced, although its process responds: the active controller does not hear from it. \
+                Check its log, the network to the controller listeners, and its disk"
+                    .to_owned()
+            }
+            (true, _) => {
+                "fenced, although its process responds: it is shutting down, its disk or a core is stalled, or its \
+                heartbeats are late. Check its log and its GET /health/serving, and restart it if this persists"
+                    .to_owned()
+            }
+        };
+        Broker { id, address, problem: Some(why), is_fenced: true, responds, ..Broker::default() }
+    });
+    fenced.collect()
 }
 
 /// Asks a broker for its version and directories.
@@ -175,7 +247,7 @@ fn broker(node: &Node, options: &ConnectOptions) -> Broker {
     // The last request, because brokers that are not Coreline's close the connection.
     let described = client.call_version(&DescribeNodeRequest, 0).ok();
     let (version, io_backend) = described.map(|answer| (answer.version, answer.io_backend)).unzip();
-    let found = Broker { version, io_backend, ..found };
+    let found = Broker { version, io_backend, responds: true, ..found };
     match directories {
         Err(error) => Broker { problem: Some(error.to_string()), ..found },
         Ok(answer) => {
@@ -188,47 +260,6 @@ fn broker(node: &Node, options: &ConnectOptions) -> Broker {
             Broker { directories: directories.collect(), problem, ..found }
         }
     }
-}
-
-type Ends = BTreeMap<TopicPartition, Result<i64, String>>;
-
-/// Looks up the end offset of each partition, or the reason why it is not available.
-fn end_offsets(leaders: &mut Leaders, cluster: &Cluster, tell: Tell<'_>) -> Result<Ends, String> {
-    let (mut ends, mut by_leader) = (Ends::new(), BTreeMap::<i32, Vec<(&str, i32)>>::new());
-    for (name, topic) in &cluster.topics {
-        for (partition, leader) in (0..).zip(&topic.leaders) {
-            by_leader.entry(*leader).or_default().push((name, partition));
-        }
-    }
-    for (leader, partitions) in by_leader {
-        let mut problem = (leader < 0).then(|| error_reason(ErrorCode::LeaderNotAvailable.code(), None));
-        for asked in partitions.chunks(PARTITIONS_MAX) {
-            tell(format_args!("{} partitions asked", ends.len()))?;
-            let mut by_topic = BTreeMap::<&str, Vec<i32>>::new();
-            asked.iter().for_each(|(topic, partition)| by_topic.entry(topic).or_default().push(*partition));
-            let answer = match &problem {
-                Some(why) => Err(why.clone()),
-                None => {
-                    let client = leaders.client(leader);
-                    let found = client.and_then(|client| client.list_offsets_of(&by_topic, OffsetSpec::Latest));
-                    found.map_err(|error| error.to_string())
-                }
-            };
-            // A broker that does not answer would not do so for the others, either.
-            problem = answer.as_ref().err().cloned();
-            for (topic, partition) in asked {
-                let at = ((*topic).to_owned(), *partition);
-                let end = match answer.as_ref().map(|found| found.get(&at)) {
-                    Ok(Some(Ok(end))) => Ok(*end),
-                    Ok(Some(Err(code))) => Err(error_reason(*code, None)),
-                    Ok(None) => Err("the ListOffsets response does not have it".to_owned()),
-                    Err(why) => Err(why.clone()),
-                };
-                ends.insert(at, end);
-            }
-        }
-    }
-    Ok(ends)
 }
 
 /// Returns the number of groups, and those with records after their committed offsets, largest lag first.
@@ -278,13 +309,32 @@ pub(crate) mod tests {
             io_backend: Some("io_uring".into()),
             directories: vec![directory],
             problem: None,
+            is_fenced: false,
+            responds: true,
         };
         let groups = Ok((5, Vec::new()));
         let (cluster_id, mut quorum) = ("id".to_owned(), three());
         quorum.voters.truncate(2);
         let (controllers, brokers, unavailable) = (Some(Ok(quorum)), vec![broker], Vec::new());
-        let missing = MissingReplicas::new();
-        Status { cluster_id, controllers, brokers, topics: 2, partitions: 12, unavailable, missing, groups }
+        let (topics, partitions, missing, single_replica) = (2, 12, MissingReplicas::new(), Vec::new());
+        let reassigning = 0;
+        Status {
+            cluster_id,
+            controllers,
+            brokers,
+            topics,
+            partitions,
+            unavailable,
+            missing,
+            reassigning,
+            single_replica,
+            groups,
+        }
+    }
+
+    /// Returns a partition that is not available for the reason `WHY`.
+    pub(crate) fn unavailable(topic: &str, index: i32) -> Unavailable {
+        Unavailable { partition: (topic.to_owned(), index), why: "WHY".to_owned(), advice: "DO THIS".to_owned() }
     }
 
     #[test]
@@ -298,9 +348,16 @@ pub(crate) mod tests {
         let broker = |id: i32, is_fenced| {
             DescribeClusterBroker::default().with_broker_id(id.into()).with_port(9092).with_is_fenced(is_fenced)
         };
-        let described = DescribeClusterResponse::default().with_brokers(vec![broker(1, false), broker(2, true)]);
-        let fenced: Vec<Broker> = fenced_brokers(&described).collect();
-        assert_eq!(fenced.iter().map(|broker| broker.id).collect::<Vec<_>>(), [2]);
-        assert!(fenced[0].problem.as_deref().is_some_and(|why| why.contains("kafka-cluster unregister --id 2")));
+        // Controller 2 follows the leader, and 3 is silent.
+        for (id, responds, expected) in [
+            (2, false, "kafka-cluster unregister --id 2"),
+            (2, true, "although its process responds: it is shutting down, its disk or a core is stalled"),
+            (3, true, "although its process responds: the active controller does not hear from it"),
+        ] {
+            let described = DescribeClusterResponse::default().with_brokers(vec![broker(1, false), broker(id, true)]);
+            let fenced = fenced_brokers(&described, Some(&three()), |_| responds);
+            assert_eq!(fenced.iter().map(|broker| (broker.id, broker.responds)).collect::<Vec<_>>(), [(id, responds)]);
+            assert!(fenced[0].problem.as_deref().is_some_and(|why| why.contains(expected)), "{fenced:?}");
+        }
     }
 }

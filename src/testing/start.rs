@@ -43,6 +43,8 @@ mod released;
 mod security;
 #[path = "start/settings.rs"]
 mod settings;
+#[path = "start/setups.rs"]
+mod setups;
 #[path = "start/steering.rs"]
 mod steering;
 

@@ -94,7 +94,7 @@ impl Cluster {
         command
     }
 
-    fn start(&self, id: i32) -> Node {
+    pub(super) fn start(&self, id: i32) -> Node {
         Node::spawn(&self.home(id), self.command(id))
     }
 

@@ -1,7 +1,8 @@
 //! What is wrong with the cluster, and what helps. No I/O.
 
 use crate::admin::console::page_elements::{Mood, address, bytes};
-use crate::client::status::{Broker, Status};
+use crate::client::advice::FOR_SINGLE_REPLICA;
+use crate::client::status::{Broker, Status, Unavailable};
 use std::collections::BTreeMap;
 
 /// Findings of one kind that are listed.
@@ -51,6 +52,22 @@ pub(super) fn findings(status: &Status, sees_nodes: bool) -> Vec<Finding> {
     found
 }
 
+/// Returns what is worth knowing, but is no fault.
+pub(super) fn remarks(status: &Status) -> Vec<Finding> {
+    let topics = || address(&["console", "topics"], &[]);
+    let reassigning = status.reassigning_in_words();
+    let reassigning =
+        reassigning.map(|partitions| Finding::new(Mood::Plain, format!("Reassigning {partitions}"), "", topics()));
+    let single = &status.single_replica;
+    let single = (!single.is_empty()).then(|| {
+        let more =
+            if single.len() > LISTED_MAX { format!(" and {} more", single.len() - LISTED_MAX) } else { String::new() };
+        let what = format!("Topics with a single replica: {}{more}", single[..single.len().min(LISTED_MAX)].join(", "));
+        Finding::new(Mood::Plain, what, FOR_SINGLE_REPLICA, topics())
+    });
+    reassigning.into_iter().chain(single).collect()
+}
+
 fn nodes() -> String {
     address(&["console", "nodes"], &[])
 }
@@ -80,7 +97,13 @@ fn about_controllers(status: &Status) -> Vec<Finding> {
         }
         Some(Ok(quorum)) => {
             let silent = quorum.voters.iter().filter(|voter| quorum.is_silent(voter)).map(|voter| {
-                let help = format!("Start it again. If it is gone for good: coreline quorum remove {}", voter.id);
+                let help = if status.broker(voter.id).is_some_and(|broker| broker.responds) {
+                    "Its process runs. Check its log, its disk and its controller listener; its GET /health/ready says \
+                     whether its vote counts."
+                        .to_owned()
+                } else {
+                    format!("Start it again. If it is gone for good: coreline quorum remove {}", voter.id)
+                };
                 bad(format!("Controller {} does not answer", voter.id), &help)
             });
             let leaderless = quorum.leading().is_none().then(|| {
@@ -123,13 +146,17 @@ fn counted(count: usize, thing: &str) -> String {
 }
 
 fn about_partitions(status: &Status) -> impl Iterator<Item = Finding> {
-    let mut topics = BTreeMap::<&str, (usize, &str)>::new();
-    for ((topic, _), why) in &status.unavailable {
-        topics.entry(topic).or_insert((0, why.as_str())).0 += 1;
+    let mut topics = BTreeMap::<&str, (usize, &Unavailable)>::new();
+    for unavailable in &status.unavailable {
+        topics.entry(&unavailable.partition.0).or_insert((0, unavailable)).0 += 1;
     }
-    topics.into_iter().map(|(topic, (count, why))| {
+    topics.into_iter().map(|(topic, (count, Unavailable { partition: (_, index), why, advice }))| {
         let what = format!("{topic}: {} offline: {why}", counted(count, "partition"));
-        let help = "They are back once a broker with their newest records runs. Its log says if it cannot load them.";
+        let help = if count == 1 || advice.is_empty() {
+            advice.clone()
+        } else {
+            format!("`coreline status --json` has advice for each. Partition {index}: {advice}")
+        };
         Finding::new(Mood::Bad, what, help, address(&["console", "topics", topic], &[]))
     })
 }
@@ -142,8 +169,11 @@ fn about_replicas(status: &Status, sees_nodes: bool) -> impl Iterator<Item = Fin
     brokers.into_iter().map(move |(broker, count)| {
         let page = if sees_nodes { node(broker) } else { address(&["console", "topics"], &[("only", "troubled")]) };
         let what = format!("Broker {broker}: {} not in sync", counted(count, "replica"));
-        let help =
-            "They catch up by themselves while the broker runs and is quick enough. Until then there are fewer copies.";
+        let help = if status.broker(broker).is_some_and(|broker| broker.is_fenced) {
+            "They cannot rejoin while the broker is fenced. Bring it back, or reassign its partitions."
+        } else {
+            "They catch up by themselves while the broker runs and is quick enough. Until then there are fewer copies."
+        };
         Finding::new(Mood::Doubtful, what, help, page)
     })
 }
@@ -152,7 +182,7 @@ fn about_replicas(status: &Status, sees_nodes: bool) -> impl Iterator<Item = Fin
 mod tests {
     use super::*;
     use crate::client::quorum::tests::three;
-    use crate::client::status::tests::healthy;
+    use crate::client::status::tests::{healthy, unavailable};
 
     fn whats(status: &Status, sees_nodes: bool) -> Vec<String> {
         findings(status, sees_nodes).into_iter().map(|finding| finding.what).collect()
@@ -170,7 +200,7 @@ mod tests {
         sick.brokers[0].directories[0].bytes = Some((1 << 30, 10 << 30));
         sick.missing.insert(("t".to_owned(), 0), vec![2, 3]);
         sick.missing.insert(("t".to_owned(), 1), vec![3]);
-        sick.unavailable = vec![(("a&b".to_owned(), 1), "WHY".to_owned()), (("a&b".to_owned(), 2), "WHY".to_owned())];
+        sick.unavailable = vec![unavailable("a&b", 1), unavailable("a&b", 2)];
         let expected = [
             "Controller 3 does not answer",
             "a&b: 2 partitions are offline: WHY",
@@ -186,7 +216,7 @@ mod tests {
     #[test]
     fn some_of_many_are_listed() {
         let mut sick = healthy();
-        sick.unavailable = (0..9).map(|n| ((format!("t{n}"), 0), "WHY".to_owned())).collect();
+        sick.unavailable = (0..9).map(|n| unavailable(&format!("t{n}"), 0)).collect();
         let whats = whats(&sick, true);
         assert_eq!((whats.len(), whats[5].as_str()), (6, "4 more problems of topics"));
     }
@@ -200,5 +230,19 @@ mod tests {
         assert_eq!(whats(&sick, true), ["No controller leads"]);
         sick.controllers = Some(Err("no answer".to_owned()));
         assert_eq!(whats(&sick, true), ["No controller answers: no answer"]);
+    }
+
+    #[test]
+    fn the_help_fits_the_state_of_the_broker() {
+        let helps = |is_fenced, responds| {
+            let mut sick =
+                Status { controllers: Some(Ok(three())), unavailable: vec![unavailable("t", 1)], ..healthy() };
+            sick.brokers.push(Broker { id: 3, is_fenced, responds, ..Broker::default() });
+            sick.missing.insert(("t".to_owned(), 0), vec![3]);
+            findings(&sick, true).into_iter().map(|finding| finding.help).collect::<Vec<_>>().join("\n")
+        };
+        let (down, running) = (helps(true, false), helps(false, true));
+        assert!(down.starts_with("Start it again") && down.contains("\nDO THIS\nThey cannot rejoin"), "{down}");
+        assert!(running.starts_with("Its process runs") && running.contains("\nThey catch up"), "{running}");
     }
 }

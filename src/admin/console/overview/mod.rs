@@ -14,7 +14,7 @@ use crate::client::status::{LaggingGroup, Status};
 use crate::controller::ClusterImage;
 use crate::security::Resource;
 use crate::security::acl::Operation;
-use findings::{Finding, findings};
+use findings::{Finding, findings, remarks};
 use maud::{Markup, html};
 use std::sync::Arc;
 
@@ -63,7 +63,7 @@ fn health(answered: Option<&Answered>, history: Option<&History>) -> Markup {
     found.extend(history.into_iter().flat_map(overworked_cores));
     html! {
         @if found.is_empty() { (notice(Mood::Good, "The cluster is healthy.")) }
-        @for Finding { mood, what, help, page } in &found {
+        @for Finding { mood, what, help, page } in found.iter().chain(&remarks(status)) {
             (notice(*mood, html! { a href=(page) { (what) } @if !help.is_empty() { br; span.muted { (help) } } }))
         }
     }

@@ -1,0 +1,91 @@
+//! The next step for an operator, from the state of a partition or of the cluster. No I/O.
+
+use super::groups::TopicPartition;
+use coreline_bench::client::Topic;
+use std::collections::BTreeSet;
+
+/// With `coreline.core.port`, the broker ids of the cores of one node differ by multiples of this.
+const CORE_ID_STEP: i32 = 1000;
+
+/// Returns what brings back a partition that is not available. `is_active` tells whether a broker is registered and not
+/// fenced.
+pub(super) fn for_offline((name, index): &TopicPartition, topic: &Topic, is_active: impl Fn(i32) -> bool) -> String {
+    let at = usize::try_from(*index).unwrap_or(usize::MAX);
+    if let Some(leader) = topic.leaders.get(at).filter(|leader| **leader >= 0) {
+        return format!("Broker {leader} is the leader, but does not serve the partition. Check its log.");
+    }
+    let [replicas, in_sync] = [&topic.replicas, &topic.in_sync].map(|all| all.get(at).map_or(&[][..], Vec::as_slice));
+    let (running, down): (Vec<i32>, Vec<i32>) = replicas.iter().partition(|id| is_active(**id));
+    let elect = format!(
+        "kafka-leader-election --election-type unclean --topic {name} --partition {index} --bootstrap-server HOST:PORT"
+    );
+    match (in_sync.is_empty(), running.is_empty()) {
+        (true, _) if down.is_empty() => format!(
+            "No replica is known to have all records, as after a restore, so waiting does not help. To elect {} and \
+             lose the records that it lacks: {elect}",
+            any_of(&running)
+        ),
+        (true, _) => format!(
+            "No replica is in sync. First start {}, which may have the newest records. If the partition stays offline, \
+             elect a running replica and lose the records that it lacks: {elect}",
+            any_of(&down)
+        ),
+        (false, _) if in_sync.iter().any(|id| running.contains(id)) => {
+            "An in-sync replica is running, so the active controller should elect it. If not, check that controller's log."
+                .to_owned()
+        }
+        (false, true) => format!("It waits for {}, which has all records but is down or fenced.", any_of(in_sync)),
+        (false, false) => format!(
+            "It waits for {}, which has all records but is down or fenced. If that is permanent, elect {} and lose the \
+             records that it lacks: {elect}",
+            any_of(in_sync),
+            any_of(&running)
+        ),
+    }
+}
+
+/// Returns `broker 1`, or `broker 1 or 2`.
+fn any_of(brokers: &[i32]) -> String {
+    format!("broker {}", brokers.iter().map(i32::to_string).collect::<Vec<_>>().join(" or "))
+}
+
+/// Returns true if brokers with these ids and hosts could hold more than one replica of a partition: they are not just the
+/// cores of one node.
+pub(crate) fn can_replicate<'a>(brokers: impl Iterator<Item = (i32, &'a str)>) -> bool {
+    brokers.map(|(id, host)| (id % CORE_ID_STEP, host)).collect::<BTreeSet<_>>().len() > 1
+}
+
+/// What to do about topics with a single replica.
+pub(crate) const FOR_SINGLE_REPLICA: &str = "If a broker's disk fails, its records are lost. Add replicas with `coreline topic \
+    alter TOPIC --replication-factor N`, and set default.replication.factor on the controllers for new topics.";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_advice_fits_the_state_of_the_partition() {
+        // Leader, replicas, ISR; the beginning of the advice, and whether it has the command. Brokers 1 and 2 are active.
+        let table: [(i32, &[i32], &[i32], &str, bool); 6] = [
+            (1, &[1], &[1], "Broker 1 is the leader, but", false),
+            (-1, &[2], &[], "No replica is known to have all records, as after a restore", true),
+            (-1, &[3, 1, 4], &[], "No replica is in sync. First start broker 3 or 4,", true),
+            (-1, &[3], &[3], "It waits for broker 3,", false),
+            (-1, &[3, 1], &[3], "It waits for broker 3,", true),
+            (-1, &[3, 1], &[1], "An in-sync replica is running", false),
+        ];
+        for (leader, replicas, isr, beginning, elects) in table {
+            let (leaders, replicas, in_sync) = (vec![leader], vec![replicas.to_vec()], vec![isr.to_vec()]);
+            let topic = Topic { leaders, replicas, in_sync, ..Topic::default() };
+            let advice = for_offline(&("t".to_owned(), 0), &topic, |id| id <= 2);
+            assert!(advice.starts_with(beginning), "{topic:?}: {advice}");
+            assert_eq!(advice.contains("--election-type unclean --topic t --partition 0"), elects, "{advice}");
+        }
+    }
+
+    #[test]
+    fn the_cores_of_one_node_cannot_replicate() {
+        assert!(!can_replicate([(1, "a"), (1001, "a"), (2001, "a")].into_iter()));
+        assert!(can_replicate([(1, "a"), (2, "a")].into_iter()) && can_replicate([(1, "a"), (1001, "b")].into_iter()));
+    }
+}
