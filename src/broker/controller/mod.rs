@@ -142,7 +142,7 @@ pub struct Controller<R: Runtime> {
     /// Where other nodes reach this one, if it has a controller listener.
     address: RefCell<Option<NamedAddress>>,
     /// Addresses of voters that they or others have told, see [`Self::learn`].
-    learned: RefCell<BTreeMap<u64, Endpoint>>,
+    learned: RefCell<BTreeMap<u64, Voter>>,
     /// Voters that answer where they say, and not at the address in the settings, see [`Self::look_for`].
     moved: RefCell<BTreeSet<u64>>,
     /// What is logged only once: the addresses of controllers that have refused this node, and other warnings.

@@ -7,7 +7,7 @@ use crate::{schemas, security, seeds};
 use bytes::{Bytes, BytesMut};
 use coreline::broker::security::tls::{fuzz_tls_records, fuzz_tls_server};
 use coreline::config::{
-    BrokerConfig, VariableSource, parse_override, read_properties, replace_variables, validate_topic,
+    BrokerConfig, Mistyped, VariableSource, parse_override, read_properties, replace_variables, validate_topic,
 };
 use coreline::controller::ClusterImage;
 use coreline::controller::meta_properties::MetaProperties;
@@ -343,6 +343,7 @@ fn properties(data: &[u8]) {
     let Ok(found) = read_properties(data) else { return };
     let mut settings: BTreeMap<String, String> = found.into_iter().map(|p| (p.key, p.value)).collect();
     let _ = validate_topic(&settings);
+    settings.iter().for_each(|(key, value)| drop(Mistyped::find(key, value, None)));
     let _ = replace_variables(&mut settings, &AnyVariable, |_| true);
     if let Ok(config) = BrokerConfig::from_settings(settings) {
         assert_eq!(config.registered_listener.0 < config.listeners.len(), config.quorum.is_broker);
