@@ -31,6 +31,25 @@ pub fn address(text: &str) -> Option<IpAddr> {
     without_scope.parse().ok().map(|address: IpAddr| address.to_canonical())
 }
 
+/// Checks the host of a new ACL, as Kafka 4.4 does. A malformed range would be stored and match no client, so a DENY with
+/// a typo in it would keep nobody out.
+///
+/// # Errors
+/// The host is empty, or has a slash and is no range. The message begins like Kafka's.
+pub fn check_host(host: &str) -> Result<(), String> {
+    if host.is_empty() {
+        return Err("Host pattern cannot be null or empty".to_owned());
+    }
+    if host.contains('/') && !matches!(Hosts::parse(host), Hosts::Range(..)) {
+        let expected = "an IP address and a prefix length of at most 32 (IPv4) or 128 (IPv6), such as 10.0.0.0/8";
+        return Err(format!(
+            "Invalid CIDR notation '{}': expected {expected}",
+            host.chars().take(100).collect::<String>()
+        ));
+    }
+    Ok(())
+}
+
 /// From where the clients of an ACL connect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Hosts {
@@ -42,7 +61,7 @@ enum Hosts {
 }
 
 impl Hosts {
-    /// Reads the host of an ACL: `*`, an address, or a range such as `10.0.0.0/8`, which Kafka does not have.
+    /// Reads the host of an ACL: `*`, an address, or a range such as `10.0.0.0/8`.
     fn parse(host: &str) -> Self {
         if host == WILDCARD {
             return Self::All;

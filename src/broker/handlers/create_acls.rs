@@ -9,6 +9,7 @@ use crate::controller::{Command, CommandError, Outcome};
 use crate::error_code::ErrorCode;
 use crate::protocol::codec::text;
 use crate::security::acl::{CLUSTER_NAME, Operation, PatternKind, Permission, ResourceKind};
+use crate::security::acls::check_host;
 use crate::security::{Acl, Principal};
 use coreline_io::Runtime;
 use kafka_protocol::messages::create_acls_request::AclCreation;
@@ -90,7 +91,7 @@ fn acl(asked: &AclCreation) -> Result<Acl, CommandError> {
                  the principal name)"
             ))
         })?,
-        host: asked.host.to_string(),
+        host: check_host(&asked.host).map(|()| asked.host.to_string()).map_err(invalid)?,
     })
 }
 
@@ -128,6 +129,21 @@ mod tests {
         ];
         for (asked, message) in table {
             assert_eq!(acl(&asked), Err(CommandError::new(ErrorCode::InvalidRequest, message)));
+        }
+    }
+
+    #[test]
+    fn a_malformed_range_of_addresses_is_rejected() {
+        let with_host = |host: &str| {
+            let asked = AclCreation::default().with_resource_type(2).with_resource_name(text("t"));
+            acl(&asked.with_principal(text("User:*")).with_host(text(host)).with_operation(4).with_permission_type(2))
+        };
+        for host in ["*", "10.0.0.1", "10.0.0.0/8", "10.1.2.3/32", "2001:db8::/128", "a-name"] {
+            assert_eq!(with_host(host).map(|acl| acl.host), Ok(host.to_owned()));
+        }
+        for host in ["10.0.0.0/33", "10.0.0/24", "10.0.0.0/", "/10.0.0.1", "10.0.0.0/255.0.0.0", "::/129", ""] {
+            let error = with_host(host).expect_err(host);
+            assert!(error.code == ErrorCode::InvalidRequest && error.message.contains(host), "{host}: {error:?}");
         }
     }
 }
