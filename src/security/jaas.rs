@@ -36,11 +36,19 @@ impl JaasEntry {
     /// # Errors
     /// The text has another form, or more than one entry.
     pub fn parse(text: &str) -> Result<Self, JaasError> {
-        let mut tokens = tokens(text)?.into_iter();
+        // Earlier releases knew no comments, and read `//user_bob="x";` as an option and the end of the entry.
+        Self::from_tokens(tokens(text, true)).or_else(|error| Self::from_tokens(tokens(text, false)).map_err(|_| error))
+    }
+
+    fn from_tokens(tokens: Result<Vec<Token>, JaasError>) -> Result<Self, JaasError> {
+        let mut tokens = tokens?.into_iter();
         let Some(Token::Word(module)) = tokens.next() else { return Err(JaasError("the login module is missing")) };
         let flags = ["required", "requisite", "sufficient", "optional"];
         match tokens.next() {
             Some(Token::Word(flag)) if flags.contains(&flag.to_lowercase().as_str()) => {}
+            Some(Token::Word(word)) if word.starts_with('{') || module.contains('{') => {
+                return Err(JaasError("this is a section of a JAAS file; use only what stands between its braces"));
+            }
             _ => return Err(JaasError("the word after the login module must be required")),
         }
         let mut options = BTreeMap::new();
@@ -69,13 +77,45 @@ impl JaasEntry {
     }
 }
 
+/// Skips a comment; returns false if none begins here.
+///
+/// In Kafka, every `/` outside quotes begins a comment. Here, an unquoted value may be a path or a URL, so only a
+/// complete `/* … */`, or `//` and a space, is a comment where a value is expected.
+fn skip_comment(chars: &mut Peekable<Chars<'_>>, expects_value: bool) -> bool {
+    let mut rest = chars.clone();
+    if rest.next() != Some('/') {
+        return false;
+    }
+    if rest.next_if_eq(&'*').is_some() {
+        while let Some(c) = rest.next() {
+            if c == '*' && rest.next_if_eq(&'/').is_some() {
+                *chars = rest;
+                return true;
+            }
+        }
+    } else if rest.next() == Some('/') && rest.next().is_some_and(is_space) || !expects_value {
+        while chars.next_if(|c| !matches!(c, '\n' | '\r')).is_some() {}
+        return true;
+    }
+    false
+}
+
+fn is_space(c: char) -> bool {
+    c <= ' ' || c.is_whitespace()
+}
+
 /// Splits the text into words, which may stand in quotes, and signs.
-fn tokens(text: &str) -> Result<Vec<Token>, JaasError> {
+fn tokens(text: &str, has_comments: bool) -> Result<Vec<Token>, JaasError> {
     let mut found = Vec::new();
     let mut chars = text.chars().peekable();
-    while let Some(first) = chars.next() {
+    loop {
+        let expects_value = found.last() == Some(&Token::Equals);
+        if has_comments && skip_comment(&mut chars, expects_value) {
+            continue;
+        }
+        let Some(first) = chars.next() else { return Ok(found) };
         match first {
-            c if c.is_whitespace() => {}
+            c if is_space(c) || c == '\u{feff}' => {}
             '=' => found.push(Token::Equals),
             ';' => found.push(Token::End),
             quote @ ('"' | '\'') => {
@@ -95,14 +135,19 @@ fn tokens(text: &str) -> Result<Vec<Token>, JaasError> {
             }
             c => {
                 let mut word = String::from(c);
-                while let Some(c) = chars.next_if(|c| !c.is_whitespace() && !"=;\"'".contains(*c)) {
+                let at_comment = |chars: &Peekable<Chars<'_>>| {
+                    let mut rest = chars.clone();
+                    has_comments && !expects_value && rest.next() == Some('/') && matches!(rest.next(), Some('/' | '*'))
+                };
+                while !at_comment(&chars)
+                    && let Some(c) = chars.next_if(|c| !is_space(*c) && !"=;\"'".contains(*c))
+                {
                     word.push(c);
                 }
                 found.push(Token::Word(word));
             }
         }
     }
-    Ok(found)
 }
 
 /// Returns the character that follows a backslash, as Java reads it: `\t` is a tab, `\101` the letter A.
@@ -144,6 +189,30 @@ mod tests {
             [Some("admin"), Some("a=b;\"c"), Some("x"), None]
         );
         assert!(!format!("{entry:?}").contains("admin"));
+    }
+
+    #[test]
+    fn comments_are_skipped_with_any_line_ending() {
+        let options = |text: &str| {
+            let entry = JaasEntry::parse(text).expect(text);
+            let option = |name: &String| format!("{name}={}", entry.text(name).expect("text"));
+            entry.options.keys().map(option).collect::<Vec<_>>().join(" ")
+        };
+        for (text, expected) in [
+            ("/* it's ; */ M required a=\"1\" /* b=\"2\"\n c=3 */ d=4; // end", "a=1 d=4"),
+            ("// head\nM required// why\n a=1\n //b=\"2\" c=\"3\"\n / e=5\n d=4;", "a=1 d=4"),
+            ("M/**/required a=/* x */\"1\" b= // y\n \"2\";", "a=1 b=2"),
+            ("M required a=\"/* 1 */\" b='//2';", "a=/* 1 */ b=//2"),
+            // Kafka rejects or truncates these, but earlier releases read them.
+            ("M required a=/etc/k b=https://h/p\n c=/*d user_e/f=g\n;", "a=/etc/k b=https://h/p c=/*d user_e/f=g"),
+            ("M required a=1 //b=2;", "//b=2 a=1"),
+        ] {
+            for ending in ["\n", "\r\n", "\r"] {
+                assert_eq!(options(&text.replace('\n', ending)), expected, "{text} {ending:?}");
+            }
+        }
+        let error = JaasEntry::parse("KafkaServer { M required a=1; };").expect_err("a file");
+        assert!(error.to_string().contains("between its braces"), "{error}");
     }
 
     #[test]
@@ -191,7 +260,7 @@ mod tests {
         }
 
         #[test]
-        fn arbitrary_text_does_not_panic(text in ".{0,60}") {
+        fn arbitrary_text_does_not_panic(text in "(.|[/*=;\n]){0,60}") {
             let _ = JaasEntry::parse(&text);
         }
     }
