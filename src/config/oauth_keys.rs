@@ -94,6 +94,13 @@ pub(super) const OAUTH_KEYS: &[Definition] = &[
         Rule::AtLeast(1),
         "How long its answer may take. Not set: 10 seconds.",
     ),
+    key(
+        "coreline.oauthbearer.proxy.url",
+        Kind::Password,
+        None,
+        Rule::Any,
+        "The HTTP proxy for requests to the identity provider (keys and tokens), as http://HOST:PORT or http://USER:PASSWORD@HOST:PORT. Not set: the node connects directly, whatever HTTPS_PROXY says.",
+    ),
     text(
         "sasl.login.callback.handler.class",
         None,

@@ -1,14 +1,15 @@
 //! Makes the configurations of rustls from settings and the bytes of key stores. Whoever calls this reads the files: a
 //! node again and again, to notice new certificates, and a command line tool once.
 
-use super::certificate_checks::{ClientVerifier, ServerVerifier};
-use super::key_store::{Identity, certificates_of, read_keys, read_trusted, with_public_key};
+use super::certificate_checks::{ClientVerifier, ServerVerifier, Trust, readable};
+use super::key_store::{Identity, certificates_of, place, read_keys, read_trusted, with_public_key};
 use super::settings::{ClientAuth, TlsSettings, TlsVersion};
-use rustls::client::{ResolvesClientCert, Resumption, WebPkiServerVerifier, verify_server_name};
+use super::tls_errors::certificate_problem;
+use rustls::client::{ResolvesClientCert, Resumption, verify_server_name};
 use rustls::crypto::CryptoProvider;
 use rustls::crypto::ring::Ticketer;
-use rustls::pki_types::{CertificateDer, ServerName};
-use rustls::server::{ClientHello, ParsedCertificate, ResolvesServerCert, WebPkiClientVerifier};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::server::{ClientHello, ParsedCertificate, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 use rustls::version::{TLS12, TLS13};
 use rustls::{
@@ -16,6 +17,8 @@ use rustls::{
     SupportedProtocolVersion,
 };
 use std::sync::Arc;
+use x509_parser::asn1_rs::Tag;
+use x509_parser::public_key::PublicKey;
 
 /// Where Linux distributions have the authorities that the system trusts: Debian, Red Hat, Alpine and SUSE. The first
 /// file that exists counts.
@@ -64,12 +67,8 @@ pub fn server_config(settings: &TlsSettings, files: &StoreFiles) -> Result<Arc<S
     let builder = match settings.client_auth {
         ClientAuth::None => builder.with_no_client_auth(),
         wanted => {
-            let (roots, trusted) = trusted(settings, files)?;
-            let verifier = WebPkiClientVerifier::builder_with_provider(roots, Arc::clone(&provider));
-            let may_be_missing = wanted == ClientAuth::Requested;
-            let verifier = if may_be_missing { verifier.allow_unauthenticated() } else { verifier };
-            let inner = verifier.build().map_err(|error| format!("ssl.truststore.location: {error}"))?;
-            builder.with_client_cert_verifier(Arc::new(ClientVerifier { inner, trusted }))
+            let verifier = ClientVerifier::new(trust(settings, files)?, wanted == ClientAuth::Required);
+            builder.with_client_cert_verifier(Arc::new(verifier))
         }
     };
     let own = own_certificates(settings, files, &provider)?;
@@ -92,10 +91,7 @@ pub fn server_config(settings: &TlsSettings, files: &StoreFiles) -> Result<Arc<S
 /// As [`server_config`].
 pub fn client_config(settings: &TlsSettings, files: &StoreFiles) -> Result<Arc<ClientConfig>, CertificateError> {
     let provider = provider(settings)?;
-    let (roots, trusted) = trusted(settings, files)?;
-    let verifier = WebPkiServerVerifier::builder_with_provider(roots, Arc::clone(&provider));
-    let inner = verifier.build().map_err(|error| format!("ssl.truststore.location: {error}"))?;
-    let verifier = ServerVerifier { inner, trusted, checks_host: settings.checks_host };
+    let verifier = ServerVerifier { trust: trust(settings, files)?, checks_host: settings.checks_host };
     let builder = ClientConfig::builder_with_provider(Arc::clone(&provider));
     let builder = builder.with_protocol_versions(&versions(settings)).map_err(wrong_versions)?;
     let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier));
@@ -109,6 +105,36 @@ pub fn client_config(settings: &TlsSettings, files: &StoreFiles) -> Result<Arc<C
     // As for a listener.
     config.enable_secret_extraction = true;
     Ok(Arc::new(config))
+}
+
+/// Returns warnings about the key store of a listener that starts nevertheless: keys that are ignored, and certificates
+/// that other nodes and the commands will reject even if they trust the issuer.
+#[must_use]
+pub fn key_store_warnings(settings: &TlsSettings, files: &StoreFiles, now: UnixTime) -> Vec<String> {
+    use rustls::CertificateError::{InvalidPurpose, UnknownIssuer};
+    let Some(store) = &settings.key_store else { return Vec::new() };
+    // The issuer is needed to judge a signature, but a listener need not have a trust store.
+    let provider = default_provider();
+    let trust = trust(settings, files).unwrap_or_else(|_| Trust {
+        roots: RootCertStore::empty(),
+        configured: Vec::new(),
+        algorithms: provider.signature_verification_algorithms,
+    });
+    let warning = |identity: Identity| {
+        let own = match certified(identity, &provider) {
+            Ok(own) => own,
+            Err(why) => return Some(format!("ignoring one of the keys: {why}")),
+        };
+        match trust.verify(&own.cert[0], &own.cert[1..], webpki::KeyUsage::server_auth(), None, now) {
+            // Peers may have another trust store, and the certificate may be meant for connections to others.
+            Err(Error::InvalidCertificate(why)) if !matches!(why, UnknownIssuer | InvalidPurpose) => {
+                Some(format!("other nodes and commands will reject the certificate: it {}", certificate_problem(&why)))
+            }
+            _ => None,
+        }
+    };
+    let found = read_keys(store, files.key_store.as_deref()).unwrap_or_default();
+    found.into_iter().filter_map(warning).map(|why| format!("{}{why}", place(store, "ssl.keystore"))).collect()
 }
 
 /// Returns the items of `ssl.cipher.suites` that are not used, because they are unknown or not safe.
@@ -133,7 +159,7 @@ fn java_name(suite: &SupportedCipherSuite) -> String {
 
 /// Returns the cryptography with all cipher suites that are safe.
 #[expect(deprecated, reason = "the other one, AWS-LC, takes minutes to build; it adds post-quantum key exchange")]
-fn default_provider() -> CryptoProvider {
+pub(super) fn default_provider() -> CryptoProvider {
     rustls::crypto::ring::default_provider()
 }
 
@@ -169,27 +195,26 @@ fn wrong_versions(_: Error) -> CertificateError {
     CertificateError(format!("ssl.cipher.suites: {expected}"))
 }
 
-/// Returns whom to trust: as authorities, and the certificates themselves.
-fn trusted(
-    settings: &TlsSettings,
-    files: &StoreFiles,
-) -> Result<(Arc<RootCertStore>, Vec<CertificateDer<'static>>), CertificateError> {
-    let mut roots = RootCertStore::empty();
+/// Reads the trust store.
+fn trust(settings: &TlsSettings, files: &StoreFiles) -> Result<Trust, CertificateError> {
+    let (mut roots, algorithms) = (RootCertStore::empty(), default_provider().signature_verification_algorithms);
     let Some(store) = &settings.trust_store else {
-        // Some of a system's authorities may be too odd for the library. There are others.
+        // Some of a system's CAs may be too odd for the library. There are others.
         roots.add_parsable_certificates(certificates_of(files.trust_store.as_deref().unwrap_or_default()));
         if roots.is_empty() {
-            let expected = "expected a file, because this system has no authorities of its own";
+            let expected = "expected a file, because this system has no CA certificates of its own";
             return Err(CertificateError(format!("ssl.truststore.location: {expected}")));
         }
-        return Ok((Arc::new(roots), Vec::new()));
+        return Ok(Trust { roots, configured: Vec::new(), algorithms });
     };
-    let trusted = read_trusted(store, files.trust_store.as_deref())?;
-    for certificate in &trusted {
-        let added = roots.add(certificate.clone());
-        added.map_err(|error| format!("ssl.truststore.location: one of the certificates cannot be used: {error}"))?;
+    let configured = read_trusted(store, files.trust_store.as_deref())?;
+    for (index, certificate) in configured.iter().enumerate() {
+        roots.add(certificate.clone()).map_err(|_| {
+            let (place, number, count) = (place(store, "ssl.truststore"), index + 1, configured.len());
+            format!("{place}certificate {number} of {count} is not valid X.509: remove or replace it")
+        })?;
     }
-    Ok((Arc::new(roots), trusted))
+    Ok(Trust { roots, configured, algorithms })
 }
 
 /// The own certificates, with their keys.
@@ -203,23 +228,57 @@ fn own_certificates(
     provider: &CryptoProvider,
 ) -> Result<Option<OwnCertificates>, CertificateError> {
     let Some(store) = &settings.key_store else { return Ok(None) };
-    let certified = |Identity { key, chain }| -> Result<Arc<CertifiedKey>, CertificateError> {
-        let expected = "expected a key for RSA with 2048 to 8192 bits, for ECDSA with P-256 or P-384, or for Ed25519";
-        let completed = with_public_key(&key, &chain[0]);
-        let mut keys = [Some(key), completed].into_iter().flatten();
-        let key = keys.find_map(|key| provider.key_provider.load_private_key(key).ok());
-        let key = key.ok_or_else(|| CertificateError(format!("ssl.keystore.location: {expected}")))?;
-        let certified = CertifiedKey::new(chain, key);
-        match certified.keys_match() {
-            Err(Error::InconsistentKeys(InconsistentKeys::KeyMismatch)) => Err(CertificateError(
-                "ssl.keystore.location: expected the certificate of the key before those of authorities".to_owned(),
-            )),
-            // Clients may accept a certificate that the library cannot read.
-            _ => Ok(Arc::new(certified)),
+    let (mut usable, mut first_error) = (Vec::new(), None);
+    for identity in read_keys(store, files.key_store.as_deref())? {
+        match certified(identity, provider) {
+            Ok(own) => usable.push(Arc::new(own)),
+            Err(why) => first_error = first_error.or(Some(why)),
         }
+    }
+    // As in Java, a key that TLS cannot use does no harm beside one that it can.
+    match first_error.filter(|_| usable.is_empty()) {
+        Some(why) => Err(CertificateError(format!("{}{why}", place(store, "ssl.keystore")))),
+        None => Ok(Some(OwnCertificates(usable))),
+    }
+}
+
+/// Loads a key, and checks that the first certificate is its own.
+fn certified(Identity { key, chain }: Identity, provider: &CryptoProvider) -> Result<CertifiedKey, String> {
+    let completed = with_public_key(&key, &chain[0]);
+    let mut keys = [Some(key), completed].into_iter().flatten();
+    let key = keys.find_map(|key| provider.key_provider.load_private_key(key).ok()).ok_or_else(|| {
+        let expected =
+            "expected an RSA key of 2048, 3072 or 4096 bits, an ECDSA key on P-256 or P-384, or an Ed25519 key";
+        format!("{expected}; the certificate {}", describe_key(&chain[0]))
+    })?;
+    let own = readable(&chain[0]).der().clone().into_owned();
+    match CertifiedKey::new(vec![own], Arc::clone(&key)).keys_match() {
+        Err(Error::InconsistentKeys(InconsistentKeys::KeyMismatch)) => {
+            Err("expected the certificate of the key before those of the CAs".to_owned())
+        }
+        // Clients may accept a certificate that the library cannot read.
+        _ => Ok(CertifiedKey::new(chain, key)),
+    }
+}
+
+/// Completes the sentence "the certificate …" with the type of its key.
+fn describe_key(certificate: &CertificateDer<'_>) -> String {
+    let Ok((_, parsed)) = x509_parser::parse_x509_certificate(certificate) else { return "is corrupt".to_owned() };
+    let algorithm = &parsed.public_key().algorithm;
+    let curve = algorithm.parameters.as_ref().filter(|parameters| parameters.tag() == Tag::Oid);
+    let curve = curve.and_then(|curve| curve.as_oid().ok());
+    let id = curve.as_ref().unwrap_or(&algorithm.algorithm).to_id_string();
+    let kind = match (id.as_str(), parsed.public_key().parsed()) {
+        (_, Ok(PublicKey::RSA(key))) => {
+            format!("RSA with {} bits", key.modulus.iter().skip_while(|byte| **byte == 0).count() * 8)
+        }
+        ("1.2.840.10040.4.1", _) => "DSA".to_owned(),
+        ("1.2.840.113549.1.1.10", _) => "RSASSA-PSS".to_owned(),
+        ("1.3.101.113", _) => "Ed448".to_owned(),
+        ("1.3.132.0.35", _) => "ECDSA on P-521".to_owned(),
+        _ => format!("the algorithm or curve {id}"),
     };
-    let found = read_keys(store, files.key_store.as_deref())?;
-    found.into_iter().map(certified).collect::<Result<_, _>>().map(|all| Some(OwnCertificates(all)))
+    format!("is for {kind}")
 }
 
 impl OwnCertificates {
@@ -371,8 +430,8 @@ mod tests {
         for (file, more) in table {
             let settings = settings(&[&[("ssl.truststore.location", "/trust")][..], more].concat());
             let files = StoreFiles { key_store: None, trust_store: Some(file) };
-            let (roots, certificates) = trusted(&settings, &files).expect("a certificate");
-            assert_eq!((roots.len(), certificates.len()), (1, 1));
+            let found = trust(&settings, &files).expect("a certificate");
+            assert_eq!((found.roots.len(), found.configured.len()), (1, 1));
         }
         assert!(client_config(&settings(&[]), &StoreFiles::default()).is_err(), "the system has no authorities");
     }
@@ -392,10 +451,10 @@ mod tests {
             (&[key.as_bytes(), foreign.as_bytes()].concat(), &[], "expected the certificate of the key"),
             (b"-----BEGIN PRIVATE KEY-----\n!\n-----END PRIVATE KEY-----\n", &[], "expected Base64"),
             (encrypted_pem.as_bytes(), &[], "expected its password in ssl.key.password"),
-            (encrypted_pem.as_bytes(), &wrong, "ssl.key.password is not the password"),
+            (encrypted_pem.as_bytes(), &wrong, "expected its password in ssl.key.password"),
             (&pkcs12, &wrong, "ssl.keystore.password: expected the password of /keys"),
-            (&pkcs12[..100], &wrong, "expected PEM or PKCS#12"),
-            (&java, &wrong, "keytool -importkeystore -srckeystore /keys -destkeystore /keys.p12"),
+            (&pkcs12[..100], &wrong, "the file is truncated or corrupt"),
+            (&java, &wrong, "the file is truncated or corrupt"),
         ];
         for (file, more, expected) in table {
             let error = listener(file, more).expect_err(expected);
@@ -403,7 +462,34 @@ mod tests {
             assert!(!error.contains(PASSWORD) && !error.contains("wrong-one"), "{error}");
         }
         let two = [("ssl.keystore.password", PASSWORD), ("ssl.key.password", "wrong-one")];
-        assert!(listener(&pkcs12, &two).is_err_and(|error| error.starts_with("ssl.key.password: expected the same")));
+        assert!(listener(&pkcs12, &two).is_err_and(|error| error.contains("ssl.key.password is not its password")));
+    }
+
+    #[test]
+    fn keys_that_tls_cannot_use_are_named() {
+        let error = listener(include_bytes!("key_store/testdata/p521.pem"), &[]).expect_err("P-521");
+        assert!(error.ends_with("the certificate is for ECDSA on P-521"), "{error}");
+        let pem = stores().pem;
+        let (key, _) = pem.split_once("-----BEGIN CERTIFICATE").expect("both");
+        let (_, version_1) = include_str!("key_store/testdata/node.pem").split_once("END PRIVATE KEY").expect("both");
+        let error = listener(format!("{key}{version_1}").as_bytes(), &[]).expect_err("another key");
+        assert!(error.contains("expected the certificate of the key"), "{error}");
+    }
+
+    /// `node.jks` has a DSA key beside the usable one.
+    #[test]
+    fn a_listener_starts_with_warnings_about_its_key_store() {
+        let file = include_bytes!("key_store/testdata/node.jks");
+        let pairs = [("ssl.keystore.location", "/keys"), ("ssl.key.password", "hunter3")];
+        assert!(listener(file, &pairs).is_ok());
+        let files = StoreFiles { key_store: Some(file.into()), trust_store: None };
+        let in_year = |year: u64| {
+            let now = UnixTime::since_unix_epoch(Duration::from_secs((year - 1970) * 365 * 86_400));
+            key_store_warnings(&settings(&pairs), &files, now)
+        };
+        let [ignored] = &in_year(2100)[..] else { panic!("{:?}", in_year(2100)) };
+        assert!(ignored.contains("/keys: ignoring one of the keys") && ignored.ends_with("is for DSA"), "{ignored}");
+        assert!(in_year(2300)[1].contains("will reject the certificate: it has expired"), "{:?}", in_year(2300));
     }
 
     #[test]

@@ -1,15 +1,21 @@
-//! Entry points for fuzzing: messages of SASL from somebody who knows no password.
+//! Entry points for fuzzing: SASL messages and certificates of a peer that has no credentials.
 
+use super::certificate_checks::Trust;
+use super::certificates::default_provider;
 use super::client_login::ClientExchange;
 use super::gssapi::{GssContext, GssError, GssapiServer};
 use super::kerberos_rules::KerberosRules;
+use super::key_store::certificates_of;
 use super::principal::Principal;
 use super::protocol::{Mechanism, ScramHash};
 use super::scram::ScramCredential;
 use super::secret::Secret;
 use super::server_login::{Credentials, Login, Nonce, Step, TokenCredential};
 use super::settings::ClientLogin;
+use rustls::RootCertStore;
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use std::sync::Arc;
+use std::time::Duration;
 
 /// Stands between two messages. No text in UTF-8 has it.
 const BETWEEN: u8 = 0xff;
@@ -155,6 +161,26 @@ pub fn seeds_of_servers() -> Vec<Vec<u8>> {
         seed(3, &["{\"status\":\"invalid_token\"}", ""]),
         seed(4, &["proof", "\u{1}\0\0\0", ""]),
     ]
+}
+
+/// Returns the certificates of a PEM text, in DER.
+#[must_use]
+pub fn certificates_in(pem: &str) -> Vec<Vec<u8>> {
+    certificates_of(pem.as_bytes()).iter().map(|certificate| certificate.to_vec()).collect()
+}
+
+/// Verifies `data` as the certificate of `localhost` in the year 2096. `issued` has a CA, and then all that it has issued.
+///
+/// # Panics
+/// If another certificate is accepted, or `issued` is empty.
+pub fn fuzz_peer_certificate(data: &[u8], issued: &[Vec<u8>]) {
+    let (mut roots, configured) = (RootCertStore::empty(), vec![CertificateDer::from(issued[0].clone())]);
+    roots.add_parsable_certificates(configured.clone());
+    let trust = Trust { roots, configured, algorithms: default_provider().signature_verification_algorithms };
+    let (host, now) =
+        (ServerName::try_from("localhost").ok(), UnixTime::since_unix_epoch(Duration::from_secs(4_000_000_000)));
+    let verified = trust.verify(&data.into(), &[], webpki::KeyUsage::server_auth(), host.as_ref(), now);
+    assert!(verified.is_err() || issued.iter().any(|known| known == data), "the CA has not issued this certificate");
 }
 
 #[cfg(test)]

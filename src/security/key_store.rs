@@ -1,57 +1,90 @@
-//! Reads key stores and trust stores: PEM, and PKCS#12, which `keytool` writes since Java 9. The content tells the
-//! format, as in Java. Its older format, JKS, needs to be converted.
+//! Reads key stores and trust stores. As in Java, the content determines the format, and not `ssl.keystore.type`.
+//!
+//! | file | job |
+//! | --- | --- |
+//! | `pem`, `pkcs12`, `jks` | one format each |
+//! | `encryption` | decrypts with a password, and verifies integrity |
+//! | `ber` | reads ASN.1 |
+
+mod ber;
+mod encryption;
+mod jks;
+mod pem;
+mod pkcs12;
+#[cfg(test)]
+mod tests;
 
 use super::secret::Secret;
 use super::settings::{Store, StoreSource};
-use p12_keystore::error::Error as Pkcs12Error;
-use p12_keystore::{KeyStore, KeyStoreEntry};
 use pkcs8::der::asn1::{AnyRef, BitStringRef};
 use pkcs8::der::{Decode, Encode, Tag, TagNumber};
 use pkcs8::{ObjectIdentifier, PrivateKeyInfo};
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer, PrivateSec1KeyDer};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivateSec1KeyDer};
+use std::borrow::Cow;
 
-/// The first bytes of JKS and of JCEKS.
-const JAVA_MAGIC: [[u8; 4]; 2] = [[0xfe, 0xed, 0xfe, 0xed], [0xce; 4]];
-/// The first byte of PKCS#12.
-const DER_SEQUENCE: u8 = 0x30;
+/// The tag of an ASN.1 sequence, which is the first byte of PKCS#12.
+const SEQUENCE: u8 = 0x30;
 /// What keys for ECDSA are called in PKCS#8.
 const EC_KEY: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.10045.2.1");
 
-/// A key and its certificate, which is followed by those of the authorities between it and a trusted one.
+/// A key and its certificate, which is followed by those of the intermediate CAs.
 pub(super) struct Identity {
     pub(super) key: PrivateKeyDer<'static>,
     pub(super) chain: Vec<CertificateDer<'static>>,
 }
 
+/// Why a file or a key cannot be read. The cases are kept apart so that a right password is never reported as wrong.
+#[derive(Debug, PartialEq, Eq)]
+enum Unreadable {
+    Corrupt,
+    WrongPassword,
+    /// Names what is not supported.
+    Unsupported(String),
+}
+
+/// A private key in DER.
+enum StoredKey {
+    Plain(Vec<u8>),
+    /// An EncryptedPrivateKeyInfo.
+    Encrypted(Vec<u8>),
+}
+
+struct KeyEntry {
+    alias: String,
+    key: StoredKey,
+    chain: Vec<CertificateDer<'static>>,
+}
+
+/// The entries of a PKCS#12 or JKS file. Keys stay encrypted: a trust store does not need them.
+#[derive(Default)]
+struct Entries {
+    keys: Vec<KeyEntry>,
+    trusted: Vec<CertificateDer<'static>>,
+}
+
 /// What a store holds.
 enum Content {
     Pem(String),
-    Pkcs12(KeyStore),
+    Entries(Entries),
 }
 
-/// Reads all keys of a key store. `file` has the content of its file.
+/// Reads all keys of a key store, in the order of their aliases. `file` has the content of its file.
 ///
 /// # Errors
 /// Names the setting and the file, and says what to do. No message has a secret.
 pub(super) fn read_keys(store: &Store, file: Option<&[u8]>) -> Result<Vec<Identity>, String> {
     let prefix = "ssl.keystore";
-    let found = match Content::read(store, file, prefix)? {
-        Content::Pem(text) => vec![pem_identity(&text, store).map_err(|why| format!("{}{why}", place(store, prefix)))?],
-        Content::Pkcs12(content) => {
-            if store.key_password.as_ref().is_some_and(|own| Some(own) != store.password.as_ref()) {
-                return Err(
-                    "ssl.key.password: expected the same password as ssl.keystore.password: in PKCS#12 there is \
-                            only one"
-                        .to_owned(),
-                );
-            }
-            content.entries().filter_map(|(_, entry)| pkcs12_identity(entry)).collect()
-        }
+    let in_store = |why: String| format!("{}{why}", place(store, prefix));
+    let mut found = match Content::read(store, file, prefix)? {
+        Content::Pem(text) => vec![pem::key_entry(&text).map_err(in_store)?],
+        Content::Entries(entries) => entries.keys,
     };
-    let is_usable = !found.is_empty() && found.iter().all(|identity| !identity.chain.is_empty());
-    let expected = || format!("{}expected a private key and its certificate", place(store, prefix));
-    if is_usable { Ok(found) } else { Err(expected()) }
+    if found.is_empty() || found.iter().any(|entry| entry.chain.is_empty()) {
+        return Err(in_store("expected a private key and its certificate".to_owned()));
+    }
+    found.sort_by(|one, other| one.alias.cmp(&other.alias));
+    let identity = |entry: KeyEntry| Ok(Identity { key: entry.key.open(store).map_err(in_store)?, chain: entry.chain });
+    found.into_iter().map(identity).collect()
 }
 
 /// Reads the certificates of a trust store. `file` has the content of its file.
@@ -61,23 +94,23 @@ pub(super) fn read_keys(store: &Store, file: Option<&[u8]>) -> Result<Vec<Identi
 pub(super) fn read_trusted(store: &Store, file: Option<&[u8]>) -> Result<Vec<CertificateDer<'static>>, String> {
     let prefix = "ssl.truststore";
     let found = match Content::read(store, file, prefix)? {
-        Content::Pem(text) => pem_certificates(&text).map_err(|why| format!("{}{why}", place(store, prefix)))?,
+        Content::Pem(text) => pem::certificates(&text).map_err(|why| format!("{}{why}", place(store, prefix)))?,
         // Java trusts the certificate of a key, too.
-        Content::Pkcs12(content) => {
-            let certificates = content.entries().filter_map(|(_, entry)| match entry {
-                KeyStoreEntry::Certificate(certificate) => Some(certificate),
-                KeyStoreEntry::PrivateKeyChain(chain) => chain.chain().first(),
-                KeyStoreEntry::Secret(_) => None,
-            });
-            certificates.map(|certificate| CertificateDer::from(certificate.as_der().to_vec())).collect()
+        Content::Entries(Entries { keys, trusted }) => {
+            keys.into_iter().filter_map(|entry| entry.chain.into_iter().next()).chain(trusted).collect()
         }
     };
     let expected = || format!("{}expected at least one certificate", place(store, prefix));
     if found.is_empty() { Err(expected()) } else { Ok(found) }
 }
 
+/// Returns the certificates of a PEM text; none if one cannot be decoded.
+pub(super) fn certificates_of(text: &[u8]) -> Vec<CertificateDer<'static>> {
+    pem::certificates(&String::from_utf8_lossy(text)).unwrap_or_default()
+}
+
 /// Returns the setting of a store and its file, to begin a message with.
-fn place(store: &Store, prefix: &str) -> String {
+pub(super) fn place(store: &Store, prefix: &str) -> String {
     match &store.source {
         StoreSource::File(path) => format!("{prefix}.location: {}: ", path.display()),
         StoreSource::Settings { .. } if prefix == "ssl.keystore" => "ssl.keystore.certificate.chain: ".to_owned(),
@@ -85,45 +118,70 @@ fn place(store: &Store, prefix: &str) -> String {
     }
 }
 
+fn text(password: Option<&Secret>) -> Option<Cow<'_, str>> {
+    password.map(|password| String::from_utf8_lossy(password.expose()))
+}
+
 impl Content {
     fn read(store: &Store, file: Option<&[u8]>, prefix: &str) -> Result<Self, String> {
         let path = match &store.source {
             StoreSource::Settings { key, certificates } => {
-                let key = key.as_ref().map(|key| String::from_utf8_lossy(key.expose())).unwrap_or_default();
-                return Ok(Self::Pem(format!("{key}\n{certificates}")));
+                let key = key.as_ref().map(Secret::expose).unwrap_or_default();
+                return Ok(Self::Pem(pem::text_of(&[key, b"\n", certificates.as_bytes()].concat())));
             }
             StoreSource::File(path) => path.display(),
         };
-        let bytes = file.ok_or_else(|| format!("{}the file was not read", place(store, prefix)))?;
-        if JAVA_MAGIC.iter().any(|magic| bytes.starts_with(magic)) {
-            return Err(format!(
-                "{}this is Java's older format. Convert it, and name the new file: keytool -importkeystore \
-                 -srckeystore {path} -destkeystore {path}.p12 -deststoretype PKCS12",
-                place(store, prefix)
-            ));
-        }
-        if bytes.first() != Some(&DER_SEQUENCE) {
-            // All of PEM is ASCII. This also reads what an editor has saved with a byte order mark, or as UTF-16.
-            let text =
-                bytes.iter().filter(|byte| byte.is_ascii() && **byte != 0).map(|byte| char::from(*byte)).collect();
-            return Ok(Self::Pem(text));
-        }
-        let password = store.password.as_ref().map(Secret::expose).unwrap_or_default();
-        let password = String::from_utf8_lossy(password);
-        let content = KeyStore::from_pkcs12(bytes, &password).map_err(|error| match error {
-            Pkcs12Error::MacError(_) | Pkcs12Error::UnpadError | Pkcs12Error::Pkcs5Error(_) => {
-                format!("{prefix}.password: expected the password of {path}")
+        let place = place(store, prefix);
+        let bytes = file.ok_or_else(|| format!("{place}the file was not read"))?;
+        let password = text(store.password.as_ref());
+        let entries = match bytes {
+            _ if jks::MAGIC.iter().any(|magic| bytes.starts_with(magic)) => jks::read(bytes, password.as_deref()),
+            // The tag is also the digit 0, with which text may begin. The length that follows it is no ASCII.
+            [SEQUENCE, 0x80..=0x84, ..] => pkcs12::read(bytes, password.as_deref()),
+            _ => return Ok(Self::Pem(pem::text_of(bytes))),
+        };
+        entries.map(Self::Entries).map_err(|why| match why {
+            Unreadable::WrongPassword if password.is_none() => {
+                format!("{prefix}.password: expected the password of {path}, which is encrypted")
             }
-            other => format!("{}expected PEM or PKCS#12: {other}", place(store, prefix)),
-        })?;
-        Ok(Self::Pkcs12(content))
+            Unreadable::WrongPassword => format!(
+                "{prefix}.password: expected the password of {path}: the integrity check failed, so either the \
+                 password is wrong or the file is corrupt"
+            ),
+            Unreadable::Corrupt if x509_parser::parse_x509_certificate(bytes).is_ok() => format!(
+                "{place}expected PEM, PKCS#12 or JKS, found a certificate in DER. Convert it: openssl x509 -inform DER \
+                 -in {path} -out {path}.pem"
+            ),
+            Unreadable::Corrupt => format!("{place}expected PEM, PKCS#12 or JKS: the file is truncated or corrupt"),
+            Unreadable::Unsupported(what) => format!(
+                "{place}the file uses {what}, which is not supported. Convert it: keytool -importkeystore \
+                 -srckeystore {path} -destkeystore {path}.p12 -deststoretype PKCS12"
+            ),
+        })
     }
 }
 
-fn pkcs12_identity(entry: &KeyStoreEntry) -> Option<Identity> {
-    let KeyStoreEntry::PrivateKeyChain(found) = entry else { return None };
-    let chain = found.chain().iter().map(|certificate| CertificateDer::from(certificate.as_der().to_vec())).collect();
-    Some(Identity { key: PrivatePkcs8KeyDer::from(found.key().to_vec()).into(), chain })
+impl StoredKey {
+    /// Returns the key. As in Kafka, its password is that of the store unless `ssl.key.password` is set.
+    fn open(self, store: &Store) -> Result<PrivateKeyDer<'static>, String> {
+        let password = text(store.key_password.as_ref().or(store.password.as_ref())).unwrap_or_default();
+        let plain = match self {
+            Self::Plain(der) => Ok(der),
+            Self::Encrypted(der) => encryption::decrypt_key(&der, &password),
+        };
+        let plain = plain.map_err(|why| match why {
+            Unreadable::WrongPassword if store.key_password.is_some() => {
+                "failed to decrypt the key: ssl.key.password is not its password, or the key is corrupt".to_owned()
+            }
+            Unreadable::WrongPassword => "the key is encrypted: expected its password in ssl.key.password".to_owned(),
+            Unreadable::Corrupt => "the encrypted key is truncated or corrupt".to_owned(),
+            Unreadable::Unsupported(what) => format!(
+                "the key uses {what}, which is not supported. Encrypt it with AES: openssl pkcs8 -topk8 -provider \
+                 legacy -provider default -in OLD -out NEW for PEM, keytool -importkeystore for other formats"
+            ),
+        })?;
+        PrivateKeyDer::try_from(plain).map_err(|_| "expected a private key in PKCS#8".to_owned())
+    }
 }
 
 /// Returns a private key for ECDSA with the public key of its certificate: `keytool` leaves that out, and the library
@@ -141,89 +199,4 @@ pub(super) fn with_public_key(
     let elements = [AnyRef::from_der(key.private_key).ok()?.value(), &public].concat();
     let sequence = AnyRef::new(Tag::Sequence, &elements).ok()?.to_der().ok()?;
     Some(PrivateSec1KeyDer::from(sequence).into())
-}
-
-/// Returns the sections of a PEM text: their label, and what stands between its two lines. As in Kafka, all of it may
-/// stand on one line: that is how some tools pass it on.
-fn sections(text: &str) -> impl Iterator<Item = (&str, &str)> {
-    text.split("-----BEGIN ").skip(1).filter_map(|section| {
-        let (label, rest) = section.split_once("-----")?;
-        Some((label, rest.split_once("-----END ")?.0))
-    })
-}
-
-/// Decodes Base64.
-fn decode(body: &str) -> Result<Vec<u8>, String> {
-    let digits: String = body.split_ascii_whitespace().collect();
-    // Whatever it is: the library decodes keys without telling by its time what is in them.
-    let text = format!("-----BEGIN PRIVATE KEY-----\n{digits}\n-----END PRIVATE KEY-----\n");
-    let decoded = PrivatePkcs8KeyDer::from_pem_slice(text.as_bytes());
-    decoded.map(|der| der.secret_pkcs8_der().to_vec()).map_err(|_| "expected Base64 between BEGIN and END".to_owned())
-}
-
-/// Decodes the certificates of a PEM text.
-fn pem_certificates(text: &str) -> Result<Vec<CertificateDer<'static>>, String> {
-    let certificates = sections(text).filter(|(label, _)| matches!(*label, "CERTIFICATE" | "X509 CERTIFICATE"));
-    certificates.map(|(_, body)| decode(body).map(CertificateDer::from)).collect()
-}
-
-/// Returns the certificates of a PEM text; none if one cannot be decoded.
-pub(super) fn certificates_of(text: &[u8]) -> Vec<CertificateDer<'static>> {
-    pem_certificates(&String::from_utf8_lossy(text)).unwrap_or_default()
-}
-
-/// Reads the key and the certificates of a PEM text.
-fn pem_identity(text: &str, store: &Store) -> Result<Identity, String> {
-    let mut keys = sections(text).filter(|(label, _)| label.ends_with("PRIVATE KEY"));
-    let (label, body) = keys.next().ok_or("expected a private key")?;
-    if keys.next().is_some() {
-        return Err("expected one private key, found several".to_owned());
-    }
-    if body.contains("Proc-Type:") {
-        let convert = "openssl pkcs8 -topk8 -in OLD -out NEW";
-        return Err(format!("the key is encrypted in OpenSSL's older format. Convert it: {convert}"));
-    }
-    let mut key = decode(body)?;
-    if label == "ENCRYPTED PRIVATE KEY" {
-        let password = store.key_password.as_ref().or(store.password.as_ref());
-        let password = password.ok_or("the key is encrypted: expected its password in ssl.key.password")?;
-        let encrypted = pkcs8::EncryptedPrivateKeyInfo::try_from(&key[..]);
-        let encrypted = encrypted.map_err(|error| format!("the encrypted key cannot be read: {error}"))?;
-        let decrypted = encrypted.decrypt(password.expose());
-        key = decrypted.map_err(|_| "ssl.key.password is not the password of the key")?.as_bytes().to_vec();
-    }
-    let key = PrivateKeyDer::try_from(key).map_err(|_| "expected a private key in PKCS#8")?;
-    Ok(Identity { key, chain: pem_certificates(text)? })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::security::settings::StoreFormat;
-    use proptest::collection::vec;
-    use proptest::prelude::*;
-
-    #[test]
-    fn sections_are_found_between_other_text() {
-        let text = "Bag Attributes\n-----BEGIN A-----\nb\n-----END A-----\nc \
-                    -----BEGIN D E----- f g -----END D E-----\n-----BEGIN H";
-        let found: Vec<_> = sections(text).map(|(label, body)| (label, body.trim())).collect();
-        assert_eq!(found, [("A", "b"), ("D E", "f g")]);
-        assert_eq!(decode("AQID\r\nBA =="), Ok(vec![1, 2, 3, 4]));
-    }
-
-    proptest! {
-        #[test]
-        fn any_file_is_read_or_refused(
-            bytes in vec(any::<u8>(), 0..200),
-            text in "(-----BEGIN |-----END |-----|PRIVATE KEY|CERTIFICATE|[A-Za-z0-9+/=\n]){0,30}",
-        ) {
-            let source = StoreSource::File("/keys".into());
-            let password = Some(Secret::new("a"));
-            let store = Store { format: StoreFormat::Jks, source, password, key_password: None };
-            for file in [&bytes[..], &[&[DER_SEQUENCE][..], &bytes].concat(), text.as_bytes()] {
-                let _ = (read_keys(&store, Some(file)).is_ok(), read_trusted(&store, Some(file)).is_ok());
-            }
-        }
-    }
 }

@@ -15,6 +15,7 @@
 //! | `gssapi`, `kerberos_rules` | both sides of a login by Kerberos; the names of its clients |
 //! | `certificates` | makes the configurations of rustls |
 //! | `key_store`, `certificate_checks` | reads key stores and trust stores; decides who is trusted |
+//! | `adapted_certificate` | lets webpki verify certificates that only Java would accept, such as X.509 version 1 |
 //! | `distinguished_name`, `principal_mapping` | the name of a client that has a certificate |
 //! | `java_regex` | the regular expressions in rules for names |
 //! | `certificate_authority` | makes certificates |
@@ -31,6 +32,7 @@
 
 pub mod acl;
 pub mod acls;
+mod adapted_certificate;
 pub mod authorizer;
 pub mod certificate_authority;
 mod certificate_checks;

@@ -30,7 +30,8 @@ struct Dialog<'a> {
 impl Dialog<'_> {
     fn ask<Q: Request>(&mut self, api: ApiKey, request: &Q) -> ClientResult<Q::Response> {
         let is_plain = self.socket.is_plain();
-        let failed = |cause| ClientError::Io { address: self.address.to_owned(), api, cause: explain(cause, is_plain) };
+        let failed =
+            |cause| ClientError::Io { address: self.address.to_owned(), api, cause: explain(cause, api, is_plain) };
         self.correlation_id += 1;
         let frame = encode_request(request, VERSION, self.correlation_id, self.client_id)
             .map_err(|what| ClientError::Encode { api, what })?;
@@ -45,9 +46,15 @@ impl Dialog<'_> {
     }
 }
 
-/// Says what may be wrong if the broker closes the connection: a listener with TLS does so at plain text.
-fn explain(cause: io::Error, is_plain: bool) -> io::Error {
+/// Says what may be wrong if the broker closes the connection: a listener with TLS does so at plain text, and a broker
+/// that cannot verify credentials at present does so after the SASL handshake.
+fn explain(cause: io::Error, api: ApiKey, is_plain: bool) -> io::Error {
     match cause.kind() {
+        kind @ (ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset) if api == ApiKey::SaslAuthenticate => {
+            let why =
+                "the broker closed the connection without accepting or rejecting the credentials; its log says why";
+            io::Error::new(kind, why)
+        }
         kind @ (ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset) if is_plain => {
             let why = "the connection was closed; if clients must use TLS, set security.protocol=SASL_SSL";
             io::Error::new(kind, why)

@@ -92,10 +92,10 @@ impl AccessTokens {
 
 /// Asks an identity provider for a token.
 fn request(endpoint: &TokenEndpoint) -> Result<IssuedToken, String> {
-    let TokenEndpoint { url, credentials, connect_within, answer_within, tls } = endpoint;
+    let TokenEndpoint { url, credentials, connect_within, answer_within, tls, proxy } = endpoint;
     let (connect_within, answer_within) = (*connect_within, *answer_within);
     let form = Some((credentials.authorization(), credentials.body()));
-    let answer = ProviderRequest { url, tls, connect_within, answer_within, form }.send();
+    let answer = ProviderRequest { url, tls, proxy: proxy.as_ref(), connect_within, answer_within, form }.send();
     let issued = answer.and_then(|(status, body)| read_answer(status, &body));
     issued.map_err(|why| about(&Address::Url(url.clone()), &why))
 }

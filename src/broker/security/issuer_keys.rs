@@ -27,17 +27,32 @@ type Waiting = Sender<()>;
 #[derive(Debug)]
 pub(super) struct IssuerKeys {
     newest: Arc<Newest>,
+    address: Address,
     /// Asks the thread for newer keys.
     asked: Sender<Waiting>,
 }
 
-/// The keys as they were last read; `None` before that.
+/// What the thread shares with the cores.
 #[derive(Debug, Default)]
-struct Newest(Mutex<Option<Arc<KeySet>>>);
+struct Newest(Mutex<Known>);
+
+#[derive(Clone, Debug, Default)]
+struct Known {
+    /// The keys as they were last read; `None` before that.
+    keys: Option<Arc<KeySet>>,
+    /// Why the last attempt has failed, if it has.
+    failure: Option<String>,
+}
 
 impl Newest {
-    fn keys(&self) -> MutexGuard<'_, Option<Arc<KeySet>>> {
+    fn known(&self) -> MutexGuard<'_, Known> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Known {
+    fn has_keys(&self) -> bool {
+        self.keys.as_ref().is_some_and(|keys| !keys.is_empty())
     }
 }
 
@@ -54,10 +69,10 @@ impl IssuerKeys {
             if let Some(why) = useless(source, &keys) {
                 return Err(why);
             }
-            *newest.keys() = Some(Arc::new(keys));
+            newest.known().keys = Some(Arc::new(keys));
         }
         let (asked, receiver) = flume::bounded(WAITING_MAX);
-        let keeper = Keeper { source: source.clone(), newest: Arc::clone(&newest), failure: None };
+        let keeper = Keeper { source: source.clone(), newest: Arc::clone(&newest) };
         // A thread runs on the cores of the one that starts it. Those of helpers are not bound to one, as this one is.
         let start = move || {
             let thread = std::thread::Builder::new().name("coreline-token-keys".to_owned());
@@ -65,20 +80,49 @@ impl IssuerKeys {
         };
         let started = helpers.run(start).await.map_err(|error| error.to_string())?;
         started.map_err(|cause| format!("cannot start the thread for the keys of access tokens: {cause}"))?;
-        Ok(Arc::new(Self { newest, asked }))
+        Ok(Arc::new(Self { newest, address: source.address.clone(), asked }))
     }
 
-    /// Returns the newest keys, with that of an access token if the provider has it; `None` if there are none.
-    pub(super) async fn for_token<R: Runtime>(&self, runtime: &R, token: &str) -> Option<Arc<KeySet>> {
-        let known = self.newest.keys().clone();
-        if known.as_ref().is_some_and(|keys| keys.may_check(token)) {
-            return known;
+    /// Returns the keys that decide whether an access token is valid. Waits for newer ones if its key is not known.
+    ///
+    /// # Errors
+    /// The provider's keys are not available, so the token may well be valid.
+    pub(super) async fn for_token<R: Runtime>(&self, runtime: &R, token: &str) -> Result<Arc<KeySet>, String> {
+        let known = self.newest.known().keys.clone();
+        if let Some(keys) = known.filter(|keys| keys.may_check(token)) {
+            return Ok(keys);
         }
         let (waiting, end) = flume::bounded(1);
         if self.asked.try_send(waiting).is_ok() {
             select(pin!(end.recv_async()), pin!(runtime.sleep(WAIT_MAX))).await;
         }
-        self.newest.keys().clone()
+        self.deciding(token)
+    }
+
+    /// As [`Self::for_token`], without waiting. An unknown key proves nothing while the provider cannot be asked.
+    fn deciding(&self, token: &str) -> Result<Arc<KeySet>, String> {
+        let Known { keys, failure } = self.newest.known().clone();
+        let keys = keys.filter(|keys| failure.is_none() || keys.may_check(token));
+        keys.ok_or_else(|| format!("cannot verify the access token: {}", self.cause(failure)))
+    }
+
+    /// Returns the cause and the next step while there is no key at all.
+    pub(super) fn missing(&self) -> Option<String> {
+        let known = self.newest.known().clone();
+        let next = match self.address {
+            Address::File(_) => "check the content of the file",
+            Address::Url(_) => {
+                "check the URL, and that this node can reach it directly or through coreline.oauthbearer.proxy.url"
+            }
+        };
+        (!known.has_keys()).then(|| {
+            let cause = self.cause(known.failure);
+            format!("OAUTHBEARER clients cannot authenticate: this node has no keys of the identity provider ({cause}); {next}")
+        })
+    }
+
+    fn cause(&self, failure: Option<String>) -> String {
+        failure.unwrap_or_else(|| about(&self.address, "it has not answered yet"))
     }
 }
 
@@ -86,14 +130,12 @@ impl IssuerKeys {
 struct Keeper {
     source: KeySource,
     newest: Arc<Newest>,
-    /// Why the last attempt has failed, if it has.
-    failure: Option<String>,
 }
 
 impl Keeper {
     fn run(mut self, asked: &Receiver<Waiting>) {
         let (begun, mut plan) = (Instant::now(), RefreshPlan::new(self.source.times));
-        if self.newest.keys().is_some() {
+        if self.newest.known().has_keys() {
             plan.fetched(Duration::ZERO, true);
         }
         loop {
@@ -112,39 +154,41 @@ impl Keeper {
     /// Gets the keys. Returns false if there are none that can be used. Those that are known stay if nobody says which
     /// ones the provider has.
     fn renew(&mut self) -> bool {
-        let failure = match fetch(&self.source) {
-            Ok(keys) => {
-                let failure = useless(&self.source, &keys);
-                // Also if there are none: whoever has stolen a key must not get in after it was withdrawn.
-                *self.newest.keys() = Some(Arc::new(keys));
-                failure
-            }
-            Err(why) => Some(why),
-        };
-        match &failure {
+        let mut known = self.newest.known().clone();
+        let before = known.failure.take();
+        match fetch(&self.source) {
+            // Also if there are none: whoever has stolen a key must not get in after it was withdrawn.
+            Ok(keys) => known = Known { failure: useless(&self.source, &keys), keys: Some(Arc::new(keys)) },
+            Err(why) => known.failure = Some(why),
+        }
+        match &known.failure {
             // Each reason is logged once.
-            Some(why) if failure != self.failure => {
-                let known = self.newest.keys().as_ref().is_some_and(|keys| !keys.is_empty());
-                let until = if known { "the keys that are known stay" } else { "nobody can log in by OAUTHBEARER" };
-                tracing::error!("{why}; until that is mended, {until}");
+            Some(why) if known.failure != before => {
+                let until = if known.has_keys() {
+                    "the known keys stay in use"
+                } else {
+                    "OAUTHBEARER clients cannot authenticate"
+                };
+                tracing::error!("failed to fetch the identity provider's keys: {why}; until a retry succeeds, {until}");
             }
-            None if self.failure.is_some() => tracing::info!("the keys of access tokens can be read again"),
+            None if before.is_some() => tracing::info!("fetched the identity provider's keys again"),
             _ => {}
         }
-        self.failure = failure;
-        self.failure.is_none()
+        let is_good = known.failure.is_none();
+        *self.newest.known() = known;
+        is_good
     }
 }
 
 /// Returns an error about the address of keys.
-fn about(source: &KeySource, why: &str) -> String {
-    format!("sasl.oauthbearer.jwks.endpoint.url: {}: {why}", source.address)
+fn about(address: &Address, why: &str) -> String {
+    format!("sasl.oauthbearer.jwks.endpoint.url: {address}: {why}")
 }
 
 /// Returns the error about a key set with which nobody can log in; `None` if it has a key.
 fn useless(source: &KeySource, keys: &KeySet) -> Option<String> {
     let kinds = "RSA with 2048 bits or more, P-256, P-384 or Ed25519";
-    keys.is_empty().then(|| about(source, &format!("expected at least one key for signatures, of {kinds}")))
+    keys.is_empty().then(|| about(&source.address, &format!("expected at least one key for signatures, of {kinds}")))
 }
 
 /// Gets the keys from where they are.
@@ -153,7 +197,8 @@ fn fetch(source: &KeySource) -> Result<KeySet, String> {
         Address::File(path) => std::fs::read(path).map_err(|cause| format!("it cannot be read: {cause}")),
         Address::Url(url) => {
             let (connect_within, answer_within) = (ANSWER_WITHIN, ANSWER_WITHIN);
-            let request = ProviderRequest { url, tls: &source.tls, connect_within, answer_within, form: None };
+            let (tls, proxy) = (&source.tls, source.proxy.as_ref());
+            let request = ProviderRequest { url, tls, proxy, connect_within, answer_within, form: None };
             request.send().and_then(|(status, body)| match status {
                 200 => Ok(body),
                 300..400 => Err(format!("it answers with the status {status}, and redirects are not followed")),
@@ -161,7 +206,7 @@ fn fetch(source: &KeySource) -> Result<KeySet, String> {
             })
         }
     };
-    answer.and_then(|text| KeySet::parse(&text)).map_err(|why| about(source, &why))
+    answer.and_then(|text| KeySet::parse(&text)).map_err(|why| about(&source.address, &why))
 }
 
 #[cfg(test)]
@@ -179,7 +224,7 @@ mod tests {
     /// Returns a source whose keys are fetched once, and then when a client asks for them, but not more often than this.
     fn source(address: Address, hurry_after: Duration) -> KeySource {
         let times = RefreshTimes { every: HOUR, retry_after: HOUR, retry_after_max: HOUR, hurry_after };
-        KeySource { address, times, tls: TlsSettings::read(&|_: &str| None).expect("no settings") }
+        KeySource { address, times, tls: TlsSettings::read(&|_: &str| None).expect("no settings"), proxy: None }
     }
 
     fn open(source: &KeySource) -> Result<Arc<IssuerKeys>, String> {
@@ -191,7 +236,7 @@ mod tests {
         let (waiting, end) = flume::bounded(1);
         keys.asked.send(waiting).expect("the thread runs");
         assert!(end.recv().is_err(), "nothing is ever sent");
-        keys.newest.keys().as_ref().is_some_and(|keys| keys.may_check(token))
+        keys.deciding(token).is_ok_and(|keys| keys.may_check(token))
     }
 
     #[test]
@@ -233,6 +278,31 @@ mod tests {
             assert!(!ask(&keys, &two.token(&json!({}))));
         }
         assert_eq!(requests.try_iter().count(), 0, "anybody can make tokens with unknown keys");
+    }
+
+    #[test]
+    fn a_token_is_judged_only_by_keys_that_are_available() {
+        let [one, two] = ["one", "two"].map(Provider::new);
+        let [known, unknown] = [&one, &two].map(|provider| provider.token(&json!({})));
+        let (busy, none) = (answer(503, "busy"), answer(200, "{\"keys\":[]}"));
+        let answers = vec![busy.clone(), busy.clone(), answer(200, &Provider::key_set(&[&one])), busy, none];
+        let (url, requests) = provider(answers);
+        let keys = open(&source(Address::Url(url), Duration::ZERO)).expect("the server need not answer yet");
+        assert!(keys.missing().is_some() && keys.deciding(&known).is_err());
+        requests.recv().expect("the thread asks at once");
+        // After each answer: whether each token is judged, and the cause in the health check.
+        for (judged, cause) in [
+            ([false, false], Some("the status 503); check the URL")),
+            ([true, true], None),
+            ([true, false], None),
+            ([false, false], Some("expected at least one key")),
+        ] {
+            ask(&keys, &known);
+            assert_eq!([&known, &unknown].map(|token| keys.deciding(token).is_ok()), judged, "{cause:?}");
+            let missing = keys.missing();
+            assert_eq!(missing.is_some(), cause.is_some(), "{missing:?}");
+            assert!(missing.unwrap_or_default().contains(cause.unwrap_or_default()), "{cause:?}");
+        }
     }
 
     #[test]

@@ -148,6 +148,13 @@ impl ServerSecurity {
         Ok(())
     }
 
+    /// Returns a sentence with the cause and the next step while a listener has no keys of its identity provider, and
+    /// therefore cannot authenticate OAUTHBEARER clients. It has no secret, so health checks may show it.
+    #[must_use]
+    pub fn missing_provider_keys(&self) -> Option<String> {
+        self.loaded.get()?.issuers.iter().flatten().find_map(|issuer| issuer.missing())
+    }
+
     /// Lets clients of the only listener log in by Kerberos, with a key that a test has made.
     #[cfg(test)]
     pub(in crate::broker) fn accept_tickets(&self, key: Box<dyn kerberos::Acceptor>) {

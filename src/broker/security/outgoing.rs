@@ -7,11 +7,11 @@ use super::tls::TlsClient;
 use super::transport::Transport;
 use crate::security::client_login::ClientExchange;
 use crate::security::settings::{ClientSecurity, TlsSettings};
-use crate::security::tls_errors::cause_in_words;
+use crate::security::tls_errors::{self, is_about_certificate};
 use coreline_io::sync::Semaphore;
 use coreline_io::{IoError, Monotonic, Runtime, Stream, TaskGroup};
 use coreline_shards::Blocking;
-use rustls::{AlertDescription, Error};
+use rustls::Error;
 use std::cell::{OnceCell, RefCell};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -187,19 +187,8 @@ impl Outgoing {
 /// at the certificate. It has read no request then.
 #[must_use]
 pub fn refused_certificate(error: &IoError) -> Option<String> {
-    let Error::AlertReceived(alert) = error.cause.get_ref()?.downcast_ref::<Error>()? else { return None };
-    let is_about_it = matches!(
-        alert,
-        AlertDescription::CertificateRequired
-            | AlertDescription::UnknownCA
-            | AlertDescription::BadCertificate
-            | AlertDescription::UnsupportedCertificate
-            | AlertDescription::CertificateRevoked
-            | AlertDescription::CertificateExpired
-            | AlertDescription::CertificateUnknown
-            | AlertDescription::AccessDenied
-    );
-    cause_in_words(&error.cause).filter(|_| is_about_it)
+    let cause = tls_errors::cause(&error.cause)?;
+    matches!(cause, Error::AlertReceived(alert) if is_about_certificate(*alert)).then(|| tls_errors::in_words(cause))
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 use super::tls::read_files;
 use crate::security::Secret;
 use crate::security::certificates::client_config;
-use crate::security::settings::TlsSettings;
+use crate::security::settings::{HttpProxy, TlsSettings};
 use crate::security::tls_errors::cause_in_words;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
@@ -13,9 +13,10 @@ use std::sync::Arc;
 use std::time::Duration;
 use ureq::unversioned::resolver::DefaultResolver;
 use ureq::unversioned::transport::{
-    Buffers, ConnectionDetails, Connector, Either, LazyBuffers, NextTimeout, TcpConnector, Transport, TransportAdapter,
+    Buffers, ConnectProxyConnector, ConnectionDetails, Connector, Either, LazyBuffers, NextTimeout, TcpConnector,
+    Transport, TransportAdapter,
 };
-use ureq::{Agent, Error};
+use ureq::{Agent, Error, Proxy};
 
 /// The largest answer that is read. Key sets have some KiB.
 const ANSWER_BYTES_MAX: u64 = 1 << 20;
@@ -29,6 +30,8 @@ pub(super) struct ProviderRequest<'a> {
     pub(super) url: &'a str,
     /// Whom to trust.
     pub(super) tls: &'a TlsSettings,
+    /// `None` for a direct connection.
+    pub(super) proxy: Option<&'a HttpProxy>,
     /// How long the connection may take to open.
     pub(super) connect_within: Duration,
     /// How long the answer may take after that.
@@ -38,12 +41,14 @@ pub(super) struct ProviderRequest<'a> {
 }
 
 impl ProviderRequest<'_> {
-    /// Sends the request. Returns the status and the body of the answer. Redirects are not followed, and no proxy is
-    /// used: only the address in the settings is ever opened.
+    /// Sends the request. Returns the status and the body of the answer. Redirects are not followed, and proxies
+    /// in the environment are ignored: only addresses in the settings are ever opened.
     ///
     /// # Errors
     /// Says why there is no answer.
     pub(super) fn send(&self) -> Result<(u16, Vec<u8>), String> {
+        let proxy = self.proxy.map(|proxy| Proxy::new(&String::from_utf8_lossy(proxy.url.expose()))).transpose();
+        let proxy = proxy.map_err(|_| "coreline.oauthbearer.proxy.url is not a valid URL")?;
         let is_encrypted = self.url.get(..6).is_some_and(|scheme| scheme.eq_ignore_ascii_case("https:"));
         let tls = if is_encrypted {
             Some(client_config(self.tls, &read_files(self.tls)?).map_err(|error| error.to_string())?)
@@ -53,7 +58,7 @@ impl ProviderRequest<'_> {
         let config = Agent::config_builder()
             .http_status_as_error(false)
             .max_redirects(0)
-            .proxy(None)
+            .proxy(proxy)
             .user_agent("coreline")
             .accept("application/json")
             .input_buffer_size(BUFFER_BYTES)
@@ -61,9 +66,12 @@ impl ProviderRequest<'_> {
             .timeout_connect(Some(self.connect_within))
             .timeout_global(Some(self.connect_within.saturating_add(self.answer_within)))
             .build();
-        let connector = ().chain(TcpConnector::default()).chain(Encrypt(tls));
+        let connector = ().chain(ConnectProxyConnector::default()).chain(TcpConnector::default()).chain(Encrypt(tls));
         let agent = Agent::with_parts(config, connector, DefaultResolver::default());
-        self.exchange(&agent).map_err(in_words)
+        self.exchange(&agent).map_err(|error| match self.proxy {
+            Some(proxy) => format!("the request through the proxy {} failed: {}", proxy.address, in_words(error)),
+            None => in_words(error),
+        })
     }
 
     fn exchange(&self, agent: &Agent) -> Result<(u16, Vec<u8>), Error> {
@@ -84,6 +92,16 @@ fn in_words(error: Error) -> String {
         Error::Io(cause) => cause_in_words(&cause).unwrap_or_else(|| cause.to_string()),
         Error::Timeout(_) => "it has not answered in time".to_owned(),
         Error::BodyExceedsLimit(limit) => format!("its answer has more than {limit} bytes"),
+        // The library's text ends with the status.
+        Error::ConnectProxyFailed(why) if why.ends_with("407") => {
+            "the proxy requires authentication (status 407): check the user and password in \
+             coreline.oauthbearer.proxy.url"
+                .to_owned()
+        }
+        Error::ConnectProxyFailed(why) => match why.rsplit_once('/') {
+            Some((_, status)) => format!("the proxy answered CONNECT with the status {status}"),
+            None => "the proxy did not answer CONNECT".to_owned(),
+        },
         other => other.to_string(),
     }
 }
@@ -97,7 +115,8 @@ impl<In: Transport> Connector<In> for Encrypt {
 
     fn connect(&self, details: &ConnectionDetails<'_>, chained: Option<In>) -> Result<Option<Self::Out>, Error> {
         let Some(socket) = chained else { return Ok(None) };
-        let Some(config) = &self.0 else { return Ok(Some(Either::A(socket))) };
+        // The connection to a proxy comes through here, too. TLS runs inside its tunnel, up to the provider.
+        let Some(config) = self.0.as_ref().filter(|_| details.needs_tls()) else { return Ok(Some(Either::A(socket))) };
         // An address of IPv6 stands in brackets.
         let host = details.uri.host().unwrap_or_default().trim_matches(['[', ']']);
         let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
@@ -157,7 +176,7 @@ pub(super) mod tests {
     use flume::Receiver;
     use rustls::{ServerConfig, ServerConnection};
     use std::io::{BufRead, BufReader};
-    use std::net::TcpListener;
+    use std::net::{Shutdown, TcpListener, TcpStream};
     use std::time::SystemTime;
 
     /// Returns an answer with this content.
@@ -221,8 +240,12 @@ pub(super) mod tests {
     }
 
     fn get(url: &str, tls: &TlsSettings) -> Result<(u16, Vec<u8>), String> {
+        get_through(None, url, tls)
+    }
+
+    fn get_through(proxy: Option<&HttpProxy>, url: &str, tls: &TlsSettings) -> Result<(u16, Vec<u8>), String> {
         let within = Duration::from_secs(60);
-        ProviderRequest { url, tls, connect_within: within, answer_within: within, form: None }.send()
+        ProviderRequest { url, tls, proxy, connect_within: within, answer_within: within, form: None }.send()
     }
 
     #[test]
@@ -275,5 +298,65 @@ pub(super) mod tests {
         assert!(why.contains("ssl.truststore.location"), "{why}");
         assert_eq!(get(&url, &tls(None, Some(authority.certificate()))), Ok((200, b"{}".to_vec())));
         assert_eq!(requests.try_iter().count(), 1, "nothing is sent to a server that is not trusted");
+    }
+
+    /// Starts a proxy that connects every client to `target`, whichever host it asks for. Returns its address, and the
+    /// CONNECT requests.
+    fn tunnel_to(target: String, connections: usize) -> (String, Receiver<String>) {
+        let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
+        let address = listener.local_addr().expect("it listens").to_string();
+        let (sender, requests) = flume::unbounded();
+        std::thread::spawn(move || {
+            for client in listener.incoming().take(connections) {
+                let mut client = client.expect("a connection");
+                serve(&mut client, "HTTP/1.1 200 Connection established\r\n\r\n", &sender).expect("a request");
+                let server = TcpStream::connect(&target).expect("the provider listens");
+                let forward = |mut from: &TcpStream, mut to: &TcpStream| {
+                    // Either side may close at any time.
+                    let _ = io::copy(&mut from, &mut to);
+                    let _ = to.shutdown(Shutdown::Write);
+                };
+                std::thread::scope(|scope| {
+                    scope.spawn(|| forward(&client, &server));
+                    forward(&server, &client);
+                });
+            }
+        });
+        (address, requests)
+    }
+
+    #[test]
+    fn a_provider_is_reached_and_verified_through_a_proxy() {
+        let (now, hour) = (SystemTime::now(), Duration::from_secs(3600));
+        let (authority, _) = Authority::create("authority", now - hour..now + hour).expect("an authority");
+        let own = authority.issue("provider", vec!["localhost".to_owned()], now - hour..now + hour);
+        let config = server_config(&tls(Some(&own.expect("a certificate")), None), &StoreFiles::default());
+        let (target, requests) = provider_with(Some(config.expect("a server")), vec![answer(200, "{}"); 2]);
+        let (address, connects) = tunnel_to(target.clone(), 2);
+        let proxy = HttpProxy::parse(&format!("http://me:p%40ss@{address}"));
+        let (trusting, named) = (tls(None, Some(authority.certificate())), target.replace("127.0.0.1", "localhost"));
+
+        let answered = get_through(proxy.as_ref(), &format!("https://{named}/keys"), &trusting);
+        assert_eq!(answered, Ok((200, b"{}".to_vec())));
+        let connect = connects.try_recv().expect("the proxy was asked");
+        assert!(connect.starts_with(&format!("CONNECT {named} ")), "{connect}");
+        assert!(connect.contains("Proxy-Authorization: Basic bWU6cEBzcw=="), "{connect}");
+        let request = requests.try_recv().expect("the provider was asked");
+        assert!(request.starts_with("GET /keys ") && !request.contains("bWU6cEBzcw"), "{request}");
+
+        let why = get_through(proxy.as_ref(), &format!("https://{target}"), &trusting).expect_err("another name");
+        assert!(why.contains("is for localhost, and not for 127.0.0.1"), "{why}");
+    }
+
+    #[test]
+    fn a_proxy_that_refuses_is_named_without_its_password() {
+        let (address, _) = provider_with(None, vec![answer(407, ""), answer(403, "")]);
+        let (url, requests) = provider(vec![answer(200, "{}")]);
+        let proxy = HttpProxy::parse(&format!("http://me:hunter2@{address}"));
+        for expected in ["the proxy requires authentication", "the proxy answered CONNECT with the status 403"] {
+            let why = get_through(proxy.as_ref(), &url, &tls(None, None)).expect_err(expected);
+            assert!(why.contains(&address) && why.contains(expected) && !why.contains("hunter2"), "{why}");
+        }
+        assert!(requests.is_empty(), "the proxy is never bypassed");
     }
 }

@@ -373,7 +373,7 @@ impl Gate {
         client: &Identity,
         image: SecurityImage,
     ) -> Result<Progress, Refusal> {
-        let keys = self.keys_for(runtime, &token).await;
+        let keys = self.keys_for(runtime, &token).await?;
         let secret = image.unknown_users_secret.clone().unwrap_or_else(|| self.logins.secret(runtime).clone());
         let users = Users {
             listener: Arc::clone(&self.listener),
@@ -423,10 +423,16 @@ impl Gate {
         step
     }
 
-    /// Returns the keys that check the access token in a message; `None` if there is no such token, or no key yet.
-    async fn keys_for<R: Runtime>(&self, runtime: &R, message: &[u8]) -> Option<Arc<KeySet>> {
-        let token = self.login.borrow().access_token(message)?;
-        self.issuer.as_ref()?.for_token(runtime, token).await
+    /// Returns the keys that check the access token in a message; `None` if there is no such token.
+    ///
+    /// # Errors
+    /// The keys are not available. The connection is then closed without a response: clients give up after
+    /// SASL_AUTHENTICATION_FAILED, but retry or try another broker after a disconnect.
+    async fn keys_for<R: Runtime>(&self, runtime: &R, message: &[u8]) -> Result<Option<Arc<KeySet>>, Refusal> {
+        let token = self.login.borrow().access_token(message);
+        let Some((issuer, token)) = self.issuer.as_ref().zip(token) else { return Ok(None) };
+        let keys = issuer.for_token(runtime, token).await;
+        keys.map(Some).map_err(|why| Refusal { why, is_transient: true, ..Refusal::default() })
     }
 }
 

@@ -32,11 +32,13 @@ pub use stream::TlsStream;
 
 use super::limited_log::LimitedLog;
 use crate::security::Principal;
-use crate::security::certificates::{client_config, has_expired, server_config, unknown_cipher_suites};
+use crate::security::certificates::{
+    CertificateError, StoreFiles, client_config, has_expired, key_store_warnings, server_config, unknown_cipher_suites,
+};
 use crate::security::distinguished_name::subject;
 use crate::security::principal_mapping::PrincipalMapping;
 use crate::security::settings::TlsSettings;
-use crate::security::tls_errors::in_words;
+use crate::security::tls_errors::{in_words, of_client};
 use certificate_files::CertificateFiles;
 use coreline_io::{IoError, IoResult, Monotonic, Runtime, Stream};
 use coreline_shards::Blocking;
@@ -51,12 +53,24 @@ pub(super) fn refused(why: &str) -> IoError {
     IoError::new("TLS handshake", Error::new(ErrorKind::ConnectionAborted, why.to_owned()))
 }
 
-/// Names the cipher suites in the settings that this version does not have.
-fn warn_of_cipher_suites(settings: &TlsSettings) {
+/// Names the protocol versions and cipher suites in the settings that are not used.
+fn warn_of_ignored_settings(settings: &TlsSettings) {
+    if !settings.obsolete_versions.is_empty() {
+        tracing::warn!("ssl.enabled.protocols: ignoring insecure versions: {}", settings.obsolete_versions.join(", "));
+    }
     let unknown = unknown_cipher_suites(settings);
     if !unknown.is_empty() {
         tracing::warn!("ssl.cipher.suites: not used, because they are unknown or not safe: {}", unknown.join(", "));
     }
+}
+
+/// Returns the configuration of a listener, and logs what is wrong with its key store but does not prevent its use.
+fn listener_config(settings: &TlsSettings, files: &StoreFiles) -> Result<Arc<ServerConfig>, CertificateError> {
+    let config = server_config(settings, files)?;
+    if let Some(now) = config.time_provider.current_time() {
+        key_store_warnings(settings, files, now).iter().for_each(|warning| tracing::warn!("{warning}"));
+    }
+    Ok(config)
 }
 
 /// The certificate of a listener, and whom it trusts.
@@ -77,8 +91,8 @@ impl TlsServer {
     /// Says what is wrong with a file, and what to do.
     pub async fn load(settings: &TlsSettings, helpers: &Blocking) -> Result<Self, String> {
         let mapping = PrincipalMapping::parse(&settings.mapping_rules).map_err(|error| error.to_string())?;
-        warn_of_cipher_suites(settings);
-        let files = CertificateFiles::load(settings, server_config, helpers).await?;
+        warn_of_ignored_settings(settings);
+        let files = CertificateFiles::load(settings, listener_config, helpers).await?;
         Ok(Self {
             files,
             mapping,
@@ -151,8 +165,8 @@ impl HttpCertificate {
     /// # Errors
     /// Says what is wrong with a file, and what to do.
     pub async fn load(settings: &TlsSettings, helpers: &Blocking) -> Result<Self, String> {
-        warn_of_cipher_suites(settings);
-        CertificateFiles::load(settings, server_config, helpers).await.map(Self)
+        warn_of_ignored_settings(settings);
+        CertificateFiles::load(settings, listener_config, helpers).await.map(Self)
     }
 
     /// Returns the newest configuration.
@@ -168,15 +182,7 @@ fn why_client_failed(error: &HandshakeError) -> String {
             "the client has sent plain text to a listener with TLS: it needs security.protocol=SSL or SASL_SSL"
                 .to_owned()
         }
-        HandshakeError::Tls(rustls::Error::AlertReceived(alert)) => {
-            format!("the client has refused the connection ({alert:?}): does it trust who has signed the certificate?")
-        }
-        HandshakeError::Tls(rustls::Error::NoCertificatesPresented) => {
-            "the client has no certificate, and ssl.client.auth is required".to_owned()
-        }
-        HandshakeError::Tls(rustls::Error::InvalidCertificate(why)) => {
-            format!("the client's certificate is not accepted: {why}")
-        }
+        HandshakeError::Tls(error) => of_client(error),
         other => other.to_string(),
     }
 }
@@ -194,7 +200,7 @@ impl TlsClient {
     /// # Errors
     /// As [`TlsServer::load`].
     pub async fn load(settings: &TlsSettings, helpers: &Blocking) -> Result<Self, String> {
-        warn_of_cipher_suites(settings);
+        warn_of_ignored_settings(settings);
         let files = CertificateFiles::load(settings, client_config, helpers).await?;
         Ok(Self { files, checks_host: settings.checks_host })
     }

@@ -240,7 +240,7 @@ fn split_flag(flag: &str) -> Result<Vec<(String, String)>, String> {
 }
 
 fn is_of_security(key: &str) -> bool {
-    key.starts_with("ssl.") || key.starts_with("sasl.")
+    ["ssl.", "sasl.", "coreline.oauthbearer."].iter().any(|prefix| key.starts_with(prefix))
 }
 
 /// Refuses settings of TLS and SASL without `security.protocol`, which says whether to use them.

@@ -7,7 +7,7 @@ mod sasl;
 mod tls;
 
 pub use kerberos::{KerberosLogin, KerberosService, KerberosVariable};
-pub use oauth::{Address, KeySource, TokenCheck, TokenEndpoint, TokenLogin, TokenSource};
+pub use oauth::{Address, HttpProxy, KeySource, TokenCheck, TokenEndpoint, TokenLogin, TokenSource};
 pub use sasl::{ClientLogin, SaslSettings};
 pub use tls::{ClientAuth, Store, StoreFormat, StoreSource, TlsSettings, TlsVersion};
 

@@ -17,6 +17,7 @@ use std::time::Duration;
 
 const KEYS_URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
 const TOKEN_URL: &str = "sasl.oauthbearer.token.endpoint.url";
+const PROXY_URL: &str = "coreline.oauthbearer.proxy.url";
 /// How often tokens with unknown keys can make a node ask the identity provider.
 const HURRY_AFTER: Duration = Duration::from_secs(10);
 /// The classes that Kafka's users choose have names in this package, or below it.
@@ -66,6 +67,30 @@ impl fmt::Display for Address {
     }
 }
 
+/// `coreline.oauthbearer.proxy.url`: the HTTP proxy through which an identity provider is reached.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct HttpProxy {
+    /// The whole URL, which may have a user and a password.
+    pub url: Secret,
+    /// `HOST:PORT`, for messages.
+    pub address: String,
+}
+
+impl HttpProxy {
+    /// Parses `http://[USER:PASSWORD@]HOST:PORT`, where the scheme is optional; `None` if the text has another form.
+    #[must_use]
+    pub fn parse(text: &str) -> Option<Self> {
+        let (scheme, rest) = text.split_once("://").unwrap_or(("http", text));
+        let authority = rest.strip_suffix('/').unwrap_or(rest);
+        let address = authority.rsplit('@').next()?;
+        let (host, port) = address.rsplit_once(':')?;
+        let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~%!$&'()*+,;=:@[]".contains(&byte);
+        let is_valid = scheme.eq_ignore_ascii_case("http") && !host.is_empty() && port.parse::<u16>().is_ok();
+        (is_valid && authority.bytes().all(is_allowed))
+            .then(|| Self { url: Secret::new(format!("http://{authority}")), address: address.to_owned() })
+    }
+}
+
 /// Where the keys of an identity provider are.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeySource {
@@ -75,6 +100,8 @@ pub struct KeySource {
     pub times: RefreshTimes,
     /// Whom to trust: the options `ssl.…` of the login module.
     pub tls: TlsSettings,
+    /// `None` for a direct connection.
+    pub proxy: Option<HttpProxy>,
 }
 
 /// How a listener checks the access tokens of its clients.
@@ -125,7 +152,8 @@ impl TokenCheck {
             scope_claim: text("scope.claim.name").unwrap_or_else(|| "scope".to_owned()),
             clock_skew_ms: i64::try_from(skew.saturating_mul(1000)).unwrap_or(i64::MAX),
         };
-        Ok(Self::Signed { source: Box::new(KeySource { address, times, tls: settings.tls()? }), rules })
+        let source = KeySource { address, times, tls: settings.tls()?, proxy: settings.proxy()? };
+        Ok(Self::Signed { source: Box::new(source), rules })
     }
 }
 
@@ -162,6 +190,8 @@ pub struct TokenEndpoint {
     pub answer_within: Duration,
     /// Whom to trust: the options `ssl.…` of the login module.
     pub tls: TlsSettings,
+    /// `None` for a direct connection.
+    pub proxy: Option<HttpProxy>,
 }
 
 impl TokenLogin {
@@ -248,6 +278,13 @@ impl<'a> Settings<'a> {
         TlsSettings::read(&find).map_err(wrong)
     }
 
+    fn proxy(&self) -> Result<Option<HttpProxy>, SettingError> {
+        let expected =
+            "expected http://HOST:PORT or http://USER:PASSWORD@HOST:PORT, with special characters percent-encoded";
+        let parse = |text: String| HttpProxy::parse(&text).ok_or_else(|| SettingError::new(PROXY_URL, expected));
+        self.text(PROXY_URL).map(parse).transpose()
+    }
+
     fn unsecured_rules(&self) -> Result<UnsecuredRules, SettingError> {
         let option = |name: &str| self.option(&format!("{UNSECURED}{name}"));
         let wrong = |name: &str, expected: &str| SettingError::new(JAAS, format!("{UNSECURED}{name}: {expected}"));
@@ -284,7 +321,7 @@ impl<'a> Settings<'a> {
         let within = |key: &str| self.number(key, 10_000).map(|ms| Duration::from_millis(ms.max(1)));
         let connect_within = within("sasl.login.connect.timeout.ms")?;
         let answer_within = within("sasl.login.read.timeout.ms")?;
-        Ok(TokenEndpoint { url, credentials, connect_within, answer_within, tls: self.tls()? })
+        Ok(TokenEndpoint { url, credentials, connect_within, answer_within, tls: self.tls()?, proxy: self.proxy()? })
     }
 
     /// Returns the options with this prefix, without it.
@@ -312,6 +349,33 @@ mod tests {
         move |key| match key {
             JAAS => Some(jaas.clone()),
             _ => pairs.iter().find(|(known, _)| *known == key).map(|(_, value)| (*value).to_owned()),
+        }
+    }
+
+    #[test]
+    fn a_proxy_is_shown_without_its_password() {
+        for (text, expected) in [
+            ("http://proxy:3128/", Some("proxy:3128")),
+            ("proxy:3128", Some("proxy:3128")),
+            ("HTTP://me:hunter2@[::1]:80", Some("[::1]:80")),
+            ("http://me:hunter2", None),
+            ("http://me:hunter2/x@proxy:80", None),
+            ("https://proxy:3128", None),
+            ("socks5://proxy:1080", None),
+            ("http://proxy", None),
+        ] {
+            let pairs = [(KEYS_URL, "https://h/keys"), (PROXY_URL, text)];
+            let read = TokenCheck::read(&settings(&pairs, ""));
+            assert!(!format!("{read:?}").contains("hunter2"), "{read:?}");
+            match read {
+                Ok(TokenCheck::Signed { source, .. }) => {
+                    assert!(
+                        expected.is_some() && source.proxy.map(|proxy| proxy.address).as_deref() == expected,
+                        "{text}"
+                    );
+                }
+                other => assert!(expected.is_none() && other.is_err_and(|error| error.key == PROXY_URL), "{text}"),
+            }
         }
     }
 

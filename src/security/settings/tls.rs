@@ -32,7 +32,7 @@ pub enum StoreFormat {
     Pem,
     /// PKCS#12, which `keytool` writes since Java 9.
     Pkcs12,
-    /// Java's older format. Files with this type may be PKCS#12, as Java accepts it.
+    /// Java's older formats, JKS and JCEKS. Files with this type may be PKCS#12, as Java accepts it.
     Jks,
 }
 
@@ -74,6 +74,8 @@ pub struct TlsSettings {
     pub client_auth: ClientAuth,
     /// The allowed versions, sorted.
     pub versions: Vec<TlsVersion>,
+    /// The versions in `ssl.enabled.protocols` that are ignored because they are insecure.
+    pub obsolete_versions: Vec<String>,
     /// `ssl.cipher.suites`, by their names in Java, the preferred one first; empty for all that are safe.
     pub cipher_suites: Vec<String>,
     /// Whether a client checks that the server's certificate is for the host that it has connected to.
@@ -89,17 +91,19 @@ impl TlsSettings {
     /// The first one that cannot be used.
     pub fn read(find: Find<'_>) -> Result<Self, SettingError> {
         let text = |key: &str| find(key).filter(|text| !text.trim().is_empty());
-        let client_auth = match text("ssl.client.auth").as_deref() {
+        let client_auth = match text("ssl.client.auth").map(|text| text.trim().to_lowercase()).as_deref() {
             None | Some("none") => ClientAuth::None,
             Some("requested") => ClientAuth::Requested,
             Some("required") => ClientAuth::Required,
             Some(_) => return Err(SettingError::new("ssl.client.auth", "expected none, requested or required")),
         };
+        let (versions, obsolete_versions) = read_versions(text("ssl.enabled.protocols"))?;
         Ok(Self {
             key_store: read_store(&text, "ssl.keystore", "ssl.keystore.certificate.chain")?,
             trust_store: read_store(&text, "ssl.truststore", "ssl.truststore.certificates")?,
             client_auth,
-            versions: read_versions(text("ssl.enabled.protocols"))?,
+            versions,
+            obsolete_versions,
             cipher_suites: items(&text("ssl.cipher.suites").unwrap_or_default()).map(str::to_owned).collect(),
             // As in Kafka, an empty text turns the check off.
             checks_host: find("ssl.endpoint.identification.algorithm").is_none_or(|text| !text.trim().is_empty()),
@@ -108,17 +112,22 @@ impl TlsSettings {
     }
 }
 
-fn read_versions(text: Option<String>) -> Result<Vec<TlsVersion>, SettingError> {
-    let Some(text) = text else { return Ok(vec![TlsVersion::V1_2, TlsVersion::V1_3]) };
-    let one = |name: &str| match name {
-        "TLSv1.2" => Ok(TlsVersion::V1_2),
-        "TLSv1.3" => Ok(TlsVersion::V1_3),
-        _ => Err(SettingError::new("ssl.enabled.protocols", "expected TLSv1.2, TLSv1.3 or both: others are not safe")),
-    };
-    let mut versions = items(&text).map(one).collect::<Result<Vec<_>, _>>()?;
+/// Returns the versions to use, and the obsolete ones. Many guides list those, and Java ignores them, too.
+fn read_versions(text: Option<String>) -> Result<(Vec<TlsVersion>, Vec<String>), SettingError> {
+    let Some(text) = text else { return Ok((vec![TlsVersion::V1_2, TlsVersion::V1_3], Vec::new())) };
+    let wrong = || SettingError::new("ssl.enabled.protocols", "expected TLSv1.2, TLSv1.3 or both: others are not safe");
+    let (mut versions, mut obsolete) = (Vec::new(), Vec::new());
+    for name in items(&text) {
+        match name {
+            "TLSv1.2" => versions.push(TlsVersion::V1_2),
+            "TLSv1.3" => versions.push(TlsVersion::V1_3),
+            "TLSv1.1" | "TLSv1" | "SSLv3" | "SSLv2Hello" => obsolete.push(name.to_owned()),
+            _ => return Err(wrong()),
+        }
+    }
     versions.sort_unstable();
     versions.dedup();
-    Ok(versions)
+    if versions.is_empty() { Err(wrong()) } else { Ok((versions, obsolete)) }
 }
 
 /// Reads the store whose keys begin with `prefix`; `None` if there is none. `inline` is the key for certificates in the
@@ -130,11 +139,11 @@ fn read_store(
 ) -> Result<Option<Store>, SettingError> {
     let key = |name: &str| format!("{prefix}.{name}");
     let secret = |name: &str| text(name).map(Secret::new);
-    let format = match text(&key("type")).map(|format| format.to_uppercase()).as_deref() {
-        None | Some("JKS") => StoreFormat::Jks,
+    let format = match text(&key("type")).map(|format| format.trim().to_uppercase()).as_deref() {
+        None | Some("JKS" | "JCEKS") => StoreFormat::Jks,
         Some("PKCS12") => StoreFormat::Pkcs12,
         Some("PEM") => StoreFormat::Pem,
-        Some(_) => return Err(SettingError::new(&key("type"), "expected JKS, PKCS12 or PEM")),
+        Some(_) => return Err(SettingError::new(&key("type"), "expected JKS, JCEKS, PKCS12 or PEM")),
     };
     let source = match (text(&key("location")), text(inline)) {
         (Some(_), Some(_)) => {
@@ -167,9 +176,11 @@ mod tests {
             ("ssl.keystore.password", "a"),
             ("ssl.key.password", "b"),
             ("ssl.endpoint.identification.algorithm", ""),
-            ("ssl.enabled.protocols", "TLSv1.3,TLSv1.2,TLSv1.3"),
+            ("ssl.enabled.protocols", "TLSv1.3,TLSv1.2,TLSv1.1,TLSv1.3"),
+            ("ssl.client.auth", "REQUIRED"),
         ])
         .expect("valid");
+        assert!(file.obsolete_versions == ["TLSv1.1"] && file.client_auth == ClientAuth::Required);
         let store = file.key_store.expect("there");
         assert_eq!((store.format, &store.source), (StoreFormat::Jks, &StoreSource::File(PathBuf::from("/k"))));
         assert_eq!((store.password, store.key_password), (Some(Secret::new("a")), Some(Secret::new("b"))));

@@ -12,6 +12,8 @@ mod certificates;
 mod console;
 #[path = "security/joining.rs"]
 mod joining;
+#[path = "security/key_stores.rs"]
+mod key_stores;
 #[path = "security/logins.rs"]
 mod logins;
 #[path = "security/manual.rs"]

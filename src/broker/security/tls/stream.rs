@@ -6,6 +6,7 @@
 
 use super::session::TlsSession;
 use super::traffic::PIECE;
+use crate::security::tls_errors::ConnectionError;
 use bytes::{Bytes, BytesMut};
 use coreline_io::{IoError, IoResult, Stream};
 use futures_util::FutureExt;
@@ -45,7 +46,7 @@ impl<S> Drop for Sending<'_, S> {
 
 /// Returns the error of a connection whose peer breaks the protocol, or has ended the session.
 fn broken(error: rustls::Error) -> IoError {
-    IoError::new("TLS", std::io::Error::new(ErrorKind::InvalidData, error))
+    IoError::new("TLS", std::io::Error::new(ErrorKind::InvalidData, ConnectionError(error)))
 }
 
 /// Lets other tasks run.

@@ -271,7 +271,7 @@ fn both_sides_decide_whom_they_trust() {
             of_host.clone(),
             "mallory",
             "refused",
-            "an authority that is not trusted",
+            "a CA that is not trusted",
         ),
         ("trusted itself", settings(Some(&itself_with_key), None, &[]), only_itself, HOST, "nobody", ""),
         ("trusted without its authority", plain, settings(None, Some(&own), &[]), HOST, "nobody", ""),

@@ -8,6 +8,7 @@ use coreline::security::acl::{Acl, AclFilter, Operation, PatternFilter, PatternK
 use coreline::security::certificate_authority::Authority;
 use coreline::security::certificates::{StoreFiles, client_config};
 use coreline::security::delegation_token::DelegationToken;
+use coreline::security::fuzz::{certificates_in, fuzz_peer_certificate};
 use coreline::security::jaas::JaasEntry;
 use coreline::security::oauth::claims::{SignedRules, UnsecuredRules};
 use coreline::security::oauth::token_request::read_answer;
@@ -45,6 +46,7 @@ pub(crate) fn text_seeds() -> Vec<Vec<u8>> {
     let module = "org.apache.kafka.common.security.plain.PlainLoginModule required";
     [
         &format!("{module} username=\"admin\" password='a;b' user_alice=x;")[..],
+        "/* a */ M required // b\n keyTab=/etc/key url=/* c */'d';",
         "User:CN=Duke,OU=Sales",
         "DEFAULT",
         "RULE:^CN=(.*?),OU=(.*?),.*$/$2-$1/L,RULE:^cn=(\\w+).*$/\\$$1/U,DEFAULT\nCN=Duke,OU=Sales,C=US",
@@ -97,27 +99,43 @@ pub(crate) fn access_token_seeds() -> Vec<Vec<u8>> {
     signed_tokens().map(|token| token.as_bytes().to_vec()).chain(answers).chain([SIGNED.as_bytes().to_vec()]).collect()
 }
 
-/// Reads the file of a key store, and that of a trust store.
+/// A CA, and a version 1 certificate that it has issued.
+const CHAIN: &str = concat!(
+    include_str!("../../../security/key_store/testdata/ca.pem"),
+    include_str!("../../../security/key_store/testdata/node.pem")
+);
+
+/// Reads the file of a key store and of a trust store, and the certificate of a peer.
 pub(crate) fn stores(data: &[u8]) {
-    for format in ["PEM", "PKCS12", "JKS"] {
+    let files = StoreFiles { key_store: Some(data.to_vec()), trust_store: Some(data.to_vec()) };
+    // Without a password, no integrity check keeps changed bytes from the parsers.
+    for password in ["", "hunter2"] {
         let find = |key: &str| match key {
-            "ssl.keystore.type" | "ssl.truststore.type" => Some(format.to_owned()),
             "ssl.keystore.location" | "ssl.truststore.location" => Some("store".to_owned()),
+            "ssl.keystore.password" | "ssl.truststore.password" => Some(password.to_owned()),
+            "ssl.key.password" => Some("hunter2".to_owned()),
             _ => None,
         };
         let settings = TlsSettings::read(&find).expect("valid settings");
-        let files = StoreFiles { key_store: Some(data.to_vec()), trust_store: Some(data.to_vec()) };
         let _ = client_config(&settings, &files);
     }
+    fuzz_peer_certificate(data, &certificates_in(CHAIN));
 }
 
-/// Returns a key with its certificate, and that of an authority: others with each run.
+/// Returns stores of each format, and certificates. The first two differ with each run.
 pub(crate) fn store_seeds() -> Vec<Vec<u8>> {
     let now = SystemTime::now();
     let valid = || now..now + Duration::from_secs(86_400);
     let (authority, _) = Authority::create("fuzz", valid()).expect("an authority");
     let identity = authority.issue("node", vec!["localhost".to_owned()], valid()).expect("a certificate");
-    vec![[&identity, authority.certificate()].concat().into_bytes(), authority.certificate().into()]
+    let stores: [&[u8]; 4] = [
+        include_bytes!("../../../security/key_store/testdata/trust.jks"),
+        include_bytes!("../../../security/key_store/testdata/node.jks"),
+        include_bytes!("../../../security/key_store/testdata/trust.p12"),
+        include_bytes!("../../../security/key_store/testdata/legacy.p12"),
+    ];
+    let pem = [[&identity, authority.certificate()].concat().into_bytes(), authority.certificate().into()];
+    pem.into_iter().chain(stores.map(Vec::from)).chain(certificates_in(CHAIN)).collect()
 }
 
 pub(crate) fn hello_seeds() -> Vec<Vec<u8>> {

@@ -1,7 +1,9 @@
 //! Access tokens of identity providers, which these tests play themselves.
 
+use super::wire::{self, Wire};
 use super::{AUTHORIZER, Client, start};
 use crate::cluster::eventually;
+use crate::metrics::{ANY_PORT, ask, endpoint};
 use crate::{directory, refused, start_command};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -156,13 +158,25 @@ fn a_node_waits_for_its_identity_provider() {
     let answers = Answers::default();
     let url = serve(Arc::clone(&answers));
     let settings = settings(&format!("{url}/keys"));
-    let node = start(dir.path(), &settings, &["sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms=100"]);
+    let node = start(dir.path(), &settings, &["sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms=100", ANY_PORT]);
     let issuer = Issuer("key");
     let token = issuer.token("admin", 3600);
-    // Nobody is let in meanwhile, and the log says why.
-    with_token(dir.path(), "early", &token).fails(&node, &["topic", "list"]);
+    // Nobody is let in meanwhile, and nobody is told that a token is wrong: clients would give up.
+    let mut early = Wire::open(&node.address);
+    assert_eq!(early.ask(1, &wire::handshake("OAUTHBEARER")).map(|response| response.error_code), Some(0));
+    assert_eq!(early.ask(1, &wire::token(format!("n,,\u{1}auth=Bearer {token}\u{1}\u{1}"))), None);
     let log = node.log();
-    assert!(log.contains("the status 503") && log.contains("nobody can log in by OAUTHBEARER"), "{log}");
+    assert!(log.contains("the status 503") && log.contains("OAUTHBEARER clients cannot authenticate"), "{log}");
+    let health = |check: &str| {
+        ask(
+            endpoint(&node),
+            format!("GET /health/{check} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n").as_bytes(),
+        )
+    };
+    assert!(health("live").starts_with("HTTP/1.1 200"), "a restart would not help");
+    for said in [health("serving"), health("ready")] {
+        assert!(said.starts_with("HTTP/1.1 503") && said.contains("the status 503); check the URL"), "{said}");
+    }
     let admin = by_token(dir.path(), "admin", &format!("{url}/token"));
     let said = admin.fails(&node, &["topic", "list"]);
     assert!(said.contains("sasl.oauthbearer.token.endpoint.url: ") && !said.contains(SECRET), "{said}");
@@ -171,6 +185,31 @@ fn a_node_waits_for_its_identity_provider() {
     let created = || Some(admin.run(&node, &["topic", "create", "t"])).filter(|output| output.status.success());
     eventually("the node does not ask again", created);
     assert_eq!(admin.ok(&node, &["topic", "list"]), "t\n");
+    eventually("the node does not get ready", || health("ready").starts_with("HTTP/1.1 200").then_some(()));
+    node.stop();
+}
+
+/// Watches `coreline.oauthbearer.proxy.url`, from the settings of a node and of a command to `ProviderRequest`.
+#[test]
+fn keys_and_tokens_come_through_a_proxy() {
+    let (dir, issuer) = (directory(), Issuer("key"));
+    let answers = Mutex::new(Some([issuer.keys(), issuer.token("admin", 3600)]));
+    // It never accepts a connection: the proxy answers in its place.
+    let provider = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let url = format!("http://{}", provider.local_addr().expect("it listens"));
+    let proxy = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let setting = format!("coreline.oauthbearer.proxy.url=http://{}", proxy.local_addr().expect("it listens"));
+    let tunnel = move |mut socket: TcpStream| {
+        let mut lines = BufReader::new(&socket).lines().map_while(Result::ok);
+        assert!(lines.next().is_some_and(|line| line.starts_with("CONNECT 127.0.0.1:")));
+        lines.find(String::is_empty);
+        socket.write_all(b"HTTP/1.1 200 Connection established\r\n\r\n")?;
+        answer(&socket, &answers)
+    };
+    std::thread::spawn(move || proxy.incoming().try_for_each(|socket| tunnel(socket?)));
+    let node = start(dir.path(), &settings(&format!("{url}/keys")), &[&setting]);
+    by_token(dir.path(), "admin", &format!("{url}/token\n{setting}")).ok(&node, &["topic", "create", "t"]);
+    assert!(!node.log().contains("coreline.oauthbearer"), "the setting is known:\n{}", node.log());
     node.stop();
 }
 

@@ -18,7 +18,7 @@ fn blocks(language: &str) -> Vec<&'static str> {
 fn shell(dir: &Path, lines: &str) -> Output {
     let commands = dir.join("bin");
     fs::create_dir_all(&commands).expect("a directory for the commands");
-    for name in ["coreline", "kafka-configs", "kafka-acls"] {
+    for name in ["coreline", "kafka-configs", "kafka-acls", "kafka-topics"] {
         let link = commands.join(name);
         if !link.exists() {
             std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_coreline"), link).expect("a link");
@@ -81,9 +81,11 @@ fn settings_of(node: usize) -> String {
     let key = |line: &str| line.split('=').next().unwrap_or_default().to_owned();
     let replaced: Vec<String> = cluster.lines().map(key).collect();
     let kept = single.lines().filter(|line| !replaced.contains(&key(line)));
-    let own = ["one", "two", "three"][node - 1];
+    let own = ["one", "two", "three", "four"][node - 1];
     let line = |line: &str| match key(line).as_str() {
         "node.id" => format!("node.id={node}\n"),
+        "process.roles" if node == 4 => "process.roles=broker\n".to_owned(),
+        "listeners" if node == 4 => line.replace(",CONTROLLER://:9093", "\n"),
         "advertised.listeners" => line.replace("one", own) + "\n",
         "ssl.keystore.location" => line.replace("kafka", own) + "\n",
         _ => format!("{line}\n"),
@@ -98,7 +100,7 @@ fn the_secure_cluster_of_the_manual_works() {
     let here = |text: &str| {
         let text = text.replace("/etc/coreline/tls", &dir.path().join("tls").display().to_string());
         // Each node has an address of this machine, which is also its name.
-        let names = [("kafka", 1), ("one", 1), ("two", 2), ("three", 3)];
+        let names = [("kafka", 1), ("one", 1), ("two", 2), ("three", 3), ("four", 4)];
         let text = names
             .iter()
             .fold(text, |text, (name, node)| text.replace(&format!("{name}.example.org"), &format!("127.0.0.{node}")));
@@ -109,7 +111,7 @@ fn the_secure_cluster_of_the_manual_works() {
         &here("coreline tls init /etc/coreline/tls --host one.example.org two.example.org three.example.org"),
     );
     let id = shell_ok(dir.path(), "coreline storage random-uuid");
-    for node in 1..=3 {
+    for node in 1..=4 {
         let (home, file) = (dir.path().join(format!("data-{node}")), format!("node-{node}.properties"));
         let settings = here(&settings_of(node)).replace("://:", &format!("://127.0.0.{node}:"));
         let settings = settings.replace("/var/lib/coreline", &home.join("data").display().to_string());
@@ -118,12 +120,12 @@ fn the_secure_cluster_of_the_manual_works() {
         let user = "--add-scram 'SCRAM-SHA-256=[name=admin,password=change-me]'";
         shell_ok(dir.path(), &format!("coreline storage format --cluster-id {} --config {file} {user}", id.trim()));
     }
+    let start_node = |node: usize| {
+        let file = dir.path().join(format!("node-{node}.properties"));
+        start(&dir.path().join(format!("data-{node}")), file.to_str().expect("text"))
+    };
     let nodes = std::thread::scope(|scope| {
-        let starting = [1, 2, 3].map(|node| {
-            let (home, file) =
-                (dir.path().join(format!("data-{node}")), dir.path().join(format!("node-{node}.properties")));
-            scope.spawn(move || start(&home, file.to_str().expect("text")))
-        });
+        let starting = [1, 2, 3].map(|node| scope.spawn(move || start_node(node)));
         starting.map(|node| node.join().expect("the node gets ready"))
     });
     fs::write(dir.path().join("admin.properties"), here(blocks("properties")[1])).expect("written");
@@ -131,11 +133,20 @@ fn the_secure_cluster_of_the_manual_works() {
         let server = format!("export CORELINE_BOOTSTRAP_SERVER={}", node.address);
         shell(dir.path(), &format!("{server} CORELINE_COMMAND_CONFIG=admin.properties\n{command}"))
     };
-    let create = "coreline topic create orders --if-not-exists --partitions 3 --replication-factor 3";
+    let create = "coreline topic create orders --if-not-exists --partitions 3";
     eventually("no topic with three replicas", || as_admin(&nodes[0], create).status.success().then_some(()));
     let written = as_admin(&nodes[1], "printf 'a\\nb\\nc\\n' | coreline produce orders");
     assert!(written.status.success(), "{}", text(&written.stderr));
     let read = as_admin(&nodes[2], "coreline consume orders -n 3 | sort");
     assert_eq!(text(&read.stdout), "a\nb\nc\n", "{}", text(&read.stderr));
+    let described = as_admin(&nodes[2], "kafka-topics --describe\nkafka-configs --describe --all --topic orders");
+    let (said, error) = (text(&described.stdout), text(&described.stderr));
+    assert!(said.contains("ReplicationFactor: 3") && said.contains(" min.insync.replicas=2 "), "{said}{error}");
+
+    shell_ok(dir.path(), &here(blocks("sh")[2]));
+    let added = start_node(4);
+    let create = "coreline topic create wide --if-not-exists --partitions 1 --replication-factor 4";
+    eventually("no topic with four replicas", || as_admin(&added, create).status.success().then_some(()));
+    added.stop();
     nodes.into_iter().for_each(Node::stop);
 }
