@@ -11,7 +11,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.instance }} does not answer"
-          description: "The node is down or still starting, or one of its cores has stopped. GET /health/ready gives the cause."
+          description: "The node is down or still starting, or its core 0 has stopped. GET /health/ready gives the cause."
 
       - alert: CorelineNoActiveController
         expr: max by (job) (kafka_controller_kafkacontroller_activecontrollercount) == 0
@@ -75,13 +75,57 @@ groups:
           summary: "{{ $value }} partitions lack in-sync replicas"
           description: "Restart no other broker until they have them. coreline status names the replicas, and coreline_replica_lag shows how far they are behind."
 
+      - alert: CorelineStoppedCore
+        expr: coreline_node_problem{cause="stopped_core"} == 1
+        labels:
+          severity: critical
+        annotations:
+          summary: "A core of {{ $labels.instance }} has stopped"
+          description: "Look for a real-time task or an interrupt storm on its processor, and restart the node. In a cluster, other replicas take over and the node exits by itself."
+
+      - alert: CorelineHungDisk
+        expr: coreline_node_problem{cause="hung_disk"} == 1
+        for: 30s
+        labels:
+          severity: critical
+        annotations:
+          summary: "The disk of {{ $labels.instance }} hangs"
+          description: "A write does not complete. Other replicas take over where there are any. Check the kernel log and the device; a restart does not help."
+
+      - alert: CorelineCutOff
+        expr: coreline_node_problem{cause="fenced"} == 1
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} runs, but is fenced or cut off"
+          description: "The active controller does not accept its heartbeats. Check that a majority of the controllers runs, and that this node reaches their listeners."
+
+      - alert: CorelineNoProviderKeys
+        expr: coreline_node_problem{cause="no_provider_keys"} == 1
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} has no keys of the identity provider"
+          description: "OAUTHBEARER clients cannot authenticate there. Check that the node reaches sasl.oauthbearer.jwks.endpoint.url; its log has the error."
+
+      - alert: CorelineSlowDisk
+        expr: coreline_node_problem{cause="slow_disk"} == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The disk of {{ $labels.instance }} stalls again and again"
+          description: "If the other nodes are faster, this one leads nothing and leaves the ISR. Look for other programs that use the disk, and replace it if it is failing."
+
       - alert: CorelineDiskFull
         expr: coreline_disk_full == 1
         labels:
           severity: critical
         annotations:
           summary: "The disk of {{ $labels.instance }} is full"
-          description: "Writes are refused, reads go on. Delete topics or records, lower their retention, or remove other files from the disk."
+          description: "Writes are refused, reads go on. Delete topics or records, lower their retention, or remove other files from the disk. If it has free space, check its inodes and the quota."
 
       - alert: CorelineDiskFillsUp
         expr: coreline_disk_free_bytes < 0.3 * coreline_disk_size_bytes and predict_linear(coreline_disk_free_bytes[6h], 86400) < 0

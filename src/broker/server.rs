@@ -267,7 +267,12 @@ async fn run_controller<R: Runtime>(
     (controller, handle): (&Rc<Controller<R>>, ControllerHandle),
     observed: &Observed<R>,
 ) -> Result<(), ServerError> {
-    observed.endpoint.serves_as_controller(node.config.clone(), handle, read_quorum(controller));
+    observed.endpoint.serves_as_controller(
+        node.config.clone(),
+        handle,
+        read_quorum(controller),
+        Arc::clone(&node.controller_security),
+    );
     let cluster_id = controller.cluster_id();
     let metrics = node.metrics_address.clone().unwrap_or_default();
     let ready = Ready { listeners: Vec::new(), shards: ctx.shards, cluster_id, metrics };

@@ -8,13 +8,16 @@ use super::lease::Lease;
 use super::metrics::{Latencies, Meters};
 use super::net::timeline::CurrentRequest;
 use super::peers::Peers;
+use super::security::ServerSecurity;
 use super::store::LogStore;
 use crate::config::{BrokerConfig, Endpoint};
 use crate::controller::{ClusterImage, PartitionImage};
 use crate::ids::{BrokerId, PartitionId};
+use crate::stalls::self_check::Symptom;
 use coreline_io::Runtime;
 use coreline_io::sync::Semaphore;
 use coreline_shards::{Mesh, ShardId, Shutdown};
+use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -55,6 +58,10 @@ pub struct Shard<R: Runtime> {
     pub move_lock: Rc<Semaphore>,
     /// Tells whether this broker may have been replaced as the leader of a partition.
     pub lease: Lease,
+    /// What the node has found in its last check for stalls. A single node makes no such checks.
+    pub symptom: Cell<Option<Symptom>>,
+    /// The security of the node's listeners, for health checks.
+    pub security: Vec<Arc<ServerSecurity>>,
 }
 
 impl<R: Runtime> Shard<R> {

@@ -66,7 +66,8 @@ mod tests {
     #[test]
     fn the_advice_fits_the_state_of_the_partition() {
         // Leader, replicas, ISR; the beginning of the advice, and whether it has the command. Brokers 1 and 2 are active.
-        let table: [(i32, &[i32], &[i32], &str, bool); 6] = [
+        type Ids = &'static [i32];
+        let table: [(i32, Ids, Ids, &str, bool); 6] = [
             (1, &[1], &[1], "Broker 1 is the leader, but", false),
             (-1, &[2], &[], "No replica is known to have all records, as after a restore", true),
             (-1, &[3, 1, 4], &[], "No replica is in sync. First start broker 3 or 4,", true),

@@ -11,6 +11,7 @@ use super::quorum::{Quorum, progress_in_words};
 use super::reassignments::Reassignments;
 use super::removed_brokers::RemovedBrokers;
 use crate::config::Endpoint;
+use crate::protocol::describe_health::{DescribeHealthRequest, ProblemRow, SLOW_DISK};
 use crate::protocol::describe_node::DescribeNodeRequest;
 use coreline_bench::client::{Client, ConnectOptions, Node};
 use kafka_protocol::messages::{
@@ -154,7 +155,7 @@ impl Status {
             brokers.extend(fenced_brokers(&described, quorum, |address| responds(address, options)));
             // While all brokers are fenced, the metadata name them all the same.
             let active = cluster.nodes.iter().filter(|node| !brokers.iter().any(|fenced| fenced.id == node.id));
-            brokers.extend(active.map(|node| broker(node, options)).collect::<Vec<_>>());
+            brokers.extend(active.map(|node| broker(node, options, &missing)).collect::<Vec<_>>());
             brokers.sort_by_key(|broker| broker.id);
         }
         let groups = lagging_groups((servers, options), &ends, sees_group, tell);
@@ -236,20 +237,30 @@ fn fenced_brokers(
     fenced.collect()
 }
 
-/// Asks a broker for its version and directories.
-fn broker(node: &Node, options: &ConnectOptions) -> Broker {
+/// Returns what the health checks of a broker find, with the next step. A slow disk counts only as the reason for replicas
+/// that are not in sync: under heavy load, all disks are slow.
+fn own_problem(node: &Node, options: &ConnectOptions, missing: &MissingReplicas) -> Option<String> {
+    // On a connection of its own, because Kafka and older versions close it.
+    let response = Client::connect(&node.address, options).ok()?.call_version(&DescribeHealthRequest, 0).ok()?;
+    let counts = |row: &ProblemRow| row.cause != SLOW_DISK || missing.values().any(|late| late.contains(&node.id));
+    response.problems.into_iter().find(counts).map(|row| row.message)
+}
+
+/// Asks a broker for its version, its directories and its problems.
+fn broker(node: &Node, options: &ConnectOptions, missing: &MissingReplicas) -> Broker {
     let found = Broker { id: node.id, address: node.address.clone(), ..Broker::default() };
     let mut client = match Client::connect(&node.address, options) {
         Ok(client) => client,
         Err(error) => return Broker { problem: Some(error.to_string()), ..found },
     };
+    let own_problem = own_problem(node, options, missing);
     let directories = client.call(&DescribeLogDirsRequest::default().with_topics(Some(Vec::new())));
     // The last request, because brokers that are not Coreline's close the connection.
     let described = client.call_version(&DescribeNodeRequest, 0).ok();
     let (version, io_backend) = described.map(|answer| (answer.version, answer.io_backend)).unzip();
     let found = Broker { version, io_backend, responds: true, ..found };
     match directories {
-        Err(error) => Broker { problem: Some(error.to_string()), ..found },
+        Err(error) => Broker { problem: own_problem.or(Some(error.to_string())), ..found },
         Ok(answer) => {
             let failed = answer.results.iter().find(|directory| directory.error_code != 0);
             let problem = failed.map(|d| format!("{}: {}", d.log_dir.as_str(), error_reason(d.error_code, None)));
@@ -257,7 +268,7 @@ fn broker(node: &Node, options: &ConnectOptions) -> Broker {
                 path: d.log_dir.to_string(),
                 bytes: (d.total_bytes > 0).then_some((d.usable_bytes, d.total_bytes)),
             });
-            Broker { directories: directories.collect(), problem, ..found }
+            Broker { directories: directories.collect(), problem: own_problem.or(problem), ..found }
         }
     }
 }

@@ -124,7 +124,10 @@ pub(super) const KEYS_WITHOUT_EFFECT: &[KeysWithoutEffect] = &[
         ],
     ),
     group("partitions without a leader do not wait for the next check", &["unclean.leader.election.interval.ms"]),
-    group("coordinators wait for the replicas as long as it takes", &["offsets.commit.timeout.ms"]),
+    group(
+        "coordinators wait 5 s for the replicas, as Kafka does by default, and then ask clients to retry",
+        &["offsets.commit.timeout.ms"],
+    ),
     group(
         "the journal makes records durable, and needs no checkpoints or delays",
         &[

@@ -39,6 +39,7 @@ pages! {
     replication: "replication.md",
     schemas: "schemas.md",
     security: "security.md",
+    stalls: "stalls.md",
     testing: "testing.md",
     tuning: "tuning.md",
 }

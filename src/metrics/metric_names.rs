@@ -108,6 +108,8 @@ families! {
         "Bytes sent to sockets.";
     DiskFull Gauge "coreline_disk_full" []
         "1 while records or changes of the metadata are refused because the disk of the data directory is full, otherwise 0.";
+    NodeProblem Gauge "coreline_node_problem" ["cause"]
+        "1 while the node has the problem, otherwise 0: stopped_core, hung_disk, fenced, full_disk, no_provider_keys or slow_disk.";
     DiskFreeBytes Gauge "coreline_disk_free_bytes" []
         "Bytes that can still be written to the disk of the data directory.";
     DiskBytes Gauge "coreline_disk_size_bytes" []

@@ -102,6 +102,8 @@ pub enum ApiKey {
     Forward = OWN_KEYS_FROM + 6,
     /// Coreline's own API, see [`super::describe_load`].
     DescribeLoad = OWN_KEYS_FROM + 7,
+    /// Coreline's own API, see [`super::describe_health`].
+    DescribeHealth = OWN_KEYS_FROM + 8,
 }
 
 impl ApiKey {
@@ -192,6 +194,7 @@ impl ApiKey {
             Self::ReplicaFetch => "ReplicaFetch",
             Self::Forward => "Forward",
             Self::DescribeLoad => "DescribeLoad",
+            Self::DescribeHealth => "DescribeHealth",
         }
     }
 
@@ -323,6 +326,7 @@ static APIS: &[Api] = &[
     api(ApiKey::ReplicaFetch, 0, 0, 1, schema::REPLICA_FETCH),
     api(ApiKey::Forward, 0, 0, 1, schema::FORWARD),
     api(ApiKey::DescribeLoad, 0, 0, 1, schema::DESCRIBE_LOAD),
+    api(ApiKey::DescribeHealth, 0, 0, 1, schema::DESCRIBE_HEALTH),
 ];
 
 impl Api {

@@ -113,6 +113,7 @@ fn decodes(request: &Request, body: BytesMut) -> bool {
         ApiKey::ReplicaFetch => by_codec::<super::replica_fetch::ReplicaFetchRequest>(request, body),
         ApiKey::Forward => by_codec::<super::forward::ForwardRequest>(request, body),
         ApiKey::DescribeLoad => by_codec::<super::describe_load::DescribeLoadRequest>(request, body),
+        ApiKey::DescribeHealth => by_codec::<super::describe_health::DescribeHealthRequest>(request, body),
         ApiKey::DescribeNode => by_codec::<super::describe_node::DescribeNodeRequest>(request, body),
         ApiKey::DescribeLatency => by_codec::<super::describe_latency::DescribeLatencyRequest>(request, body),
     }

@@ -9,6 +9,7 @@ pub mod client_frame;
 pub mod codec;
 pub mod compact_topic;
 pub mod current_leader;
+pub mod describe_health;
 pub mod describe_latency;
 pub mod describe_load;
 pub mod describe_node;

@@ -14,6 +14,11 @@ tests:
       - {series: 'kafka_controller_controllerstats_uncleanleaderelections_total{job="coreline", instance="a"}', values: '0x415 1x5'}
       - {series: 'kafka_server_replicamanager_underminisrpartitioncount{job="coreline", instance="a", shard="0"}', values: '1x420'}
       - {series: 'kafka_server_replicamanager_underreplicatedpartitions{job="coreline", instance="a", shard="0"}', values: '3x420'}
+      - {series: 'coreline_node_problem{job="coreline", instance="a", cause="stopped_core"}', values: '1x420'}
+      - {series: 'coreline_node_problem{job="coreline", instance="a", cause="hung_disk"}', values: '1x420'}
+      - {series: 'coreline_node_problem{job="coreline", instance="a", cause="fenced"}', values: '1x420'}
+      - {series: 'coreline_node_problem{job="coreline", instance="a", cause="no_provider_keys"}', values: '1x420'}
+      - {series: 'coreline_node_problem{job="coreline", instance="a", cause="slow_disk"}', values: '1x420'}
       - {series: 'coreline_disk_full{job="coreline", instance="a"}', values: '1x420'}
       - {series: 'coreline_disk_size_bytes{job="coreline", instance="a"}', values: '1000000x420'}
       - {series: 'coreline_disk_free_bytes{job="coreline", instance="a"}', values: '500000-1000x420'}
@@ -38,6 +43,11 @@ tests:
           - {labels: '{alertname="CorelineUncleanElection"}', value: 1}
           - {labels: '{alertname="CorelineUnderMinIsr"}', value: 1}
           - {labels: '{alertname="CorelineUnderReplicated"}', value: 1}
+          - {labels: '{alertname="CorelineStoppedCore"}', value: 1}
+          - {labels: '{alertname="CorelineHungDisk"}', value: 1}
+          - {labels: '{alertname="CorelineCutOff"}', value: 1}
+          - {labels: '{alertname="CorelineNoProviderKeys"}', value: 1}
+          - {labels: '{alertname="CorelineSlowDisk"}', value: 1}
           - {labels: '{alertname="CorelineDiskFull"}', value: 1}
           - {labels: '{alertname="CorelineDiskFillsUp"}', value: 1}
           - {labels: '{alertname="CorelineSlowCommits"}', value: 1}
@@ -65,6 +75,11 @@ tests:
       - {series: 'kafka_controller_kafkacontroller_activecontrollercount{job="coreline", instance="b"}', values: '0x420'}
       - {series: 'kafka_controller_kafkacontroller_fencedbrokercount{job="coreline", instance="a"}', values: '0x400 1 0x19'}
       - {series: 'kafka_server_replicamanager_underreplicatedpartitions{job="coreline", instance="a", shard="0"}', values: '0x400 9x3 0x16'}
+      - {series: 'coreline_node_problem{job="coreline", instance="a", cause="stopped_core"}', values: '0x420'}
+      - {series: 'coreline_node_problem{job="coreline", instance="a", cause="hung_disk"}', values: '0x420'}
+      - {series: 'coreline_node_problem{job="coreline", instance="a", cause="fenced"}', values: '0x420'}
+      - {series: 'coreline_node_problem{job="coreline", instance="a", cause="no_provider_keys"}', values: '0x420'}
+      - {series: 'coreline_node_problem{job="coreline", instance="a", cause="slow_disk"}', values: '0x420'}
       - {series: 'coreline_disk_full{job="coreline", instance="a"}', values: '0x420'}
       - {series: 'coreline_disk_size_bytes{job="coreline", instance="a"}', values: '1000000x420'}
       - {series: 'coreline_disk_free_bytes{job="coreline", instance="a"}', values: '900000-1000x420'}

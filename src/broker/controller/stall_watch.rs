@@ -86,9 +86,9 @@ impl<R: Runtime> Controller<R> {
     ) -> Vec<Option<CoreSample>> {
         let Some(mesh) = self.publisher.mesh() else { return Vec::new() };
         for core in ShardId::all(mesh.count()).filter(|core| open.cores.insert(*core)) {
-            let mesh = mesh.clone();
+            let (mesh, symptom) = (mesh.clone(), self.own_stalls.symptom.get());
             open.responses.push(Box::pin(async move {
-                match mesh.probe(core, Request::Check { lease }).await {
+                match mesh.probe(core, Request::Check { lease, symptom }).await {
                     Ok(Reply::Checked(sample)) => (core, sample),
                     Ok(other) => unreachable!("expected the sample of a core, got {other:?}"),
                     // The node is shutting down.

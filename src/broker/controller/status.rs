@@ -5,6 +5,7 @@ use super::{Controller, with_advice};
 use crate::broker::fatal::ExitReason;
 use crate::controller::voters::Voter;
 use crate::ids::BrokerId;
+use crate::stalls::self_check::Symptom;
 use coreline_io::Runtime;
 
 /// The metadata quorum, as one node sees it.
@@ -32,6 +33,8 @@ pub struct QuorumStatus {
     pub is_unreached: bool,
     /// How many leaders the node has made, as the active controller, that may lack records.
     pub unclean_elections: u64,
+    /// What the node has found in its last check for stalls.
+    pub symptom: Option<Symptom>,
 }
 
 impl<R: Runtime> Controller<R> {
@@ -60,6 +63,7 @@ impl<R: Runtime> Controller<R> {
                 disk_is_full: !replica.writer.has_room(),
                 is_unreached: node.is_voter() && node.leader().is_some() && !node.is_led(),
                 unclean_elections: self.unclean_elections.get(),
+                symptom: self.own_stalls.symptom.get(),
             }
         })
     }

@@ -50,6 +50,7 @@ mod describe_cluster;
 mod describe_configs;
 mod describe_delegation_token;
 mod describe_groups;
+mod describe_health;
 mod describe_latency;
 mod describe_load;
 mod describe_log_dirs;
@@ -376,6 +377,7 @@ impl<R: Runtime> Handlers<R> {
             ApiKey::DescribeNode => {
                 call.respond(&describe_node::handle(&shard.image(), shard.runtime.backend(), call.decode()?))
             }
+            ApiKey::DescribeHealth => call.respond(&describe_health::handle(shard, context, call.decode()?).await),
             ApiKey::DescribeLatency => call.respond(&describe_latency::handle(shard, context, call.decode()?).await),
             ApiKey::DescribeLoad => call.respond(&describe_load::handle(shard, context, call.decode()?).await),
             ApiKey::DescribeLogDirs => call.respond(&describe_log_dirs::handle(shard, context, call.decode()?).await),

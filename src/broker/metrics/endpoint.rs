@@ -4,6 +4,9 @@
 use super::health;
 use super::history::History;
 use super::node_report::{NodeReport, ProcessUsage};
+use super::problems::{
+    Problem, RESPONSE_MAX, accepts_data, disk_space, problems_of_broker, problems_of_cores, problems_of_node, within,
+};
 use super::questions::{EndpointPage, Question};
 use super::shard_report::ShardReport;
 use super::steps::Steps;
@@ -12,6 +15,7 @@ use super::write_page::write_page;
 use crate::broker::Shard;
 use crate::broker::controller::{ControllerHandle, QuorumStatus};
 use crate::broker::cores::messages::{Reply, Request};
+use crate::broker::security::ServerSecurity;
 use crate::config::BrokerConfig;
 use crate::ids::BrokerId;
 use crate::metrics::http::{OK, Resource, Status, UNAVAILABLE};
@@ -45,8 +49,26 @@ struct Serving<R: Runtime> {
     config: Arc<BrokerConfig>,
     metadata: ControllerHandle,
     quorum: ReadQuorum,
+    security: Vec<Arc<ServerSecurity>>,
     /// The shard of a node that serves clients; `None` for a controller alone.
     broker: Option<ServingShard<R>>,
+}
+
+impl<R: Runtime> Serving<R> {
+    /// Returns what is wrong with the node, the most severe first.
+    async fn problems(&self) -> Vec<Problem> {
+        match &self.broker {
+            Some(broker) => problems_of_broker(&broker.shard).await,
+            None => problems_of_node((self.quorum)().symptom, &self.security),
+        }
+    }
+
+    /// Returns the message about a stopped core, if there is one. A restart helps with no other problem.
+    async fn stopped_core(&self) -> Option<String> {
+        let problems = problems_of_cores(&self.broker.as_ref()?.shard).await;
+        let stopped = problems.into_iter().find(|problem| matches!(problem, Problem::StoppedCore(_)));
+        stopped.map(|problem| problem.message(&self.config.data_dir))
+    }
 }
 
 /// A shard that serves clients, and the function that gathers its report.
@@ -102,12 +124,25 @@ impl<R: Runtime> Endpoint<R> {
     /// Notes that all shards serve clients. `report` gathers the report of `shard`, which is this one.
     pub fn serves(&self, shard: Rc<Shard<R>>, report: GatherReport, quorum: ReadQuorum) {
         let (config, metadata) = (Arc::clone(&shard.config), shard.controller.clone());
-        self.begin_serving(Serving { config, metadata, quorum, broker: Some(ServingShard { shard, report }) });
+        let security = shard.security.clone();
+        self.begin_serving(Serving {
+            config,
+            metadata,
+            quorum,
+            security,
+            broker: Some(ServingShard { shard, report }),
+        });
     }
 
     /// Notes that a controller without partitions runs.
-    pub fn serves_as_controller(&self, config: Arc<BrokerConfig>, metadata: ControllerHandle, quorum: ReadQuorum) {
-        self.begin_serving(Serving { config, metadata, quorum, broker: None });
+    pub fn serves_as_controller(
+        &self,
+        config: Arc<BrokerConfig>,
+        metadata: ControllerHandle,
+        quorum: ReadQuorum,
+        security: Arc<ServerSecurity>,
+    ) {
+        self.begin_serving(Serving { config, metadata, quorum, security: vec![security], broker: None });
     }
 
     fn begin_serving(&self, serving: Serving<R>) {
@@ -171,7 +206,11 @@ impl<R: Runtime> Endpoint<R> {
 
     async fn respond(&self, resource: Resource) -> EndpointPage {
         match (resource, self.serving.get()) {
-            (Resource::Live, _) => line(OK, "alive"),
+            (Resource::Live, None) => line(OK, "alive"),
+            (Resource::Live, Some(serving)) => match serving.stopped_core().await {
+                None => line(OK, "alive"),
+                Some(stopped) => line(UNAVAILABLE, &format!("not alive: {stopped}")),
+            },
             (Resource::Serving | Resource::Ready | Resource::Metrics(_), None) => {
                 line(UNAVAILABLE, &format!("not ready: the node is starting: {}", self.phase.get()))
             }
@@ -190,8 +229,12 @@ impl<R: Runtime> Endpoint<R> {
     /// Checks that the node serves clients, and if asked also that another node may be restarted: this one takes part in
     /// the metadata, and its partitions have all their replicas. A controller alone has no partitions.
     async fn check(&self, serving: &Serving<R>, for_restart: bool) -> Result<(), String> {
-        if let Some(ServingShard { shard, .. }) = &serving.broker {
-            health::serves(shard).await?;
+        if serving.broker.as_ref().is_some_and(|broker| broker.shard.shutdown.is_requested()) {
+            return Err("the node is stopping".to_owned());
+        }
+        // When all disks are slow alike, a load balancer must not drop all nodes.
+        if let Some(problem) = serving.problems().await.into_iter().find(|problem| *problem != Problem::SlowDisk) {
+            return Err(problem.message(&serving.config.data_dir));
         }
         if !for_restart {
             return Ok(());
@@ -210,10 +253,13 @@ impl<R: Runtime> Endpoint<R> {
         let _lock = self.lock.acquire(1).await;
         let (mut shards, mut is_stopping, none) = (Vec::new(), false, Cell::default());
         let mut longest_step = &none;
+        let problems = serving.problems().await;
+        // The page must name a stall instead of waiting for its end.
+        let limit = if problems.iter().any(Problem::is_stall) { RESPONSE_MAX } else { Duration::MAX };
         if let Some(broker) = &serving.broker {
-            for id in ShardId::all(broker.shard.shards) {
+            for id in ShardId::all(broker.shard.shards).filter(|id| !problems.contains(&Problem::StoppedCore(*id))) {
                 // A shard that does not answer is stopping, as the whole node is.
-                shards.extend(report_of(broker, id).await);
+                shards.extend(within(&self.runtime, limit, report_of(broker, id)).await.flatten());
             }
             is_stopping = broker.shard.shutdown.is_requested();
             longest_step = &broker.shard.meters.longest_scrape_step;
@@ -224,10 +270,25 @@ impl<R: Runtime> Endpoint<R> {
         };
         let config = Arc::clone(&serving.config);
         let kafka_names = config.text("coreline.metrics.kafka.names") == "on";
-        let disk = health::disk_space(&self.runtime, &config.data_dir).await;
+        let disk = within(&self.runtime, limit, disk_space(&self.runtime, &config.data_dir)).await.flatten();
         let (image, quorum) = (serving.metadata.image(), (serving.quorum)());
+        // A controller alone has no shards, but it must store the metadata.
+        let disk_is_full = problems.contains(&Problem::FullDisk)
+            || quorum.disk_is_full
+                && within(&self.runtime, limit, accepts_data(&self.runtime, &config.data_dir)).await != Some(true);
         let isr_changes = self.history.isr_changes();
-        let report = NodeReport { shards, image, quorum, isr_changes, config, process, disk, is_stopping };
+        let report = NodeReport {
+            shards,
+            image,
+            quorum,
+            isr_changes,
+            config,
+            process,
+            disk,
+            disk_is_full,
+            problems,
+            is_stopping,
+        };
         let (mut page, steps) = (Page::new(format, kafka_names), Steps::begin(&self.runtime, longest_step));
         write_page(&mut page, report, &self.other_topics, &async || steps.pause().await).await;
         page.finish().into_iter().map(Bytes::from).collect()
@@ -249,7 +310,7 @@ async fn report_of<R: Runtime>(serving: &ServingShard<R>, id: ShardId) -> Option
 mod tests {
     use super::*;
     use coreline_io::Clock as _;
-    use coreline_io::sim::{SimOptions, SimRuntime, SimWorld};
+    use coreline_io::sim::{DiskFaults, SimNode, SimOptions, SimRuntime, SimWorld};
     use futures_util::future::{pending, ready};
 
     #[test]
@@ -285,16 +346,44 @@ mod tests {
         }
     }
 
+    /// Returns the endpoint of a controller without the broker role, and the status of the quorum that it reads.
+    fn controller(machine: &SimNode) -> (Rc<Endpoint<SimRuntime>>, Rc<Cell<QuorumStatus>>) {
+        let endpoint = Endpoint::new(machine.runtime(), Blocking::inline(), None);
+        let metadata =
+            ControllerHandle::new(Arc::default(), |_| unreachable!("no command"), |_| unreachable!("no call"));
+        let quorum = Rc::new(Cell::new(QuorumStatus::default()));
+        let (known, config) = (Rc::clone(&quorum), Arc::new(BrokerConfig::of(&[("log.dirs", SimNode::DATA_DIR)])));
+        endpoint.serves_as_controller(
+            config,
+            metadata,
+            Box::new(move || known.get()),
+            ServerSecurity::new(Vec::new(), None),
+        );
+        (endpoint, quorum)
+    }
+
+    #[test]
+    fn a_disk_that_has_refused_a_write_is_full_until_it_has_blocks_and_inodes() {
+        for (capacity, has_inodes, expected) in [(Some(4096), true, 1), (None, false, 1), (None, true, 0)] {
+            let world = SimWorld::new(1, SimOptions::default());
+            let machine = world.node("controller");
+            let (endpoint, quorum) = controller(&machine);
+            quorum.set(QuorumStatus { disk_is_full: true, ..QuorumStatus::default() });
+            machine.set_disk_capacity(capacity);
+            if !has_inodes {
+                machine.disk_faults(DiskFaults::no_inodes);
+            }
+            let page = ask(&world, &endpoint, Resource::Metrics(Format::Text)).1;
+            assert!(page.contains(&format!("\ncoreline_disk_full {expected}\n")), "{capacity:?}, {has_inodes}: {page}");
+            assert_eq!(machine.files(), [], "the test of the disk leaves no file");
+        }
+    }
+
     /// Otherwise the next one would be restarted, and most of three controllers be away.
     #[test]
     fn a_controller_is_ready_once_it_takes_part() {
         let world = SimWorld::new(1, SimOptions::default());
-        let endpoint = Endpoint::new(world.node("controller").runtime(), Blocking::inline(), None);
-        let metadata =
-            ControllerHandle::new(Arc::default(), |_| unreachable!("no command"), |_| unreachable!("no call"));
-        let quorum = Rc::new(Cell::new(QuorumStatus::default()));
-        let known = Rc::clone(&quorum);
-        endpoint.serves_as_controller(Arc::new(BrokerConfig::of(&[])), metadata, Box::new(move || known.get()));
+        let (endpoint, quorum) = controller(&world.node("controller"));
         let well = QuorumStatus { has_caught_up: true, ..QuorumStatus::default() };
         for (status, expected) in [
             (QuorumStatus { lag_ms: 300, ..QuorumStatus::default() }, Some("the newest metadata for 0.3 s")),
@@ -309,5 +398,9 @@ mod tests {
             assert!(text.contains(expected.unwrap_or("ready\n")), "{text}");
             assert_eq!(ask(&world, &endpoint, Resource::Serving).0, OK, "it needs nobody to answer");
         }
+        quorum.set(QuorumStatus { symptom: Some(crate::stalls::self_check::Symptom::HungDisk), ..well });
+        assert!(ask(&world, &endpoint, Resource::Serving).1.contains("hangs; check the disk"));
+        let page = ask(&world, &endpoint, Resource::Metrics(Format::Text)).1;
+        assert!(page.contains("coreline_node_problem{cause=\"hung_disk\"} 1\n"), "{page}");
     }
 }

@@ -30,7 +30,6 @@ pub async fn gather<R: Runtime>(shard: &Shard<R>, handlers: HandlerStats, pause:
         logs: std::mem::take(&mut survey.logs),
         intake: std::mem::take(&mut survey.intake),
         offline: survey.failed_leaders,
-        disk_is_full: shard.store.disk_is_full(),
         idle: idle_share(shard, &counters),
         ..ShardReport::default()
     };

@@ -1,92 +1,13 @@
-//! Whether the node serves clients, for load balancers, and whether a rolling restart may go on to the next node.
+//! Whether a rolling restart may go on to the next node. What is wrong with this node itself is in `problems`.
 
 use super::history::History;
-use super::node_report::DiskSpace;
-use crate::broker::Shard;
 use crate::broker::controller::QuorumStatus;
-use crate::broker::cores::messages::{Reply, Request};
 use crate::controller::{ClusterImage, PartitionImage};
 use crate::ids::BrokerId;
-use crate::stalls::{THRESHOLD_KEY, Thresholds};
-use coreline_io::{File, IoErrorKind, OpenOptions, Runtime};
-use coreline_shards::ShardId;
-use futures_util::future::{Either, select};
-use std::path::Path;
-use std::pin::pin;
-use std::time::Duration;
+use coreline_io::Runtime;
 
-/// How long a core may take to answer. One that takes longer does not serve its clients either.
-const ANSWER_MAX: Duration = Duration::from_secs(1);
 /// A node whose metadata have been behind for longer does not know which replicas are in sync.
 const METADATA_LAG_MAX_MS: u64 = 5000;
-/// The file with which a node tests whether its disk accepts new data.
-const PROBE_FILE: &str = ".space-probe";
-/// The space that the test reserves: about that of a large group commit.
-const PROBE_BYTES: u64 = 4 << 20;
-
-/// What the cores of a node say about their writes.
-#[derive(Clone, Copy, Debug, Default)]
-struct Writes {
-    are_refused: bool,
-    /// The age of the oldest unfinished one.
-    unfinished: Duration,
-    may_be_replaced: bool,
-}
-
-/// Checks that every core responds, that the disk neither hangs nor is full, and that the cluster sends clients here.
-///
-/// # Errors
-/// The cause, and what to do.
-pub(super) async fn serves<R: Runtime>(shard: &Shard<R>) -> Result<(), String> {
-    if shard.shutdown.is_requested() {
-        return Err("the node is stopping".to_owned());
-    }
-    let (writes, directory) = (ask_cores(shard).await?, shard.config.data_dir.display());
-    if writes.unfinished >= Thresholds::from_millis(shard.config.integer(THRESHOLD_KEY)).hung() {
-        let seconds = writes.unfinished.as_secs_f64();
-        return Err(format!("a write to {directory} has hung for {seconds:.1} s; check the disk and the kernel log"));
-    }
-    let advice = "check that the controllers run, and that this node reaches them";
-    if !shard.image().is_active(shard.node_id()) {
-        return Err(format!("this broker is fenced: the active controller has missed its heartbeats; {advice}"));
-    }
-    if writes.may_be_replaced {
-        return Err(format!(
-            "this broker may be fenced: it has lost contact with the controller and a follower; {advice}"
-        ));
-    }
-    if writes.are_refused && !accepts_data(&shard.runtime, &shard.config.data_dir).await {
-        return Err(format!(
-            "writes are refused because the disk of {directory} is full; free space or inodes, or raise the quota"
-        ));
-    }
-    Ok(())
-}
-
-/// Returns true if the node refuses writes because its disk is full.
-///
-/// # Errors
-/// A core does not respond.
-pub async fn has_full_disk<R: Runtime>(shard: &Shard<R>) -> Result<bool, String> {
-    Ok(ask_cores(shard).await?.are_refused && !accepts_data(&shard.runtime, &shard.config.data_dir).await)
-}
-
-/// Returns true if a disk that has refused writes accepts new data again. Free blocks alone do not prove that: the file
-/// system may lack inodes, or this user may have reached a quota. So a file is created and given space.
-pub(super) async fn accepts_data<R: Runtime>(runtime: &R, directory: &Path) -> bool {
-    if !disk_space(runtime, directory).await.is_some_and(DiskSpace::has_room) {
-        return false;
-    }
-    let path = directory.join(PROBE_FILE);
-    let reserved = async {
-        let file = runtime.open(&path, OpenOptions { create: true, ..OpenOptions::default() }).await?;
-        // Removed first, so that no error or cancellation leaves the space in use.
-        drop(runtime.remove_file(&path).await);
-        file.reserve(PROBE_BYTES).await?;
-        file.close().await
-    };
-    !reserved.await.is_err_and(|error| error.kind == IoErrorKind::StorageFull)
-}
 
 /// Checks that this node knows the newest metadata, and that its vote on them counts, if it has one. Otherwise the next
 /// restart could leave too few controllers: for ever, if that one loses its disk, too.
@@ -157,36 +78,6 @@ fn awaited_replica(
     // As in Kafka, a partition does not lack the replicas that a reassignment is adding.
     let is_awaited = |id: &&BrokerId| !partition.isr.contains(id) && !partition.adding.contains(id) && !is_gone(**id);
     partition.replicas.iter().find(is_awaited).copied()
-}
-
-/// Asks all cores about their writes.
-async fn ask_cores<R: Runtime>(shard: &Shard<R>) -> Result<Writes, String> {
-    let mut all = Writes::default();
-    for id in ShardId::all(shard.shards) {
-        let (asked, too_long) = (pin!(shard.mesh.probe(id, Request::Health)), pin!(shard.runtime.sleep(ANSWER_MAX)));
-        match select(asked, too_long).await {
-            Either::Left((Ok(Reply::Health { disk_is_full, unfinished_write, may_be_replaced }), _)) => {
-                all.may_be_replaced |= may_be_replaced;
-                all.are_refused |= disk_is_full;
-                all.unfinished = all.unfinished.max(unfinished_write);
-            }
-            Either::Left((Ok(other), _)) => unreachable!("expected the shard's health, got {other:?}"),
-            Either::Left((Err(_), _)) => return Err(format!("core {id} does not serve")),
-            Either::Right(_) => {
-                return Err(format!(
-                    "core {id} does not respond; check what else runs on its processor, or restart the node"
-                ));
-            }
-        }
-    }
-    Ok(all)
-}
-
-/// Returns the space on the disk of a directory; `None` if the system does not report it.
-pub(super) async fn disk_space<R: Runtime>(runtime: &R, directory: &Path) -> Option<DiskSpace> {
-    let free_bytes = runtime.free_bytes(directory).await.ok()?;
-    let size_bytes = runtime.total_bytes(directory).await.ok()?;
-    Some(DiskSpace { free_bytes, size_bytes })
 }
 
 #[cfg(test)]

@@ -14,6 +14,7 @@
 //! | `request_times`, `topic_metrics`, `group_lag`, `replica_lag` | parts of the page about several shards |
 //! | `history` | what happened to partitions and brokers since the start |
 //! | `endpoint`, `health` | responses to scrapes and health checks; whether the node is ready |
+//! | `problems` | what is wrong with this node: a stopped core, a hung or full disk, fencing |
 //! | `questions` | what the HTTP side of the node asks the endpoint |
 
 mod core_load;
@@ -27,6 +28,7 @@ mod meters;
 mod node_report;
 #[cfg(test)]
 mod page_tests;
+mod problems;
 mod questions;
 mod replica_lag;
 mod request_times;
@@ -37,10 +39,10 @@ mod write_page;
 
 pub use core_load::core_load;
 pub use gather::gather;
-pub use health::has_full_disk;
 pub use latencies::{Latencies, RequestInfo};
 pub use meters::{Meters, RoutingCounts, TopicFetches};
 pub use node_report::ProcessUsage;
+pub use problems::{Problem, has_full_disk, problems_of_broker};
 pub use questions::{EndpointPage, Question};
 pub use shard_report::{CoreLoad, HandlerStats, ShardReport};
 pub use steps::Steps;

@@ -1,6 +1,7 @@
 //! What a page is made of: the reports of all shards, and what is known of the whole node.
 
 use super::history::IsrChanges;
+use super::problems::Problem;
 use super::shard_report::ShardReport;
 use crate::broker::controller::QuorumStatus;
 use crate::broker::store::LogFacts;
@@ -58,6 +59,10 @@ pub(super) struct NodeReport {
     pub(super) process: Option<ProcessUsage>,
     /// The disk of the data directory; `None` if the system does not report it.
     pub(super) disk: Option<DiskSpace>,
+    /// True if records or changes of the metadata are refused because the disk is full.
+    pub(super) disk_is_full: bool,
+    /// What is wrong with the node.
+    pub(super) problems: Vec<Problem>,
     /// True if the node was asked to stop.
     pub(super) is_stopping: bool,
 }

@@ -52,7 +52,18 @@ fn node(image: ClusterImage, settings: &[(&str, &str)], shards: Vec<ShardReport>
     let status = QuorumStatus::default();
     let quorum = QuorumStatus { is_active: true, leader: Some(NODE), term: 3, committed: image.index, ..status };
     let (image, isr_changes) = (Arc::new(image), IsrChanges::default());
-    NodeReport { shards, image, quorum, isr_changes, config, process: None, disk: None, is_stopping: false }
+    NodeReport {
+        shards,
+        image,
+        quorum,
+        isr_changes,
+        config,
+        process: None,
+        disk: None,
+        disk_is_full: false,
+        problems: Vec::new(),
+        is_stopping: false,
+    }
 }
 
 fn text_of(node: NodeReport) -> String {
@@ -91,10 +102,10 @@ fn samples_of_a_shard_get_its_number() {
 }
 
 #[test]
-fn a_disk_is_full_while_writes_are_refused_and_it_has_no_room() {
-    for (refuses, free_bytes, is_full) in [(false, 0, 0.0), (true, 4096, 1.0), (true, 1 << 30, 0.0)] {
-        let report = ShardReport { disk_is_full: refuses, ..ShardReport::default() };
-        let mut node = node(ClusterImage::default(), &[], vec![ShardReport::default(), report]);
+fn free_blocks_do_not_decide_whether_a_disk_is_full() {
+    for (refuses, free_bytes, is_full) in [(false, 0, 0.0), (true, 4096, 1.0), (true, 1 << 30, 1.0)] {
+        let mut node = node(ClusterImage::default(), &[], vec![ShardReport::default()]);
+        node.disk_is_full = refuses;
         node.disk = Some(DiskSpace { free_bytes, size_bytes: 1 << 40 });
         node.process = Some(ProcessUsage { open_fds: 9, ..ProcessUsage::default() });
         let text = text_of(node);
@@ -102,17 +113,6 @@ fn a_disk_is_full_while_writes_are_refused_and_it_has_no_room() {
             assert_eq!(samples(&text, metric), expected(&[("", is_full)]), "{refuses}, {free_bytes} bytes free");
         }
         assert_eq!(samples(&text, "process_open_fds"), expected(&[("", 9.0)]));
-    }
-}
-
-#[test]
-fn a_controller_alone_shows_that_its_disk_is_full() {
-    for (free_bytes, is_full) in [(4096, 1.0), (1 << 30, 0.0)] {
-        let mut node = node(ClusterImage::default(), &[], Vec::new());
-        node.quorum.disk_is_full = true;
-        node.disk = Some(DiskSpace { free_bytes, size_bytes: 1 << 40 });
-        let found = samples(&text_of(node), "coreline_disk_full");
-        assert_eq!(found, expected(&[("", is_full)]), "{free_bytes} bytes free");
     }
 }
 

@@ -47,8 +47,6 @@ pub struct ShardReport {
     pub offline: u64,
     /// How far the followers of the partitions that this shard leads are behind.
     pub lags: Lags,
-    /// True if writes are refused because the disk is full.
-    pub disk_is_full: bool,
     /// The share of time that the core was idle; `None` if that is not known.
     pub idle: Option<f64>,
     /// Groups, with their committed offsets.

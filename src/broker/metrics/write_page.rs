@@ -2,7 +2,8 @@
 //! of the endpoint: another thread would take a core from its shard for longer.
 
 use super::group_lag::put_lags;
-use super::node_report::{DiskSpace, NodeReport};
+use super::node_report::NodeReport;
+use super::problems::Problem;
 use super::replica_lag::put_replica_lags;
 use super::request_times::put_request_times;
 use super::shard_report::ShardReport;
@@ -43,14 +44,16 @@ fn put_node(page: &mut Page, node: &NodeReport) {
             whole(Family::DiskWritten, written);
         }
     }
-    // A controller alone has no shards, but it must store the metadata.
-    let refuses_writes = node.quorum.disk_is_full || node.shards.iter().any(|shard| shard.disk_is_full);
-    let is_full = u64::from(refuses_writes && !node.disk.is_some_and(DiskSpace::has_room));
+    let is_full = u64::from(node.disk_is_full);
     whole(Family::DiskFull, is_full);
     whole(Family::OfflineDirectories, is_full);
     if let Some(disk) = node.disk {
         whole(Family::DiskFreeBytes, disk.free_bytes);
         whole(Family::DiskBytes, disk.size_bytes);
+    }
+    for cause in Problem::CAUSES {
+        let is_found = node.problems.iter().any(|problem| problem.cause() == cause);
+        page.whole(Family::NodeProblem, &[("cause", cause)], u64::from(is_found));
     }
     put_cluster(page, node);
     if let Some(process) = node.process {

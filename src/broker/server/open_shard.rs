@@ -20,6 +20,7 @@ use crate::ids::{BrokerId, PartitionId};
 use coreline_io::sync::Semaphore;
 use coreline_io::{Runtime, TaskGroup};
 use coreline_shards::ShardContext;
+use std::cell::Cell;
 use std::rc::Rc;
 
 /// The number of files of a shard's journal: one is being written, the others wait until their records are in segments.
@@ -112,5 +113,7 @@ pub(super) async fn open<R: Runtime>(
         gate: PartitionGate::default(),
         move_lock: Semaphore::new(1),
         lease: Lease::default(),
+        symptom: Cell::default(),
+        security: vec![node.security.clone(), node.controller_security.clone()],
     }))
 }

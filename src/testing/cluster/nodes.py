@@ -138,7 +138,8 @@ class Nodes:
                     shards.setdefault(frozenset(os.sched_getaffinity(thread)), thread)
         if shards:
             thread = list(shards.values())[fault.core % len(shards)]
-            self._tracer = subprocess.Popen([sys.executable, Path(__file__).with_name("stop_thread.py"), str(thread)], stdin=subprocess.PIPE)
+            self._tracer = subprocess.Popen([sys.executable, Path(__file__).with_name("stop_thread.py"), str(thread)], stdin=subprocess.PIPE,
+                                            stdout=subprocess.DEVNULL)
 
     def _resume_core(self) -> None:
         tracer, self._tracer = self._tracer, None

@@ -18,6 +18,7 @@ def main(thread: int) -> int:
     for request in (PTRACE_SEIZE, PTRACE_INTERRUPT):
         if libc.ptrace(request, thread, None, None) != 0:
             return ctypes.get_errno()
+    print("stopped", flush=True)
     sys.stdin.read()
     return 0
 

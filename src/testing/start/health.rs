@@ -1,9 +1,12 @@
 //! Health checks of a real node, as load balancers and Kubernetes make them.
 
 use super::metrics::{ANY_PORT, ask, endpoint};
-use super::{Node, PATIENCE, SmallDisk, directory, http, refused, start_command};
-use std::io::{ErrorKind, Write};
+use super::{Node, PATIENCE, SmallDisk, coreline, directory, http, refused, start_command, text};
+use std::collections::BTreeMap;
+use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
+use std::path::PathBuf;
+use std::process::{Command, Stdio};
 use std::time::Instant;
 
 /// Returns the status code and the body of a response.
@@ -50,6 +53,86 @@ fn idle_connections_do_not_delay_a_health_check() {
         let open = idle[..50].iter().filter(is_open).count();
         assert!((1..50).contains(&open), "{address}: {open} of the oldest connections are open");
     }
+    node.stop();
+}
+
+/// Waits until a health check fails with a message, and checks that the metrics name the cause.
+fn fails_with(node: &Node, path: &str, message: &str, cause: &str) {
+    let (address, begun) = (endpoint(node), Instant::now());
+    while !matches!(check(address, "GET", path), (status, body) if status == "503" && body.contains(message)) {
+        assert!(begun.elapsed() < PATIENCE, "{path}: {:?}\n{}", check(address, "GET", path), node.log());
+    }
+    let page = check(address, "GET", "/metrics").1;
+    assert!(page.contains(&format!("coreline_node_problem{{cause=\"{cause}\"}} 1\n")), "{page}");
+}
+
+/// A frozen file system. Dropping this thaws it.
+struct Frozen(PathBuf);
+
+impl Frozen {
+    fn new(mount: PathBuf) -> Self {
+        assert!(Command::new("fsfreeze").arg("--freeze").arg(&mount).status().expect("fsfreeze runs").success());
+        Self(mount)
+    }
+}
+
+impl Drop for Frozen {
+    fn drop(&mut self) {
+        drop(Command::new("fsfreeze").arg("--unfreeze").arg(&self.0).status());
+    }
+}
+
+#[test]
+fn a_hung_disk_shows_in_the_serving_check_the_metrics_and_the_status() {
+    let Some(disk) = SmallDisk::mount(256) else { return };
+    let dir = directory();
+    let node =
+        Node::start(dir.path(), &[ANY_PORT, &disk.data(), "coreline.cores=1", "coreline.journal.bytes=16777216"]);
+    node.ok(&["produce", "t"], "before\n");
+    let frozen = Frozen::new(disk.path());
+    let mut produce = coreline();
+    produce.args(["produce", "t", "--bootstrap-server", &node.address]).stdin(Stdio::piped()).stderr(Stdio::null());
+    let mut producer = produce.spawn().expect("the binary runs");
+    producer.stdin.take().expect("piped").write_all(b"meanwhile\n").expect("the producer reads");
+    fails_with(&node, "/health/serving", "hangs; check the disk", "hung_disk");
+    assert_eq!(check(endpoint(&node), "GET", "/health/live").0, "200", "a restart would not help");
+    let status = node.run(&["status"], "");
+    assert!(!status.status.success() && text(&status.stdout).contains("hangs; check the disk"), "{status:?}");
+    drop(frozen);
+    assert!(producer.wait().expect("the producer ends").success());
+    assert_eq!(node.values("t"), ["before", "meanwhile"]);
+    node.stop();
+}
+
+#[test]
+fn a_stopped_core_fails_the_liveness_check() {
+    let dir = directory();
+    let node = Node::start(dir.path(), &[ANY_PORT, "coreline.cores=2"]);
+    // Each shard is the oldest thread with its name on its processor.
+    let mut shards = BTreeMap::new();
+    for task in std::fs::read_dir(format!("/proc/{}/task", node.pid)).expect("a running process").flatten() {
+        let status = std::fs::read_to_string(task.path().join("status")).unwrap_or_default();
+        let field = |name: &str| status.lines().find_map(|line| line.strip_prefix(name)).unwrap_or_default().trim();
+        if let (true, Ok(processor)) =
+            (field("Name:").starts_with("coreline-shard"), field("Cpus_allowed_list:").parse::<u32>())
+        {
+            shards.entry(processor).or_insert(field("Pid:").to_owned());
+        }
+    }
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/src/testing/cluster/stop_thread.py");
+    let thread = shards.values().nth(1).expect("two shards");
+    let mut tracer = Command::new("python3")
+        .args([script, thread])
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .spawn()
+        .expect("Python");
+    if tracer.stdout.as_mut().expect("piped").read(&mut [0]).expect("a pipe") == 1 {
+        fails_with(&node, "/health/live", "core 1 does not respond", "stopped_core");
+    } else {
+        eprintln!("skipped: ptrace is not allowed here");
+    }
+    tracer.wait().expect("it ends with its input");
     node.stop();
 }
 

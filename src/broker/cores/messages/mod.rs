@@ -18,7 +18,7 @@ use crate::controller::{ClusterImage, Command, CommandError, Outcome};
 use crate::ids::{Offset, PartitionId};
 use crate::latency::{Snapshot, Span};
 use crate::security::time_quota::TimeQuota;
-use crate::stalls::self_check::CoreSample;
+use crate::stalls::self_check::{CoreSample, Symptom};
 use coreline_io::Monotonic;
 use coreline_shards::{HandOff, MeshProtocol, ShardId};
 use std::sync::Arc;
@@ -86,6 +86,8 @@ pub enum Request {
     Check {
         /// Until when the receiver can be sure of its leaderships; `None` before the first heartbeat.
         lease: Option<Monotonic>,
+        /// The result of the last check.
+        symptom: Option<Symptom>,
     },
     /// A request about partitions that the receiver owns, and the quota for its time.
     Partitions(PartitionRequest, TimeQuota),

@@ -357,6 +357,8 @@ impl Node {
                     gate: PartitionGate::default(),
                     move_lock: Semaphore::new(1),
                     lease: crate::broker::lease::Lease::default(),
+                    symptom: std::cell::Cell::default(),
+                    security: Vec::new(),
                 });
                 if (id, ctx.shard) == (1, ShardId(0)) {
                     active.shard.set(Rc::clone(&shard)).expect("once");

@@ -5,7 +5,7 @@
 #   prepare.sh certificates DIRECTORY          only new certificates: ca.pem, and node.pem with its key
 # Users: `node` (the brokers among themselves) and `admin` may do everything, `client` what its ACLs allow. Clients and brokers log in
 # by SCRAM-SHA-256 over TLS; controllers by PLAIN, because they need each other before they know the users. So does kcat: the
-# librdkafka of Debian 12 cannot log in by SCRAM since Kafka 3.8.1 checks its answer.
+# librdkafka of Debian 12 cannot log in by SCRAM because Kafka 4.2 and Coreline reject its nonce.
 # Environment: KAFKA (path of scripts/kafka).
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
