@@ -1,4 +1,5 @@
 """Measures what producers see while one node is stalled but not dead. Needs root, for a loop device."""
+
 from __future__ import annotations
 
 import os
@@ -22,8 +23,11 @@ STALLED, PARTITIONS, RATE, RECORD_BYTES = NODES[2], 4, 200, 1000
 REPLICAS = {"follower": [[1, 2, STALLED], [2, 1, STALLED]] * (PARTITIONS // 2), "leader": [[STALLED, 1, 2]] * PARTITIONS}
 # A client notices a silent leader only by its own timeout.
 CLIENT = {
-    "enable.idempotence": True, "socket.timeout.ms": 1500, "request.timeout.ms": 1400,
-    "topic.metadata.refresh.interval.ms": 500, "retry.backoff.max.ms": 100,
+    "enable.idempotence": True,
+    "socket.timeout.ms": 1500,
+    "request.timeout.ms": 1400,
+    "topic.metadata.refresh.interval.ms": 500,
+    "retry.backoff.max.ms": 100,
 }
 # From this time after the start of a fault, latency should be back to normal.
 SETTLED_S = 5
@@ -84,7 +88,9 @@ def _stutter(_cluster: Cluster, data: Path, seconds: float) -> None:
 
 # Each fault, and how long it lasts as a multiple of --seconds.
 FAULTS: dict[str, tuple[Callable[[Cluster, Path, float], None], float]] = {
-    "pause": (_pause, 1.5), "hang": (_hang, 4), "stutter": (_stutter, 2),
+    "pause": (_pause, 1.5),
+    "hang": (_hang, 4),
+    "stutter": (_stutter, 2),
 }
 
 

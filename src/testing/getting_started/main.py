@@ -60,9 +60,7 @@ def run(commands: list[Command], work: Path, environment: dict[str, str]) -> str
     """Runs the commands up to the first that fails, and returns why the shell ended early, if it did."""
     script = "".join(f"{{\n{command.text}}} > {shlex.quote(str(output_of(command, work)))} 2>&1\n" for command in commands)
     # A process group of its own, so that no broker outlives a failed or interrupted run.
-    shell = subprocess.Popen(
-        ["bash", "-euo", "pipefail", "-c", script], cwd=work, env=environment, stdin=subprocess.DEVNULL, start_new_session=True
-    )
+    shell = subprocess.Popen(["bash", "-euo", "pipefail", "-c", script], cwd=work, env=environment, stdin=subprocess.DEVNULL, start_new_session=True)
     try:
         code = shell.wait(TIMEOUT_S)
         return f"exit code {code}" if code else None

@@ -1,7 +1,8 @@
 //! Compatibility with released versions: this version reads their data completely, and their commands, flags and settings
 //! still exist.
 //!
-//! Each folder of `src/testing/released` is named after the commit of a release:
+//! Each folder of `src/testing/released` is named after the commit of a release. `cluster.py` checks those with the data of
+//! a cluster. Those with the data of a single node contain:
 //!
 //! | file | content |
 //! | --- | --- |
@@ -25,6 +26,7 @@ pub(super) fn releases() -> Vec<PathBuf> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/testing/released");
     let mut found: Vec<PathBuf> =
         std::fs::read_dir(folder).expect("the folder of releases").map(|e| e.expect("an entry").path()).collect();
+    found.retain(|release| release.join("killed.tar.zst").exists());
     found.sort();
     assert!(!found.is_empty());
     found
