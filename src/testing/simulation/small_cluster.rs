@@ -75,11 +75,21 @@ pub(crate) fn with_cluster_of(
     topic_settings: &[(&str, &str)],
     test: impl AsyncFnOnce(&mut Cluster),
 ) {
+    with_seeded_cluster(1, scenario, topic_settings, test);
+}
+
+/// The seed chooses the order of tasks, the delays of disks and links, and what `Cluster::rng` returns.
+pub(crate) fn with_seeded_cluster(
+    seed: u64,
+    scenario: Scenario,
+    topic_settings: &[(&str, &str)],
+    test: impl AsyncFnOnce(&mut Cluster),
+) {
     if let Ok(filter) = std::env::var("CORELINE_LOG") {
         // Several tests of one process may try it.
         let _ = tracing_subscriber::fmt().with_ansi(false).with_env_filter(filter).try_init();
     }
-    let Stage { sim, world, client: _ } = set_up(1, scenario, std::env::var_os("CORELINE_LOG").is_some());
+    let Stage { sim, world, client: _ } = set_up(seed, scenario, std::env::var_os("CORELINE_LOG").is_some());
     let (hosts, rng) = (Hosts::new(&world), sim.rng());
     let mut cluster = Cluster { world, hosts, rng, acknowledged: BTreeMap::new(), next: 0 };
     sim.block_on(async {

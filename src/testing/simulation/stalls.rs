@@ -10,12 +10,12 @@ use crate::producer::REQUEST_TIMEOUT;
 use crate::replicas::{self, Partition};
 use crate::run::within;
 use crate::scenario::Scenario;
-use crate::small_cluster::{ALL, Cluster, TOPIC, lost, scenario, with_cluster_of};
+use crate::small_cluster::{ALL, Cluster, TOPIC, lost, scenario, with_cluster_of, with_seeded_cluster};
 use crate::topics::ServerNumber;
 use crate::world::World;
 use coreline::broker::fatal::ExitReason;
 use coreline::error_code::ErrorCode;
-use coreline_io::sim::{DiskFaults, DiskOp, SimRng};
+use coreline_io::sim::{DiskFaults, DiskOp, SimRng, run_seeds};
 use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
 use kafka_protocol::messages::{GroupId, OffsetCommitRequest, OffsetFetchRequest, TopicName};
@@ -170,6 +170,27 @@ fn a_stalled_active_controller_adds_only_its_election() {
             run(ClusterPlan::of_three, &[], async |cluster| write_through(cluster, stall, server, ELECTION).await);
         }
     }
+}
+
+/// The seed chooses whether the brokers are also the controllers, and two stalls: their kind, server and moment.
+#[test]
+fn writes_resume_in_time_after_random_stalls() {
+    run_seeds(4, |seed| {
+        let rng = SimRng::new(seed);
+        let (plan, allowance) = if rng.one_in(2) {
+            (ClusterPlan::of_three(&rng), ELECTION)
+        } else {
+            (ClusterPlan::of_three_with_a_controller(&rng), Duration::ZERO)
+        };
+        let scenario = Scenario { cluster: Some(plan.with_default_timeouts()), ..scenario() };
+        with_seeded_cluster(seed, scenario, &[], async |cluster| {
+            cluster.write(5).await;
+            for _ in 0..2 {
+                cluster.hosts.pass(ms(rng.below(3000))).await;
+                write_through(cluster, STALLS[rng.index(STALLS.len())], rng.index(3), allowance).await;
+            }
+        });
+    });
 }
 
 #[test]
