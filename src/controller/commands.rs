@@ -7,6 +7,7 @@
 //! | `reassignments` | other replicas for partitions that exist |
 //! | `internal_replicas` | more replicas for internal topics when the cluster grows |
 //! | `isr`, `leaders` | in-sync replicas; elections |
+//! | `longest_logs`, `refused_truncations` | elections after a comparison of logs, and after a follower's refusal |
 //! | `configs` | settings |
 //! | `producer_ids` | blocks of producer ids |
 //! | `broker_registration`, `brokers` | registrations; heartbeats, voters |
@@ -18,9 +19,11 @@ mod configs;
 mod internal_replicas;
 mod isr;
 mod leaders;
+mod longest_logs;
 mod partitions;
 mod producer_ids;
 mod reassignments;
+mod refused_truncations;
 mod replicas;
 mod security;
 mod topics;
@@ -30,6 +33,7 @@ pub use leaders::check_election;
 pub use partitions::may_move;
 pub use producer_ids::PRODUCER_ID_BLOCK;
 pub use reassignments::is_reassigning;
+pub use refused_truncations::RefusedTruncation;
 pub use security::{QuotaAlteration, ScramAlteration, SecurityCommand};
 pub use topics::find_topic;
 
@@ -37,11 +41,13 @@ pub use crate::error_code::CommandError;
 
 use super::broker_sessions::DiskState;
 use super::core_placement;
-use super::elections::ElectionSettings;
+use super::elections::{ElectionRules, ElectionSettings};
 use super::feature_updates::{FeatureUpdate, update_features};
 use super::features::SupportedLevels;
-use super::image::{ClusterImage, Member};
+use super::image::{ClusterImage, Member, TopicImage};
+use super::log_comparison::{Comparison, LogReport};
 use super::records::MetadataRecord;
+use super::unclean_elections;
 use super::voters::Voter;
 use crate::config::{AlterOperation, Scope};
 use crate::ids::{BrokerId, LeaderEpoch, PartitionId, TopicId};
@@ -291,6 +297,31 @@ pub enum Command {
     /// this, because its own settings may differ from those of the last one, one that has read its settings again, and one
     /// that has seen a broker for the first time.
     ElectMissingLeaders,
+    /// An eligible replica reports its logs of partitions without a leader, which get one if enough candidates have reported.
+    /// The caller notes the reports in [`Context::comparison`] first. Older versions refuse it, and never wait for it.
+    ReportLogs {
+        /// Node id of the broker.
+        broker: BrokerId,
+        /// Epoch of the broker's registration.
+        epoch: i64,
+        /// The reports, one for each partition.
+        reports: Vec<LogReport>,
+    },
+    /// Elect leaders of partitions that do not wait for the reports of absent candidates any more. Only the active
+    /// controller asks for it.
+    ElectLongestLogs {
+        /// The partitions.
+        partitions: Vec<PartitionId>,
+    },
+    /// A follower has committed records that its leaders lack, and does not remove them. Older versions refuse it.
+    RefuseTruncations {
+        /// Node id of the follower.
+        broker: BrokerId,
+        /// Epoch of the follower's registration.
+        epoch: i64,
+        /// The refusals, one for each partition.
+        refusals: Vec<RefusedTruncation>,
+    },
     /// Set the cluster id of a new cluster.
     Format {
         /// 22 characters of base64.
@@ -392,6 +423,22 @@ pub struct Context<'a> {
     pub salvaged_end: &'a dyn Fn(BrokerId, PartitionId) -> Option<LogEnd>,
     /// Tells what is known of the disk of a broker.
     pub disk_of: &'a dyn Fn(BrokerId) -> DiskState,
+    /// The logs that candidates have reported; `None` in tests that elect without comparing logs.
+    pub comparison: Option<Comparison<'a>>,
+}
+
+impl Context<'_> {
+    /// Returns the rules for the partitions of a topic, while the brokers serve clients for which `is_active` is true.
+    fn election_rules<'a>(
+        &'a self,
+        image: &'a ClusterImage,
+        topic: &TopicImage,
+        is_active: &'a dyn Fn(BrokerId) -> bool,
+    ) -> ElectionRules<'a> {
+        let (settings, compares_logs) = (self.elections.of_topic(image, topic), self.comparison.is_some());
+        let may_have_ended = self.may_have_ended;
+        ElectionRules { image, is_active, emptied: None, may_have_ended, settings, preferred: None, compares_logs }
+    }
 }
 
 impl std::fmt::Debug for Context<'_> {
@@ -406,6 +453,10 @@ type Evaluated = (Vec<MetadataRecord>, Outcome);
 /// Checks a command against an image. Returns the records to commit, and the result to report once they are committed.
 pub fn evaluate(image: &ClusterImage, command: &Command, context: &mut Context<'_>) -> (Vec<MetadataRecord>, Outcome) {
     let (mut records, outcome) = evaluate_alone(image, command, context);
+    // A follower that leads after its refusal gives up no records: another one that has still more may refuse in turn.
+    if !matches!(command, Command::RefuseTruncations { .. }) {
+        unclean_elections::record(image, &mut records);
+    }
     reassignments::complete_all(image, &mut records, context);
     (records, outcome)
 }
@@ -461,6 +512,11 @@ fn evaluate_alone(image: &ClusterImage, command: &Command, context: &mut Context
         }
         Command::ElectLeaders { election, partitions } => leaders::elect(image, *election, partitions, context),
         Command::ElectMissingLeaders => (leaders::elect_missing(image, context), Outcome::Done),
+        Command::ReportLogs { reports, .. } => longest_logs::elect(image, reports.iter().map(|r| r.partition), context),
+        Command::ElectLongestLogs { partitions } => longest_logs::elect(image, partitions.iter().copied(), context),
+        Command::RefuseTruncations { broker, epoch, refusals } => {
+            refused_truncations::decide(image, (*broker, *epoch), refusals, context)
+        }
         Command::Format { cluster_id } => {
             (vec![MetadataRecord::ClusterFormatted { cluster_id: cluster_id.clone() }], Outcome::Done)
         }

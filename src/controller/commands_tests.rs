@@ -51,6 +51,7 @@ fn run_beside(image: &mut ClusterImage, (alive, running): (&[i32], &[i32]), comm
         may_serve_soon: &|_, _| false,
         salvaged_end: &|_, _| None,
         disk_of: &|_| DiskState::HasRoom,
+        comparison: None,
     };
     let (records, outcome) = evaluate(&image.clone(), command, &mut context);
     records.iter().for_each(|r| image.apply(r));
@@ -526,6 +527,7 @@ fn the_default_number_of_replicas_is_for_clusters() {
         may_serve_soon: &|_, _| false,
         salvaged_end: &|_, _| None,
         disk_of: &|_| DiskState::HasRoom,
+        comparison: None,
     };
     let topics = vec![NewTopic { replication_factor: -1, ..new("t") }];
     let command = Command::CreateTopics { topics, validate_only: false };

@@ -28,14 +28,18 @@
 //! 2 comes back                  1        1       2
 //! 1 does not: its session ends  2        2
 //! ```
+//!
+//! Both examples leave out a step. Where several replicas may lead and none that is in sync can, the partition has
+//! [`NO_LEADER`] until the controller has [compared their logs](super::log_comparison).
 
 use super::broker_list::BrokerList;
 use super::broker_sessions::DiskState;
+use super::features::REPLICATION_VERSION;
 use super::image::{ClusterImage, PartitionImage, TopicImage};
 use super::records::MetadataRecord;
 use crate::ids::{BrokerId, LeaderEpoch, PartitionId};
 
-/// The leader of a partition without any replica that may lead.
+/// The leader of a partition without any replica that may lead, or whose candidates have yet to be compared.
 pub const NO_LEADER: BrokerId = BrokerId(-1);
 
 const MIN_IN_SYNC: &str = "min.insync.replicas";
@@ -92,6 +96,8 @@ pub struct ElectionRules<'a> {
     pub settings: ElectionSettings,
     /// Who leads in the place of the current leader, if it is in sync.
     pub preferred: Option<BrokerId>,
+    /// Whether an eligible replica leads only after a comparison of logs.
+    pub compares_logs: bool,
 }
 
 impl std::fmt::Debug for ElectionRules<'_> {
@@ -103,6 +109,29 @@ impl std::fmt::Debug for ElectionRules<'_> {
 impl ElectionRules<'_> {
     fn can_lead(&self, id: BrokerId) -> bool {
         (self.is_active)(id)
+    }
+
+    /// Returns true if none of these candidates may lead before their logs are compared, unless it is in sync. A broker of an
+    /// older version would never report its log.
+    fn must_compare(&self, candidates: &[BrokerId]) -> bool {
+        let reports = |id: &BrokerId| {
+            let member = self.image.brokers.get(id).and_then(|broker| broker.member.as_ref());
+            member.is_none_or(|member| member.levels.check(REPLICATION_VERSION, 1).is_ok())
+        };
+        self.compares_logs && candidates.len() > 1 && candidates.iter().all(reports)
+    }
+
+    /// Returns the in-sync replicas of a partition after a broker has `restarted`. That broker is only eligible then, even if
+    /// the ISR becomes empty: its disk may have come back with less than it had.
+    #[must_use]
+    pub fn isr_after(&self, partition: &PartitionImage, restarted: Option<BrokerId>) -> BrokerList {
+        let mut isr = partition.isr.clone();
+        if let Some(restarted) = restarted.filter(|id| isr.contains(id))
+            && self.must_compare(&isr.iter().chain(&partition.eligible).copied().collect::<BrokerList>())
+        {
+            isr.retain(|id| *id != restarted);
+        }
+        isr
     }
 
     /// Returns true if the partition is nearly certain to stay as it is. Cheap: a change of one broker looks at all
@@ -168,7 +197,12 @@ impl ElectionRules<'_> {
             partition.isr = in_sync;
             return true;
         }
+        let must_compare = self.must_compare(safe);
         if let Some(leader) = safe.iter().copied().find(|id| self.can_lead(*id)) {
+            if must_compare {
+                partition.leader = NO_LEADER;
+                return true;
+            }
             (partition.leader, partition.isr) = (leader, [leader].into());
             return true;
         }
@@ -179,7 +213,7 @@ impl ElectionRules<'_> {
             (partition.leader, partition.isr) = (leader, [leader].into());
             return false;
         }
-        if partition.isr.is_empty() {
+        if partition.isr.is_empty() && !must_compare {
             // One with all records may come back.
             partition.isr = safe.first().copied().into_iter().collect();
         }

@@ -1,7 +1,9 @@
 //! UpdateFeatures: checks new feature levels in the order of Kafka's controller, and refuses with its messages.
 
 use super::commands::CommandError;
-use super::features::{Feature, KRAFT_VERSION, METADATA_VERSION, METADATA_VERSIONS, SupportedLevels};
+use super::features::{
+    Feature, KRAFT_VERSION, METADATA_VERSION, METADATA_VERSIONS, REPLICATION_VERSION, SupportedLevels,
+};
 use super::image::ClusterImage;
 use super::records::MetadataRecord;
 use crate::error_code::ErrorCode;
@@ -111,8 +113,25 @@ fn check(image: &ClusterImage, update: &FeatureUpdate, current: i16, controller:
         None => refuse(&format!("Feature {name} not found.")),
         Some(_) if name == METADATA_VERSION => check_metadata_downgrade(current, *level, *upgrade),
         Some(_) if name == KRAFT_VERSION => refuse("Can't downgrade the version of this feature."),
+        // The metadata log may have records that older versions cannot read.
+        Some(_) if name == REPLICATION_VERSION && *level < current => {
+            refuse("Can't downgrade the version of this feature.")
+        }
         Some(_) => Ok(()),
     }
+}
+
+/// Returns the record with which a new cluster begins to record unclean elections. `image` has the levels that a voter has
+/// just told for the first time.
+///
+/// The level is not in the first snapshot, because the first voters may run different versions. A cluster that was upgraded
+/// keeps its level, so that it can be downgraded: its brokers have registered before.
+pub(super) fn level_of_new_cluster(image: &ClusterImage) -> Option<MetadataRecord> {
+    let (name, level) = (REPLICATION_VERSION, 1);
+    let is_new = image.brokers.values().all(|broker| broker.epoch == 0 && broker.member.is_some())
+        && image.removed_brokers().next().is_none();
+    let is_due = is_new && image.features.level(name) < level && obstacle(image, name, level).is_none();
+    is_due.then(|| MetadataRecord::FeatureLevelChanged { name: name.to_owned(), level })
 }
 
 /// Names a node whose program does not support a new level, if there is one. A broker that is stopped counts, too: it

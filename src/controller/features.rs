@@ -12,6 +12,9 @@ pub const GROUP_VERSION: &str = "group.version";
 /// The feature with which the voters can change (KIP-853): from level 1 on. It is never stored, see
 /// [`feature_level`](super::ClusterImage::feature_level).
 pub const KRAFT_VERSION: &str = "kraft.version";
+/// Coreline's own feature. From level 1 on, [unclean elections are recorded](super::unclean_elections). A broker that supports
+/// level 1 also [reports its logs](super::log_comparison), whatever the level of the cluster is.
+pub const REPLICATION_VERSION: &str = "coreline.replication.version";
 
 /// A feature, and the levels of it that this version supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,9 +34,10 @@ const fn feature(name: &'static str, min: i16, max: i16, initial: i16) -> Featur
     Feature { name, min, max, initial }
 }
 
-/// The features that Kafka 4.2 lists, sorted by name, with the levels that a cluster can store. Kafka enables eligible
-/// leader replicas (KIP-966), share groups (KIP-932) and Streams groups (KIP-1071) at level 1.
+/// The features that Kafka 4.2 lists and Coreline's own, sorted by name, with the levels that a cluster can store. Kafka
+/// enables eligible leader replicas (KIP-966), share groups (KIP-932) and Streams groups (KIP-1071) at level 1.
 pub static FEATURES: &[Feature] = &[
+    feature(REPLICATION_VERSION, 0, 1, 0),
     feature("eligible.leader.replicas.version", 0, 0, 0),
     feature(GROUP_VERSION, 0, 1, 1),
     feature(KRAFT_VERSION, 0, 0, 0),
@@ -259,7 +263,8 @@ mod tests {
         let (mut used, this) = (FeatureLevels::default(), SupportedLevels::default());
         assert_eq!(this.check_all(&used), Ok(()));
         let told = |group: (i16, i16)| -> SupportedLevels {
-            let others = [("metadata.version", (7, 29)), ("transaction.version", (0, 2))];
+            let others =
+                [(REPLICATION_VERSION, (0, 1)), ("metadata.version", (7, 29)), ("transaction.version", (0, 2))];
             let all = others.into_iter().chain([("group.version", group)]);
             all.map(|(name, levels)| (name.to_owned(), levels)).collect()
         };

@@ -25,6 +25,9 @@ pub struct PartitionImage {
     pub leader_epoch: LeaderEpoch,
     /// Increases with every change of this partition's metadata.
     pub partition_epoch: i32,
+    /// Committed records of earlier leader epochs may have been given up by an
+    /// [unclean election](super::unclean_elections). 0 if none is recorded.
+    pub unclean_epoch: LeaderEpoch,
     /// Node ids of the replicas, the preferred leader first.
     pub replicas: BrokerList,
     /// Node ids of the in-sync replicas.
@@ -46,6 +49,12 @@ impl PartitionImage {
     #[must_use]
     pub fn is_on(&self, broker: BrokerId) -> bool {
         self.replicas.contains(&broker)
+    }
+
+    /// Returns true if a broker may lead without an unclean election: it is in sync, or eligible.
+    #[must_use]
+    pub fn is_candidate(&self, broker: BrokerId) -> bool {
+        self.isr.contains(&broker) || self.eligible.contains(&broker)
     }
 
     /// Returns true if every replica is in sync, also those that a reassignment adds.

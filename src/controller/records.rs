@@ -142,8 +142,9 @@ pub enum MetadataRecord {
 /// The highest version of a kind's layout. Records with a higher one are refused with an error that says so.
 ///
 /// Version 1 has what only clusters need. A node that is a cluster of its own writes version 0, which older programs
-/// read.
-const VERSION_MAX: u8 = 1;
+/// read. Version 2 has partitions with an unclean epoch, which only clusters at level 1 of
+/// [`REPLICATION_VERSION`](super::features::REPLICATION_VERSION) have.
+const VERSION_MAX: u8 = 2;
 
 /// The number of the kind [`MetadataRecord::PartitionsCreated`].
 const PARTITIONS_CREATED: u8 = 5;
@@ -175,13 +176,15 @@ impl MetadataRecord {
             Self::BrokerRegistered { member, .. } => u8::from(member.is_some()),
             Self::ShardsChanged { broker, .. } => u8::from(broker.is_some()),
             Self::PartitionsCreated { partitions, .. } => version_of_new(partitions),
+            Self::PartitionsChanged { partitions, .. } if partitions.iter().any(|(_, p)| version_of(p) == 2) => 2,
             _ => 0,
         }
     }
 
     fn encode(&self, b: &mut BytesMut) {
         b.put_u8(self.kind());
-        b.put_u8(self.version());
+        let version = self.version();
+        b.put_u8(version);
         match self {
             Self::ClusterFormatted { cluster_id } => put_string(b, cluster_id),
             Self::BrokerRegistered { id, host, port, rack, epoch, member } => {
@@ -226,7 +229,7 @@ impl MetadataRecord {
                 b.put_u32(u32::try_from(partitions.len()).expect("partitions are counted in 31 bits"));
                 for (index, partition) in partitions {
                     b.put_i32(index.0);
-                    encode_partition(b, partition, true);
+                    encode_partition(b, partition, version.max(1));
                 }
             }
             Self::PartitionPlaced { topic, index, shard } => {
@@ -265,7 +268,13 @@ impl MetadataRecord {
 
     fn decode(d: &mut Decoder) -> Result<Self, DecodeError> {
         let (kind, version) = (d.u8()?, d.u8()?);
-        if version > VERSION_MAX || (version == 1 && !HAS_VERSION_1.contains(&kind)) {
+        let is_known = match version {
+            0 => true,
+            1 => HAS_VERSION_1.contains(&kind),
+            VERSION_MAX => HAS_VERSION_2.contains(&kind),
+            _ => false,
+        };
+        if !is_known {
             return d.fail_newer("a known version of a metadata record; the log was written by a newer Coreline");
         }
         Ok(match kind {
@@ -286,7 +295,7 @@ impl MetadataRecord {
             PARTITIONS_CREATED => {
                 let (topic, first) = (TopicId(d.uuid()?), PartitionIndex(d.i32()?));
                 let count = d.count(22)?;
-                let partitions = (0..count).map(|_| decode_partition(d, version == 1)).collect::<Result<_, _>>()?;
+                let partitions = (0..count).map(|_| decode_partition(d, version)).collect::<Result<_, _>>()?;
                 Self::PartitionsCreated { topic, first, partitions }
             }
             6 => Self::PartitionPlaced { topic: TopicId(d.uuid()?), index: PartitionIndex(d.i32()?), shard: d.u16()? },
@@ -313,7 +322,7 @@ impl MetadataRecord {
             15 => {
                 let topic = TopicId(d.uuid()?);
                 let count = d.count(38)?;
-                let one = |d: &mut Decoder| Ok((PartitionIndex(d.i32()?), decode_partition(d, true)?));
+                let one = |d: &mut Decoder| Ok((PartitionIndex(d.i32()?), decode_partition(d, version.max(1))?));
                 Self::PartitionsChanged { topic, partitions: (0..count).map(|_| one(d)).collect::<Result<_, _>>()? }
             }
             kind if SecurityChange::KINDS.contains(&kind) => Self::Security(SecurityChange::decode(kind, d)?),
@@ -324,6 +333,8 @@ impl MetadataRecord {
 
 /// Numbers of the kinds that have a version 1.
 const HAS_VERSION_1: [u8; 3] = [2, 3, PARTITIONS_CREATED];
+/// Numbers of the kinds that have a version 2.
+const HAS_VERSION_2: [u8; 2] = [PARTITIONS_CREATED, 15];
 
 fn encode_member(b: &mut BytesMut, member: &Member) {
     b.put_slice(member.directory.as_bytes());
@@ -372,14 +383,17 @@ fn decode_voter(d: &mut Decoder) -> Result<Voter, DecodeError> {
     Ok(Voter { id, node, directory, host: d.string()?, port: d.u16()? })
 }
 
-/// Returns true if a partition has something that version 0 cannot say.
-fn has_more(p: &PartitionImage) -> bool {
-    !(p.eligible.is_empty() && p.adding.is_empty() && p.removing.is_empty())
+/// Returns the lowest version that holds everything of a partition.
+fn version_of(p: &PartitionImage) -> u8 {
+    if p.unclean_epoch != LeaderEpoch(0) {
+        return 2;
+    }
+    u8::from(!(p.eligible.is_empty() && p.adding.is_empty() && p.removing.is_empty()))
 }
 
 /// Returns the version of a record of these new partitions.
 fn version_of_new(partitions: &[PartitionImage]) -> u8 {
-    u8::from(partitions.iter().any(has_more))
+    partitions.iter().map(version_of).max().unwrap_or(0)
 }
 
 /// Encodes new partitions of a topic: what follows the kind and the version of their record.
@@ -387,28 +401,31 @@ fn encode_new(b: &mut BytesMut, topic: TopicId, first: PartitionIndex, partition
     b.put_slice(topic.0.as_bytes());
     b.put_i32(first.0);
     b.put_u32(u32::try_from(partitions.len()).expect("partitions are counted in 31 bits"));
-    let more = version_of_new(partitions) == 1;
-    partitions.iter().for_each(|partition| encode_partition(b, partition, more));
+    let version = version_of_new(partitions);
+    partitions.iter().for_each(|partition| encode_partition(b, partition, version));
 }
 
 fn put_brokers(b: &mut BytesMut, brokers: &[BrokerId]) {
     put_ints(b, brokers.iter().map(|broker| broker.0));
 }
 
-/// Encodes a partition; `more` says whether that includes what only partitions with several replicas have.
-fn encode_partition(b: &mut BytesMut, p: &PartitionImage, more: bool) {
+/// Encodes a partition. Version 1 adds what only partitions with several replicas have, and version 2 the unclean epoch.
+fn encode_partition(b: &mut BytesMut, p: &PartitionImage, version: u8) {
     b.put_i32(p.leader.0);
     b.put_i32(p.leader_epoch.0);
     b.put_i32(p.partition_epoch);
     b.put_u16(p.shard);
     put_brokers(b, &p.replicas);
     put_brokers(b, &p.isr);
-    if more {
+    if version >= 1 {
         [&p.eligible, &p.adding, &p.removing].into_iter().for_each(|brokers| put_brokers(b, brokers));
+    }
+    if version >= 2 {
+        b.put_i32(p.unclean_epoch.0);
     }
 }
 
-fn decode_partition(d: &mut Decoder, more: bool) -> Result<PartitionImage, DecodeError> {
+fn decode_partition(d: &mut Decoder, version: u8) -> Result<PartitionImage, DecodeError> {
     let brokers = |d: &mut Decoder| (0..d.count(4)?).map(|_| d.i32().map(BrokerId)).collect::<Result<_, _>>();
     let mut partition = PartitionImage {
         leader: BrokerId(d.i32()?),
@@ -419,8 +436,11 @@ fn decode_partition(d: &mut Decoder, more: bool) -> Result<PartitionImage, Decod
         isr: brokers(d)?,
         ..PartitionImage::default()
     };
-    if more {
+    if version >= 1 {
         (partition.eligible, partition.adding, partition.removing) = (brokers(d)?, brokers(d)?, brokers(d)?);
+    }
+    if version >= 2 {
+        partition.unclean_epoch = LeaderEpoch(d.i32()?);
     }
     Ok(partition)
 }
@@ -475,7 +495,7 @@ pub(super) mod tests {
 
     pub(in super::super) fn partition() -> impl Strategy<Value = PartitionImage> {
         let ids = || prop::collection::vec(any::<i32>().prop_map(BrokerId), 0..4);
-        let more = (ids(), ids(), ids());
+        let more = (ids(), ids(), ids(), prop_oneof![3 => Just(0), 1 => any::<i32>()]);
         (any::<i32>(), any::<i32>(), any::<i32>(), any::<u16>(), ids(), ids(), more).prop_map(
             |(leader, leader_epoch, partition_epoch, shard, replicas, isr, more)| PartitionImage {
                 leader: BrokerId(leader),
@@ -487,6 +507,7 @@ pub(super) mod tests {
                 eligible: more.0.into(),
                 adding: more.1.into(),
                 removing: more.2.into(),
+                unclean_epoch: LeaderEpoch(more.3),
             },
         )
     }
@@ -585,6 +606,19 @@ pub(super) mod tests {
         #[test]
         fn arbitrary_bytes_are_an_error_or_records(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
             let _ = decode_records(bytes.into());
+        }
+    }
+
+    /// Older versions refuse version 2.
+    #[test]
+    fn only_partitions_with_an_unclean_epoch_need_version_2() {
+        for (unclean_epoch, expected) in [(0, [(5, 0), (15, 0)]), (7, [(5, 2), (15, 2)])] {
+            let partition = PartitionImage { unclean_epoch: LeaderEpoch(unclean_epoch), ..PartitionImage::default() };
+            let (topic, first) = (TopicId::default(), PartitionIndex(0));
+            let created = MetadataRecord::PartitionsCreated { topic, first, partitions: vec![partition.clone()] };
+            let changed = MetadataRecord::PartitionsChanged { topic, partitions: vec![(first, partition)] };
+            let heads = [created, changed].map(|record| encode_records([&record])).map(|bytes| (bytes[0], bytes[1]));
+            assert_eq!(heads, expected);
         }
     }
 

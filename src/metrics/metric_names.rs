@@ -182,6 +182,8 @@ families! {
         "Segments deleted because all their records are before the log start offset, which retention and DeleteRecords advance.";
     RetentionBytes Counter "coreline_retention_bytes" ["shard"]
         "Bytes of the segments in coreline_retention_segments.";
+    SetAsideRecords Counter "coreline_set_aside_records" ["shard"]
+        "Records that followers removed from their logs after unclean elections. Copies are in directories whose names end with -truncated.";
     UncleanableCount Gauge "kafka_log_logcleanermanager_uncleanable_partitions_count" ["shard"]
         "Partitions that cannot be compacted.";
     Uncleanable Gauge "coreline_uncleanable_partition" ["topic" "partition"]

@@ -11,6 +11,7 @@ use crate::controller::automatic_voters::VOTERS_MAX;
 use crate::controller::broker_sessions::Sessions;
 use crate::controller::commands::{Command, CommandError, Context, Outcome, evaluate};
 use crate::controller::elections::ElectionSettings;
+use crate::controller::log_comparison::Comparison;
 use crate::controller::node_messages::encode_outcomes;
 use crate::controller::raft_node::{RaftNode, VoterChange, VoterChangeError};
 use crate::controller::records::encode_records;
@@ -187,6 +188,8 @@ impl<R: Runtime> Controller<R> {
             self.sessions.borrow().salvaged_end((id, epoch), partition, now)
         };
         let disk_of = |id: BrokerId| self.disk_of(id);
+        self.note_log_reports(base, batch);
+        let reports = self.log_reports.borrow();
         let mut context = Context {
             num_partitions: self.config.num_partitions,
             replication_factor: self.config.default_replication_factor,
@@ -199,6 +202,7 @@ impl<R: Runtime> Controller<R> {
             may_serve_soon: &may_serve_soon,
             salvaged_end: &salvaged_end,
             disk_of: &disk_of,
+            comparison: self.config.compares_logs.then_some(Comparison { reports: &reports, now }),
         };
         for waiting in batch {
             let Work::Command(command) = &waiting.work else { unreachable!("voters change alone") };
@@ -367,6 +371,9 @@ fn is_vital(waiting: &Waiting) -> bool {
                 | Command::ChangeShards { .. }
                 | Command::AlterIsr { .. }
                 | Command::LoseRecords { .. }
+                | Command::ReportLogs { .. }
+                | Command::ElectLongestLogs { .. }
+                | Command::RefuseTruncations { .. }
         ),
         Work::Voters(..) => true,
     }

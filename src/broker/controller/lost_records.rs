@@ -15,6 +15,10 @@ pub(super) struct LostRecords {
     without_replica: Vec<String>,
     /// The new leader may lack records that were acknowledged.
     unclean: Vec<String>,
+    /// The leader stays although a follower has refused to truncate.
+    overruled: Vec<String>,
+    /// The candidates have to report their logs before one of them leads.
+    compared: Vec<String>,
 }
 
 impl LostRecords {
@@ -28,16 +32,22 @@ impl LostRecords {
         };
         let ended: BTreeSet<BrokerId> = records.iter().filter_map(ended).collect();
         let serves = |id: BrokerId| before.is_active(id) && !ended.contains(&id);
-        for record in records {
+        // A new feature level marks partitions without any election.
+        let raises_level = records.iter().any(|record| matches!(record, MetadataRecord::FeatureLevelChanged { .. }));
+        for record in records.iter().filter(|_| !raises_level) {
             let MetadataRecord::PartitionsChanged { topic, partitions } = record else { continue };
             let Some(known) = before.topic_by_id(*topic) else { continue };
             for (index, after) in partitions {
-                let Some(partition) = known.partition(index.0).filter(|before| before.leader != after.leader) else {
-                    continue;
-                };
+                let Some(partition) = known.partition(index.0) else { continue };
                 let name = || before.partition_name(PartitionId { topic: *topic, index: *index });
-                if after.leader == NO_LEADER {
+                let is_orphan =
+                    |of: &PartitionImage| of.leader == NO_LEADER && of.isr.is_empty() && of.eligible.is_empty();
+                if is_orphan(after) && !is_orphan(partition) {
                     self.without_replica.push(name());
+                } else if after.leader == partition.leader {
+                    self.overruled.extend((after.unclean_epoch != partition.unclean_epoch).then(name));
+                } else if after.leader == NO_LEADER {
+                    self.compared.push(name());
                 } else if is_unclean(partition, after, serves(partition.leader)) {
                     self.unclean.push(name());
                 }
@@ -47,12 +57,19 @@ impl LostRecords {
 
     /// Returns the number of leaders that may lack records.
     pub(super) fn unclean_elections(&self) -> u64 {
-        self.unclean.len() as u64
+        (self.unclean.len() + self.overruled.len()) as u64
     }
 
     /// Logs the partitions.
     pub(super) fn log(&self) {
         self.messages().iter().for_each(|message| tracing::warn!("{message}"));
+        if !self.compared.is_empty() {
+            tracing::info!(
+                "{}: no in-sync replica has run without interruption, so the logs of the eligible replicas are compared \
+                 before one of them leads",
+                in_words(&self.compared)
+            );
+        }
     }
 
     fn messages(&self) -> Vec<String> {
@@ -72,6 +89,13 @@ impl LostRecords {
                 in_words(&self.unclean)
             ));
         }
+        if !self.overruled.is_empty() {
+            messages.push(format!(
+                "{}: a follower has committed records that the leader lacks, but the leader has committed at least as \
+                 many others. Its election is recorded as unclean, and the follower sets its records aside",
+                in_words(&self.overruled)
+            ));
+        }
         messages
     }
 }
@@ -84,7 +108,8 @@ fn is_unclean(before: &PartitionImage, after: &PartitionImage, still_serves: boo
     !(had_all || still_serves && after.replicas.iter().eq(target))
 }
 
-fn in_words(partitions: &[String]) -> String {
+/// Returns the first names of partitions for a message, and the number of the others.
+pub(in crate::broker) fn in_words(partitions: &[String]) -> String {
     let named = partitions[..partitions.len().min(NAMED_MAX)].join(", ");
     match partitions.len().saturating_sub(NAMED_MAX) {
         0 => named,
@@ -95,7 +120,7 @@ fn in_words(partitions: &[String]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::{PartitionIndex, TopicId};
+    use crate::ids::{LeaderEpoch, PartitionIndex, TopicId};
     use uuid::Uuid;
 
     fn lost_by(image: &ClusterImage, records: &[MetadataRecord]) -> LostRecords {
@@ -147,6 +172,15 @@ mod tests {
         let unclean = lost_by(&image, &[MetadataRecord::PartitionsChanged { topic, partitions }]);
         assert_eq!(unclean.unclean_elections(), 1);
         assert!(unclean.messages()[0].starts_with("t-0: the new leader was not in sync"));
+
+        let changed = |after| MetadataRecord::PartitionsChanged { topic, partitions: vec![(PartitionIndex(1), after)] };
+        let compared = lost_by(&image, &[changed(partition(-1, &[1, 2, 3], &[], &[1, 2, 3]))]);
+        assert_eq!(compared, LostRecords { compared: vec!["t-1".to_owned()], ..LostRecords::default() });
+        let marked =
+            changed(PartitionImage { unclean_epoch: LeaderEpoch(1), ..partition(1, &[1, 2, 3], &[1, 2], &[3]) });
+        assert_eq!(lost_by(&image, std::slice::from_ref(&marked)).unclean_elections(), 1);
+        let raised = MetadataRecord::FeatureLevelChanged { name: "any".to_owned(), level: 1 };
+        assert_eq!(lost_by(&image, &[raised, marked]), LostRecords::default());
     }
 
     /// The partition looks the same afterwards, whether the old leader has said that the new one is in sync, or was gone.

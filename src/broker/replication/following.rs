@@ -7,7 +7,7 @@
 
 use super::{LeaderCore, Replication};
 use crate::broker::peers::{Connection, PeerError};
-use crate::broker::store::{AppendError, Diverged};
+use crate::broker::store::AppendError;
 use crate::error_code::ErrorCode;
 use crate::ids::{LeaderEpoch, Offset, PartitionId, PartitionIndex, TopicId};
 use crate::log::batch;
@@ -390,7 +390,7 @@ impl<R: Runtime> Replication<R> {
         let begins_within = batch::parse_header(&news.records).is_ok_and(|first| first.base_offset.0 < begin);
         let ends_there = self.shard.store.end_offsets(id).is_some_and(|ends| ends.log_end.0 == begin);
         if error == ErrorCode::OffsetOutOfRange && begins_within && ends_there {
-            return ReplicaNews { diverged_epoch: leader_epoch, diverged_end: begin - 1, ..refused };
+            return ReplicaNews { diverged_epoch: leader_epoch, diverged_end: begin - 1, log_start: begin, ..refused };
         }
         refused
     }
@@ -436,8 +436,7 @@ impl<R: Runtime> Replication<R> {
             return;
         }
         let aligned = if news.diverged_end >= 0 {
-            let diverged = Diverged { epoch: LeaderEpoch(news.diverged_epoch), end: Offset(news.diverged_end) };
-            store.truncate_to(id, epoch, diverged).await.map(drop)
+            self.truncate_if_allowed(id, &news).await
         } else if news.error_code == ErrorCode::OffsetOutOfRange.code() && news.log_start >= 0 {
             store.follow_log_start(id, epoch, Offset(news.log_start)).await
         } else if news.error_code == ErrorCode::UnknownProducerId.code() {

@@ -619,6 +619,8 @@ pub struct StoreStats {
     pub retention_segments: u64,
     /// Bytes in these segments.
     pub retention_bytes: u64,
+    /// Records that followers copied aside and removed after unclean elections.
+    pub set_aside_records: u64,
     /// Completed compactions of a partition.
     pub compactions: u64,
     /// Records removed by compactions.

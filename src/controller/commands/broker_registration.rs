@@ -1,6 +1,6 @@
 //! Decides whether a broker may register, with which epoch, and what that means for its partitions.
 
-use super::leaders::{Brokers, settle_all};
+use super::leaders::{Brokers, settle_after_restart};
 use super::{CommandError, Context};
 use crate::controller::features::{SupportedLevels, UnsupportedLevel};
 use crate::controller::image::{ClusterImage, Member};
@@ -99,5 +99,5 @@ pub(super) fn leave_partitions(
     let Some(member) = member else { return Vec::new() };
     let is_active = |other| other != id && image.is_active(other);
     let emptied = is_emptied(image, id, member, served).then_some(id);
-    settle_all(image, Brokers { is_active: &is_active, emptied }, context)
+    settle_after_restart(image, Brokers { is_active: &is_active, emptied }, Some(id), context)
 }

@@ -3,6 +3,7 @@
 use super::leaders::{Brokers, settle_all};
 use super::{CommandError, Context, Evaluated, Outcome};
 use crate::controller::core_placement::place_all_again;
+use crate::controller::feature_updates::level_of_new_cluster;
 use crate::controller::features::SupportedLevels;
 use crate::controller::image::ClusterImage;
 use crate::controller::records::MetadataRecord;
@@ -103,6 +104,11 @@ pub(super) fn update_voter(image: &ClusterImage, voter: &Voter, levels: &Support
     }
     if image.controllers.get(&voter.id) != Some(levels) {
         records.push(MetadataRecord::ControllerRegistered { id: voter.id, levels: levels.clone() });
+    }
+    if !image.controllers.contains_key(&voter.id) {
+        let mut after = image.clone();
+        records.iter().for_each(|record| after.apply(record));
+        records.extend(level_of_new_cluster(&after));
     }
     (records, Outcome::Done)
 }

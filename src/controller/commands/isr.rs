@@ -62,9 +62,7 @@ fn lose_one(
             refuse(ErrorCode::EligibleLeadersNotAvailable, message)
         };
     }
-    let settings = context.elections.of_topic(image, topic);
-    let (emptied, may_have_ended) = (Some(broker), context.may_have_ended);
-    let rules = ElectionRules { image, is_active: &is_active, emptied, may_have_ended, settings, preferred: None };
+    let rules = ElectionRules { emptied: Some(broker), ..context.election_rules(image, topic, &is_active) };
     let partition_epoch = partition.partition_epoch.wrapping_add(1);
     let after = rules.settle(partition, &partition.isr);
     let mut after = after.unwrap_or_else(|| PartitionImage { partition_epoch, ..partition.clone() });
@@ -90,7 +88,7 @@ fn is_behind_salvaged(
 }
 
 /// Refuses all items of a command, unless its sender is the process that is registered with this epoch.
-fn refuse_stale(image: &ClusterImage, (broker, epoch): (BrokerId, i64), items: usize) -> Option<Evaluated> {
+pub(super) fn refuse_stale(image: &ClusterImage, (broker, epoch): (BrokerId, i64), items: usize) -> Option<Evaluated> {
     if image.brokers.get(&broker).is_some_and(|known| known.epoch == epoch) {
         return None;
     }
@@ -118,9 +116,7 @@ fn alter_one(
     check_replicas(image, partition, change)?;
     let isr: Vec<BrokerId> = change.isr.iter().map(|(id, _)| *id).collect();
     let is_active = |id| image.is_active(id);
-    let settings = context.elections.of_topic(image, topic);
-    let (emptied, may_have_ended) = (None, context.may_have_ended);
-    let rules = ElectionRules { image, is_active: &is_active, emptied, may_have_ended, settings, preferred: None };
+    let rules = context.election_rules(image, topic, &is_active);
     // The leader waits for metadata with another epoch, also if it has asked for what is there.
     let partition_epoch = partition.partition_epoch.wrapping_add(1);
     Ok(rules.settle(partition, &isr).unwrap_or_else(|| PartitionImage { partition_epoch, ..partition.clone() }))

@@ -58,6 +58,16 @@ pub(super) struct Brokers<'a> {
 /// Returns the records of new leaders and in-sync replicas that follow from a change of the brokers or of settings, and of
 /// reassignments that have only waited for a broker which serves now: one for each topic that changes.
 pub(super) fn settle_all(image: &ClusterImage, brokers: Brokers<'_>, context: &Context<'_>) -> Vec<MetadataRecord> {
+    settle_after_restart(image, brokers, None, context)
+}
+
+/// As [`settle_all`], when the broker `restarted` registers.
+pub(super) fn settle_after_restart(
+    image: &ClusterImage,
+    brokers: Brokers<'_>,
+    restarted: Option<BrokerId>,
+    context: &Context<'_>,
+) -> Vec<MetadataRecord> {
     // A node that is a cluster of its own has all replicas, and older versions read its records.
     if image.brokers.values().all(|broker| broker.member.is_none()) {
         return Vec::new();
@@ -65,10 +75,10 @@ pub(super) fn settle_all(image: &ClusterImage, brokers: Brokers<'_>, context: &C
     let (Brokers { is_active, emptied }, may_have_ended) = (brokers, context.may_have_ended);
     let serves = |id: BrokerId| is_active(id) && !may_have_ended(id);
     let settle_topic = |topic: &TopicImage| {
-        let settings = context.elections.of_topic(image, topic);
-        let rules = ElectionRules { image, is_active, emptied, may_have_ended, settings, preferred: None };
+        let rules = ElectionRules { emptied, ..context.election_rules(image, topic, is_active) };
         let settle = |(index, partition): (PartitionIndex, &PartitionImage)| {
-            let settled = if rules.is_settled(partition) { None } else { rules.settle(partition, &partition.isr) };
+            let settle = || rules.settle(partition, &rules.isr_after(partition, restarted));
+            let settled = if rules.is_settled(partition) { None } else { settle() };
             Some((index, settled.or_else(|| complete_waiting(image, partition, serves))?))
         };
         let partitions: Vec<_> = (0..).map(PartitionIndex).zip(&topic.partitions).filter_map(settle).collect();
@@ -167,7 +177,17 @@ fn elect_one(
             partition.replicas.iter().copied().find(can_lead)
         }
     };
-    let rules = ElectionRules { image, is_active: &is_active, emptied: None, may_have_ended, settings, preferred };
+    // An operator who asks for an unclean election does not want to wait for absent candidates.
+    let compares_logs = context.comparison.is_some() && !unclean;
+    let rules = ElectionRules {
+        image,
+        is_active: &is_active,
+        emptied: None,
+        may_have_ended,
+        settings,
+        preferred,
+        compares_logs,
+    };
     let elected = rules.settle(partition, &partition.isr).filter(|after| {
         let leader = image.leader_of(after);
         leader.is_some() && leader != image.leader_of(partition)

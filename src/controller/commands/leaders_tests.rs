@@ -6,10 +6,15 @@ use crate::config::AlterOperation;
 use crate::controller::commands::{Command, ConfigChange, IsrChange, Reassignment, ResourceRef, evaluate};
 use crate::controller::elections::{NO_LEADER, displaced, without_room};
 use crate::controller::image::Member;
+use crate::controller::log_comparison::{Comparison, LogReports};
 use crate::ids::{LeaderEpoch, Offset};
 use crate::log::journal::salvage::LogEnd;
 use proptest::prelude::*;
+use std::time::Duration;
 use uuid::Uuid;
+
+#[path = "short_replicas_tests.rs"]
+mod short_replicas;
 
 const TOPIC: TopicId = TopicId(Uuid::from_u128(7));
 
@@ -27,6 +32,11 @@ struct Cluster {
     may_serve_soon: Vec<i32>,
     /// What is known of the brokers' disks. All others have room.
     disk_states: BTreeMap<i32, DiskState>,
+    /// `None` if logs are not compared, as with brokers of older versions.
+    reports: Option<LogReports>,
+    now: Duration,
+    /// The brokers whose sessions last.
+    alive: Vec<i32>,
 }
 
 fn ids(ids: &[i32]) -> Vec<BrokerId> {
@@ -38,7 +48,9 @@ impl Cluster {
     fn new(brokers: i32, partitions: &[&[i32]], settings: ElectionSettings) -> Self {
         let (image, salvaged, disk_states) = (ClusterImage::default(), BTreeMap::new(), BTreeMap::new());
         let (unseen, may_serve_soon) = (Vec::new(), Vec::new());
-        let mut cluster = Self { image, settings, disks: 0, salvaged, unseen, may_serve_soon, disk_states };
+        let (reports, now, alive) = (None, Duration::ZERO, Vec::new());
+        let mut cluster =
+            Self { image, settings, disks: 0, salvaged, unseen, may_serve_soon, disk_states, reports, now, alive };
         (1..=brokers).for_each(|id| cluster.start(id, true));
         let partition = |replicas: &&[i32]| {
             let (leader, replicas) = (BrokerId(replicas[0]), ids(replicas));
@@ -55,7 +67,7 @@ impl Cluster {
         cluster
     }
 
-    /// Carries out a command, and returns its records. The controller has not heard of any broker lately.
+    /// Carries out a command, and returns its records.
     fn records_of(&mut self, command: &Command) -> (Vec<MetadataRecord>, Outcome) {
         let mut random = || 1_u64;
         let mut context = Context {
@@ -64,7 +76,7 @@ impl Cluster {
             delete_topics: true,
             elections: self.settings,
             random: &mut random,
-            is_alive: &|_| false,
+            is_alive: &|id| self.alive.contains(&id.0),
             is_running: &|_| false,
             may_have_ended: &|id| self.unseen.contains(&id.0),
             may_serve_soon: &|id, _| self.may_serve_soon.contains(&id.0),
@@ -73,6 +85,7 @@ impl Cluster {
                 Some(LogEnd { epoch: LeaderEpoch(1), offset })
             },
             disk_of: &|id| self.disk_of(id),
+            comparison: self.reports.as_ref().map(|reports| Comparison { reports, now: self.now }),
         };
         let (records, outcome) = evaluate(&self.image, command, &mut context);
         records.iter().for_each(|record| self.image.apply(record));

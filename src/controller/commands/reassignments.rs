@@ -15,6 +15,7 @@ use super::replicas::check_replicas;
 use super::{CommandError, Context, Evaluated, Outcome, Reassignment};
 use crate::controller::BrokerList;
 use crate::controller::core_placement::slot_of_shared;
+use crate::controller::elections::NO_LEADER;
 use crate::controller::image::{ClusterImage, PartitionImage, Registration, TopicImage};
 use crate::controller::records::MetadataRecord;
 use crate::error_code::ErrorCode;
@@ -155,8 +156,8 @@ fn cancelled(partition: &PartitionImage, unclean: bool, serves: impl Fn(BrokerId
     if !unclean && with_everything(&after) < with_everything(partition) && !left.any(|id| serves(*id)) {
         return None;
     }
-    // Without any in-sync replica nobody leads, whatever the replicas are.
-    if !partition.isr.is_empty() && !after.isr.contains(&after.leader) {
+    // Without any in-sync replica nobody leads, whatever the replicas are. Nor does anybody while logs are compared.
+    if !partition.isr.is_empty() && partition.leader != NO_LEADER && !after.isr.contains(&after.leader) {
         let first = |among: &[BrokerId]| {
             let found = || after.replicas.iter().copied().filter(move |id| among.contains(id));
             found().find(|id| serves(*id)).or_else(|| found().next())

@@ -144,9 +144,10 @@ impl Cluster {
 
     async fn create(&mut self, settings: &[(&str, &str)]) {
         self.until("create the topic", async |world| {
-            let settings = [("min.insync.replicas", "2")]
+            let settings: BTreeMap<&str, &str> =
+                [("min.insync.replicas", "2")].iter().chain(settings).copied().collect();
+            let settings = settings
                 .iter()
-                .chain(settings)
                 .map(|(key, value)| CreatableTopicConfig::default().with_name(text(key)).with_value(Some(text(value))));
             let topic = CreatableTopic::default()
                 .with_name(TopicName(text(TOPIC)))
@@ -239,6 +240,11 @@ impl Cluster {
     fn note_acknowledged(&mut self, offset: i64, id: RecordId) {
         assert!(offset >= self.end(), "{id:?} got offset {offset}: {:?} is lost", self.acknowledged.get(&offset));
         self.acknowledged.insert(offset, id);
+    }
+
+    /// Accepts that the acknowledged records from this offset on are lost.
+    pub(crate) fn give_up_from(&mut self, offset: i64) {
+        self.acknowledged.retain(|known, _| *known < offset);
     }
 
     /// Returns the offset after the last record that was acknowledged with `acks=all`.

@@ -22,6 +22,8 @@ use crate::broker::store::types::{EndOffsets, ReadError, Role};
 use crate::error_code::ErrorCode;
 use crate::ids::{LeaderEpoch, Offset, PartitionId};
 use crate::log::journal::Entry;
+use crate::log::journal::salvage::LogEnd;
+use crate::replication::truncation::PlannedTruncation;
 use coreline_io::{Runtime, TaskGroup};
 use std::rc::Rc;
 
@@ -71,6 +73,39 @@ impl<R: Runtime> LogStore<R> {
             drop(turn);
             changed.await;
         }
+    }
+
+    /// Returns how far a log is committed here, and its high watermark. Loads the partition if necessary.
+    ///
+    /// # Errors
+    /// As [`LogStore::read`].
+    pub async fn extent(self: &Rc<Self>, id: PartitionId) -> Result<(LogEnd, Offset), ReadError> {
+        let partition = self.loaded(id).await?;
+        if self.replicas.is_given_up(id) {
+            return Err(ReadError::new(ErrorCode::KafkaStorageError, UNREADABLE));
+        }
+        self.with_log(&partition, |log, _| {
+            let EndOffsets { committed, high_watermark, .. } = log.ends();
+            (LogEnd { epoch: epoch_before(log, committed), offset: committed }, high_watermark)
+        })
+    }
+
+    /// Returns what [`Self::truncate_to`] would do. Loads the partition if necessary.
+    ///
+    /// # Errors
+    /// As [`LogStore::read`].
+    pub async fn plan_truncation(
+        self: &Rc<Self>,
+        id: PartitionId,
+        diverged: Diverged,
+    ) -> Result<PlannedTruncation, ReadError> {
+        let partition = self.loaded(id).await?;
+        let is_compacted = partition.spec.borrow().config.compacted;
+        self.with_log(&partition, |log, _| {
+            let EndOffsets { log_start, high_watermark, .. } = log.ends();
+            let (to, committed_epoch) = (Offset(common_end(log, diverged)), epoch_before(log, high_watermark));
+            PlannedTruncation { to, log_start, high_watermark, committed_epoch, is_compacted }
+        })
     }
 
     /// Compares the end of a follower's log, and the leader epoch of its last record, with this log. Returns `None` if
@@ -123,19 +158,51 @@ impl<R: Runtime> LogStore<R> {
         let store = Rc::clone(self);
         // A node that stops drops whoever follows leaders. The truncation goes on, and the store closes after it: the next
         // start trusts the files.
-        let truncating = async move { store.truncate_diverged(&partition, leader_epoch, diverged).await };
+        let truncating = async move {
+            let _turn = store.replicas.turn(id).await;
+            store.truncate_diverged(&partition, leader_epoch, diverged).await
+        };
         self.rt.spawn(TaskGroup::Replication, "truncate a log", truncating).await?;
         self.committed_end(id).await
     }
 
-    /// See [`Self::truncate_to`].
+    /// Truncates as [`Self::truncate_to`] does, after it has made a durable copy of the records from `from` on.
+    ///
+    /// # Errors
+    /// As [`Self::truncate_to`]; `KAFKA_STORAGE_ERROR` if the disk has no space for the copy. The log stays as it is then.
+    pub async fn set_aside_and_truncate(
+        self: &Rc<Self>,
+        id: PartitionId,
+        leader_epoch: LeaderEpoch,
+        diverged: Diverged,
+        from: Offset,
+    ) -> Result<(), ReadError> {
+        let partition = self.loaded(id).await?;
+        let store = Rc::clone(self);
+        // It must not end halfway, as in `truncate_to`.
+        let truncating = async move {
+            let _turn = store.replicas.turn(id).await;
+            let aside = store.copy_aside(&partition, leader_epoch, from).await?;
+            store.truncate_diverged(&partition, leader_epoch, diverged).await?;
+            store.counters.count(|stats| stats.set_aside_records += aside.records);
+            tracing::warn!(
+                partition = %partition.dir_name(),
+                records = aside.records,
+                "removed records that the leader lacks after an unclean election: a copy is in {}",
+                aside.directory.display()
+            );
+            Ok(())
+        };
+        self.rt.spawn(TaskGroup::Replication, "set records aside", truncating).await
+    }
+
+    /// See [`Self::truncate_to`]. The caller has the turn.
     async fn truncate_diverged(
         self: &Rc<Self>,
         partition: &Rc<Partition>,
         leader_epoch: LeaderEpoch,
         diverged: Diverged,
     ) -> Result<(), ReadError> {
-        let _turn = self.replicas.turn(partition.id).await;
         self.load(partition).await?;
         self.remove_refused(partition).await.map_err(read_failed)?;
         self.hold(partition).await;
@@ -237,12 +304,22 @@ fn parting(log: &Log, end: i64, epoch: LeaderEpoch, may_lead: bool) -> Option<Di
     (known < epoch || own_end < end).then_some(Diverged { epoch: known, end: Offset(own_end) })
 }
 
+/// Returns the leader epoch of the record before `end`; -1 if it is not known.
+fn epoch_before(log: &Log, end: Offset) -> LeaderEpoch {
+    log.epochs().epoch_of(Offset(end.0 - 1)).unwrap_or(LeaderEpoch(-1))
+}
+
+/// Returns where the part of a follower's log ends that its leader has, too.
+fn common_end(log: &Log, diverged: Diverged) -> i64 {
+    end_of_epoch(log, diverged.epoch).1.min(diverged.end.0)
+}
+
 /// Truncates a log that is held, if that needs no I/O; otherwise returns what to do. Also returns how many of the
 /// removed bytes were committed through the journal.
 fn cut(log: &mut Log, diverged: Diverged) -> (Cut, usize) {
     const WHY: &str = "the log is being truncated";
     log.undo_uncommitted(ErrorCode::NotLeaderOrFollower, WHY);
-    let to = end_of_epoch(log, diverged.epoch).1.min(diverged.end.0);
+    let to = common_end(log, diverged);
     if to >= log.end() {
         return (Cut::Nothing, 0);
     }

@@ -90,6 +90,33 @@ fn a_copy_goes_on_although_its_leader_does_not_know_the_epoch() {
     assert!(fatals.borrow().is_empty());
 }
 
+#[test]
+fn records_are_removed_only_once_their_copy_is_durable() {
+    let (world, node) = world(6);
+    let fatals = Fatals::default();
+    let removed = world.block_on(async {
+        let store = open_as(&node, &fatals, Role::Leader, 1).await;
+        append(&store, 0..8).await;
+        store.set_high_watermark(id(0), LeaderEpoch(1), Offset(6));
+        store.assign(replica(Role::Follower, 2, small_config()));
+        let (epoch, diverged) = (LeaderEpoch(2), Diverged { epoch: LeaderEpoch(1), end: Offset(3) });
+        let plan = store.plan_truncation(id(0), diverged).await.expect("loaded");
+        assert_eq!((plan.to, plan.high_watermark, plan.committed_epoch), (Offset(3), Offset(6), LeaderEpoch(1)));
+        let removed = bytes_of(&store, 3).await;
+        node.set_disk_capacity(Some(node.files().iter().map(|(_, len)| len).sum()));
+        let refused = store.set_aside_and_truncate(id(0), epoch, diverged, plan.to).await.expect_err("no space");
+        assert_eq!((refused.code, ends(&store)), (ErrorCode::KafkaStorageError, (0, 6, 8)));
+        node.set_disk_capacity(None);
+        store.set_aside_and_truncate(id(0), epoch, diverged, plan.to).await.expect("there is space");
+        assert_eq!((ends(&store), store.stats().set_aside_records), ((0, 3, 3), 5));
+        removed
+    });
+    crash_all(&[&node]);
+    let copies = node.files().into_iter().filter(|(path, _)| path.to_string_lossy().contains("-truncated/"));
+    assert_eq!(copies.filter_map(|(path, _)| node.file_contents(path)).collect::<Vec<_>>(), [removed]);
+    assert!(fatals.borrow().is_empty());
+}
+
 /// The next leader may know by now how far the log reaches, and count on it.
 #[test]
 fn a_late_answer_of_the_last_leader_changes_nothing() {

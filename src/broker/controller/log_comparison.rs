@@ -1,0 +1,76 @@
+//! Drives the [comparison of logs](crate::controller::log_comparison) on the active controller: keeps the reports of
+//! candidates, and elects when the wait for absent ones is over.
+
+use super::Controller;
+use super::command_queue::{Waiting, Work};
+use super::lost_records::in_words;
+use crate::controller::log_comparison::{Choice, Comparison};
+use crate::controller::raft_node::RaftNode;
+use crate::controller::{ClusterImage, Command};
+use crate::ids::PartitionId;
+use coreline_io::Runtime;
+use std::rc::Rc;
+use std::time::Duration;
+
+/// How many partitions are looked at, and get leaders, in one step. A million of them may be waiting.
+const STEP: usize = 5_000;
+/// The pause between two looks at all partitions that wait.
+const ROUND: Duration = Duration::from_millis(500);
+
+impl<R: Runtime> Controller<R> {
+    /// Notes the reports among commands that are about to be evaluated on `image`.
+    pub(super) fn note_log_reports(&self, image: &ClusterImage, batch: &[Waiting]) {
+        for waiting in batch {
+            if let Work::Command(Command::ReportLogs { broker, epoch, reports }) = &waiting.work {
+                self.log_reports.borrow_mut().note(image, (*broker, *epoch), reports, self.now());
+            }
+        }
+    }
+
+    /// While this node is the active controller, elects leaders of the partitions that do not wait for absent candidates any
+    /// more. A report that completes a comparison elects by itself.
+    pub(super) async fn elect_without_absent_candidates(self: Rc<Self>) {
+        let replica = Rc::clone(self.replica());
+        loop {
+            replica.until(RaftNode::may_decide).await;
+            let mut after = None;
+            loop {
+                let step: Vec<PartitionId> = self.log_reports.borrow().partitions(after).take(STEP).collect();
+                if step.is_empty() {
+                    break;
+                }
+                after = step.last().copied();
+                self.elect_if_due(&step).await;
+                self.runtime.yield_if_due().await;
+            }
+            self.runtime.sleep(ROUND).await;
+        }
+    }
+
+    async fn elect_if_due(&self, partitions: &[PartitionId]) {
+        let image = self.image();
+        let due = self.due_choices(&image, partitions);
+        let partitions = due.iter().map(|(id, _)| *id).collect();
+        // An error means that another node decides, or that the disk is full.
+        if due.is_empty() || self.commands.commit(Command::ElectLongestLogs { partitions }, None).await.is_err() {
+            return;
+        }
+        let unverified = due.iter().filter(|(_, choice)| choice.is_unverified);
+        let names: Vec<String> = unverified.map(|(id, _)| image.partition_name(*id)).collect();
+        if !names.is_empty() {
+            tracing::warn!(
+                "failed to compare the logs of {}: no second candidate reported its log in time, so the new leader is \
+                 unverified. Start the brokers of the other replicas",
+                in_words(&names)
+            );
+        }
+    }
+
+    fn due_choices(&self, image: &ClusterImage, partitions: &[PartitionId]) -> Vec<(PartitionId, Choice)> {
+        let (mut reports, now) = (self.log_reports.borrow_mut(), self.now());
+        reports.forget_decided(image, partitions);
+        let comparison = Comparison { reports: &reports, now };
+        let is_alive = |id| self.sessions.borrow().is_alive(id, now);
+        partitions.iter().filter_map(|id| Some((*id, comparison.choose(image, *id, &is_alive)?))).collect()
+    }
+}

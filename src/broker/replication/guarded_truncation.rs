@@ -1,0 +1,124 @@
+//! Truncates the log of a follower for its leader, but not below the high watermark unless an unclean election allows it.
+//! [`crate::replication::truncation`] decides. The active controller is told of refusals, and elects again.
+
+use super::Replication;
+use super::leading::CHANGES_MAX;
+use crate::broker::controller::in_words;
+use crate::broker::store::{Diverged, ReadError};
+use crate::controller::commands::RefusedTruncation;
+use crate::controller::{Command, CommandError, Outcome};
+use crate::error_code::ErrorCode;
+use crate::ids::{LeaderEpoch, Offset, PartitionId};
+use crate::protocol::replica_fetch::ReplicaNews;
+use crate::replication::truncation::{LeaderLog, Verdict};
+use coreline_io::Runtime;
+use coreline_io::sync::{Notify, Semaphore};
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+/// The pause before the same leader is asked again after a refusal. The next leader is asked at once.
+const ASK_AGAIN: Duration = Duration::from_secs(1);
+/// The pause before records are set aside again after a failure.
+const SET_ASIDE_AGAIN: Duration = Duration::from_secs(5);
+/// The shortest time between two warnings that the controller does not decide.
+const WARN_AGAIN: Duration = Duration::from_secs(60);
+
+/// What a shard keeps to guard its truncations.
+pub(super) struct TruncationGuard {
+    /// The refusals that the controller has not been told of.
+    refusals: RefCell<BTreeMap<PartitionId, RefusedTruncation>>,
+    has_refusals: Notify,
+    /// Held while records are set aside, which takes memory: thousands of partitions may have had an unclean election.
+    setting_aside: Rc<Semaphore>,
+}
+
+impl Default for TruncationGuard {
+    fn default() -> Self {
+        Self { refusals: RefCell::default(), has_refusals: Notify::default(), setting_aside: Semaphore::new(1) }
+    }
+}
+
+impl<R: Runtime> Replication<R> {
+    /// Removes what the leader does not have according to `news`, if that is allowed. The caller asks the leader again in
+    /// any case.
+    pub(super) async fn truncate_if_allowed(&self, id: PartitionId, news: &ReplicaNews) -> Result<(), ReadError> {
+        let (store, guard, leader_epoch) = (&self.shard.store, &self.truncations, LeaderEpoch(news.leader_epoch));
+        let diverged = Diverged { epoch: LeaderEpoch(news.diverged_epoch), end: Offset(news.diverged_end) };
+        let plan = store.plan_truncation(id, diverged).await?;
+        let leader = LeaderLog { log_start: Offset(news.log_start), diverged_end: diverged.end };
+        let verdict = self.shard.controller.look(|image| {
+            let partition = image.partition(id).filter(|partition| partition.leader_epoch == leader_epoch)?;
+            Some(plan.judge(leader, image, partition, self.shard.node_id()))
+        });
+        match verdict {
+            // Another leader has been elected, which this shard is about to follow.
+            None => Err(ReadError::new(ErrorCode::NotLeaderOrFollower, "the log does not follow that leader")),
+            Some(Verdict::Refuse) if self.shard.config.refuses_truncation => {
+                let refusal = RefusedTruncation {
+                    partition: id,
+                    leader_epoch,
+                    high_watermark: plan.high_watermark,
+                    committed_epoch: plan.committed_epoch,
+                    leader_high_watermark: Offset(news.high_watermark),
+                };
+                guard.refusals.borrow_mut().insert(id, refusal);
+                guard.has_refusals.notify_all();
+                self.shard.runtime.sleep(ASK_AGAIN).await;
+                Ok(())
+            }
+            Some(Verdict::Truncate | Verdict::Refuse) => store.truncate_to(id, leader_epoch, diverged).await.map(drop),
+            Some(Verdict::SetAside(from)) => {
+                let turn = guard.setting_aside.acquire(1).await;
+                let truncated = store.set_aside_and_truncate(id, leader_epoch, diverged, from).await;
+                drop(turn);
+                if truncated.as_ref().is_err_and(|error| error.code == ErrorCode::KafkaStorageError) {
+                    self.shard.runtime.sleep(SET_ASIDE_AGAIN).await;
+                }
+                truncated
+            }
+        }
+    }
+
+    /// Tells the active controller of refused truncations, until the node stops.
+    pub(super) async fn report_refusals(self: Rc<Self>) {
+        let (guard, broker) = (&self.truncations, self.shard.node_id());
+        let mut quiet_until = Duration::ZERO;
+        loop {
+            let found = guard.has_refusals.notified();
+            let next = || guard.refusals.borrow_mut().pop_first().map(|(_, refusal)| refusal);
+            let refusals: Vec<RefusedTruncation> = std::iter::from_fn(next).take(CHANGES_MAX).collect();
+            let image = self.shard.image();
+            let Some(epoch) = image.last_epoch_of(broker).filter(|_| !refusals.is_empty()) else {
+                found.await;
+                continue;
+            };
+            let names: Vec<String> = refusals.iter().map(|refusal| image.partition_name(refusal.partition)).collect();
+            match self.shard.controller.submit(Command::RefuseTruncations { broker, epoch, refusals }).await {
+                Ok(Outcome::Partitions(results)) => {
+                    // The others were decided by another follower's refusal, or are refused and reported again.
+                    let decided = names.into_iter().zip(results).filter(|(_, result)| result.is_ok());
+                    let names: Vec<String> = decided.map(|(name, _)| name).collect();
+                    if !names.is_empty() {
+                        tracing::warn!(
+                            "refused to truncate {} below the high watermark: the leader lacks committed records. The \
+                             active controller has elected again. Check the disk of that leader",
+                            in_words(&names)
+                        );
+                    }
+                }
+                Ok(other) => unreachable!("expected the outcome of partitions, got {other:?}"),
+                Err(CommandError { message, .. }) if self.now() >= quiet_until => {
+                    quiet_until = self.now() + WARN_AGAIN;
+                    tracing::warn!(
+                        "refused to truncate {} below the high watermark, and failed to tell the active controller: \
+                         {message}. The leader lacks committed records: stop its broker, so that another replica leads",
+                        in_words(&names)
+                    );
+                }
+                Err(_) => {}
+            }
+        }
+    }
+}

@@ -1,0 +1,124 @@
+//! Reports the logs of this shard to the active controller, where it [compares logs](crate::controller::log_comparison):
+//! in partitions that have no leader, and of which this broker is an eligible replica. No other log is loaded for this.
+
+use super::Replication;
+use super::leading::CHANGES_MAX;
+use crate::controller::elections::NO_LEADER;
+use crate::controller::log_comparison::{LogReport, ReportedLog};
+use crate::controller::{ClusterImage, Command, PartitionImage, TopicImage};
+use crate::ids::{BrokerId, LeaderEpoch, PartitionId};
+use coreline_io::Runtime;
+use futures_util::future::select;
+use std::collections::BTreeSet;
+use std::pin::pin;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The pause before a log is reported again that could not be loaded, or whose report has not reached the controller.
+const AGAIN: Duration = Duration::from_secs(1);
+
+/// The partitions of this shard of which this broker is an eligible replica.
+#[derive(Default)]
+struct Candidacies {
+    /// This process was in their ISR. A broker leaves the ISR when it registers, so it has not restarted since.
+    uninterrupted: BTreeSet<PartitionId>,
+    /// The active controller lacks a report.
+    due: BTreeSet<PartitionId>,
+}
+
+/// Returns the leader epoch in which the controller waits for the report of `me`, if it does.
+fn awaited_in(partition: &PartitionImage, me: BrokerId) -> Option<LeaderEpoch> {
+    (partition.leader == NO_LEADER && partition.eligible.contains(&me)).then_some(partition.leader_epoch)
+}
+
+impl<R: Runtime> Replication<R> {
+    /// Reports logs until the node stops.
+    pub(super) async fn report_logs(self: Rc<Self>) {
+        if self.shard.config.quorum.is_alone() {
+            return;
+        }
+        let (mut candidacies, mut seen) = (Candidacies::default(), Arc::<ClusterImage>::default());
+        loop {
+            let image = self.shard.image();
+            self.find_candidacies(&mut candidacies, &seen, &image).await;
+            seen = image;
+            // A broker is fenced until all its cores have opened their logs, and no load may write before that.
+            let may_report = seen.is_active(self.shard.node_id());
+            if may_report {
+                let due: Vec<PartitionId> = std::mem::take(&mut candidacies.due).into_iter().collect();
+                for partitions in due.chunks(CHANGES_MAX) {
+                    self.send_log_reports(partitions, &mut candidacies).await;
+                }
+            }
+            if self.shard.image().index != seen.index {
+                continue;
+            }
+            let changed = self.shard.controller.changed();
+            if may_report && !candidacies.due.is_empty() {
+                select(pin!(changed), pin!(self.shard.runtime.sleep(AGAIN))).await;
+            } else {
+                changed.await;
+            }
+        }
+    }
+
+    async fn find_candidacies(&self, candidacies: &mut Candidacies, seen: &ClusterImage, image: &ClusterImage) {
+        let me = self.shard.node_id();
+        let changes = image.changed_topics(seen);
+        if changes.iter().any(|(before, _)| before.is_some_and(|topic| image.topic_by_id(topic.id).is_none())) {
+            candidacies.uninterrupted.retain(|id| image.partition(*id).is_some());
+        }
+        // A new active controller has no reports.
+        let is_new_term = image.term != seen.term;
+        let topics: Vec<&TopicImage> = if is_new_term {
+            image.topics().map(|topic| &**topic).collect()
+        } else {
+            changes.into_iter().filter_map(|(_, after)| after).collect()
+        };
+        for topic in topics {
+            let earlier = seen.topic_by_id(topic.id).map_or(&[][..], |before| &before.partitions[..]);
+            for (at, partition) in topic.partitions.iter().enumerate() {
+                let (id, before) = (topic.partition_id(at), earlier.get(at));
+                if !partition.eligible.contains(&me) {
+                    candidacies.uninterrupted.remove(&id);
+                } else if self.shard.owns(partition) {
+                    if before.is_some_and(|before| before.isr.contains(&me)) {
+                        candidacies.uninterrupted.insert(id);
+                    }
+                    let awaited = awaited_in(partition, me);
+                    if awaited.is_some() && (is_new_term || awaited != before.and_then(|b| awaited_in(b, me))) {
+                        candidacies.due.insert(id);
+                    }
+                }
+            }
+            self.shard.runtime.yield_if_due().await;
+        }
+    }
+
+    /// Reports the logs of those partitions that still wait for it. Those that must be reported again are due afterwards.
+    async fn send_log_reports(&self, partitions: &[PartitionId], candidacies: &mut Candidacies) {
+        let (store, image, broker) = (&self.shard.store, self.shard.image(), self.shard.node_id());
+        let awaited = |id: &PartitionId| Some((*id, awaited_in(image.partition(*id)?, broker)?));
+        let awaited: Vec<(PartitionId, LeaderEpoch)> = partitions.iter().filter_map(awaited).collect();
+        let Some(epoch) = image.last_epoch_of(broker).filter(|_| !awaited.is_empty()) else { return };
+        // The logs load together.
+        awaited.iter().for_each(|(id, _)| store.start_load(*id));
+        let mut reports = Vec::with_capacity(awaited.len());
+        for &(partition, leader_epoch) in &awaited {
+            let is_uninterrupted = candidacies.uninterrupted.contains(&partition);
+            // The store logs why a partition cannot be loaded.
+            let found = store.extent(partition).await.ok();
+            let log = found.map(|(end, high_watermark)| ReportedLog { end, high_watermark, is_uninterrupted });
+            if log.is_none() {
+                candidacies.due.insert(partition);
+            }
+            reports.push(LogReport { partition, leader_epoch, log });
+            self.shard.runtime.yield_if_due().await;
+        }
+        if let Err(error) = self.shard.controller.submit(Command::ReportLogs { broker, epoch, reports }).await {
+            tracing::debug!("failed to report logs to the active controller; will retry: {error}");
+            candidacies.due.extend(awaited.iter().map(|(id, _)| *id));
+        }
+    }
+}
