@@ -34,10 +34,9 @@ const fn feature(name: &'static str, min: i16, max: i16, initial: i16) -> Featur
     Feature { name, min, max, initial }
 }
 
-/// The features that Kafka 4.2 lists and Coreline's own, sorted by name, with the levels that a cluster can store. Kafka
-/// enables eligible leader replicas (KIP-966), share groups (KIP-932) and Streams groups (KIP-1071) at level 1.
+/// The features that Kafka 4.2 lists, sorted by name, and then Coreline's own, with the levels that a cluster can store.
+/// Kafka enables eligible leader replicas (KIP-966), share groups (KIP-932) and Streams groups (KIP-1071) at level 1.
 pub static FEATURES: &[Feature] = &[
-    feature(REPLICATION_VERSION, 0, 1, 0),
     feature("eligible.leader.replicas.version", 0, 0, 0),
     feature(GROUP_VERSION, 0, 1, 1),
     feature(KRAFT_VERSION, 0, 0, 0),
@@ -45,6 +44,7 @@ pub static FEATURES: &[Feature] = &[
     feature("share.version", 0, 0, 0),
     feature("streams.version", 0, 0, 0),
     feature("transaction.version", 0, 2, 2),
+    feature(REPLICATION_VERSION, 0, 1, 0),
 ];
 
 impl Feature {
@@ -241,7 +241,7 @@ mod tests {
 
     #[test]
     fn the_tables_are_consistent() {
-        assert!(FEATURES.is_sorted_by_key(|feature| feature.name));
+        assert!(FEATURES.is_sorted_by_key(|feature| (feature.name.starts_with("coreline."), feature.name)));
         assert!(FEATURES.iter().all(|feature| feature.supports(feature.initial)));
         assert!(METADATA_VERSIONS.windows(2).all(|pair| pair[1].level == pair[0].level + 1));
         let range = Feature::find(METADATA_VERSION).expect("known");

@@ -29,6 +29,7 @@ impl Cluster {
         let mut cluster = Self::comparing(2);
         cluster.fence(&[1, 2, 3]);
         started.iter().for_each(|id| cluster.start(*id, false));
+        cluster.alive = started.to_vec();
         cluster
     }
 
@@ -94,7 +95,7 @@ fn an_election_waits_for_absent_candidates_for_a_limited_time() {
     two.report(1, log(4, 100, 0));
     assert_eq!(two.report(2, log(4, 200, 0)), "2 | 2 | 1 3", "the session of the third has ended");
 
-    let mut starting = Cluster { alive: vec![3], ..Cluster::after_outage(&[1, 2]) };
+    let mut starting = Cluster { alive: vec![1, 2, 3], ..Cluster::after_outage(&[1, 2]) };
     starting.report(1, log(4, 100, 0));
     assert_eq!(starting.report(2, log(4, 200, 0)), waits);
     assert_eq!([starting.pass(WAIT - moment), starting.pass(moment)], [waits, "2 | 2 | 1 3"]);

@@ -83,6 +83,8 @@ fn settings(id: i32, voters: i32) -> Arc<BrokerConfig> {
         names_others: true,
         ..QuorumConfig::default()
     };
+    // These brokers have no logs to report.
+    config.compares_logs = false;
     Arc::new(config)
 }
 
@@ -223,6 +225,7 @@ impl Cluster {
             let id = machine.config.node_id.to_string();
             let mut config = BrokerConfig::clone(&config(&[&[("node.id", id.as_str())][..], more].concat()));
             config.quorum = machine.config.quorum.clone();
+            config.compares_logs = machine.config.compares_logs;
             machine.config = Arc::new(config);
         }
     }
