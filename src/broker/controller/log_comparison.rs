@@ -3,8 +3,8 @@
 
 use super::Controller;
 use super::command_queue::{Waiting, Work};
-use super::lost_records::in_words;
 use crate::controller::log_comparison::{Choice, Comparison};
+use crate::controller::partition_names::in_words;
 use crate::controller::raft_node::RaftNode;
 use crate::controller::{ClusterImage, Command};
 use crate::ids::PartitionId;

@@ -1,12 +1,10 @@
 //! Names the partitions whose records are lost or in danger after a change of the metadata, and says what to do.
 
 use crate::controller::elections::NO_LEADER;
+use crate::controller::partition_names::in_words;
 use crate::controller::{ClusterImage, MetadataRecord, PartitionImage};
 use crate::ids::{BrokerId, PartitionId};
 use std::collections::BTreeSet;
-
-/// The most partitions that a message names.
-const NAMED_MAX: usize = 20;
 
 /// Partitions by their names.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -108,15 +106,6 @@ fn is_unclean(before: &PartitionImage, after: &PartitionImage, still_serves: boo
     !(had_all || still_serves && after.replicas.iter().eq(target))
 }
 
-/// Returns the first names of partitions for a message, and the number of the others.
-pub(in crate::broker) fn in_words(partitions: &[String]) -> String {
-    let named = partitions[..partitions.len().min(NAMED_MAX)].join(", ");
-    match partitions.len().saturating_sub(NAMED_MAX) {
-        0 => named,
-        more => format!("{named} and {more} more partitions"),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -140,7 +129,7 @@ mod tests {
             eligible: ids(eligible).into(),
             ..PartitionImage::default()
         };
-        let count = NAMED_MAX as i32 + 6;
+        let count = 26;
         let created = [
             MetadataRecord::TopicCreated { id: topic, name: "t".into() },
             MetadataRecord::PartitionsCreated {

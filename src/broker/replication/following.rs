@@ -436,7 +436,7 @@ impl<R: Runtime> Replication<R> {
             return;
         }
         let aligned = if news.diverged_end >= 0 {
-            self.truncate_if_allowed(id, &news).await
+            self.truncations.truncate_if_allowed(&self.shard, id, &news).await
         } else if news.error_code == ErrorCode::OffsetOutOfRange.code() && news.log_start >= 0 {
             store.follow_log_start(id, epoch, Offset(news.log_start)).await
         } else if news.error_code == ErrorCode::UnknownProducerId.code() {

@@ -1,11 +1,10 @@
 //! Truncates the log of a follower for its leader, but not below the high watermark unless an unclean election allows it.
 //! [`crate::replication::truncation`] decides. The active controller is told of refusals, and elects again.
 
-use super::Replication;
-use super::leading::CHANGES_MAX;
-use crate::broker::controller::in_words;
+use crate::broker::Shard;
 use crate::broker::store::{Diverged, ReadError};
 use crate::controller::commands::RefusedTruncation;
+use crate::controller::partition_names::in_words;
 use crate::controller::{Command, CommandError, Outcome};
 use crate::error_code::ErrorCode;
 use crate::ids::{LeaderEpoch, Offset, PartitionId};
@@ -18,6 +17,8 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
+/// The largest number of refusals in one command.
+const REFUSALS_MAX: usize = 10_000;
 /// The pause before the same leader is asked again after a refusal. The next leader is asked at once.
 const ASK_AGAIN: Duration = Duration::from_secs(1);
 /// The pause before records are set aside again after a failure.
@@ -40,22 +41,27 @@ impl Default for TruncationGuard {
     }
 }
 
-impl<R: Runtime> Replication<R> {
+impl TruncationGuard {
     /// Removes what the leader does not have according to `news`, if that is allowed. The caller asks the leader again in
     /// any case.
-    pub(super) async fn truncate_if_allowed(&self, id: PartitionId, news: &ReplicaNews) -> Result<(), ReadError> {
-        let (store, guard, leader_epoch) = (&self.shard.store, &self.truncations, LeaderEpoch(news.leader_epoch));
+    pub(super) async fn truncate_if_allowed<R: Runtime>(
+        &self,
+        shard: &Shard<R>,
+        id: PartitionId,
+        news: &ReplicaNews,
+    ) -> Result<(), ReadError> {
+        let (store, leader_epoch) = (&shard.store, LeaderEpoch(news.leader_epoch));
         let diverged = Diverged { epoch: LeaderEpoch(news.diverged_epoch), end: Offset(news.diverged_end) };
         let plan = store.plan_truncation(id, diverged).await?;
         let leader = LeaderLog { log_start: Offset(news.log_start), diverged_end: diverged.end };
-        let verdict = self.shard.controller.look(|image| {
+        let verdict = shard.controller.look(|image| {
             let partition = image.partition(id).filter(|partition| partition.leader_epoch == leader_epoch)?;
-            Some(plan.judge(leader, image, partition, self.shard.node_id()))
+            Some(plan.judge(leader, image, partition, shard.node_id()))
         });
         match verdict {
             // Another leader has been elected, which this shard is about to follow.
             None => Err(ReadError::new(ErrorCode::NotLeaderOrFollower, "the log does not follow that leader")),
-            Some(Verdict::Refuse) if self.shard.config.refuses_truncation => {
+            Some(Verdict::Refuse) if shard.config.refuses_truncation => {
                 let refusal = RefusedTruncation {
                     partition: id,
                     leader_epoch,
@@ -63,18 +69,18 @@ impl<R: Runtime> Replication<R> {
                     committed_epoch: plan.committed_epoch,
                     leader_high_watermark: Offset(news.high_watermark),
                 };
-                guard.refusals.borrow_mut().insert(id, refusal);
-                guard.has_refusals.notify_all();
-                self.shard.runtime.sleep(ASK_AGAIN).await;
+                self.refusals.borrow_mut().insert(id, refusal);
+                self.has_refusals.notify_all();
+                shard.runtime.sleep(ASK_AGAIN).await;
                 Ok(())
             }
             Some(Verdict::Truncate | Verdict::Refuse) => store.truncate_to(id, leader_epoch, diverged).await.map(drop),
             Some(Verdict::SetAside(from)) => {
-                let turn = guard.setting_aside.acquire(1).await;
+                let turn = self.setting_aside.acquire(1).await;
                 let truncated = store.set_aside_and_truncate(id, leader_epoch, diverged, from).await;
                 drop(turn);
                 if truncated.as_ref().is_err_and(|error| error.code == ErrorCode::KafkaStorageError) {
-                    self.shard.runtime.sleep(SET_ASIDE_AGAIN).await;
+                    shard.runtime.sleep(SET_ASIDE_AGAIN).await;
                 }
                 truncated
             }
@@ -82,20 +88,20 @@ impl<R: Runtime> Replication<R> {
     }
 
     /// Tells the active controller of refused truncations, until the node stops.
-    pub(super) async fn report_refusals(self: Rc<Self>) {
-        let (guard, broker) = (&self.truncations, self.shard.node_id());
+    pub(super) async fn report_refusals<R: Runtime>(self: Rc<Self>, shard: Rc<Shard<R>>) {
+        let (broker, now) = (shard.node_id(), || shard.runtime.now().since_start());
         let mut quiet_until = Duration::ZERO;
         loop {
-            let found = guard.has_refusals.notified();
-            let next = || guard.refusals.borrow_mut().pop_first().map(|(_, refusal)| refusal);
-            let refusals: Vec<RefusedTruncation> = std::iter::from_fn(next).take(CHANGES_MAX).collect();
-            let image = self.shard.image();
+            let found = self.has_refusals.notified();
+            let next = || self.refusals.borrow_mut().pop_first().map(|(_, refusal)| refusal);
+            let refusals: Vec<RefusedTruncation> = std::iter::from_fn(next).take(REFUSALS_MAX).collect();
+            let image = shard.image();
             let Some(epoch) = image.last_epoch_of(broker).filter(|_| !refusals.is_empty()) else {
                 found.await;
                 continue;
             };
             let names: Vec<String> = refusals.iter().map(|refusal| image.partition_name(refusal.partition)).collect();
-            match self.shard.controller.submit(Command::RefuseTruncations { broker, epoch, refusals }).await {
+            match shard.controller.submit(Command::RefuseTruncations { broker, epoch, refusals }).await {
                 Ok(Outcome::Partitions(results)) => {
                     // The others were decided by another follower's refusal, or are refused and reported again.
                     let decided = names.into_iter().zip(results).filter(|(_, result)| result.is_ok());
@@ -109,8 +115,8 @@ impl<R: Runtime> Replication<R> {
                     }
                 }
                 Ok(other) => unreachable!("expected the outcome of partitions, got {other:?}"),
-                Err(CommandError { message, .. }) if self.now() >= quiet_until => {
-                    quiet_until = self.now() + WARN_AGAIN;
+                Err(CommandError { message, .. }) if now() >= quiet_until => {
+                    quiet_until = now() + WARN_AGAIN;
                     tracing::warn!(
                         "refused to truncate {} below the high watermark, and failed to tell the active controller: \
                          {message}. The leader lacks committed records: stop its broker, so that another replica leads",
