@@ -182,6 +182,10 @@ pub struct BrokerConfig {
     pub cache_bytes: usize,
     /// The size to which the cache may grow by itself. It does not if this is less than `cache_bytes`.
     pub cache_bytes_grown: usize,
+    /// The controller compares logs before it elects a replica that has restarted. No setting changes it: only tests do.
+    pub compares_logs: bool,
+    /// Followers refuse to truncate below their high watermark. No setting changes it: only tests do.
+    pub refuses_truncation: bool,
     /// `coreline.unflushed.bytes`.
     pub unflushed_bytes: usize,
     /// Default of `log.cleaner.dedupe.buffer.size` from the memory plan.

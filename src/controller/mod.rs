@@ -10,10 +10,12 @@
 //! | `features`, `feature_updates` | feature levels, and their changes |
 //! | `replica_placement`, `core_placement` | decide which brokers get a new partition, and which of their cores |
 //! | `elections` | the rules by which partitions get leaders |
+//! | `log_comparison`, `unclean_elections` | which of the restarted replicas leads; which committed records may be removed |
 //! | `min_insync_replicas` | how many replicas must be in sync for a write with `acks=all` |
 //! | `replication_factor` | changes the number of replicas of partitions that exist |
 //! | `core_balancing` | decides which partition moves to another shard |
 //! | `image`, `broker_list` | the metadata at one index of the log |
+//! | `partition_names` | names many partitions in one line of the log |
 //! | `core_loads` | how many partitions each core has |
 //! | `security` | ACLs, credentials, quotas and delegation tokens |
 //! | `records`, `encoding` | records of the log |
@@ -42,10 +44,12 @@ pub mod feature_updates;
 pub mod features;
 pub mod format;
 pub mod image;
+pub mod log_comparison;
 pub mod meta_properties;
 pub mod metadata_lag;
 mod min_insync_replicas;
 pub mod node_messages;
+pub mod partition_names;
 pub mod quorum_followers;
 pub mod quorum_recovery;
 pub mod raft_log;
@@ -57,6 +61,7 @@ pub mod replica_placement;
 pub mod replication_factor;
 pub mod salvage;
 pub mod security;
+pub mod unclean_elections;
 pub mod voters;
 
 pub use broker_list::BrokerList;

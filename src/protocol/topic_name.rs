@@ -26,6 +26,9 @@ pub const STRAY_SUFFIX: &str = "-stray";
 /// Suffix of the directory with the damaged files of a partition that was fetched again from another replica.
 pub const DAMAGED_SUFFIX: &str = "-damaged";
 
+/// Suffix of a directory with records that a follower removed after an unclean election.
+pub const TRUNCATED_SUFFIX: &str = "-truncated";
+
 /// Why a topic name is invalid (`INVALID_TOPIC_EXCEPTION`). The texts are Kafka's.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TopicNameError {

@@ -18,6 +18,7 @@
 //! | `following` | the positions that a follower sends to a leader |
 //! | `catching_up` | the partitions in which a follower is far behind: their turns, and its rests |
 //! | `throttle` | limits the bytes per second for replicas that are not in sync |
+//! | `truncation` | decides whether a follower may remove what its leader does not have |
 
 pub mod catching_up;
 pub mod following;
@@ -26,3 +27,4 @@ pub mod leading;
 mod model_tests;
 pub mod session;
 pub mod throttle;
+pub mod truncation;

@@ -225,7 +225,14 @@ impl ControllerHandle {
 /// Returns true for commands of which a shard sends one at a time. They need not wait behind those of clients, or behind
 /// deletions of records: these may wait for a silent replica, which `AlterIsr` takes out of the ISR.
 fn is_single(command: &Command) -> bool {
-    matches!(command, Command::AlterIsr { .. } | Command::LoseRecords { .. } | Command::AllocateProducerIds)
+    matches!(
+        command,
+        Command::AlterIsr { .. }
+            | Command::LoseRecords { .. }
+            | Command::ReportLogs { .. }
+            | Command::RefuseTruncations { .. }
+            | Command::AllocateProducerIds
+    )
 }
 
 #[cfg(test)]

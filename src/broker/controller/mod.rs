@@ -28,6 +28,7 @@
 //! | `leader_watch`, `broker_watch` | a leader, and brokers, whose processes have ended |
 //! | `preferred_leaders` | gives partitions back to their first replicas |
 //! | `full_disk_hands_over_leaders` | lets others lead the partitions of a broker whose disk is full |
+//! | `log_comparison` | elects after a comparison of logs |
 //! | `lost_records` | names partitions that have lost records |
 //! | `handle` | what a shard has of all this |
 //! | `status` | how far this node is behind, and what else the metrics show of it |
@@ -47,6 +48,7 @@ mod full_disk_hands_over_leaders;
 mod handle;
 mod leader_watch;
 mod log;
+mod log_comparison;
 mod log_writer;
 mod lost_records;
 pub(in crate::broker) mod meta_properties;
@@ -84,6 +86,7 @@ use crate::broker::fatal::FatalHandler;
 use crate::broker::peers::PeerError;
 use crate::config::{BrokerConfig, Endpoint};
 use crate::controller::broker_sessions::{DiskState, Sessions};
+use crate::controller::log_comparison::LogReports;
 use crate::controller::meta_properties::MetaProperties;
 use crate::controller::metadata_lag::MetadataLag;
 use crate::controller::node_messages::{self, NodeRequest, NodeResponse};
@@ -146,6 +149,7 @@ pub struct Controller<R: Runtime> {
     begun_term: Cell<u64>,
     followers: RefCell<Followers>,
     sessions: RefCell<Sessions>,
+    log_reports: RefCell<LogReports>,
     /// How many leaders this node has made, as the active controller, that may lack records.
     unclean_elections: Cell<u64>,
     lag: RefCell<MetadataLag>,

@@ -12,6 +12,7 @@ use crate::broker::fatal::FatalHandler;
 use crate::broker::peers::NameLookups;
 use crate::config::BrokerConfig;
 use crate::controller::broker_sessions::Sessions;
+use crate::controller::log_comparison::LogReports;
 use crate::controller::meta_properties::{MetaProperties, new_id};
 use crate::controller::metadata_lag::MetadataLag;
 use crate::controller::raft_node::{Input, RaftNode, RaftOptions};
@@ -96,6 +97,7 @@ impl<R: Runtime> Controller<R> {
             begun_term: Cell::new(0),
             followers: RefCell::default(),
             sessions: RefCell::new(Sessions::new(session)),
+            log_reports: RefCell::new(LogReports::new(session)),
             unclean_elections: Cell::new(0),
             lag: RefCell::new(MetadataLag::new(runtime.now().since_start())),
             commands: CommandQueue::default(),
@@ -181,6 +183,7 @@ impl<R: Runtime> Controller<R> {
             self.spawn(TaskGroup::Cluster, "metadata observer", Rc::clone(self).observe());
             self.spawn(TaskGroup::Cluster, "voter address", Rc::clone(self).keep_address());
             self.spawn(TaskGroup::Cluster, "cluster upkeep", Rc::clone(self).keep_cluster());
+            self.spawn(TaskGroup::Cluster, "log comparison", Rc::clone(self).elect_without_absent_candidates());
             self.spawn(TaskGroup::Cluster, "brokers watch", Rc::clone(self).watch_brokers());
             self.spawn(TaskGroup::Cluster, "preferred leaders", Rc::clone(self).return_leaders());
             self.spawn(TaskGroup::Cluster, "leaders with room", Rc::clone(self).leave_full_disks());

@@ -3,7 +3,7 @@
 use crate::broker::net::Close;
 use crate::broker::net::{ClientSoftware, RequestContext};
 use crate::controller::ClusterImage;
-use crate::controller::features::{FEATURES, Feature};
+use crate::controller::features::{FEATURES, Feature, REPLICATION_VERSION};
 use crate::error_code::ErrorCode;
 use crate::protocol::{Api, ApiKey, ResponseFrame, codec};
 use bytes::Bytes;
@@ -58,7 +58,9 @@ fn with_features(version: i16, image: &ClusterImage, response: ApiVersionsRespon
     // A level that is in use is supported, also that of `kraft.version`.
     let max = |feature: &Feature| feature.max.max(image.feature_level(feature.name));
     let is_listed = |feature: &&Feature| max(feature) > 0 && (version >= FEATURES_FROM_ZERO || feature.min > 0);
-    let supported = FEATURES.iter().filter(is_listed).map(|feature| {
+    // A single node has no replicas.
+    let applies = |feature: &&Feature| feature.name != REPLICATION_VERSION || !image.voters.is_empty();
+    let supported = FEATURES.iter().filter(is_listed).filter(applies).map(|feature| {
         let supported = SupportedFeatureKey::default().with_name(name(feature));
         supported.with_min_version(feature.min).with_max_version(max(feature))
     });

@@ -169,6 +169,7 @@ fn log(survey: &Survey, loaded: u64, samples: &mut Samples) {
         (Family::SharedReadBytes, stats.shared_read_bytes),
         (Family::RetentionSegments, stats.retention_segments),
         (Family::RetentionBytes, stats.retention_bytes),
+        (Family::SetAsideRecords, stats.set_aside_records),
         (Family::UncleanableCount, stats.uncleanable_partitions),
         (Family::Compactions, stats.compactions),
         (Family::CompactedRecords, stats.compacted_records),

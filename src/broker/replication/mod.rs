@@ -13,14 +13,17 @@
 //! | `throttles` | limits what is sent and taken in for replicas that are not in sync |
 //! | `damaged` | partitions whose files are damaged here |
 //! | `full_disk_leaves_isr` | leaves the in-sync replicas while the disk has no room |
+//! | `guarded_truncation`, `log_reports` | keep a leader that has lost records from deleting those of other replicas |
 //! | `lag_report` | how far followers are behind, for metrics |
 
 mod catching_up;
 mod damaged;
 mod following;
 mod full_disk_leaves_isr;
+mod guarded_truncation;
 mod lag_report;
 mod leading;
+mod log_reports;
 mod serving;
 mod throttles;
 
@@ -60,6 +63,7 @@ pub struct Replication<R: Runtime> {
     followed: RefCell<BTreeMap<PartitionId, (LeaderCore, LeaderEpoch)>>,
     /// Partitions whose log start is being moved to that of their leader.
     moving_starts: RefCell<BTreeSet<PartitionId>>,
+    truncations: Rc<guarded_truncation::TruncationGuard>,
     throttles: RefCell<Throttles>,
     /// Partitions led here in which a follower may be late, or get in sync. The others are at rest.
     watched: RefCell<BTreeSet<PartitionId>>,
@@ -96,6 +100,7 @@ impl<R: Runtime> Replication<R> {
             fetchers: RefCell::default(),
             followed: RefCell::default(),
             moving_starts: RefCell::default(),
+            truncations: Rc::default(),
             throttles: RefCell::default(),
             watched: RefCell::default(),
             candidates: RefCell::default(),
@@ -119,6 +124,8 @@ impl<R: Runtime> Replication<R> {
         this.spawn("replicas", Rc::clone(&this).follow_images());
         this.spawn("in-sync replicas", Rc::clone(&this).keep_isr());
         this.spawn("damaged replicas", Rc::clone(&this).replace_damaged());
+        this.spawn("log reports", Rc::clone(&this).report_logs());
+        this.spawn("refused truncations", Rc::clone(&this.truncations).report_refusals(Rc::clone(shard)));
         this
     }
 

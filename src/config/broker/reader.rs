@@ -135,6 +135,8 @@ impl Reader<'_> {
             recovery_max: Duration::from_millis(self.integer("coreline.recovery.max.ms") as u64),
             cache_bytes: self.size("coreline.cache.bytes"),
             cache_bytes_grown: 0,
+            compares_logs: true,
+            refuses_truncation: true,
             unflushed_bytes: self.size("coreline.unflushed.bytes"),
             dedupe_bytes_planned: None,
             open_files: self.size("coreline.open.files"),

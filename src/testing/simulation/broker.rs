@@ -64,6 +64,8 @@ pub(crate) struct Host {
     is_alone: bool,
     /// What somebody has added to the settings.
     added: Vec<(&'static str, String)>,
+    /// Changes what no setting can.
+    pub(crate) tune: fn(&mut BrokerConfig),
 }
 
 fn config(scenario: &Scenario, host: &Host) -> BrokerConfig {
@@ -99,6 +101,7 @@ fn config(scenario: &Scenario, host: &Host) -> BrokerConfig {
     config.retention_check_interval = Duration::from_millis(scenario.cleaner.retention_check_ms);
     config.num_partitions = 1 + shards as i32 % NUM_PARTITIONS_MAX;
     config.data_dir = PathBuf::from(DATA_DIR);
+    (host.tune)(&mut config);
     config
 }
 
@@ -107,7 +110,7 @@ impl Host {
         let shards = world.scenario.cluster.as_ref().map_or(world.scenario.shards, |c| c.servers[server].shards);
         let (may_exit_with, may_not_start, starts_at) = (Vec::new(), Vec::new(), Monotonic::default());
         let (world, process, is_alone, added) = (world.clone(), None, false, Vec::new());
-        Self { world, server, process, may_exit_with, may_not_start, shards, starts_at, is_alone, added }
+        Self { world, server, process, may_exit_with, may_not_start, shards, starts_at, is_alone, added, tune: |_| () }
     }
 
     pub(crate) fn node(&self) -> &SimNode {

@@ -9,6 +9,7 @@
 //! | --- | --- |
 //! | `scenario`, `cluster` | the choices of a seed: servers, topics, clients, settings, faults |
 //! | `failover`, `lost_writes`, `small_cluster` | replication without seeds: a test for each step, and for rare ways to lose records |
+//! | `short_replicas` | a replica comes back with less than it acknowledged: each defence alone |
 //! | `replaced_coordinator` | what a coordinator of transactions answers that does not know of its successor |
 //! | `rights` | ACLs that change while clients work and servers fail |
 //! | `oracle`, `topics`, `epochs`, `cleanup` | checks answers about topics and records; pure |
@@ -57,6 +58,7 @@ mod retention;
 mod rights;
 mod run;
 mod scenario;
+mod short_replicas;
 mod shrinking;
 mod small_cluster;
 mod topics;

@@ -207,6 +207,7 @@ fn context(random: &mut dyn FnMut() -> u64) -> controller::Context<'_> {
         may_serve_soon: &|_, _| false,
         salvaged_end: &|_, _| None,
         disk_of: &|_| controller::broker_sessions::DiskState::HasRoom,
+        comparison: None,
     }
 }
 

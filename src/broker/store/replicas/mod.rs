@@ -6,6 +6,7 @@
 //! | `mod` | leader epochs of logs, the high watermark |
 //! | `fetched` | appends batches as a leader has sent them |
 //! | `follower_truncation` | finds where the log of a follower parts from that of its leader, and cuts it there |
+//! | `set_aside` | keeps a copy of the records that a follower removes after an unclean election |
 //! | `log_start` | moves the start of a follower's log; logs that begin anew |
 //! | `earlier_producers` | producers whose batches were deleted before a replica began |
 //! | `damaged` | sets damaged files aside, so that a follower fetches everything again |
@@ -22,6 +23,7 @@ mod fetched;
 mod follower_truncation;
 mod lag_in_bytes;
 mod log_start;
+mod set_aside;
 pub(super) mod state;
 mod unreadable;
 

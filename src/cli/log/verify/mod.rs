@@ -11,7 +11,7 @@ use crate::cli::parallel::in_parallel;
 use crate::cli::terminal;
 use crate::log::compaction::Swap;
 use crate::log::segment::FileKind;
-use crate::protocol::topic_name::{DAMAGED_SUFFIX, DELETED_SUFFIX, STRAY_SUFFIX};
+use crate::protocol::topic_name::{DAMAGED_SUFFIX, DELETED_SUFFIX, STRAY_SUFFIX, TRUNCATED_SUFFIX};
 use files::{Checked, Finding};
 use serde_json::json;
 use std::collections::BTreeMap;
@@ -125,7 +125,9 @@ fn units(directory: &Path) -> std::io::Result<Vec<Unit>> {
         for entry in fs::read_dir(&dir)? {
             let (entry, name) = entry.map(|e| (e.path(), e.file_name()))?;
             // Nothing reads these directories any more.
-            let is_unused = [DELETED_SUFFIX, DAMAGED_SUFFIX].iter().any(|end| name.to_string_lossy().ends_with(end));
+            let is_unused = [DELETED_SUFFIX, DAMAGED_SUFFIX, TRUNCATED_SUFFIX]
+                .iter()
+                .any(|end| name.to_string_lossy().ends_with(end));
             let metadata = fs::symlink_metadata(&entry)?;
             if metadata.is_dir() && depth < 2 && !is_unused {
                 directories.push((entry, depth + 1));
