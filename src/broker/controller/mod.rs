@@ -29,6 +29,7 @@
 //! | `preferred_leaders` | gives partitions back to their first replicas |
 //! | `full_disk_hands_over_leaders` | lets others lead the partitions of a broker whose disk is full |
 //! | `stall_watch`, `demotions` | checks this node for stalls; demotes nodes that are stalled |
+//! | `log_comparison` | elects after a comparison of logs |
 //! | `lost_records` | names partitions that have lost records |
 //! | `handle` | what a shard has of all this |
 //! | `status` | how far this node is behind, and what else the metrics show of it |
@@ -49,6 +50,7 @@ mod full_disk_hands_over_leaders;
 mod handle;
 mod leader_watch;
 mod log;
+mod log_comparison;
 mod log_writer;
 mod lost_records;
 pub(in crate::broker) mod meta_properties;
@@ -87,6 +89,7 @@ use crate::broker::fatal::FatalHandler;
 use crate::broker::peers::PeerError;
 use crate::config::{BrokerConfig, Endpoint};
 use crate::controller::broker_sessions::{DiskState, Sessions};
+use crate::controller::log_comparison::LogReports;
 use crate::controller::meta_properties::MetaProperties;
 use crate::controller::metadata_lag::MetadataLag;
 use crate::controller::node_messages::{self, NodeRequest, NodeResponse};
@@ -156,6 +159,7 @@ pub struct Controller<R: Runtime> {
     verdicts: RefCell<Verdicts>,
     /// Notified after each judgement that finds a node stalled.
     demotions_due: Notify,
+    log_reports: RefCell<LogReports>,
     /// How many leaders this node has made, as the active controller, that may lack records.
     unclean_elections: Cell<u64>,
     lag: RefCell<MetadataLag>,

@@ -6,14 +6,18 @@ use crate::config::AlterOperation;
 use crate::controller::commands::{Command, ConfigChange, IsrChange, Reassignment, ResourceRef, evaluate};
 use crate::controller::elections::{NO_LEADER, displaced, without_room};
 use crate::controller::image::Member;
+use crate::controller::log_comparison::{Comparison, LogReports};
 use crate::ids::{LeaderEpoch, Offset};
 use crate::log::journal::salvage::LogEnd;
 use crate::stalls::Standing;
 use proptest::prelude::*;
+use std::time::Duration;
 use uuid::Uuid;
 
 #[path = "stalled_brokers_tests.rs"]
 mod stalled_brokers;
+#[path = "short_replicas_tests.rs"]
+mod short_replicas;
 
 const TOPIC: TopicId = TopicId(Uuid::from_u128(7));
 
@@ -33,6 +37,11 @@ struct Cluster {
     disk_states: BTreeMap<i32, DiskState>,
     /// The brokers that are not healthy.
     standings: BTreeMap<i32, Standing>,
+    /// `None` if logs are not compared, as with brokers of older versions.
+    reports: Option<LogReports>,
+    now: Duration,
+    /// The brokers whose sessions last.
+    alive: Vec<i32>,
 }
 
 fn ids(ids: &[i32]) -> Vec<BrokerId> {
@@ -53,6 +62,9 @@ impl Cluster {
             may_serve_soon,
             disk_states,
             standings: BTreeMap::new(),
+            reports: None,
+            now: Duration::ZERO,
+            alive: Vec::new(),
         };
         (1..=brokers).for_each(|id| cluster.start(id, true));
         let partition = |replicas: &&[i32]| {
@@ -70,7 +82,7 @@ impl Cluster {
         cluster
     }
 
-    /// Carries out a command, and returns its records. The controller has not heard of any broker lately.
+    /// Carries out a command, and returns its records.
     fn records_of(&mut self, command: &Command) -> (Vec<MetadataRecord>, Outcome) {
         let mut random = || 1_u64;
         let mut context = Context {
@@ -79,7 +91,7 @@ impl Cluster {
             delete_topics: true,
             elections: self.settings,
             random: &mut random,
-            is_alive: &|_| false,
+            is_alive: &|id| self.alive.contains(&id.0),
             is_running: &|_| false,
             may_have_ended: &|id| self.unseen.contains(&id.0),
             may_serve_soon: &|id, _| self.may_serve_soon.contains(&id.0),
@@ -89,6 +101,7 @@ impl Cluster {
             },
             disk_of: &|id| self.disk_of(id),
             standing_of: &|id| self.standings.get(&id.0).copied().unwrap_or_default(),
+            comparison: self.reports.as_ref().map(|reports| Comparison { reports, now: self.now }),
         };
         let (records, outcome) = evaluate(&self.image, command, &mut context);
         records.iter().for_each(|record| self.image.apply(record));

@@ -9,6 +9,7 @@
 //! | --- | --- |
 //! | `scenario`, `cluster` | the choices of a seed: servers, topics, clients, settings, faults |
 //! | `failover`, `lost_writes`, `small_cluster` | replication without seeds: a test for each step, and for rare ways to lose records |
+//! | `short_replicas` | a replica comes back with less than it acknowledged: each defence alone |
 //! | `replaced_coordinator` | what a coordinator of transactions answers that does not know of its successor |
 //! | `stalls` | how soon writes resume while a node is stalled but not dead |
 //! | `rights` | ACLs that change while clients work and servers fail |
@@ -58,6 +59,7 @@ mod retention;
 mod rights;
 mod run;
 mod scenario;
+mod short_replicas;
 mod shrinking;
 mod small_cluster;
 mod stalls;

@@ -208,6 +208,7 @@ fn context(random: &mut dyn FnMut() -> u64) -> controller::Context<'_> {
         salvaged_end: &|_, _| None,
         disk_of: &|_| controller::broker_sessions::DiskState::HasRoom,
         standing_of: &|_| crate::stalls::Standing::Healthy,
+        comparison: None,
     }
 }
 
