@@ -141,7 +141,8 @@ impl<R: Runtime> LogStore<R> {
         let id = spec.id;
         self.cleaner.configured(id, spec.config.compacted);
         if let Some(known) = self.resident(id) {
-            return self.reassign(&known, spec);
+            self.reassign(&known, spec);
+            return self.sync_if_durable(id);
         }
         self.replicas.comes_back(id);
         let partition = Rc::new(Partition::new(spec));
@@ -168,12 +169,13 @@ impl<R: Runtime> LogStore<R> {
         others
     }
 
-    /// Changes a partition's settings from the next append on.
+    /// Changes a partition's settings from the next append on. If it becomes `durable`, its earlier records are synced.
     pub fn reconfigure(&self, id: PartitionId, config: Arc<LogConfig>) {
         if let Some(partition) = self.resident(id) {
             self.cleaner.configured(id, config.compacted);
             partition.spec.borrow_mut().config = config;
             partition.retention_due_ms.set(i64::MIN);
+            self.sync_if_durable(id);
         }
     }
 

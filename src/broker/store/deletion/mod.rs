@@ -316,6 +316,7 @@ impl<R: Runtime> LogStore<R> {
         }
         self.touch(partition).await.map_err(read_failed)?;
         self.segments_are_rewritten(partition).await.map_err(read_failed)?;
+        self.expect_shorter_log(partition, cut_offset).await;
         // Journal the truncation first. The journal may hold the last of the removed batches without those before them:
         // a replay after a crash must not add them behind the truncated segments.
         let entry = Entry::Truncate { partition: partition.id, to: Offset(cut_offset) };

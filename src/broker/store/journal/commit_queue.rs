@@ -44,7 +44,7 @@ pub(in crate::broker::store) struct CommitQueue {
     /// A group commit is in progress.
     pub(in crate::broker::store) busy: Cell<bool>,
     /// Offsets up to which partitions were flushed and synced since the journal last recorded this. The next group
-    /// records them. This saves work in a recovery, but nothing depends on it.
+    /// records them. A recovery then reads less, and notices segments that have lost records.
     pub(super) flushed: RefCell<IdMap<i64>>,
     /// Memory of the last frame, for the next one.
     pub(super) frame_memory: RefCell<BytesMut>,

@@ -5,6 +5,8 @@ use crate::broker::store::LogStore;
 use crate::broker::store::partition::Partition;
 use crate::broker::store::segments::flush::Limit;
 use crate::broker::store::types::{FatalReason, StoreError};
+use crate::ids::PartitionId;
+use crate::log::log_config::Durability;
 use coreline_io::{Monotonic, Runtime, TaskGroup};
 use std::rc::Rc;
 use std::time::Duration;
@@ -74,6 +76,20 @@ impl<R: Runtime> LogStore<R> {
         }
     }
 
+    /// Syncs the acknowledged records of a partition at once if its topic has just become `durable`. From now on, nobody
+    /// expects a power loss to take any of them: the broker would stay in the ISR after one.
+    pub(in crate::broker::store) fn sync_if_durable(&self, id: PartitionId) {
+        let Some(partition) = self.commits.unsynced.borrow().get(&id).cloned() else { return };
+        if partition.spec.borrow().config.durability != Durability::Durable {
+            return;
+        }
+        self.commits.sync_due.set(Some(self.rt.now()));
+        self.commits.wake.notify_all();
+        if partition.with(|log| log.unsynced_in_segments() > 0) == Some(true) {
+            self.queue_flush(&partition);
+        }
+    }
+
     /// Updates the state after a sync of the journal: all its frames are durable.
     pub(super) fn all_synced(&self) {
         self.commits.sync_due.set(None);
@@ -116,9 +132,11 @@ impl<R: Runtime> LogStore<R> {
     }
 }
 
-/// Returns `flush.ms` of the partition's topic, if it is set.
+/// Returns for how long records may stay unsynced: `flush.ms` of the partition's topic, if it is set. A `durable` topic has
+/// such records only from a write that was under way when its setting changed.
 fn flush_time(partition: &Partition) -> Option<Duration> {
-    let flush_ms = partition.spec.borrow().config.flush_ms;
+    let config = &partition.spec.borrow().config;
+    let flush_ms = if config.durability == Durability::Durable { 0 } else { config.flush_ms };
     u64::try_from(flush_ms).ok().filter(|ms| *ms < i64::MAX as u64).map(Duration::from_millis)
 }
 

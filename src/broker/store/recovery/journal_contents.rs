@@ -182,6 +182,16 @@ impl JournalContents {
         self.recovered.borrow_mut().insert(id, recovered);
     }
 
+    /// Gives the partition an empty part, unless it has one.
+    pub(in crate::broker::store) fn hold(&self, id: PartitionId) {
+        self.recovered.borrow_mut().get_or_default(id);
+    }
+
+    /// Adds what another file than the journal says: all records of the partition below `to` were synced in segments.
+    pub(in crate::broker::store) fn was_flushed(&self, id: PartitionId, to: i64) {
+        self.flushed.borrow_mut().get_or_default(id).flushed(to, None);
+    }
+
     /// Drops the batches of a partition before the last gap: the segments have them, in the directory with the topic's
     /// name. Another directory could not hold both sides of the gap.
     pub(in crate::broker::store) fn keep_last_run(&self, id: PartitionId) {

@@ -129,6 +129,10 @@ impl<R: Runtime> LogStore<R> {
                 let (role, known) = (partition.spec.borrow().role, self.replicas.take(partition.id));
                 if role != Role::Alone {
                     log.recall_high_watermark(known);
+                    if known > Some(log.ends().high_watermark.0) {
+                        // A power loss has taken unsynced records, and others will get their offsets.
+                        self.replicas.note_change();
+                    }
                 }
                 let begun = log.begin_epoch(role, self.rt.now());
                 self.pending.add_unflushed(log.journaled_bytes());

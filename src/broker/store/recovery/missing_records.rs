@@ -10,9 +10,15 @@
 //! | the journal goes on after a gap | it lets go only of what is synced in segments |
 //! | the offset index names a later batch | its entries are written after the sync of their batches |
 //! | the file with the log start names a later offset | it is written when all records before that are durable |
+//! | the journal, or the partition's state, records a later flush | both are written after the sync, and a truncation revokes them first |
+//! | a producer snapshot has a later offset | it is written after the sync, and a truncation removes it first |
+//! | the checkpoint has a later high watermark | it also says how much of that was synced, and a truncation lowers it first |
 //!
 //! If only the journal names such a start, that is no sign: with `durability=written`, a power loss may take records of
 //! which the first were deleted already.
+//!
+//! A refused replica tells no leader and no follower where its log ends, so nobody truncates because of it. It leaves
+//! the ISR and is fetched again (`replicas/damaged.rs`).
 
 use super::journal_contents::Recovered;
 use super::load::OnDisk;
@@ -22,6 +28,7 @@ use crate::broker::store::segments::file_names::LOG_START_FILE;
 use crate::broker::store::types::StoreError;
 use crate::log::segment::{FileKind, file_name};
 use coreline_io::Runtime;
+use std::ops::Range;
 use std::path::PathBuf;
 
 impl<R: Runtime> LogStore<R> {
@@ -60,8 +67,54 @@ impl<R: Runtime> LogStore<R> {
             let sign = format!("the log begins at offset {start} by {LOG_START_FILE}");
             return refused(sign, "correct the offset in that file".to_owned());
         }
+        self.check_earlier_ends(partition, on_disk, start.max(journaled_start)..end)
+    }
+
+    /// Refuses a log that is known to have had more than the offsets `found` in its segments and in the journal.
+    fn check_earlier_ends(&self, partition: &Partition, on_disk: &OnDisk, found: Range<i64>) -> Result<(), StoreError> {
+        // Such records are flushed to another directory than the one that the notes describe.
+        if partition.is_kept_aside() {
+            return Ok(());
+        }
+        let (id, end) = (partition.id, found.end.max(found.start));
+        let refused = |sign: String, proof: PathBuf| {
+            Err(StoreError::Corrupt(format!(
+                "{}: {sign}: acknowledged records are corrupt or missing. Restore the directory from a backup; or, to \
+                 accept the loss, stop the broker and remove {}",
+                self.dir(partition).display(),
+                proof.display()
+            )))
+        };
+        if let Some(flushed) = self.contents.flushed_to(id).filter(|flushed| *flushed > end) {
+            // The journal forgets the flush at a shutdown, or with its next laps. The load that fails moves it to a file.
+            self.contents.hold(id);
+            let sign = format!("the log ends at offset {end}, but it was flushed up to offset {flushed}");
+            return refused(sign, self.refused_path(id));
+        }
+        if on_disk.producers_to > end {
+            let snapshot = on_disk.producers_to;
+            let sign = format!("the log ends at offset {end}, but there is a producer snapshot at offset {snapshot}");
+            return refused(sign, self.segment_path(partition, snapshot, FileKind::Snapshot));
+        }
+        let Some(committed) = self.synced_high_watermark(partition) else { return Ok(()) };
+        if committed > end {
+            let sign = format!("the log ends at offset {end}, but its high watermark had reached offset {committed}");
+            return refused(sign, self.checkpoints_dir());
+        }
+        // As a leader, it would have its followers delete everything before the first batch of the journal.
+        let first = on_disk.log.segments[0].base;
+        if !has_segments(on_disk) && first.min(committed) > found.start {
+            let sign = format!("there are no segments with the offsets {} to {}", found.start, first - 1);
+            return refused(sign, self.checkpoints_dir());
+        }
         Ok(())
     }
+}
+
+/// Returns true if the log has a segment file, which may be empty.
+fn has_segments(OnDisk { log, contents, .. }: &OnDisk) -> bool {
+    let name = file_name(log.segments[0].base, FileKind::Log);
+    log.segments[0].is_on_disk() || contents.entries.iter().any(|file| file.name == name)
 }
 
 /// Returns true if something follows the whole batches of the last segment. The file of a full segment ends with them.

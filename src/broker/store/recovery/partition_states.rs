@@ -73,8 +73,18 @@ impl<R: Runtime> LogStore<R> {
     /// the state ends. A state can be used only once.
     pub(in crate::broker::store) fn known_log(self: &Rc<Self>, partition: &Partition) -> Option<OnDisk> {
         let (to, bytes) = self.states.found.borrow_mut().remove(&partition.id)?;
+        let known = self.log_of_state(partition, to, &bytes);
+        if known.is_none() {
+            // The state still proves how far the segments must reach.
+            self.contents.was_flushed(partition.id, to);
+        }
+        known
+    }
+
+    /// See [`Self::known_log`]. The encoded state describes the log up to offset `to`.
+    fn log_of_state(self: &Rc<Self>, partition: &Partition, to: i64, bytes: &Bytes) -> Option<OnDisk> {
         let config = partition.spec.borrow().config.clone();
-        let state = PartitionState::decode(&bytes).filter(|_| !config.compacted)?;
+        let state = PartitionState::decode(bytes).filter(|_| !config.compacted)?;
         let start = state.log_start;
         if self.contents.with(partition.id, |recovered| recovered.goes_on_from(to)) == Some(false) {
             return None;

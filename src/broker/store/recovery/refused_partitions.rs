@@ -6,6 +6,8 @@
 //! the log. If a replica begins anew instead, the file is kept with the other damaged ones of the partition. If the
 //! partition leaves the node and comes back, the file is removed.
 //!
+//! The file also has the journal's last note of a flush, which may be the only proof that the segments lack records.
+//!
 //! After a crash, the journal may still have some of what is in the file. That must not replace a damaged file, which
 //! gets another name instead. The partition is refused until somebody removes the damaged file.
 
@@ -49,8 +51,9 @@ pub(in crate::broker::store) async fn list_refused<R: Runtime>(
     }
 }
 
-/// Encodes the journal's part of a partition as frames.
-fn encode(id: PartitionId, recovered: &Recovered) -> Vec<u8> {
+/// Encodes the journal's part of a partition as frames, with the offset up to which it was `flushed`.
+fn encode(id: PartitionId, recovered: &Recovered, flushed: Option<i64>) -> Vec<u8> {
+    let flushed = flushed.map(|to| Entry::Flushed { partition: id, to: Offset(to), mark: None });
     let start = recovered.log_start.map(|start| Entry::LogStart { partition: id, start: Offset(start) });
     let batches = recovered.batches.iter().map(|(base, _, bytes)| Entry::Batches {
         partition: id,
@@ -58,7 +61,7 @@ fn encode(id: PartitionId, recovered: &Recovered) -> Vec<u8> {
         bytes: bytes.clone(),
     });
     let mut file = FileBuilder::new(LAP, 0);
-    start.into_iter().chain(batches).for_each(|entry| file.push(&entry));
+    flushed.into_iter().chain(start).chain(batches).for_each(|entry| file.push(&entry));
     file.finish().0
 }
 
@@ -75,7 +78,8 @@ impl<R: Runtime> LogStore<R> {
     /// in the journal.
     pub(in crate::broker::store) async fn keep_refused(&self, partition: &Partition) {
         let id = partition.id;
-        let Some(bytes) = self.contents.with(id, |recovered| encode(id, recovered)) else { return };
+        let flushed = self.contents.flushed_to(id);
+        let Some(bytes) = self.contents.with(id, |recovered| encode(id, recovered, flushed)) else { return };
         let written: IoResult<()> = async {
             self.rt.create_dir_all(&self.refused_dir()).await?;
             self.rt.sync_dir(&self.options.data_dir.join("journal")).await?;
@@ -158,6 +162,7 @@ impl<R: Runtime> LogStore<R> {
             for entry in entries {
                 match entry {
                     Entry::LogStart { start, .. } => found.log_start = found.log_start.max(Some(start.0)),
+                    Entry::Flushed { to, .. } => self.contents.was_flushed(id, to.0),
                     Entry::Batches { base_offset, bytes, .. } => {
                         let header = batch::parse_header(&bytes).map_err(|e| StoreError::Corrupt(e.to_string()))?;
                         found.batches.push((base_offset.0, header.last_offset().0, bytes));

@@ -114,7 +114,15 @@ impl<R: Runtime> LogStore<R> {
         }
         // A segment may end with a block that is padded with zeros, as after every write. Indexes need their exact
         // length.
-        if size > to.next_multiple_of(BLOCK as u64) || !name.ends_with(FileKind::Log.extension()) {
+        let (is_segment, has_rest) =
+            (name.ends_with(FileKind::Log.extension()), size > to.next_multiple_of(BLOCK as u64));
+        if is_segment && has_rest {
+            tracing::info!(
+                partition = %partition.dir_name(),
+                "truncating {name} from {size} to {to} bytes: its last write was interrupted"
+            );
+        }
+        if has_rest || !is_segment {
             file.truncate(to).await.map_err(failed)?;
         }
         Ok(Some(file))

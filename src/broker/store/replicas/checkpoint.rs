@@ -9,17 +9,23 @@
 //! Each file has frames in the journal's format, and the number of the checkpoint instead of a lap. Each shard reads
 //! all files, because a partition may have been on another shard; the newest number counts. Without a checkpoint, the
 //! high watermark is the log start.
+//!
+//! A checkpoint also proves that a replica had the records below the high watermark: a load refuses a log that ends
+//! before it. Where they may be lost without a fault (`durability=written`, or a truncation that is about to begin), a
+//! `Flushed` entry follows the high watermark, and limits the proof. Older versions ignore that entry.
 
 use super::checkpoint_numbers::CheckpointNumbers;
 use super::state::Replicas;
 use crate::broker::store::LogStore;
+use crate::broker::store::partition::Partition;
 use crate::broker::store::types::Role;
 use crate::id_map::IdMap;
 use crate::ids::{Offset, PartitionId};
 use crate::log::journal::{ENTRY_HEADER_LEN, Entry, FileBuilder, FrameBuilder, Lap, decode_frame};
+use crate::log::log_config::Durability;
 use bytes::{Buf, Bytes};
 use coreline_io::{BLOCK, IoErrorKind, IoResult, Runtime};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -28,6 +34,23 @@ const DIRECTORY: &str = "high-watermarks";
 const FILE_PREFIX: &str = "high-watermarks-";
 /// Time from a change to the checkpoint that has it.
 const WRITTEN_AFTER: Duration = Duration::from_secs(5);
+
+/// What a checkpoint says of a partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Noted {
+    high_watermark: i64,
+    /// The offset up to which the log is certain to have the records, unless it is certain to have all.
+    proof_limit: Option<i64>,
+}
+
+impl Noted {
+    fn write(self, partition: PartitionId, file: &mut FileBuilder) {
+        file.push(&Entry::HighWatermark { partition, offset: Offset(self.high_watermark) });
+        if let Some(to) = self.proof_limit {
+            file.push(&Entry::Flushed { partition, to: Offset(to), mark: None });
+        }
+    }
+}
 
 /// Returns the file of the checkpoint with this number.
 fn finish(number: u64, high_watermarks: FileBuilder) -> Vec<u8> {
@@ -40,8 +63,8 @@ fn finish(number: u64, high_watermarks: FileBuilder) -> Vec<u8> {
 }
 
 /// Decodes a file; `None` if it is damaged.
-fn decode(mut file: Bytes) -> Option<(u64, Vec<(PartitionId, i64)>)> {
-    let (mut number, mut sequence, mut found) = (None, 0, Vec::new());
+fn decode(mut file: Bytes) -> Option<(u64, Vec<(PartitionId, Noted)>)> {
+    let (mut number, mut sequence, mut found) = (None, 0, Vec::<(PartitionId, Noted)>::new());
     while !file.is_empty() {
         let (header, entries) = decode_frame(&file)?;
         if *number.get_or_insert(header.lap.0) != header.lap.0 || header.sequence != sequence {
@@ -49,10 +72,17 @@ fn decode(mut file: Bytes) -> Option<(u64, Vec<(PartitionId, i64)>)> {
         }
         sequence += 1;
         file.advance(header.encoded_len().min(file.len()));
-        found.extend(entries.into_iter().filter_map(|entry| match entry {
-            Entry::HighWatermark { partition, offset } => Some((partition, offset.0)),
-            _ => None,
-        }));
+        for entry in entries {
+            match (entry, found.last_mut()) {
+                (Entry::HighWatermark { partition, offset }, _) => {
+                    found.push((partition, Noted { high_watermark: offset.0, proof_limit: None }));
+                }
+                (Entry::Flushed { partition, to, .. }, Some((last, noted))) if *last == partition => {
+                    noted.proof_limit = Some(to.0);
+                }
+                _ => {}
+            }
+        }
     }
     Some((number?, found))
 }
@@ -70,7 +100,7 @@ pub(in crate::broker::store) async fn read_checkpoints<R: Runtime>(
         }
         Vec::new()
     });
-    let mut newest = IdMap::<(u64, i64)>::default();
+    let (mut newest, mut limits) = (IdMap::<(u64, i64)>::default(), IdMap::default());
     // Ignores an unfinished file that a crash left behind.
     let is_checkpoint =
         |name: &str| name.strip_prefix(FILE_PREFIX).is_some_and(|n| n.bytes().all(|b| b.is_ascii_digit()));
@@ -83,17 +113,51 @@ pub(in crate::broker::store) async fn read_checkpoints<R: Runtime>(
             continue;
         };
         numbers.continue_after(number);
-        for (id, high_watermark) in found {
+        for (id, Noted { high_watermark, proof_limit }) in found {
             let known = newest.get_or_insert_with(id, || (number, high_watermark));
             if known.0 <= number {
                 *known = (number, high_watermark);
+                match proof_limit {
+                    Some(limit) => limits.insert(id, limit),
+                    None => drop(limits.remove(&id)),
+                }
             }
         }
     }
-    Replicas::new(newest.into_entries().map(|(id, (_, high_watermark))| (id, high_watermark)).collect())
+    Replicas::new(newest.into_entries().map(|(id, (_, high_watermark))| (id, high_watermark)).collect(), limits)
 }
 
 impl<R: Runtime> LogStore<R> {
+    pub(in crate::broker::store) fn checkpoints_dir(&self) -> PathBuf {
+        self.options.data_dir.join("journal").join(DIRECTORY)
+    }
+
+    /// Returns the offset that the log of a replica which is being loaded must reach according to its high watermark.
+    pub(in crate::broker::store) fn synced_high_watermark(&self, partition: &Partition) -> Option<i64> {
+        let spec = partition.spec.borrow();
+        // Checkpoints leave out a sole replica, so an old file of another shard would count for ever.
+        let known = self.replicas.known(partition.id).filter(|known| *known < i64::MAX && spec.role != Role::Alone)?;
+        match self.replicas.proof_limit(partition.id) {
+            Some(limit) => Some(known.min(limit)),
+            // Older versions write no limit for unsynced logs.
+            None => (spec.config.durability == Durability::Durable).then_some(known),
+        }
+    }
+
+    /// Must be called before the records from `to` on are removed from the files of a loaded log. If they are below the
+    /// high watermark, a load after a crash would otherwise take the shorter log for corrupt.
+    pub(in crate::broker::store) async fn expect_shorter_log(&self, partition: &Partition, to: i64) {
+        if partition.spec.borrow().role == Role::Alone {
+            return;
+        }
+        self.replicas.limit_proof(partition.id, to);
+        if partition.with(|log| log.ends().high_watermark.0 > to) == Some(true) {
+            self.replicas.note_change();
+            // A full disk must not prevent the truncation. At worst, the replica is fetched again after a crash.
+            self.write_high_watermarks().await;
+        }
+    }
+
     /// Writes checkpoints while high watermarks change, until the store has stopped.
     pub(in crate::broker::store) async fn run_checkpoints(self: Rc<Self>) {
         while self.lifecycle.is_running() {
@@ -120,11 +184,10 @@ impl<R: Runtime> LogStore<R> {
         let number = self.options.checkpoint_numbers.next();
         let bytes = finish(number, self.high_watermarks(number).await);
         let written: IoResult<()> = async {
-            let journal = self.options.data_dir.join("journal");
-            let dir = journal.join(DIRECTORY);
+            let dir = self.checkpoints_dir();
             if !replicas.has_directory.get() {
                 self.rt.create_dir_all(&dir).await?;
-                self.rt.sync_dir(&journal).await?;
+                self.rt.sync_dir(&self.options.data_dir.join("journal")).await?;
                 replicas.has_directory.set(true);
             }
             let path = dir.join(format!("{FILE_PREFIX}{:04}", self.options.shard));
@@ -145,17 +208,30 @@ impl<R: Runtime> LogStore<R> {
         // With room for the headers and the padding of frames.
         let mut found = FileBuilder::new(Lap(number), self.partitions.len() * (ENTRY_HEADER_LEN + 1) + BLOCK);
         for partition in self.partitions.ids().filter_map(|id| self.resident(id)) {
-            if partition.spec.borrow().role != Role::Alone {
-                let loaded = partition.with(|log| log.ends().high_watermark.0);
-                let known = loaded.or_else(|| self.replicas.known(partition.id));
-                // Without a high watermark of its own, the log may have grown by the next start.
-                if let Some(known) = known.filter(|known| *known < i64::MAX) {
-                    found.push(&Entry::HighWatermark { partition: partition.id, offset: Offset(known) });
-                }
+            if let Some(noted) = self.to_note(&partition) {
+                noted.write(partition.id, &mut found);
             }
             self.rt.yield_if_due().await;
         }
         found
+    }
+
+    /// Returns what the next checkpoint is to say of a partition.
+    fn to_note(&self, partition: &Partition) -> Option<Noted> {
+        if partition.spec.borrow().role == Role::Alone {
+            return None;
+        }
+        let is_durable = partition.spec.borrow().config.durability == Durability::Durable;
+        let loaded = partition.with(|log| {
+            let synced = (!is_durable || log.has_unsynced()).then(|| log.synced_end());
+            (log.ends().high_watermark.0, synced)
+        });
+        let (high_watermark, synced) = loaded.or_else(|| Some((self.replicas.known(partition.id)?, None)))?;
+        // Of an unsynced log that is not loaded, nothing is known if an older version has written the checkpoint.
+        let unknown = (!is_durable && loaded.is_none()).then_some(0);
+        let proof_limit = synced.into_iter().chain(self.replicas.proof_limit(partition.id)).min().or(unknown);
+        // Without a high watermark of its own, the log may have grown by the next start.
+        (high_watermark < i64::MAX).then_some(Noted { high_watermark, proof_limit })
     }
 }
 
@@ -170,17 +246,20 @@ mod tests {
         PartitionId { index: PartitionIndex(index), ..PartitionId::default() }
     }
 
-    fn encode(number: u64, high_watermarks: &[(PartitionId, i64)]) -> Vec<u8> {
+    /// Returns a high watermark. Odd ones have a limit.
+    fn at(high_watermark: i64) -> Noted {
+        Noted { high_watermark, proof_limit: (high_watermark % 2 == 1).then_some(high_watermark / 2) }
+    }
+
+    fn encode(number: u64, high_watermarks: &[(PartitionId, Noted)]) -> Vec<u8> {
         let mut file = FileBuilder::new(Lap(number), 0);
-        for &(partition, offset) in high_watermarks {
-            file.push(&Entry::HighWatermark { partition, offset: Offset(offset) });
-        }
+        high_watermarks.iter().for_each(|(partition, noted)| noted.write(*partition, &mut file));
         finish(number, file)
     }
 
     #[test]
     fn damage_is_found() {
-        let two = [(partition(3), 7), (partition(4), 1 << 40)];
+        let two = [(partition(3), at(7)), (partition(4), at(1 << 40))];
         let file = encode(12, &two);
         assert_eq!(decode(file.clone().into()), Some((12, two.to_vec())));
         assert_eq!(decode(encode(1, &[]).into()), Some((1, Vec::new())));
@@ -196,7 +275,7 @@ mod tests {
 
     #[test]
     fn many_partitions_take_several_frames() {
-        let many: Vec<(PartitionId, i64)> = (0..40_000).map(|n| (partition(n), i64::from(n) * 3)).collect();
+        let many: Vec<(PartitionId, Noted)> = (0..40_000).map(|n| (partition(n), at(i64::from(n) * 3))).collect();
         let file = encode(5, &many);
         assert!(file.len() > FRAME_BYTES);
         assert_eq!(decode(file.into()), Some((5, many)));
@@ -206,7 +285,7 @@ mod tests {
         #[test]
         fn arbitrary_bytes_do_not_panic(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
             decode(Bytes::copy_from_slice(&bytes));
-            let mut file = encode(1, &[(partition(0), 5)]);
+            let mut file = encode(1, &[(partition(0), at(5))]);
             file[32..32 + bytes.len()].copy_from_slice(&bytes);
             decode(file.into());
         }

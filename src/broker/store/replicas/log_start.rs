@@ -163,6 +163,7 @@ impl<R: Runtime> LogStore<R> {
         self.change_files(partition, async || {
             // A log that is held is not in the lists. With its old list, a load after a crash would miss its segments.
             self.write_segment_lists().await;
+            self.expect_shorter_log(partition, 0).await;
             self.journal_entry(Entry::Deleted { partition: partition.id }).await.map_err(not_journaled)?;
             let removed = self.remove_dir_of(partition).await;
             self.unload(partition, 0);

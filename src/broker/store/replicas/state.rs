@@ -18,6 +18,9 @@ const MOVED_KEPT: Duration = Duration::from_secs(600);
 pub(in crate::broker::store) struct Replicas {
     /// High watermarks of partitions that are not loaded; `i64::MAX` if the log was the only one until then.
     unloaded: RefCell<IdMap<i64>>,
+    /// Offsets from which on a high watermark does not prove that the log must have the records: they were not synced, or
+    /// a truncation is about to remove them. The next load ends the limit.
+    proof_limits: RefCell<IdMap<i64>>,
     /// Before which offsets all replicas that may lead next have deleted the records, and the leader epoch in which
     /// that became known. Only of partitions that this broker leads.
     pub(super) low_watermarks: RefCell<IdMap<(LeaderEpoch, i64)>>,
@@ -73,10 +76,11 @@ impl Drop for Turn<'_> {
 }
 
 impl Replicas {
-    /// Takes over the high watermarks of the checkpoints.
-    pub(super) fn new(found: IdMap<i64>) -> Self {
+    /// Takes over the high watermarks of the checkpoints, and how far those of unsynced logs were synced.
+    pub(super) fn new(found: IdMap<i64>, synced: IdMap<i64>) -> Self {
         Self {
             unloaded: RefCell::new(found),
+            proof_limits: RefCell::new(synced),
             low_watermarks: RefCell::default(),
             has_changed: Cell::new(false),
             wake: Notify::default(),
@@ -98,10 +102,20 @@ impl Replicas {
         self.unloaded.borrow().get(&id).copied()
     }
 
+    /// Returns the offset from which on the high watermark of a partition proves nothing, if there is one.
+    pub(super) fn proof_limit(&self, id: PartitionId) -> Option<i64> {
+        self.proof_limits.borrow().get(&id).copied()
+    }
+
+    pub(super) fn limit_proof(&self, id: PartitionId, to: i64) {
+        self.proof_limits.borrow_mut().insert(id, to);
+    }
+
     /// Returns what is known of a partition that has been loaded or deleted, and forgets it.
     pub(in crate::broker::store) fn take(&self, id: PartitionId) -> Option<i64> {
         self.forget_damage(id);
         self.failed_reads.borrow_mut().remove(&id);
+        self.proof_limits.borrow_mut().remove(&id);
         self.unloaded.borrow_mut().remove(&id)
     }
 
@@ -118,6 +132,7 @@ impl Replicas {
     /// Forgets the partitions that this shard does not have.
     pub(in crate::broker::store) fn keep_only(&self, is_here: impl Fn(PartitionId) -> bool) {
         self.unloaded.borrow_mut().retain(|id, _| is_here(id));
+        self.proof_limits.borrow_mut().retain(|id, _| is_here(id));
     }
 
     /// Notes that a high watermark has changed, or counts no more. The next checkpoint is written accordingly.
@@ -211,7 +226,7 @@ mod tests {
 
     #[test]
     fn a_partition_has_one_turn_at_a_time() {
-        let replicas = Replicas::new(IdMap::default());
+        let replicas = Replicas::new(IdMap::default(), IdMap::default());
         let other = PartitionId { index: PartitionIndex(1), ..PartitionId::default() };
         let first = replicas.turn(PartitionId::default()).now_or_never().expect("free");
         assert!(replicas.turn(other).now_or_never().is_some());
@@ -223,7 +238,7 @@ mod tests {
 
     #[test]
     fn a_deleted_topic_leaves_the_partitions_of_others() {
-        let replicas = Replicas::new(IdMap::default());
+        let replicas = Replicas::new(IdMap::default(), IdMap::default());
         let all = [1, 2, 3].map(|topic| [0, 7].map(|index| id(topic, index)));
         all.iter().flatten().for_each(|id| replicas.moves_away(*id, Monotonic::default()));
         replicas.forget_topic(all[1][0].topic);

@@ -421,7 +421,10 @@ impl<R: Runtime> LogStore<R> {
     /// Notes that all batches below `end` are durable in segments.
     pub(in crate::broker::store) fn segments_synced(&self, partition: &Partition, end: i64) {
         let Some((synced_end, acknowledged)) = partition.with(|log| log.synced_to(end)) else { return };
-        self.commits.note_flushed(partition.id, synced_end);
+        // The note would count for the directory with the topic's name, if the partition came back.
+        if !partition.is_kept_aside() {
+            self.commits.note_flushed(partition.id, synced_end);
+        }
         self.pending.segments_synced(acknowledged);
     }
 

@@ -24,6 +24,7 @@
 //! | `replicas` | logs that have other replicas: who may append, what consumers see, how a follower follows |
 //! | `replica_simulation` | two replicas that take turns as leader, over many seeds |
 //! | `retention`, `producer_expiry` | deletion of old segments, expiry of idle producers |
+//! | `short_logs` | logs that come back with less than they had acknowledged; topics that become `durable` |
 //! | `unreadable` | logs in use whose old records cannot be read, while other replicas have them |
 //! | `untimed_segments` | records without timestamps |
 //! | `simulation` | all acknowledged records, over many seeds |
@@ -65,6 +66,7 @@ mod replica_simulation;
 mod replicas;
 mod retention;
 mod sealed_indexes;
+mod short_logs;
 mod simulation;
 mod states;
 mod txn;
