@@ -472,6 +472,9 @@ impl RaftNode {
         if let Some(problem) = self.contradiction(&message) {
             return effects.push(Effect::Contradiction(problem));
         }
+        if !self.trim_rejection(&mut message) {
+            return;
+        }
         let is_of_leader =
             matches!(message.msg_type, MessageType::MsgAppend | MessageType::MsgHeartbeat | MessageType::MsgSnapshot);
         if is_of_leader && message.term >= self.term() {
@@ -505,6 +508,25 @@ impl RaftNode {
         }
         // Raft refuses messages that it cannot use: from unknown voters or of an old term. They need no reaction.
         drop(self.raw.step(message));
+    }
+
+    /// Keeps a rejection of entries that a later acknowledgement has overtaken from moving the next index of its sender to
+    /// or below the matched one. raft 0.7.0 allows that while it probes (tikv/raft-rs#557), and then sends entries or a
+    /// whole snapshot that the voter has. Returns false if nothing of the message counts.
+    fn trim_rejection(&self, message: &mut Message) -> bool {
+        let raft = &self.raw.raft;
+        let is_rejection = message.msg_type == MessageType::MsgAppendResponse && message.reject;
+        let progress =
+            raft.prs().get(message.from).filter(|_| is_rejection && self.leads() && message.term == raft.term);
+        let Some(matched) = progress.map(|progress| progress.matched) else { return true };
+        let hint = match message.log_term {
+            0 => message.reject_hint,
+            term => raft.raft_log.find_conflict_by_term(message.reject_hint, term).0,
+        };
+        if hint < matched {
+            (message.reject_hint, message.log_term) = (matched, 0);
+        }
+        message.index > matched
     }
 
     /// Takes a message with committed entries. They stay committed in every term, so it does not matter if this node

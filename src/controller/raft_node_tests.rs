@@ -216,6 +216,8 @@ impl Cluster {
                 let id = i as u64 + 1;
                 let leader = *self.leaders.entry(voter.node.term()).or_insert(id);
                 assert_eq!(leader, id, "seed {}: two leaders in term {}", self.seed, voter.node.term());
+                let is_ahead = voter.node.raw.raft.prs().iter().all(|(to, p)| *to == id || p.next_idx > p.matched);
+                assert!(is_ahead, "seed {}: {id} sends entries that a voter has acknowledged", self.seed);
             }
         }
     }
@@ -616,6 +618,37 @@ fn a_voter_that_has_lost_entries_does_not_go_on() {
     emptied.step(Input::Receive(heartbeat), &mut effects);
     let [Effect::Contradiction(problem)] = &effects[..] else { panic!("{effects:?}") };
     assert!(problem.to_string().contains("the last entry is 0"), "{problem}");
+}
+
+/// Messages overtake each other when a connection is replaced.
+#[test]
+fn a_late_rejection_does_not_make_a_leader_send_what_a_voter_has() {
+    // The rejected entry is the last one that the voter has acknowledged since, or the one after it.
+    for ahead in [0, 1] {
+        let (mut cluster, leader) = three_voters(1);
+        let id = (leader as u64 + 1) % 3 + 1;
+        (0..5).for_each(|_| cluster.propose(leader));
+        cluster.finish_work();
+        cluster.propose(leader);
+        let node = &mut cluster.voters[leader].node;
+        node.step(Input::Unreachable(id), &mut Vec::new());
+        let progress = node.raw.raft.mut_prs().get_mut(id).expect("a voter");
+        let matched = progress.matched;
+        progress.next_idx += ahead;
+        let late = Message {
+            msg_type: MessageType::MsgAppendResponse,
+            to: leader as u64 + 1,
+            from: id,
+            term: node.term(),
+            index: matched + ahead,
+            reject: true,
+            reject_hint: 2,
+            log_term: node.term(),
+            ..Message::default()
+        };
+        node.step(Input::Receive(late), &mut Vec::new());
+        assert_eq!(node.raw.raft.prs().get(id).map(|progress| progress.next_idx), Some(matched + 1), "{ahead}");
+    }
 }
 
 /// It has led a cluster of its own, for example, with a directory from a backup.
