@@ -3,11 +3,13 @@
 
 use super::encoding::DecodeError;
 use super::features::FeatureLevels;
+use super::image::ClusterImage;
 use super::meta_properties::MetaProperties;
 use super::raft_log::{SnapshotFile, decode_snapshot, encode_group, encode_snapshot, log_name};
+use super::raft_node::Durable;
 use super::records::{MetadataRecord, decode_records, encode_records};
 use super::security::SecurityChange;
-use super::voters::{Voters, voter_id};
+use super::voters::{Voters, parse_directory_id, voter_id};
 use crate::ids::{BrokerId, TopicId};
 use crate::log::partition_metadata;
 use bytes::Bytes;
@@ -88,6 +90,31 @@ impl NewDirectory {
     }
 }
 
+/// The voters that `--initial-controllers` or `--standalone` has listed for a directory.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ListedVoters {
+    /// The voters, among them the directory itself. Their numbers in Raft are placeholders.
+    pub voters: Voters,
+    /// The feature levels with which the cluster is to begin.
+    pub levels: FeatureLevels,
+}
+
+impl ListedVoters {
+    /// Returns the list of a directory that is as [`NewDirectory::first_voter`] has left it: it has neither voted nor stored
+    /// an entry, because the first election has term 2. `None` for any other directory.
+    #[must_use]
+    pub fn of_unused(Durable { snapshot, log }: &Durable, properties: &MetaProperties) -> Option<Self> {
+        let has_taken_part = !log.entries.is_empty() || log.hard_state.as_ref().is_some_and(|state| state.term > 1);
+        let first = snapshot.as_ref().filter(|snapshot| snapshot.index == FIRST_INDEX && !has_taken_part)?;
+        let image = ClusterImage::from_records(FIRST_INDEX, &decode_records(first.records.clone()).ok()?);
+        let directory = parse_directory_id(properties.directory_id.as_deref()?)?;
+        let is_listed =
+            image.voters.values().any(|voter| (voter.node.0, voter.directory) == (properties.node_id, directory));
+        (is_listed && image.cluster_id == properties.cluster_id)
+            .then(|| Self { voters: image.voters.clone(), levels: image.features.clone() })
+    }
+}
+
 /// Returns the snapshot with which a cluster begins, and the vote that goes with it. Both are the same on all first voters.
 #[must_use]
 pub fn first_snapshot(cluster_id: &str, voters: &Voters, levels: &FeatureLevels) -> (SnapshotFile, HardState) {
@@ -129,6 +156,14 @@ mod tests {
         assert_eq!(replay(&one[0].1).expect("whole").hard_state.expect("a vote").commit, 1);
         let properties = MetaProperties::parse(&one[2].1).expect("known keys");
         assert_eq!((properties.node_id, properties.voter_id), (1, Some(voter(1).id)));
+
+        let mut durable = Durable { snapshot: Some(snapshot), log: replay(&one[0].1).expect("whole") };
+        let listed = ListedVoters { voters: voters.clone(), levels: FeatureLevels::default() };
+        assert_eq!(ListedVoters::of_unused(&durable, &properties), Some(listed));
+        let unlisted = MetaProperties { node_id: 4, ..properties.clone() };
+        assert_eq!(ListedVoters::of_unused(&durable, &unlisted), None);
+        durable.log.hard_state.as_mut().expect("a vote").term = 2;
+        assert_eq!(ListedVoters::of_unused(&durable, &properties), None, "it has taken part in an election");
     }
 
     #[test]

@@ -113,8 +113,9 @@ impl Followers {
     /// Returns the number in Raft with which the directory of a new voter follows; `None` if it does not follow.
     #[must_use]
     pub fn number_of(&self, new: &Voter) -> Option<u64> {
-        let is_same = |observer: &&Observer| (observer.node, observer.directory) == (new.node, new.directory);
-        self.observers.values().map(|seen| &seen.observer).find(is_same).map(|observer| observer.id)
+        let is_same = |seen: &&SeenObserver| (seen.observer.node, seen.observer.directory) == (new.node, new.directory);
+        // An earlier disk of the node may have had the same id.
+        self.observers.values().filter(is_same).max_by_key(|seen| seen.heard.monotonic).map(|seen| seen.observer.id)
     }
 
     /// Returns the levels of features that a node without a vote supports, if it follows.

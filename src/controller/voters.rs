@@ -1,7 +1,8 @@
 //! The voters of the metadata quorum.
 //!
 //! A voter is a data directory, not a node: a node that comes back with an empty disk has forgotten its vote, and must
-//! not vote again in the same election. So Raft knows a voter by a number that follows from the id of its directory.
+//! not vote again in the same election. So Raft knows a voter by a number that follows from the random id of its directory.
+//! `--initial-controllers` gives the same id to each new disk, so such a directory draws a number at its first start.
 //!
 //! The directory of a node that was a cluster of its own has an older number, which follows from its node id. It keeps
 //! it when other voters are added: see [`first_voter_id`].

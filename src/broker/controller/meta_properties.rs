@@ -80,3 +80,12 @@ pub(in crate::broker) async fn directory_id<R: Runtime>(runtime: &R, config: &Br
     let id = MetaProperties::parse(&file).ok()?.directory_id?;
     parse_directory_id(&id)
 }
+
+/// Returns true if the data directory has journals. A broker creates them after its first registration.
+pub(super) async fn has_journals<R: Runtime>(runtime: &R, data_dir: &Path) -> IoResult<bool> {
+    match runtime.list_dir(&data_dir.join("journal")).await {
+        Ok(entries) => Ok(entries.iter().any(|entry| entry.name.starts_with("shard-"))),
+        Err(e) if e.kind == IoErrorKind::NotFound => Ok(false),
+        Err(e) => Err(e),
+    }
+}

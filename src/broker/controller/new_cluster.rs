@@ -1,64 +1,161 @@
-//! Begins a new cluster whose first voters are in `controller.quorum.voters`. The one with the lowest node id does it,
-//! once all others have said that they are new; they get the metadata from it.
+//! Begins a new cluster whose first voters are in `controller.quorum.voters`, or were listed by `--initial-controllers`.
+//! The one with the lowest node id does it, once all others have said that they are new; they get the metadata from it.
 //!
 //! - A node that comes back with an empty disk finds the others with their metadata, and joins them.
 //! - If most of them have lost their disks, nobody begins anew: the last one still has the metadata.
 //!
-//! A node whose directory was formatted with `--standalone` begins a cluster alone, unless others have one already.
+//! A majority would not do: a node with an empty disk and one that has never run look like a new cluster, although the
+//! third has committed changes with the lost disk.
+//!
+//! The same `--initial-controllers` make the same files each time, so a directory cannot tell whether another disk has
+//! voted under its id. It therefore never votes under the number that follows from the id:
+//!
+//! ```text
+//! first start ─▶ a random number in Raft ─┬─ the only voter ─▶ begins alone, unless others have a cluster already
+//!                                         ├─ lowest node id ─▶ begins with the numbers that all others tell, or joins
+//!                                         └─ any other ──────▶ drops the list, and joins
+//! ```
 
-use super::Controller;
 use super::error::ControllerError;
-use super::log::{Compacted, Opened};
+use super::log::{Compacted, MetadataLog, Opened};
+use super::{Controller, meta_properties};
+use crate::config::{BrokerConfig, Endpoint, NamedController};
 use crate::controller::features::FeatureLevels;
-use crate::controller::format::first_snapshot;
+use crate::controller::format::{ListedVoters, METADATA_DIRECTORY, first_snapshot};
+use crate::controller::meta_properties::MetaProperties;
 use crate::controller::node_messages::QuorumView;
-use crate::controller::raft_log::Replayed;
+use crate::controller::raft_log::{Replayed, SnapshotFile, encode_group, encode_snapshot, log_name};
 use crate::controller::raft_node::Durable;
-use crate::controller::voters::Voters;
-use coreline_io::Runtime;
+use crate::controller::voters::{Voter, Voters, voter_id};
+use coreline_io::{IoErrorKind, Runtime};
 use futures_util::future::join_all;
 use raft::eraftpb::EntryType;
 use std::time::Duration;
+use uuid::Uuid;
 
 /// The pause between two rounds of questions.
 const ROUND: Duration = Duration::from_millis(200);
 /// How often the log says who has not answered.
 const REMINDER: Duration = Duration::from_secs(10);
 
+/// Gives an unused directory of a listed voter a number in Raft that no other disk has had. Returns its metadata log. After
+/// a crash, the next start does it again.
+pub(super) async fn become_new_voter<R: Runtime>(
+    runtime: &R,
+    config: &BrokerConfig,
+    properties: &mut MetaProperties,
+    listed: &ListedVoters,
+) -> Result<(MetadataLog<R>, Durable), ControllerError> {
+    let id = voter_id(Uuid::from_u64_pair(runtime.next_u64(), runtime.next_u64()));
+    properties.voter_id = Some(id);
+    meta_properties::write(runtime, &config.data_dir, properties).await?;
+    let voters: Vec<&Voter> = listed.voters.values().collect();
+    if let [only] = voters[..] {
+        let voters = Voters::from([(id, Voter { id, ..only.clone() })]);
+        let (snapshot, _) = first_snapshot(&properties.cluster_id, &voters, &listed.levels);
+        return replace_list(runtime, config, Some(&snapshot)).await;
+    }
+    let is_first = voters.iter().all(|voter| voter.node.0 >= config.node_id);
+    // Where the settings name the voters, they say who begins.
+    if is_first && config.quorum.voters.is_empty() {
+        return MetadataLog::load(runtime, config, true).await;
+    }
+    replace_list(runtime, config, None).await
+}
+
+/// Replaces the snapshot of an unused directory, which lists the first voters. Without another one, the directory is left
+/// as that of a node that joins. Returns the metadata log.
+async fn replace_list<R: Runtime>(
+    runtime: &R,
+    config: &BrokerConfig,
+    with: Option<&SnapshotFile>,
+) -> Result<(MetadataLog<R>, Durable), ControllerError> {
+    let directory = config.data_dir.join(METADATA_DIRECTORY);
+    let (snapshot, copy) = (directory.join("snapshot"), directory.join("snapshot-copy"));
+    match runtime.remove_file(&copy).await {
+        Err(error) if error.kind == IoErrorKind::NotFound => {}
+        removed => removed?,
+    }
+    if let Some(other) = with {
+        runtime.write_file_atomic(&snapshot, &encode_snapshot(other)).await?;
+    } else {
+        runtime.write_file_atomic(&directory.join(log_name(0)), &encode_group(1, &[], None)).await?;
+        runtime.remove_file(&snapshot).await?;
+        // The load removes the log that followed the snapshot.
+        runtime.sync_dir(&directory).await?;
+    }
+    MetadataLog::load(runtime, config, true).await
+}
+
 impl<R: Runtime> Controller<R> {
-    /// Writes the first snapshot once all other first voters have answered, and returns true. Does nothing if there is
+    /// Writes the first snapshot once all other first voters have answered, and returns true. Returns false if there is
     /// a cluster already, or if another node begins it.
     pub(super) async fn form(&self, opened: &mut Opened<R>) -> Result<bool, ControllerError> {
+        let listed =
+            self.properties.borrow().as_ref().and_then(|found| ListedVoters::of_unused(&opened.durable, found));
+        if let Some(listed) = listed.filter(|listed| listed.voters.len() > 1) {
+            return self.form_listed(opened, &listed).await;
+        }
         let named = &self.config.quorum.voters;
-        let is_first = named.iter().map(|named| named.node).min() == Some(self.config.node_id);
-        let Some(me) = self.as_voter().filter(|_| is_first && opened.is_new) else { return Ok(false) };
-        let mut remind_at = self.now() + REMINDER / 5;
+        if !opened.is_new || named.iter().map(|named| named.node).min() != Some(self.config.node_id) {
+            return Ok(false);
+        }
+        let Some(voters) = self.find_new_voters(named, "controller.quorum.voters").await else { return Ok(false) };
+        let (snapshot, hard_state) = first_snapshot(&self.cluster_id(), &voters, &FeatureLevels::default());
+        opened.log.replace(&Compacted::new(&snapshot, &[], &hard_state)).await?;
+        let log = Replayed { hard_state: Some(hard_state), ..Replayed::default() };
+        opened.durable = Durable { snapshot: Some(snapshot), log };
+        Ok(true)
+    }
+
+    /// Does the same on the first of the nodes in `--initial-controllers`.
+    async fn form_listed(&self, opened: &mut Opened<R>, listed: &ListedVoters) -> Result<bool, ControllerError> {
+        let named = |voter: &Voter| {
+            let address = Endpoint { host: voter.host.clone(), port: voter.port };
+            NamedController { node: voter.node.0, address }
+        };
+        let named: Vec<NamedController> = listed.voters.values().map(named).collect();
+        let voters = self.find_new_voters(&named, "--initial-controllers").await;
+        let snapshot = voters.map(|voters| first_snapshot(&self.cluster_id(), &voters, &listed.levels).0);
+        (opened.log, opened.durable) = replace_list(&self.runtime, &self.config, snapshot.as_ref()).await?;
+        opened.image = None;
+        Ok(snapshot.is_some())
+    }
+
+    /// Waits until all `named` nodes have said that they are new, and returns them. `None` if one of them, or a bootstrap
+    /// server, has metadata, or if this node cannot vote. `source` says where they are named.
+    async fn find_new_voters(&self, named: &[NamedController], source: &str) -> Option<Voters> {
+        let me = self.as_voter()?;
         let others: Vec<_> = named.iter().filter(|other| other.node != me.node.0).collect();
+        let mut addresses: Vec<&Endpoint> = others.iter().map(|other| &other.address).collect();
+        // The list may be years old, and the cluster on other machines by now.
+        let servers = self.config.quorum.servers.iter();
+        addresses.extend(servers.filter(|server| named.iter().all(|named| named.address != **server)));
+        let mut remind_at = self.now() + REMINDER / 5;
         loop {
-            let mut voters = Voters::from([(me.id, me.clone())]);
-            let views = join_all(others.iter().map(|other| self.find(&other.address))).await;
-            let mut missing = Vec::new();
-            for (other, view) in others.iter().zip(views) {
-                if view.as_ref().is_some_and(|view| !view.voters.is_empty()) {
-                    // There is a cluster, without this directory: its node had another one before.
-                    return Ok(false);
-                }
-                let (node, address) = (other.node, &other.address);
-                match view.and_then(|view| view.me) {
-                    Some(voter) if voter.node.0 == node => drop(voters.insert(voter.id, voter)),
-                    Some(voter) => missing.push(format!("{node} (node {} answers at {address})", voter.node)),
-                    None => missing.push(format!("{node} at {address}")),
+            let views = join_all(addresses.iter().map(|address| self.find(address))).await;
+            if views.iter().flatten().any(|view| !view.voters.is_empty()) {
+                // There is a cluster, without this directory: its node had another one before.
+                return None;
+            }
+            let answered: Vec<Option<Voter>> = views.into_iter().map(|view| view?.me).collect();
+            let (mut voters, mut missing) = (Voters::from([(me.id, me.clone())]), Vec::new());
+            for (NamedController { node, address }, there) in others.iter().zip(&answered) {
+                let mut found = there.iter().chain(answered[others.len()..].iter().flatten());
+                match (found.find(|voter| voter.node.0 == *node), there) {
+                    (Some(voter), _) => drop(voters.insert(voter.id, voter.clone())),
+                    (None, Some(voter)) => missing.push(format!("{node} (node {} answers at {address})", voter.node)),
+                    (None, None) => missing.push(format!("{node} at {address}")),
                 }
             }
             if missing.is_empty() {
-                return self.begin(opened, &voters).await.map(|()| true);
+                tracing::info!(cluster_id = self.cluster_id(), voters = voters.len(), "a new cluster begins");
+                return Some(voters);
             }
             if self.now() >= remind_at {
                 remind_at = self.now() + REMINDER;
-                tracing::info!(
-                    "a new cluster begins when all nodes in controller.quorum.voters have answered; missing: {}",
-                    missing.join(", ")
-                );
+                let missing = missing.join(", ");
+                tracing::info!("a new cluster begins when all nodes in {source} have answered; missing: {missing}");
             }
             self.runtime.sleep(ROUND).await;
         }
@@ -96,15 +193,5 @@ impl<R: Runtime> Controller<R> {
         let is_only = is_first && log.entries.iter().all(|entry| entry.entry_type == EntryType::EntryNormal);
         let begun = snapshot.as_ref().map_or(0, |snapshot| snapshot.index);
         is_only.then(|| log.entries.last().map_or(begun, |entry| entry.index))
-    }
-
-    async fn begin(&self, opened: &mut Opened<R>, voters: &Voters) -> Result<(), ControllerError> {
-        let cluster_id = self.cluster_id();
-        tracing::info!(cluster_id, voters = voters.len(), "a new cluster begins");
-        let (snapshot, hard_state) = first_snapshot(&cluster_id, voters, &FeatureLevels::default());
-        opened.log.replace(&Compacted::new(&snapshot, &[], &hard_state)).await?;
-        let log = Replayed { hard_state: Some(hard_state), ..Replayed::default() };
-        opened.durable = Durable { snapshot: Some(snapshot), log };
-        Ok(())
     }
 }

@@ -12,6 +12,7 @@ use crate::controller::node_messages::{NodeRequest, NodeResponse, Observer};
 use crate::controller::quorum_followers::Progress;
 use crate::controller::raft_node::{Input, RaftNode};
 use crate::controller::raft_wire::{decode_message, encode_message};
+use crate::controller::voters::Voter;
 use crate::error_code::ErrorCode;
 use bytes::Bytes;
 use coreline_io::Runtime;
@@ -37,6 +38,9 @@ const ASKED_AT_ONCE: usize = 10;
 const FOUND_WITHIN: Duration = Duration::from_secs(5);
 const REMINDER: Duration = Duration::from_secs(60);
 
+const FORMATTED_LATER: &str = "this data directory is new, but the cluster already has a voter with its id: this node votes \
+     once it has the metadata, and fetches its partitions from the other replicas";
+
 /// What came of a request for metadata.
 enum Fetched {
     /// The node leads. It had something new, or nothing happened.
@@ -57,6 +61,9 @@ impl<R: Runtime> Controller<R> {
             self.until_unled().await;
             if let Some((leader, address)) = self.seek_leader().await {
                 while self.is_unled() {
+                    if self.replaces_lost_disk() {
+                        self.warn_first(FORMATTED_LATER.to_owned());
+                    }
                     match self.fetch(&address, patience).await {
                         Fetched::Followed => {
                             self.step(Input::LeaderFound(leader));
@@ -87,7 +94,8 @@ impl<R: Runtime> Controller<R> {
         let asked: Vec<String> = self.controllers().iter().map(ToString::to_string).collect();
         tracing::warn!(
             "no active controller was found at these addresses: {}; this node waits until most controllers run, and \
-             answer there by the same protocol (listener.security.protocol.map)",
+             answer there by the same protocol (listener.security.protocol.map). A new cluster needs all of its first \
+             controllers",
             asked.join(", ")
         );
     }
@@ -187,9 +195,16 @@ impl<R: Runtime> Controller<R> {
             node: self.node_id(),
             directory: self.directory.get(),
             controller: self.address.borrow().clone().filter(|_| quorum.is_controller),
-            joins: quorum.is_controller && (is_named || quorum.joins),
+            joins: quorum.is_controller && (is_named || quorum.joins || self.replaces_lost_disk()),
             levels: SupportedLevels::default(),
         }
+    }
+
+    /// Returns true if a voter has the id of this directory, but another number in Raft: `--initial-controllers` has given
+    /// the id to an earlier disk of this node. The flag also says that the node is meant to vote.
+    fn replaces_lost_disk(&self) -> bool {
+        let is_same = |voter: &Voter| (voter.node, voter.directory) == (self.node_id(), self.directory.get());
+        self.image().voters.values().any(|voter| is_same(voter) && voter.id != self.id)
     }
 
     /// Returns why an observer that lacks the entry `next` cannot follow: it does not support the levels of this

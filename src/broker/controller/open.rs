@@ -4,6 +4,7 @@ use super::command_queue::CommandQueue;
 use super::error::ControllerError;
 use super::first_users::FirstUsers;
 use super::log::{self, MetadataLog, Opened};
+use super::new_cluster::become_new_voter;
 use super::node_connections::Lines;
 use super::publisher::Publisher;
 use super::replica::Replica;
@@ -12,12 +13,13 @@ use crate::broker::fatal::FatalHandler;
 use crate::broker::peers::NameLookups;
 use crate::config::BrokerConfig;
 use crate::controller::broker_sessions::Sessions;
+use crate::controller::format::ListedVoters;
 use crate::controller::meta_properties::{MetaProperties, new_id};
 use crate::controller::metadata_lag::MetadataLag;
 use crate::controller::raft_node::{Input, RaftNode, RaftOptions};
 use crate::controller::records::encode_records;
 use crate::controller::voters::{first_voter_id, parse_directory_id};
-use crate::controller::{ClusterImage, MetadataRecord};
+use crate::controller::{ClusterImage, Member, MetadataRecord};
 use crate::ids::BrokerId;
 use bytes::Bytes;
 use coreline_io::sync::Notify;
@@ -60,14 +62,19 @@ impl<R: Runtime> Controller<R> {
         helpers: ControllerHelpers,
         log_bytes_max: u64,
     ) -> Result<Rc<Self>, ControllerError> {
-        let properties = meta_properties::check_directory(&runtime, &config).await?;
+        let mut properties = meta_properties::check_directory(&runtime, &config).await?;
         if properties.is_none() {
             check_formats_itself(&config)?;
         }
-        let joined = properties.as_ref().and_then(|properties| properties.voter_id);
         // A directory that began as a single node has no number, and may vote beside others by now.
-        let is_member = joined.is_some() || properties.is_some() && config.quorum.names_others;
-        let (log, durable) = MetadataLog::load(&runtime, &config, is_member).await?;
+        let is_member = properties.as_ref().is_some_and(|found| found.voter_id.is_some() || config.quorum.names_others);
+        let (mut log, mut durable) = MetadataLog::load(&runtime, &config, is_member).await?;
+        if let Some(found) = &mut properties
+            && let Some(listed) = ListedVoters::of_unused(&durable, found)
+        {
+            (log, durable) = become_new_voter(&runtime, &config, found, &listed).await?;
+        }
+        let joined = properties.as_ref().and_then(|properties| properties.voter_id);
         let is_empty = joined.is_some() && durable.snapshot.is_none() && durable.log.entries.is_empty();
         let mut image = None;
         if let Some(found) = properties.as_ref().filter(|_| !is_empty) {
@@ -145,6 +152,7 @@ impl<R: Runtime> Controller<R> {
         self.spawn_tasks(log);
         // Lets Raft return what it knows to be committed: only that tells who votes.
         replica.step(Input::Persisted(0));
+        self.recall_broker_epoch().await?;
         let decides_alone = replica.raft(RaftNode::is_sole_voter);
         if decides_alone || begins {
             replica.step(Input::Campaign);
@@ -158,6 +166,23 @@ impl<R: Runtime> Controller<R> {
         }
         self.settled.set(replica.image().index);
         Ok(self.new_handle())
+    }
+
+    /// Takes the epoch of the last registration from this node's metadata if `meta.properties` lacks it, although a broker
+    /// has served from the directory: the disk was full, or somebody has removed the line. A broker that registers without
+    /// an epoch counts as one with an empty disk.
+    async fn recall_broker_epoch(&self) -> Result<(), ControllerError> {
+        let image = self.image();
+        let is_here = |member: &Member| member.directory == self.directory.get();
+        let last = image.brokers.get(&self.node_id()).filter(|last| last.member.as_ref().is_some_and(is_here));
+        let lacks_epoch = self.properties.borrow().as_ref().is_some_and(|found| found.broker_epoch.is_none());
+        let Some(last) = last.filter(|_| lacks_epoch) else { return Ok(()) };
+        // The metadata prove nothing by themselves: a node with an empty disk has got them from the others.
+        let has_served = meta_properties::has_journals(&self.runtime, &self.config.data_dir).await?;
+        if let Some(properties) = self.properties.borrow_mut().as_mut().filter(|_| has_served) {
+            properties.broker_epoch = Some(last.epoch);
+        }
+        Ok(())
     }
 
     fn spawn_tasks(self: &Rc<Self>, log: MetadataLog<R>) {

@@ -80,11 +80,16 @@ pub(super) fn next_epoch(image: &ClusterImage, id: BrokerId, served: Option<i64>
 /// Returns true if the disk of a broker that registers lacks records that the broker had. `served` is the last epoch
 /// under which somebody has served from the directory.
 ///
-/// If the broker was removed, the metadata no longer know its directory. But a directory from which nobody has ever
-/// served cannot be the old one.
+/// The id of the directory proves nothing: `--initial-controllers` gives it to each new disk, and the metadata forget it
+/// when a broker is removed. But a directory from which nobody has ever served cannot have the records (KIP-966). If the
+/// broker has only ended during its first start, it was never in sync, and loses nothing.
 pub(super) fn is_emptied(image: &ClusterImage, id: BrokerId, new: &Member, served: Option<i64>) -> bool {
-    let was_removed = !image.brokers.contains_key(&id) && image.last_epoch_of(id).is_some();
-    other_directory(image, id, new).is_some() || was_removed && served.is_none()
+    let knows_epochs = match image.brokers.get(&id) {
+        // The first release, which had no clusters, does not store its epoch.
+        Some(broker) => broker.member.is_some(),
+        None => image.last_epoch_of(id).is_some(),
+    };
+    other_directory(image, id, new).is_some() || knows_epochs && served.is_none()
 }
 
 /// Returns what the registration of a broker means for its partitions: a new process has to follow first, and one with
