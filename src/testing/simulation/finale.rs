@@ -3,8 +3,10 @@
 //! as they are.
 
 use crate::broker::Hosts;
+use crate::cluster::Replication;
 use crate::handovers;
 use crate::kills;
+use crate::lost_files;
 use crate::retention;
 use crate::scenario::{Fault, Scenario, pick};
 use crate::shrinking;
@@ -31,10 +33,13 @@ pub(crate) enum Finale {
     Shrinking,
     /// See [`handovers`].
     Handovers,
+    /// See [`lost_files`].
+    LostFiles,
 }
 
 /// What seeds choose from. `CORELINE_BIAS` can choose others, too.
-const CHOSEN: &[Finale] = &[Finale::Kills, Finale::Unreadable, Finale::Retention, Finale::Shrinking, Finale::Handovers];
+const CHOSEN: &[Finale] =
+    &[Finale::Kills, Finale::Unreadable, Finale::Retention, Finale::Shrinking, Finale::Handovers, Finale::LostFiles];
 
 impl Finale {
     /// Returns the finale with this name in `CORELINE_BIAS`.
@@ -45,6 +50,7 @@ impl Finale {
             "retention" => Some(Self::Retention),
             "shrinking" => Some(Self::Shrinking),
             "handovers" => Some(Self::Handovers),
+            "lost_files" => Some(Self::LostFiles),
             _ => None,
         }
     }
@@ -63,6 +69,12 @@ impl Finale {
         match self {
             Self::Kills | Self::Unreadable | Self::Retention => true,
             Self::Handovers => scenario.replication().is_some_and(|replication| replication.factor > 1),
+            // With `min.insync.replicas=1`, the short replica may be the only one in sync. Records that are not synced
+            // leave no proof on the disk.
+            Self::LostFiles => {
+                let is_kept = |replication: Replication| replication.factor > 1 && replication.min_in_sync > 1;
+                scenario.replication().is_some_and(is_kept) && (!scenario.written || lost_files::WITHOUT_PROOF)
+            }
             Self::Shrinking => {
                 // A controller with a new disk may not have its vote yet.
                 let loses_disk = scenario.faults.iter().any(|(_, fault)| *fault == Fault::EmptyDisk);
@@ -78,7 +90,7 @@ pub(crate) async fn play(world: &Rc<World>, hosts: &mut Hosts) {
         Some(Finale::Kills) => kills::run(world, hosts).await,
         Some(Finale::Unreadable) => unreadable::run(world, hosts).await,
         Some(Finale::Handovers) => handovers::run(world, hosts).await,
-        Some(Finale::Retention | Finale::Shrinking) | None => return,
+        Some(Finale::Retention | Finale::Shrinking | Finale::LostFiles) | None => return,
     }
     hosts.wait_until_ready().await;
 }
@@ -88,6 +100,7 @@ pub(crate) async fn play_last(world: &Rc<World>, hosts: &mut Hosts) {
     match world.scenario.finale {
         Some(Finale::Retention) => retention::run(world, hosts).await,
         Some(Finale::Shrinking) => shrinking::run(world, hosts).await,
+        Some(Finale::LostFiles) => lost_files::run(world, hosts).await,
         _ => {}
     }
 }

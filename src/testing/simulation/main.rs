@@ -15,7 +15,7 @@
 //! | `group_oracle` | checks answers about consumer groups; pure |
 //! | `transaction_oracle`, `cycles` | checks answers about transactions; pure |
 //! | `broker`, `nemesis` | the machines of the servers, and the faults that happen to them |
-//! | `finale`, `kills`, `unreadable`, `handovers`, `retention`, `shrinking` | chains of faults at the end of few seeds |
+//! | `finale`, `kills`, `unreadable`, `handovers`, `retention`, `shrinking`, `lost_files` | chains of faults at the end of few seeds |
 //! | `probe` | a client that finales use |
 //! | `client`, `links` | a connection, and the way of a client through a cluster |
 //! | `producer`, `consumer`, `groups`, `consumer_member`, `admin`, `auditor`, `mover` | clients |
@@ -44,6 +44,7 @@ mod half_sent;
 mod handovers;
 mod kills;
 mod links;
+mod lost_files;
 mod lost_writes;
 mod mover;
 mod nemesis;

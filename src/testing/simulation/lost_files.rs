@@ -1,0 +1,209 @@
+//! One file of a partition's leader is shortened, corrupted, removed or replaced by an older copy, while that server or all
+//! servers are down. Afterwards the partition must take writes again, and the other replicas must have all records.
+
+use crate::auditor::LATEST;
+use crate::broker::Hosts;
+use crate::client::Connection;
+use crate::cluster::{Beginning, ClusterPlan};
+use crate::nemesis::ms;
+use crate::probe::{self, Probe};
+use crate::replicas::{self, Batches, Partition};
+use crate::scenario::{Scenario, pick};
+use crate::small_cluster::{ALL, Cluster, lost, scenario, with_cluster_of};
+use crate::topics::ServerNumber;
+use crate::world::{World, fail, server_name};
+use bytes::Bytes;
+use coreline::broker::fatal::ExitReason;
+use coreline::controller::format::NewFile;
+use coreline_io::sim::SimRng;
+use std::rc::Rc;
+use std::time::Duration;
+
+const WHO: &str = "replicas";
+/// After this time, the high watermarks are in their checkpoints.
+const CHECKPOINTED: Duration = Duration::from_secs(7);
+
+/// Whether the finale includes losses of which nothing on the disk is a proof: of records that no checkpoint covers yet, of
+/// leader epochs, and of everything but the metadata at once. The replica cannot notice these, so the controller and the
+/// followers must.
+pub(crate) const WITHOUT_PROOF: bool = false;
+
+/// What happens to the files.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Harm {
+    Shortened,
+    Corrupted,
+    Removed,
+    OlderCopy,
+}
+
+/// Which files it happens to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Target {
+    LastSegment,
+    /// Any file of the partition, or of the notes about it outside its directory.
+    AnyFile,
+    Directory,
+    /// All logs and journals.
+    Everything,
+}
+
+pub(crate) async fn run(world: &Rc<World>, hosts: &mut Hosts) {
+    let (rng, mut probe) = (world.rng(), Probe::new(world));
+    hosts.until("create the topic of the probe", async || probe.create().await).await;
+    write(hosts, &mut probe, 1 + rng.below(30)).await;
+    let at = in_sync(world, hosts).await.leader.expect("it was looked for");
+    let older = hosts.all[at].copy_directory();
+    write(hosts, &mut probe, 1 + rng.below(30)).await;
+    let partition = in_sync(world, hosts).await;
+    let acknowledged = read(world, hosts, &partition, at, None).await;
+    if !WITHOUT_PROOF || rng.one_in(2) {
+        hosts.pass(CHECKPOINTED).await;
+    }
+
+    let down: Vec<ServerNumber> = if rng.one_in(3) { vec![at] } else { (0..hosts.all.len()).collect() };
+    let power = !world.scenario.written && rng.one_in(2);
+    for server in &down {
+        // The short replica is the first that can lead.
+        hosts.all[*server].crash_for(power, ms(if *server == at { 1 } else { rng.below(5_000) }));
+    }
+    let mut files = hosts.all[at].copy_directory();
+    let what = harm(&mut files, &rng, &partition.name(), &older);
+    hosts.all[at].replace_directory(files);
+    let forgets = rng.one_in(2);
+    if forgets {
+        hosts.all[at].forget_states();
+    }
+    world.fault(&format!("servers {down:?} are killed. On {}, {what}; states lost: {forgets}", server_name(at)));
+    // A log that was loaded from its state finds out when it writes.
+    hosts.all[at].may_exit_with = vec![ExitReason::SegmentFailed];
+    let process = world.servers[at].processes.get() + 1;
+    hosts.wait_until_ready().await;
+
+    write(hosts, &mut probe, 30).await;
+    let partition = in_sync(world, hosts).await;
+    let end = acknowledged.keys().last().map(|last| last + 1);
+    for other in partition.replicas.iter().copied().filter(|other| *other != at) {
+        let mut found = read(world, hosts, &partition, other, end).await;
+        found.retain(|offset, _| Some(*offset) < end);
+        if let Some(what) = replicas::difference(&acknowledged, &found, false) {
+            fail(format!("{} has lost records of {}: {what}", server_name(other), partition.name()));
+        }
+    }
+    let ended = world.servers[at].processes.get() - process;
+    if ended > 1 {
+        fail(format!("{} has ended {ended} times because of {}", server_name(at), partition.name()));
+    }
+}
+
+/// Harms some `files` of a data directory, and returns what it has done. `older` is an older copy of the directory.
+fn harm(files: &mut Vec<NewFile>, rng: &SimRng, partition: &str, older: &[NewFile]) -> String {
+    let targets = [Target::LastSegment, Target::AnyFile, Target::Directory, Target::Everything];
+    let target = pick(rng, &targets[..if WITHOUT_PROOF { 4 } else { 3 }]);
+    let is_of_partition = |name: &str| name.starts_with(&format!("{partition}/"));
+    let is_note = |name: &str| ["/states", "high-watermarks-", "segment-lists/"].iter().any(|note| name.contains(note));
+    let is_hit = |name: &str| match target {
+        Target::LastSegment => is_of_partition(name) && name.ends_with(".log"),
+        Target::AnyFile if name.ends_with("leader-epoch-checkpoint") && !WITHOUT_PROOF => false,
+        Target::AnyFile => is_of_partition(name) || is_note(name),
+        Target::Directory => is_of_partition(name),
+        Target::Everything => name.contains('/') && !name.starts_with("__cluster_metadata-0/"),
+    };
+    if matches!(target, Target::Directory | Target::Everything) {
+        let harm = if target == Target::Directory && rng.one_in(2) { Harm::Removed } else { Harm::OlderCopy };
+        files.retain(|(name, _)| !is_hit(name));
+        files.extend(older.iter().filter(|(name, _)| harm == Harm::OlderCopy && is_hit(name)).cloned());
+        return format!("{target:?} of {partition}: {harm:?}");
+    }
+    files.sort();
+    let places: Vec<usize> = (0..files.len()).filter(|at| is_hit(&files[*at].0)).collect();
+    let Some(last) = places.last() else { return format!("{partition} has no segment yet") };
+    let (name, contents) = files.remove(if target == Target::AnyFile { pick(rng, &places) } else { *last });
+    let harm = pick(rng, &[Harm::Shortened, Harm::Corrupted, Harm::Removed, Harm::OlderCopy]);
+    let harmed = match harm {
+        Harm::Shortened | Harm::Corrupted if contents.is_empty() => Some(contents),
+        Harm::Shortened => Some(contents.slice(..rng.index(contents.len()))),
+        Harm::Corrupted => Some(flipped(&contents, rng.index(contents.len()))),
+        Harm::Removed => None,
+        Harm::OlderCopy => older.iter().find(|(old, _)| *old == name).map(|(_, old)| old.clone()),
+    };
+    files.extend(harmed.map(|contents| (name.clone(), contents)));
+    format!("{name}: {harm:?}")
+}
+
+fn flipped(contents: &[u8], at: usize) -> Bytes {
+    let mut changed = contents.to_vec();
+    changed[at] ^= 1;
+    changed.into()
+}
+
+async fn write(hosts: &mut Hosts, probe: &mut Probe, batches: u64) {
+    for _ in 0..batches {
+        hosts.until("write with acks=all", async || probe.write(0, ALL).await).await;
+    }
+}
+
+/// Returns the first partition of the probe, once all its replicas are in sync.
+async fn in_sync(world: &World, hosts: &mut Hosts) -> Partition {
+    let mut found = None;
+    let look = async || {
+        let connection = Connection::open(world, WHO).await.map_err(lost)?;
+        let all = replicas::partitions(world, &connection).await.map_err(lost)?;
+        found = all.into_iter().find(|it| it.topic.0.as_str() == probe::TOPIC && it.index == 0);
+        let is_in_sync = |it: &Partition| it.leader.is_some() && it.in_sync.len() == it.replicas.len();
+        if found.as_ref().is_some_and(is_in_sync) { Ok(()) } else { Err(format!("{found:?}")) }
+    };
+    hosts.until("all replicas are in sync", look).await;
+    found.expect("it was looked for")
+}
+
+/// Reads a replica up to offset `end`, or to its own end.
+async fn read(world: &World, hosts: &mut Hosts, partition: &Partition, at: ServerNumber, end: Option<i64>) -> Batches {
+    let mut found = Batches::new();
+    let attempt = async || {
+        let connection = Connection::open_to(world, WHO, at).await.map_err(lost)?;
+        let own_end = replicas::offset(&connection, partition, LATEST).await.map_err(lost)?;
+        found = replicas::read(world, &connection, partition, (0, end.unwrap_or(own_end))).await.map_err(lost)?;
+        Ok(())
+    };
+    hosts.until(&format!("read {} on {}", partition.name(), server_name(at)), attempt).await;
+    world.done(WHO);
+    found
+}
+
+/// Kills all three nodes after records were acknowledged, lets `harm` change the disk of the leader, and starts the last node
+/// much later than the other two.
+fn survives(scenario: Scenario, harm: impl FnOnce(&mut Cluster, ServerNumber)) {
+    with_cluster_of(scenario, &[], async |cluster| {
+        cluster.write(20).await;
+        cluster.hosts.pass(CHECKPOINTED).await;
+        let order = cluster.all_in_sync().await.replicas;
+        cluster.kill(&order);
+        harm(cluster, order[0]);
+        cluster.start(&order[..2]);
+        cluster.hosts.pass(ms(8_000)).await;
+        cluster.start(&order[2..]);
+        cluster.write(5).await;
+        cluster.check_all().await;
+    });
+}
+
+#[test]
+fn one_flipped_bit_after_a_crash_of_all_nodes_loses_nothing() {
+    // All batches are written directly to the segment, so the journal has no copy.
+    survives(Scenario { direct_bytes_min: 1, ..scenario() }, |cluster, leader| {
+        let mut files = cluster.hosts.all[leader].copy_directory();
+        let found = files.iter_mut().find(|(name, _)| name == "t-0/00000000000000000000.log");
+        let (_, segment) = found.expect("a segment");
+        *segment = flipped(segment, 1_000);
+        cluster.hosts.all[leader].replace_directory(files);
+    });
+}
+
+#[test]
+fn an_empty_disk_with_the_old_directory_id_loses_nothing() {
+    let plan = ClusterPlan { beginning: Beginning::Formatted, ..ClusterPlan::of_three(&SimRng::new(1)) };
+    survives(Scenario { cluster: Some(plan.clone()), ..scenario() }, |cluster, leader| {
+        cluster.hosts.all[leader].replace_directory(plan.first_directory(leader));
+    });
+}
