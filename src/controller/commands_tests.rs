@@ -294,6 +294,15 @@ fn join(id: i32, directory: u128, rack: Option<&str>) -> Command {
     Command::RegisterBroker { id, host, port: 9092, rack, served: None, member: Some(member) }
 }
 
+/// The command by which broker 1 registers from the directory that it has served from.
+fn restart() -> Command {
+    let mut command = join(1, 1, None);
+    if let Command::RegisterBroker { served, .. } = &mut command {
+        *served = Some(0);
+    }
+    command
+}
+
 fn heartbeat(image: &ClusterImage, id: i32, serves: bool) -> Command {
     Command::Heartbeat { id: BrokerId(id), epoch: image.brokers[&BrokerId(id)].epoch, serves, disk: DiskState::HasRoom }
 }
@@ -332,7 +341,7 @@ fn partitions(image: &ClusterImage, topic: &str) -> Vec<PartitionImage> {
 #[test]
 fn another_machine_cannot_take_the_id_of_a_broker_that_is_alive() {
     let mut image = cluster(2);
-    let again = join(1, 1, None);
+    let again = restart();
     assert_eq!(code(run_while(&mut image, &[1, 2], &again)), None, "the same directory: the earlier process has ended");
     assert_eq!(image.brokers[&BrokerId(1)].epoch, 1);
     let other = join(1, 100, None);
@@ -569,7 +578,7 @@ fn a_command_that_comes_late_changes_no_cores() {
         (moves, Command::ChangeShards { broker, epoch, shards: 3 })
     };
     let (moves, changes) = commands(&image);
-    run(&mut image, &join(1, 1, None));
+    run(&mut image, &restart());
     let started = image.clone();
     assert_eq!(code(run(&mut image, &moves)), Some(ErrorCode::InvalidRequest));
     assert_eq!(code(run(&mut image, &changes)), Some(ErrorCode::StaleBrokerEpoch));

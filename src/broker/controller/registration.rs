@@ -369,9 +369,10 @@ impl<R: Runtime> Controller<R> {
 
 /// Returns true if a data directory does not know the last registration of its broker: it comes from a backup, or from
 /// a snapshot of the machine. `served` is the last one that it knows, and `epoch` follows the last one of all. A process
-/// that has ended during its start leaves the same behind, and so does a full disk: others lead for a while then.
+/// that has ended during its start leaves the same behind, and so does a full disk: others lead for a while then. So
+/// does an empty disk with the old directory id, which a controller of an older version does not notice.
 fn is_older_copy(served: Option<i64>, epoch: Option<i64>) -> bool {
-    served.zip(epoch).is_some_and(|(served, epoch)| served + 1 < epoch)
+    epoch.is_some_and(|epoch| served.map_or(0, |served| served + 1) < epoch)
 }
 
 /// Returns the partitions that this broker may lead, and that may lack records here.
@@ -435,7 +436,7 @@ mod tests {
     #[test]
     fn a_copy_does_not_know_the_last_registration() {
         for (served, epoch, expected) in
-            [(None, Some(7), false), (Some(6), Some(7), false), (Some(5), Some(7), true), (Some(0), Some(7), true)]
+            [(None, Some(7), true), (Some(6), Some(7), false), (Some(5), Some(7), true), (Some(0), Some(7), true)]
         {
             assert_eq!(is_older_copy(served, epoch), expected, "{served:?}");
         }

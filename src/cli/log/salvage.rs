@@ -190,6 +190,13 @@ fn journal(data_dir: &Path, dir: &Path) -> io::Result<Report> {
         fs::rename(&states, aside.join("states"))?;
         sync_dir(dir)?;
     }
+    // The logs may end before their high watermarks now, and the node would refuse them for that.
+    let shard = dir.file_name().unwrap_or_default().to_string_lossy().replace("shard", "high-watermarks");
+    let checkpoints = dir.with_file_name("high-watermarks");
+    if checkpoints.join(&shard).exists() {
+        fs::rename(checkpoints.join(&shard), aside.join(&shard))?;
+        sync_dir(&checkpoints)?;
+    }
     let number = files.last().map_or(0, |(_, number)| number + 1);
     fs::rename(&written, dir.join(format!("{number:06}.journal")))?;
     sync_dir(dir)?;

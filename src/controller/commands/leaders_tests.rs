@@ -98,7 +98,8 @@ impl Cluster {
         let new = Member { directory: Uuid::from_u128(self.disks), ..Member::default() };
         let member = Some(known.filter(|_| !is_emptied).unwrap_or(new));
         let (id, host) = (BrokerId(id), "h".to_owned());
-        let register = Command::RegisterBroker { id, host, port: 1, rack: None, served: None, member };
+        let served = self.image.last_epoch_of(id).filter(|_| !is_emptied);
+        let register = Command::RegisterBroker { id, host, port: 1, rack: None, served, member };
         assert_eq!(self.run(&register), Outcome::Broker(Ok(())));
         self.serve(id.0, true);
     }
@@ -466,6 +467,19 @@ fn a_broker_that_lacks_records_asks_again_while_another_one_may_serve_soon() {
         cluster.serve(2, true);
         assert_eq!(cluster.state(), state, "1 has registered: {has_registered}");
     }
+}
+
+/// It has registered, and ended before it could store the epoch.
+#[test]
+fn a_broker_that_ends_during_its_first_start_changes_no_partition() {
+    let mut cluster = Cluster::new(2, &[&[1, 2]], ElectionSettings::default());
+    let (id, host, member) = (BrokerId(3), "h".to_owned(), Some(Member::default()));
+    let register = Command::RegisterBroker { id, host, port: 1, rack: None, served: None, member };
+    cluster.run(&register);
+    assert_eq!(cluster.reassign(Some(&[3, 1])), Ok(()));
+    let before = cluster.partition().clone();
+    assert_eq!(cluster.run(&register), Outcome::Broker(Ok(())));
+    assert_eq!(*cluster.partition(), before);
 }
 
 /// What the metadata knew of its directory is gone with it.

@@ -7,6 +7,7 @@ mod alone;
 mod full_disks;
 mod leaders;
 mod logins;
+mod reformatted;
 
 use super::*;
 use crate::broker::controller::command_queue::NotDone;
