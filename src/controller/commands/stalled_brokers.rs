@@ -52,7 +52,16 @@ fn demote_in(
     let stays =
         |id: &BrokerId| !may_shrink || standing_of(*id) < Standing::Stalled || *id == preferred.unwrap_or(leader);
     let isr: Vec<BrokerId> = partition.isr.iter().copied().filter(stays).collect();
-    let rules = ElectionRules { image, is_active: &is_active, emptied: None, may_have_ended, settings, preferred };
+    let compares_logs = context.comparison.is_some();
+    let rules = ElectionRules {
+        image,
+        is_active: &is_active,
+        emptied: None,
+        may_have_ended,
+        settings,
+        preferred,
+        compares_logs,
+    };
     rules.settle(partition, &isr)
 }
 
