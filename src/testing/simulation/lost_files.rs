@@ -9,6 +9,7 @@ use crate::nemesis::ms;
 use crate::probe::{self, Probe};
 use crate::replicas::{self, Batches, Partition};
 use crate::scenario::{Scenario, pick};
+use crate::short_replicas::NEITHER;
 use crate::small_cluster::{ALL, Cluster, lost, scenario, with_cluster_of};
 use crate::topics::ServerNumber;
 use crate::world::{World, fail, server_name};
@@ -26,7 +27,7 @@ const CHECKPOINTED: Duration = Duration::from_secs(7);
 /// Whether the finale includes losses of which nothing on the disk is a proof: of records that no checkpoint covers yet, of
 /// leader epochs, and of everything but the metadata at once. The replica cannot notice these, so the controller and the
 /// followers must.
-pub(crate) const WITHOUT_PROOF: bool = false;
+pub(crate) const WITHOUT_PROOF: bool = true;
 
 /// What happens to the files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -172,13 +173,14 @@ async fn read(world: &World, hosts: &mut Hosts, partition: &Partition, at: Serve
 }
 
 /// Kills all three nodes after records were acknowledged, lets `harm` change the disk of the leader, and starts the last node
-/// much later than the other two.
+/// much later than the other two. The defences of the other nodes are off: the replica must notice the loss itself.
 fn survives(scenario: Scenario, harm: impl FnOnce(&mut Cluster, ServerNumber)) {
     with_cluster_of(scenario, &[], async |cluster| {
         cluster.write(20).await;
         cluster.hosts.pass(CHECKPOINTED).await;
         let order = cluster.all_in_sync().await.replicas;
         cluster.kill(&order);
+        cluster.hosts.all.iter_mut().for_each(|host| host.tune = NEITHER);
         harm(cluster, order[0]);
         cluster.start(&order[..2]);
         cluster.hosts.pass(ms(8_000)).await;

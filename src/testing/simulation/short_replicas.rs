@@ -25,12 +25,12 @@ const WRITTEN: u32 = 25;
 
 /// The brokers in the order in which they lead. The first one comes back short.
 type Order = [ServerNumber; 3];
-type Defences = fn(&mut BrokerConfig);
+pub(crate) type Defences = fn(&mut BrokerConfig);
 
 const BOTH: Defences = |_| ();
 const COMPARISON: Defences = |config| config.refuses_truncation = false;
 const REFUSAL: Defences = |config| config.compares_logs = false;
-const NEITHER: Defences = |config| (config.compares_logs, config.refuses_truncation) = (false, false);
+pub(crate) const NEITHER: Defences = |config| (config.compares_logs, config.refuses_truncation) = (false, false);
 
 /// Carries out a test after all replicas have got [`WRITTEN`] records. It gets a copy of the leader's disk from the time of
 /// [`COPIED`] records. The broker has not started since.
@@ -106,12 +106,15 @@ fn without_a_defence_an_older_copy_deletes_the_records_of_all() {
 }
 
 #[test]
-fn each_defence_saves_the_records_from_an_older_copy_or_an_empty_disk_with_the_old_id() {
+fn each_defence_saves_the_records_from_an_older_copy_or_a_disk_without_logs() {
     for (defences, is_empty) in [(COMPARISON, false), (COMPARISON, true), (REFUSAL, false), (REFUSAL, true)] {
-        with_older_copy(&[], async |cluster, order, copy| {
-            let formatted = cluster.world.scenario.cluster.as_ref().expect("a cluster").first_directory(order[0]);
+        with_older_copy(&[], async |cluster, order, mut copy| {
+            // A newly formatted directory would notice by itself that it has never served.
+            copy.retain(|(path, _)| {
+                !is_empty || path == "meta.properties" || path.starts_with("__cluster_metadata-0/")
+            });
             cluster.hosts.pass(CHECKPOINT).await;
-            outage(cluster, defences, order[0], if is_empty { formatted } else { copy });
+            outage(cluster, defences, order[0], copy);
             come_back(cluster, order).await;
             has_everything(cluster).await;
             assert!(order.iter().all(|broker| set_aside(cluster, *broker).is_empty()));
