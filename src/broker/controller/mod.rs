@@ -28,7 +28,7 @@
 //! | `leader_watch`, `broker_watch` | a leader, and brokers, whose processes have ended |
 //! | `preferred_leaders` | gives partitions back to their first replicas |
 //! | `full_disk_hands_over_leaders` | lets others lead the partitions of a broker whose disk is full |
-//! | `stall_watch`, `demotions` | checks this node for stalls; demotes nodes that are stalled |
+//! | `stall_watch`, `own_stalls`, `demotions` | checks this node for stalls; demotes nodes that are stalled |
 //! | `log_comparison` | elects after a comparison of logs |
 //! | `lost_records` | names partitions that have lost records |
 //! | `handle` | what a shard has of all this |
@@ -60,6 +60,7 @@ mod node_connections;
 mod observe;
 mod open;
 mod outbox;
+mod own_stalls;
 mod periodic_tasks;
 mod preferred_leaders;
 mod publish;
@@ -108,9 +109,9 @@ use first_users::FirstUsers;
 use futures_util::future::{Either, select};
 use log::Opened;
 use node_connections::Lines;
+use own_stalls::OwnStalls;
 use publisher::Publisher;
 use replica::Replica;
-use stall_watch::OwnStalls;
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;

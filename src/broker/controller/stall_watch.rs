@@ -9,12 +9,10 @@ use crate::broker::fatal::ExitReason;
 use crate::controller::node_messages::NodeRequest;
 use crate::stalls::self_check::{CoreSample, Report, SelfCheck, Symptom};
 use crate::stalls::{THRESHOLD_KEY, Thresholds};
-use coreline_io::sync::Notify;
 use coreline_io::{Monotonic, Runtime};
 use coreline_shards::ShardId;
 use futures_util::future::{LocalBoxFuture, select};
 use futures_util::stream::{FuturesUnordered, StreamExt};
-use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::pin::pin;
 use std::rc::Rc;
@@ -22,18 +20,6 @@ use std::time::Duration;
 
 /// How long the active controller may take to accept a report.
 const ACCEPTED_WITHIN: Duration = Duration::from_secs(1);
-
-/// What this node knows of its own stalls.
-#[derive(Default)]
-pub(super) struct OwnStalls {
-    /// The result of the last check.
-    pub(super) symptom: Cell<Option<Symptom>>,
-    /// When the last heartbeat was sent that the active controller has accepted.
-    pub(super) heartbeat_accepted: Cell<Option<Monotonic>>,
-    /// The newest report, until it is sent.
-    unsent: RefCell<Option<Report>>,
-    checked: Notify,
-}
 
 /// The checks that cores have not responded to yet. A core gets no further one meanwhile.
 #[derive(Default)]

@@ -98,9 +98,9 @@ impl<R: Runtime> Replication<R> {
 
     /// Notes that the followers of a partition owe an acknowledgement. One that is known to be stalled is not waited for.
     fn expect_followers(&self, id: PartitionId, led: &Led) {
-        let (watch, now) = (&self.follower_watch, self.now());
-        led.sessions.iter().for_each(|session| watch.expect(session, now));
-        if watch.standings.borrow().stalled().any(|follower| led.leading.is_in_sync(follower)) {
+        let now = self.now();
+        led.sessions.iter().for_each(|session| self.expect_acknowledgement(session, now));
+        if self.follower_watch.standings.borrow().stalled().any(|follower| led.leading.is_in_sync(follower)) {
             self.check_isr_now(id);
         }
     }

@@ -8,7 +8,7 @@
 //! | --- | --- |
 //! | `leading` | partitions that this broker leads: high watermarks, changes of the in-sync replicas |
 //! | `serving` | answers followers |
-//! | `stalled_followers` | finds followers that stall producers |
+//! | `stalled_followers`, `follower_watch` | finds followers that stall producers |
 //! | `core_check` | measurements for the node's check for stalls; the followers' proof of leadership |
 //! | `following` | fetches from one core of a leader |
 //! | `catching_up` | fetches partitions that are far behind, a few at a time |
@@ -21,6 +21,7 @@
 mod catching_up;
 mod core_check;
 mod damaged;
+mod follower_watch;
 mod following;
 mod full_disk_leaves_isr;
 mod guarded_truncation;
@@ -37,12 +38,12 @@ use crate::ids::{BrokerId, LeaderEpoch, PartitionId};
 use crate::stalls::{THRESHOLD_KEY, Thresholds};
 use coreline_io::sync::Notify;
 use coreline_io::{Runtime, TaskGroup};
+use follower_watch::FollowerWatch;
 use following::{Fetcher, Purpose};
 use futures_util::future::{LocalBoxFuture, select};
 use leading::Led;
 use serving::Serving;
 pub use serving::{News, Served};
-use stalled_followers::FollowerWatch;
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;

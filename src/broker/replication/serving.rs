@@ -169,7 +169,7 @@ impl<R: Runtime> Replication<R> {
             }
         }
         if serving.newest.get() == request.number && news.iter().any(|(_, records)| !records.is_empty()) {
-            self.follower_watch.expect(serving, self.now());
+            self.expect_acknowledgement(serving, self.now());
         }
         self.add_offsets(serving, &mut news);
         Ok(news)

@@ -6,44 +6,26 @@ use super::Replication;
 use super::serving::Serving;
 use crate::controller::commands::IsrChange;
 use crate::ids::{BrokerId, PartitionId};
-use crate::stalls::Thresholds;
-use crate::stalls::followers::{FollowerStandings, Process};
+use crate::stalls::followers::Process;
 use coreline_io::Runtime;
-use coreline_io::sync::Notify;
-use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
 /// The number of checks within the stall threshold. A stall is noticed at most one check late.
 const CHECKS: u32 = 5;
 
-/// The state of the check on one shard.
-pub(super) struct FollowerWatch {
-    pub(super) standings: RefCell<FollowerStandings>,
-    /// True if a follower has been sent records, or has owed an acknowledgement, since the last check.
-    is_due: Cell<bool>,
-    became_due: Notify,
-}
-
-impl FollowerWatch {
-    pub(super) fn new(thresholds: Thresholds) -> Self {
-        let standings = RefCell::new(FollowerStandings::new(thresholds));
-        Self { standings, is_due: Cell::new(false), became_due: Notify::default() }
-    }
-
+impl<R: Runtime> Replication<R> {
     /// Notes that there are records for a connection of a follower.
-    pub(super) fn expect(&self, session: &Serving, now: Duration) {
+    pub(super) fn expect_acknowledgement(&self, session: &Serving, now: Duration) {
         // A follower that catches up rests between its requests.
         if session.keeps_up {
             session.acknowledgements.borrow_mut().owe(now);
-            if !self.is_due.replace(true) {
-                self.became_due.notify_all();
+            if !self.follower_watch.is_due.replace(true) {
+                self.follower_watch.became_due.notify_all();
             }
         }
     }
-}
 
-impl<R: Runtime> Replication<R> {
     /// Checks the followers until the node stops.
     pub(super) async fn watch_followers(self: Rc<Self>) {
         let (watch, interval) = (&self.follower_watch, self.thresholds.slow() / CHECKS);

@@ -163,8 +163,8 @@ fn nobody_waits_for_the_report_of_an_older_version() {
     let levels = SupportedLevels::default();
     let older = levels.all().filter(|(name, _)| *name != REPLICATION_VERSION);
     let member = Some(Member { levels: older.map(|(name, levels)| (name.to_owned(), levels)).collect(), ..known });
-    let (id, host) = (BrokerId(2), "h".to_owned());
-    cluster.run(&Command::RegisterBroker { id, host, port: 1, rack: None, served: None, member });
+    let (id, host, served) = (BrokerId(2), "h".to_owned(), cluster.image.last_epoch_of(BrokerId(2)));
+    cluster.run(&Command::RegisterBroker { id, host, port: 1, rack: None, served, member });
     cluster.serve(2, true);
     assert_eq!(cluster.state(), "1 | 1 | 2 3");
     assert!(!cluster.set_level(1, UpgradeType::Upgrade));

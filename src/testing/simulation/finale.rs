@@ -69,11 +69,10 @@ impl Finale {
         match self {
             Self::Kills | Self::Unreadable | Self::Retention => true,
             Self::Handovers => scenario.replication().is_some_and(|replication| replication.factor > 1),
-            // With `min.insync.replicas=1`, the short replica may be the only one in sync. Records that are not synced
-            // leave no proof on the disk.
+            // With `min.insync.replicas=1`, the short replica may be the only one in sync.
             Self::LostFiles => {
                 let is_kept = |replication: Replication| replication.factor > 1 && replication.min_in_sync > 1;
-                scenario.replication().is_some_and(is_kept) && (!scenario.written || lost_files::WITHOUT_PROOF)
+                scenario.replication().is_some_and(is_kept)
             }
             Self::Shrinking => {
                 // A controller with a new disk may not have its vote yet.

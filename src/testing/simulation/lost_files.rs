@@ -1,5 +1,8 @@
 //! One file of a partition's leader is shortened, corrupted, removed or replaced by an older copy, while that server or all
 //! servers are down. Afterwards the partition must take writes again, and the other replicas must have all records.
+//!
+//! Some losses leave no proof on the disk: those of records that no checkpoint covers yet, of leader epochs, and of everything
+//! but the metadata at once. The replica cannot notice these, so the controller and the followers must.
 
 use crate::auditor::LATEST;
 use crate::broker::Hosts;
@@ -23,11 +26,6 @@ use std::time::Duration;
 const WHO: &str = "replicas";
 /// After this time, the high watermarks are in their checkpoints.
 const CHECKPOINTED: Duration = Duration::from_secs(7);
-
-/// Whether the finale includes losses of which nothing on the disk is a proof: of records that no checkpoint covers yet, of
-/// leader epochs, and of everything but the metadata at once. The replica cannot notice these, so the controller and the
-/// followers must.
-pub(crate) const WITHOUT_PROOF: bool = true;
 
 /// What happens to the files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,7 +56,7 @@ pub(crate) async fn run(world: &Rc<World>, hosts: &mut Hosts) {
     write(hosts, &mut probe, 1 + rng.below(30)).await;
     let partition = in_sync(world, hosts).await;
     let acknowledged = read(world, hosts, &partition, at, None).await;
-    if !WITHOUT_PROOF || rng.one_in(2) {
+    if rng.one_in(2) {
         hosts.pass(CHECKPOINTED).await;
     }
 
@@ -100,12 +98,11 @@ pub(crate) async fn run(world: &Rc<World>, hosts: &mut Hosts) {
 /// Harms some `files` of a data directory, and returns what it has done. `older` is an older copy of the directory.
 fn harm(files: &mut Vec<NewFile>, rng: &SimRng, partition: &str, older: &[NewFile]) -> String {
     let targets = [Target::LastSegment, Target::AnyFile, Target::Directory, Target::Everything];
-    let target = pick(rng, &targets[..if WITHOUT_PROOF { 4 } else { 3 }]);
+    let target = pick(rng, &targets);
     let is_of_partition = |name: &str| name.starts_with(&format!("{partition}/"));
     let is_note = |name: &str| ["/states", "high-watermarks-", "segment-lists/"].iter().any(|note| name.contains(note));
     let is_hit = |name: &str| match target {
         Target::LastSegment => is_of_partition(name) && name.ends_with(".log"),
-        Target::AnyFile if name.ends_with("leader-epoch-checkpoint") && !WITHOUT_PROOF => false,
         Target::AnyFile => is_of_partition(name) || is_note(name),
         Target::Directory => is_of_partition(name),
         Target::Everything => name.contains('/') && !name.starts_with("__cluster_metadata-0/"),

@@ -203,6 +203,8 @@ fn a_leader_with_a_hung_disk_refuses_waiting_writes_and_names_its_successor() {
                 assert!(!cluster.try_write(old, acks).await);
                 let waited = cluster.world.handle.now().since(begun);
                 assert!(waited < ms(1900), "acks={acks}: only a timeout ended the request, after {waited:?}");
+                // The other core, which may serve the next request, gets the new metadata a moment later.
+                cluster.hosts.pass(ms(5)).await;
                 assert!(partition_at(cluster, old).await.leader.is_some_and(|leader| leader != old));
                 end();
                 cluster.write(5).await;
