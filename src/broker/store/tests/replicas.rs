@@ -177,7 +177,8 @@ fn acks_all_waits_for_the_other_replicas() {
         let kept = store.append(id(0), batch_of(&[4], 10), LOCAL);
         store.assign(replica(Role::Follower, 2, small_config()));
         assert_eq!(refused.await.expect_err("another broker leads").code, ErrorCode::NotLeaderOrFollower);
-        kept.await.expect("committed here");
+        // It is written, but the next leader will not have it: an acknowledgement would lose it.
+        assert_eq!(kept.await.expect_err("also with acks=1").code, ErrorCode::NotLeaderOrFollower);
         assert_eq!(store.committed_end(id(0)).await, Ok((Offset(5), LeaderEpoch(1))));
         assert_eq!(ends(&store), (0, 3, 5));
         store.assign(replica(Role::Alone, 3, small_config()));
