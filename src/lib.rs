@@ -1,16 +1,17 @@
 //! Coreline: a broker for the Kafka protocol. Each core runs one shard, shards share no state, and a write is durable
 //! before it is acknowledged.
+//!
+//! The code is in the crates below `src/`, which `src/docs/architecture.md` lists. This crate exports them under stable
+//! paths.
 
-pub mod admin;
-pub mod broker;
-pub mod cli;
-mod client;
 #[cfg(doc)]
 pub mod docs;
-mod line_limit;
 
-// The modules without I/O, see `pure.rs`.
+pub use coreline_admin as admin;
+pub use coreline_broker as broker;
+pub use coreline_cli as cli;
 pub use coreline_pure::{
-    config, controller, coordinator, error_code, groups, id_map, ids, latency, log, metrics, protocol, registry,
-    replication, security, stalls, transactions,
+    config, controller, coordinator, error_code, groups, id_map, ids, latency, log, metrics, protocol, replication,
+    security, stalls, transactions,
 };
+pub use coreline_registry as registry;

@@ -1,4 +1,6 @@
-//! A small Kafka client ([`client`]), and a load generator that uses it ([`load`]). Both work with any Kafka-protocol broker.
+//! A load generator for any Kafka-protocol broker.
 
-pub mod client;
 pub mod load;
+
+/// The client that the load generator uses, under the path that it was released with.
+pub use coreline_connection as client;

@@ -1,7 +1,7 @@
 //! What goes back to a browser or program.
 
-use crate::broker::http_link::NotAnswered;
 use bytes::Bytes;
+use coreline_broker::http_link::NotAnswered;
 use hyper::body::{Body, Frame, SizeHint};
 use hyper::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderName, HeaderValue, LOCATION, WWW_AUTHENTICATE};
 use hyper::{Response, StatusCode};

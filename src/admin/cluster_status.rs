@@ -5,13 +5,13 @@ use super::answer::Refusal;
 use super::app::App;
 use super::history::EVERY;
 use super::login::{Limits, User};
-use crate::client::reassignments::{Reassignment, Reassignments};
-use crate::client::status::Status;
-use crate::controller::{ClusterImage, PartitionImage, TopicImage};
-use crate::ids::BrokerId;
-use crate::security::Resource;
-use crate::security::acl::Operation;
-use coreline_bench::client::Topic;
+use coreline_client::reassignments::{Reassignment, Reassignments};
+use coreline_client::status::Status;
+use coreline_connection::Topic;
+use coreline_pure::controller::{ClusterImage, PartitionImage, TopicImage};
+use coreline_pure::ids::BrokerId;
+use coreline_pure::security::Resource;
+use coreline_pure::security::acl::Operation;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -148,9 +148,9 @@ fn described(image: &ClusterImage, topic: &TopicImage) -> Topic {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::client::status::tests::healthy;
-    use crate::controller::MetadataRecord;
-    use crate::ids::{PartitionIndex, TopicId};
+    use coreline_client::status::samples::healthy;
+    use coreline_pure::controller::MetadataRecord;
+    use coreline_pure::ids::{PartitionIndex, TopicId};
     use std::net::SocketAddr;
     use uuid::Uuid;
 

@@ -6,9 +6,9 @@ use super::User;
 use super::answer::{Answer, Refusal};
 use super::request::{Asked, Head};
 use super::server::Site;
-use crate::broker::http_link::HttpLink;
-use crate::metrics::http::{Resource, resource_at};
 use bytes::Bytes;
+use coreline_broker::http_link::HttpLink;
+use coreline_pure::metrics::http::{Resource, resource_at};
 use futures_util::future::{Either, LocalBoxFuture, select};
 use hyper::header::{ALLOW, HeaderValue};
 use hyper::http::request::Parts;
@@ -126,14 +126,14 @@ impl Site for MetricsSite {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::broker::http_link::http_link;
-    use crate::broker::metrics::Question;
+    use coreline_broker::http_link::http_link;
+    use coreline_broker::metrics::Question;
     use futures_util::StreamExt;
     use futures_util::future::join_all;
     use tokio::task::{LocalSet, spawn_local};
 
     fn run<T>(test: impl Future<Output = T>) -> T {
-        LocalSet::new().block_on(&crate::admin::runtime().expect("a runtime"), test)
+        LocalSet::new().block_on(&crate::runtime().expect("a runtime"), test)
     }
 
     #[test]

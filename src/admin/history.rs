@@ -3,8 +3,8 @@
 
 pub mod latencies;
 
-use crate::client::groups::Lags;
-use crate::protocol::describe_load::{CoreRow, DescribeLoadResponse, TopicRow};
+use coreline_client::groups::Lags;
+use coreline_pure::protocol::describe_load::{CoreRow, DescribeLoadResponse, TopicRow};
 use latencies::Latencies;
 use std::borrow::Borrow;
 use std::collections::{BTreeMap, VecDeque};

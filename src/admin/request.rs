@@ -253,7 +253,7 @@ pub(super) mod tests {
     use proptest::prelude::*;
 
     /// Returns a request with these headers.
-    pub(in crate::admin) fn head(method: Method, path: &str, headers: &[(&'static str, &str)]) -> Head {
+    pub(crate) fn head(method: Method, path: &str, headers: &[(&'static str, &str)]) -> Head {
         let (path, query) = path.split_once('?').unwrap_or((path, ""));
         let header = |(name, value): &(&'static str, &str)| {
             (HeaderName::from_static(name), HeaderValue::from_str(value).expect("a valid value"))

@@ -4,12 +4,12 @@
 use super::answer::Refusal;
 use super::app::{App, Work};
 use super::history::EVERY;
-use crate::broker::net::on_behalf::Asker;
-use crate::client::groups::{Groups, Lags};
-use crate::client::now_ms;
-use crate::protocol::describe_latency::{DescribeLatencyRequest, DescribeLatencyResponse};
-use crate::protocol::describe_load::{DescribeLoadRequest, DescribeLoadResponse};
-use coreline_bench::client::{Client, ClientResult};
+use coreline_broker::net::on_behalf::Asker;
+use coreline_client::groups::{Groups, Lags};
+use coreline_client::now_ms;
+use coreline_connection::{Client, ClientResult};
+use coreline_pure::protocol::describe_latency::{DescribeLatencyRequest, DescribeLatencyResponse};
+use coreline_pure::protocol::describe_load::{DescribeLoadRequest, DescribeLoadResponse};
 use futures_util::future::join;
 use std::collections::BTreeMap;
 use std::sync::Arc;

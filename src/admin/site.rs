@@ -12,10 +12,10 @@ use super::app::App;
 use super::request::{Asked, Head};
 use super::server::Site;
 use super::{User, console, endpoint, registry};
-use crate::controller::ClusterImage;
-use crate::metrics::http::Resource;
-use crate::security::Resource as Secured;
-use crate::security::acl::Operation;
+use coreline_pure::controller::ClusterImage;
+use coreline_pure::metrics::http::Resource;
+use coreline_pure::security::Resource as Secured;
+use coreline_pure::security::acl::Operation;
 use futures_util::future::LocalBoxFuture;
 use hyper::StatusCode;
 use std::sync::Arc;
@@ -98,10 +98,10 @@ impl Site for NodeSite {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::admin::request::tests::head;
-    use crate::broker::http_link::http_link;
-    use crate::broker::metrics::Question;
-    use crate::config::BrokerConfig;
+    use crate::request::tests::head;
+    use coreline_broker::http_link::http_link;
+    use coreline_broker::metrics::Question;
+    use coreline_pure::config::BrokerConfig;
     use futures_util::StreamExt;
     use hyper::Method;
     use tokio::task::LocalSet;
@@ -113,7 +113,7 @@ mod tests {
             BrokerConfig::of(&[("coreline.http.listener", "127.0.0.1:0"), ("authorizer.class.name", authorizer)]);
         let (link, to_cores) = http_link();
         let site = NodeSite(App::new(Arc::new(config), link));
-        let runtime = crate::admin::runtime().expect("a runtime");
+        let runtime = crate::runtime().expect("a runtime");
         LocalSet::new().block_on(&runtime, async {
             let mut questions = to_cores.questions();
             tokio::task::spawn_local(async move {

@@ -1,11 +1,11 @@
 //! The client of `src/client` on the queues to the cores: what it can do with a cluster, a page can do with its own one, with
 //! the rights of its user.
 
-use crate::broker::http_link::{HttpLink, NotAnswered};
-use crate::broker::net::on_behalf::Asker;
-use crate::client::ClusterAccess;
 use bytes::Bytes;
-use coreline_bench::client::{ConnectOptions, Route};
+use coreline_broker::http_link::{HttpLink, NotAnswered};
+use coreline_broker::net::on_behalf::Asker;
+use coreline_client::ClusterAccess;
+use coreline_connection::{ConnectOptions, Route};
 use std::io::{Error, ErrorKind};
 use std::sync::Arc;
 use std::time::Duration;

@@ -2,21 +2,21 @@
 //! `--bootstrap-controller`. It works from the first moment of a start, when the node has no partitions yet.
 
 use super::controller::{Controller, ControllerHandle, Requester};
-use super::handlers::metadata_access::MetadataAccess;
-use super::handlers::{api_versions, controller_apis};
+use super::handlers::support::metadata_access::MetadataAccess;
+use super::handlers::{api_versions, support::controller_apis};
 use super::net::request_memory::Reservation;
 use super::net::timeline::{CurrentRequest, RequestClient, RequestTimeline};
 use super::net::{Close, Handled, RequestContext, Service, Session, TimedResponse};
-use crate::controller::node_messages::{self, NodeResponse};
-use crate::controller::{ClusterImage, CommandError};
-use crate::error_code::ErrorCode;
-use crate::latency::Stage;
-use crate::protocol::node_call::{NodeCallRequest, NodeCallResponse};
-use crate::protocol::{ApiKey, codec};
-use crate::security::Resource;
-use crate::security::acl::Operation;
 use bytes::{Bytes, BytesMut};
 use coreline_io::{Runtime, TaskGroup};
+use coreline_pure::controller::node_messages::{self, NodeResponse};
+use coreline_pure::controller::{ClusterImage, CommandError};
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::latency::Stage;
+use coreline_pure::protocol::node_call::{NodeCallRequest, NodeCallResponse};
+use coreline_pure::protocol::{ApiKey, codec};
+use coreline_pure::security::Resource;
+use coreline_pure::security::acl::Operation;
 use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
@@ -143,11 +143,11 @@ impl<R: Runtime> Service for ControllerService<R> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::broker::peers::{PeerError, Peers};
-    use crate::broker::server::tests::{config, start_node};
-    use crate::config::{BrokerConfig, Endpoint, Listener};
-    use crate::protocol::codec::text;
+    use crate::peers::{PeerError, Peers};
+    use crate::server::tests::{config, start_node};
     use coreline_io::sim::{SimOptions, SimRuntime, SimWorld};
+    use coreline_pure::config::{BrokerConfig, Endpoint, Listener};
+    use coreline_pure::protocol::codec::text;
     use coreline_shards::Blocking;
     use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
     use kafka_protocol::messages::create_topics_request::CreatableTopic;

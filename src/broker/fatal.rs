@@ -1,7 +1,7 @@
 //! How the process ends when it cannot go on: one documented exit code per reason (`src/docs/operations.md`).
 
+pub use coreline_pure::log::salvage_command::salvage_command;
 use std::io::Write as _;
-use std::path::Path;
 
 /// Why the process ended, by its exit code. 0 is a clean stop; a panic aborts (SIGABRT).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,15 +41,6 @@ impl ExitReason {
     }
 }
 
-/// Returns the command that discards the damaged part of `path`, quoted for a shell.
-#[must_use]
-pub fn salvage_command(path: &Path) -> String {
-    let path = path.display().to_string();
-    let plain = path.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/._-+:=@,%".contains(&byte));
-    let path = if plain { path } else { format!("'{}'", path.replace('\'', r"'\''")) };
-    format!("coreline log salvage {path}")
-}
-
 /// Ends the node: the process in a server, the simulated node in a simulation. The function must not return.
 pub type FatalHandler = std::sync::Arc<dyn Fn(ExitReason, &str) + Send + Sync>;
 
@@ -59,16 +50,4 @@ pub fn end_process(reason: ExitReason, message: &str) {
     // Standard error may be on the failed disk. An error here is ignored: the exit code matters more.
     let _ = writeln!(std::io::stderr(), "coreline: {message} (exit code {})", reason.code());
     std::process::exit(i32::from(reason.code()));
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_salvage_command_quotes_its_path() {
-        let command = |path: &str| salvage_command(Path::new(path));
-        assert_eq!(command("/data/journal/shard-0000"), "coreline log salvage /data/journal/shard-0000");
-        assert_eq!(command("/my data/it's"), r"coreline log salvage '/my data/it'\''s'");
-    }
 }

@@ -5,8 +5,8 @@
 //! one of two proofs: a recent heartbeat that the active controller has accepted, or recent fetches of all in-sync
 //! followers. With the second one, partitions stay available while there is no active controller.
 
-use crate::ids::PartitionId;
 use coreline_io::Monotonic;
+use coreline_pure::ids::PartitionId;
 use std::cell::{Cell, OnceCell};
 
 /// Returns true if all in-sync followers of a partition still fetch it from this broker.

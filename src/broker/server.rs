@@ -19,6 +19,8 @@
 //! | `error` | why a node does not start |
 
 mod error;
+#[cfg(feature = "uring")]
+pub mod linux;
 mod mesh_router;
 mod node;
 mod open_shard;
@@ -45,10 +47,10 @@ use super::net::request_memory::RequestMemory;
 use super::open_controller::serve_nodes;
 use super::open_listeners::{open_listeners, probe_ports};
 use super::shard::Shard;
-use crate::config::{BrokerConfig, Endpoint, Listener, ListenerId};
-use crate::controller::{ClusterImage, NamedAddress};
 use coreline_io::sync::{OneshotReceiver, OneshotSender, oneshot};
 use coreline_io::{IoErrorKind, IoResult, Runtime, TaskGroup};
+use coreline_pure::config::{BrokerConfig, Endpoint, Listener, ListenerId};
+use coreline_pure::controller::{ClusterImage, NamedAddress};
 use coreline_shards::{ShardContext, ShardId};
 use error::{controller_error, data_dir_error, store_error};
 use futures_util::future::LocalBoxFuture;

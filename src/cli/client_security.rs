@@ -3,14 +3,14 @@
 
 use super::kafka::client_config::options_of_file;
 use super::kerberos_environment;
-use crate::broker::security::own_login::OwnLogin;
-use crate::client::now_ms;
-use crate::security::certificates::{SYSTEM_AUTHORITIES, StoreFiles, client_config};
-use crate::security::server_login::Nonce;
-use crate::security::settings::{ClientSecurity, Find, Store, StoreSource, TlsSettings};
-use crate::security::tls_errors::in_words;
-use crate::security::{Mechanism, SecurityProtocol};
-use coreline_bench::client::{ConnectOptions, Login, NextToken, Security, Tls};
+use coreline_broker::security::own_login::OwnLogin;
+use coreline_client::now_ms;
+use coreline_connection::{ConnectOptions, Login, NextToken, Security, Tls};
+use coreline_pure::security::certificates::{SYSTEM_AUTHORITIES, StoreFiles, client_config};
+use coreline_pure::security::server_login::Nonce;
+use coreline_pure::security::settings::{ClientSecurity, Find, Store, StoreSource, TlsSettings};
+use coreline_pure::security::tls_errors::in_words;
+use coreline_pure::security::{Mechanism, SecurityProtocol};
 use ring::rand::{SecureRandom, SystemRandom};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

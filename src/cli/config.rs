@@ -5,8 +5,8 @@ pub(super) mod load;
 pub(super) mod reload;
 mod this_host;
 
-use crate::broker::fatal::ExitReason;
-use crate::config::{Explained, Origin, Override, Unused, explain, parse_override, unused_settings};
+use coreline_broker::fatal::ExitReason;
+use coreline_pure::config::{Explained, Origin, Override, Unused, explain, parse_override, unused_settings};
 use load::{Loaded, environment, is_formatted, load};
 use std::fmt::Write as _;
 use std::path::PathBuf;

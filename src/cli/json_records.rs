@@ -2,11 +2,11 @@
 
 use super::json_text::fields;
 use super::line_sender::Parsed;
-use crate::client::fetched_records::Record;
-use crate::client::now_ms;
-use crate::registry::formats::hex;
 use bytes::Bytes;
-use coreline_bench::client::NewRecord;
+use coreline_client::fetched_records::Record;
+use coreline_client::now_ms;
+use coreline_connection::NewRecord;
+use coreline_registry::formats::hex;
 use serde::{Serialize, Serializer};
 use serde_json::Value;
 use std::io::{self, Write};

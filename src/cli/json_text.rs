@@ -1,7 +1,7 @@
 //! JSON as it is written. A parser changes numbers with many digits, sorts the fields of objects, and keeps only one of several
 //! with the same name. These functions expect JSON that a parser has accepted.
 
-use crate::registry::formats::string_len;
+use coreline_registry::formats::string_len;
 
 /// Returns brackets, commas, colons, texts and other values, each as it is written, without the blanks between them.
 fn parts(json: &str) -> impl Iterator<Item = &str> {

@@ -2,13 +2,13 @@
 //! they waited for.
 
 use super::CommonArgs;
-use crate::client::call_coreline;
-use crate::client::in_words::time;
-use crate::client::slow_requests::{Bar, api_name, reasons, stage_name, title, total, waterfall};
-use crate::protocol::describe_latency::{
+use coreline_client::call_coreline;
+use coreline_client::in_words::time;
+use coreline_client::slow_requests::{Bar, api_name, reasons, stage_name, title, total, waterfall};
+use coreline_connection::Client;
+use coreline_pure::protocol::describe_latency::{
     DescribeLatencyRequest, DescribeLatencyResponse, FlushRow, LatencyRow, SlowRow,
 };
-use coreline_bench::client::Client;
 use serde_json::{Value, json};
 use std::fmt::Write as _;
 use std::io::{IsTerminal, Write};

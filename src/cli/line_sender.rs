@@ -1,9 +1,9 @@
 //! Makes records of the lines of standard input, and sends them, for `coreline produce` and `kafka-console-producer`.
 
-use crate::cli::terminal::{Progress, note};
-use crate::cli::text_input::{Lines, LoneCr};
-use crate::client::record_sender::{LineError, Sender};
-use coreline_bench::client::NewRecord;
+use crate::terminal::{Progress, note};
+use crate::text_input::{Lines, LoneCr};
+use coreline_client::record_sender::{LineError, Sender};
+use coreline_connection::NewRecord;
 use coreline_shards::signals;
 use std::io::IsTerminal;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};

@@ -1,9 +1,9 @@
 //! `coreline partition`: prints the core of each partition, and moves partitions to other cores of the same broker.
 
 use super::CommonArgs;
-use crate::client::{call_coreline, error_reason};
-use crate::protocol::move_partition::{MovePartitionRequest, MovePartitionResponse};
-use coreline_bench::client::Client;
+use coreline_client::{call_coreline, error_reason};
+use coreline_connection::Client;
+use coreline_pure::protocol::move_partition::{MovePartitionRequest, MovePartitionResponse};
 use serde_json::json;
 use std::fmt::Write as _;
 use std::time::Duration;
@@ -74,6 +74,6 @@ fn to_text(found: &MovePartitionResponse) -> String {
 }
 
 fn to_json(found: &MovePartitionResponse) -> String {
-    let row = |p: &crate::protocol::move_partition::PlacedPartition| json!({ "topic": p.topic, "partition": p.index, "core": p.core });
+    let row = |p: &coreline_pure::protocol::move_partition::PlacedPartition| json!({ "topic": p.topic, "partition": p.index, "core": p.core });
     format!("{}\n", json!({ "cores": found.cores, "partitions": found.partitions.iter().map(row).collect::<Vec<_>>() }))
 }

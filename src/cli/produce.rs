@@ -4,12 +4,12 @@ use super::CommonArgs;
 use super::json_records::parse_line;
 use super::line_sender::{Parsed, send_lines, split_once};
 use super::text_input::LoneCr;
-use crate::client::now_ms;
-use crate::client::record_sender::{BUFFER_BYTES, SendOptions, Sender};
-use crate::config::utf8_or_latin1;
 use bytes::Bytes;
 use clap::ValueEnum;
-use coreline_bench::client::{Compression, NewRecord};
+use coreline_client::now_ms;
+use coreline_client::record_sender::{BUFFER_BYTES, SendOptions, Sender};
+use coreline_connection::{Compression, NewRecord};
+use coreline_pure::config::utf8_or_latin1;
 use serde_json::json;
 use std::time::Duration;
 

@@ -10,10 +10,10 @@ pub(super) mod new_controller;
 mod recover;
 
 use super::CommonArgs;
-use crate::client::quorum::{Quorum, Replica, add_voter, progress_in_words, remove_voter};
-use crate::ids::TopicId;
-use crate::log::partition_metadata::encode_id;
-use coreline_bench::client::Client;
+use coreline_client::quorum::{Quorum, Replica, add_voter, progress_in_words, remove_voter};
+use coreline_connection::Client;
+use coreline_pure::ids::TopicId;
+use coreline_pure::log::partition_metadata::encode_id;
 use serde_json::{Value, json};
 use std::fmt::Write as _;
 use std::path::PathBuf;
@@ -139,7 +139,7 @@ pub(super) fn to_json(quorum: &Quorum) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::client::quorum::tests::three;
+    use coreline_client::quorum::samples::three;
 
     #[test]
     fn the_quorum_is_described_in_words() {

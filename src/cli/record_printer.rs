@@ -1,9 +1,9 @@
 //! Prints the records that a reader returns, until a limit, a signal, or the end of the output's reader.
 
-use crate::cli::terminal::when_stdout_closes;
-use crate::client::fetched_records::{Fetched, Record};
-use crate::client::group_reader::GroupReader;
-use crate::client::record_reader::Reader;
+use crate::terminal::when_stdout_closes;
+use coreline_client::fetched_records::{Fetched, Record};
+use coreline_client::group_reader::GroupReader;
+use coreline_client::record_reader::Reader;
 use std::io::{ErrorKind, Write};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

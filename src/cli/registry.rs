@@ -1,11 +1,11 @@
 //! `coreline registry`: a schema registry of its own, beside any broker that speaks Kafka's protocol.
 
 use super::client_security::ConfigArgs;
-use crate::admin;
-use crate::admin::registry::{RegistrySite, SharedRegistry};
-use crate::admin::server::Server;
-use crate::client::ClusterAccess;
-use crate::log::schema_ids::KnownSchemas;
+use coreline_admin as admin;
+use coreline_admin::registry::{RegistrySite, SharedRegistry};
+use coreline_admin::server::Server;
+use coreline_client::ClusterAccess;
+use coreline_pure::log::schema_ids::KnownSchemas;
 use coreline_shards::signals;
 use futures_util::future::select;
 use std::io::Write;

@@ -5,14 +5,14 @@ use super::terminal::with_clock;
 use super::text_input::{decode, with_line_feeds};
 use super::transaction::table;
 use super::{CommonArgs, print_error, print_output};
-use crate::admin::registry::SharedRegistry;
-use crate::admin::{self, User};
-use crate::client::ClusterAccess;
-use crate::log::schema_ids::KnownSchemas;
-use crate::registry::formats::text_of_descriptor;
-use crate::registry::rest::{RestMethod, RestRequest};
-use crate::registry::{Compatibility, Reference, SchemaType};
-use coreline_bench::client::ConnectOptions;
+use coreline_admin::registry::SharedRegistry;
+use coreline_admin::{self, User};
+use coreline_client::ClusterAccess;
+use coreline_connection::ConnectOptions;
+use coreline_pure::log::schema_ids::KnownSchemas;
+use coreline_registry::formats::text_of_descriptor;
+use coreline_registry::rest::{RestMethod, RestRequest};
+use coreline_registry::{Compatibility, Reference, SchemaType};
 use serde_json::{Value, json};
 use std::io::Read;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -136,7 +136,7 @@ pub(super) struct Registry {
 impl Registry {
     pub(super) fn open(servers: &str, options: ConnectOptions) -> Result<Self, String> {
         let access = ClusterAccess { servers: servers.to_owned(), options };
-        let runtime = admin::runtime().map_err(|cause| format!("cannot start a thread: {cause}"))?;
+        let runtime = coreline_admin::runtime().map_err(|cause| format!("cannot start a thread: {cause}"))?;
         let shared = SharedRegistry::new(access, KnownSchemas::default());
         shared.catch_up()?;
         Ok(Self { runtime, shared })

@@ -8,21 +8,20 @@ mod usable_memory;
 
 use super::config::load::{Loaded, environment, load};
 use super::kerberos_environment;
-use crate::admin;
-use crate::broker::cores::messages::BrokerMesh;
-use crate::broker::fatal::{ExitReason, end_process};
-use crate::broker::http_link::{HttpLinkToCores, http_link};
-use crate::broker::metrics::ProcessUsage;
-use crate::broker::peers::NameLookups;
-use crate::broker::server::{Node, Ready, ServerError, run_shard};
-use crate::config::{BrokerConfig, CoreChoice, Endpoint, IoChoice, MemoryPlan, PollChoice, parse_override};
-use crate::log::log_config::Durability;
+use coreline_admin as admin;
+use coreline_broker::fatal::{ExitReason, end_process};
+use coreline_broker::http_link::{HttpLinkToCores, http_link};
+use coreline_broker::metrics::ProcessUsage;
+use coreline_broker::peers::NameLookups;
+use coreline_broker::server::{Node, Ready, linux};
 use coreline_io::linux::{
-    Backend, HostProblem, LinuxOptions, LinuxRuntime, Polling, check_directory, expect_growth, give_back_freed_memory,
+    Backend, HostProblem, LinuxOptions, Polling, check_directory, expect_growth, give_back_freed_memory,
     keep_freed_memory, put_code_on_huge_pages, raise_open_files,
 };
-use coreline_shards::threads::{self, ShardsError, ShardsOptions};
-use coreline_shards::{Blocking, CoreSelection, ShardContext, ShutdownHandle, install_panic_hook, signals};
+use coreline_pure::config::{BrokerConfig, CoreChoice, Endpoint, IoChoice, MemoryPlan, PollChoice, parse_override};
+use coreline_pure::log::log_config::Durability;
+use coreline_shards::threads::{ShardsError, ShardsOptions};
+use coreline_shards::{Blocking, CoreSelection, ShutdownHandle, install_panic_hook, signals};
 use std::io::Write;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -281,14 +280,13 @@ fn serve(
     }
     // Only the end of the process releases the lock on the data directory: a thread may still be in a write until then.
     std::mem::forget(Arc::clone(&node.lock));
-    let main = move |ctx: ShardContext<LinuxRuntime, BrokerMesh>| run_shard(ctx, node.clone());
-    let mut ran = threads::run::<BrokerMesh, _, _, ServerError>(options.clone(), main.clone());
+    let mut ran = linux::run(options.clone(), node.clone());
     if let Err(error @ ShardsError::Executor { .. }) = &ran
         && (backend, config.io_backend) == (Backend::Uring, IoChoice::Auto)
     {
         // One ring could be set up, but not those of all cores. No shard has begun.
         tracing::warn!("{error}. {}", backend::WITHOUT_IO_URING);
-        ran = threads::run::<BrokerMesh, _, _, _>(ShardsOptions { backend: Backend::Epoll, ..options }, main);
+        ran = linux::run(ShardsOptions { backend: Backend::Epoll, ..options }, node);
     }
     match ran {
         Ok(()) => ExitCode::SUCCESS,

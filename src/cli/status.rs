@@ -3,11 +3,11 @@
 
 use super::terminal::{Colour, Progress, has_colours, paint};
 use super::{CommonArgs, print_error, print_output};
-use crate::client::advice::FOR_SINGLE_REPLICA;
-use crate::client::groups::TopicPartition;
-use crate::client::missing_replicas::MissingReplicas;
-use crate::client::quorum::progress_in_words;
-use crate::client::status::{Broker, Directory, LaggingGroup, Status, Unavailable};
+use coreline_client::advice::FOR_SINGLE_REPLICA;
+use coreline_client::groups::TopicPartition;
+use coreline_client::missing_replicas::MissingReplicas;
+use coreline_client::quorum::progress_in_words;
+use coreline_client::status::{Broker, Directory, LaggingGroup, Status, Unavailable};
 use serde_json::{Value, json};
 use std::fmt::Write as _;
 use std::process::ExitCode;
@@ -200,8 +200,8 @@ fn print_rest(out: &mut String, count: usize) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::client::quorum::tests::three;
-    use crate::client::status::tests::{healthy, unavailable};
+    use coreline_client::quorum::samples::three;
+    use coreline_client::status::samples::{healthy, unavailable};
 
     #[test]
     fn a_healthy_cluster_has_a_short_status() {

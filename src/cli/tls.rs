@@ -1,8 +1,8 @@
 //! `coreline tls`: makes the certificates of a cluster, for people who have no authority of their own.
 
-use crate::config::Endpoint;
-use crate::security::certificate_authority::Authority;
 use clap::Subcommand;
+use coreline_pure::config::Endpoint;
+use coreline_pure::security::certificate_authority::Authority;
 use serde_json::{Value, json};
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write};
@@ -175,10 +175,10 @@ fn settings(authority: &Path, nodes: &[Owner<'_>], clients: &[Owner<'_>]) -> Str
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::BrokerConfig;
-    use crate::security::certificates::{StoreFiles, client_config, server_config};
-    use crate::security::settings::{ClientAuth, TlsSettings};
     use clap::Parser;
+    use coreline_pure::config::BrokerConfig;
+    use coreline_pure::security::certificates::{StoreFiles, client_config, server_config};
+    use coreline_pure::security::settings::{ClientAuth, TlsSettings};
     use std::collections::BTreeMap;
     use std::os::unix::fs::PermissionsExt;
 

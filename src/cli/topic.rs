@@ -4,16 +4,16 @@ mod replication_factor;
 
 use super::CommonArgs;
 use super::terminal::note;
-use crate::client::advice::{FOR_SINGLE_REPLICA, can_replicate};
-use crate::client::groups::TopicPartition;
-use crate::client::leaders::Leaders;
-use crate::client::reassignments::{Reassignments, visible_reassignments};
-use crate::client::settings::{TOPIC, change_settings};
-use crate::client::topic_partitions::{PARTITIONS_MAX, describe_topics};
-use crate::client::{error_reason, str_bytes, topic_name};
-use crate::ids::TopicId;
-use crate::log::partition_metadata::encode_id;
-use coreline_bench::client::Client;
+use coreline_client::advice::{FOR_SINGLE_REPLICA, can_replicate};
+use coreline_client::groups::TopicPartition;
+use coreline_client::leaders::Leaders;
+use coreline_client::reassignments::{Reassignments, visible_reassignments};
+use coreline_client::settings::{TOPIC, change_settings};
+use coreline_client::topic_partitions::{PARTITIONS_MAX, describe_topics};
+use coreline_client::{error_reason, str_bytes, topic_name};
+use coreline_connection::Client;
+use coreline_pure::ids::TopicId;
+use coreline_pure::log::partition_metadata::encode_id;
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_protocol::messages::create_topics_response::CreatableTopicResult;
@@ -459,7 +459,7 @@ fn delete(client: &mut Client, names: &[String], if_exists: bool) -> Result<Chan
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::client::reassignments::Reassignment;
+    use coreline_client::reassignments::Reassignment;
 
     #[test]
     fn changes_are_text_or_json() {

@@ -3,8 +3,8 @@
 
 use super::CommonArgs;
 use super::terminal::note;
-use crate::client::now_ms;
-use crate::client::transactions::{Description, Filter, Listed, Open, Producer, Transactions};
+use coreline_client::now_ms;
+use coreline_client::transactions::{Description, Filter, Listed, Open, Producer, Transactions};
 use serde_json::{Value, json};
 use std::time::Duration;
 

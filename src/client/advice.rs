@@ -1,7 +1,7 @@
 //! The next step for an operator, from the state of a partition or of the cluster. No I/O.
 
 use super::groups::TopicPartition;
-use coreline_bench::client::Topic;
+use coreline_connection::Topic;
 use std::collections::BTreeSet;
 
 /// With `coreline.core.port`, the broker ids of the cores of one node differ by multiples of this.
@@ -9,7 +9,7 @@ const CORE_ID_STEP: i32 = 1000;
 
 /// Returns what brings back a partition that is not available. `is_active` tells whether a broker is registered and not
 /// fenced.
-pub(super) fn for_offline((name, index): &TopicPartition, topic: &Topic, is_active: impl Fn(i32) -> bool) -> String {
+pub(crate) fn for_offline((name, index): &TopicPartition, topic: &Topic, is_active: impl Fn(i32) -> bool) -> String {
     let at = usize::try_from(*index).unwrap_or(usize::MAX);
     if let Some(leader) = topic.leaders.get(at).filter(|leader| **leader >= 0) {
         return format!("Broker {leader} is the leader, but does not serve the partition. Check its log.");
@@ -51,12 +51,12 @@ fn any_of(brokers: &[i32]) -> String {
 
 /// Returns true if brokers with these ids and hosts could hold more than one replica of a partition: they are not just the
 /// cores of one node.
-pub(crate) fn can_replicate<'a>(brokers: impl Iterator<Item = (i32, &'a str)>) -> bool {
+pub fn can_replicate<'a>(brokers: impl Iterator<Item = (i32, &'a str)>) -> bool {
     brokers.map(|(id, host)| (id % CORE_ID_STEP, host)).collect::<BTreeSet<_>>().len() > 1
 }
 
 /// What to do about topics with a single replica.
-pub(crate) const FOR_SINGLE_REPLICA: &str = "If a broker's disk fails, its records are lost. Add replicas with `coreline topic \
+pub const FOR_SINGLE_REPLICA: &str = "If a broker's disk fails, its records are lost. Add replicas with `coreline topic \
     alter TOPIC --replication-factor N`, and set default.replication.factor on the controllers for new topics.";
 
 #[cfg(test)]

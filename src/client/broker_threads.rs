@@ -2,10 +2,10 @@
 //! up no other, and one for questions that any broker answers. They end with the process.
 
 use super::leaders::Leaders;
-use crate::error_code::ErrorCode;
-use coreline_bench::client::{
+use coreline_connection::{
     Client, ClientError, ClientResult, Cluster, ConnectOptions, NewRecord, ProduceOptions, ProduceRefusal,
 };
+use coreline_pure::error_code::ErrorCode;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
@@ -203,9 +203,9 @@ impl PlayedBrokers {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::client::old_kafka::answer;
+    use crate::old_kafka::answer;
     use bytes::Bytes;
-    use coreline_bench::client::{Compression, Route};
+    use coreline_connection::{Compression, Route};
     use kafka_protocol::messages::api_versions_response::ApiVersion;
     use kafka_protocol::messages::{ApiKey, ApiVersionsResponse};
     use std::io;

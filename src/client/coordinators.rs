@@ -1,8 +1,8 @@
 //! Connections to the brokers of a cluster, and requests to the coordinators of groups or transactions.
 
 use super::{RETRY, Trouble, error_reason, str_bytes};
-use crate::error_code::ErrorCode;
-use coreline_bench::client::{Client, ClientResult, Cluster, ConnectOptions, host_port};
+use coreline_connection::{Client, ClientResult, Cluster, ConnectOptions, host_port};
+use coreline_pure::error_code::ErrorCode;
 use kafka_protocol::messages::FindCoordinatorRequest;
 use kafka_protocol::messages::find_coordinator_response::Coordinator;
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,13 +10,13 @@ use std::time::{Duration, Instant};
 
 /// The type of a coordinator. The numbers are the key types of FindCoordinator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub enum Kind {
     Group = 0,
     Transaction = 1,
 }
 
 /// Connections to brokers, and the coordinators found so far.
-pub(crate) struct CoordinatorClients {
+pub struct CoordinatorClients {
     kind: Kind,
     servers: String,
     options: ConnectOptions,
@@ -49,7 +49,7 @@ fn find_coordinator(client: &mut Client, kind: Kind, key: &str) -> ClientResult<
 
 impl CoordinatorClients {
     /// Connects to the cluster. Requests to coordinators are repeated for as long as one response may take.
-    pub(crate) fn connect(servers: &str, kind: Kind, options: impl Into<ConnectOptions>) -> Result<Self, String> {
+    pub fn connect(servers: &str, kind: Kind, options: impl Into<ConnectOptions>) -> Result<Self, String> {
         let options = options.into();
         let bootstrap = Client::connect(servers, &options)?;
         let (servers, patience) = (servers.to_owned(), options.response_timeout);
@@ -58,12 +58,12 @@ impl CoordinatorClients {
     }
 
     /// Makes requests return [`Trouble::Passing`] at once, instead of repeating them.
-    pub(crate) fn do_not_repeat(&mut self) {
+    pub fn do_not_repeat(&mut self) {
         self.patience = Duration::ZERO;
     }
 
     /// Returns the connection to the broker at `address`. Opens it on first use.
-    pub(crate) fn client(&mut self, address: &str) -> ClientResult<&mut Client> {
+    pub fn client(&mut self, address: &str) -> ClientResult<&mut Client> {
         if !self.clients.contains_key(address) {
             let client = Client::connect(address, &self.options)?;
             self.clients.insert(address.to_owned(), client);
@@ -73,12 +73,12 @@ impl CoordinatorClients {
     }
 
     /// Requests the metadata of some topics, or of all if `topics` is `None`.
-    pub(crate) fn metadata(&mut self, topics: Option<&[&str]>) -> Result<Cluster, Trouble> {
+    pub fn metadata(&mut self, topics: Option<&[&str]>) -> Result<Cluster, Trouble> {
         self.with_bootstrap(|client| client.metadata(topics))
     }
 
     /// Returns the `host:port` of each broker, by node id.
-    pub(crate) fn brokers(&mut self) -> Result<BTreeMap<i32, String>, Trouble> {
+    pub fn brokers(&mut self) -> Result<BTreeMap<i32, String>, Trouble> {
         Ok(self.metadata(Some(&[]))?.nodes.into_iter().map(|n| (n.id, n.address)).collect())
     }
 
@@ -96,7 +96,7 @@ impl CoordinatorClients {
     }
 
     /// Finds the coordinator of a group id or transactional id. Returns its `host:port` and node id.
-    pub(crate) fn coordinator(&mut self, key: &str) -> Result<(String, i32), Trouble> {
+    pub fn coordinator(&mut self, key: &str) -> Result<(String, i32), Trouble> {
         let deadline = Instant::now() + self.patience;
         loop {
             match self.find(key) {
@@ -107,7 +107,7 @@ impl CoordinatorClients {
     }
 
     /// Notes the coordinator of a key, `host:port` and node id, so that nobody has to look for it.
-    pub(crate) fn remember(&mut self, key: &str, coordinator: (String, i32)) {
+    pub fn remember(&mut self, key: &str, coordinator: (String, i32)) {
         self.found.insert(key.to_owned(), coordinator);
     }
 
@@ -130,7 +130,7 @@ impl CoordinatorClients {
 
     /// Sends a request to the broker at `address`. Repeats it while the response's error code, read by `code`, says that
     /// one of its coordinators is loading.
-    pub(crate) fn call_broker<T>(
+    pub fn call_broker<T>(
         &mut self,
         address: &str,
         mut call: impl FnMut(&mut Client) -> ClientResult<T>,
@@ -148,7 +148,7 @@ impl CoordinatorClients {
 
     /// Sends a request to the coordinator of `key`. Repeats it while the coordinator does not answer, or while the
     /// response's error code, read by `code`, says that it is loading or has moved.
-    pub(crate) fn call_coordinator<T>(
+    pub fn call_coordinator<T>(
         &mut self,
         key: &str,
         mut call: impl FnMut(&mut Client) -> ClientResult<T>,

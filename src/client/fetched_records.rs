@@ -1,15 +1,15 @@
 //! Decodes the records that a broker has sent.
 
-use crate::log::batch::{BatchError, Compression, RecordBatchHeader, batches, check_crc, for_each_record};
 use bytes::Bytes;
-use coreline_bench::client::{AbortedTransactions, FetchedBatches};
+use coreline_connection::{AbortedTransactions, FetchedBatches};
+use coreline_pure::log::batch::{BatchError, Compression, RecordBatchHeader, batches, check_crc, for_each_record};
 
 /// Limit on the uncompressed records of a batch: the largest array of Kafka's clients.
 const UNCOMPRESSED_BYTES_MAX: usize = i32::MAX as usize;
 
 /// A record of a partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Record {
+pub struct Record {
     pub offset: i64,
     /// The producer's timestamp, in milliseconds.
     pub timestamp: i64,
@@ -25,7 +25,7 @@ pub(crate) struct Record {
 
 /// The result of a fetch for one partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Fetched {
+pub struct Fetched {
     pub topic: String,
     pub partition: i32,
     /// Kafka's error code; 0 if there is none.
@@ -42,7 +42,7 @@ impl Fetched {
     ///
     /// # Errors
     /// The first batch is damaged.
-    pub(crate) fn decode(fetched: FetchedBatches, from: i64) -> Result<Self, String> {
+    pub fn decode(fetched: FetchedBatches, from: i64) -> Result<Self, String> {
         let FetchedBatches { topic, partition, error_code, batches: all, aborted, .. } = fetched;
         let mut found = Self { topic, partition, error_code, ..Self::default() };
         let mut aborted = AbortedTransactions::new(aborted);
@@ -96,9 +96,9 @@ fn decode_batch(header: &RecordBatchHeader, batch: &Bytes, from: i64) -> Result<
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
-    use crate::log::batch::BatchBuilder;
-    use coreline_bench::client::{Compression as Codec, NewRecord, encode_batch};
+    use coreline_connection::{Compression as Codec, NewRecord, encode_batch};
+    use coreline_pure::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
+    use coreline_pure::log::batch::BatchBuilder;
 
     fn fetched(batches: Vec<u8>) -> FetchedBatches {
         let (topic, aborted) = ("t".to_owned(), vec![(20, 7)]);

@@ -3,9 +3,9 @@
 
 use super::groups::{Groups, Position, TopicPartition, classic_assignment, commit_request, group_id};
 use super::{Trouble, error_reason, str_bytes};
-use crate::error_code::ErrorCode;
-use crate::protocol::wire::{DecodeError, Reader, put_length, put_string};
 use bytes::{BufMut, Bytes, BytesMut};
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::protocol::wire::{DecodeError, Reader, put_length, put_string};
 use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use kafka_protocol::messages::leave_group_request::MemberIdentity;
 use kafka_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
@@ -18,15 +18,15 @@ use std::time::{Duration, Instant};
 
 const REBALANCE_MS: i32 = 45_000;
 /// The shortest time limit for responses that a member can use, because JoinGroup blocks during a rebalance.
-pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
+pub const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 const HEARTBEAT: Duration = Duration::from_secs(3);
 const PROTOCOL: &str = "range";
 const PROTOCOL_TYPE: &str = "consumer";
 
 /// Partitions by topic.
-pub(crate) type Assignment = BTreeMap<String, Vec<i32>>;
+pub type Assignment = BTreeMap<String, Vec<i32>>;
 
-pub(crate) struct GroupMember {
+pub struct GroupMember {
     groups: Groups,
     group: String,
     session_timeout_ms: i32,
@@ -37,7 +37,7 @@ pub(crate) struct GroupMember {
 
 /// The state of a member after a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Membership {
+pub enum Membership {
     /// The member still belongs to the group.
     Member,
     /// The member must join the group again.
@@ -46,7 +46,7 @@ pub(crate) enum Membership {
 
 impl GroupMember {
     /// Creates a member that has not joined yet: see [`GroupMember::join`].
-    pub(crate) fn new(mut groups: Groups, group: &str, session_timeout_ms: i32) -> Self {
+    pub fn new(mut groups: Groups, group: &str, session_timeout_ms: i32) -> Self {
         // The caller repeats what failed, so that it can react to signals meanwhile.
         groups.do_not_repeat();
         let (group, id) = (group.to_owned(), StrBytes::default());
@@ -54,7 +54,7 @@ impl GroupMember {
     }
 
     /// Joins the group with a subscription to `topics`, for the first time or again. Returns the assigned partitions.
-    pub(crate) fn join(&mut self, topics: &[String]) -> Result<Assignment, Trouble> {
+    pub fn join(&mut self, topics: &[String]) -> Result<Assignment, Trouble> {
         loop {
             let joined = self.send_join(topics)?;
             if self.interpret(joined.error_code)? != Membership::Member {
@@ -126,7 +126,7 @@ impl GroupMember {
     }
 
     /// Sends a heartbeat if one is due.
-    pub(crate) fn heartbeat(&mut self) -> Result<Membership, Trouble> {
+    pub fn heartbeat(&mut self) -> Result<Membership, Trouble> {
         if Instant::now() < self.next_heartbeat {
             return Ok(Membership::Member);
         }
@@ -140,13 +140,13 @@ impl GroupMember {
     }
 
     /// Returns the committed offsets of the group.
-    pub(crate) fn committed(&mut self) -> Result<BTreeMap<TopicPartition, i64>, Trouble> {
+    pub fn committed(&mut self) -> Result<BTreeMap<TopicPartition, i64>, Trouble> {
         let all = self.groups.offsets(&self.group)?;
         Ok(all.into_iter().map(|(partition, committed)| (partition, committed.offset)).collect())
     }
 
     /// Commits the positions of partitions.
-    pub(crate) fn commit(&mut self, positions: &BTreeMap<TopicPartition, Position>) -> Result<Membership, Trouble> {
+    pub fn commit(&mut self, positions: &BTreeMap<TopicPartition, Position>) -> Result<Membership, Trouble> {
         if positions.is_empty() {
             return Ok(Membership::Member);
         }
@@ -164,7 +164,7 @@ impl GroupMember {
     }
 
     /// Leaves the group, so that the other members need not wait for the session timeout.
-    pub(crate) fn leave(&mut self) -> Result<(), Trouble> {
+    pub fn leave(&mut self) -> Result<(), Trouble> {
         let member = MemberIdentity::default().with_member_id(self.id.clone()).with_reason(None);
         let request = LeaveGroupRequest::default().with_group_id(group_id(&self.group)).with_members(vec![member]);
         self.groups.call_coordinator(&self.group, |c| c.call(&request), |a| a.error_code).map(drop)

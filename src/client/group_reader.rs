@@ -7,25 +7,25 @@ use super::groups::{Position, TopicPartition};
 use super::leaders::Topics;
 use super::record_reader::{LOOK_FOR_PARTITIONS, Reader};
 use super::{Outage, RETRY, Trouble};
-use coreline_bench::client::OffsetSpec;
+use coreline_connection::OffsetSpec;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 /// The default of Kafka's `auto.commit.interval.ms`.
-pub(crate) const COMMIT_INTERVAL: Duration = Duration::from_secs(5);
+pub const COMMIT_INTERVAL: Duration = Duration::from_secs(5);
 /// The default of Kafka's `session.timeout.ms`.
-pub(crate) const SESSION_TIMEOUT_MS: i32 = 45_000;
+pub const SESSION_TIMEOUT_MS: i32 = 45_000;
 
 /// How a [`GroupReader`] begins and commits.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct GroupOptions {
+pub struct GroupOptions {
     /// Where to begin in partitions without a committed offset.
     pub otherwise: OffsetSpec,
     /// The time between two commits; `None` commits nothing.
     pub commit_interval: Option<Duration>,
 }
 
-pub(crate) struct GroupReader {
+pub struct GroupReader {
     member: GroupMember,
     reader: Reader,
     topics: Topics,
@@ -44,7 +44,7 @@ pub(crate) struct GroupReader {
 
 impl GroupReader {
     /// Creates a reader that joins the group with its first poll.
-    pub(crate) fn new(member: GroupMember, reader: Reader, topics: Topics, options: GroupOptions) -> Self {
+    pub fn new(member: GroupMember, reader: Reader, topics: Topics, options: GroupOptions) -> Self {
         let now = Instant::now();
         Self {
             member,
@@ -63,7 +63,7 @@ impl GroupReader {
     }
 
     /// Notes that the first `count` records of a partition's part were processed: the next commit includes them.
-    pub(crate) fn processed(&mut self, part: &Fetched, count: usize) {
+    pub fn processed(&mut self, part: &Fetched, count: usize) {
         let last = count.checked_sub(1).and_then(|last| part.records.get(last));
         // Control batches and compacted records may follow the last record, or come alone.
         let end = if count == part.records.len() { part.next_offset } else { None };
@@ -73,22 +73,22 @@ impl GroupReader {
     }
 
     /// True if the member has joined, and has read all records that existed then.
-    pub(crate) fn at_end(&self) -> bool {
+    pub fn at_end(&self) -> bool {
         self.joined && self.reader.at_end()
     }
 
     /// Returns how long a broker has not answered.
-    pub(crate) fn outage(&self) -> Duration {
+    pub fn outage(&self) -> Duration {
         self.outage.duration().max(self.reader.outage())
     }
 
     /// Returns the time that was spent on joining the group.
-    pub(crate) fn rebalancing(&self) -> Duration {
+    pub fn rebalancing(&self) -> Duration {
         self.rebalancing
     }
 
     /// Fetches the next records. Waits up to `wait` for the first byte, and longer during a rebalance.
-    pub(crate) fn poll(&mut self, wait: Duration) -> Result<Vec<Fetched>, String> {
+    pub fn poll(&mut self, wait: Duration) -> Result<Vec<Fetched>, String> {
         match self.stay_member() {
             Ok(()) => self.outage.end(),
             Err(Trouble::Passing(why)) => {
@@ -157,7 +157,7 @@ impl GroupReader {
     }
 
     /// Commits what was processed, and leaves the group.
-    pub(crate) fn close(&mut self) -> Result<(), String> {
+    pub fn close(&mut self) -> Result<(), String> {
         if !self.joined {
             return Ok(());
         }

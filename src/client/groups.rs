@@ -4,15 +4,15 @@ mod committed;
 mod many;
 mod rows;
 
-pub(crate) use many::Lags;
-pub(crate) use rows::{Row, rows};
+pub use many::Lags;
+pub use rows::{Row, rows};
 
 use super::coordinators::{CoordinatorClients, Kind};
 use super::{Trouble, check_code, error_name, str_bytes, topic_name};
-use crate::error_code::ErrorCode;
-use crate::protocol::wire::{DecodeError, Reader};
 use committed::committed_offsets;
-use coreline_bench::client::{Client, ClientResult, Cluster, ConnectOptions, OffsetSpec};
+use coreline_connection::{Client, ClientResult, Cluster, ConnectOptions, OffsetSpec};
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::protocol::wire::{DecodeError, Reader};
 use kafka_protocol::messages::list_groups_response::ListedGroup;
 use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use kafka_protocol::messages::offset_delete_request::{OffsetDeleteRequestPartition, OffsetDeleteRequestTopic};
@@ -25,14 +25,14 @@ use kafka_protocol::protocol::Request;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Partitions or topics that one request names. More would keep a core of the broker busy for long.
-pub(super) const PARTITIONS_MAX: usize = 200;
+pub(crate) const PARTITIONS_MAX: usize = 200;
 
 /// The name of a topic, and the index of one of its partitions.
-pub(crate) type TopicPartition = (String, i32);
+pub type TopicPartition = (String, i32);
 
 /// A group, as ListGroups returns it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Listed {
+pub struct Listed {
     pub group: String,
     pub protocol: String,
     /// `Classic`, `Consumer`, …
@@ -43,14 +43,14 @@ pub(crate) struct Listed {
 impl Listed {
     /// True for a group of consumers. Others use the coordinators for work of their own, as Kafka Connect does. A group
     /// that only has committed offsets has no protocol.
-    pub(crate) fn is_of_consumers(&self) -> bool {
+    pub fn is_of_consumers(&self) -> bool {
         self.kind == "Consumer" || ["", "consumer"].contains(&self.protocol.as_str())
     }
 }
 
 /// A member of a group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Member {
+pub struct Member {
     pub id: String,
     pub instance: Option<String>,
     pub client_id: String,
@@ -64,7 +64,7 @@ pub(crate) struct Member {
 
 /// A group, as its coordinator describes it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Description {
+pub struct Description {
     pub group: String,
     pub kind: String,
     pub state: String,
@@ -78,7 +78,7 @@ pub(crate) struct Description {
 
 /// A committed offset.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Committed {
+pub struct Committed {
     pub offset: i64,
     pub leader_epoch: Option<i32>,
     pub metadata: String,
@@ -86,31 +86,31 @@ pub(crate) struct Committed {
 
 /// Where a group goes on in a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Position {
+pub struct Position {
     /// The offset after the last record.
-    pub(crate) next: i64,
+    pub next: i64,
     /// The leader epoch of the last record; -1 if it is unknown.
-    pub(crate) leader_epoch: i32,
+    pub leader_epoch: i32,
 }
 
 /// Requests about groups.
-pub(crate) struct Groups {
+pub struct Groups {
     cluster: CoordinatorClients,
 }
 
 /// Capitalises a name: returns `Classic` for `classic`. Kafka's tools print names in this form, but brokers send them
 /// in lower case.
-pub(crate) fn capitalised(name: &str) -> String {
+pub fn capitalised(name: &str) -> String {
     let (first, rest) = name.split_at(name.chars().next().map_or(0, char::len_utf8));
     first.to_uppercase() + rest
 }
 
-pub(crate) fn group_id(group: &str) -> GroupId {
+pub fn group_id(group: &str) -> GroupId {
     GroupId(str_bytes(group))
 }
 
 /// Creates the request that commits positions of a group without members. A member adds who it is.
-pub(crate) fn commit_request<'a>(
+pub fn commit_request<'a>(
     group: &str,
     positions: impl Iterator<Item = (&'a TopicPartition, Position)>,
 ) -> OffsetCommitRequest {
@@ -140,17 +140,17 @@ fn listed(group: &ListedGroup) -> Listed {
 
 impl Groups {
     /// Connects to the cluster: see [`CoordinatorClients::connect`].
-    pub(crate) fn connect(servers: &str, options: impl Into<ConnectOptions>) -> Result<Self, String> {
+    pub fn connect(servers: &str, options: impl Into<ConnectOptions>) -> Result<Self, String> {
         Ok(Self { cluster: CoordinatorClients::connect(servers, Kind::Group, options)? })
     }
 
     /// Makes requests to coordinators return [`Trouble::Passing`] at once, instead of repeating them.
-    pub(crate) fn do_not_repeat(&mut self) {
+    pub fn do_not_repeat(&mut self) {
         self.cluster.do_not_repeat();
     }
 
     /// Sends a request to the coordinator of `group`: see [`CoordinatorClients::call_coordinator`].
-    pub(crate) fn call_coordinator<T>(
+    pub fn call_coordinator<T>(
         &mut self,
         group: &str,
         call: impl FnMut(&mut Client) -> ClientResult<T>,
@@ -161,7 +161,7 @@ impl Groups {
 
     /// Lists the groups of the cluster in the given states and of the given types, ordered by name. An empty filter
     /// selects all groups.
-    pub(crate) fn list(&mut self, states: &[String], kinds: &[String]) -> Result<Vec<Listed>, String> {
+    pub fn list(&mut self, states: &[String], kinds: &[String]) -> Result<Vec<Listed>, String> {
         let request = ListGroupsRequest::default()
             .with_states_filter(states.iter().map(|s| str_bytes(s)).collect())
             .with_types_filter(kinds.iter().map(|s| str_bytes(s)).collect());
@@ -181,7 +181,7 @@ impl Groups {
 
     /// Returns a group as its coordinator lists it, because other brokers may be gone; `None` if there is none that the
     /// client may describe.
-    pub(crate) fn find(&mut self, group: &str) -> Result<Option<Listed>, String> {
+    pub fn find(&mut self, group: &str) -> Result<Option<Listed>, String> {
         let request = ListGroupsRequest::default();
         let found = self.cluster.call_coordinator(group, |client| client.call(&request), |a| a.error_code)?;
         if found.error_code != 0 {
@@ -191,13 +191,13 @@ impl Groups {
     }
 
     /// Describes a group of either protocol.
-    pub(crate) fn describe(&mut self, group: &str) -> Result<Description, String> {
+    pub fn describe(&mut self, group: &str) -> Result<Description, String> {
         let kind = self.find(group)?.map(|found| found.kind);
         self.describe_as(kind.as_deref().unwrap_or_default(), group)
     }
 
     /// Describes a group whose type is known from a list.
-    pub(crate) fn describe_as(&mut self, kind: &str, group: &str) -> Result<Description, String> {
+    pub fn describe_as(&mut self, kind: &str, group: &str) -> Result<Description, String> {
         let described = if kind == "Consumer" { self.describe_consumer(group)? } else { self.describe_classic(group)? };
         Ok(Description { coordinator: self.cluster.coordinator(group)?, ..described })
     }
@@ -259,7 +259,7 @@ impl Groups {
     }
 
     /// Returns all committed offsets of a group.
-    pub(crate) fn offsets(&mut self, group: &str) -> Result<BTreeMap<TopicPartition, Committed>, Trouble> {
+    pub fn offsets(&mut self, group: &str) -> Result<BTreeMap<TopicPartition, Committed>, Trouble> {
         let wanted = [group_id(group)];
         let code = |groups: &Vec<OffsetFetchResponseGroup>| groups.first().map_or(0, |g| g.error_code);
         let groups = self.cluster.call_coordinator(group, |client| committed_offsets(client, &wanted), code)?;
@@ -282,7 +282,7 @@ impl Groups {
     }
 
     /// Commits offsets for a group that has no members.
-    pub(crate) fn commit(&mut self, group: &str, offsets: &BTreeMap<TopicPartition, i64>) -> Result<(), String> {
+    pub fn commit(&mut self, group: &str, offsets: &BTreeMap<TopicPartition, i64>) -> Result<(), String> {
         let request =
             commit_request(group, offsets.iter().map(|(at, next)| (at, Position { next: *next, leader_epoch: -1 })));
         let first = |a: &kafka_protocol::messages::OffsetCommitResponse| {
@@ -297,7 +297,7 @@ impl Groups {
     }
 
     /// Deletes a group and its offsets. The inner error is Kafka's error code.
-    pub(crate) fn delete(&mut self, group: &str) -> Result<Result<(), i16>, String> {
+    pub fn delete(&mut self, group: &str) -> Result<Result<(), i16>, String> {
         let request = DeleteGroupsRequest::default().with_groups_names(vec![group_id(group)]);
         let call = |client: &mut Client| {
             let response = client.call(&request)?;
@@ -308,7 +308,7 @@ impl Groups {
     }
 
     /// Deletes the committed offsets of some partitions. Returns Kafka's error code for the group, and one for each partition.
-    pub(crate) fn delete_offsets(
+    pub fn delete_offsets(
         &mut self,
         group: &str,
         partitions: &[TopicPartition],
@@ -335,14 +335,14 @@ impl Groups {
     }
 
     /// Returns the number of partitions of a topic; `None` if the topic does not exist.
-    pub(crate) fn partitions(&mut self, topic: &str) -> Result<Option<i32>, Trouble> {
+    pub fn partitions(&mut self, topic: &str) -> Result<Option<i32>, Trouble> {
         let cluster = self.cluster.metadata(Some(&[topic]))?;
         let found = cluster.topics.get(topic).filter(|t| t.error_code == 0);
         Ok(found.map(|t| i32::try_from(t.leaders.len()).unwrap_or(i32::MAX)))
     }
 
     /// Looks up an offset of each partition. The result leaves out partitions without a leader, and those that return an error.
-    pub(crate) fn log_offsets(
+    pub fn log_offsets(
         &mut self,
         partitions: &[TopicPartition],
         spec: OffsetSpec,
@@ -352,7 +352,7 @@ impl Groups {
 
     /// Returns the last stable offset of each partition: the first record of an open transaction, or the end. Consumers
     /// with `read_committed` wait there. Leaves out the same partitions as [`Groups::log_offsets`].
-    pub(crate) fn last_stable_offsets(
+    pub fn last_stable_offsets(
         &mut self,
         partitions: &[TopicPartition],
     ) -> Result<BTreeMap<TopicPartition, i64>, String> {
@@ -397,7 +397,7 @@ impl Groups {
 
 /// Decodes the assignment of a member of a classic group; empty if the bytes, which any client may have written, are not a
 /// ConsumerProtocolAssignment.
-pub(crate) fn classic_assignment(bytes: &[u8]) -> BTreeMap<String, Vec<i32>> {
+pub fn classic_assignment(bytes: &[u8]) -> BTreeMap<String, Vec<i32>> {
     let read = || -> Result<_, DecodeError> {
         let mut r = Reader::new(bytes);
         r.i16("version")?;
@@ -415,7 +415,7 @@ fn the_group<T>(groups: Vec<T>, api: &str) -> Result<T, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::client::old_kafka::old_kafka;
+    use crate::old_kafka::old_kafka;
     use bytes::{BufMut, BytesMut};
     use kafka_protocol::messages::ConsumerProtocolAssignment;
     use kafka_protocol::messages::consumer_protocol_assignment::TopicPartition as Assigned;

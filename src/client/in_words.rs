@@ -5,7 +5,7 @@ use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
 
 /// Formats a duration with three digits and a unit.
-pub(crate) fn time(nanos: i64) -> String {
+pub fn time(nanos: i64) -> String {
     let nanos = nanos as f64;
     let (value, unit) = match nanos {
         n if n < 999.5e3 => (n / 1e3, "µs"),
@@ -16,7 +16,7 @@ pub(crate) fn time(nanos: i64) -> String {
 }
 
 /// Formats a number of bytes with three digits and a unit.
-pub(crate) fn bytes(count: u64) -> String {
+pub fn bytes(count: u64) -> String {
     const UNITS: [&str; 5] = ["KiB", "MiB", "GiB", "TiB", "PiB"];
     if count < 1000 {
         return format!("{count} B");
@@ -41,12 +41,12 @@ fn three_digits(value: f64) -> String {
 
 /// Reads a time such as `2026-01-31 12:00`, in UTC unless a UTC offset follows, or a number of milliseconds. Returns
 /// milliseconds since the epoch.
-pub(crate) fn parse_time(text: &str) -> Option<i64> {
+pub fn parse_time(text: &str) -> Option<i64> {
     text.trim().parse().ok().or_else(|| parse_date_time(text))
 }
 
 /// Does the same, but takes no number: somebody may mean a year.
-pub(crate) fn parse_date_time(text: &str) -> Option<i64> {
+pub fn parse_date_time(text: &str) -> Option<i64> {
     let text = text.trim();
     let in_utc = || Some(text.parse::<DateTime>().ok()?.to_zoned(TimeZone::UTC).ok()?.timestamp());
     text.parse::<Timestamp>().ok().or_else(in_utc).map(Timestamp::as_millisecond)

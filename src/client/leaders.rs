@@ -3,8 +3,8 @@
 
 use super::groups::TopicPartition;
 use super::{RETRY, Trouble, error_reason};
-use crate::error_code::ErrorCode;
-use coreline_bench::client::{Client, ClientError, ClientResult, Cluster, ConnectOptions};
+use coreline_connection::{Client, ClientError, ClientResult, Cluster, ConnectOptions};
+use coreline_pure::error_code::ErrorCode;
 use regex::Regex;
 use std::collections::BTreeMap;
 use std::io;
@@ -15,25 +15,25 @@ const LEADER_WAIT: Duration = Duration::from_secs(10);
 
 /// The topics to read.
 #[derive(Clone, Debug)]
-pub(crate) enum Topics {
+pub enum Topics {
     Named(Vec<String>),
     /// All topics whose whole name matches, except the internal ones.
     Matching(Regex),
 }
 
 /// Compiles a regular expression that must match whole names.
-pub(crate) fn regex_of_names(pattern: &str) -> Result<Regex, String> {
+pub fn regex_of_names(pattern: &str) -> Result<Regex, String> {
     Regex::new(&format!("^(?:{pattern})$")).map_err(|e| format!("{pattern} is not a regular expression: {e}"))
 }
 
 impl Topics {
     /// Creates a choice of topics by a regular expression for whole names.
-    pub(crate) fn matching(pattern: &str) -> Result<Self, String> {
+    pub fn matching(pattern: &str) -> Result<Self, String> {
         regex_of_names(pattern).map(Self::Matching)
     }
 }
 
-pub(crate) struct Leaders {
+pub struct Leaders {
     servers: String,
     options: ConnectOptions,
     /// The connection for metadata; `None` after it broke.
@@ -45,7 +45,7 @@ pub(crate) struct Leaders {
 }
 
 /// Returns the trouble that an error code in a response of a leader stands for. `what` is the partition.
-pub(crate) fn trouble(what: &str, code: i16) -> Trouble {
+pub fn trouble(what: &str, code: i16) -> Trouble {
     let why = format!("{what}: {}", error_reason(code, None));
     match ErrorCode::from_code(code) {
         Some(
@@ -63,7 +63,7 @@ pub(crate) fn trouble(what: &str, code: i16) -> Trouble {
 
 impl Leaders {
     /// Connects to the first of `servers` that answers.
-    pub(crate) fn connect(servers: &str, options: impl Into<ConnectOptions>) -> Result<Self, String> {
+    pub fn connect(servers: &str, options: impl Into<ConnectOptions>) -> Result<Self, String> {
         let options = options.into();
         let bootstrap = Some(Client::connect(servers, &options)?);
         Ok(Self {
@@ -100,18 +100,18 @@ impl Leaders {
     }
 
     /// Requests the metadata of topics, or of all if `topics` is `None`. Never creates a topic.
-    pub(crate) fn refresh(&mut self, topics: Option<&[&str]>) -> ClientResult<&Cluster> {
+    pub fn refresh(&mut self, topics: Option<&[&str]>) -> ClientResult<&Cluster> {
         self.update(|client| client.metadata(topics))?;
         Ok(&self.cluster)
     }
 
     /// Makes the broker create a missing topic if `auto.create.topics.enable` is set.
-    pub(crate) fn create_if_missing(&mut self, topic: &str) -> ClientResult<()> {
+    pub fn create_if_missing(&mut self, topic: &str) -> ClientResult<()> {
         self.update(|client| client.metadata_or_create(topic))
     }
 
     /// Requests the metadata of `topics`, and returns their partitions.
-    pub(crate) fn partitions(&mut self, topics: &Topics) -> Result<Vec<TopicPartition>, Trouble> {
+    pub fn partitions(&mut self, topics: &Topics) -> Result<Vec<TopicPartition>, Trouble> {
         let names: Option<Vec<&str>> = match topics {
             Topics::Named(names) => Some(names.iter().map(String::as_str).collect()),
             Topics::Matching(_) => None,
@@ -131,7 +131,7 @@ impl Leaders {
 
     /// Waits until a partition of a topic has a leader: the others may be on brokers that are down. Returns the number
     /// of partitions. The broker creates a missing topic if `auto.create.topics.enable` is set.
-    pub(crate) fn wait_for(&mut self, topic: &str) -> Result<i32, String> {
+    pub fn wait_for(&mut self, topic: &str) -> Result<i32, String> {
         let deadline = Instant::now() + LEADER_WAIT;
         loop {
             self.create_if_missing(topic)?;
@@ -151,7 +151,7 @@ impl Leaders {
     }
 
     /// Returns the node id of a partition's leader, by the metadata of the last refresh.
-    pub(crate) fn of(&self, topic: &str, partition: i32) -> Result<i32, Trouble> {
+    pub fn of(&self, topic: &str, partition: i32) -> Result<i32, Trouble> {
         match self.cluster.leader_of(topic, partition) {
             Some(node) if node >= 0 => Ok(node),
             Some(_) => Err(trouble(&format!("{topic}-{partition}"), ErrorCode::LeaderNotAvailable.code())),
@@ -160,12 +160,12 @@ impl Leaders {
     }
 
     /// Returns the metadata of the last refresh.
-    pub(crate) fn cluster(&self) -> &Cluster {
+    pub fn cluster(&self) -> &Cluster {
         &self.cluster
     }
 
     /// Gets the id and the epoch of a new idempotent producer from any broker, or Kafka's error code.
-    pub(crate) fn init_producer(&mut self) -> ClientResult<Result<(i64, i16), i16>> {
+    pub fn init_producer(&mut self) -> ClientResult<Result<(i64, i16), i16>> {
         let answer = self.bootstrap().and_then(Client::init_producer);
         if answer.is_err() {
             self.bootstrap = None;
@@ -174,7 +174,7 @@ impl Leaders {
     }
 
     /// Returns the connection to a broker. Opens it on first use.
-    pub(crate) fn client(&mut self, node: i32) -> ClientResult<&mut Client> {
+    pub fn client(&mut self, node: i32) -> ClientResult<&mut Client> {
         if !self.clients.contains_key(&node) {
             let unknown = || ClientError::Connect {
                 address: format!("node {node}"),
@@ -188,7 +188,7 @@ impl Leaders {
     }
 
     /// Closes the connection to a broker: a request on it failed, so its state is unknown.
-    pub(crate) fn close(&mut self, node: i32) {
+    pub fn close(&mut self, node: i32) {
         self.clients.remove(&node);
     }
 }

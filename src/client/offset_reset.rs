@@ -1,16 +1,16 @@
 //! Plans new offsets for a group without members: nothing is changed until they are committed.
 
 use super::groups::{Groups, TopicPartition};
-use coreline_bench::client::OffsetSpec;
+use coreline_connection::OffsetSpec;
 use std::collections::BTreeMap;
 use std::fmt;
 
 /// An offset of each partition.
-pub(crate) type Offsets = BTreeMap<TopicPartition, i64>;
+pub type Offsets = BTreeMap<TopicPartition, i64>;
 
 /// Where a group reads on after a reset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Target {
+pub enum Target {
     /// At the first record.
     Earliest,
     /// At the end of the log.
@@ -27,7 +27,7 @@ pub(crate) enum Target {
 
 /// The new offsets of a group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Plan {
+pub struct Plan {
     pub offsets: Offsets,
     /// Where they are not what was asked for.
     pub limits: Vec<Limit>,
@@ -35,7 +35,7 @@ pub(crate) struct Plan {
 
 /// Why a partition gets another offset than the one that was asked for.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Limit {
+pub enum Limit {
     /// The log does not reach so far. It gets the nearest offset.
     OfLog { partition: TopicPartition, wanted: i64, given: i64 },
     /// It has no record from that time on. It gets the end of the log.
@@ -60,13 +60,13 @@ impl fmt::Display for Limit {
 
 /// Returns the state of a group that has members; `None` if it has no members or does not exist. A commit creates a
 /// group that does not exist.
-pub(crate) fn state_with_members(groups: &mut Groups, group: &str) -> Result<Option<String>, String> {
+pub fn state_with_members(groups: &mut Groups, group: &str) -> Result<Option<String>, String> {
     let state = groups.find(group)?.map(|found| found.state);
     Ok(state.filter(|state| !["Empty", "Dead"].contains(&state.as_str())))
 }
 
 /// Returns the committed offsets of a group.
-pub(crate) fn committed(groups: &mut Groups, group: &str) -> Result<Offsets, String> {
+pub fn committed(groups: &mut Groups, group: &str) -> Result<Offsets, String> {
     Ok(groups.offsets(group)?.into_iter().map(|(partition, committed)| (partition, committed.offset)).collect())
 }
 
@@ -74,7 +74,7 @@ pub(crate) fn committed(groups: &mut Groups, group: &str) -> Result<Offsets, Str
 ///
 /// # Errors
 /// An offset of a partition is unknown, because it has no leader, for example.
-pub(crate) fn plan(
+pub fn plan(
     groups: &mut Groups,
     target: Target,
     partitions: &[TopicPartition],
@@ -120,7 +120,7 @@ fn shifted(partitions: &[TopicPartition], committed: &Offsets, by: i64) -> Resul
 }
 
 /// Limits offsets to the range of each log.
-pub(crate) fn within_logs(groups: &mut Groups, wanted: &Offsets) -> Result<Plan, String> {
+pub fn within_logs(groups: &mut Groups, wanted: &Offsets) -> Result<Plan, String> {
     let partitions: Vec<TopicPartition> = wanted.keys().cloned().collect();
     let first = groups.log_offsets(&partitions, OffsetSpec::Earliest)?;
     let last = groups.log_offsets(&partitions, OffsetSpec::Latest)?;

@@ -2,9 +2,9 @@
 //! workers of a Kafka Connect are a group, too. Its coordinators are still loading when it is first asked for its groups.
 
 use super::{str_bytes, topic_name};
-use crate::error_code::ErrorCode;
 use bytes::{BufMut, Bytes, BytesMut};
-use coreline_bench::client::{ConnectOptions, Route};
+use coreline_connection::{ConnectOptions, Route};
+use coreline_pure::error_code::ErrorCode;
 use kafka_protocol::messages::api_versions_response::ApiVersion;
 use kafka_protocol::messages::list_groups_response::ListedGroup;
 use kafka_protocol::messages::metadata_response::{
@@ -36,7 +36,7 @@ struct OldKafka {
 }
 
 /// Returns the settings of connections that lead to this broker, whatever their address is.
-pub(super) fn old_kafka() -> ConnectOptions {
+pub(crate) fn old_kafka() -> ConnectOptions {
     ConnectOptions { route: Some(Arc::new(OldKafka::default())), ..Duration::from_secs(60).into() }
 }
 
@@ -88,7 +88,7 @@ impl Route for OldKafka {
 }
 
 /// Returns the frame of a response, in the version of the request.
-pub(super) fn answer<P: Encodable + HeaderVersion>(request: &[u8], response: &P) -> Bytes {
+pub(crate) fn answer<P: Encodable + HeaderVersion>(request: &[u8], response: &P) -> Bytes {
     let version = i16::from_be_bytes([request[6], request[7]]);
     let correlation_id = i32::from_be_bytes([request[8], request[9], request[10], request[11]]);
     let header = ResponseHeader::default().with_correlation_id(correlation_id);

@@ -18,8 +18,8 @@ use super::missing_replicas::{MissingReplicas, not_in_sync};
 use super::reassignments::{Reassignments, visible_reassignments};
 use super::status::Tell;
 use super::{RETRY, Trouble, error_reason};
-use crate::error_code::ErrorCode;
-use coreline_bench::client::{Client, OffsetSpec, Topic};
+use coreline_connection::{Client, OffsetSpec, Topic};
+use coreline_pure::error_code::ErrorCode;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// How often a partition is asked again, with a pause of [`RETRY`], before a retriable error counts.
@@ -28,12 +28,12 @@ const RETRIES: usize = 20;
 /// Topics by name.
 pub(crate) type Topics = BTreeMap<String, Topic>;
 /// The end offset of each partition, or the reason why it is not available.
-pub(super) type Ends = BTreeMap<TopicPartition, Result<i64, String>>;
+pub(crate) type Ends = BTreeMap<TopicPartition, Result<i64, String>>;
 /// The end offset of each partition, or Kafka's error code.
 type Offsets = BTreeMap<TopicPartition, Result<i64, i16>>;
 
 /// The requests of a survey.
-pub(super) trait Brokers {
+pub(crate) trait Brokers {
     /// Pauses, and then returns fresh metadata of these topics.
     fn refresh(&mut self, topics: &[&str]) -> Result<Topics, String>;
     /// Returns the reassignments in progress; none if they are unknown.
@@ -43,7 +43,7 @@ pub(super) trait Brokers {
 }
 
 /// The brokers of a real cluster.
-pub(super) struct Connections<'a> {
+pub(crate) struct Connections<'a> {
     pub leaders: &'a mut Leaders,
     /// `None` if the user may not list reassignments.
     pub admin: Option<&'a mut Client>,
@@ -67,7 +67,7 @@ impl Brokers for Connections<'_> {
 
 /// The result of a survey.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Survey {
+pub(crate) struct Survey {
     /// The newest metadata that were seen.
     pub topics: Topics,
     pub ends: Ends,
@@ -79,7 +79,7 @@ pub(super) struct Survey {
 
 impl Survey {
     /// Asks the leaders of all partitions of `topics`. `reassignments` are given if they are from the same moment as these.
-    pub(super) fn take(
+    pub(crate) fn take(
         brokers: &mut impl Brokers,
         topics: Topics,
         reassignments: Option<Reassignments>,
@@ -182,7 +182,7 @@ impl Survey {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::client::reassignments::Reassignment;
+    use crate::reassignments::Reassignment;
 
     /// A cluster with the partition t-0, which has 7 records.
     struct Fake {

@@ -2,9 +2,9 @@
 //! `kafka-metadata-quorum`.
 
 use super::{RETRY, check_code, str_bytes, topic_name};
-use crate::config::Endpoint;
-use crate::controller::NamedAddress;
-use coreline_bench::client::{Client, ConnectOptions, host_port};
+use coreline_connection::{Client, ConnectOptions, host_port};
+use coreline_pure::config::Endpoint;
+use coreline_pure::controller::NamedAddress;
 use kafka_protocol::messages::add_raft_voter_request::Listener;
 use kafka_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
 use kafka_protocol::messages::describe_quorum_response::{Node, ReplicaState};
@@ -26,7 +26,7 @@ const CHANGE_TIMEOUT_MS: i32 = 60_000;
 
 /// A node that follows the metadata, as the leader of the quorum sees it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Replica {
+pub struct Replica {
     /// The node id.
     pub id: i32,
     /// The id of its data directory; nil if it is unknown.
@@ -41,7 +41,7 @@ pub(crate) struct Replica {
 
 /// The state of the metadata quorum.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Quorum {
+pub struct Quorum {
     /// The node id of the leader, the active controller.
     pub leader: i32,
     /// Increases with each election.
@@ -58,7 +58,7 @@ pub(crate) struct Quorum {
 
 impl Quorum {
     /// Asks any node for the state of the quorum.
-    pub(crate) fn describe(client: &mut Client) -> Result<Self, String> {
+    pub fn describe(client: &mut Client) -> Result<Self, String> {
         let partitions = vec![PartitionData::default().with_partition_index(0)];
         let log = TopicData::default().with_topic_name(topic_name("__cluster_metadata")).with_partitions(partitions);
         Self::read(client.call(&DescribeQuorumRequest::default().with_topics(vec![log]))?)
@@ -66,7 +66,7 @@ impl Quorum {
 
     /// Asks like [`describe`](Self::describe), and again if a voter seems not to answer: a leader forgets several times
     /// a second who has answered.
-    pub(crate) fn describe_patiently(client: &mut Client) -> Result<Self, String> {
+    pub fn describe_patiently(client: &mut Client) -> Result<Self, String> {
         let mut quorum = Self::describe(client)?;
         for _ in 0..ASKED_AGAIN {
             if !quorum.voters.iter().any(|voter| quorum.is_silent(voter)) {
@@ -94,17 +94,17 @@ impl Quorum {
     }
 
     /// Returns the leader; `None` while an election is under way.
-    pub(crate) fn leading(&self) -> Option<&Replica> {
+    pub fn leading(&self) -> Option<&Replica> {
         self.voters.iter().find(|voter| voter.id == self.leader)
     }
 
     /// Returns how many entries of the leader's log a node lacks.
-    pub(crate) fn lag(&self, replica: &Replica) -> i64 {
+    pub fn lag(&self, replica: &Replica) -> i64 {
         self.leading().map_or(self.high_watermark, |leader| leader.end) - replica.end
     }
 
     /// Returns for how long a node has not had everything, in milliseconds; `None` if that is unknown.
-    pub(crate) fn lag_ms(&self, replica: &Replica) -> Option<i64> {
+    pub fn lag_ms(&self, replica: &Replica) -> Option<i64> {
         if self.lag(replica) <= 0 {
             return Some(0);
         }
@@ -113,7 +113,7 @@ impl Quorum {
 
     /// Returns true if the leader has not heard of a node for a while, or has heard of it with another data directory since.
     /// Clocks of other machines do not matter.
-    pub(crate) fn is_silent(&self, replica: &Replica) -> bool {
+    pub fn is_silent(&self, replica: &Replica) -> bool {
         let Some(now) = self.leading().and_then(|leader| leader.heard_ms) else { return false };
         let is_late = replica.heard_ms.is_none_or(|heard| now - heard > SILENT_AFTER_MS);
         // A vote belongs to a directory: the new one has none yet.
@@ -124,7 +124,7 @@ impl Quorum {
     }
 
     /// Returns the first controller listener of a node as `host:port`.
-    pub(crate) fn address_of(&self, node: i32) -> Option<String> {
+    pub fn address_of(&self, node: i32) -> Option<String> {
         let first = self.listeners.get(&node)?.first()?;
         Some(Endpoint { host: first.host.clone(), port: first.port }.to_string())
     }
@@ -151,12 +151,12 @@ fn listeners(node: &Node) -> Vec<NamedAddress> {
 }
 
 /// Formats a listener as Kafka's tools print it: `CONTROLLER://host:9093`.
-pub(crate) fn listener_in_words(listener: &NamedAddress) -> String {
+pub fn listener_in_words(listener: &NamedAddress) -> String {
     format!("{}://{}", listener.name, Endpoint { host: listener.host.clone(), port: listener.port })
 }
 
 /// Describes how far a node has followed the metadata.
-pub(crate) fn progress_in_words(quorum: &Quorum, replica: &Replica) -> String {
+pub fn progress_in_words(quorum: &Quorum, replica: &Replica) -> String {
     let time = quorum.lag_ms(replica).map(|ms| format!(" and {:.1} s", ms as f64 / 1000.0)).unwrap_or_default();
     match quorum.lag(replica) {
         _ if quorum.is_silent(replica) => "does not answer".to_owned(),
@@ -168,7 +168,7 @@ pub(crate) fn progress_in_words(quorum: &Quorum, replica: &Replica) -> String {
 
 /// A controller that is to get a vote.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct NewVoter {
+pub struct NewVoter {
     /// The node id.
     pub id: i32,
     /// The id of its data directory.
@@ -179,7 +179,7 @@ pub(crate) struct NewVoter {
 
 /// Gives a controller a vote, and waits until the change is complete. Returns what the controllers say about it, if
 /// they say anything.
-pub(crate) fn add_voter(client: &mut Client, voter: &NewVoter) -> Result<Option<String>, String> {
+pub fn add_voter(client: &mut Client, voter: &NewVoter) -> Result<Option<String>, String> {
     let listener = |l: &NamedAddress| {
         Listener::default().with_name(str_bytes(&l.name)).with_host(str_bytes(&l.host)).with_port(l.port)
     };
@@ -195,7 +195,7 @@ pub(crate) fn add_voter(client: &mut Client, voter: &NewVoter) -> Result<Option<
 }
 
 /// Takes the vote from a controller, and waits until the change is complete.
-pub(crate) fn remove_voter(client: &mut Client, id: i32, directory: Uuid) -> Result<(), String> {
+pub fn remove_voter(client: &mut Client, id: i32, directory: Uuid) -> Result<(), String> {
     let request =
         RemoveRaftVoterRequest::default().with_cluster_id(None).with_voter_id(id).with_voter_directory_id(directory);
     let response = client.call(&request)?;
@@ -203,7 +203,7 @@ pub(crate) fn remove_voter(client: &mut Client, id: i32, directory: Uuid) -> Res
 }
 
 /// Asks a controller for all controllers, and who is active.
-pub(crate) fn describe_controllers(client: &mut Client) -> Result<DescribeClusterResponse, String> {
+pub fn describe_controllers(client: &mut Client) -> Result<DescribeClusterResponse, String> {
     let response = client.call(&DescribeClusterRequest::default().with_endpoint_type(CONTROLLERS))?;
     check_code(response.error_code, response.error_message.as_ref())?;
     Ok(response)
@@ -211,7 +211,7 @@ pub(crate) fn describe_controllers(client: &mut Client) -> Result<DescribeCluste
 
 /// Connects a tool to the first of `brokers` that answers. If there are `controllers`, it connects to the active one
 /// instead: they are the controller listeners of some controllers.
-pub(crate) fn connect_to_any(
+pub fn connect_to_any(
     brokers: Option<&str>,
     controllers: Option<&str>,
     options: &ConnectOptions,
@@ -233,14 +233,14 @@ fn connect_to_controller(controllers: &str, options: &ConnectOptions) -> Result<
     if client.address() == address { Ok(client) } else { Ok(Client::connect(&address, options)?) }
 }
 
-#[cfg(test)]
-pub(crate) mod tests {
+/// Sample values for tests.
+#[cfg(any(test, feature = "testing"))]
+pub mod samples {
     use super::*;
     use kafka_protocol::messages::describe_quorum_response as response;
-    use std::time::Duration;
 
     /// Returns a quorum of three: node 1 leads, node 2 lacks 3 entries, and node 3 is silent. Node 4 is a broker.
-    pub(crate) fn three() -> Quorum {
+    pub fn three() -> Quorum {
         let replica = |id: i32, end: i64, heard: i64, caught_up: i64| {
             ReplicaState::default()
                 .with_replica_id(id.into())
@@ -266,6 +266,14 @@ pub(crate) mod tests {
         let answer = DescribeQuorumResponse::default().with_topics(vec![log]).with_nodes(vec![node]);
         Quorum::read(answer).expect("no error")
     }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::samples::*;
+    use super::*;
+    use kafka_protocol::messages::describe_quorum_response as response;
+    use std::time::Duration;
 
     #[test]
     fn the_leader_measures_the_others() {

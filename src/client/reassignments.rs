@@ -2,8 +2,8 @@
 
 use super::groups::TopicPartition;
 use super::{check_code, error_message, topic_name};
-use crate::error_code::ErrorCode;
-use coreline_bench::client::{Client, ClientResult};
+use coreline_connection::{Client, ClientResult};
+use coreline_pure::error_code::ErrorCode;
 use kafka_protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
 use kafka_protocol::messages::{
     AlterPartitionReassignmentsRequest, BrokerId, ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse,
@@ -14,20 +14,20 @@ const TIMEOUT_MS: i32 = 60_000;
 
 /// The replicas of a partition while they change.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Reassignment {
+pub struct Reassignment {
     /// All of them, the old ones and the new ones.
-    pub(crate) replicas: Vec<i32>,
+    pub replicas: Vec<i32>,
     /// The new ones.
-    pub(crate) adding: Vec<i32>,
+    pub adding: Vec<i32>,
     /// Those that will leave.
-    pub(crate) removing: Vec<i32>,
+    pub removing: Vec<i32>,
 }
 
 /// The partitions whose replicas change.
-pub(crate) type Reassignments = BTreeMap<TopicPartition, Reassignment>;
+pub type Reassignments = BTreeMap<TopicPartition, Reassignment>;
 
 /// Returns all partitions that are getting other replicas.
-pub(crate) fn reassignments(client: &mut Client) -> Result<Reassignments, String> {
+pub fn reassignments(client: &mut Client) -> Result<Reassignments, String> {
     let response = client.call(&request())?;
     check_code(response.error_code, response.error_message.as_ref())?;
     Ok(read(&response))
@@ -35,7 +35,7 @@ pub(crate) fn reassignments(client: &mut Client) -> Result<Reassignments, String
 
 /// Returns those that the broker tells this client, for a description of topics. As in Kafka's tool, there are none on
 /// old brokers, which do not know the API, and for users who may not describe the cluster.
-pub(crate) fn visible_reassignments(client: &mut Client) -> Result<Reassignments, String> {
+pub fn visible_reassignments(client: &mut Client) -> Result<Reassignments, String> {
     if client.version_of::<ListPartitionReassignmentsRequest>().is_err() {
         return Ok(Reassignments::new());
     }
@@ -70,7 +70,7 @@ fn read(response: &ListPartitionReassignmentsResponse) -> Reassignments {
 
 /// Gives partitions other replicas, or those from before where there are none. Returns the reason for each partition
 /// that stays as it is.
-pub(crate) fn reassign(
+pub fn reassign(
     client: &mut Client,
     wanted: &BTreeMap<TopicPartition, Option<Vec<i32>>>,
     factor_may_change: bool,

@@ -1,8 +1,8 @@
 //! Batches of records, and what is left of one that a broker has refused.
 
 use super::error_reason;
-use crate::error_code::ErrorCode;
-use coreline_bench::client::{NewRecord, ProduceRefusal, ProducerSequence};
+use coreline_connection::{NewRecord, ProduceRefusal, ProducerSequence};
+use coreline_pure::error_code::ErrorCode;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;

@@ -5,24 +5,24 @@ use super::fetched_records::Fetched;
 use super::groups::TopicPartition;
 use super::leaders::{Leaders, Topics, trouble};
 use super::{Outage, RETRY, Trouble, error_reason};
-use crate::error_code::ErrorCode;
 use clap::ValueEnum;
-use coreline_bench::client::{Client, ClientResult, FetchLimits, FetchedBatches, OffsetSpec, Positions};
+use coreline_connection::{Client, ClientResult, FetchLimits, FetchedBatches, OffsetSpec, Positions};
+use coreline_pure::error_code::ErrorCode;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 /// The time between two looks for new partitions.
-pub(crate) const LOOK_FOR_PARTITIONS: Duration = Duration::from_secs(30);
+pub const LOOK_FOR_PARTITIONS: Duration = Duration::from_secs(30);
 /// The time between two looks for topics while none exists.
 const LOOK_FOR_TOPIC: Duration = Duration::from_millis(250);
 /// A topic that is missing for this time was deleted.
 const GONE_AFTER: Duration = Duration::from_secs(10);
 /// Bytes of each partition in one response: the default of Kafka's `max.partition.fetch.bytes`.
-pub(crate) const PARTITION_BYTES: i32 = 1 << 20;
+pub const PARTITION_BYTES: i32 = 1 << 20;
 
 /// The position at which reading begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Start {
+pub enum Start {
     /// An offset that the broker looks up; the end offset if it finds none.
     Spec(OffsetSpec),
     /// A fixed offset.
@@ -43,7 +43,7 @@ pub enum IsolationLevel {
 
 /// How a [`Reader`] reads.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct ReadOptions {
+pub struct ReadOptions {
     pub isolation_level: IsolationLevel,
     /// Where reading goes on in a partition whose log no longer has the position; `None` makes that an error.
     pub reset: Option<OffsetSpec>,
@@ -52,7 +52,7 @@ pub(crate) struct ReadOptions {
 }
 
 /// Reads partitions.
-pub(crate) struct Reader {
+pub struct Reader {
     leaders: Leaders,
     options: ReadOptions,
     /// The next offset to read.
@@ -76,7 +76,7 @@ type Offsets = BTreeMap<TopicPartition, i64>;
 
 impl Reader {
     /// Creates a reader without partitions.
-    pub(crate) fn new(leaders: Leaders, options: ReadOptions) -> Self {
+    pub fn new(leaders: Leaders, options: ReadOptions) -> Self {
         Self {
             leaders,
             options,
@@ -92,12 +92,12 @@ impl Reader {
     }
 
     /// Returns the metadata, to look up partitions.
-    pub(crate) fn leaders(&mut self) -> &mut Leaders {
+    pub fn leaders(&mut self) -> &mut Leaders {
         &mut self.leaders
     }
 
     /// Reads these partitions from now on, from `start`.
-    pub(crate) fn assign(&mut self, partitions: Vec<TopicPartition>, start: Start) {
+    pub fn assign(&mut self, partitions: Vec<TopicPartition>, start: Start) {
         self.positions = partitions.into_iter().map(|partition| (partition, 0)).collect();
         self.waiting = self.positions.keys().cloned().collect();
         self.committed.clear();
@@ -107,14 +107,14 @@ impl Reader {
     }
 
     /// Reads new partitions of these topics, too, from their first offset.
-    pub(crate) fn follow(&mut self, topics: Topics) {
+    pub fn follow(&mut self, topics: Topics) {
         let pause = if self.positions.is_empty() { LOOK_FOR_TOPIC } else { LOOK_FOR_PARTITIONS };
         self.followed = Some((topics, Instant::now() + pause));
     }
 
     /// Reads these partitions from now on: each from its offset in `committed`. Partitions without an offset there, or
     /// whose log no longer has it, begin at `otherwise`.
-    pub(crate) fn resume(
+    pub fn resume(
         &mut self,
         partitions: Vec<TopicPartition>,
         committed: Offsets,
@@ -198,19 +198,19 @@ impl Reader {
     }
 
     /// True if all records that existed when reading began have been read.
-    pub(crate) fn at_end(&self) -> bool {
+    pub fn at_end(&self) -> bool {
         self.begin.is_none()
             && self.positions.iter().all(|(partition, at)| self.ends.get(partition).is_none_or(|end| at >= end))
     }
 
     /// Returns how long a broker has not answered.
-    pub(crate) fn outage(&self) -> Duration {
+    pub fn outage(&self) -> Duration {
         self.outage.duration()
     }
 
     /// Fetches the next records. Waits up to `wait` for the first byte. Returns no records while a broker does not
     /// answer.
-    pub(crate) fn poll(&mut self, wait: Duration) -> Result<Vec<Fetched>, String> {
+    pub fn poll(&mut self, wait: Duration) -> Result<Vec<Fetched>, String> {
         if let Some(why) = self.failed.take() {
             return Err(why);
         }

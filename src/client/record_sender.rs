@@ -6,10 +6,10 @@ use super::broker_threads::{Answer, Attempt, BrokerThreads, Delivery, Question};
 use super::leaders::Leaders;
 use super::record_batch::{Batch, Part, divide};
 use super::{Outage, error_reason};
-use crate::error_code::ErrorCode;
-use coreline_bench::client::{
+use coreline_connection::{
     Cluster, Compression, ConnectOptions, NewRecord, ProduceOptions, ProduceRefusal, ProducerSequence, partition_of_key,
 };
+use coreline_pure::error_code::ErrorCode;
 use std::collections::{BTreeMap, VecDeque};
 use std::io::Write;
 use std::sync::Arc;
@@ -17,14 +17,14 @@ use std::sync::mpsc::Receiver;
 use std::time::{Duration, Instant};
 
 /// The default of Kafka's `buffer.memory`.
-pub(crate) const BUFFER_BYTES: usize = 32 << 20;
+pub const BUFFER_BYTES: usize = 32 << 20;
 
 /// A longer pause than this is none that anybody wants, and the clock may not be able to represent it.
 const RETRY_BACKOFF_MAX: Duration = Duration::from_secs(3600);
 
 /// Settings for sending records.
 #[derive(Clone, Debug)]
-pub(crate) struct SendOptions {
+pub struct SendOptions {
     /// The topic; the broker may create it.
     pub topic: String,
     /// The partition for records that do not name one. With `None`, a record's key decides, as in Kafka's clients;
@@ -52,7 +52,7 @@ pub(crate) struct SendOptions {
 
 /// The reason why a line was not sent.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct LineError {
+pub struct LineError {
     /// The number of the line, from 1.
     pub line: u64,
     pub why: String,
@@ -103,7 +103,7 @@ enum Retry {
     WithNewLeaders,
 }
 
-pub(crate) struct Sender {
+pub struct Sender {
     options: SendOptions,
     threads: BrokerThreads,
     answers: Receiver<Answer>,
@@ -173,7 +173,7 @@ fn forget(producer: &mut Option<Producer>, sequence: Option<ProducerSequence>) {
 
 impl Sender {
     /// Connects to the cluster, and finds the leaders of the topic.
-    pub(crate) fn open(servers: &str, options: SendOptions) -> Result<Self, String> {
+    pub fn open(servers: &str, options: SendOptions) -> Result<Self, String> {
         let mut leaders = Leaders::connect(servers, &options.connection)?;
         leaders.wait_for(&options.topic)?;
         let cluster = leaders.cluster().clone();
@@ -221,18 +221,18 @@ impl Sender {
     }
 
     /// True if records wait for their batches to fill.
-    pub(crate) fn has_pending(&self) -> bool {
+    pub fn has_pending(&self) -> bool {
         !self.pending.is_empty()
     }
 
     /// True if complete batches are not stored yet.
-    pub(crate) fn is_sending(&self) -> bool {
+    pub fn is_sending(&self) -> bool {
         !self.queues.is_empty()
     }
 
     /// Adds the record of a line to its partition's batch, and sends the batch if it is full. Waits only while too many
     /// batches are not stored yet.
-    pub(crate) fn add(&mut self, line: u64, partition: Option<i32>, record: NewRecord) -> Result<(), LineError> {
+    pub fn add(&mut self, line: u64, partition: Option<i32>, record: NewRecord) -> Result<(), LineError> {
         let partition = match (partition.or(self.options.partition), &record.key) {
             (Some(p), _) if (0..self.partitions).contains(&p) => p,
             (Some(p), _) => {
@@ -264,7 +264,7 @@ impl Sender {
     }
 
     /// Sends all batches, also those that are not full. Does not wait until they are stored.
-    pub(crate) fn send_all(&mut self) -> Result<(), LineError> {
+    pub fn send_all(&mut self) -> Result<(), LineError> {
         while let Some(partition) = self.pending.keys().next().copied() {
             self.complete(partition);
         }
@@ -272,12 +272,12 @@ impl Sender {
     }
 
     /// Sends all batches, and waits until they are stored.
-    pub(crate) fn flush_all(&mut self) -> Result<(), LineError> {
+    pub fn flush_all(&mut self) -> Result<(), LineError> {
         self.flush_before(u64::MAX)
     }
 
     /// Sends the records of all lines before `line`, and waits until they are stored. Forgets the others.
-    pub(crate) fn flush_before(&mut self, line: u64) -> Result<(), LineError> {
+    pub fn flush_before(&mut self, line: u64) -> Result<(), LineError> {
         self.before = line;
         self.pending.retain(|_, batch| batch.keep_before(line));
         for queue in self.queues.values_mut() {
@@ -294,7 +294,7 @@ impl Sender {
     }
 
     /// Handles what brokers have answered, and looks for new leaders when it is time for that. Never waits.
-    pub(crate) fn proceed(&mut self) -> Result<(), LineError> {
+    pub fn proceed(&mut self) -> Result<(), LineError> {
         while let Ok(answer) = self.answers.try_recv() {
             self.handle(answer);
         }
@@ -546,7 +546,7 @@ fn report(topic: &str, record: &NewRecord, why: &str) {
 mod tests {
     use super::super::broker_threads::PlayedBrokers;
     use super::*;
-    use coreline_bench::client::{Node, Topic};
+    use coreline_connection::{Node, Topic};
 
     /// Returns what brokers 1 and 2 tell of topic `t`, whose partitions have these leaders.
     fn cluster(leaders: &[i32]) -> Cluster {

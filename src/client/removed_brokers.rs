@@ -1,24 +1,24 @@
 //! Explains why partitions have no leader after their brokers were removed from the cluster: to wait does not help
 //! then.
 
-use crate::protocol::describe_node::DescribeNodeRequest;
-use coreline_bench::client::Client;
+use coreline_connection::Client;
+use coreline_pure::protocol::describe_node::DescribeNodeRequest;
 use std::collections::BTreeSet;
 
 /// The brokers that were removed from a cluster, and have not come back.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct RemovedBrokers(BTreeSet<i32>);
+pub struct RemovedBrokers(BTreeSet<i32>);
 
 impl RemovedBrokers {
     /// Asks a broker. This must be the last request of a connection: brokers that are not Coreline's close it, and tell
     /// nothing.
-    pub(crate) fn ask(client: &mut Client) -> Self {
+    pub fn ask(client: &mut Client) -> Self {
         let answer = client.call_version(&DescribeNodeRequest, 0);
         Self(answer.map(|answer| answer.removed_brokers.into_iter().collect()).unwrap_or_default())
     }
 
     /// Explains why a partition with these replicas has no leader, if all their brokers were removed.
-    pub(crate) fn explain(&self, replicas: &[i32]) -> Option<String> {
+    pub fn explain(&self, replicas: &[i32]) -> Option<String> {
         if replicas.is_empty() || !replicas.iter().all(|id| self.0.contains(id)) {
             return None;
         }

@@ -1,19 +1,19 @@
 //! Changes of the settings of topics, brokers and other resources.
 
 use super::str_bytes;
-use coreline_bench::client::{Client, ClientResult};
+use coreline_connection::{Client, ClientResult};
 use kafka_protocol::messages::IncrementalAlterConfigsRequest;
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::incremental_alter_configs_response::AlterConfigsResourceResponse;
 
 /// The number of topics among the types of resources.
-pub(crate) const TOPIC: i8 = 2;
+pub const TOPIC: i8 = 2;
 const SET: i8 = 0;
 const DELETE: i8 = 1;
 
 /// Gives settings of a resource other values; `None` resets a setting to its default. Returns the broker's answer if it
 /// refuses that.
-pub(crate) fn change_settings<'a>(
+pub fn change_settings<'a>(
     client: &mut Client,
     kind: i8,
     name: &str,

@@ -1,46 +1,46 @@
 //! Slow requests in words: what they were, and what they waited for. `coreline latency` and the console say the same.
 
 use super::in_words::time;
-use crate::latency::Stage;
-use crate::protocol::Api;
-use crate::protocol::describe_latency::{FlushRow, SlowRow};
+use coreline_pure::latency::Stage;
+use coreline_pure::protocol::Api;
+use coreline_pure::protocol::describe_latency::{FlushRow, SlowRow};
 
 /// Returns the name of an API.
-pub(crate) fn api_name(api: i16) -> String {
+pub fn api_name(api: i16) -> String {
     Api::find(api).map_or_else(|| format!("API {api}"), |api| api.key.name().to_owned())
 }
 
 /// Returns the stage with this number; `None` for the whole request, and for stages of later versions.
-pub(crate) fn stage_of(number: i8) -> Option<Stage> {
+pub fn stage_of(number: i8) -> Option<Stage> {
     u8::try_from(number).ok().and_then(Stage::from_number)
 }
 
 /// Returns the name of a stage.
-pub(crate) fn stage_name(number: i8) -> String {
+pub fn stage_name(number: i8) -> String {
     let other = || if number < 0 { "total".into() } else { format!("stage {number}") };
     stage_of(number).map_or_else(other, |stage| stage.name().to_owned())
 }
 
 /// Returns how long a request took, in nanoseconds.
-pub(crate) fn total(slow: &SlowRow) -> i64 {
+pub fn total(slow: &SlowRow) -> i64 {
     slow.stages.iter().fold(0, |sum, (_, nanos)| sum.saturating_add(*nanos))
 }
 
 /// Returns how long a request took without intended waiting, in nanoseconds.
-pub(crate) fn busy(slow: &SlowRow) -> i64 {
+pub fn busy(slow: &SlowRow) -> i64 {
     let stages = slow.stages.iter().filter(|(stage, _)| stage_of(*stage) != Some(Stage::Wait));
     stages.fold(0, |sum, (_, nanos)| sum.saturating_add(*nanos))
 }
 
 /// Says which request it was.
-pub(crate) fn title(slow: &SlowRow) -> String {
+pub fn title(slow: &SlowRow) -> String {
     let SlowRow { shard, api, version, correlation_id, client_id, peer, .. } = slow;
     format!("{} {version} of {client_id:?} at {peer}, correlation id {correlation_id}, shard {shard}", api_name(*api))
 }
 
 /// A stage in a waterfall chart. Each begins where the previous one ends.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) struct Bar {
+pub struct Bar {
     pub stage: i8,
     pub nanos: i64,
     /// Where it begins and ends, as parts of the whole request, from 0 to 1.
@@ -48,7 +48,7 @@ pub(crate) struct Bar {
 }
 
 /// Returns the stages of a request, in their order.
-pub(crate) fn waterfall(slow: &SlowRow) -> Vec<Bar> {
+pub fn waterfall(slow: &SlowRow) -> Vec<Bar> {
     let (whole, mut from) = (total(slow).max(1) as f64, 0_i64);
     let bar = |(stage, nanos): &(i8, i64)| {
         let to = from.saturating_add(*nanos);
@@ -60,7 +60,7 @@ pub(crate) fn waterfall(slow: &SlowRow) -> Vec<Bar> {
 }
 
 /// Says which flush a request waited for, and which task held its core meanwhile.
-pub(crate) fn reasons(slow: &SlowRow) -> Vec<String> {
+pub fn reasons(slow: &SlowRow) -> Vec<String> {
     let flush = slow.flush.as_ref().map(|FlushRow { shard, group, partitions, bytes, nanos }| {
         let what = if *group < 0 { "a write to its segment".into() } else { format!("group commit {group}") };
         let took = time(*nanos);

@@ -10,10 +10,10 @@ use super::partition_survey::{Connections, Ends, Survey, Topics};
 use super::quorum::{Quorum, progress_in_words};
 use super::reassignments::Reassignments;
 use super::removed_brokers::RemovedBrokers;
-use crate::config::Endpoint;
-use crate::protocol::describe_health::{DescribeHealthRequest, ProblemRow, SLOW_DISK};
-use crate::protocol::describe_node::DescribeNodeRequest;
-use coreline_bench::client::{Client, ConnectOptions, Node};
+use coreline_connection::{Client, ConnectOptions, Node};
+use coreline_pure::config::Endpoint;
+use coreline_pure::protocol::describe_health::{DescribeHealthRequest, ProblemRow, SLOW_DISK};
+use coreline_pure::protocol::describe_node::DescribeNodeRequest;
 use kafka_protocol::messages::{
     DescribeClusterRequest, DescribeClusterResponse, DescribeLogDirsRequest, DescribeQuorumRequest,
 };
@@ -31,11 +31,11 @@ const FENCED_TIMEOUT: Duration = Duration::from_secs(1);
 const FENCED_ASKED_MAX: usize = 5;
 
 /// Is called regularly with the progress of the work. An error ends it.
-pub(crate) type Tell<'a> = &'a mut dyn FnMut(fmt::Arguments<'_>) -> Result<(), String>;
+pub type Tell<'a> = &'a mut dyn FnMut(fmt::Arguments<'_>) -> Result<(), String>;
 
 /// A directory of a broker for data.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Directory {
+pub struct Directory {
     pub path: String,
     /// Free and total bytes of its file system; `None` from brokers that do not report them.
     pub bytes: Option<(i64, i64)>,
@@ -43,7 +43,7 @@ pub(crate) struct Directory {
 
 /// A broker.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Broker {
+pub struct Broker {
     pub id: i32,
     pub address: String,
     /// `None` for brokers that are not Coreline's.
@@ -61,7 +61,7 @@ pub(crate) struct Broker {
 
 /// A partition that cannot be read.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Unavailable {
+pub struct Unavailable {
     pub partition: TopicPartition,
     pub why: String,
     /// The next step, in whole sentences; empty if `why` has it.
@@ -70,7 +70,7 @@ pub(crate) struct Unavailable {
 
 /// A group with records after its committed offsets.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct LaggingGroup {
+pub struct LaggingGroup {
     pub name: String,
     pub state: String,
     /// The number of these records.
@@ -79,7 +79,7 @@ pub(crate) struct LaggingGroup {
 
 /// What is known of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Status {
+pub struct Status {
     pub cluster_id: String,
     /// The controllers, or the reason why nobody answers for them; `None` from brokers that do not know their quorum.
     pub controllers: Option<Result<Quorum, String>>,
@@ -100,7 +100,7 @@ pub(crate) struct Status {
 impl Status {
     /// Returns false if a broker or a controller does not answer, if a partition is not available, or if a replica is not in
     /// sync.
-    pub(crate) fn is_healthy(&self) -> bool {
+    pub fn is_healthy(&self) -> bool {
         let has_all =
             |quorum: &Quorum| quorum.leading().is_some() && !quorum.voters.iter().any(|voter| quorum.is_silent(voter));
         let has_controllers = self.controllers.as_ref().is_none_or(|found| found.as_ref().is_ok_and(has_all));
@@ -109,7 +109,7 @@ impl Status {
     }
 
     /// Returns how far the metadata of a broker is behind, if that lasts. Voters are listed with the controllers.
-    pub(crate) fn lag_in_words(&self, broker: i32) -> Option<String> {
+    pub fn lag_in_words(&self, broker: i32) -> Option<String> {
         let quorum = self.controllers.as_ref()?.as_ref().ok()?;
         let follower = quorum.observers.iter().find(|node| node.id == broker && !quorum.is_silent(node))?;
         let is_behind = quorum.lag_ms(follower).is_some_and(|ms| ms >= BEHIND_MS);
@@ -117,12 +117,12 @@ impl Status {
     }
 
     /// Returns what a broker has said about itself; `None` if it is unknown, or the user may not see it.
-    pub(crate) fn broker(&self, id: i32) -> Option<&Broker> {
+    pub fn broker(&self, id: i32) -> Option<&Broker> {
         self.brokers.iter().find(|broker| broker.id == id)
     }
 
     /// Returns how many partitions are being reassigned, in words that follow the verb; `None` if there are none.
-    pub(crate) fn reassigning_in_words(&self) -> Option<String> {
+    pub fn reassigning_in_words(&self) -> Option<String> {
         let plural = if self.reassigning == 1 { "" } else { "s" };
         (self.reassigning > 0).then(|| format!("{} partition{plural}; new replicas are catching up", self.reassigning))
     }
@@ -131,7 +131,7 @@ impl Status {
     /// `None`, a broker is asked, which keeps one of its cores busy for long if there are thousands of topics. Without `sees_nodes`, the
     /// user may not describe the cluster: brokers and controllers are not asked about themselves. Nobody is asked about groups
     /// for which `sees_group` is false.
-    pub(crate) fn gather(
+    pub fn gather(
         servers: &str,
         options: &ConnectOptions,
         known: Option<(Topics, Reassignments)>,
@@ -303,15 +303,14 @@ fn lagging_groups(
     Ok((all.len(), lagging))
 }
 
-#[cfg(test)]
-pub(crate) mod tests {
+/// Sample values for tests.
+#[cfg(any(test, feature = "testing"))]
+pub mod samples {
     use super::*;
-    use crate::client::old_kafka::old_kafka;
-    use crate::client::quorum::tests::three;
-    use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
+    use crate::quorum::samples::three;
 
     /// Returns the status of a cluster that works: one broker, and two controllers.
-    pub(crate) fn healthy() -> Status {
+    pub fn healthy() -> Status {
         let directory = Directory { path: "/data".into(), bytes: Some((3 << 30, 4 << 30)) };
         let broker = Broker {
             id: 1,
@@ -344,9 +343,17 @@ pub(crate) mod tests {
     }
 
     /// Returns a partition that is not available for the reason `WHY`.
-    pub(crate) fn unavailable(topic: &str, index: i32) -> Unavailable {
+    pub fn unavailable(topic: &str, index: i32) -> Unavailable {
         Unavailable { partition: (topic.to_owned(), index), why: "WHY".to_owned(), advice: "DO THIS".to_owned() }
     }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::old_kafka::old_kafka;
+    use crate::quorum::samples::three;
+    use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 
     #[test]
     fn the_status_does_not_wait_for_coordinators_that_load() {

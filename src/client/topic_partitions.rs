@@ -1,7 +1,7 @@
 //! The partitions of topics, with their eligible leader replicas (KIP-966).
 
 use super::topic_name;
-use coreline_bench::client::Client;
+use coreline_connection::Client;
 use kafka_protocol::messages::describe_topic_partitions_request::{Cursor, TopicRequest};
 use kafka_protocol::messages::describe_topic_partitions_response::{
     DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic,
@@ -11,10 +11,10 @@ use kafka_protocol::messages::metadata_response::{MetadataResponsePartition, Met
 use kafka_protocol::messages::{DescribeTopicPartitionsRequest, MetadataRequest};
 
 /// The default for the largest number of partitions in one response.
-pub(crate) const PARTITIONS_MAX: i32 = 2000;
+pub const PARTITIONS_MAX: i32 = 2000;
 
 /// Describes the partitions of topics, with at most `limit` partitions in each response.
-pub(crate) fn describe_topics(
+pub fn describe_topics(
     client: &mut Client,
     names: &[String],
     limit: i32,
@@ -77,7 +77,7 @@ fn by_metadata(client: &mut Client, names: &[String]) -> Result<Vec<DescribeTopi
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::client::old_kafka::old_kafka;
+    use crate::old_kafka::old_kafka;
 
     #[test]
     fn a_broker_of_kafka_2_describes_its_topics() {

@@ -3,8 +3,8 @@
 use super::coordinators::{CoordinatorClients, Kind};
 use super::groups::TopicPartition;
 use super::{check_code, error_name, str_bytes, topic_name};
-use crate::error_code::ErrorCode;
-use coreline_bench::client::{Client, Cluster, ConnectOptions};
+use coreline_connection::{Client, Cluster, ConnectOptions};
+use coreline_pure::error_code::ErrorCode;
 use kafka_protocol::messages::describe_producers_request::TopicRequest;
 use kafka_protocol::messages::describe_producers_response::ProducerState;
 use kafka_protocol::messages::describe_transactions_response::TransactionState;
@@ -22,7 +22,7 @@ const NAMED_MAX: usize = 100;
 
 /// A transactional id, as ListTransactions returns it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Listed {
+pub struct Listed {
     pub id: String,
     pub coordinator: i32,
     pub producer_id: i64,
@@ -31,7 +31,7 @@ pub(crate) struct Listed {
 
 /// A filter for transactional ids. The default selects all.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Filter {
+pub struct Filter {
     pub states: Vec<String>,
     pub producer_ids: Vec<i64>,
     /// Selects only ids whose transaction has been open for longer than this.
@@ -42,7 +42,7 @@ pub(crate) struct Filter {
 
 /// A transactional id, as its coordinator describes it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Description {
+pub struct Description {
     pub id: String,
     pub coordinator: i32,
     pub producer_id: i64,
@@ -55,7 +55,7 @@ pub(crate) struct Description {
 
 /// A producer in the state of a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Producer {
+pub struct Producer {
     pub id: i64,
     pub epoch: i32,
     pub coordinator_epoch: i32,
@@ -67,7 +67,7 @@ pub(crate) struct Producer {
 
 /// An open transaction to abort in one partition, without its coordinator.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Abort {
+pub struct Abort {
     pub partition: TopicPartition,
     pub producer_id: i64,
     pub producer_epoch: i16,
@@ -87,11 +87,11 @@ impl fmt::Display for Abort {
 }
 
 /// An open transaction in a partition.
-pub(crate) type Open = (TopicPartition, Producer);
+pub type Open = (TopicPartition, Producer);
 
 /// Returns the open transactions that no coordinator will end: no transactional id has the producer, or its transaction does not
 /// include the partition.
-pub(crate) fn without_coordinator(open: Vec<Open>, known: &BTreeMap<i64, Description>) -> Vec<Open> {
+pub fn without_coordinator(open: Vec<Open>, known: &BTreeMap<i64, Description>) -> Vec<Open> {
     let ends = |(partition, producer): &Open| known.get(&producer.id).is_some_and(|t| t.partitions.contains(partition));
     open.into_iter().filter(|one| !ends(one)).collect()
 }
@@ -150,21 +150,21 @@ fn with_leader(found: BTreeMap<TopicPartition, (i32, Vec<i32>)>) -> (Vec<TopicPa
 }
 
 /// Requests about transactions.
-pub(crate) struct Transactions {
+pub struct Transactions {
     cluster: CoordinatorClients,
     timeout: Duration,
 }
 
 impl Transactions {
     /// Connects to the cluster: see [`CoordinatorClients::connect`].
-    pub(crate) fn connect(servers: &str, options: impl Into<ConnectOptions>) -> Result<Self, String> {
+    pub fn connect(servers: &str, options: impl Into<ConnectOptions>) -> Result<Self, String> {
         let options = options.into();
         let timeout = options.response_timeout;
         Ok(Self { cluster: CoordinatorClients::connect(servers, Kind::Transaction, options)?, timeout })
     }
 
     /// Lists the transactional ids of all coordinators, in alphabetical order.
-    pub(crate) fn list(&mut self, filter: &Filter) -> Result<Vec<Listed>, String> {
+    pub fn list(&mut self, filter: &Filter) -> Result<Vec<Listed>, String> {
         let mut request = ListTransactionsRequest::default()
             .with_state_filters(filter.states.iter().map(|s| str_bytes(s)).collect())
             .with_producer_id_filters(filter.producer_ids.iter().map(|id| (*id).into()).collect());
@@ -198,7 +198,7 @@ impl Transactions {
     }
 
     /// Describes a transactional id; `None` if its coordinator does not know it.
-    pub(crate) fn describe(&mut self, id: &str) -> Result<Option<Description>, String> {
+    pub fn describe(&mut self, id: &str) -> Result<Option<Description>, String> {
         let (_, coordinator) = self.cluster.coordinator(id)?;
         let request = describe_request([id]);
         let code = |r: &DescribeTransactionsResponse| r.transaction_states.first().map_or(0, |t| t.error_code);
@@ -213,7 +213,7 @@ impl Transactions {
     }
 
     /// Describes listed transactional ids, with one request for many of them. Those that are gone are missing.
-    pub(crate) fn describe_listed(&mut self, listed: &[Listed]) -> Result<BTreeMap<String, Description>, String> {
+    pub fn describe_listed(&mut self, listed: &[Listed]) -> Result<BTreeMap<String, Description>, String> {
         let mut by_coordinator: BTreeMap<i32, Vec<&str>> = BTreeMap::new();
         listed.iter().for_each(|one| by_coordinator.entry(one.coordinator).or_default().push(&one.id));
         let (brokers, mut found) = (self.cluster.brokers()?, BTreeMap::new());
@@ -236,12 +236,12 @@ impl Transactions {
     }
 
     /// Aborts the open transaction of a transactional id in all partitions, and fences its producer.
-    pub(crate) fn abort_and_fence(&mut self, id: &str) -> Result<(), String> {
+    pub fn abort_and_fence(&mut self, id: &str) -> Result<(), String> {
         self.init_producer(id, self.timeout).map(drop)
     }
 
     /// Does the same, and returns the id and the epoch of the next producer, whose transactions may take `longest`.
-    pub(crate) fn init_producer(&mut self, id: &str, longest: Duration) -> Result<(i64, i16), String> {
+    pub fn init_producer(&mut self, id: &str, longest: Duration) -> Result<(i64, i16), String> {
         let request = InitProducerIdRequest::default()
             .with_transactional_id(Some(TransactionalId(str_bytes(id))))
             .with_transaction_timeout_ms(i32::try_from(longest.as_millis()).unwrap_or(i32::MAX))
@@ -268,11 +268,7 @@ impl Transactions {
     }
 
     /// Returns the partitions of a topic that have a replica on `broker`. `None` means all topics, or any broker.
-    pub(crate) fn partitions(
-        &mut self,
-        topic: Option<&str>,
-        broker: Option<i32>,
-    ) -> Result<Vec<TopicPartition>, String> {
+    pub fn partitions(&mut self, topic: Option<&str>, broker: Option<i32>) -> Result<Vec<TopicPartition>, String> {
         let mut found = self.replicas(topic.as_ref().map(std::slice::from_ref))?;
         found.retain(|_, (_, replicas)| broker.is_none_or(|b| replicas.contains(&b)));
         Ok(found.into_keys().collect())
@@ -280,10 +276,7 @@ impl Transactions {
 
     /// Returns the partitions of a topic that have a leader, and the number of the others, whose producers nobody knows
     /// now. `None` means all topics.
-    pub(crate) fn partitions_with_leader(
-        &mut self,
-        topic: Option<&str>,
-    ) -> Result<(Vec<TopicPartition>, usize), String> {
+    pub fn partitions_with_leader(&mut self, topic: Option<&str>) -> Result<(Vec<TopicPartition>, usize), String> {
         Ok(with_leader(self.replicas(topic.as_ref().map(std::slice::from_ref))?))
     }
 
@@ -301,11 +294,7 @@ impl Transactions {
     }
 
     /// Returns the producers of a partition, as the replica on `broker` knows them, or the leader if `broker` is `None`.
-    pub(crate) fn producers(
-        &mut self,
-        partition: &TopicPartition,
-        broker: Option<i32>,
-    ) -> Result<Vec<Producer>, String> {
+    pub fn producers(&mut self, partition: &TopicPartition, broker: Option<i32>) -> Result<Vec<Producer>, String> {
         let found = self.producers_of_all(std::slice::from_ref(partition), broker)?.into_iter().next();
         found
             .map(|(_, producers)| producers)
@@ -365,7 +354,7 @@ impl Transactions {
     }
 
     /// Finds the open transaction of a partition that begins at `offset`.
-    pub(crate) fn open_at(&mut self, partition: &TopicPartition, offset: i64) -> Result<Option<Abort>, String> {
+    pub fn open_at(&mut self, partition: &TopicPartition, offset: i64) -> Result<Option<Abort>, String> {
         let found = self.producers(partition, None)?.into_iter().find(|p| p.open_since == Some(offset));
         Ok(found.map(|p| Abort {
             partition: partition.clone(),
@@ -376,7 +365,7 @@ impl Transactions {
     }
 
     /// Writes the control batch that aborts a transaction in its partition.
-    pub(crate) fn abort(&mut self, abort: &Abort) -> Result<(), String> {
+    pub fn abort(&mut self, abort: &Abort) -> Result<(), String> {
         let address = self.address(&abort.partition, None)?;
         let (topic, index) = &abort.partition;
         let topic = WritableTxnMarkerTopic::default().with_name(topic_name(topic)).with_partition_indexes(vec![*index]);
@@ -397,7 +386,7 @@ impl Transactions {
     }
 
     /// Finds the open transactions that no coordinator will end, and whose last record is older than `age_ms`.
-    pub(crate) fn find_hanging(
+    pub fn find_hanging(
         &mut self,
         partitions: Vec<TopicPartition>,
         broker: Option<i32>,
@@ -423,7 +412,7 @@ impl Transactions {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coreline_bench::client::Topic;
+    use coreline_connection::Topic;
 
     /// A transaction that hangs there keeps the offsets of its group back.
     #[test]

@@ -36,7 +36,7 @@ fn main() {
     let scratch = PathBuf::from(variable("OUT_DIR"));
     let mut flags = vec![MERGE_EQUAL_FUNCTIONS];
     // Not in the build of scripts/release, whose packages also run on systems that are older than this one.
-    if variable("OPT_LEVEL") == "s" {
+    if variable("OPT_LEVEL") != "3" {
         flags.push(PACK_RELOCATIONS);
     }
     for flag in flags.into_iter().filter(|flag| works(flag, &scratch)) {

@@ -9,7 +9,7 @@ use super::wire::topic_of;
 use serde::Deserialize;
 
 /// The topic that has everything.
-pub const TOPIC: &str = crate::log::schema_ids::TOPIC;
+pub const TOPIC: &str = coreline_pure::log::schema_ids::TOPIC;
 
 /// What a request does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -107,7 +107,7 @@ impl From<RestError> for RestAnswer {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::registry::schema::Reference;
+    use crate::schema::Reference;
 
     #[test]
     fn an_error_is_told_in_json() {

@@ -2,9 +2,9 @@
 //! four bytes, then the data.
 
 use super::schema::SchemaId;
-use crate::log::schema_ids;
+use coreline_pure::log::schema_ids;
 
-pub use crate::log::schema_ids::PREFIX_LEN;
+pub use coreline_pure::log::schema_ids::PREFIX_LEN;
 
 /// Returns the id of the schema, and the data; `None` if the bytes begin in another way.
 #[must_use]

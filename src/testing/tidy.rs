@@ -1,8 +1,8 @@
 //! Checks the rules of the repository: which module may import which, modules without I/O, the top level, file sizes, and
 //! words that no source may hold.
 //!
-//! The tables below describe the architecture of `src/docs/architecture.md`. A new import between modules is a decision: add it
-//! here, in the same commit as the code that needs it.
+//! Cargo enforces the dependencies between crates. The tables below describe those inside a crate.
+//! A new import between modules is a decision: add it here, in the same commit as the code that needs it.
 
 #[path = "tidy/imports.rs"]
 mod imports;
@@ -24,35 +24,15 @@ const IGNORED_TOP_LEVEL: &[&str] = &["target", "data", "proptest-regressions"];
 
 const LINES_MAX: usize = 1000;
 
-/// Modules of the root package without I/O, clock and randomness.
-const PURE: &[&str] = &[
-    "ids",
-    "id_map",
-    "error_code",
-    "cow_map",
-    "line_limit",
-    "latency",
-    "metrics",
-    "protocol",
-    "log",
-    "controller",
-    "coordinator",
-    "groups",
-    "transactions",
-    "config",
-    "registry",
-    "replication",
-    "security",
-    "stalls",
-];
+/// The crates without I/O, clock and randomness.
+const PURE: &[&str] = &["src/pure/", "src/registry/"];
 
-/// Which modules of the root package each module may import, besides itself.
-const EDGES: &[(&str, &[&str])] = &[
+/// Which modules of `src/pure` each module there may import, besides itself.
+const PURE_EDGES: &[(&str, &[&str])] = &[
     ("ids", &[]),
     ("id_map", &["ids"]),
     ("error_code", &[]),
     ("cow_map", &[]),
-    ("line_limit", &[]),
     ("latency", &[]),
     ("metrics", &[]),
     ("protocol", &["ids", "error_code"]),
@@ -65,66 +45,6 @@ const EDGES: &[(&str, &[&str])] = &[
     ("coordinator", &["ids", "log", "security"]),
     ("groups", &["ids", "error_code", "config", "coordinator", "log", "protocol", "security"]),
     ("transactions", &["ids", "error_code", "config", "coordinator", "log", "protocol"]),
-    ("registry", &["log"]),
-    ("client", &["ids", "error_code", "latency", "config", "controller", "log", "protocol"]),
-    (
-        "broker",
-        &[
-            "ids",
-            "id_map",
-            "error_code",
-            "line_limit",
-            "latency",
-            "metrics",
-            "protocol",
-            "log",
-            "controller",
-            "coordinator",
-            "groups",
-            "transactions",
-            "config",
-            "replication",
-            "security",
-            "stalls",
-        ],
-    ),
-    (
-        "admin",
-        &[
-            "ids",
-            "error_code",
-            "latency",
-            "metrics",
-            "protocol",
-            "log",
-            "controller",
-            "config",
-            "security",
-            "registry",
-            "client",
-            "broker",
-        ],
-    ),
-    // The tests of `internal_records` decode what `groups` and `transactions` encode.
-    (
-        "cli",
-        &[
-            "ids",
-            "error_code",
-            "latency",
-            "protocol",
-            "config",
-            "controller",
-            "broker",
-            "log",
-            "groups",
-            "security",
-            "transactions",
-            "registry",
-            "client",
-            "admin",
-        ],
-    ),
 ];
 
 /// Which folders and files of `src/broker` each folder or file there may import, besides itself. An entry such as
@@ -132,8 +52,7 @@ const EDGES: &[(&str, &[&str])] = &[
 const BROKER_EDGES: &[(&str, &[&str])] = &[
     ("fatal", &[]),
     ("lease", &[]),
-    // `controller/log` names the topics of a damaged journal in the error message.
-    ("store", &["fatal", "controller/log"]),
+    ("line_limit", &[]),
     (
         "shard",
         &[
@@ -146,29 +65,20 @@ const BROKER_EDGES: &[(&str, &[&str])] = &[
             "net/timeline",
             "peers",
             "security",
-            "store",
         ],
     ),
     ("advertised_brokers", &["cores/core_brokers", "shard"]),
-    ("security", &[]),
+    ("security", &["line_limit"]),
     ("peers", &["security"]),
-    ("controller", &["cores/messages", "fatal", "peers", "security", "store"]),
+    ("controller", &["cores/messages", "fatal", "peers", "security"]),
     (
         "metrics",
-        &[
-            "controller/handle",
-            "controller/settings",
-            "controller/status",
-            "cores/messages",
-            "security",
-            "shard",
-            "store",
-        ],
+        &["controller/handle", "controller/settings", "controller/status", "cores/messages", "security", "shard"],
     ),
-    ("cores", &["controller/handle", "controller/settings", "fatal", "lease", "metrics", "shard", "store"]),
-    ("net", &["cores/connection_hand_over", "cores/connection_steering", "metrics", "security"]),
-    ("replication", &["controller/settings", "lease", "peers", "shard", "store"]),
-    ("coordinator", &["controller/settings", "cores", "net/timeline", "shard", "store"]),
+    ("cores", &["controller/handle", "controller/settings", "fatal", "lease", "metrics", "shard"]),
+    ("net", &["cores/connection_hand_over", "cores/connection_steering", "line_limit", "metrics", "security"]),
+    ("replication", &["controller/settings", "lease", "peers", "shard"]),
+    ("coordinator", &["controller/settings", "cores", "line_limit", "net/timeline", "shard"]),
     (
         "handlers",
         &[
@@ -183,7 +93,6 @@ const BROKER_EDGES: &[(&str, &[&str])] = &[
             "replication",
             "security",
             "shard",
-            "store",
         ],
     ),
     ("controller_service", &["controller", "handlers", "net"]),
@@ -206,7 +115,6 @@ const BROKER_EDGES: &[(&str, &[&str])] = &[
             "peers",
             "security",
             "shard",
-            "store",
         ],
     ),
 ];
@@ -226,9 +134,6 @@ const IMPURE: &[&str] = &[
     "thread_rng",
     "rand::rng",
     "getrandom",
-    "coreline_io::",
-    "coreline_shards::",
-    "glommio::",
 ];
 
 /// Words that no source may hold: unfinished code is not committed.
@@ -259,13 +164,6 @@ impl Source {
             code.push('\n');
         }
         code
-    }
-
-    /// Returns the module of the root package: `broker` for `src/broker/store/mod.rs` and for `src/broker.rs`, `None`
-    /// outside `src`.
-    fn module(&self) -> Option<&str> {
-        let rest = self.path.strip_prefix("src/")?;
-        Some(rest.split('/').next()?.trim_end_matches(".rs"))
     }
 
     fn is_test(&self) -> bool {
@@ -350,13 +248,12 @@ fn first_component(file: &str) -> &str {
 }
 
 /// Returns the imports below `folder` that `edges` does not allow, and the files whose module `edges` does not list.
-/// `outside` names modules without rules.
-fn wrong_edges(imports: &Imports, folder: &str, edges: &[(&str, &[&str])], outside: &[&str]) -> Vec<String> {
+fn wrong_edges(imports: &Imports, folder: &str, edges: &[(&str, &[&str])]) -> Vec<String> {
     let mut problems = Vec::new();
     for (file, imported) in imports.below(folder) {
         let (from, to) = (file.trim_start_matches(folder), imported.trim_start_matches(folder));
         let (module, target) = (first_component(from), first_component(to));
-        if module == target || outside.contains(&module) {
+        if module == target || module == "lib" {
             continue;
         }
         match edges.iter().find(|(known, _)| *known == module) {
@@ -377,15 +274,9 @@ fn is_within(file: &str, allowed: &str) -> bool {
 
 #[test]
 fn modules_import_only_what_they_may() {
-    let (sources, outside) = (sources(), ["lib", "pure", "main", "docs", "packaging"]);
-    let mut problems = wrong_edges(&Imports::with_tests(&sources), "", EDGES, &outside);
-    problems.extend(wrong_edges(&Imports::read(&sources), "broker/", BROKER_EDGES, &["mod"]));
-    let is_known = |module: &str| outside.contains(&module) || EDGES.iter().any(|(known, _)| *known == module);
-    for source in sources.iter().filter(|source| !source.path.starts_with("src/testing/")) {
-        if let Some(module) = source.module().filter(|module| !is_known(module)) {
-            problems.push(format!("{}: {module} is not in the table of allowed imports", source.path));
-        }
-    }
+    let sources = sources();
+    let mut problems = wrong_edges(&Imports::with_tests(&sources), "pure/", PURE_EDGES);
+    problems.extend(wrong_edges(&Imports::read(&sources), "broker/", BROKER_EDGES));
     report(&problems);
 }
 
@@ -412,31 +303,14 @@ fn files_of_the_broker_do_not_import_each_other_in_large_circles() {
 }
 
 #[test]
-fn packages_import_only_packages_below_them() {
-    let mut problems = Vec::new();
-    for source in sources() {
-        let code = source.code();
-        for (dir, above) in [
-            ("io/", &["coreline_shards", "coreline_bench", "coreline::"][..]),
-            ("shards/", &["coreline_bench", "coreline::"][..]),
-            ("bench/src/", &["coreline_io", "coreline_shards", "coreline::"][..]),
-        ] {
-            for package in above.iter().filter(|package| source.path.starts_with(dir) && code.contains(**package)) {
-                problems.push(format!("{}: must not import {package}", source.path));
-            }
-        }
-    }
-    report(&problems);
-}
-
-#[test]
 fn every_rule_has_a_module() {
     let mut problems = Vec::new();
     let root = root();
     let exists = |path: &str| root.join("src").join(path).is_dir() || root.join(format!("src/{path}.rs")).is_file();
-    let tops = PURE.iter().chain(EDGES.iter().flat_map(|(module, allowed)| std::iter::once(module).chain(*allowed)));
-    let in_broker = BROKER_EDGES.iter().flat_map(|(module, allowed)| std::iter::once(module).chain(*allowed));
-    let paths = tops.map(|path| (*path).to_owned()).chain(in_broker.map(|path| format!("broker/{path}")));
+    let paths = [("pure", PURE_EDGES), ("broker", BROKER_EDGES)].into_iter().flat_map(|(folder, edges)| {
+        let names = edges.iter().flat_map(|(module, allowed)| std::iter::once(module).chain(*allowed));
+        names.map(move |name| format!("{folder}/{name}"))
+    });
     for path in paths.filter(|path| !exists(path)) {
         problems.push(format!("a rule names src/{path}, which does not exist: remove the name"));
     }
@@ -447,7 +321,7 @@ fn every_rule_has_a_module() {
 fn pure_modules_do_no_io() {
     let mut problems = Vec::new();
     for source in sources() {
-        let pure = source.module().is_some_and(|m| PURE.contains(&m));
+        let pure = PURE.iter().any(|folder| source.path.starts_with(folder));
         if !pure || source.is_test() {
             continue;
         }
@@ -479,7 +353,7 @@ fn kafka_stays_out_of_io_and_shards() {
 }
 
 #[test]
-fn unsafe_and_glommio_stay_where_they_belong() {
+fn unsafe_code_stays_in_io_and_shards() {
     let mut problems = Vec::new();
     for source in sources() {
         let low = source.path.starts_with("io/") || source.path.starts_with("shards/");
@@ -490,9 +364,6 @@ fn unsafe_and_glommio_stay_where_they_belong() {
         if ["unsafe {", "unsafe fn", "unsafe impl"].iter().any(|word| code.contains(word)) {
             problems.push(format!("{}: unsafe outside io and shards", source.path));
         }
-        if code.contains("glommio::") {
-            problems.push(format!("{}: glommio outside io and shards", source.path));
-        }
     }
     report(&problems);
 }
@@ -502,7 +373,8 @@ fn unsafe_and_glommio_stay_where_they_belong() {
 fn only_the_start_of_a_node_needs_the_backends_of_a_real_machine() {
     let mut problems = Vec::new();
     for source in sources() {
-        if !source.path.starts_with("src/") || source.path.starts_with("src/cli/start") || source.is_test() {
+        let is_start = source.path.starts_with("src/cli/start") || source.path == "src/broker/server/linux.rs";
+        if !source.path.starts_with("src/") || is_start || source.is_test() {
             continue;
         }
         let code = source.code();
@@ -554,29 +426,26 @@ fn nothing_is_left_half_done() {
 
 #[test]
 fn forbidden_imports_are_found() {
-    let text = "use crate::broker::net::X; // std::fs\n\n#[cfg(test)]\nmod tests {\n use std::fs; }\n";
+    let text = "use crate::groups::X; // std::fs\n\n#[cfg(test)]\nmod tests {\n use std::fs; }\n";
     let source = |path: &str, text: &str| Source { path: path.to_owned(), text: text.to_owned() };
-    let batch = source("src/log/batch.rs", text);
+    let batch = source("src/pure/log/batch.rs", text);
     assert!(!batch.code().contains("std::fs"));
-    assert_eq!(batch.module(), Some("log"));
-    let frames = source(
-        "src/broker/net/frames.rs",
-        "use crate::broker::cores::connection_steering::Y;\nuse super::super::handlers::Z;",
-    );
-    let others = ["mod", "net/mod", "cores/mod", "cores/connection_steering", "handlers/mod"]
+    let frames =
+        source("src/broker/net/frames.rs", "use crate::cores::connection_steering::Y;\nuse super::super::handlers::Z;");
+    let others = ["lib", "net/mod", "cores/mod", "cores/connection_steering", "handlers/mod"]
         .map(|file| source(&format!("src/broker/{file}.rs"), ""));
-    let imports = Imports::read(&[vec![batch, frames], others.into()].concat());
-    assert_eq!(wrong_edges(&imports, "", EDGES, &[]), ["log/batch: log must not import broker/net/mod"]);
-    let in_broker = wrong_edges(&imports, "broker/", BROKER_EDGES, &["mod"]);
+    let imports = Imports::read(&[vec![batch, frames, source("src/pure/groups/mod.rs", "")], others.into()].concat());
+    assert_eq!(wrong_edges(&imports, "pure/", PURE_EDGES), ["pure/log/batch: log must not import pure/groups/mod"]);
+    let in_broker = wrong_edges(&imports, "broker/", BROKER_EDGES);
     assert_eq!(in_broker, ["broker/net/frames: net must not import broker/handlers/mod"]);
 }
 
 #[test]
 fn a_circle_through_two_folders_is_found() {
     let source = |file: &str, text: &str| Source { path: format!("src/broker/{file}.rs"), text: text.to_owned() };
-    let (root, net) = (source("mod", ""), source("net/mod", "use crate::broker::cores::X;"));
+    let (root, net) = (source("lib", ""), source("net/mod", "use crate::cores::X;"));
     let circles = |cores: &str| wrong_circles(&Imports::read(&[root.clone(), net.clone(), source("cores/mod", cores)]));
-    assert_eq!(circles("use crate::ids::Y;"), [""; 0]);
-    let found = circles("use crate::broker::net::Y;");
+    assert_eq!(circles("use coreline_pure::ids::Y;"), [""; 0]);
+    let found = circles("use crate::net::Y;");
     assert_eq!(found[1..], ["  broker/cores/mod imports broker/net/mod", "  broker/net/mod imports broker/cores/mod"]);
 }

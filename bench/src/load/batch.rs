@@ -1,8 +1,8 @@
 //! Record batches of the load, written and read as bytes: records of one size, each of which carries its intended send time
 //! (its stamp).
 
-use crate::client::put_varint;
 use bytes::{BufMut, Bytes, BytesMut};
+use coreline_connection::put_varint;
 use std::time::SystemTime;
 
 /// The length of the stamp at the beginning of each value: nanoseconds since the start of the run.

@@ -1,7 +1,7 @@
 //! Connections of the load generator. They pipeline requests, and use fixed versions instead of negotiating them.
 
 use super::LoadError;
-use crate::client::{ConnectOptions, Socket, encode_request};
+use coreline_connection::{ConnectOptions, Socket, encode_request};
 use kafka_protocol::protocol::{Decodable, HeaderVersion, Request};
 use std::io::{self, BufReader, Read, Write};
 
@@ -71,9 +71,9 @@ impl Connection {
         version: i16,
         correlation_id: i32,
     ) -> Result<P, LoadError> {
-        let frame = crate::client::read_frame(reader).map_err(|e| self.failed(e))?;
+        let frame = coreline_connection::read_frame(reader).map_err(|e| self.failed(e))?;
         let invalid = |what: String| self.failed(io::Error::new(io::ErrorKind::InvalidData, what));
-        crate::client::decode_response(frame, version, correlation_id).map_err(invalid)
+        coreline_connection::decode_response(frame, version, correlation_id).map_err(invalid)
     }
 
     /// Closes both directions, so that a thread that receives gets an error.

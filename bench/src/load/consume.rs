@@ -7,7 +7,7 @@ use super::partition_shares::Share;
 use super::produce::{self, Phases};
 use super::results::{Measured, RunResult};
 use super::{LoadError, Workload, broker_process};
-use crate::client::{self, Client, FETCH_VERSION, FetchLimits, OffsetSpec};
+use coreline_connection::{Client, FETCH_VERSION, FetchLimits, OffsetSpec};
 use kafka_protocol::messages::{FetchRequest, FetchResponse};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -26,7 +26,10 @@ pub(super) fn offsets(workload: &Workload, share: &Share, which: OffsetSpec) -> 
 
 /// Creates a Fetch request that begins at the offset of each partition in `positions`.
 pub(super) fn fetch_request(workload: &Workload, positions: &BTreeMap<i32, i64>, wait: Duration) -> FetchRequest {
-    client::fetch_request([(workload.topic.as_str(), positions)], FetchLimits { wait, partition_bytes: 1 << 20 })
+    coreline_connection::fetch_request(
+        [(workload.topic.as_str(), positions)],
+        FetchLimits { wait, partition_bytes: 1 << 20 },
+    )
 }
 
 struct Consumer<'a> {

@@ -3,8 +3,8 @@
 use super::LoadError;
 use super::connection::Connection;
 use super::groups::GroupsWorkload;
-use crate::client::topic_name;
 use bytes::Bytes;
+use coreline_connection::topic_name;
 use hdrhistogram::Histogram;
 use kafka_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
 use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;

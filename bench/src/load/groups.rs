@@ -10,7 +10,7 @@ use super::connection::Connection;
 use super::group_members::{Members, Protocol};
 use super::results::append_json;
 use super::{LoadError, TIMEOUT};
-use crate::client::{Client, ConnectOptions, Security, topic_name};
+use coreline_connection::{Client, ConnectOptions, Security, topic_name};
 use hdrhistogram::Histogram;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};

@@ -46,7 +46,7 @@ pub use records::{Acknowledged, RecordLoad};
 pub use results::{Floor, Latency, RunResult, Span, read_results};
 pub use timeline::Moment;
 
-use crate::client::{Client, ClientError, ConnectOptions, Security};
+use coreline_connection::{Client, ClientError, ConnectOptions, Security};
 use partition_shares::Share;
 use std::io;
 use std::path::PathBuf;

@@ -9,7 +9,7 @@ use super::partition_shares::Share;
 use super::produce::{PRODUCE_VERSION, Phases, check_produced, produce_request};
 use super::results::{Measured, RunResult};
 use super::{LoadError, Workload, broker_process};
-use crate::client::{FETCH_VERSION, OffsetSpec};
+use coreline_connection::{FETCH_VERSION, OffsetSpec};
 use kafka_protocol::messages::{FetchResponse, ProduceResponse};
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,7 +1,7 @@
 //! Creates the topic of a run, and distributes its partitions over the connections.
 
 use super::{LoadError, TIMEOUT, Workload};
-use crate::client::{Client, OffsetSpec, topic_name};
+use coreline_connection::{Client, OffsetSpec, topic_name};
 use kafka_protocol::messages::CreateTopicsRequest;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use std::time::Instant;
@@ -21,7 +21,8 @@ pub(super) fn prepare(client: &mut Client, workload: &Workload) -> Result<Vec<Sh
     let deadline = Instant::now() + TIMEOUT;
     let cluster = loop {
         let cluster = client.metadata(Some(&[&workload.topic]))?;
-        let led = |t: &crate::client::Topic| t.error_code == 0 && !t.leaders.is_empty() && !t.leaders.contains(&-1);
+        let led =
+            |t: &coreline_connection::Topic| t.error_code == 0 && !t.leaders.is_empty() && !t.leaders.contains(&-1);
         if cluster.topics.get(&workload.topic).is_some_and(led) {
             break cluster;
         }

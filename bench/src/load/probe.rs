@@ -8,7 +8,7 @@ use super::batch::BatchBuilder;
 use super::produce::{PRODUCE_VERSION, produce_request};
 use super::results::{Measured, RunResult};
 use super::{LoadError, Workload, broker_process};
-use crate::client::{Client, OffsetSpec};
+use coreline_connection::{Client, OffsetSpec};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 

@@ -7,10 +7,10 @@ use super::connection::Connection;
 use super::pending_requests::PendingRequests;
 use super::produce::{PRODUCE_VERSION, check_produced, produce_request};
 use super::{LoadError, TIMEOUT};
-use crate::client::{
+use bytes::Bytes;
+use coreline_connection::{
     Client, Cluster, Compression, ConnectOptions, NewRecord, OffsetSpec, ProducerSequence, encode_batch,
 };
-use bytes::Bytes;
 use kafka_protocol::messages::ProduceResponse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -327,7 +327,7 @@ mod tests {
     /// Answers Produce requests, the `fail`th one with an error. Returns the batches.
     fn answer(mut stream: TcpStream, fail: usize) -> Batches {
         let mut batches = Vec::new();
-        while let Ok(mut frame) = crate::client::read_frame(&mut stream) {
+        while let Ok(mut frame) = coreline_connection::read_frame(&mut stream) {
             let header = RequestHeader::decode(&mut frame, 2).expect("a header");
             let request = ProduceRequest::decode(&mut frame, PRODUCE_VERSION).expect("a request");
             let data = &request.topic_data[0].partition_data[0];

@@ -1,6 +1,6 @@
 //! The stylesheet and the script. Their addresses change with their text, so that browsers may keep them.
 
-use crate::admin::answer::{Answer, Refusal};
+use crate::answer::{Answer, Refusal};
 use hyper::StatusCode;
 use hyper::header::{CACHE_CONTROL, HeaderValue};
 

@@ -2,9 +2,9 @@
 //! changed.
 
 use super::{Page, page};
-use crate::admin::answer::{Answer, Refusal};
-use crate::admin::app::App;
-use crate::admin::request::Asked;
+use crate::answer::{Answer, Refusal};
+use crate::app::App;
+use crate::request::Asked;
 use bytes::Bytes;
 use hyper::StatusCode;
 use serde_json::json;
@@ -84,18 +84,18 @@ fn event(name: &str, text: &str) -> Bytes {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::admin::User;
-    use crate::admin::answer::AnswerBody;
-    use crate::admin::request::tests::head;
-    use crate::broker::http_link::http_link;
-    use crate::broker::metrics::Question;
-    use crate::config::BrokerConfig;
-    use crate::controller::security::SecurityChange;
-    use crate::controller::{ClusterImage, MetadataRecord};
-    use crate::security::acl::{CLUSTER_NAME, Operation, PatternKind, Permission, ResourceKind, WILDCARD};
-    use crate::security::protocol::ScramHash;
-    use crate::security::scram::ScramCredential;
-    use crate::security::{Acl, Principal, Secret};
+    use crate::User;
+    use crate::answer::AnswerBody;
+    use crate::request::tests::head;
+    use coreline_broker::http_link::http_link;
+    use coreline_broker::metrics::Question;
+    use coreline_pure::config::BrokerConfig;
+    use coreline_pure::controller::security::SecurityChange;
+    use coreline_pure::controller::{ClusterImage, MetadataRecord};
+    use coreline_pure::security::acl::{CLUSTER_NAME, Operation, PatternKind, Permission, ResourceKind, WILDCARD};
+    use coreline_pure::security::protocol::ScramHash;
+    use coreline_pure::security::scram::ScramCredential;
+    use coreline_pure::security::{Acl, Principal, Secret};
     use futures_util::StreamExt;
     use hyper::Method;
     use proptest::prelude::*;
@@ -126,7 +126,7 @@ mod tests {
         let app = App::new(Arc::new(config), link);
         let known = Rc::<RefCell<Arc<ClusterImage>>>::default();
         let newest_known = Rc::clone(&known);
-        let runtime = crate::admin::runtime().expect("a runtime");
+        let runtime = crate::runtime().expect("a runtime");
         LocalSet::new().block_on(&runtime, async {
             let mut questions = to_cores.questions();
             tokio::task::spawn_local(async move {

@@ -15,15 +15,15 @@
 //! The content security policy allows neither `style` attributes nor scripts in a page. Attributes of SVG, such as `width`
 //! and `x`, are allowed.
 
-use crate::admin::history::Timeline;
-use crate::admin::request::Params;
+use crate::history::Timeline;
+use crate::request::Params;
 use jiff::Timestamp;
 use maud::{Markup, Render, html};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use std::ops::Range;
 use std::time::Duration;
 
-pub(crate) use crate::client::in_words::{bytes, time};
+pub(crate) use coreline_client::in_words::{bytes, time};
 
 /// Rows of a list on one page.
 pub const ROWS: usize = 100;
@@ -343,7 +343,7 @@ mod tests {
         fn an_address_leads_back(path in "[^/.]{1,9}", value in ".{1,9}") {
             let address = address(&["console", &path], &[("group", &value)]);
             let (found, query) = address.split_once('?').expect("a parameter");
-            let parts = crate::admin::request::parts_of(found).expect("text");
+            let parts = crate::request::parts_of(found).expect("text");
             prop_assert_eq!(parts, ["console", &path]);
             let params = Params::parse(query.as_bytes());
             prop_assert_eq!(params.get("group"), Some(value.as_str()));

@@ -2,9 +2,9 @@
 //! consumers for records, does not count.
 
 use super::{CORES_MAX, POINTS_MAX, Timeline};
-use crate::client::slow_requests::{busy, stage_of};
-use crate::latency::Stage;
-use crate::protocol::describe_latency::{DescribeLatencyResponse, LatencyRow, SlowRow};
+use coreline_client::slow_requests::{busy, stage_of};
+use coreline_pure::latency::Stage;
+use coreline_pure::protocol::describe_latency::{DescribeLatencyResponse, LatencyRow, SlowRow};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

@@ -4,16 +4,16 @@ use super::change::{Appended, Epoch, Topic};
 use super::progress::{Position, Writers};
 use super::replica::Replica;
 use super::{blocking, stopping};
-use crate::client::leaders::Leaders;
-use crate::client::transactions::Transactions;
-use crate::client::{ClusterAccess, Trouble, error_reason, now_ms, settings, str_bytes, topic_name};
-use crate::error_code::ErrorCode;
-use crate::registry::access::TOPIC;
-use crate::registry::rest::RestRequest;
-use crate::registry::{Decision, RestError, TopicRecord};
-use coreline_bench::client::{
+use coreline_client::leaders::Leaders;
+use coreline_client::transactions::Transactions;
+use coreline_client::{ClusterAccess, Trouble, error_reason, now_ms, settings, str_bytes, topic_name};
+use coreline_connection::{
     Client, Compression, NewRecord, OffsetSpec, ProduceOptions, ProduceRefusal, ProducerSequence,
 };
+use coreline_pure::error_code::ErrorCode;
+use coreline_registry::access::TOPIC;
+use coreline_registry::rest::RestRequest;
+use coreline_registry::{Decision, RestError, TopicRecord};
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::{CreateTopicsRequest, DescribeConfigsRequest};

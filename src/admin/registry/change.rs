@@ -19,9 +19,9 @@
 //! So a writer uses its epoch for [`EPOCH_MAX`] only, and the first ones with a new id wait for [`HAND_OVER`].
 
 use super::progress::Writers;
-use crate::registry::records::{is_noop, noop};
-use crate::registry::rest::RestAnswer;
-use crate::registry::{Decision, RestError, TopicRecord};
+use coreline_registry::records::{is_noop, noop};
+use coreline_registry::rest::RestAnswer;
+use coreline_registry::{Decision, RestError, TopicRecord};
 use std::time::Duration;
 
 /// How long a writer may append in its epoch.

@@ -19,15 +19,15 @@ use super::User;
 use super::answer::{Answer, Refusal};
 use super::request::{Asked, Head};
 use super::server::Site;
-use crate::client::ClusterAccess;
-use crate::log::schema_ids::KnownSchemas;
-use crate::registry::access::{self, About, Access};
-use crate::registry::formats::Parsed;
-use crate::registry::rest::{RestAnswer, RestMethod, RestRequest};
-use crate::registry::{Decision, RestError, SchemaId, wire};
-use crate::security::Resource;
-use crate::security::acl::Operation;
 use brokers::Brokers;
+use coreline_client::ClusterAccess;
+use coreline_pure::log::schema_ids::KnownSchemas;
+use coreline_pure::security::Resource;
+use coreline_pure::security::acl::Operation;
+use coreline_registry::access::{self, About, Access};
+use coreline_registry::formats::Parsed;
+use coreline_registry::rest::{RestAnswer, RestMethod, RestRequest};
+use coreline_registry::{Decision, RestError, SchemaId, wire};
 use futures_util::future::LocalBoxFuture;
 use hyper::{Method, StatusCode};
 use replica::Replica;
@@ -115,7 +115,7 @@ async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) 
 impl SharedRegistry {
     /// Creates the registry of a cluster. `access` is for its own requests, and `known` gets the ids of all schemas. It does not
     /// connect before somebody needs a schema.
-    pub(crate) fn new(access: ClusterAccess, known: KnownSchemas) -> Self {
+    pub fn new(access: ClusterAccess, known: KnownSchemas) -> Self {
         let [changes, decisions] = [1, DECISIONS_MAX].map(|count| Arc::new(Semaphore::new(count)));
         Self { replica: Replica::new(access, known), changes, decisions }
     }
@@ -217,7 +217,7 @@ impl SharedRegistry {
     ///
     /// # Errors
     /// The topic cannot be read.
-    pub(crate) fn catch_up(&self) -> Result<(), String> {
+    pub fn catch_up(&self) -> Result<(), String> {
         loop {
             let has_read = self.replica.progress.position().is_some();
             let caught_up = self.replica.catch_up();
@@ -322,10 +322,11 @@ pub(super) fn refused(refusal: &Refusal) -> Answer {
 }
 
 /// A server that has only the REST interface. Whoever reaches it may do everything.
-pub(crate) struct RegistrySite {
-    pub(crate) registry: SharedRegistry,
+pub struct RegistrySite {
+    /// The schemas that it serves.
+    pub registry: SharedRegistry,
     /// The host in the address of its listener. Browsers may use no other domain name.
-    pub(crate) host: String,
+    pub host: String,
 }
 
 impl Site for RegistrySite {
@@ -353,9 +354,9 @@ impl Site for RegistrySite {
 mod tests {
     use super::progress::{Position, Writers};
     use super::*;
-    use crate::admin::request::tests::head;
+    use crate::request::tests::head;
     use bytes::Bytes;
-    use coreline_bench::client::{ConnectOptions, Route};
+    use coreline_connection::{ConnectOptions, Route};
     use flume::{Receiver, RecvTimeoutError, Sender, bounded, unbounded};
     use futures_util::FutureExt;
     use futures_util::future::join;
@@ -428,7 +429,7 @@ mod tests {
 
     #[test]
     fn nobody_waits_for_schemas_on_the_thread_of_all_clients() {
-        let (registry, runtime) = (registry(Arc::new(Nowhere)), crate::admin::runtime().expect("a runtime"));
+        let (registry, runtime) = (registry(Arc::new(Nowhere)), crate::runtime().expect("a runtime"));
         let [_, user] = users();
         let _context = runtime.enter();
         let changing = registry.replica.state_mut();

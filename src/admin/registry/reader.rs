@@ -1,10 +1,10 @@
 //! Fetches the topic with all schemas from its leader, whoever that is by now.
 
-use crate::client::leaders::{Leaders, trouble};
-use crate::client::record_reader::PARTITION_BYTES;
-use crate::client::{Outage, Trouble};
-use crate::registry::access::TOPIC;
-use coreline_bench::client::{FetchLimits, FetchedBatches, Positions};
+use coreline_client::leaders::{Leaders, trouble};
+use coreline_client::record_reader::PARTITION_BYTES;
+use coreline_client::{Outage, Trouble};
+use coreline_connection::{FetchLimits, FetchedBatches, Positions};
+use coreline_registry::access::TOPIC;
 use std::collections::BTreeMap;
 use std::time::Duration;
 

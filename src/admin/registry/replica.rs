@@ -7,15 +7,15 @@ use super::brokers::{end_of_topic, find_topic, look_up};
 use super::change::{Epoch, is_change};
 use super::progress::{Position, Progress, Writers};
 use super::reader::Reader;
-use crate::client::leaders::Leaders;
-use crate::client::{ClusterAccess, Outage};
-use crate::log::batch::{RecordBatchHeader, batches, check_crc, for_each_record};
-use crate::log::compression::DECOMPRESSED_BYTES_MAX;
-use crate::log::schema_ids::KnownSchemas;
-use crate::registry::Registry;
-use crate::registry::access::TOPIC;
-use coreline_bench::client::{AbortedTransactions, FetchedBatches, OffsetSpec};
+use coreline_client::leaders::Leaders;
+use coreline_client::{ClusterAccess, Outage};
+use coreline_connection::{AbortedTransactions, FetchedBatches, OffsetSpec};
 use coreline_io::give_way;
+use coreline_pure::log::batch::{RecordBatchHeader, batches, check_crc, for_each_record};
+use coreline_pure::log::compression::DECOMPRESSED_BYTES_MAX;
+use coreline_pure::log::schema_ids::KnownSchemas;
+use coreline_registry::Registry;
+use coreline_registry::access::TOPIC;
 use flume::{Receiver, Sender, bounded};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard};
@@ -284,9 +284,9 @@ impl Replica {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
-    use crate::log::batch::BatchBuilder;
-    use crate::registry::SchemaId;
+    use coreline_pure::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
+    use coreline_pure::log::batch::BatchBuilder;
+    use coreline_registry::SchemaId;
     use proptest::prelude::*;
 
     const TRANSACTIONAL: i16 = 0x10;

@@ -2,13 +2,13 @@
 
 use super::Controller;
 use super::command_queue::{Done, NotDone};
-use crate::controller::node_messages::{self, NodeRequest, NodeResponse, QuorumView, Ticket};
-use crate::controller::raft_node::{Input, RaftNode};
-use crate::controller::raft_wire::decode_message;
-use crate::controller::{Command, CommandError};
-use crate::error_code::ErrorCode;
 use bytes::Bytes;
 use coreline_io::Runtime;
+use coreline_pure::controller::node_messages::{self, NodeRequest, NodeResponse, QuorumView, Ticket};
+use coreline_pure::controller::raft_node::{Input, RaftNode};
+use coreline_pure::controller::raft_wire::decode_message;
+use coreline_pure::controller::{Command, CommandError};
+use coreline_pure::error_code::ErrorCode;
 use std::rc::Rc;
 use std::time::Duration;
 

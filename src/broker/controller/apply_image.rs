@@ -3,13 +3,13 @@
 
 use super::handle::CONTROLLER_SHARD;
 use super::settings::{dynamic_values, topic_config};
-use crate::broker::store::{CleanerOptions, LogStore, PartitionSpec, Role};
-use crate::config::{BrokerConfig, resolve_cleaner};
-use crate::controller::{ClusterImage, PartitionImage, TopicImage};
-use crate::ids::{BrokerId, PartitionId};
-use crate::log::log_config::LogConfig;
 use coreline_io::{BLOCK, Runtime};
+use coreline_pure::config::{BrokerConfig, resolve_cleaner};
+use coreline_pure::controller::{ClusterImage, PartitionImage, TopicImage};
+use coreline_pure::ids::{BrokerId, PartitionId};
+use coreline_pure::log::log_config::LogConfig;
 use coreline_shards::ShardId;
+use coreline_store::{CleanerOptions, LogStore, PartitionSpec, Role};
 use futures_util::stream::{self, StreamExt};
 use std::cell::Cell;
 use std::rc::Rc;
@@ -243,13 +243,13 @@ async fn delete<R: Runtime>(store: &Rc<LogStore<R>>, partitions: impl Iterator<I
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::broker::store::{Acks, AppendOrigin, StoreOptions};
-    use crate::controller::{Member, MetadataRecord};
-    use crate::ids::{LeaderEpoch, Offset, PartitionIndex, TopicId};
-    use crate::log::batch::BatchBuilder;
-    use crate::log::partition_state::segment_list::{self, SegmentList};
     use bytes::BytesMut;
     use coreline_io::sim::{CrashKind, SimNode, SimOptions, SimWorld};
+    use coreline_pure::controller::{Member, MetadataRecord};
+    use coreline_pure::ids::{LeaderEpoch, Offset, PartitionIndex, TopicId};
+    use coreline_pure::log::batch::BatchBuilder;
+    use coreline_pure::log::partition_state::segment_list::{self, SegmentList};
+    use coreline_store::{Acks, AppendOrigin, StoreOptions};
     use std::path::Path;
     use uuid::Uuid;
 
@@ -423,7 +423,7 @@ mod tests {
         let nothing = difference(&config, &new, &same);
         assert!(nothing.deleted.is_empty() && nothing.changed.is_empty());
         let setting = MetadataRecord::ConfigChanged {
-            resource: crate::controller::ConfigResource::Broker(None),
+            resource: coreline_pure::controller::ConfigResource::Broker(None),
             name: "message.max.bytes".into(),
             value: Some("5".into()),
         };

@@ -9,14 +9,14 @@
 //! TLS or SASL close and log connections that do not log in, so this node replaces them before that.
 
 use super::Controller;
-use crate::config::Endpoint;
-use crate::controller::Command;
-use crate::controller::raft_node::RaftNode;
-use crate::controller::refused_connections::Refusals;
-use crate::ids::BrokerId;
-use crate::security::settings::ClientSecurity;
 use bytes::BytesMut;
 use coreline_io::{Runtime, Stream, TaskGroup};
+use coreline_pure::config::Endpoint;
+use coreline_pure::controller::Command;
+use coreline_pure::controller::raft_node::RaftNode;
+use coreline_pure::controller::refused_connections::Refusals;
+use coreline_pure::ids::BrokerId;
+use coreline_pure::security::settings::ClientSecurity;
 use futures_util::future::{Either, select};
 use std::cell::RefCell;
 use std::collections::BTreeSet;

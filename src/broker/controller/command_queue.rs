@@ -1,10 +1,10 @@
 //! The commands that wait until this node, as the leader, commits them.
 
-use crate::controller::commands::{Command, CommandError, Outcome};
-use crate::controller::node_messages::Ticket;
-use crate::controller::voters::Voter;
-use crate::error_code::ErrorCode;
 use coreline_io::sync::{Notify, OneshotSender, oneshot};
+use coreline_pure::controller::commands::{Command, CommandError, Outcome};
+use coreline_pure::controller::node_messages::Ticket;
+use coreline_pure::controller::voters::Voter;
+use coreline_pure::error_code::ErrorCode;
 use std::cell::{Cell, RefCell};
 
 /// The largest number of commands that are committed together.
@@ -156,8 +156,8 @@ fn batch_len<'a>(all: impl Iterator<Item = &'a Work>) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::controller::NewTopic;
-    use crate::controller::commands::TopicRef;
+    use coreline_pure::controller::NewTopic;
+    use coreline_pure::controller::commands::TopicRef;
     use futures_util::FutureExt;
 
     #[test]

@@ -2,12 +2,12 @@
 
 use super::Controller;
 use super::outbox::Queue;
-use crate::broker::peers::PeerError;
-use crate::controller::node_messages::{NodeRequest, NodeResponse};
-use crate::controller::raft_node::Input;
-use crate::controller::raft_wire::encode_message;
+use crate::peers::PeerError;
 use bytes::Bytes;
 use coreline_io::{Runtime, TaskGroup};
+use coreline_pure::controller::node_messages::{NodeRequest, NodeResponse};
+use coreline_pure::controller::raft_node::Input;
+use coreline_pure::controller::raft_wire::encode_message;
 use raft::eraftpb::Message;
 use std::rc::Rc;
 use std::time::Duration;

@@ -1,13 +1,13 @@
-//! The active controller demotes stalled brokers, and resigns if it is stalled itself. [`crate::stalls::verdicts`] decides.
+//! The active controller demotes stalled brokers, and resigns if it is stalled itself. [`coreline_pure::stalls::verdicts`] decides.
 
 use super::Controller;
-use crate::controller::raft_node::RaftNode;
-use crate::controller::{ClusterImage, Command};
-use crate::ids::BrokerId;
-use crate::stalls::Standing;
-use crate::stalls::self_check::{LeaderCore, Report};
-use crate::stalls::verdicts::Cluster;
 use coreline_io::Runtime;
+use coreline_pure::controller::raft_node::RaftNode;
+use coreline_pure::controller::{ClusterImage, Command};
+use coreline_pure::ids::BrokerId;
+use coreline_pure::stalls::Standing;
+use coreline_pure::stalls::self_check::{LeaderCore, Report};
+use coreline_pure::stalls::verdicts::Cluster;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;

@@ -3,9 +3,9 @@
 //! into them.
 
 use super::error::ControllerError;
-use crate::controller::format::{FIRST_USERS, read_first_users};
-use crate::controller::{ClusterImage, MetadataRecord};
 use coreline_io::{IoErrorKind, Runtime};
+use coreline_pure::controller::format::{FIRST_USERS, read_first_users};
+use coreline_pure::controller::{ClusterImage, MetadataRecord};
 use std::path::Path;
 
 /// See the [module](self).
@@ -62,10 +62,10 @@ impl FirstUsers {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::controller::security::SecurityChange;
-    use crate::security::Secret;
-    use crate::security::protocol::ScramHash;
-    use crate::security::scram::ScramCredential;
+    use coreline_pure::controller::security::SecurityChange;
+    use coreline_pure::security::Secret;
+    use coreline_pure::security::protocol::ScramHash;
+    use coreline_pure::security::scram::ScramCredential;
 
     #[test]
     fn the_first_users_count_until_the_cluster_has_begun() {

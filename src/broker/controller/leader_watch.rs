@@ -3,10 +3,10 @@
 
 use super::Controller;
 use super::submit::{FIND_WITHIN, Leader};
-use crate::broker::peers::PeerError;
-use crate::controller::node_messages::{NodeRequest, NodeResponse};
-use crate::controller::raft_node::{Input, RaftNode};
+use crate::peers::PeerError;
 use coreline_io::Runtime;
+use coreline_pure::controller::node_messages::{NodeRequest, NodeResponse};
+use coreline_pure::controller::raft_node::{Input, RaftNode};
 use futures_util::future::{Either, select};
 use std::pin::pin;
 use std::rc::Rc;
@@ -78,7 +78,7 @@ impl<R: Runtime> Controller<R> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::controller::node_messages::QuorumView;
+    use coreline_pure::controller::node_messages::QuorumView;
 
     #[test]
     fn a_leader_to_which_no_connection_opens_in_time_may_lead() {

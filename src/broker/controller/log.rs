@@ -21,23 +21,22 @@
 //! snapshot that is damaged or missing.
 
 use super::error::ControllerError;
-use crate::broker::fatal::salvage_command;
-use crate::config::BrokerConfig;
-use crate::controller::ClusterImage;
-use crate::controller::format::METADATA_DIRECTORY;
-use crate::controller::raft_log::{
-    Replayed, SnapshotFile, decode_snapshot, encode_group, encode_snapshot, group_after, is_log_name, log_name, replay,
-};
-use crate::controller::raft_node::{Durable, Persist};
-use crate::controller::raft_wire::entry_records;
-use crate::controller::records::{MetadataRecord, decode_records};
-use crate::controller::salvage::{Salvage, readable_image};
+use crate::fatal::salvage_command;
 use bytes::Bytes;
 use coreline_io::{BLOCK, File, IoError, IoErrorKind, IoResult, OpenOptions, Runtime};
+use coreline_pure::config::BrokerConfig;
+use coreline_pure::controller::ClusterImage;
+use coreline_pure::controller::format::{METADATA_DIRECTORY, SNAPSHOT};
+use coreline_pure::controller::raft_log::{
+    Replayed, SnapshotFile, decode_snapshot, encode_group, encode_snapshot, group_after, is_log_name, log_name, replay,
+};
+use coreline_pure::controller::raft_node::{Durable, Persist};
+use coreline_pure::controller::raft_wire::entry_records;
+use coreline_pure::controller::records::{MetadataRecord, decode_records};
+use coreline_pure::controller::salvage::Salvage;
 use raft::eraftpb::{Entry, HardState};
 use std::path::{Path, PathBuf};
 
-const SNAPSHOT: &str = "snapshot";
 const SNAPSHOT_COPY: &str = "snapshot-copy";
 /// The log is filled with zeros in steps of this many bytes.
 const FILL_STEP: u64 = 256 << 10;
@@ -513,16 +512,6 @@ async fn other_logs<R: Runtime>(runtime: &R, directory: &Path, current: &Path) -
     Ok(logs.filter(|path| path != current).collect())
 }
 
-/// Returns the part of the image that can be read. When a start is refused, the error message takes the names of topics
-/// from it.
-pub(in crate::broker) async fn read_image<R: Runtime>(runtime: &R, data_dir: &Path) -> ClusterImage {
-    let directory = data_dir.join(METADATA_DIRECTORY);
-    let snapshot = runtime.read_file(&directory.join(SNAPSHOT)).await.ok().map(Bytes::from);
-    let index = snapshot.clone().and_then(|bytes| decode_snapshot(bytes).ok()).map_or(0, |s| s.index);
-    let log = runtime.read_file(&log_path(&directory, index)).await.unwrap_or_default();
-    readable_image(snapshot, &log.into())
-}
-
 /// Returns the error for a snapshot without its log, or for a log without its snapshot. A node can go on without the
 /// log, but not without the snapshot. `problem` is that of the log at `path`: it is missing or empty.
 fn incomplete(directory: &Path, path: &Path, problem: &str, other: Option<&PathBuf>) -> ControllerError {
@@ -570,6 +559,6 @@ fn damaged_before(
     ))
 }
 
-fn damaged(path: &Path, error: &crate::controller::DecodeError) -> ControllerError {
+fn damaged(path: &Path, error: &coreline_pure::controller::DecodeError) -> ControllerError {
     ControllerError::Damaged(format!("{}: {error}", path.display()))
 }

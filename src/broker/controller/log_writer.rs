@@ -1,11 +1,11 @@
 //! Writes the metadata log in a task of its own, in the order of the jobs: Raft goes on while the disk works.
 
 use super::log::{Compacted, MetadataLog};
-use crate::broker::fatal::{ExitReason, FatalHandler};
-use crate::controller::raft_node::Persist;
-use crate::stalls::write_times::WriteTimes;
+use crate::fatal::{ExitReason, FatalHandler};
 use coreline_io::sync::{Notify, OneshotSender, oneshot};
 use coreline_io::{IoErrorKind, IoResult, Runtime};
+use coreline_pure::controller::raft_node::Persist;
+use coreline_pure::stalls::write_times::WriteTimes;
 use futures_util::future::select;
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;

@@ -2,11 +2,11 @@
 
 use super::error::ControllerError;
 use super::log::metadata_files;
-use crate::config::BrokerConfig;
-use crate::controller::meta_properties::{MetaProperties, check_owner, cluster_of_unfinished_import};
-use crate::controller::raft_log::has_log;
-use crate::controller::voters::parse_directory_id;
 use coreline_io::{IoErrorKind, IoResult, Runtime};
+use coreline_pure::config::BrokerConfig;
+use coreline_pure::controller::meta_properties::{MetaProperties, check_owner, cluster_of_unfinished_import};
+use coreline_pure::controller::raft_log::has_log;
+use coreline_pure::controller::voters::parse_directory_id;
 use std::path::Path;
 use uuid::Uuid;
 
@@ -75,7 +75,7 @@ pub(super) async fn write<R: Runtime>(runtime: &R, data_dir: &Path, properties: 
 }
 
 /// Returns the id of the data directory, or `None` if the file does not tell it.
-pub(in crate::broker) async fn directory_id<R: Runtime>(runtime: &R, config: &BrokerConfig) -> Option<Uuid> {
+pub(crate) async fn directory_id<R: Runtime>(runtime: &R, config: &BrokerConfig) -> Option<Uuid> {
     let file = runtime.read_file(&config.data_dir.join(NAME)).await.ok()?;
     let id = MetaProperties::parse(&file).ok()?.directory_id?;
     parse_directory_id(&id)

@@ -2,14 +2,14 @@
 
 use super::Controller;
 use super::command_queue::{Done, NotDone};
-use crate::config::Endpoint;
-use crate::controller::CommandError;
-use crate::controller::raft_node::RaftNode;
-use crate::controller::voters::Voter;
-use crate::error_code::ErrorCode;
-use crate::ids::TopicId;
-use crate::log::partition_metadata;
 use coreline_io::Runtime;
+use coreline_pure::config::Endpoint;
+use coreline_pure::controller::CommandError;
+use coreline_pure::controller::raft_node::RaftNode;
+use coreline_pure::controller::voters::Voter;
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::ids::TopicId;
+use coreline_pure::log::partition_metadata;
 use std::time::Duration;
 
 /// How long a new voter may take to catch up.

@@ -3,12 +3,12 @@
 //! other must not share one, and those that must not be late share none with any that may take long.
 
 use super::open::ControllerHelpers;
-use crate::broker::peers::Peers;
-use crate::broker::security::outgoing::Outgoing;
-use crate::config::BrokerConfig;
-use crate::controller::Command;
-use crate::controller::node_messages::NodeRequest;
+use crate::peers::Peers;
+use crate::security::outgoing::Outgoing;
 use coreline_io::{Runtime, TaskGroup};
+use coreline_pure::config::BrokerConfig;
+use coreline_pure::controller::Command;
+use coreline_pure::controller::node_messages::NodeRequest;
 use std::rc::Rc;
 
 /// Raft's messages of this size do not hold up its heartbeats.

@@ -3,19 +3,19 @@
 //! without a listener, because somebody has only taken the role of a controller from them, and not the vote.
 
 use super::{Controller, with_advice};
-use crate::broker::fatal::ExitReason;
-use crate::broker::peers::PeerError;
-use crate::config::Endpoint;
-use crate::controller::CommandError;
-use crate::controller::features::SupportedLevels;
-use crate::controller::node_messages::{NodeRequest, NodeResponse, Observer};
-use crate::controller::quorum_followers::Progress;
-use crate::controller::raft_node::{Input, RaftNode};
-use crate::controller::raft_wire::{decode_message, encode_message};
-use crate::controller::voters::Voter;
-use crate::error_code::ErrorCode;
+use crate::fatal::ExitReason;
+use crate::peers::PeerError;
 use bytes::Bytes;
 use coreline_io::Runtime;
+use coreline_pure::config::Endpoint;
+use coreline_pure::controller::CommandError;
+use coreline_pure::controller::features::SupportedLevels;
+use coreline_pure::controller::node_messages::{NodeRequest, NodeResponse, Observer};
+use coreline_pure::controller::quorum_followers::Progress;
+use coreline_pure::controller::raft_node::{Input, RaftNode};
+use coreline_pure::controller::raft_wire::{decode_message, encode_message};
+use coreline_pure::controller::voters::Voter;
+use coreline_pure::error_code::ErrorCode;
 use futures_util::future::select;
 use futures_util::stream::{self, StreamExt};
 use std::pin::pin;

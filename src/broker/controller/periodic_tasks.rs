@@ -1,16 +1,16 @@
 //! What the controller does without being asked: Raft's ticks, and looking after brokers and voters.
 
 use super::Controller;
-use crate::broker::fatal::ExitReason;
-use crate::controller::Command;
-use crate::controller::commands::{SecurityCommand, more_internal_replicas};
-use crate::controller::features::SupportedLevels;
-use crate::controller::quorum_followers::Moment;
-use crate::controller::raft_node::{ELECTION_TICKS, Input, RaftNode};
-use crate::controller::voters::Voter;
-use crate::error_code::ErrorCode;
-use crate::stalls::verdicts::Verdicts;
+use crate::fatal::ExitReason;
 use coreline_io::{IoErrorKind, Runtime};
+use coreline_pure::controller::Command;
+use coreline_pure::controller::commands::{SecurityCommand, more_internal_replicas};
+use coreline_pure::controller::features::SupportedLevels;
+use coreline_pure::controller::quorum_followers::Moment;
+use coreline_pure::controller::raft_node::{ELECTION_TICKS, Input, RaftNode};
+use coreline_pure::controller::voters::Voter;
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::stalls::verdicts::Verdicts;
 use std::rc::Rc;
 use std::time::Duration;
 

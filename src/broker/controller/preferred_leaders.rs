@@ -2,12 +2,12 @@
 //! again. Otherwise a broker that was restarted would lead nothing.
 
 use super::Controller;
-use crate::config::DynamicValues;
-use crate::controller::Command;
-use crate::controller::commands::Election;
-use crate::controller::elections::displaced;
-use crate::controller::raft_node::RaftNode;
 use coreline_io::Runtime;
+use coreline_pure::config::DynamicValues;
+use coreline_pure::controller::Command;
+use coreline_pure::controller::commands::Election;
+use coreline_pure::controller::elections::displaced;
+use coreline_pure::controller::raft_node::RaftNode;
 use std::rc::Rc;
 use std::time::Duration;
 

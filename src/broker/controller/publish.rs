@@ -2,10 +2,10 @@
 
 use super::publisher::Apply;
 use super::{Controller, ControllerHandle};
-use crate::broker::cores::messages::BrokerMesh;
-use crate::controller::node_messages::QuorumCall;
-use crate::controller::{ClusterImage, CommandError};
+use crate::cores::messages::BrokerMesh;
 use coreline_io::Runtime;
+use coreline_pure::controller::node_messages::QuorumCall;
+use coreline_pure::controller::{ClusterImage, CommandError};
 use coreline_shards::Mesh;
 use futures_util::future::{LocalBoxFuture, select};
 use std::pin::pin;

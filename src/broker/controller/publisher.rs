@@ -1,11 +1,11 @@
 //! Brings images to the shards of this node, and knows which they have.
 
 use super::handle::ControllerHandle;
-use crate::broker::cores::messages::{BrokerMesh, Request};
-use crate::controller::elections::NO_LEADER;
-use crate::controller::{ClusterImage, MetadataRecord, PartitionImage, TopicImage};
-use crate::ids::{BrokerId, PartitionIndex};
+use crate::cores::messages::{BrokerMesh, Request};
 use coreline_io::sync::Notify;
+use coreline_pure::controller::elections::NO_LEADER;
+use coreline_pure::controller::{ClusterImage, MetadataRecord, PartitionImage, TopicImage};
+use coreline_pure::ids::{BrokerId, PartitionIndex};
 use coreline_shards::{Mesh, ShardId};
 use futures_util::future::LocalBoxFuture;
 use std::cell::{Cell, OnceCell, RefCell};
@@ -215,7 +215,7 @@ fn returned(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::TopicId;
+    use coreline_pure::ids::TopicId;
     use uuid::Uuid;
 
     #[test]

@@ -4,15 +4,17 @@ use super::Controller;
 use super::command_queue::NotDone;
 use super::new_voters::NAMES_NO_OTHER;
 use super::submit::{Leader, no_leader};
-use crate::broker::peers::PeerError;
-use crate::config::Endpoint;
-use crate::controller::automatic_voters::{KnownVoter, plan};
-use crate::controller::node_messages::{Follower, NodeRequest, NodeResponse, QuorumAnswer, QuorumCall, QuorumState};
-use crate::controller::raft_node::{Input, RaftNode, VoterProgress};
-use crate::controller::voters::Voter;
-use crate::error_code::CommandError;
-use crate::ids::BrokerId;
+use crate::peers::PeerError;
 use coreline_io::Runtime;
+use coreline_pure::config::Endpoint;
+use coreline_pure::controller::automatic_voters::{KnownVoter, plan};
+use coreline_pure::controller::node_messages::{
+    Follower, NodeRequest, NodeResponse, QuorumAnswer, QuorumCall, QuorumState,
+};
+use coreline_pure::controller::raft_node::{Input, RaftNode, VoterProgress};
+use coreline_pure::controller::voters::Voter;
+use coreline_pure::error_code::CommandError;
+use coreline_pure::ids::BrokerId;
 use std::time::Duration;
 
 /// How long a call may wait for a leader, and for its answer.

@@ -2,20 +2,20 @@
 
 use super::settings::topic_config;
 use super::{Controller, meta_properties, with_advice};
-use crate::broker::fatal::ExitReason;
-use crate::broker::store::{may_lack_unsynced, note_start_of_machine, remove_outdated_notes};
-use crate::config::{BrokerConfig, Endpoint};
-use crate::controller::broker_sessions::Sessions;
-use crate::controller::features::SupportedLevels;
-use crate::controller::meta_properties::MetaProperties;
-use crate::controller::{
+use crate::fatal::ExitReason;
+use coreline_io::{IoErrorKind, IoResult, Runtime};
+use coreline_pure::config::{BrokerConfig, Endpoint};
+use coreline_pure::controller::broker_sessions::Sessions;
+use coreline_pure::controller::features::SupportedLevels;
+use coreline_pure::controller::meta_properties::MetaProperties;
+use coreline_pure::controller::{
     ClusterImage, Command, CommandError, Member, NamedAddress, Outcome, PartitionImage, TopicImage,
 };
-use crate::error_code::ErrorCode;
-use crate::ids::{BrokerId, PartitionId};
-use crate::log::journal::salvage::{LEFT_FILE, LogEnd, LogEnds};
-use crate::log::log_config::Durability;
-use coreline_io::{IoErrorKind, IoResult, Runtime};
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::ids::{BrokerId, PartitionId};
+use coreline_pure::log::journal::salvage::{LEFT_FILE, LogEnd, LogEnds};
+use coreline_pure::log::log_config::Durability;
+use coreline_store::{may_lack_unsynced, note_start_of_machine, remove_outdated_notes};
 use futures_util::future::{Either, select};
 use std::pin::pin;
 use std::rc::Rc;
@@ -400,8 +400,8 @@ fn partitions_at_risk(config: &BrokerConfig, image: &ClusterImage, risk: Risk) -
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::controller::MetadataRecord;
-    use crate::ids::{PartitionIndex, TopicId};
+    use coreline_pure::controller::MetadataRecord;
+    use coreline_pure::ids::{PartitionIndex, TopicId};
     use uuid::Uuid;
 
     #[test]

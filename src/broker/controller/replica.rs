@@ -7,14 +7,16 @@ use super::log::Compacted;
 use super::log_writer::LogWriter;
 use super::outbox::Outbox;
 use super::unanswered_commands::UnansweredCommands;
-use crate::broker::fatal::{ExitReason, FatalHandler};
-use crate::controller::raft_log::{SnapshotFile, encode_snapshot};
-use crate::controller::raft_node::{Effect, Input, NotLeader, Proposed, RaftNode, VoterChange, VoterChangeError};
-use crate::controller::records::{decode_records, encode_image, encode_records};
-use crate::controller::{ClusterImage, MetadataRecord};
+use crate::fatal::{ExitReason, FatalHandler};
 use bytes::Bytes;
 use coreline_io::Blocking;
 use coreline_io::sync::{Notify, OneshotReceiver, OneshotSender, oneshot};
+use coreline_pure::controller::raft_log::{SnapshotFile, encode_snapshot};
+use coreline_pure::controller::raft_node::{
+    Effect, Input, NotLeader, Proposed, RaftNode, VoterChange, VoterChangeError,
+};
+use coreline_pure::controller::records::{decode_records, encode_image, encode_records};
+use coreline_pure::controller::{ClusterImage, MetadataRecord};
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::rc::Rc;

@@ -1,15 +1,15 @@
-//! Checks this node for stalls, and reports them to the active controller. [`crate::stalls::self_check`] decides.
+//! Checks this node for stalls, and reports them to the active controller. [`coreline_pure::stalls::self_check`] decides.
 //!
 //! Nothing here waits for the disk, for another core or for the metadata log: any of them may be what hangs.
 
 use super::Controller;
 use super::submit::Leader;
-use crate::broker::cores::messages::{Reply, Request};
-use crate::broker::fatal::ExitReason;
-use crate::controller::node_messages::NodeRequest;
-use crate::stalls::self_check::{CoreSample, Report, SelfCheck, Symptom};
-use crate::stalls::{THRESHOLD_KEY, Thresholds};
+use crate::cores::messages::{Reply, Request};
+use crate::fatal::ExitReason;
 use coreline_io::{Monotonic, Runtime};
+use coreline_pure::controller::node_messages::NodeRequest;
+use coreline_pure::stalls::self_check::{CoreSample, Report, SelfCheck, Symptom};
+use coreline_pure::stalls::{THRESHOLD_KEY, Thresholds};
 use coreline_shards::ShardId;
 use futures_util::future::{LocalBoxFuture, select};
 use futures_util::stream::{FuturesUnordered, StreamExt};

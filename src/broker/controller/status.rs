@@ -2,11 +2,11 @@
 //! Sends no requests.
 
 use super::{Controller, with_advice};
-use crate::broker::fatal::ExitReason;
-use crate::controller::voters::Voter;
-use crate::ids::BrokerId;
-use crate::stalls::self_check::Symptom;
+use crate::fatal::ExitReason;
 use coreline_io::Runtime;
+use coreline_pure::controller::voters::Voter;
+use coreline_pure::ids::BrokerId;
+use coreline_pure::stalls::self_check::Symptom;
 
 /// The metadata quorum, as one node sees it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

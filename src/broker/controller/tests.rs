@@ -6,19 +6,19 @@ mod refusals;
 mod registrations;
 
 use super::*;
-use crate::broker::fatal::ExitReason;
-use crate::broker::peers::NameLookups;
-use crate::config::AlterOperation;
-use crate::controller::commands::{ConfigChange, ResourceRef, TopicRef};
-use crate::controller::node_messages::Ticket;
-use crate::controller::raft_log::replay;
-use crate::controller::records::decode_records;
-use crate::controller::{Command, CommandError, MetadataRecord, Outcome};
-use crate::controller::{NewTopic, TopicOutcome};
-use crate::error_code::ErrorCode;
-use crate::ids::TopicId;
+use crate::fatal::ExitReason;
+use crate::peers::NameLookups;
 use coreline_io::sim::{CrashKind, DiskOp, SimNode, SimOptions, SimRng, SimRuntime, SimWorld, exit_node, run_seeds};
 use coreline_io::{Clock, Tasks};
+use coreline_pure::config::AlterOperation;
+use coreline_pure::controller::commands::{ConfigChange, ResourceRef, TopicRef};
+use coreline_pure::controller::node_messages::Ticket;
+use coreline_pure::controller::raft_log::replay;
+use coreline_pure::controller::records::decode_records;
+use coreline_pure::controller::{Command, CommandError, MetadataRecord, Outcome};
+use coreline_pure::controller::{NewTopic, TopicOutcome};
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::ids::TopicId;
 use coreline_shards::Blocking;
 use futures_util::future::{join, join_all};
 use std::collections::{BTreeMap, BTreeSet};
@@ -292,7 +292,7 @@ fn a_full_disk_gives_an_error_and_changes_nothing() {
         handle.submit(registration(10)).await.expect("a start must register its broker");
         assert_eq!(handle.image().brokers[&BrokerId(1)].port, 10);
         // A member of a cluster serves from its first heartbeat on.
-        let (id, host, member) = (BrokerId(2), "h".to_owned(), Some(crate::controller::Member::default()));
+        let (id, host, member) = (BrokerId(2), "h".to_owned(), Some(coreline_pure::controller::Member::default()));
         let joining = Command::RegisterBroker { id, host, port: 11, rack: None, served: None, member };
         handle.submit(joining).await.expect("a start must register its broker");
         let epoch = handle.image().brokers[&id].epoch;
@@ -532,9 +532,9 @@ fn the_term_grows_with_each_start_and_the_directory_keeps_its_id() {
 
 #[test]
 fn delegation_tokens_that_have_ended_are_removed() {
-    use crate::controller::commands::SecurityCommand;
-    use crate::security::Principal;
-    use crate::security::delegation_token::TokenRequest;
+    use coreline_pure::controller::commands::SecurityCommand;
+    use coreline_pure::security::Principal;
+    use coreline_pure::security::delegation_token::TokenRequest;
     let world = SimWorld::new(1, SimOptions::default());
     on_node(&world, &world.node("n"), async |rt| {
         let settings = [("delegation.token.secret.key", "k"), ("delegation.token.expiry.check.interval.ms", "1000")];

@@ -1,10 +1,10 @@
 //! Commands that this node has sent to the leader, and whose answers may get lost with the connection or with the
 //! leader. The log tells what became of them, see [`Ticket`].
 
-use crate::controller::Outcome;
-use crate::controller::node_messages::{Ticket, decode_outcomes};
 use bytes::Bytes;
 use coreline_io::sync::{OneshotReceiver, OneshotSender, oneshot};
+use coreline_pure::controller::Outcome;
+use coreline_pure::controller::node_messages::{Ticket, decode_outcomes};
 use std::cell::RefCell;
 
 /// What the log says of a command.
@@ -62,7 +62,7 @@ impl UnansweredCommands {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::controller::node_messages::encode_outcomes;
+    use coreline_pure::controller::node_messages::encode_outcomes;
     use futures_util::FutureExt;
 
     #[test]

@@ -3,17 +3,17 @@
 use super::kind::{ClientRequest, Kind};
 use super::reply_target::{AppendOnReply, ReplyTarget};
 use super::{CallResult, Coordinators};
-use crate::broker::cores::messages::{CoordinatorMessage, CoordinatorReply};
-use crate::broker::net::timeline::RequestTimeline;
-use crate::broker::store::CommitTimes;
-use crate::coordinator::{Client, InTransaction, Token};
-use crate::error_code::ErrorCode;
-use crate::ids::PartitionId;
-use crate::latency::{Flush, Stage, Timeline};
-use crate::security::time_quota::TimeQuota;
+use crate::cores::messages::{CoordinatorMessage, CoordinatorReply};
+use crate::net::timeline::RequestTimeline;
 use coreline_io::sync::{OneshotReceiver, oneshot};
 use coreline_io::{Monotonic, Runtime, TaskGroup};
+use coreline_pure::coordinator::{Client, InTransaction, Token};
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::ids::PartitionId;
+use coreline_pure::latency::{Flush, Stage, Timeline};
+use coreline_pure::security::time_quota::TimeQuota;
 use coreline_shards::ShardId;
+use coreline_store::CommitTimes;
 use std::rc::Rc;
 use std::sync::Arc;
 

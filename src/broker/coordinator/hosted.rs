@@ -3,12 +3,12 @@
 
 use super::kind::{EffectsOf, Kind};
 use super::reply_target::ReplyTarget;
-use crate::coordinator::{Effects, InTransaction, Now, Record, Token};
-use crate::error_code::ErrorCode;
-use crate::ids::{LeaderEpoch, Offset, PartitionId};
-use crate::log::batch::{BatchBuilder, HEADER_LEN, TRANSACTIONAL};
 use bytes::BytesMut;
 use coreline_io::sync::Notify;
+use coreline_pure::coordinator::{Effects, InTransaction, Now, Record, Token};
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::ids::{LeaderEpoch, Offset, PartitionId};
+use coreline_pure::log::batch::{BatchBuilder, HEADER_LEN, TRANSACTIONAL};
 use std::cell::{Cell, RefCell};
 use std::collections::{HashMap, VecDeque};
 
@@ -412,11 +412,11 @@ impl<K: Kind> Active<K> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::broker::coordinator::groups::GroupKind;
-    use crate::groups::Coordinator;
-    use crate::groups::config::GroupsConfig;
+    use crate::coordinator::groups::GroupKind;
     use bytes::Bytes;
     use coreline_io::sync::oneshot;
+    use coreline_pure::groups::Coordinator;
+    use coreline_pure::groups::config::GroupsConfig;
 
     #[test]
     fn heartbeats_are_taken_until_much_more_waits_for_other_replicas() {

@@ -1,11 +1,11 @@
 //! The internal topics of coordinators. They are created with Kafka's settings when the first client looks for its
 //! coordinator.
 
-use crate::broker::Shard;
-use crate::config::{self, BrokerConfig};
-use crate::controller::{Command, NewTopic, Outcome};
-use crate::error_code::ErrorCode;
+use crate::Shard;
 use coreline_io::Runtime;
+use coreline_pure::config::{self, BrokerConfig};
+use coreline_pure::controller::{Command, NewTopic, Outcome};
+use coreline_pure::error_code::ErrorCode;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 

@@ -1,10 +1,10 @@
 //! What the driver must know about a kind of coordinator: of groups or of transactions.
 
-use crate::broker::cores::messages::{CoordinatorMessage, Event as MeshEvent};
-use crate::config::BrokerConfig;
-use crate::controller::ClusterImage;
-use crate::coordinator::{Client, Effects, InTransaction, Now, Token};
-use crate::ids::ProducerId;
+use crate::cores::messages::{CoordinatorMessage, Event as MeshEvent};
+use coreline_pure::config::BrokerConfig;
+use coreline_pure::controller::ClusterImage;
+use coreline_pure::coordinator::{Client, Effects, InTransaction, Now, Token};
+use coreline_pure::ids::ProducerId;
 use std::fmt::Debug;
 use std::sync::Arc;
 

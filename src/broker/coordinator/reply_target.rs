@@ -1,10 +1,10 @@
 //! Where a coordinator's reply goes.
 
-use crate::broker::cores::messages::CoordinatorReply;
-use crate::error_code::ErrorCode;
-use crate::ids::PartitionId;
+use crate::cores::messages::CoordinatorReply;
 use coreline_io::Monotonic;
 use coreline_io::sync::OneshotSender;
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::ids::PartitionId;
 use coreline_shards::ShardId;
 
 /// Where a coordinator's reply goes.

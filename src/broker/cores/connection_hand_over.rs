@@ -11,7 +11,7 @@
 //! the kernel. If B stops accepting meanwhile, or the node stops, the connection is closed, like an idle connection.
 
 use super::connection_steering::{LeaveBudget, Steering, SteeringRules, Touched};
-use crate::broker::metrics::RoutingCounts;
+use crate::metrics::RoutingCounts;
 use bytes::BytesMut;
 use coreline_io::sync::Notify;
 use coreline_io::{IoResult, Monotonic, Runtime};

@@ -4,8 +4,8 @@
 //!
 //! The cores' ports belong to the first listener. Clients of other listeners see the node as one broker.
 
-use crate::config::{BrokerConfig, ListenerId};
-use crate::ids::BrokerId;
+use coreline_pure::config::{BrokerConfig, ListenerId};
+use coreline_pure::ids::BrokerId;
 
 /// The difference between the broker ids of neighbouring cores: core 2 of node 1 is broker 2001. Core 0 has the node's id.
 pub const CORE_ID_STEP: i32 = 1000;
@@ -16,10 +16,10 @@ pub const CORES_LISTENER: ListenerId = ListenerId(0);
 /// The cores of this node, as brokers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CoreBrokers {
-    pub(in crate::broker) node: BrokerId,
-    pub(in crate::broker) host: String,
+    pub(crate) node: BrokerId,
+    pub(crate) host: String,
     first_port: u16,
-    pub(in crate::broker) shards: u16,
+    pub(crate) shards: u16,
 }
 
 impl CoreBrokers {

@@ -21,15 +21,15 @@
 //! epoch of p before the move, and is refused if p has another one.
 
 use super::messages::{MoveStep, MoveStepResult, Reply, Request};
-use crate::broker::Shard;
-use crate::broker::controller::settings::topic_config;
-use crate::broker::controller::{CONTROLLER_SHARD, ControllerHandle};
-use crate::controller::commands::may_move;
-use crate::controller::node_messages::QuorumCall;
-use crate::controller::{ClusterImage, Command, CommandError, Outcome, PartitionImage};
-use crate::error_code::ErrorCode;
-use crate::ids::PartitionId;
+use crate::Shard;
+use crate::controller::settings::topic_config;
+use crate::controller::{CONTROLLER_SHARD, ControllerHandle};
 use coreline_io::{Runtime, TaskGroup};
+use coreline_pure::controller::commands::may_move;
+use coreline_pure::controller::node_messages::QuorumCall;
+use coreline_pure::controller::{ClusterImage, Command, CommandError, Outcome, PartitionImage};
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::ids::PartitionId;
 use coreline_shards::ShardId;
 use futures_util::future::{Either, join_all, select};
 use std::pin::pin;
@@ -69,7 +69,7 @@ fn timed_out(partition: PartitionId) -> CommandError {
 }
 
 /// Runs a move, on the controller's shard.
-pub(in crate::broker) async fn run_move<R: Runtime>(
+pub(crate) async fn run_move<R: Runtime>(
     shard: &Rc<Shard<R>>,
     partition: PartitionId,
     to: u16,
@@ -202,7 +202,7 @@ async fn send_to_all<R: Runtime>(shard: &Rc<Shard<R>>, step: impl Fn() -> MoveSt
 }
 
 /// Carries out a step on this shard. `on_handed_over` is called when a partition has left this shard.
-pub(in crate::broker) async fn carry_out<R: Runtime>(
+pub(crate) async fn carry_out<R: Runtime>(
     shard: &Rc<Shard<R>>,
     step: MoveStep,
     on_handed_over: impl Fn(PartitionId),
@@ -283,9 +283,9 @@ fn apply_topic_config<R: Runtime>(shard: &Shard<R>, id: PartitionId) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::controller::MetadataRecord;
-    use crate::ids::{BrokerId, PartitionIndex, TopicId};
     use coreline_io::sim::{SimOptions, SimWorld};
+    use coreline_pure::controller::MetadataRecord;
+    use coreline_pure::ids::{BrokerId, PartitionIndex, TopicId};
     use futures_util::future::LocalBoxFuture;
     use std::cell::{OnceCell, RefCell};
     use std::collections::VecDeque;

@@ -5,18 +5,18 @@ use super::messages::{
     AppendReply, AppendRequest, BrokerMesh, EpochEndLookup, OffsetLookup, PartitionRead, PartitionReply,
     PartitionRequest, Reply, Request,
 };
-use crate::broker::Shard;
-use crate::broker::lease::IN_DOUBT;
-use crate::broker::store::{
+use crate::Shard;
+use crate::lease::IN_DOUBT;
+use coreline_io::{Monotonic, Runtime, TaskGroup};
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::ids::{Offset, PartitionId};
+use coreline_pure::latency::Stage;
+use coreline_pure::security::time_quota::TimeQuota;
+use coreline_shards::{ReplyTo, ShardId};
+use coreline_store::{
     AppendError, AppendOrigin, CommitTimes, LogStore, OffsetFound, OffsetQuery, ReadError, ReadRequest, ReadResult,
     TxnAppend, TxnMarker, TxnProducer, TxnState, UntilCommitted,
 };
-use crate::error_code::ErrorCode;
-use crate::ids::{Offset, PartitionId};
-use crate::latency::Stage;
-use crate::security::time_quota::TimeQuota;
-use coreline_io::{Monotonic, Runtime, TaskGroup};
-use coreline_shards::{ReplyTo, ShardId};
 use futures_util::future::{Either, join_all, ready, select};
 use futures_util::{FutureExt, StreamExt, stream};
 use std::cell::Cell;
@@ -462,9 +462,9 @@ pub(crate) fn serve<R: Runtime>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::broker::store::Isolation;
     use coreline_io::Clock;
     use coreline_io::sim::{SimOptions, SimWorld};
+    use coreline_store::Isolation;
     use futures_util::future::{LocalBoxFuture, pending, ready};
 
     /// Hundreds of searches at the same time would read gigabytes of indexes.

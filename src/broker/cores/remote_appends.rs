@@ -11,12 +11,12 @@
 
 use super::messages::{AppendReply, AppendRequest, BrokerMesh, Event};
 use super::partition_requests::append;
-use crate::broker::Shard;
-use crate::broker::store::UntilCommitted;
-use crate::security::time_quota::TimeQuota;
+use crate::Shard;
 use coreline_io::sync::{OneshotReceiver, OneshotSender, oneshot};
 use coreline_io::{Runtime, TaskGroup};
+use coreline_pure::security::time_quota::TimeQuota;
 use coreline_shards::{PostPermit, ShardId};
+use coreline_store::UntilCommitted;
 use futures_util::FutureExt;
 use futures_util::future::{Either, select};
 use std::cell::{Cell, RefCell};

@@ -1,11 +1,11 @@
 //! Finds the partition that a request names, and the shard that owns it.
 
-use crate::broker::Shard;
-use crate::broker::cores::partition_gate::GatePermit;
-use crate::controller::{ClusterImage, PartitionImage, TopicImage};
-use crate::error_code::ErrorCode;
-use crate::ids::{LeaderEpoch, PartitionId, PartitionIndex};
+use crate::Shard;
+use crate::cores::partition_gate::GatePermit;
 use coreline_io::Runtime;
+use coreline_pure::controller::{ClusterImage, PartitionImage, TopicImage};
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::ids::{LeaderEpoch, PartitionId, PartitionIndex};
 use coreline_shards::ShardId;
 
 /// A partition that this node has.

@@ -3,13 +3,13 @@
 use super::messages::{PartitionReply, PartitionRequest};
 use super::partition_requests::scatter_resolved;
 use super::resolve::{Resolved, led_partition};
-use crate::broker::Shard;
-use crate::broker::controller::settings::topic_config;
-use crate::broker::store::{AppendError, TxnMarker};
-use crate::controller::ClusterImage;
-use crate::error_code::ErrorCode;
-use crate::ids::{Offset, PartitionId};
+use crate::Shard;
+use crate::controller::settings::topic_config;
 use coreline_io::Runtime;
+use coreline_pure::controller::ClusterImage;
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::ids::{Offset, PartitionId};
+use coreline_store::{AppendError, TxnMarker};
 use std::cell::Cell;
 use std::time::Duration;
 

@@ -1,19 +1,19 @@
 //! AddOffsetsToTxn: adds a group's partition of `__consumer_offsets` to a transaction. Any broker may lead that
 //! partition.
 
-use super::group_client;
-use super::internal_topics::ensure;
-use super::response_of::response_of;
-use super::transaction_client::{self, fenced_since};
-use crate::broker::coordinator::groups::{Groups, offsets_topic};
-use crate::broker::coordinator::transactions::Transactions;
-use crate::broker::net::RequestContext;
-use crate::coordinator::Client;
-use crate::error_code::ErrorCode;
-use crate::ids::{ProducerEpoch, ProducerId};
-use crate::security::acl::Operation;
-use crate::transactions::{Producer, Request};
+use super::support::group_client;
+use super::support::internal_topics::ensure;
+use super::support::response_of::response_of;
+use super::support::transaction_client::{self, fenced_since};
+use crate::coordinator::groups::{Groups, offsets_topic};
+use crate::coordinator::transactions::Transactions;
+use crate::net::RequestContext;
 use coreline_io::Runtime;
+use coreline_pure::coordinator::Client;
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::ids::{ProducerEpoch, ProducerId};
+use coreline_pure::security::acl::Operation;
+use coreline_pure::transactions::{Producer, Request};
 use kafka_protocol::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 use std::rc::Rc;
 use std::sync::Arc;

@@ -1,20 +1,20 @@
 //! AddPartitionsToTxn: adds partitions to one transaction of a client, or to several for another broker, which may also only
 //! verify them (KIP-890).
 
-use super::response_of::response_of;
-use super::transaction_client::{check, fenced_since, not_empty, partitions_of};
-use crate::broker::Shard;
-use crate::broker::coordinator::groups::offsets_topic::OFFSETS_TOPIC;
-use crate::broker::coordinator::transactions::Transactions;
-use crate::broker::coordinator::transactions::state_topic::STATE_TOPIC;
-use crate::broker::net::RequestContext;
-use crate::coordinator::Client;
-use crate::error_code::ErrorCode;
-use crate::ids::{ProducerEpoch, ProducerId};
-use crate::security::Resource;
-use crate::security::acl::Operation;
-use crate::transactions::{Producer, Request, TopicPartition};
+use super::support::response_of::response_of;
+use super::support::transaction_client::{check, fenced_since, not_empty, partitions_of};
+use crate::Shard;
+use crate::coordinator::groups::offsets_topic::OFFSETS_TOPIC;
+use crate::coordinator::transactions::Transactions;
+use crate::coordinator::transactions::state_topic::STATE_TOPIC;
+use crate::net::RequestContext;
 use coreline_io::Runtime;
+use coreline_pure::coordinator::Client;
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::ids::{ProducerEpoch, ProducerId};
+use coreline_pure::security::Resource;
+use coreline_pure::security::acl::Operation;
+use coreline_pure::transactions::{Producer, Request, TopicPartition};
 use futures_util::future::join_all;
 use kafka_protocol::messages::add_partitions_to_txn_request::{AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction};
 use kafka_protocol::messages::add_partitions_to_txn_response::{

@@ -1,14 +1,14 @@
 //! AddRaftVoter: gives a controller that has caught up a vote on the metadata (KIP-853).
 
-use super::cluster_rights::check_cluster;
-use super::metadata_access::MetadataAccess;
-use super::quorum_voters::{NamedVoter, address, change_within, check_quorum, new_voter, warning};
-use crate::controller::CommandError;
-use crate::controller::node_messages::QuorumCall;
-use crate::protocol::codec::text;
-use crate::protocol::new_voter::NewVoter;
-use crate::security::acl::Operation;
+use super::support::cluster_rights::check_cluster;
+use super::support::metadata_access::MetadataAccess;
+use super::support::quorum_voters::{NamedVoter, address, change_within, check_quorum, new_voter, warning};
 use coreline_io::Runtime;
+use coreline_pure::controller::CommandError;
+use coreline_pure::controller::node_messages::QuorumCall;
+use coreline_pure::protocol::codec::text;
+use coreline_pure::protocol::new_voter::NewVoter;
+use coreline_pure::security::acl::Operation;
 use kafka_protocol::messages::AddRaftVoterResponse;
 
 pub(super) async fn handle<R: Runtime>(node: &MetadataAccess<'_, R>, voter: NewVoter) -> AddRaftVoterResponse {

@@ -1,15 +1,15 @@
 //! AlterClientQuotas: sets and removes quotas of users, client ids and addresses.
 
 use super::describe_client_quotas::{CLIENT_ID, IP, USER, canonical_address};
-use super::metadata_access::MetadataAccess;
-use crate::controller::commands::{QuotaAlteration, SecurityCommand};
-use crate::controller::{Command, CommandError};
-use crate::error_code::ErrorCode;
-use crate::protocol::codec::text;
-use crate::security::Resource;
-use crate::security::acl::Operation;
-use crate::security::quota::{EntityPart, QuotaEntity, QuotaKey, QuotaLimit};
+use super::support::metadata_access::MetadataAccess;
 use coreline_io::Runtime;
+use coreline_pure::controller::commands::{QuotaAlteration, SecurityCommand};
+use coreline_pure::controller::{Command, CommandError};
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::protocol::codec::text;
+use coreline_pure::security::Resource;
+use coreline_pure::security::acl::Operation;
+use coreline_pure::security::quota::{EntityPart, QuotaEntity, QuotaKey, QuotaLimit};
 use kafka_protocol::messages::alter_client_quotas_request::{EntityData as AskedPart, EntryData as Asked};
 use kafka_protocol::messages::alter_client_quotas_response::{EntityData, EntryData};
 use kafka_protocol::messages::{AlterClientQuotasRequest, AlterClientQuotasResponse};

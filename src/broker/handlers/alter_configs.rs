@@ -1,13 +1,13 @@
 //! AlterConfigs, the older API: replaces all settings of a resource.
 
-use super::config_resources::{changed_resource, repeated, validate_change};
 use super::incremental_alter_configs::commit;
-use super::metadata_access::MetadataAccess;
-use crate::config::{AlterOperation, alter};
-use crate::controller::commands::ConfigChange;
-use crate::error_code::CommandError;
-use crate::protocol::codec::text;
+use super::support::config_resources::{changed_resource, repeated, validate_change};
+use super::support::metadata_access::MetadataAccess;
 use coreline_io::Runtime;
+use coreline_pure::config::{AlterOperation, alter};
+use coreline_pure::controller::commands::ConfigChange;
+use coreline_pure::error_code::CommandError;
+use coreline_pure::protocol::codec::text;
 use kafka_protocol::messages::alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::alter_configs_response::AlterConfigsResourceResponse;
 use kafka_protocol::messages::{AlterConfigsRequest, AlterConfigsResponse};

@@ -1,19 +1,19 @@
 //! AlterPartitionReassignments: gives partitions other replicas, or cancels that (KIP-455). The active controller
 //! checks each partition independently.
 
-use super::cluster_rights::check_cluster;
-use super::metadata_access::MetadataAccess;
-use crate::broker::Shard;
-use crate::broker::controller::settings::dynamic_values;
-use crate::broker::net::RequestContext;
-use crate::config::ListenerId;
-use crate::controller::commands::{PARTITIONS_PER_COMMAND_MAX, Reassignment};
-use crate::controller::{Command, CommandError, Outcome};
-use crate::error_code::ErrorCode;
-use crate::ids::BrokerId;
-use crate::protocol::codec::text;
-use crate::security::acl::Operation;
+use super::support::cluster_rights::check_cluster;
+use super::support::metadata_access::MetadataAccess;
+use crate::Shard;
+use crate::controller::settings::dynamic_values;
+use crate::net::RequestContext;
 use coreline_io::Runtime;
+use coreline_pure::config::ListenerId;
+use coreline_pure::controller::commands::{PARTITIONS_PER_COMMAND_MAX, Reassignment};
+use coreline_pure::controller::{Command, CommandError, Outcome};
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::ids::BrokerId;
+use coreline_pure::protocol::codec::text;
+use coreline_pure::security::acl::Operation;
 use kafka_protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
 use kafka_protocol::messages::alter_partition_reassignments_response::{
     ReassignablePartitionResponse, ReassignableTopicResponse,

@@ -2,12 +2,12 @@
 //! partition is either there already or cannot move.
 
 use super::describe_log_dirs::data_dir;
-use crate::broker::Shard;
-use crate::broker::net::RequestContext;
-use crate::error_code::ErrorCode;
-use crate::security::Resource;
-use crate::security::acl::Operation;
+use crate::Shard;
+use crate::net::RequestContext;
 use coreline_io::Runtime;
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::security::Resource;
+use coreline_pure::security::acl::Operation;
 use kafka_protocol::messages::alter_replica_log_dirs_response::{
     AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult,
 };

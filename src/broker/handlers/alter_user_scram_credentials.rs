@@ -1,17 +1,17 @@
 //! AlterUserScramCredentials: stores what proves that a client knows a user's password, and removes it. The rules are
 //! those of Kafka's `ScramControlManager`.
 
-use super::metadata_access::MetadataAccess;
-use crate::controller::commands::{ScramAlteration, SecurityCommand};
-use crate::controller::security::ScramUsers;
-use crate::controller::{Command, CommandError, Outcome};
-use crate::error_code::ErrorCode;
-use crate::protocol::codec::text;
-use crate::security::acl::Operation;
-use crate::security::protocol::ScramHash;
-use crate::security::scram::{ITERATIONS, ScramCredential};
-use crate::security::{Resource, Secret};
+use super::support::metadata_access::MetadataAccess;
 use coreline_io::Runtime;
+use coreline_pure::controller::commands::{ScramAlteration, SecurityCommand};
+use coreline_pure::controller::security::ScramUsers;
+use coreline_pure::controller::{Command, CommandError, Outcome};
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::protocol::codec::text;
+use coreline_pure::security::acl::Operation;
+use coreline_pure::security::protocol::ScramHash;
+use coreline_pure::security::scram::{ITERATIONS, ScramCredential};
+use coreline_pure::security::{Resource, Secret};
 use kafka_protocol::messages::alter_user_scram_credentials_request::{
     ScramCredentialDeletion, ScramCredentialUpsertion,
 };

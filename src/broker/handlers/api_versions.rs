@@ -1,12 +1,12 @@
 //! ApiVersions: the APIs and versions that this broker supports, from the table in `protocol/api_versions.rs` (KIP-35, KIP-511).
 
-use crate::broker::net::Close;
-use crate::broker::net::{ClientSoftware, RequestContext};
-use crate::controller::ClusterImage;
-use crate::controller::features::{FEATURES, Feature, REPLICATION_VERSION};
-use crate::error_code::ErrorCode;
-use crate::protocol::{Api, ApiKey, ResponseFrame, codec};
+use crate::net::Close;
+use crate::net::{ClientSoftware, RequestContext};
 use bytes::Bytes;
+use coreline_pure::controller::ClusterImage;
+use coreline_pure::controller::features::{FEATURES, Feature, REPLICATION_VERSION};
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::protocol::{Api, ApiKey, ResponseFrame, codec};
 use kafka_protocol::messages::api_versions_response::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey};
 use kafka_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use kafka_protocol::protocol::StrBytes;
@@ -17,7 +17,7 @@ const FEATURES_FROM: i16 = 3;
 const FEATURES_FROM_ZERO: i16 = 4;
 
 /// Lists the APIs that are `served` on the client's listener.
-pub(in crate::broker) fn handle(
+pub(crate) fn handle(
     context: &RequestContext,
     image: &ClusterImage,
     served: impl Fn(ApiKey) -> bool,
@@ -91,10 +91,10 @@ fn is_software_name(text: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::controller::MetadataRecord;
-    use crate::controller::features::KRAFT_VERSION;
-    use crate::controller::voters::Voter;
-    use crate::ids::BrokerId;
+    use coreline_pure::controller::MetadataRecord;
+    use coreline_pure::controller::features::KRAFT_VERSION;
+    use coreline_pure::controller::voters::Voter;
+    use coreline_pure::ids::BrokerId;
     use uuid::Uuid;
 
     /// As in Kafka. Operators look there before they give a controller a vote.

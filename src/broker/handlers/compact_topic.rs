@@ -1,16 +1,16 @@
 //! CompactTopic, an API of Coreline: starts the compaction of a topic's partitions, or reports how far compaction is.
 
-use crate::broker::Shard;
-use crate::broker::cores::messages::{PartitionReply, PartitionRequest};
-use crate::broker::cores::partition_requests::{refused, scatter_resolved, stopping};
-use crate::broker::cores::resolve::{enter_named, led_partition};
-use crate::broker::net::RequestContext;
-use crate::broker::store::{CompactionState, ReadError};
-use crate::error_code::ErrorCode;
-use crate::protocol::compact_topic::{CompactTopicRequest, CompactTopicResponse, CompactedPartition};
-use crate::security::Resource;
-use crate::security::acl::Operation;
+use crate::Shard;
+use crate::cores::messages::{PartitionReply, PartitionRequest};
+use crate::cores::partition_requests::{refused, scatter_resolved, stopping};
+use crate::cores::resolve::{enter_named, led_partition};
+use crate::net::RequestContext;
 use coreline_io::Runtime;
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::protocol::compact_topic::{CompactTopicRequest, CompactTopicResponse, CompactedPartition};
+use coreline_pure::security::Resource;
+use coreline_pure::security::acl::Operation;
+use coreline_store::{CompactionState, ReadError};
 
 pub(super) async fn handle<R: Runtime>(
     shard: &Shard<R>,

@@ -1,18 +1,18 @@
 //! ConsumerGroupDescribe: consumer groups with their members. All coordinators are asked at the same time. A group
 //! whose members have a topic that the client may not describe is not shown.
 
-use super::group_client::{check, check_consumer_protocol, client};
 use super::metadata::NO_OPERATIONS;
-use super::repeated_names::remove_repeated;
-use super::response_of::response_of;
-use crate::broker::coordinator::groups::Groups;
-use crate::broker::net::RequestContext;
-use crate::error_code::ErrorCode;
-use crate::groups::Request;
-use crate::protocol::codec::text;
-use crate::security::acl::Operation;
-use crate::security::{Resource, Rights};
+use super::support::group_client::{check, check_consumer_protocol, client};
+use super::support::repeated_names::remove_repeated;
+use super::support::response_of::response_of;
+use crate::coordinator::groups::Groups;
+use crate::net::RequestContext;
 use coreline_io::Runtime;
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::groups::Request;
+use coreline_pure::protocol::codec::text;
+use coreline_pure::security::acl::Operation;
+use coreline_pure::security::{Resource, Rights};
 use futures_util::future::join_all;
 use kafka_protocol::messages::consumer_group_describe_response::DescribedGroup;
 use kafka_protocol::messages::{ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, GroupId};

@@ -1,14 +1,14 @@
 //! ConsumerGroupHeartbeat: with this API a member joins a consumer group, stays in it, and leaves it (KIP-848).
 
-use super::group_client::{check_consumer_protocol, client, record_shard};
-use super::response_of::response_of;
-use crate::broker::coordinator::groups::Groups;
-use crate::broker::net::RequestContext;
-use crate::error_code::ErrorCode;
-use crate::groups::Request;
-use crate::security::Resource;
-use crate::security::acl::Operation;
+use super::support::group_client::{check_consumer_protocol, client, record_shard};
+use super::support::response_of::response_of;
+use crate::coordinator::groups::Groups;
+use crate::net::RequestContext;
 use coreline_io::Runtime;
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::groups::Request;
+use coreline_pure::security::Resource;
+use coreline_pure::security::acl::Operation;
 use kafka_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 use kafka_protocol::protocol::StrBytes;
 use std::rc::Rc;

@@ -1,17 +1,17 @@
 //! CreateAcls: creates ACLs. One that exists already stays.
 
-use super::acl_filters::UNKNOWN;
-use super::cluster_rights::check_cluster;
-use super::metadata_access::MetadataAccess;
-use crate::broker::net::Close;
-use crate::controller::commands::SecurityCommand;
-use crate::controller::{Command, CommandError, Outcome};
-use crate::error_code::ErrorCode;
-use crate::protocol::codec::text;
-use crate::security::acl::{CLUSTER_NAME, Operation, PatternKind, Permission, ResourceKind};
-use crate::security::acls::check_host;
-use crate::security::{Acl, Principal};
+use super::support::acl_filters::UNKNOWN;
+use super::support::cluster_rights::check_cluster;
+use super::support::metadata_access::MetadataAccess;
+use crate::net::Close;
 use coreline_io::Runtime;
+use coreline_pure::controller::commands::SecurityCommand;
+use coreline_pure::controller::{Command, CommandError, Outcome};
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::protocol::codec::text;
+use coreline_pure::security::acl::{CLUSTER_NAME, Operation, PatternKind, Permission, ResourceKind};
+use coreline_pure::security::acls::check_host;
+use coreline_pure::security::{Acl, Principal};
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::create_acls_response::AclCreationResult;
 use kafka_protocol::messages::{CreateAclsRequest, CreateAclsResponse};

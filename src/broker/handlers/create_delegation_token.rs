@@ -1,15 +1,15 @@
 //! CreateDelegationToken: a token for the client or, if it may do that, for another user (KIP-373).
 
-use super::delegation_tokens::{change, no_time, rules};
-use super::metadata_access::MetadataAccess;
-use crate::controller::commands::SecurityCommand;
-use crate::controller::meta_properties::new_id;
-use crate::error_code::ErrorCode;
-use crate::protocol::codec::text;
-use crate::security::acl::Operation;
-use crate::security::delegation_token::{DelegationToken, TokenRequest, may_handle_tokens};
-use crate::security::{Principal, Resource, Secret};
+use super::support::delegation_tokens::{change, no_time, rules};
+use super::support::metadata_access::MetadataAccess;
 use coreline_io::Runtime;
+use coreline_pure::controller::commands::SecurityCommand;
+use coreline_pure::controller::meta_properties::new_id;
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::protocol::codec::text;
+use coreline_pure::security::acl::Operation;
+use coreline_pure::security::delegation_token::{DelegationToken, TokenRequest, may_handle_tokens};
+use coreline_pure::security::{Principal, Resource, Secret};
 use kafka_protocol::messages::create_delegation_token_request::CreatableRenewers;
 use kafka_protocol::messages::{CreateDelegationTokenRequest, CreateDelegationTokenResponse};
 

@@ -1,14 +1,14 @@
 //! CreatePartitions: adds partitions to topics.
 
-use super::change_quota;
-use super::metadata_access::MetadataAccess;
-use crate::controller::commands::MorePartitions;
-use crate::controller::{Command, CommandError, Outcome};
-use crate::ids::BrokerId;
-use crate::protocol::codec::text;
-use crate::security::Resource;
-use crate::security::acl::Operation;
+use super::support::change_quota;
+use super::support::metadata_access::MetadataAccess;
 use coreline_io::Runtime;
+use coreline_pure::controller::commands::MorePartitions;
+use coreline_pure::controller::{Command, CommandError, Outcome};
+use coreline_pure::ids::BrokerId;
+use coreline_pure::protocol::codec::text;
+use coreline_pure::security::Resource;
+use coreline_pure::security::acl::Operation;
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
 use kafka_protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse};

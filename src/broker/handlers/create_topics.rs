@@ -1,17 +1,17 @@
 //! CreateTopics: the controller checks and creates each topic independently.
 
-use super::change_quota;
-use super::metadata_access::MetadataAccess;
-use crate::broker::controller::settings::dynamic_values;
-use crate::config::{describe_topic, validate_effective};
-use crate::controller::{ClusterImage, Command, NewTopic, Outcome, TopicOutcome};
-use crate::error_code::{CommandError, ErrorCode};
-use crate::ids::BrokerId;
-use crate::protocol::codec::text;
-use crate::protocol::topic_name;
-use crate::security::Resource;
-use crate::security::acl::Operation;
+use super::support::change_quota;
+use super::support::metadata_access::MetadataAccess;
+use crate::controller::settings::dynamic_values;
 use coreline_io::Runtime;
+use coreline_pure::config::{describe_topic, validate_effective};
+use coreline_pure::controller::{ClusterImage, Command, NewTopic, Outcome, TopicOutcome};
+use coreline_pure::error_code::{CommandError, ErrorCode};
+use coreline_pure::ids::BrokerId;
+use coreline_pure::protocol::codec::text;
+use coreline_pure::protocol::topic_name;
+use coreline_pure::security::Resource;
+use coreline_pure::security::acl::Operation;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::create_topics_response::{CreatableTopicConfigs, CreatableTopicResult};
 use kafka_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse, TopicName};
@@ -149,7 +149,7 @@ fn result<R: Runtime>(node: &MetadataAccess<'_, R>, outcome: &TopicOutcome, topi
     }
     let image = node.image();
     let entries = describe_topic(node.config, dynamic_values(&image, node.node_id()), &topic.configs);
-    let entry = |d: &crate::config::Described| {
+    let entry = |d: &coreline_pure::config::Described| {
         CreatableTopicConfigs::default()
             .with_name(text(d.name))
             .with_value(d.value.as_deref().map(text))

@@ -1,16 +1,16 @@
 //! DeleteAcls: deletes the ACLs that filters find.
 
-use super::acl_filters::{UNKNOWN, filter};
-use super::cluster_rights::check_cluster;
-use super::metadata_access::MetadataAccess;
-use crate::broker::net::Close;
-use crate::controller::commands::SecurityCommand;
-use crate::controller::{Command, CommandError, Outcome};
-use crate::error_code::ErrorCode;
-use crate::protocol::codec::text;
-use crate::security::acl::Operation;
-use crate::security::{Acl, AclFilter};
+use super::support::acl_filters::{UNKNOWN, filter};
+use super::support::cluster_rights::check_cluster;
+use super::support::metadata_access::MetadataAccess;
+use crate::net::Close;
 use coreline_io::Runtime;
+use coreline_pure::controller::commands::SecurityCommand;
+use coreline_pure::controller::{Command, CommandError, Outcome};
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::protocol::codec::text;
+use coreline_pure::security::acl::Operation;
+use coreline_pure::security::{Acl, AclFilter};
 use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
 use kafka_protocol::messages::delete_acls_response::{DeleteAclsFilterResult, DeleteAclsMatchingAcl};
 use kafka_protocol::messages::{DeleteAclsRequest, DeleteAclsResponse};

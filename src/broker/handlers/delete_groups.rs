@@ -1,13 +1,13 @@
 //! DeleteGroups: deletes empty groups with their offsets. All coordinators are asked at the same time.
 
-use super::group_client::client;
-use super::response_of::response_of;
-use crate::broker::coordinator::groups::Groups;
-use crate::broker::net::RequestContext;
-use crate::groups::Request;
-use crate::security::Resource;
-use crate::security::acl::Operation;
+use super::support::group_client::client;
+use super::support::response_of::response_of;
+use crate::coordinator::groups::Groups;
+use crate::net::RequestContext;
 use coreline_io::Runtime;
+use coreline_pure::groups::Request;
+use coreline_pure::security::Resource;
+use coreline_pure::security::acl::Operation;
 use futures_util::future::join_all;
 use kafka_protocol::messages::delete_groups_response::DeletableGroupResult;
 use kafka_protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse};

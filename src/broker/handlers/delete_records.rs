@@ -1,18 +1,18 @@
 //! DeleteRecords: moves the log start offset of partitions (KIP-107). Responds once the new offsets are durable on all
 //! replicas that may lead next.
 
-use crate::broker::Shard;
-use crate::broker::cores::messages::{PartitionReply, PartitionRequest};
-use crate::broker::cores::partition_requests::{refused, scatter, scatter_resolved, stopping};
-use crate::broker::cores::resolve::{Resolved, enter_named, led_partition};
-use crate::broker::net::RequestContext;
-use crate::broker::store::ReadError;
-use crate::controller::ClusterImage;
-use crate::error_code::ErrorCode;
-use crate::ids::Offset;
-use crate::security::Resource;
-use crate::security::acl::Operation;
+use crate::Shard;
+use crate::cores::messages::{PartitionReply, PartitionRequest};
+use crate::cores::partition_requests::{refused, scatter, scatter_resolved, stopping};
+use crate::cores::resolve::{Resolved, enter_named, led_partition};
+use crate::net::RequestContext;
 use coreline_io::{Monotonic, Runtime};
+use coreline_pure::controller::ClusterImage;
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::ids::Offset;
+use coreline_pure::security::Resource;
+use coreline_pure::security::acl::Operation;
+use coreline_store::ReadError;
 use kafka_protocol::messages::delete_records_request::DeleteRecordsPartition;
 use kafka_protocol::messages::delete_records_response::{DeleteRecordsPartitionResult, DeleteRecordsTopicResult};
 use kafka_protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};

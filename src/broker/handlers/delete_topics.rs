@@ -1,15 +1,15 @@
 //! DeleteTopics: deletes topics by name or, from version 6 on, by id.
 
-use super::change_quota;
-use super::metadata_access::MetadataAccess;
-use crate::controller::commands::{TopicRef, find_topic};
-use crate::controller::{ClusterImage, Command, CommandError, Outcome, TopicImage, TopicOutcome};
-use crate::error_code::ErrorCode;
-use crate::ids::TopicId;
-use crate::protocol::codec::text;
-use crate::security::Resource;
-use crate::security::acl::Operation;
+use super::support::change_quota;
+use super::support::metadata_access::MetadataAccess;
 use coreline_io::Runtime;
+use coreline_pure::controller::commands::{TopicRef, find_topic};
+use coreline_pure::controller::{ClusterImage, Command, CommandError, Outcome, TopicImage, TopicOutcome};
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::ids::TopicId;
+use coreline_pure::protocol::codec::text;
+use coreline_pure::security::Resource;
+use coreline_pure::security::acl::Operation;
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::delete_topics_response::DeletableTopicResult;
 use kafka_protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse, TopicName};

@@ -1,15 +1,15 @@
 //! DescribeAcls: the ACLs that a filter finds. MirrorMaker 2 takes the error of a node without an authorizer as
 //! "nothing to copy".
 
-use super::acl_filters::{UNKNOWN, filter};
-use super::cluster_rights::check_cluster;
-use super::metadata_access::MetadataAccess;
-use crate::broker::net::Close;
-use crate::error_code::ErrorCode;
-use crate::protocol::codec::text;
-use crate::security::Acl;
-use crate::security::acl::Operation;
+use super::support::acl_filters::{UNKNOWN, filter};
+use super::support::cluster_rights::check_cluster;
+use super::support::metadata_access::MetadataAccess;
+use crate::net::Close;
 use coreline_io::Runtime;
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::protocol::codec::text;
+use coreline_pure::security::Acl;
+use coreline_pure::security::acl::Operation;
 use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
 use kafka_protocol::messages::describe_acls_response::{AclDescription, DescribeAclsResource};
 use kafka_protocol::messages::{DescribeAclsRequest, DescribeAclsResponse};

@@ -1,19 +1,19 @@
 //! DescribeCluster: the cluster's id and its brokers or, on controller listeners, its controllers (KIP-700, KIP-919).
 
-use super::client_view::ClientView;
-use super::cluster_rights::check_cluster;
 use super::metadata::{NO_OPERATIONS, cluster_operations};
-use super::metadata_access::MetadataAccess;
-use crate::broker::Shard;
-use crate::broker::advertised_brokers::AdvertisedBroker;
-use crate::broker::net::RequestContext;
-use crate::controller::node_messages::QuorumCall;
-use crate::controller::voters::Voter;
-use crate::error_code::ErrorCode;
-use crate::protocol::codec::text;
-use crate::security::Rights;
-use crate::security::acl::Operation;
+use super::support::client_view::ClientView;
+use super::support::cluster_rights::check_cluster;
+use super::support::metadata_access::MetadataAccess;
+use crate::Shard;
+use crate::advertised_brokers::AdvertisedBroker;
+use crate::net::RequestContext;
 use coreline_io::Runtime;
+use coreline_pure::controller::node_messages::QuorumCall;
+use coreline_pure::controller::voters::Voter;
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::protocol::codec::text;
+use coreline_pure::security::Rights;
+use coreline_pure::security::acl::Operation;
 use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use kafka_protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
 use std::time::Duration;

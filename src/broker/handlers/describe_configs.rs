@@ -1,14 +1,14 @@
 //! DescribeConfigs: the settings of topics, brokers and groups, with their sources, types and documentation.
 
-use super::config_resources::{BROKER, check_rights, describe, resource};
-use super::metadata_access::MetadataAccess;
-use super::repeated_names::remove_repeated;
-use crate::config::{Described, Kind};
-use crate::error_code::CommandError;
-use crate::protocol::codec::{LastArray, text};
-use crate::protocol::{Request, ResponseFrame};
-use crate::security::acl::Operation;
+use super::support::config_resources::{BROKER, check_rights, describe, resource};
+use super::support::metadata_access::MetadataAccess;
+use super::support::repeated_names::remove_repeated;
 use coreline_io::Runtime;
+use coreline_pure::config::{Described, Kind};
+use coreline_pure::error_code::CommandError;
+use coreline_pure::protocol::codec::{LastArray, text};
+use coreline_pure::protocol::{Request, ResponseFrame};
+use coreline_pure::security::acl::Operation;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_configs_response::{
     DescribeConfigsResourceResult, DescribeConfigsResult, DescribeConfigsSynonym,
@@ -62,7 +62,7 @@ fn identity(resource: &DescribeConfigsResource) -> (i8, Result<i32, StrBytes>) {
 }
 
 fn entry(asked: &DescribeConfigsRequest, described: &Described) -> DescribeConfigsResourceResult {
-    let synonym = |s: &crate::config::Synonym| {
+    let synonym = |s: &coreline_pure::config::Synonym| {
         DescribeConfigsSynonym::default()
             .with_name(text(&s.name))
             .with_value(s.value.as_deref().map(text))

@@ -1,13 +1,13 @@
 //! DescribeDelegationToken: the tokens that the client may see, each with the HMAC by which it can be used.
 
-use super::delegation_tokens::rules;
-use super::metadata_access::MetadataAccess;
-use crate::error_code::ErrorCode;
-use crate::protocol::codec::text;
-use crate::security::acl::Operation;
-use crate::security::delegation_token::DelegationToken;
-use crate::security::{Principal, Resource, Secret};
+use super::support::delegation_tokens::rules;
+use super::support::metadata_access::MetadataAccess;
 use coreline_io::Runtime;
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::protocol::codec::text;
+use coreline_pure::security::acl::Operation;
+use coreline_pure::security::delegation_token::DelegationToken;
+use coreline_pure::security::{Principal, Resource, Secret};
 use kafka_protocol::messages::describe_delegation_token_request::DescribeDelegationTokenOwner;
 use kafka_protocol::messages::describe_delegation_token_response::{
     DescribedDelegationToken, DescribedDelegationTokenRenewer,

@@ -1,16 +1,16 @@
 //! DescribeGroups: classic groups with their members. All coordinators are asked at the same time.
 
-use super::group_client::client;
 use super::metadata::NO_OPERATIONS;
-use super::repeated_names::remove_repeated;
-use super::response_of::response_of;
-use crate::broker::coordinator::groups::Groups;
-use crate::broker::net::RequestContext;
-use crate::error_code::ErrorCode;
-use crate::groups::Request;
-use crate::security::Resource;
-use crate::security::acl::Operation;
+use super::support::group_client::client;
+use super::support::repeated_names::remove_repeated;
+use super::support::response_of::response_of;
+use crate::coordinator::groups::Groups;
+use crate::net::RequestContext;
 use coreline_io::Runtime;
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::groups::Request;
+use coreline_pure::security::Resource;
+use coreline_pure::security::acl::Operation;
 use futures_util::future::join_all;
 use kafka_protocol::messages::describe_groups_response::DescribedGroup;
 use kafka_protocol::messages::{DescribeGroupsRequest, DescribeGroupsResponse};

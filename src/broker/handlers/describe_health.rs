@@ -1,12 +1,12 @@
 //! DescribeHealth, an API of Coreline: the problems that the health checks of this broker find.
 
-use crate::broker::Shard;
-use crate::broker::metrics::{Problem, problems_of_broker};
-use crate::broker::net::RequestContext;
-use crate::protocol::describe_health::{DescribeHealthRequest, DescribeHealthResponse, ProblemRow};
-use crate::security::Resource;
-use crate::security::acl::Operation;
+use crate::Shard;
+use crate::metrics::{Problem, problems_of_broker};
+use crate::net::RequestContext;
 use coreline_io::Runtime;
+use coreline_pure::protocol::describe_health::{DescribeHealthRequest, DescribeHealthResponse, ProblemRow};
+use coreline_pure::security::Resource;
+use coreline_pure::security::acl::Operation;
 
 pub(super) async fn handle<R: Runtime>(
     shard: &Shard<R>,

@@ -1,16 +1,16 @@
 //! DescribeLatency, an API of Coreline: how long requests took in each stage, for all shards together and for each shard.
 
-use crate::broker::Shard;
-use crate::broker::cores::messages::{Reply, Request};
-use crate::broker::metrics::Steps;
-use crate::broker::net::RequestContext;
-use crate::latency::{Part, Row, Slow, Snapshot, Span, Stage};
-use crate::protocol::describe_latency::{
+use crate::Shard;
+use crate::cores::messages::{Reply, Request};
+use crate::metrics::Steps;
+use crate::net::RequestContext;
+use coreline_io::{Monotonic, Runtime};
+use coreline_pure::latency::{Part, Row, Slow, Snapshot, Span, Stage};
+use coreline_pure::protocol::describe_latency::{
     DescribeLatencyRequest, DescribeLatencyResponse, FlushRow, LatencyRow, SlowRow,
 };
-use crate::security::Resource;
-use crate::security::acl::Operation;
-use coreline_io::{Monotonic, Runtime};
+use coreline_pure::security::Resource;
+use coreline_pure::security::acl::Operation;
 use coreline_shards::ShardId;
 use std::cmp::Reverse;
 
@@ -130,7 +130,7 @@ fn of_slow(slow: Slow, now: Monotonic) -> SlowRow {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::latency::{Distribution, SlowRequest, Timeline};
+    use coreline_pure::latency::{Distribution, SlowRequest, Timeline};
     use futures_util::FutureExt;
     use std::cell::Cell;
 

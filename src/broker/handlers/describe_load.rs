@@ -1,16 +1,16 @@
 //! DescribeLoad, an API of Coreline: what each core of this broker has done since its start, and what came into topics.
 
-use crate::broker::Shard;
-use crate::broker::cores::messages::{Reply, Request};
-use crate::broker::metrics::{CoreLoad, Steps, core_load};
-use crate::broker::net::RequestContext;
-use crate::broker::store::TopicIntake;
-use crate::ids::TopicId;
-use crate::protocol::describe_load::{DescribeLoadRequest, DescribeLoadResponse, TopicRow};
-use crate::security::Resource;
-use crate::security::acl::Operation;
+use crate::Shard;
+use crate::cores::messages::{Reply, Request};
+use crate::metrics::{CoreLoad, Steps, core_load};
+use crate::net::RequestContext;
 use coreline_io::Runtime;
+use coreline_pure::ids::TopicId;
+use coreline_pure::protocol::describe_load::{DescribeLoadRequest, DescribeLoadResponse, TopicRow};
+use coreline_pure::security::Resource;
+use coreline_pure::security::acl::Operation;
 use coreline_shards::ShardId;
+use coreline_store::TopicIntake;
 use std::collections::BTreeMap;
 
 /// Topics in one step of the work.

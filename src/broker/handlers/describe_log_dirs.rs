@@ -1,13 +1,13 @@
 //! DescribeLogDirs: the data directory of this node, its free space, and the sizes of the partitions in it.
 
-use crate::broker::Shard;
-use crate::broker::cores::messages::{Reply, Request};
-use crate::broker::net::RequestContext;
-use crate::ids::{PartitionId, PartitionIndex};
-use crate::protocol::codec::text;
-use crate::security::Resource;
-use crate::security::acl::Operation;
+use crate::Shard;
+use crate::cores::messages::{Reply, Request};
+use crate::net::RequestContext;
 use coreline_io::Runtime;
+use coreline_pure::ids::{PartitionId, PartitionIndex};
+use coreline_pure::protocol::codec::text;
+use coreline_pure::security::Resource;
+use coreline_pure::security::acl::Operation;
 use coreline_shards::ShardId;
 use kafka_protocol::messages::describe_log_dirs_response::{
     DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,

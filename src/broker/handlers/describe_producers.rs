@@ -1,18 +1,18 @@
 //! DescribeProducers: the active idempotent producers of partitions (KIP-664).
 
-use super::repeated_names::NamedPartitions;
-use crate::broker::Shard;
-use crate::broker::cores::messages::{PartitionReply, PartitionRequest};
-use crate::broker::cores::partition_requests::{refused, scatter_resolved, stopping};
-use crate::broker::cores::resolve::{by_name, enter_named, replica_of};
-use crate::broker::net::RequestContext;
-use crate::broker::store::{ProducerInfo, ReadError};
-use crate::error_code::ErrorCode;
-use crate::protocol::codec::text;
-use crate::protocol::topic_name;
-use crate::security::Resource;
-use crate::security::acl::Operation;
+use super::support::repeated_names::NamedPartitions;
+use crate::Shard;
+use crate::cores::messages::{PartitionReply, PartitionRequest};
+use crate::cores::partition_requests::{refused, scatter_resolved, stopping};
+use crate::cores::resolve::{by_name, enter_named, replica_of};
+use crate::net::RequestContext;
 use coreline_io::Runtime;
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::protocol::codec::text;
+use coreline_pure::protocol::topic_name;
+use coreline_pure::security::Resource;
+use coreline_pure::security::acl::Operation;
+use coreline_store::{ProducerInfo, ReadError};
 use kafka_protocol::messages::describe_producers_response::{PartitionResponse, ProducerState, TopicResponse};
 use kafka_protocol::messages::{DescribeProducersRequest, DescribeProducersResponse};
 

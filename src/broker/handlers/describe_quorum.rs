@@ -1,16 +1,16 @@
 //! DescribeQuorum: the state of the metadata quorum, as its leader sees it (KIP-595, KIP-836, KIP-853). A node that is
 //! a cluster of its own describes itself.
 
-use super::cluster_rights::check_cluster;
-use super::metadata_access::MetadataAccess;
-use crate::broker::controller::meta_properties;
-use crate::controller::CommandError;
-use crate::controller::node_messages::{Follower, QuorumCall, QuorumState};
-use crate::controller::voters::{Voter, first_voter_id};
-use crate::error_code::ErrorCode;
-use crate::protocol::codec::text;
-use crate::security::acl::Operation;
+use super::support::cluster_rights::check_cluster;
+use super::support::metadata_access::MetadataAccess;
+use crate::controller::meta_properties;
 use coreline_io::Runtime;
+use coreline_pure::controller::CommandError;
+use coreline_pure::controller::node_messages::{Follower, QuorumCall, QuorumState};
+use coreline_pure::controller::voters::{Voter, first_voter_id};
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::protocol::codec::text;
+use coreline_pure::security::acl::Operation;
 use kafka_protocol::messages::describe_quorum_request::TopicData as AskedTopic;
 use kafka_protocol::messages::describe_quorum_response::{Listener, Node, PartitionData, ReplicaState, TopicData};
 use kafka_protocol::messages::{DescribeQuorumRequest, DescribeQuorumResponse, TopicName};
@@ -125,10 +125,10 @@ fn unknown(topic: AskedTopic) -> TopicData {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::BrokerId;
-    use crate::protocol::codec;
-    use crate::protocol::frame::{Request, RequestHeader};
-    use crate::protocol::{Api, ApiKey};
+    use coreline_pure::ids::BrokerId;
+    use coreline_pure::protocol::codec;
+    use coreline_pure::protocol::frame::{Request, RequestHeader};
+    use coreline_pure::protocol::{Api, ApiKey};
     use uuid::Uuid;
 
     #[test]

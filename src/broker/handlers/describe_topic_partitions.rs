@@ -1,16 +1,16 @@
 //! DescribeTopicPartitions: topics in pages, sorted by name (KIP-966). Lists of all topics leave out those that the
 //! client may not describe.
 
-use super::client_view::ClientView;
-use crate::broker::Shard;
-use crate::broker::net::RequestContext;
-use crate::controller::{PartitionImage, TopicImage};
-use crate::error_code::ErrorCode;
-use crate::protocol::codec::text;
-use crate::protocol::topic_name;
-use crate::security::Resource;
-use crate::security::acl::Operation;
+use super::support::client_view::ClientView;
+use crate::Shard;
+use crate::net::RequestContext;
 use coreline_io::Runtime;
+use coreline_pure::controller::{PartitionImage, TopicImage};
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::protocol::codec::text;
+use coreline_pure::protocol::topic_name;
+use coreline_pure::security::Resource;
+use coreline_pure::security::acl::Operation;
 use kafka_protocol::messages::describe_topic_partitions_request::TopicRequest;
 use kafka_protocol::messages::describe_topic_partitions_response::{
     Cursor, DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic,

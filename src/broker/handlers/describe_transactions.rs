@@ -1,19 +1,19 @@
 //! DescribeTransactions: the state of transactional ids (KIP-664). All coordinators are asked at the same time. Topics
 //! that the client may not describe are left out.
 
-use super::repeated_names::remove_repeated;
-use super::response_of::response_of;
-use super::transaction_client::{by_topic, check};
-use crate::broker::coordinator::transactions::Transactions;
-use crate::broker::net::RequestContext;
-use crate::coordinator::Client;
-use crate::error_code::ErrorCode;
-use crate::protocol::codec::text;
-use crate::security::acl::Operation;
-use crate::security::{Resource, Rights};
-use crate::transactions::Request;
-use crate::transactions::queries::Described;
+use super::support::repeated_names::remove_repeated;
+use super::support::response_of::response_of;
+use super::support::transaction_client::{by_topic, check};
+use crate::coordinator::transactions::Transactions;
+use crate::net::RequestContext;
 use coreline_io::Runtime;
+use coreline_pure::coordinator::Client;
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::protocol::codec::text;
+use coreline_pure::security::acl::Operation;
+use coreline_pure::security::{Resource, Rights};
+use coreline_pure::transactions::Request;
+use coreline_pure::transactions::queries::Described;
 use futures_util::future::join_all;
 use kafka_protocol::messages::describe_transactions_response::{TopicData, TransactionState};
 use kafka_protocol::messages::{DescribeTransactionsRequest, DescribeTransactionsResponse, TopicName};

@@ -1,13 +1,13 @@
 //! DescribeUserScramCredentials: which users can log in by SCRAM, and how often their passwords were hashed.
 
-use super::metadata_access::MetadataAccess;
-use crate::controller::security::ScramUsers;
-use crate::error_code::ErrorCode;
-use crate::protocol::codec::text;
-use crate::security::Resource;
-use crate::security::acl::Operation;
-use crate::security::protocol::ScramHash;
+use super::support::metadata_access::MetadataAccess;
 use coreline_io::Runtime;
+use coreline_pure::controller::security::ScramUsers;
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::protocol::codec::text;
+use coreline_pure::security::Resource;
+use coreline_pure::security::acl::Operation;
+use coreline_pure::security::protocol::ScramHash;
 use kafka_protocol::messages::describe_user_scram_credentials_response::{
     CredentialInfo, DescribeUserScramCredentialsResult,
 };

@@ -1,16 +1,16 @@
 //! ElectLeaders: makes the first replica of partitions their leader, or any replica where nobody leads (KIP-183,
 //! KIP-460).
 
-use super::cluster_rights::check_cluster;
-use super::metadata_access::MetadataAccess;
-use crate::controller::commands::{Election, check_election};
-use crate::controller::{ClusterImage, Command, CommandError, Outcome, TopicImage};
-use crate::error_code::ErrorCode;
-use crate::ids::{PartitionId, PartitionIndex};
-use crate::protocol::codec::text;
-use crate::protocol::topic_name;
-use crate::security::acl::Operation;
+use super::support::cluster_rights::check_cluster;
+use super::support::metadata_access::MetadataAccess;
 use coreline_io::Runtime;
+use coreline_pure::controller::commands::{Election, check_election};
+use coreline_pure::controller::{ClusterImage, Command, CommandError, Outcome, TopicImage};
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::ids::{PartitionId, PartitionIndex};
+use coreline_pure::protocol::codec::text;
+use coreline_pure::protocol::topic_name;
+use coreline_pure::security::acl::Operation;
 use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
 use kafka_protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
 use kafka_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse, TopicName};

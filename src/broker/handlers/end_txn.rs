@@ -2,15 +2,15 @@
 //! (KIP-890).
 
 use super::init_producer_id::{ProducerIds, call_with_new_id};
-use super::response_of::response_of;
-use super::transaction_client::{check, fenced_since};
-use crate::broker::coordinator::transactions::Transactions;
-use crate::broker::net::RequestContext;
-use crate::error_code::ErrorCode;
-use crate::ids::{ProducerEpoch, ProducerId};
-use crate::security::acl::Operation;
-use crate::transactions::{Producer, Request};
+use super::support::response_of::response_of;
+use super::support::transaction_client::{check, fenced_since};
+use crate::coordinator::transactions::Transactions;
+use crate::net::RequestContext;
 use coreline_io::Runtime;
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::ids::{ProducerEpoch, ProducerId};
+use coreline_pure::security::acl::Operation;
+use coreline_pure::transactions::{Producer, Request};
 use kafka_protocol::messages::{EndTxnRequest, EndTxnResponse};
 use std::rc::Rc;
 use std::sync::Arc;

@@ -1,11 +1,11 @@
 //! ExpireDelegationToken: the owner of a token, or a renewer, ends it, now or later.
 
-use super::delegation_tokens::{change, find, no_time};
-use super::metadata_access::MetadataAccess;
-use crate::controller::commands::SecurityCommand;
-use crate::error_code::ErrorCode;
-use crate::security::delegation_token::end_after;
+use super::support::delegation_tokens::{change, find, no_time};
+use super::support::metadata_access::MetadataAccess;
 use coreline_io::Runtime;
+use coreline_pure::controller::commands::SecurityCommand;
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::security::delegation_token::end_after;
 use kafka_protocol::messages::{ExpireDelegationTokenRequest, ExpireDelegationTokenResponse};
 
 pub(super) async fn handle<R: Runtime>(

@@ -1,36 +1,36 @@
 //! Fetch: reads partitions on all shards, waits for more records if there are too few, and responds with what is new. A
 //! client that has used up its quota gets an empty response, and reads the same records later.
 
-use super::current_leaders::tell_consumer;
-use super::fetch_wakeup::{Seen, Watches};
-use super::nearest_replica::ConsumerPlace;
-use super::waiting_fetch_memory::LongPolls;
-use crate::broker::Shard;
-use crate::broker::cores::messages::{PartitionRead, PartitionReply, PartitionRequest};
-use crate::broker::cores::partition_gate::GatePermit;
-use crate::broker::cores::partition_requests::{scatter, stopping};
-use crate::broker::cores::resolve::{Resolved, known_epoch, led_partition, replica_of};
-use crate::broker::metrics::TopicFetches;
-use crate::broker::net::request_memory::Reservation;
-use crate::broker::net::timeline::RequestTimeline;
-use crate::broker::net::{Close, RequestContext};
-use crate::broker::store::{Isolation, ReadError, ReadRequest, ReadResult};
-use crate::controller::{ClusterImage, PartitionImage};
-use crate::error_code::ErrorCode;
-use crate::ids::{BrokerId, Offset, PartitionId, TopicId};
-use crate::latency::{Stage, Timeline};
-use crate::protocol::fetch::{self, FetchedPartition, FetchedTopic};
-use crate::protocol::fetch_session::{
-    FetchPlan, FetchSessions, MovedSession, PartitionRef, Read, SessionRequest, TopicRef, Wanted,
-};
-use crate::protocol::{ApiKey, ResponseFrame};
-use crate::security::acl::Operation;
-use crate::security::{Resource, Rights};
+use super::support::current_leaders::tell_consumer;
+use super::support::fetch_wakeup::{Seen, Watches};
+use super::support::nearest_replica::ConsumerPlace;
+use super::support::waiting_fetch_memory::LongPolls;
+use crate::Shard;
+use crate::cores::messages::{PartitionRead, PartitionReply, PartitionRequest};
+use crate::cores::partition_gate::GatePermit;
+use crate::cores::partition_requests::{scatter, stopping};
+use crate::cores::resolve::{Resolved, known_epoch, led_partition, replica_of};
+use crate::metrics::TopicFetches;
+use crate::net::request_memory::Reservation;
+use crate::net::timeline::RequestTimeline;
+use crate::net::{Close, RequestContext};
 use bytes::Bytes;
 use coreline_io::Runtime;
 use coreline_io::sync::{Permit, Semaphore};
+use coreline_pure::controller::{ClusterImage, PartitionImage};
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::ids::{BrokerId, Offset, PartitionId, TopicId};
+use coreline_pure::latency::{Stage, Timeline};
+use coreline_pure::protocol::fetch::{self, FetchedPartition, FetchedTopic};
+use coreline_pure::protocol::fetch_session::{
+    FetchPlan, FetchSessions, MovedSession, PartitionRef, Read, SessionRequest, TopicRef, Wanted,
+};
+use coreline_pure::protocol::{ApiKey, ResponseFrame};
+use coreline_pure::security::acl::Operation;
+use coreline_pure::security::{Resource, Rights};
 use coreline_shards::ShardId;
 use coreline_shards::mesh::{CALL_CREDITS, LONG_CALLS_MAX};
+use coreline_store::{Isolation, ReadError, ReadRequest, ReadResult};
 use kafka_protocol::messages::FetchRequest;
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};

@@ -2,18 +2,18 @@
 //! `__consumer_offsets` or `__transaction_state` that holds the group or id, and any broker knows it. Share groups are
 //! not supported and get an error.
 
-use super::client_view::ClientView;
-use super::internal_topics::ensure;
-use crate::broker::Shard;
-use crate::broker::coordinator::groups::{Groups, offsets_topic};
-use crate::broker::coordinator::transactions::{Transactions, state_topic};
-use crate::broker::net::RequestContext;
-use crate::controller::TopicImage;
-use crate::error_code::ErrorCode;
-use crate::protocol::codec::text;
-use crate::security::Resource;
-use crate::security::acl::Operation;
+use super::support::client_view::ClientView;
+use super::support::internal_topics::ensure;
+use crate::Shard;
+use crate::coordinator::groups::{Groups, offsets_topic};
+use crate::coordinator::transactions::{Transactions, state_topic};
+use crate::net::RequestContext;
 use coreline_io::Runtime;
+use coreline_pure::controller::TopicImage;
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::protocol::codec::text;
+use coreline_pure::security::Resource;
+use coreline_pure::security::acl::Operation;
 use kafka_protocol::messages::find_coordinator_response::Coordinator;
 use kafka_protocol::messages::{FindCoordinatorRequest, FindCoordinatorResponse};
 use kafka_protocol::protocol::StrBytes;

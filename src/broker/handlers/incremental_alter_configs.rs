@@ -1,13 +1,13 @@
 //! IncrementalAlterConfigs: sets, deletes, appends to and subtracts from single settings (KIP-339).
 
-use super::config_resources::{changed_resource, own_values, repeated, validate_change};
-use super::metadata_access::MetadataAccess;
-use crate::config::{AlterOperation, alter};
-use crate::controller::commands::ConfigChange;
-use crate::controller::{Command, CommandError, Outcome};
-use crate::error_code::ErrorCode;
-use crate::protocol::codec::text;
+use super::support::config_resources::{changed_resource, own_values, repeated, validate_change};
+use super::support::metadata_access::MetadataAccess;
 use coreline_io::Runtime;
+use coreline_pure::config::{AlterOperation, alter};
+use coreline_pure::controller::commands::ConfigChange;
+use coreline_pure::controller::{Command, CommandError, Outcome};
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::protocol::codec::text;
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::incremental_alter_configs_response::AlterConfigsResourceResponse;
 use kafka_protocol::messages::{IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse};

@@ -1,21 +1,21 @@
 //! InitProducerId: gives ids to producers. The ids come from blocks that the controller allocates. A producer with a
 //! transactional id gets its id from the coordinator.
 
-use super::response_of::response_of;
-use super::transaction_client::{check, fenced_since};
-use crate::broker::Shard;
-use crate::broker::coordinator::transactions::Transactions;
-use crate::broker::net::RequestContext;
-use crate::controller::commands::PRODUCER_ID_BLOCK;
-use crate::controller::{Command, Outcome};
-use crate::coordinator::Client;
-use crate::error_code::ErrorCode;
-use crate::ids::{ProducerEpoch, ProducerId};
-use crate::security::acl::{Operation, ResourceKind};
-use crate::security::{Resource, Rights};
-use crate::transactions::{Producer, Request, Response};
+use super::support::response_of::response_of;
+use super::support::transaction_client::{check, fenced_since};
+use crate::Shard;
+use crate::coordinator::transactions::Transactions;
+use crate::net::RequestContext;
 use coreline_io::sync::Notify;
 use coreline_io::{Runtime, TaskGroup};
+use coreline_pure::controller::commands::PRODUCER_ID_BLOCK;
+use coreline_pure::controller::{Command, Outcome};
+use coreline_pure::coordinator::Client;
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::ids::{ProducerEpoch, ProducerId};
+use coreline_pure::security::acl::{Operation, ResourceKind};
+use coreline_pure::security::{Resource, Rights};
+use coreline_pure::transactions::{Producer, Request, Response};
 use futures_util::future::{Either, select};
 use kafka_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse};
 use std::cell::{Cell, RefCell};

@@ -1,12 +1,12 @@
 //! LeaveGroup: removes members from a classic group. Before version 3 a request names one member, since then several (KIP-345).
 
-use super::group_client::{check, client};
-use super::response_of::response_of;
-use crate::broker::coordinator::groups::Groups;
-use crate::broker::net::RequestContext;
-use crate::groups::Request;
-use crate::security::acl::Operation;
+use super::support::group_client::{check, client};
+use super::support::response_of::response_of;
+use crate::coordinator::groups::Groups;
+use crate::net::RequestContext;
 use coreline_io::Runtime;
+use coreline_pure::groups::Request;
+use coreline_pure::security::acl::Operation;
 use kafka_protocol::messages::leave_group_request::MemberIdentity;
 use kafka_protocol::messages::{LeaveGroupRequest, LeaveGroupResponse};
 use std::rc::Rc;

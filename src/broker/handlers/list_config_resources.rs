@@ -1,13 +1,13 @@
 //! ListConfigResources: the names of all resources that have a configuration (KIP-1142).
 
-use super::config_resources::{BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP, TOPIC};
-use crate::broker::Shard;
-use crate::broker::net::RequestContext;
-use crate::error_code::ErrorCode;
-use crate::protocol::codec::text;
-use crate::security::Resource;
-use crate::security::acl::Operation;
+use super::support::config_resources::{BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP, TOPIC};
+use crate::Shard;
+use crate::net::RequestContext;
 use coreline_io::Runtime;
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::protocol::codec::text;
+use coreline_pure::security::Resource;
+use coreline_pure::security::acl::Operation;
 use kafka_protocol::messages::list_config_resources_response::ConfigResource;
 use kafka_protocol::messages::{ListConfigResourcesRequest, ListConfigResourcesResponse};
 use std::collections::BTreeSet;

@@ -1,16 +1,16 @@
 //! ListGroups: all groups of all coordinators on this node that the client may describe. There may be thousands, so other
 //! requests are served in between.
 
-use super::group_client::client;
-use crate::broker::coordinator::groups::Groups;
-use crate::broker::net::RequestContext;
-use crate::coordinator::ListPart;
-use crate::groups::{Request, Response};
-use crate::protocol::ResponseFrame;
-use crate::protocol::codec::{self, LastArray};
-use crate::security::Resource;
-use crate::security::acl::Operation;
+use super::support::group_client::client;
+use crate::coordinator::groups::Groups;
+use crate::net::RequestContext;
 use coreline_io::Runtime;
+use coreline_pure::coordinator::ListPart;
+use coreline_pure::groups::{Request, Response};
+use coreline_pure::protocol::ResponseFrame;
+use coreline_pure::protocol::codec::{self, LastArray};
+use coreline_pure::security::Resource;
+use coreline_pure::security::acl::Operation;
 use kafka_protocol::messages::{ListGroupsRequest, ListGroupsResponse};
 use std::rc::Rc;
 

@@ -1,15 +1,15 @@
 //! ListOffsets: finds the first offset, the last offset, the offset of a timestamp, or the offset of the largest timestamp.
 
-use crate::broker::Shard;
-use crate::broker::cores::messages::{OffsetLookup, PartitionReply, PartitionRequest};
-use crate::broker::cores::partition_requests::{scatter, stopping};
-use crate::broker::cores::resolve::{Find, by_name, enter_named, known_epoch, led_partition, replica_of};
-use crate::broker::net::RequestContext;
-use crate::broker::store::{Isolation, OffsetFound, OffsetQuery};
-use crate::error_code::ErrorCode;
-use crate::security::Resource;
-use crate::security::acl::Operation;
+use crate::Shard;
+use crate::cores::messages::{OffsetLookup, PartitionReply, PartitionRequest};
+use crate::cores::partition_requests::{scatter, stopping};
+use crate::cores::resolve::{Find, by_name, enter_named, known_epoch, led_partition, replica_of};
+use crate::net::RequestContext;
 use coreline_io::Runtime;
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::security::Resource;
+use coreline_pure::security::acl::Operation;
+use coreline_store::{Isolation, OffsetFound, OffsetQuery};
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
 use kafka_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};

@@ -1,13 +1,13 @@
 //! ListPartitionReassignments: the partitions that are getting other replicas (KIP-455).
 
-use super::cluster_rights::check_cluster;
-use super::metadata_access::MetadataAccess;
-use crate::controller::commands::is_reassigning;
-use crate::controller::{PartitionImage, TopicImage};
-use crate::ids::BrokerId;
-use crate::protocol::codec::text;
-use crate::security::acl::Operation;
+use super::support::cluster_rights::check_cluster;
+use super::support::metadata_access::MetadataAccess;
 use coreline_io::Runtime;
+use coreline_pure::controller::commands::is_reassigning;
+use coreline_pure::controller::{PartitionImage, TopicImage};
+use coreline_pure::ids::BrokerId;
+use coreline_pure::protocol::codec::text;
+use coreline_pure::security::acl::Operation;
 use kafka_protocol::messages::list_partition_reassignments_response::{
     OngoingPartitionReassignment, OngoingTopicReassignment,
 };

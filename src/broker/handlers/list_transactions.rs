@@ -1,19 +1,19 @@
 //! ListTransactions: the transactional ids of all coordinators on this node that match the filters and that the client
 //! may describe (KIP-664). There may be thousands, so other requests are served in between.
 
-use crate::broker::coordinator::transactions::Transactions;
-use crate::broker::net::RequestContext;
-use crate::coordinator::{Client, ListPart};
-use crate::error_code::ErrorCode;
-use crate::ids::ProducerId;
-use crate::protocol::ResponseFrame;
-use crate::protocol::codec::{self, LastArray, text};
-use crate::security::Resource;
-use crate::security::acl::Operation;
-use crate::transactions::queries::{Filters, Listed};
-use crate::transactions::transaction::State;
-use crate::transactions::{Request, Response};
+use crate::coordinator::transactions::Transactions;
+use crate::net::RequestContext;
 use coreline_io::Runtime;
+use coreline_pure::coordinator::{Client, ListPart};
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::ids::ProducerId;
+use coreline_pure::protocol::ResponseFrame;
+use coreline_pure::protocol::codec::{self, LastArray, text};
+use coreline_pure::security::Resource;
+use coreline_pure::security::acl::Operation;
+use coreline_pure::transactions::queries::{Filters, Listed};
+use coreline_pure::transactions::transaction::State;
+use coreline_pure::transactions::{Request, Response};
 use kafka_protocol::messages::list_transactions_response::TransactionState;
 use kafka_protocol::messages::{ListTransactionsRequest, ListTransactionsResponse, TransactionalId};
 use kafka_protocol::protocol::StrBytes;

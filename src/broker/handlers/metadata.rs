@@ -2,19 +2,19 @@
 //! and the client's rights allow that. Clients do not learn whether topics exist that they may not describe. There may be a
 //! million partitions, so other requests are served in between.
 
-use super::client_view::ClientView;
-use super::missing_topics::MissingTopics;
-use crate::broker::Shard;
-use crate::broker::net::Close;
-use crate::broker::net::RequestContext;
-use crate::controller::{ClusterImage, TopicImage};
-use crate::error_code::ErrorCode;
-use crate::ids::{BrokerId, TopicId};
-use crate::protocol::codec::{LastArray, text};
-use crate::protocol::{ResponseFrame, topic_name};
-use crate::security::acl::Operation;
-use crate::security::{Resource, Rights};
+use super::support::client_view::ClientView;
+use super::support::missing_topics::MissingTopics;
+use crate::Shard;
+use crate::net::Close;
+use crate::net::RequestContext;
 use coreline_io::Runtime;
+use coreline_pure::controller::{ClusterImage, TopicImage};
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::ids::{BrokerId, TopicId};
+use coreline_pure::protocol::codec::{LastArray, text};
+use coreline_pure::protocol::{ResponseFrame, topic_name};
+use coreline_pure::security::acl::Operation;
+use coreline_pure::security::{Resource, Rights};
 use kafka_protocol::messages::metadata_response::{
     MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
 };

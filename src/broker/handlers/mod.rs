@@ -1,4 +1,4 @@
-//! One file for each API. [`Handlers`] passes each request of a connection to the handler of its API.
+//! One file for each API; `support` has what they share. [`Handlers`] passes each request of a connection to the handler of its API.
 //!
 //! A handler is `async fn handle(shard, context, request) -> response`, with the codec's types on both sides; without
 //! `async` if it never waits. Its errors are Kafka's codes in the response. Produce and Fetch are structs: they carry
@@ -6,7 +6,7 @@
 //! [`unsupported_groups`] refuses their requests.
 //!
 //! Handlers of the cluster's metadata take `MetadataAccess` instead of the shard. Controllers serve them, too, by the
-//! arms in `controller_apis`.
+//! arms in `support::controller_apis`.
 //!
 //! Each handler asks for the client's rights before it looks anything up: clients must not learn whether something
 //! exists that they may not describe. `security/required_rights.rs` has the table.
@@ -15,7 +15,6 @@
 //! `protocol/api_versions.rs`, the shape of its requests in `protocol/schema.rs` or a file of `protocol/schema`, and an
 //! arm in `protocol/fuzz.rs`.
 
-mod acl_filters;
 mod add_offsets_to_txn;
 mod add_partitions_to_txn;
 mod add_raft_voter;
@@ -24,22 +23,14 @@ mod alter_configs;
 mod alter_partition_reassignments;
 mod alter_replica_log_dirs;
 mod alter_user_scram_credentials;
-pub(in crate::broker) mod api_versions;
-mod batch_memory;
-mod change_quota;
-mod client_view;
-mod cluster_rights;
+pub(crate) mod api_versions;
 mod compact_topic;
-mod config_resources;
 mod consumer_group_describe;
 mod consumer_group_heartbeat;
-pub(in crate::broker) mod controller_apis;
 mod create_acls;
 mod create_delegation_token;
 mod create_partitions;
 mod create_topics;
-mod current_leaders;
-mod delegation_tokens;
 mod delete_acls;
 mod delete_groups;
 mod delete_records;
@@ -64,14 +55,10 @@ mod elect_leaders;
 mod end_txn;
 mod expire_delegation_token;
 mod fetch;
-mod fetch_wakeup;
 mod find_coordinator;
-mod forward;
-mod group_client;
 mod heartbeat;
 mod incremental_alter_configs;
 mod init_producer_id;
-mod internal_topics;
 mod join_group;
 mod leave_group;
 mod list_config_resources;
@@ -80,67 +67,56 @@ mod list_offsets;
 mod list_partition_reassignments;
 mod list_transactions;
 mod metadata;
-pub(in crate::broker) mod metadata_access;
-mod missing_topics;
 mod move_partition;
-mod nearest_replica;
 mod offset_commit;
 mod offset_delete;
 mod offset_fetch;
 mod offset_for_leader_epoch;
 mod produce;
-mod produce_txn;
-mod quorum_voters;
 mod remove_raft_voter;
 mod renew_delegation_token;
-mod repeated_names;
 mod replica_fetch;
-mod report;
-mod response_of;
 mod sasl_authenticate;
 mod sasl_handshake;
-mod sequence_gaps;
-mod slow_decoding;
+pub(crate) mod support;
 mod sync_group;
-mod transaction_client;
 mod txn_offset_commit;
 mod unregister_broker;
 mod update_features;
-mod waiting_fetch_memory;
 mod write_txn_markers;
 
-use crate::broker::Shard;
-use crate::broker::coordinator::groups::{self, Groups};
-use crate::broker::coordinator::transactions::{self, Transactions};
-use crate::broker::cores::messages::Event;
-use crate::broker::cores::remote_appends;
-use crate::broker::metrics::{ShardReport, Steps, gather};
-use crate::broker::net::request_memory::Reservation;
-use crate::broker::net::timeline::RequestTimeline;
-use crate::broker::net::{Close, Handled, RequestContext, Service, Session, TimedResponse};
-use crate::broker::replication::Replication;
-use crate::controller::ClusterImage;
-use crate::error_code::ErrorCode;
-use crate::ids::PartitionId;
-use crate::latency::Stage;
-use crate::protocol::ApiKey;
-use crate::protocol::fetch_session::MovedSession;
-use crate::protocol::wire::DecodeError;
-use crate::protocol::{Request, ResponseFrame, codec, new_voter, txn_markers, unsupported_groups};
-use crate::security::Resource;
-use crate::security::acl::Operation;
+use crate::Shard;
+use crate::coordinator::groups::{self, Groups};
+use crate::coordinator::transactions::{self, Transactions};
+use crate::cores::messages::Event;
+use crate::cores::remote_appends;
+use crate::metrics::{ShardReport, Steps, gather};
+use crate::net::request_memory::Reservation;
+use crate::net::timeline::RequestTimeline;
+use crate::net::{Close, Handled, RequestContext, Service, Session, TimedResponse};
+use crate::replication::Replication;
 use bytes::{Bytes, BytesMut};
 use coreline_io::Runtime;
+use coreline_pure::controller::ClusterImage;
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::ids::PartitionId;
+use coreline_pure::latency::Stage;
+use coreline_pure::protocol::ApiKey;
+use coreline_pure::protocol::fetch_session::MovedSession;
+use coreline_pure::protocol::wire::DecodeError;
+use coreline_pure::protocol::{Request, ResponseFrame, codec, new_voter, txn_markers, unsupported_groups};
+use coreline_pure::security::Resource;
+use coreline_pure::security::acl::Operation;
 use coreline_shards::ShardId;
 use fetch::FetchHandler;
 use init_producer_id::ProducerIds;
 use kafka_protocol::protocol::{Encodable, Request as CodecRequest};
-use metadata_access::MetadataAccess;
-use missing_topics::MissingTopics;
 use produce::ProduceHandler;
-use slow_decoding::HeavyRequests;
 use std::cell::Cell;
 use std::rc::Rc;
+use support::metadata_access::MetadataAccess;
+use support::missing_topics::MissingTopics;
+use support::slow_decoding::HeavyRequests;
 
 /// Handles the requests of one shard, and keeps state between them. Lives as long as the shard.
 #[derive(Debug)]
@@ -202,7 +178,7 @@ impl<R: Runtime> Handlers<R> {
     pub async fn report(&self) -> ShardReport {
         let steps = Steps::begin(&self.shard.runtime, &self.shard.meters.longest_scrape_step);
         let pause = async || steps.pause().await;
-        let mut stats = report::handler_stats(&self.fetch, &self.groups, &self.transactions, &pause).await;
+        let mut stats = support::report::handler_stats(&self.fetch, &self.groups, &self.transactions, &pause).await;
         stats.lags = self.replication.report(&pause).await;
         gather(&self.shard, stats, &pause).await
     }
@@ -419,7 +395,7 @@ impl<R: Runtime> Service for Handlers<R> {
             ApiKey::ReplicaFetch => return replica_fetch::handle(&self.replication, context, body.freeze()),
             ApiKey::Forward => {
                 let listener = self.shard.config.registered_listener;
-                let mut response = forward::handle(self, listener, context, body.freeze(), memory).await?;
+                let mut response = support::forward::handle(self, listener, context, body.freeze(), memory).await?;
                 response.timeline.mark_now(Stage::Wait, || self.shard.runtime.now().nanos);
                 return Ok(Handled::Ready(response));
             }

@@ -1,15 +1,15 @@
 //! MovePartition, an API of Coreline: lists the cores of this node's partitions, and moves a partition to another core.
 
-use super::cluster_rights::check_cluster;
-use crate::broker::Shard;
-use crate::broker::cores::partition_moves::move_partition;
-use crate::broker::net::RequestContext;
-use crate::controller::{ClusterImage, CommandError};
-use crate::error_code::ErrorCode;
-use crate::ids::{PartitionId, PartitionIndex};
-use crate::protocol::move_partition::{MovePartitionRequest, MovePartitionResponse, PlacedPartition};
-use crate::security::acl::Operation;
+use super::support::cluster_rights::check_cluster;
+use crate::Shard;
+use crate::cores::partition_moves::move_partition;
+use crate::net::RequestContext;
 use coreline_io::Runtime;
+use coreline_pure::controller::{ClusterImage, CommandError};
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::ids::{PartitionId, PartitionIndex};
+use coreline_pure::protocol::move_partition::{MovePartitionRequest, MovePartitionResponse, PlacedPartition};
+use coreline_pure::security::acl::Operation;
 use std::rc::Rc;
 
 /// The core in requests that move nothing.

@@ -2,22 +2,22 @@
 //! and partitions that do not exist; the coordinator checks the rest. Commits of one connection reach the coordinator
 //! in order and share group commits: the next request need not wait for the response.
 
-use super::group_client::{client, record_shard};
-use super::response_of::response_of;
-use crate::broker::coordinator::PendingCall;
-use crate::broker::coordinator::groups::{GroupKind, Groups};
-use crate::broker::net::{Close, Handled, RequestContext, TimedResponse};
-use crate::controller::ClusterImage;
-use crate::error_code::ErrorCode;
-use crate::groups::Request;
-use crate::ids::TopicId;
-use crate::latency::{Stage, Timeline};
-use crate::protocol::codec;
-use crate::protocol::offsets_by_topic_id::{BY_TOPIC_ID, ByTopicId};
-use crate::security::Resource;
-use crate::security::acl::Operation;
+use super::support::group_client::{client, record_shard};
+use super::support::response_of::response_of;
+use crate::coordinator::PendingCall;
+use crate::coordinator::groups::{GroupKind, Groups};
+use crate::net::{Close, Handled, RequestContext, TimedResponse};
 use bytes::BytesMut;
 use coreline_io::Runtime;
+use coreline_pure::controller::ClusterImage;
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::groups::Request;
+use coreline_pure::ids::TopicId;
+use coreline_pure::latency::{Stage, Timeline};
+use coreline_pure::protocol::codec;
+use coreline_pure::protocol::offsets_by_topic_id::{BY_TOPIC_ID, ByTopicId};
+use coreline_pure::security::Resource;
+use coreline_pure::security::acl::Operation;
 use kafka_protocol::messages::offset_commit_request::OffsetCommitRequestTopic;
 use kafka_protocol::messages::offset_commit_response::{OffsetCommitResponsePartition, OffsetCommitResponseTopic};
 use kafka_protocol::messages::{OffsetCommitRequest, OffsetCommitResponse, TopicName};

@@ -1,16 +1,16 @@
 //! OffsetDelete: deletes committed offsets of a group (KIP-496). This handler refuses topics that the client may not
 //! read, and partitions that do not exist.
 
-use super::group_client::{check, client};
-use super::response_of::response_of;
-use crate::broker::coordinator::groups::Groups;
-use crate::broker::net::RequestContext;
-use crate::controller::ClusterImage;
-use crate::error_code::ErrorCode;
-use crate::groups::Request;
-use crate::security::Resource;
-use crate::security::acl::Operation;
+use super::support::group_client::{check, client};
+use super::support::response_of::response_of;
+use crate::coordinator::groups::Groups;
+use crate::net::RequestContext;
 use coreline_io::Runtime;
+use coreline_pure::controller::ClusterImage;
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::groups::Request;
+use coreline_pure::security::Resource;
+use coreline_pure::security::acl::Operation;
 use kafka_protocol::messages::offset_delete_request::OffsetDeleteRequestPartition;
 use kafka_protocol::messages::offset_delete_response::{OffsetDeleteResponsePartition, OffsetDeleteResponseTopic};
 use kafka_protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse, TopicName};

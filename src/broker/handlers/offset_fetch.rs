@@ -2,19 +2,19 @@
 //! coordinators are asked at the same time. This handler refuses topics that the client may not describe; from the list
 //! of all topics it leaves them out.
 
-use super::group_client::client;
 use super::offset_commit::name_of;
-use super::repeated_names::{NamedPartitions, remove_repeated};
-use super::response_of::response_of;
-use crate::broker::coordinator::groups::Groups;
-use crate::broker::net::RequestContext;
-use crate::controller::ClusterImage;
-use crate::error_code::ErrorCode;
-use crate::groups::Request;
-use crate::protocol::offsets_by_topic_id::{BY_TOPIC_ID, ByTopicId};
-use crate::security::Resource;
-use crate::security::acl::Operation;
+use super::support::group_client::client;
+use super::support::repeated_names::{NamedPartitions, remove_repeated};
+use super::support::response_of::response_of;
+use crate::coordinator::groups::Groups;
+use crate::net::RequestContext;
 use coreline_io::Runtime;
+use coreline_pure::controller::ClusterImage;
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::groups::Request;
+use coreline_pure::protocol::offsets_by_topic_id::{BY_TOPIC_ID, ByTopicId};
+use coreline_pure::security::Resource;
+use coreline_pure::security::acl::Operation;
 use kafka_protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use kafka_protocol::messages::offset_fetch_response::{
     OffsetFetchResponseGroup, OffsetFetchResponsePartition, OffsetFetchResponsePartitions, OffsetFetchResponseTopic,

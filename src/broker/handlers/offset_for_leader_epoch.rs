@@ -1,17 +1,17 @@
 //! OffsetForLeaderEpoch: the end offset of a leader epoch. With it a consumer detects that its records were truncated (KIP-101,
 //! KIP-320).
 
-use crate::broker::Shard;
-use crate::broker::cores::messages::{EpochEndLookup, PartitionReply, PartitionRequest};
-use crate::broker::cores::partition_requests::{refused, scatter_resolved, stopping};
-use crate::broker::cores::resolve::{by_name, enter_named, known_epoch, led_partition};
-use crate::broker::net::RequestContext;
-use crate::broker::store::EpochEnd;
-use crate::error_code::ErrorCode;
-use crate::ids::{LeaderEpoch, Offset};
-use crate::security::Resource;
-use crate::security::acl::Operation;
+use crate::Shard;
+use crate::cores::messages::{EpochEndLookup, PartitionReply, PartitionRequest};
+use crate::cores::partition_requests::{refused, scatter_resolved, stopping};
+use crate::cores::resolve::{by_name, enter_named, known_epoch, led_partition};
+use crate::net::RequestContext;
 use coreline_io::Runtime;
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::ids::{LeaderEpoch, Offset};
+use coreline_pure::security::Resource;
+use coreline_pure::security::acl::Operation;
+use coreline_store::EpochEnd;
 use kafka_protocol::messages::offset_for_leader_epoch_response::{EpochEndOffset, OffsetForLeaderTopicResult};
 use kafka_protocol::messages::{OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse};
 

@@ -4,36 +4,36 @@
 //! are in the log in the order in which they were sent, while their responses wait for group commits together. Only the
 //! first batch of a transaction waits before that, for its coordinator.
 
-use super::batch_memory::separate_batches;
-use super::current_leaders::tell_producer;
-use super::sequence_gaps::GapCheck;
-use crate::broker::Shard;
-use crate::broker::controller::settings::topic_config;
-use crate::broker::coordinator::transactions::Transactions;
-use crate::broker::cores::messages::{
+use super::support::batch_memory::separate_batches;
+use super::support::current_leaders::tell_producer;
+use super::support::sequence_gaps::GapCheck;
+use crate::Shard;
+use crate::controller::settings::topic_config;
+use crate::coordinator::transactions::Transactions;
+use crate::cores::messages::{
     AppendReply, AppendRequest, BrokerMesh, PartitionReply, PartitionRequest, Reply, Request,
 };
-use crate::broker::cores::partition_gate::GatePermit;
-use crate::broker::cores::partition_requests::append;
-use crate::broker::cores::remote_appends::RemoteAppends;
-use crate::broker::cores::resolve::{Resolved, led_partition};
-use crate::broker::net::request_memory::Reservation;
-use crate::broker::net::{Close, Handled, RequestContext, TimedResponse};
-use crate::broker::store::{Acks, AppendError, Appended, CommitTimes, UntilCommitted, VerificationGuard};
-use crate::config::{BrokerConfig, ListenerId};
-use crate::controller::{ClusterImage, TopicImage};
-use crate::error_code::ErrorCode;
-use crate::id_map::TopicMap;
-use crate::ids::PartitionId;
-use crate::latency::{Flush, Stage, Timeline};
-use crate::protocol::produce::{self, PartitionOutcome, ProduceRequest, ProduceTopic, TopicOutcome};
-use crate::protocol::{self, ApiKey, ResponseFrame};
-use crate::security::acl::Operation;
-use crate::security::time_quota::TimeQuota;
-use crate::security::{Resource, Rights};
+use crate::cores::partition_gate::GatePermit;
+use crate::cores::partition_requests::append;
+use crate::cores::remote_appends::RemoteAppends;
+use crate::cores::resolve::{Resolved, led_partition};
+use crate::net::request_memory::Reservation;
+use crate::net::{Close, Handled, RequestContext, TimedResponse};
 use bytes::BytesMut;
 use coreline_io::{Monotonic, Runtime};
+use coreline_pure::config::{BrokerConfig, ListenerId};
+use coreline_pure::controller::{ClusterImage, TopicImage};
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::id_map::TopicMap;
+use coreline_pure::ids::PartitionId;
+use coreline_pure::latency::{Flush, Stage, Timeline};
+use coreline_pure::protocol::produce::{self, PartitionOutcome, ProduceRequest, ProduceTopic, TopicOutcome};
+use coreline_pure::protocol::{self, ApiKey, ResponseFrame};
+use coreline_pure::security::acl::Operation;
+use coreline_pure::security::time_quota::TimeQuota;
+use coreline_pure::security::{Resource, Rights};
 use coreline_shards::{CallPermit, PostPermit, ShardId};
+use coreline_store::{Acks, AppendError, Appended, CommitTimes, UntilCommitted, VerificationGuard};
 use futures_util::future::LocalBoxFuture;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;

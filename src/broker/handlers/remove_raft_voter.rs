@@ -1,13 +1,13 @@
 //! RemoveRaftVoter: takes the vote on the metadata from a controller (KIP-853).
 
-use super::cluster_rights::check_cluster;
-use super::metadata_access::MetadataAccess;
-use super::quorum_voters::{NamedVoter, check_quorum, warning};
-use crate::controller::CommandError;
-use crate::controller::node_messages::QuorumCall;
-use crate::protocol::codec::text;
-use crate::security::acl::Operation;
+use super::support::cluster_rights::check_cluster;
+use super::support::metadata_access::MetadataAccess;
+use super::support::quorum_voters::{NamedVoter, check_quorum, warning};
 use coreline_io::Runtime;
+use coreline_pure::controller::CommandError;
+use coreline_pure::controller::node_messages::QuorumCall;
+use coreline_pure::protocol::codec::text;
+use coreline_pure::security::acl::Operation;
 use kafka_protocol::messages::{RemoveRaftVoterRequest, RemoveRaftVoterResponse};
 use std::time::Duration;
 

@@ -1,10 +1,10 @@
 //! RenewDelegationToken: the owner of a token, or a renewer, lets it live longer.
 
-use super::delegation_tokens::{change, find, no_time};
-use super::metadata_access::MetadataAccess;
-use crate::controller::commands::SecurityCommand;
-use crate::error_code::ErrorCode;
+use super::support::delegation_tokens::{change, find, no_time};
+use super::support::metadata_access::MetadataAccess;
 use coreline_io::Runtime;
+use coreline_pure::controller::commands::SecurityCommand;
+use coreline_pure::error_code::ErrorCode;
 use kafka_protocol::messages::{RenewDelegationTokenRequest, RenewDelegationTokenResponse};
 
 pub(super) async fn handle<R: Runtime>(

@@ -1,16 +1,16 @@
-//! ReplicaFetch: a follower asks for new records, see [`crate::protocol::replica_fetch`].
+//! ReplicaFetch: a follower asks for new records, see [`coreline_pure::protocol::replica_fetch`].
 
-use crate::broker::metrics::Meters;
-use crate::broker::net::{Close, Handled, RequestContext, TimedResponse};
-use crate::broker::replication::Replication;
-use crate::error_code::ErrorCode;
-use crate::latency::Stage;
-use crate::protocol::codec;
-use crate::protocol::replica_fetch::{ReplicaFetchRequest, encode};
-use crate::security::Resource;
-use crate::security::acl::Operation;
+use crate::metrics::Meters;
+use crate::net::{Close, Handled, RequestContext, TimedResponse};
+use crate::replication::Replication;
 use bytes::Bytes;
 use coreline_io::Runtime;
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::latency::Stage;
+use coreline_pure::protocol::codec;
+use coreline_pure::protocol::replica_fetch::{ReplicaFetchRequest, encode};
+use coreline_pure::security::Resource;
+use coreline_pure::security::acl::Operation;
 use coreline_shards::ShardId;
 use std::rc::Rc;
 

@@ -1,13 +1,13 @@
 //! SyncGroup: the leader of a classic group sends the assignment, and each member gets its part.
 
-use super::group_client::{check, client};
-use super::response_of::response_of;
-use crate::broker::coordinator::groups::Groups;
-use crate::broker::net::RequestContext;
-use crate::error_code::ErrorCode;
-use crate::groups::Request;
-use crate::security::acl::Operation;
+use super::support::group_client::{check, client};
+use super::support::response_of::response_of;
+use crate::coordinator::groups::Groups;
+use crate::net::RequestContext;
 use coreline_io::Runtime;
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::groups::Request;
+use coreline_pure::security::acl::Operation;
 use kafka_protocol::messages::{SyncGroupRequest, SyncGroupResponse};
 use std::rc::Rc;
 

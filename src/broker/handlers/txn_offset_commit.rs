@@ -2,21 +2,21 @@
 //! group's partition is in the transaction or, from version 5 on, adds it (KIP-890). This handler refuses topics that
 //! the client may not read, and partitions that do not exist.
 
-use super::group_client::{self, client};
-use super::response_of::response_of;
-use super::transaction_client;
-use crate::broker::coordinator::groups::Groups;
-use crate::broker::coordinator::transactions::{Transactions, VerifyPartitions, add_or_verify};
-use crate::broker::cores::partition_requests::txn_states;
-use crate::broker::net::RequestContext;
-use crate::broker::store::{TxnProducer, TxnState, VerificationGuard};
-use crate::controller::ClusterImage;
-use crate::error_code::ErrorCode;
-use crate::groups::Request;
-use crate::ids::{ProducerEpoch, ProducerId, TopicId};
-use crate::security::Resource;
-use crate::security::acl::Operation;
+use super::support::group_client::{self, client};
+use super::support::response_of::response_of;
+use super::support::transaction_client;
+use crate::coordinator::groups::Groups;
+use crate::coordinator::transactions::{Transactions, VerifyPartitions, add_or_verify};
+use crate::cores::partition_requests::txn_states;
+use crate::net::RequestContext;
 use coreline_io::Runtime;
+use coreline_pure::controller::ClusterImage;
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::groups::Request;
+use coreline_pure::ids::{ProducerEpoch, ProducerId, TopicId};
+use coreline_pure::security::Resource;
+use coreline_pure::security::acl::Operation;
+use coreline_store::{TxnProducer, TxnState, VerificationGuard};
 use kafka_protocol::messages::txn_offset_commit_request::TxnOffsetCommitRequestTopic;
 use kafka_protocol::messages::txn_offset_commit_response::{
     TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,

@@ -1,13 +1,13 @@
 //! UnregisterBroker: removes a broker that is gone for good. The controller refuses one that is alive.
 
-use super::cluster_rights::check_cluster;
-use super::metadata_access::MetadataAccess;
-use crate::controller::{Command, CommandError, Outcome};
-use crate::error_code::ErrorCode;
-use crate::ids::BrokerId;
-use crate::protocol::codec::text;
-use crate::security::acl::Operation;
+use super::support::cluster_rights::check_cluster;
+use super::support::metadata_access::MetadataAccess;
 use coreline_io::Runtime;
+use coreline_pure::controller::{Command, CommandError, Outcome};
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::ids::BrokerId;
+use coreline_pure::protocol::codec::text;
+use coreline_pure::security::acl::Operation;
 use kafka_protocol::messages::{UnregisterBrokerRequest, UnregisterBrokerResponse};
 
 pub(super) async fn handle<R: Runtime>(

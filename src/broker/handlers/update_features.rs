@@ -1,12 +1,12 @@
 //! UpdateFeatures: changes the levels of the cluster's features, all of them or none (KIP-584, KIP-778).
 
-use super::cluster_rights::check_cluster;
-use super::metadata_access::MetadataAccess;
-use crate::controller::feature_updates::{FeatureUpdate, UpgradeType};
-use crate::controller::{Command, Outcome};
-use crate::protocol::codec::text;
-use crate::security::acl::Operation;
+use super::support::cluster_rights::check_cluster;
+use super::support::metadata_access::MetadataAccess;
 use coreline_io::Runtime;
+use coreline_pure::controller::feature_updates::{FeatureUpdate, UpgradeType};
+use coreline_pure::controller::{Command, Outcome};
+use coreline_pure::protocol::codec::text;
+use coreline_pure::security::acl::Operation;
 use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
 use kafka_protocol::messages::update_features_response::UpdatableFeatureResult;
 use kafka_protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};

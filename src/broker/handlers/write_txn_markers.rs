@@ -1,17 +1,17 @@
 //! WriteTxnMarkers: writes transaction markers into partitions. Coordinators of other nodes send this request, and tools that end
 //! a hanging transaction (KIP-664).
 
-use crate::broker::Shard;
-use crate::broker::cores::resolve::{by_name, led_partition};
-use crate::broker::cores::txn_markers::write_markers;
-use crate::broker::net::RequestContext;
-use crate::broker::store::TxnMarker;
-use crate::error_code::ErrorCode;
-use crate::ids::{ProducerEpoch, ProducerId};
-use crate::protocol::txn_markers::Marker;
-use crate::security::Resource;
-use crate::security::acl::Operation;
+use crate::Shard;
+use crate::cores::resolve::{by_name, led_partition};
+use crate::cores::txn_markers::write_markers;
+use crate::net::RequestContext;
 use coreline_io::Runtime;
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::ids::{ProducerEpoch, ProducerId};
+use coreline_pure::protocol::txn_markers::Marker;
+use coreline_pure::security::Resource;
+use coreline_pure::security::acl::Operation;
+use coreline_store::TxnMarker;
 use kafka_protocol::messages::write_txn_markers_response::{
     WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult,
 };

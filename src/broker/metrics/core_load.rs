@@ -2,10 +2,10 @@
 
 use super::shard_report::CoreLoad;
 use super::steps::Steps;
-use crate::broker::Shard;
-use crate::config::PollChoice;
-use crate::protocol::describe_load::CoreRow;
+use crate::Shard;
 use coreline_io::Runtime;
+use coreline_pure::config::PollChoice;
+use coreline_pure::protocol::describe_load::CoreRow;
 
 fn signed(number: u64) -> i64 {
     i64::try_from(number).unwrap_or(i64::MAX)

@@ -1,14 +1,14 @@
 //! Gathers the report of one shard, in short steps.
 
 use super::shard_report::{HandlerStats, ShardReport};
-use crate::broker::Shard;
-use crate::broker::store::Survey;
-use crate::config::PollChoice;
-use crate::ids::TopicId;
-use crate::latency::Span;
-use crate::metrics::{Family, Samples, Value};
-use crate::security::quota::QuotaKey;
+use crate::Shard;
 use coreline_io::{Counters, Runtime};
+use coreline_pure::config::PollChoice;
+use coreline_pure::ids::TopicId;
+use coreline_pure::latency::Span;
+use coreline_pure::metrics::{Family, Samples, Value};
+use coreline_pure::security::quota::QuotaKey;
+use coreline_store::Survey;
 use std::time::Duration;
 
 /// A transaction counts as late this long after `transaction.max.timeout.ms`, as in Kafka.

@@ -1,9 +1,9 @@
 //! The latencies of one shard's requests. Connections record them; DescribeLatency and the metrics read them.
 
-use crate::latency::{LatencyHistograms, Part, Row, SlowRequest, Snapshot, Span, Stall, Timeline, Totals};
-use crate::metrics::BOUNDS_NANOS;
-use crate::protocol::{ApiKey, Request};
 use coreline_io::{Monotonic, Runtime};
+use coreline_pure::latency::{LatencyHistograms, Part, Row, SlowRequest, Snapshot, Span, Stall, Timeline, Totals};
+use coreline_pure::metrics::BOUNDS_NANOS;
+use coreline_pure::protocol::{ApiKey, Request};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

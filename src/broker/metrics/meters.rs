@@ -1,10 +1,10 @@
 //! What handlers and connections count. The counters are plain cells of one shard.
 
-use crate::error_code::ErrorCode;
-use crate::ids::TopicId;
-use crate::protocol::ApiKey;
-use crate::security::quota::QuotaKey;
 use coreline_io::Monotonic;
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::ids::TopicId;
+use coreline_pure::protocol::ApiKey;
+use coreline_pure::security::quota::QuotaKey;
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, HashMap};
 use std::rc::Rc;
@@ -122,12 +122,12 @@ impl Meters {
     }
 
     /// Adds one to a counter.
-    pub(in crate::broker) fn increment(counter: &Cell<u64>) {
+    pub(crate) fn increment(counter: &Cell<u64>) {
         Self::add(counter, 1);
     }
 
     /// Adds a number to a counter.
-    pub(in crate::broker) fn add(counter: &Cell<u64>, more: usize) {
+    pub(crate) fn add(counter: &Cell<u64>, more: usize) {
         counter.set(counter.get().wrapping_add(more as u64));
     }
 }

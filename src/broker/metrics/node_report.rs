@@ -3,11 +3,11 @@
 use super::history::IsrChanges;
 use super::problems::Problem;
 use super::shard_report::ShardReport;
-use crate::broker::controller::QuorumStatus;
-use crate::broker::store::LogFacts;
-use crate::config::BrokerConfig;
-use crate::controller::{ClusterImage, PartitionImage};
-use crate::ids::{BrokerId, PartitionId};
+use crate::controller::QuorumStatus;
+use coreline_pure::config::BrokerConfig;
+use coreline_pure::controller::{ClusterImage, PartitionImage};
+use coreline_pure::ids::{BrokerId, PartitionId};
+use coreline_store::LogFacts;
 use std::sync::Arc;
 
 /// Free bytes with which a disk that was full has room again, although no write has succeeded since.

@@ -1,13 +1,13 @@
 //! Finds what is wrong with this node. Health checks, metrics and DescribeHealth all report these findings, so they agree.
 
 use super::node_report::DiskSpace;
-use crate::broker::Shard;
-use crate::broker::cores::messages::{Reply, Request};
-use crate::broker::security::ServerSecurity;
-use crate::protocol::describe_health::SLOW_DISK;
-use crate::stalls::self_check::Symptom;
-use crate::stalls::{THRESHOLD_KEY, Thresholds};
+use crate::Shard;
+use crate::cores::messages::{Reply, Request};
+use crate::security::ServerSecurity;
 use coreline_io::{File, IoErrorKind, OpenOptions, Runtime};
+use coreline_pure::protocol::describe_health::SLOW_DISK;
+use coreline_pure::stalls::self_check::Symptom;
+use coreline_pure::stalls::{THRESHOLD_KEY, Thresholds};
 use coreline_shards::ShardId;
 use futures_util::future::{Either, join_all, select};
 use std::path::Path;
@@ -31,7 +31,7 @@ pub enum Problem {
     HungDisk,
     /// The metadata say that this broker is fenced.
     Fenced,
-    /// The leadership of a partition is [in doubt](crate::broker::lease).
+    /// The leadership of a partition is [in doubt](crate::lease).
     CutOff,
     /// Writes are refused for lack of blocks, inodes or quota.
     FullDisk,

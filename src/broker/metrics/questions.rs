@@ -1,9 +1,9 @@
 //! What the HTTP side of a node asks its first core: pages of the endpoint for metrics and health checks, and the newest
 //! metadata.
 
-use crate::controller::ClusterImage;
-use crate::metrics::http::{Resource, Status};
 use bytes::Bytes;
+use coreline_pure::controller::ClusterImage;
+use coreline_pure::metrics::http::{Resource, Status};
 use flume::Sender;
 use std::sync::Arc;
 

@@ -1,9 +1,9 @@
 //! The latencies on a page: by stage, and as Kafka shows them.
 
 use super::shard_report::ShardReport;
-use crate::latency::{Distribution, Part, Stage, Totals};
-use crate::metrics::{BOUNDS_NANOS, Family, Page, Summary, Times, Value};
-use crate::protocol::{Api, ApiKey};
+use coreline_pure::latency::{Distribution, Part, Stage, Totals};
+use coreline_pure::metrics::{BOUNDS_NANOS, Family, Page, Summary, Times, Value};
+use coreline_pure::protocol::{Api, ApiKey};
 use std::collections::BTreeMap;
 
 /// The quantiles of `coreline_request_recent_seconds`, with their labels.
@@ -101,8 +101,8 @@ fn put_kafka_times(page: &mut Page, api: i16, recent: &Recent, totals: &Totals) 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::latency::{LatencyHistograms, SlowRequest, Span, Timeline};
-    use crate::metrics::Format;
+    use coreline_pure::latency::{LatencyHistograms, SlowRequest, Span, Timeline};
+    use coreline_pure::metrics::Format;
     use futures_util::FutureExt;
 
     const MS: u64 = 1_000_000;

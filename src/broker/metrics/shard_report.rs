@@ -1,13 +1,13 @@
 //! What one shard reports for a scrape, and for DescribeLoad: plain data.
 
 use super::meters::TopicFetches;
-use crate::broker::store::{LogsById, TopicIntake};
-use crate::groups::GroupSurvey;
-use crate::ids::TopicId;
-use crate::latency::{Row, Totals};
-use crate::metrics::Samples;
-use crate::protocol::describe_load::CoreRow;
-use crate::replication::leading::lag_metrics::Lags;
+use coreline_pure::groups::GroupSurvey;
+use coreline_pure::ids::TopicId;
+use coreline_pure::latency::{Row, Totals};
+use coreline_pure::metrics::Samples;
+use coreline_pure::protocol::describe_load::CoreRow;
+use coreline_pure::replication::leading::lag_metrics::Lags;
+use coreline_store::{LogsById, TopicIntake};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

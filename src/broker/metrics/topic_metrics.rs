@@ -3,11 +3,11 @@
 use super::meters::TopicFetches;
 use super::node_report::NodeReport;
 use super::shard_report::ShardReport;
-use crate::broker::controller::settings::topic_config;
-use crate::broker::store::{LogFacts, TopicIntake};
-use crate::controller::{PartitionImage, TopicImage};
-use crate::ids::TopicId;
-use crate::metrics::{Family, Page};
+use crate::controller::settings::topic_config;
+use coreline_pure::controller::{PartitionImage, TopicImage};
+use coreline_pure::ids::TopicId;
+use coreline_pure::metrics::{Family, Page};
+use coreline_store::{LogFacts, TopicIntake};
 use std::cell::RefCell;
 use std::collections::HashMap;
 

@@ -8,7 +8,7 @@ use super::replica_lag::put_replica_lags;
 use super::request_times::put_request_times;
 use super::shard_report::ShardReport;
 use super::topic_metrics::{OtherTopics, put_topics};
-use crate::metrics::{Family, Page};
+use coreline_pure::metrics::{Family, Page};
 use smallvec::SmallVec;
 use std::cell::RefCell;
 

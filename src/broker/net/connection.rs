@@ -24,21 +24,21 @@ use super::pipeline::{Pipeline, Sent};
 use super::request_memory::{RequestMemory, Reservation};
 use super::service::{Close, Handled, PendingResponse, Service, TimedResponse};
 use super::session::{RequestContext, Session};
-use crate::broker::cores::connection_hand_over::ConnectionMover;
-use crate::broker::cores::connection_steering::Steering;
-use crate::broker::metrics::{Latencies, Meters, RequestInfo};
-use crate::broker::security::quota_usage::{KnownQuotas, Received, Usage};
-use crate::broker::security::sasl_gate::{Answer, FIRST_LOGIN_WITHIN, Gate, Message};
-use crate::broker::security::{ServerSecurity, audit};
-use crate::config::ListenerId;
-use crate::latency::{Stage, Timeline};
-use crate::protocol::{ApiKey, Request};
-use crate::security::Rights;
-use crate::security::quota::QuotaKey;
-use crate::security::server_login::{Expected, Turn};
-use crate::security::time_quota::on_core;
+use crate::cores::connection_hand_over::ConnectionMover;
+use crate::cores::connection_steering::Steering;
+use crate::metrics::{Latencies, Meters, RequestInfo};
+use crate::security::quota_usage::{KnownQuotas, Received, Usage};
+use crate::security::sasl_gate::{Answer, FIRST_LOGIN_WITHIN, Gate, Message};
+use crate::security::{ServerSecurity, audit};
 use bytes::{Bytes, BytesMut};
 use coreline_io::{JoinHandle, Monotonic, Runtime, Stream};
+use coreline_pure::config::ListenerId;
+use coreline_pure::latency::{Stage, Timeline};
+use coreline_pure::protocol::{ApiKey, Request};
+use coreline_pure::security::Rights;
+use coreline_pure::security::quota::QuotaKey;
+use coreline_pure::security::server_login::{Expected, Turn};
+use coreline_pure::security::time_quota::on_core;
 use coreline_shards::ShardId;
 use futures_util::future::{Either, select};
 use std::cell::{Cell, RefCell};
@@ -615,10 +615,10 @@ fn settled(handled: Handled, usage: &Usage) -> Handled {
 }
 
 /// Returns the task that held the core longest while the request was served, and for how long.
-fn longest_stall<R: Runtime>(runtime: &R, timeline: &Timeline) -> Option<crate::latency::Stall> {
+fn longest_stall<R: Runtime>(runtime: &R, timeline: &Timeline) -> Option<coreline_pure::latency::Stall> {
     let at = |nanos| Monotonic { nanos };
     let (task, took) = runtime.longest_stall_between(at(timeline.begun()), at(timeline.ended()))?;
-    Some(crate::latency::Stall { task: task.to_owned(), nanos: took.as_nanos() as u64 })
+    Some(coreline_pure::latency::Stall { task: task.to_owned(), nanos: took.as_nanos() as u64 })
 }
 
 /// Waits for the next request of a client that has not authenticated.

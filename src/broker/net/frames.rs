@@ -2,11 +2,11 @@
 //! its size.
 
 use super::request_memory::{COUNTED_WHOLE, RequestMemory, Reservation};
-use crate::protocol::ApiKey;
-use crate::protocol::frame::{FrameSizeError, SIZE_LEN, frame_size, token_size};
-use crate::security::server_login::Expected;
 use bytes::{Buf, BytesMut};
 use coreline_io::{FRESH_BUFFER, IoError, IoResult, Monotonic, Runtime, Stream};
+use coreline_pure::protocol::ApiKey;
+use coreline_pure::protocol::frame::{FrameSizeError, SIZE_LEN, frame_size, token_size};
+use coreline_pure::security::server_login::Expected;
 use futures_util::future::{Either, select};
 use std::cell::Cell;
 use std::pin::pin;

@@ -3,11 +3,11 @@
 
 use super::request_memory::Reservation;
 use super::service::{Close, PendingResponse, TimedResponse};
-use crate::broker::metrics::RequestInfo;
-use crate::latency::{Stage, Timeline};
+use crate::metrics::RequestInfo;
 use bytes::Bytes;
 use coreline_io::sync::Notify;
 use coreline_io::{IoResult, Monotonic, Stream};
+use coreline_pure::latency::{Stage, Timeline};
 use futures_util::FutureExt;
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -244,9 +244,9 @@ impl Ready {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::broker::net::request_memory::RequestMemory;
-    use crate::protocol::{ApiKey, ResponseFrame};
+    use crate::net::request_memory::RequestMemory;
     use coreline_io::sync::oneshot;
+    use coreline_pure::protocol::{ApiKey, ResponseFrame};
     use std::pin::pin;
     use std::sync::Arc;
     use std::sync::atomic::{AtomicUsize, Ordering};

@@ -2,12 +2,12 @@
 
 use super::request_memory::Reservation;
 use super::session::{RequestContext, Session};
-use crate::broker::metrics::RequestInfo;
-use crate::controller::ClusterImage;
-use crate::latency::Timeline;
-use crate::protocol::ResponseFrame;
+use crate::metrics::RequestInfo;
 use bytes::BytesMut;
 use coreline_io::TaskGroup;
+use coreline_pure::controller::ClusterImage;
+use coreline_pure::latency::Timeline;
+use coreline_pure::protocol::ResponseFrame;
 use futures_util::future::LocalBoxFuture;
 
 /// The reason why a connection must be closed.

@@ -2,13 +2,13 @@
 
 use super::recent_refusals::RecentRefusals;
 use super::timeline::RequestClient;
-use crate::broker::cores::connection_steering::Touched;
-use crate::broker::security::quota_usage::Usage;
-use crate::broker::security::sasl_gate::LoggedIn;
-use crate::config::ListenerId;
-use crate::latency::Timeline;
-use crate::protocol::Request;
-use crate::security::{Identity, Rights};
+use crate::cores::connection_steering::Touched;
+use crate::security::quota_usage::Usage;
+use crate::security::sasl_gate::LoggedIn;
+use coreline_pure::config::ListenerId;
+use coreline_pure::latency::Timeline;
+use coreline_pure::protocol::Request;
+use coreline_pure::security::{Identity, Rights};
 use coreline_shards::ShardId;
 use std::cell::RefCell;
 use std::net::SocketAddr;

@@ -1,9 +1,9 @@
 //! The timeline of a request while its handler runs. Code below the handler finds the timeline through
 //! [`CurrentRequest`] and adds its own stages, for example the hop to another shard.
 
-use crate::latency::{Stage, Timeline};
-use crate::security::Principal;
 use coreline_io::Monotonic;
+use coreline_pure::latency::{Stage, Timeline};
+use coreline_pure::security::Principal;
 use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
 use std::net::SocketAddr;

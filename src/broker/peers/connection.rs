@@ -1,13 +1,13 @@
 //! A connection to another node. Requests are sent in the order of the calls, and answered in the same order.
 
 use super::PeerError;
-use crate::broker::security::outgoing::{Outgoing, Secured, refused_certificate};
-use crate::broker::security::transport::Transport;
-use crate::protocol::client_frame::{decode_answer, encode_request, next_answer};
-use crate::protocol::replica_fetch::ReplicaFetchRequest;
+use crate::security::outgoing::{Outgoing, Secured, refused_certificate};
+use crate::security::transport::Transport;
 use bytes::{Bytes, BytesMut};
 use coreline_io::sync::{Notify, OneshotReceiver, OneshotSender, oneshot};
 use coreline_io::{Monotonic, Runtime, Stream, TaskGroup};
+use coreline_pure::protocol::client_frame::{decode_answer, encode_request, next_answer};
+use coreline_pure::protocol::replica_fetch::ReplicaFetchRequest;
 use futures_util::future::{Either, select};
 use kafka_protocol::protocol::{Request, StrBytes};
 use std::cell::{Cell, RefCell};

@@ -5,12 +5,12 @@ mod name_lookups;
 #[cfg(test)]
 mod tests;
 
-use crate::broker::security::outgoing::Outgoing;
-use crate::config::Endpoint;
-use crate::security::settings::ClientSecurity;
+use crate::security::outgoing::Outgoing;
 pub use connection::Connection;
 use coreline_io::sync::{Notify, Semaphore};
 use coreline_io::{IoError, Runtime, TaskGroup};
+use coreline_pure::config::Endpoint;
+use coreline_pure::security::settings::ClientSecurity;
 use coreline_shards::Blocking;
 use futures_util::future::{Either, select};
 use kafka_protocol::protocol::Request;

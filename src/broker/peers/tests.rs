@@ -3,11 +3,11 @@
 mod logins;
 
 use super::*;
-use crate::protocol::node_call::{NodeCallRequest, NodeCallResponse};
-use crate::protocol::replica_fetch::ReplicaFetchRequest;
 use bytes::{Buf, Bytes, BytesMut};
 use coreline_io::sim::{SimNode, SimOptions, SimRuntime, SimWorld};
 use coreline_io::{Clock, ListenOptions, Listener, Net, Stream, Tasks};
+use coreline_pure::protocol::node_call::{NodeCallRequest, NodeCallResponse};
+use coreline_pure::protocol::replica_fetch::ReplicaFetchRequest;
 use rustix::io::Errno;
 use std::collections::VecDeque;
 

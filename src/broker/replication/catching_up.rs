@@ -1,13 +1,13 @@
 //! Fetches the partitions in which this broker is far behind, on a connection of their own. What it takes, and when it
-//! rests, is decided by [`crate::replication::catching_up`].
+//! rests, is decided by [`coreline_pure::replication::catching_up`].
 
 use super::following::{End, Fetcher, Purpose, Terms};
 use super::{LeaderCore, Replication};
-use crate::broker::peers::Connection;
-use crate::ids::PartitionId;
-use crate::replication::catching_up::{Behind, Urgency, is_behind};
-use crate::replication::following::LogEnd;
+use crate::peers::Connection;
 use coreline_io::Runtime;
+use coreline_pure::ids::PartitionId;
+use coreline_pure::replication::catching_up::{Behind, Urgency, is_behind};
+use coreline_pure::replication::following::LogEnd;
 use futures_util::future::select;
 use std::pin::pin;
 use std::rc::Rc;

@@ -2,10 +2,10 @@
 
 use super::Replication;
 use super::following::Purpose;
-use crate::broker::lease::IN_DOUBT;
-use crate::ids::PartitionId;
-use crate::stalls::self_check::CoreSample;
+use crate::lease::IN_DOUBT;
 use coreline_io::{Monotonic, Runtime};
+use coreline_pure::ids::PartitionId;
+use coreline_pure::stalls::self_check::CoreSample;
 use std::time::Duration;
 
 impl<R: Runtime> Replication<R> {
@@ -26,7 +26,7 @@ impl<R: Runtime> Replication<R> {
         CoreSample { writes, silent_leaders: silent.map(|f| (f.leader.broker, f.leader.core)).collect() }
     }
 
-    /// Returns true if the leadership of some partition of this shard is [in doubt](crate::broker::lease).
+    /// Returns true if the leadership of some partition of this shard is [in doubt](crate::lease).
     #[must_use]
     pub fn may_be_replaced(&self) -> bool {
         !self.shard.lease.holds(self.shard.runtime.now()) && self.led.borrow().keys().any(|id| !self.is_followed(*id))

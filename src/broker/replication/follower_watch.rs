@@ -1,8 +1,8 @@
 //! What a shard knows of the stalls of its followers. `stalled_followers` updates it; the ISR checks read it.
 
-use crate::stalls::Thresholds;
-use crate::stalls::followers::FollowerStandings;
 use coreline_io::sync::Notify;
+use coreline_pure::stalls::Thresholds;
+use coreline_pure::stalls::followers::FollowerStandings;
 use std::cell::{Cell, RefCell};
 
 /// The state of the check on one shard.

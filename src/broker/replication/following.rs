@@ -6,18 +6,18 @@
 //! leader is followed by another one if a partition joins meanwhile.
 
 use super::{LeaderCore, Replication};
-use crate::broker::peers::{Connection, PeerError};
-use crate::broker::store::AppendError;
-use crate::error_code::ErrorCode;
-use crate::ids::{LeaderEpoch, Offset, PartitionId, PartitionIndex, TopicId};
-use crate::log::batch;
-use crate::protocol::replica_fetch::{
-    LACKS_PRODUCERS, Position, ReplicaFetchRequest, ReplicaFetchResponse, ReplicaNews,
-};
-use crate::replication::catching_up::{CatchingUp, lag_bytes_max};
-use crate::replication::following::{Changes, Following, LogEnd};
+use crate::peers::{Connection, PeerError};
 use coreline_io::sync::Notify;
 use coreline_io::{Monotonic, Runtime};
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::ids::{LeaderEpoch, Offset, PartitionId, PartitionIndex, TopicId};
+use coreline_pure::log::batch;
+use coreline_pure::protocol::replica_fetch::{
+    LACKS_PRODUCERS, Position, ReplicaFetchRequest, ReplicaFetchResponse, ReplicaNews,
+};
+use coreline_pure::replication::catching_up::{CatchingUp, lag_bytes_max};
+use coreline_pure::replication::following::{Changes, Following, LogEnd};
+use coreline_store::AppendError;
 use futures_util::future::{Either, join_all, select};
 use std::cell::{Cell, RefCell};
 use std::pin::pin;

@@ -6,10 +6,10 @@
 
 use super::Replication;
 use super::leading::CHANGES_MAX;
-use crate::controller::commands::IsrChange;
-use crate::controller::{ClusterImage, Command};
-use crate::ids::{BrokerId, PartitionId};
 use coreline_io::Runtime;
+use coreline_pure::controller::commands::IsrChange;
+use coreline_pure::controller::{ClusterImage, Command};
+use coreline_pure::ids::{BrokerId, PartitionId};
 use std::collections::BTreeMap;
 
 impl<R: Runtime> Replication<R> {

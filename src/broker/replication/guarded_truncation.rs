@@ -1,17 +1,17 @@
 //! Truncates the log of a follower for its leader, but not below the high watermark unless an unclean election allows it.
-//! [`crate::replication::truncation`] decides. The active controller is told of refusals, and elects again.
+//! [`coreline_pure::replication::truncation`] decides. The active controller is told of refusals, and elects again.
 
-use crate::broker::Shard;
-use crate::broker::store::{Diverged, ReadError};
-use crate::controller::commands::RefusedTruncation;
-use crate::controller::partition_names::in_words;
-use crate::controller::{Command, CommandError, Outcome};
-use crate::error_code::ErrorCode;
-use crate::ids::{LeaderEpoch, Offset, PartitionId};
-use crate::protocol::replica_fetch::ReplicaNews;
-use crate::replication::truncation::{LeaderLog, Verdict};
+use crate::Shard;
 use coreline_io::Runtime;
 use coreline_io::sync::{Notify, Semaphore};
+use coreline_pure::controller::commands::RefusedTruncation;
+use coreline_pure::controller::partition_names::in_words;
+use coreline_pure::controller::{Command, CommandError, Outcome};
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::ids::{LeaderEpoch, Offset, PartitionId};
+use coreline_pure::protocol::replica_fetch::ReplicaNews;
+use coreline_pure::replication::truncation::{LeaderLog, Verdict};
+use coreline_store::{Diverged, ReadError};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;

@@ -2,16 +2,16 @@
 
 use super::Replication;
 use super::serving::Serving;
-use crate::broker::controller::settings::topic_config;
-use crate::broker::store::EndOffsets;
-use crate::controller::commands::IsrChange;
-use crate::controller::{ClusterImage, Command, CommandError, Outcome, PartitionImage, TopicImage};
-use crate::error_code::ErrorCode;
-use crate::ids::{BrokerId, LeaderEpoch, Offset, PartitionId};
-use crate::replication::leading::{IsrRules, Leading};
-use crate::replication::session::Position;
-use crate::stalls::Standing;
+use crate::controller::settings::topic_config;
 use coreline_io::Runtime;
+use coreline_pure::controller::commands::IsrChange;
+use coreline_pure::controller::{ClusterImage, Command, CommandError, Outcome, PartitionImage, TopicImage};
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::ids::{BrokerId, LeaderEpoch, Offset, PartitionId};
+use coreline_pure::replication::leading::{IsrRules, Leading};
+use coreline_pure::replication::session::Position;
+use coreline_pure::stalls::Standing;
+use coreline_store::EndOffsets;
 use futures_util::future::select;
 use std::pin::pin;
 use std::rc::Rc;

@@ -1,15 +1,17 @@
 //! Answers the followers of partitions that this shard owns and leads.
 
 use super::Replication;
-use crate::broker::store::{Isolation, ReadRequest};
-use crate::error_code::ErrorCode;
-use crate::ids::{BrokerId, LeaderEpoch, Offset, PartitionId, PartitionIndex, TopicId};
-use crate::protocol::replica_fetch::{LACKS_PRODUCERS, Position as ToldPosition, ReplicaFetchRequest, ReplicaNews};
-use crate::replication::session::{FetchSession, Position, SentOffsets};
-use crate::stalls::followers::Acknowledgements;
 use bytes::Bytes;
 use coreline_io::sync::Notify;
 use coreline_io::{Monotonic, Runtime};
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::ids::{BrokerId, LeaderEpoch, Offset, PartitionId, PartitionIndex, TopicId};
+use coreline_pure::protocol::replica_fetch::{
+    LACKS_PRODUCERS, Position as ToldPosition, ReplicaFetchRequest, ReplicaNews,
+};
+use coreline_pure::replication::session::{FetchSession, Position, SentOffsets};
+use coreline_pure::stalls::followers::Acknowledgements;
+use coreline_store::{Isolation, ReadRequest};
 use futures_util::future::{Either, select};
 use std::cell::{Cell, RefCell};
 use std::net::SocketAddr;

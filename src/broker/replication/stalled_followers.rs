@@ -1,13 +1,13 @@
-//! Finds followers that stall producers, long before `replica.lag.time.max.ms`. [`crate::stalls::followers`] decides.
+//! Finds followers that stall producers, long before `replica.lag.time.max.ms`. [`coreline_pure::stalls::followers`] decides.
 //!
 //! The check visits connections, not partitions, and runs only while records are being replicated.
 
 use super::Replication;
 use super::serving::Serving;
-use crate::controller::commands::IsrChange;
-use crate::ids::{BrokerId, PartitionId};
-use crate::stalls::followers::Process;
 use coreline_io::Runtime;
+use coreline_pure::controller::commands::IsrChange;
+use coreline_pure::ids::{BrokerId, PartitionId};
+use coreline_pure::stalls::followers::Process;
 use std::rc::Rc;
 use std::time::Duration;
 

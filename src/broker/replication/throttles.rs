@@ -4,11 +4,11 @@
 //! A broker's limit is for all its cores. Those that have something to limit get equal parts of it: each core finds out
 //! in the metadata which ones these are.
 
-use crate::broker::controller::settings::dynamic_values;
-use crate::config::{ReplicationRates, ThrottledReplicas, resolve_replication_rates};
-use crate::controller::ClusterImage;
-use crate::ids::{BrokerId, PartitionId, TopicId};
-use crate::replication::throttle::Throttle;
+use crate::controller::settings::dynamic_values;
+use coreline_pure::config::{ReplicationRates, ThrottledReplicas, resolve_replication_rates};
+use coreline_pure::controller::ClusterImage;
+use coreline_pure::ids::{BrokerId, PartitionId, TopicId};
+use coreline_pure::replication::throttle::Throttle;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The throttles of one core.
@@ -79,8 +79,8 @@ impl Throttles {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::controller::{ConfigResource, MetadataRecord, PartitionImage};
-    use crate::ids::PartitionIndex;
+    use coreline_pure::controller::{ConfigResource, MetadataRecord, PartitionImage};
+    use coreline_pure::ids::PartitionIndex;
     use std::time::Duration;
     use uuid::Uuid;
 

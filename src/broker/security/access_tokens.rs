@@ -1,9 +1,9 @@
 //! Access tokens for logins of this process by OAUTHBEARER.
 
 use super::provider_request::ProviderRequest;
-use crate::security::Secret;
-use crate::security::oauth::token_request::{IssuedToken, read_answer};
-use crate::security::settings::{Address, ClientLogin, TokenEndpoint, TokenSource};
+use coreline_pure::security::Secret;
+use coreline_pure::security::oauth::token_request::{IssuedToken, read_answer};
+use coreline_pure::security::settings::{Address, ClientLogin, TokenEndpoint, TokenSource};
 use std::path::Path;
 use std::sync::{Mutex, PoisonError};
 
@@ -117,10 +117,10 @@ fn about(address: &Address, why: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::broker::security::provider_request::tests::{answer, provider};
-    use crate::security::oauth::test_provider::Provider;
+    use crate::security::provider_request::tests::{answer, provider};
     use base64::Engine as _;
     use base64::engine::general_purpose::STANDARD;
+    use coreline_pure::security::oauth::test_provider::Provider;
     use serde_json::json;
 
     fn login(url: &str) -> ClientLogin {

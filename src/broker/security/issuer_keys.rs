@@ -2,10 +2,10 @@
 //! core waits for a file or another server. It ends with the node.
 
 use super::provider_request::ProviderRequest;
-use crate::security::oauth::KeySet;
-use crate::security::oauth::key_refresh::RefreshPlan;
-use crate::security::settings::{Address, KeySource};
 use coreline_io::Runtime;
+use coreline_pure::security::oauth::KeySet;
+use coreline_pure::security::oauth::key_refresh::RefreshPlan;
+use coreline_pure::security::settings::{Address, KeySource};
 use coreline_shards::Blocking;
 use flume::{Receiver, RecvTimeoutError, Sender};
 use futures_util::future::select;
@@ -212,10 +212,10 @@ fn fetch(source: &KeySource) -> Result<KeySet, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::broker::security::provider_request::tests::{answer, provider};
-    use crate::security::oauth::key_refresh::RefreshTimes;
-    use crate::security::oauth::test_provider::Provider;
-    use crate::security::settings::TlsSettings;
+    use crate::security::provider_request::tests::{answer, provider};
+    use coreline_pure::security::oauth::key_refresh::RefreshTimes;
+    use coreline_pure::security::oauth::test_provider::Provider;
+    use coreline_pure::security::settings::TlsSettings;
     use futures_util::FutureExt;
     use serde_json::json;
 

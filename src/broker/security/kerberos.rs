@@ -8,16 +8,16 @@ mod library;
 mod library;
 
 use super::tls::HandshakePlaces;
-use crate::security::client_login::ClientExchange;
-use crate::security::gssapi::{GssContext, GssapiServer};
-use crate::security::kerberos_rules::KerberosRules;
-use crate::security::settings::{ClientLogin, KerberosLogin, KerberosService};
+use coreline_pure::security::client_login::ClientExchange;
+use coreline_pure::security::gssapi::{GssContext, GssapiServer};
+use coreline_pure::security::kerberos_rules::KerberosRules;
+use coreline_pure::security::settings::{ClientLogin, KerberosLogin, KerberosService};
 use coreline_shards::Blocking;
 use std::fmt::Debug;
 use std::sync::{Arc, Mutex, PoisonError};
 
 /// The key with which the tickets of clients are read.
-pub(in crate::broker) trait Acceptor: Debug + Send + Sync {
+pub(crate) trait Acceptor: Debug + Send + Sync {
     /// Begins the login of a client.
     fn begin(&self) -> Box<dyn GssContext>;
 }

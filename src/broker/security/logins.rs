@@ -1,11 +1,11 @@
 //! What the logins of all connections of a node share.
 
 use super::limited_log::LimitedLog;
-use crate::security::Secret;
-use crate::security::delegation_token::DelegationToken;
-use crate::security::protocol::ScramHash;
-use crate::security::scram::ScramCredential;
 use coreline_io::Runtime;
+use coreline_pure::security::Secret;
+use coreline_pure::security::delegation_token::DelegationToken;
+use coreline_pure::security::protocol::ScramHash;
+use coreline_pure::security::scram::ScramCredential;
 use coreline_shards::Blocking;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};

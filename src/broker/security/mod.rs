@@ -1,4 +1,4 @@
-//! Connects the decisions of [`crate::security`] to sockets, files and clocks.
+//! Connects the decisions of [`coreline_pure::security`] to sockets, files and clocks.
 //!
 //! | file | job |
 //! | --- | --- |
@@ -35,13 +35,13 @@ pub mod secret_files;
 pub mod tls;
 pub mod transport;
 
-use crate::config::ListenerId;
-use crate::security::authorizer::AuthorizerRules;
-use crate::security::quota::{QuotaKey, Quotas};
-use crate::security::quota_throttling::QuotaWindows;
-use crate::security::settings::{ListenerSecurity, TokenCheck};
-use crate::security::{Acls, Identity, Rights};
 use coreline_io::{Clock, IoResult, Monotonic, Runtime};
+use coreline_pure::config::ListenerId;
+use coreline_pure::security::authorizer::AuthorizerRules;
+use coreline_pure::security::quota::{QuotaKey, Quotas};
+use coreline_pure::security::quota_throttling::QuotaWindows;
+use coreline_pure::security::settings::{ListenerSecurity, TokenCheck};
+use coreline_pure::security::{Acls, Identity, Rights};
 use coreline_shards::Blocking;
 use issuer_keys::IssuerKeys;
 use kerberos::TicketCheck;
@@ -157,8 +157,9 @@ impl ServerSecurity {
 
     /// Lets clients of the only listener log in by Kerberos, with a key that a test has made.
     #[cfg(test)]
-    pub(in crate::broker) fn accept_tickets(&self, key: Box<dyn kerberos::Acceptor>) {
-        let rules = crate::security::kerberos_rules::KerberosRules::parse("DEFAULT", "HERE").expect("valid rules");
+    pub(crate) fn accept_tickets(&self, key: Box<dyn kerberos::Acceptor>) {
+        let rules =
+            coreline_pure::security::kerberos_rules::KerberosRules::parse("DEFAULT", "HERE").expect("valid rules");
         let tickets = vec![Some(Arc::new(TicketCheck::new(key, rules)))];
         let loaded = Loaded { helpers: Blocking::inline(), tls: vec![None], issuers: vec![None], tickets };
         assert!(self.loaded.set(loaded).is_ok(), "a test does it once");
@@ -264,9 +265,9 @@ impl ServerSecurity {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::security::acl::Operation;
-    use crate::security::quota::{EntityPart, QuotaEntity, QuotaLimit};
-    use crate::security::{Resource, SecurityProtocol};
+    use coreline_pure::security::acl::Operation;
+    use coreline_pure::security::quota::{EntityPart, QuotaEntity, QuotaLimit};
+    use coreline_pure::security::{Resource, SecurityProtocol};
 
     /// On a node that is broker and controller, clients of both listeners come from the same addresses.
     #[test]

@@ -3,9 +3,9 @@
 
 use super::access_tokens::AccessTokens;
 use super::kerberos;
-use crate::security::client_login::ClientExchange;
-use crate::security::server_login::Nonce;
-use crate::security::settings::{ClientLogin, TokenSource};
+use coreline_pure::security::client_login::ClientExchange;
+use coreline_pure::security::server_login::Nonce;
+use coreline_pure::security::settings::{ClientLogin, TokenSource};
 
 /// How this process logs in, by any mechanism. All its connections share this.
 #[derive(Debug)]

@@ -2,14 +2,14 @@
 //! token.
 
 use super::transport::Transport;
-use crate::protocol::client_frame::{decode_answer, encode_request, next_answer};
-use crate::protocol::codec::text;
-use crate::security::Mechanism;
-use crate::security::client_login::ClientExchange;
-use crate::security::settings::ClientLogin;
-use crate::security::tls_errors;
 use bytes::BytesMut;
 use coreline_io::{IoError, Stream};
+use coreline_pure::protocol::client_frame::{decode_answer, encode_request, next_answer};
+use coreline_pure::protocol::codec::text;
+use coreline_pure::security::Mechanism;
+use coreline_pure::security::client_login::ClientExchange;
+use coreline_pure::security::settings::ClientLogin;
+use coreline_pure::security::tls_errors;
 use coreline_shards::Blocking;
 use kafka_protocol::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
 use kafka_protocol::protocol::{Request, StrBytes};

@@ -1,10 +1,10 @@
 //! A request to an identity provider, over HTTPS. It blocks: whoever calls this has a thread for it.
 
 use super::tls::read_files;
-use crate::security::Secret;
-use crate::security::certificates::client_config;
-use crate::security::settings::{HttpProxy, TlsSettings};
-use crate::security::tls_errors::cause_in_words;
+use coreline_pure::security::Secret;
+use coreline_pure::security::certificates::client_config;
+use coreline_pure::security::settings::{HttpProxy, TlsSettings};
+use coreline_pure::security::tls_errors::cause_in_words;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
 use std::fmt;
@@ -171,8 +171,8 @@ impl Transport for Encrypted {
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
-    use crate::security::certificate_authority::Authority;
-    use crate::security::certificates::{StoreFiles, server_config};
+    use coreline_pure::security::certificate_authority::Authority;
+    use coreline_pure::security::certificates::{StoreFiles, server_config};
     use flume::Receiver;
     use rustls::{ServerConfig, ServerConnection};
     use std::io::{BufRead, BufReader};
@@ -180,13 +180,13 @@ pub(super) mod tests {
     use std::time::SystemTime;
 
     /// Returns an answer with this content.
-    pub(in crate::broker::security) fn answer(status: u16, content: &str) -> String {
+    pub(in crate::security) fn answer(status: u16, content: &str) -> String {
         format!("HTTP/1.1 {status} X\r\nContent-Length: {}\r\n\r\n{content}", content.len())
     }
 
     /// Starts an identity provider that gives these answers, one a connection, and stops. Returns its address, and the
     /// requests.
-    pub(in crate::broker::security) fn provider(answers: Vec<String>) -> (String, Receiver<String>) {
+    pub(in crate::security) fn provider(answers: Vec<String>) -> (String, Receiver<String>) {
         let (address, requests) = provider_with(None, answers);
         (format!("http://{address}"), requests)
     }

@@ -3,9 +3,9 @@
 //! Clients choose their client ids themselves, so the number of accounts is limited. Further clients with the same
 //! quota share an account: together they get what each of them should get, until others have paused for some seconds.
 
-use crate::security::quota::{QuotaKey, QuotaLimit};
-use crate::security::quota_throttling::{Account, QuotaWindows, Rate};
 use coreline_io::Monotonic;
+use coreline_pure::security::quota::{QuotaKey, QuotaLimit};
+use coreline_pure::security::quota_throttling::{Account, QuotaWindows, Rate};
 use std::collections::HashMap;
 use std::hash::{BuildHasher, Hash, RandomState};
 use std::sync::{Mutex, MutexGuard, PoisonError};

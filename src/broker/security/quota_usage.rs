@@ -11,12 +11,12 @@
 //! A connection finds the quotas of its client with the first request, and again after they have changed.
 
 use super::quota_ledger::{Ledger, Owner};
-use crate::protocol::{Api, ApiKey, Request, ResponseFrame, throttle_time};
-use crate::security::acl::Operation;
-use crate::security::quota::{ClientLimit, QuotaKey, Quotas};
-use crate::security::time_quota::{TimeAccount, TimeQuota, on_core};
-use crate::security::{Identity, Principal, Resource, Rights};
 use coreline_io::{Clock, Monotonic};
+use coreline_pure::protocol::{Api, ApiKey, Request, ResponseFrame, throttle_time};
+use coreline_pure::security::acl::Operation;
+use coreline_pure::security::quota::{ClientLimit, QuotaKey, Quotas};
+use coreline_pure::security::time_quota::{TimeAccount, TimeQuota, on_core};
+use coreline_pure::security::{Identity, Principal, Resource, Rights};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::pin::{Pin, pin};
@@ -325,11 +325,11 @@ impl Usage {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::protocol::frame::RequestHeader;
-    use crate::security::SecurityProtocol;
-    use crate::security::authorizer::AuthorizerRules;
-    use crate::security::quota::{EntityPart, QuotaEntity, QuotaLimit};
-    use crate::security::quota_throttling::{QuotaWindows, Windows};
+    use coreline_pure::protocol::frame::RequestHeader;
+    use coreline_pure::security::SecurityProtocol;
+    use coreline_pure::security::authorizer::AuthorizerRules;
+    use coreline_pure::security::quota::{EntityPart, QuotaEntity, QuotaLimit};
+    use coreline_pure::security::quota_throttling::{QuotaWindows, Windows};
     use futures_util::FutureExt;
 
     const SECOND: Duration = Duration::from_secs(1);

@@ -4,22 +4,22 @@
 use super::issuer_keys::IssuerKeys;
 use super::kerberos::TicketCheck;
 use super::logins::{Logins, random};
-use crate::controller::security::SecurityImage;
-use crate::error_code::ErrorCode;
-use crate::protocol::codec::{self, text};
-use crate::protocol::wire::DecodeError;
-use crate::protocol::{ApiKey, Request, ResponseFrame, refusal};
-use crate::security::gssapi::GssapiServer;
-use crate::security::oauth::{AccessToken, KeySet, TokenRefusal};
-use crate::security::protocol::ScramHash;
-use crate::security::scram::ScramCredential;
-use crate::security::server_login::{
-    Asked, Authenticated, Credentials, Expected, LOGGED_CHARS, Login, Refusal, Step, TokenCredential, Turn,
-};
-use crate::security::settings::{ListenerSecurity, SaslSettings, TokenCheck};
-use crate::security::{Identity, Mechanism, Principal, Secret};
 use bytes::{BufMut, Bytes, BytesMut};
 use coreline_io::{Monotonic, Runtime};
+use coreline_pure::controller::security::SecurityImage;
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::protocol::codec::{self, text};
+use coreline_pure::protocol::wire::DecodeError;
+use coreline_pure::protocol::{ApiKey, Request, ResponseFrame, refusal};
+use coreline_pure::security::gssapi::GssapiServer;
+use coreline_pure::security::oauth::{AccessToken, KeySet, TokenRefusal};
+use coreline_pure::security::protocol::ScramHash;
+use coreline_pure::security::scram::ScramCredential;
+use coreline_pure::security::server_login::{
+    Asked, Authenticated, Credentials, Expected, LOGGED_CHARS, Login, Refusal, Step, TokenCredential, Turn,
+};
+use coreline_pure::security::settings::{ListenerSecurity, SaslSettings, TokenCheck};
+use coreline_pure::security::{Identity, Mechanism, Principal, Secret};
 use kafka_protocol::messages::{
     SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
 };

@@ -1,11 +1,11 @@
 //! Why a node does not start, or cannot go on, and what to do.
 
-use crate::broker::controller::ControllerError;
-use crate::broker::fatal::ExitReason;
-use crate::broker::open_listeners::Refused;
-use crate::broker::store::StoreError;
-use crate::config::BrokerConfig;
+use crate::controller::ControllerError;
+use crate::fatal::ExitReason;
+use crate::open_listeners::Refused;
 use coreline_io::{IoError, IoErrorKind};
+use coreline_pure::config::BrokerConfig;
+use coreline_store::StoreError;
 
 /// Why a node did not start or cannot go on. The process ends with the exit code of the reason.
 #[derive(Debug, thiserror::Error)]

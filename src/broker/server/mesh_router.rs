@@ -1,15 +1,15 @@
 //! Takes the messages of other shards, and applies the metadata that come with them.
 
-use crate::broker::controller::{apply_image, apply_settings, is_for_same_process};
-use crate::broker::cores::connection_hand_over::Arrivals;
-use crate::broker::cores::messages::{BrokerMesh, Event, Reply, Request};
-use crate::broker::cores::{partition_moves, partition_requests};
-use crate::broker::handlers::Handlers;
-use crate::broker::metrics::core_load;
-use crate::broker::shard::Shard;
-use crate::controller::{ClusterImage, Outcome};
+use crate::controller::{apply_image, apply_settings, is_for_same_process};
+use crate::cores::connection_hand_over::Arrivals;
+use crate::cores::messages::{BrokerMesh, Event, Reply, Request};
+use crate::cores::{partition_moves, partition_requests};
+use crate::handlers::Handlers;
+use crate::metrics::core_load;
+use crate::shard::Shard;
 use coreline_io::sync::{OneshotReceiver, OneshotSender, oneshot};
 use coreline_io::{Runtime, TaskGroup};
+use coreline_pure::controller::{ClusterImage, Outcome};
 use coreline_shards::{MeshHandler, ReplyTo, ShardId};
 use std::cell::{OnceCell, RefCell};
 use std::rc::Rc;

@@ -1,17 +1,17 @@
 //! What all shards of a node share, and what the node reports.
 
-use crate::broker::cores::connection_steering::SteeringRules;
-use crate::broker::fatal::{ExitReason, FatalHandler};
-use crate::broker::http_link::HttpLinkToCores;
-use crate::broker::metrics::ProcessUsage;
-use crate::broker::net::ConnectionSlots;
-use crate::broker::net::request_memory::OverLimit;
-use crate::broker::peers::NameLookups;
-use crate::broker::security::ServerSecurity;
-use crate::broker::store::{CheckpointNumbers, LateDeletions, StoreOptions};
-use crate::config::{BrokerConfig, Listener};
-use crate::controller::core_balancing::BalanceRules;
+use crate::cores::connection_steering::SteeringRules;
+use crate::fatal::{ExitReason, FatalHandler};
+use crate::http_link::HttpLinkToCores;
+use crate::metrics::ProcessUsage;
+use crate::net::ConnectionSlots;
+use crate::net::request_memory::OverLimit;
+use crate::peers::NameLookups;
+use crate::security::ServerSecurity;
+use coreline_pure::config::{BrokerConfig, Listener};
+use coreline_pure::controller::core_balancing::BalanceRules;
 use coreline_shards::Blocking;
+use coreline_store::{CheckpointNumbers, LateDeletions, StoreOptions};
 use std::any::Any;
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
@@ -61,7 +61,7 @@ pub struct Node {
     pub(super) checkpoint_numbers: CheckpointNumbers,
     /// The lock on the data directory, which shard 0 takes. It is held as long as any shard has a clone of the node: after
     /// shard 0 has returned, others may still write.
-    pub(crate) lock: Arc<OnceLock<Box<dyn Any + Send + Sync>>>,
+    pub lock: Arc<OnceLock<Box<dyn Any + Send + Sync>>>,
     /// Guards the listeners for clients.
     pub(super) security: Arc<ServerSecurity>,
     /// Guards the listener for other nodes.

@@ -1,17 +1,17 @@
 //! Whole nodes on simulated machines: start, health, stop, and errors of a start.
 
 use super::*;
-use crate::broker::fatal::FatalHandler;
-use crate::broker::http_link::http_link;
-use crate::metrics::Format;
-use crate::metrics::http::{OK, Resource};
+use crate::fatal::FatalHandler;
+use crate::http_link::http_link;
 use coreline_io::Disk;
 use coreline_io::sim::{DiskOp, SimNode, SimOptions, SimWorld};
+use coreline_pure::metrics::Format;
+use coreline_pure::metrics::http::{OK, Resource};
 use coreline_shards::sim::{SimShards, start};
 use std::cell::RefCell;
 
 /// Returns the settings of a node at 10.0.0.1.
-pub(in crate::broker) fn config() -> Arc<BrokerConfig> {
+pub(crate) fn config() -> Arc<BrokerConfig> {
     let settings = [
         ("listeners", "PLAINTEXT://10.0.0.1:9092"),
         ("log.dirs", "/data/coreline"),
@@ -31,7 +31,7 @@ fn node(config: Arc<BrokerConfig>) -> (Node, flume::Receiver<Ready>) {
 }
 
 /// Starts such a node on two cores.
-pub(in crate::broker) fn start_node(
+pub(crate) fn start_node(
     machine: &SimNode,
     config: Arc<BrokerConfig>,
 ) -> (SimShards<ServerError>, flume::Receiver<Ready>) {

@@ -2,9 +2,9 @@
 //! need to know of this machine.
 
 use super::this_host::this_host;
-use crate::broker::security::secret_files::warn_if_open;
-use crate::cli::kerberos_environment::files_of_node;
-use crate::config::{
+use crate::kerberos_environment::files_of_node;
+use coreline_broker::security::secret_files::warn_if_open;
+use coreline_pure::config::{
     BrokerConfig, ConfigError, Mistyped, Origin, Override, Property, Setting, VariableSource, add_variables,
     is_password, is_value_used, read_properties, replace_variables,
 };
@@ -20,19 +20,19 @@ const FILE_BYTES_MAX: u64 = 16 << 20;
 
 /// The settings of a node, and what they mean.
 #[derive(Debug)]
-pub(in crate::cli) struct Loaded {
+pub(crate) struct Loaded {
     /// The settings of the file, of environment variables and of the command line. Each key is there once, with the
     /// value that takes precedence. Variables in the values are replaced.
-    pub(in crate::cli) settings: Vec<Setting>,
+    pub(crate) settings: Vec<Setting>,
     /// The configuration, or everything that is wrong with the settings.
-    pub(in crate::cli) config: Result<BrokerConfig, Vec<ConfigError>>,
+    pub(crate) config: Result<BrokerConfig, Vec<ConfigError>>,
     /// Environment variables whose names begin like those of settings, but that are no settings.
-    pub(in crate::cli) other_variables: Vec<String>,
+    pub(crate) other_variables: Vec<String>,
     /// A warning for each file with passwords or keys that every user of this machine may read. Files with the
     /// keys of certificates are checked when the certificates are loaded.
-    pub(in crate::cli) open_secrets: Vec<String>,
+    pub(crate) open_secrets: Vec<String>,
     /// The values that are written as for a shell. They may be the cause of errors in `config`.
-    pub(in crate::cli) mistyped: Vec<Mistyped>,
+    pub(crate) mistyped: Vec<Mistyped>,
 }
 
 /// Loads the settings for `coreline start` and `coreline config`. Those of the environment variables take precedence over the
@@ -40,7 +40,7 @@ pub(in crate::cli) struct Loaded {
 ///
 /// # Errors
 /// The file or a variable cannot be read, or the file is not in the format of Java's properties.
-pub(in crate::cli) fn load(
+pub(crate) fn load(
     file: Option<&Path>,
     variables: &[(String, String)],
     overrides: &[Override],
@@ -78,7 +78,7 @@ pub(in crate::cli) fn load(
 }
 
 /// Returns true if a directory is the data directory of a node.
-pub(in crate::cli) fn is_formatted(directory: &Path) -> bool {
+pub(crate) fn is_formatted(directory: &Path) -> bool {
     directory.join("meta.properties").exists()
 }
 
@@ -100,7 +100,7 @@ fn check_data_dir(config: &BrokerConfig, mistyped: &[Mistyped]) -> Result<(), Ve
 }
 
 /// Reads settings whose variables are replaced. Of several values for a key the last one counts.
-pub(in crate::cli) fn config_of(
+pub(crate) fn config_of(
     settings: impl IntoIterator<Item = (String, String)>,
 ) -> Result<BrokerConfig, Vec<ConfigError>> {
     BrokerConfig::from_settings_on(&this_host(), settings)
@@ -122,7 +122,7 @@ fn files_with_secrets(settings: &BTreeMap<String, String>) -> BTreeSet<PathBuf> 
 }
 
 /// Returns the environment variables of this process.
-pub(in crate::cli) fn environment() -> Vec<(String, String)> {
+pub(crate) fn environment() -> Vec<(String, String)> {
     let text = |text: OsString| text.to_string_lossy().into_owned();
     std::env::vars_os().map(|(name, value)| (text(name), text(value))).collect()
 }
@@ -139,7 +139,7 @@ fn read_small_file(path: &Path) -> Result<Vec<u8>, String> {
 }
 
 /// The environment and the files of this process.
-pub(in crate::cli) struct ThisProcess;
+pub(crate) struct ThisProcess;
 
 impl VariableSource for ThisProcess {
     fn environment(&self, name: &str) -> Option<String> {

@@ -1,7 +1,7 @@
 //! SIGHUP: the node reads its file again.
 
-use crate::cli::start::StartArgs;
-use crate::config::{BrokerConfig, Reloaded};
+use crate::start::StartArgs;
+use coreline_pure::config::{BrokerConfig, Reloaded};
 use coreline_shards::signals;
 use rustix::process::{Signal, getpid, kill_process};
 use std::io::{self, IsTerminal, stderr};
@@ -10,7 +10,7 @@ use std::mem::take;
 /// Reads the file of a node again at each SIGHUP, and applies what may change while the node runs. A node that logs to a
 /// terminal ends with it, as any program does: the signal tells of that, too. One that logs elsewhere may have been
 /// started in a terminal that is long gone.
-pub(in crate::cli) fn on_hang_up(args: &StartArgs, config: &BrokerConfig) -> io::Result<()> {
+pub(crate) fn on_hang_up(args: &StartArgs, config: &BrokerConfig) -> io::Result<()> {
     let (args, config) = (args.clone(), config.clone());
     let mut logs_to_terminal = stderr().is_terminal();
     signals::on_hang_up(move || {

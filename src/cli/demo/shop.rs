@@ -3,22 +3,22 @@
 
 use super::Event;
 use super::transaction::Transaction;
-use crate::cli::schema::Registry;
-use crate::cli::topic;
-use crate::client::group_member::{GroupMember, RESPONSE_TIMEOUT};
-use crate::client::group_reader::{GroupOptions, GroupReader, SESSION_TIMEOUT_MS};
-use crate::client::groups::Groups;
-use crate::client::leaders::{Leaders, Topics};
-use crate::client::record_reader::{IsolationLevel, PARTITION_BYTES, ReadOptions, Reader};
-use crate::client::{error_reason, now_ms};
-use crate::ids::mix;
+use crate::schema::Registry;
+use crate::topic;
 use apache_avro::Schema;
 use apache_avro::types::Value as AvroValue;
 use apache_avro::writer::datum::GenericDatumWriter;
 use bytes::Bytes;
-use coreline_bench::client::{
+use coreline_client::group_member::{GroupMember, RESPONSE_TIMEOUT};
+use coreline_client::group_reader::{GroupOptions, GroupReader, SESSION_TIMEOUT_MS};
+use coreline_client::groups::Groups;
+use coreline_client::leaders::{Leaders, Topics};
+use coreline_client::record_reader::{IsolationLevel, PARTITION_BYTES, ReadOptions, Reader};
+use coreline_client::{error_reason, now_ms};
+use coreline_connection::{
     Client, Compression, ConnectOptions, NewRecord, OffsetSpec, ProduceOptions, partition_of_key,
 };
+use coreline_pure::ids::mix;
 use serde_json::json;
 use std::sync::mpsc::Sender;
 use std::thread::sleep;

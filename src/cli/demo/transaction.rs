@@ -1,9 +1,9 @@
 //! A transaction of the shop.
 
-use crate::client::transactions::Transactions;
-use crate::client::{error_reason, now_ms, str_bytes};
 use bytes::Bytes;
-use coreline_bench::client::{Client, Compression, ConnectOptions, NewRecord, ProduceOptions, ProducerSequence};
+use coreline_client::transactions::Transactions;
+use coreline_client::{error_reason, now_ms, str_bytes};
+use coreline_connection::{Client, Compression, ConnectOptions, NewRecord, ProduceOptions, ProducerSequence};
 use kafka_protocol::messages::{EndTxnRequest, TransactionalId};
 use std::time::Duration;
 

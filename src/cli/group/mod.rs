@@ -6,9 +6,9 @@ mod reset;
 use super::CommonArgs;
 use super::kafka::consumer_groups::describe::{self, Section};
 use super::kafka::consumer_groups::named_partitions;
-use crate::client::error_reason;
-use crate::client::groups::Groups;
-use crate::error_code::ErrorCode;
+use coreline_client::error_reason;
+use coreline_client::groups::Groups;
+use coreline_pure::error_code::ErrorCode;
 use serde_json::{Value, json};
 use std::fmt::Write as _;
 use std::time::Duration;
@@ -126,7 +126,7 @@ fn list(
     let found = groups.list(states, kinds)?;
     if as_json {
         let row = |g| {
-            let crate::client::groups::Listed { group, protocol, kind, state } = g;
+            let coreline_client::groups::Listed { group, protocol, kind, state } = g;
             json!({ "group": group, "type": kind, "protocol": protocol, "state": state })
         };
         return Ok(format!("{}\n", Value::Array(found.into_iter().map(row).collect())));

@@ -1,9 +1,9 @@
 //! `coreline group reset`: changes the committed offsets of a group without members, and prints them.
 
-use crate::cli::kafka::consumer_groups::reset::{Scope, Target, export, plan, table};
-use crate::client::groups::{Groups, TopicPartition};
-use crate::client::offset_reset::state_with_members;
+use crate::kafka::consumer_groups::reset::{Scope, Target, export, plan, table};
 use clap::ArgGroup;
+use coreline_client::groups::{Groups, TopicPartition};
+use coreline_client::offset_reset::state_with_members;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 

@@ -10,13 +10,13 @@
 //! unless Kafka has changed the originals since.
 
 use super::kafka_directory::PartitionFiles;
-use crate::cli::log::batch_reader::{BatchReader, Next};
-use crate::cli::log::data_dir::{bases_of, names, read_if_there, sync_dir, write_synced};
-use crate::ids::TopicId;
-use crate::log::index::{OFFSET_ENTRY_LEN, OffsetEntry, valid_offset_index, valid_time_index};
-use crate::log::leader_epochs::LeaderEpochs;
-use crate::log::segment::{FileKind, file_name};
-use crate::log::{batch, partition_metadata, txn_index};
+use crate::log::batch_reader::{BatchReader, Next};
+use crate::log::data_dir::{bases_of, names, read_if_there, sync_dir, write_synced};
+use coreline_pure::ids::TopicId;
+use coreline_pure::log::index::{OFFSET_ENTRY_LEN, OffsetEntry, valid_offset_index, valid_time_index};
+use coreline_pure::log::leader_epochs::LeaderEpochs;
+use coreline_pure::log::segment::{FileKind, file_name};
+use coreline_pure::log::{batch, partition_metadata, txn_index};
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, Read, Seek, SeekFrom};

@@ -5,7 +5,7 @@
 
 use super::kafka_directory::{Gap, KafkaDirectory, PartitionFiles};
 use super::kafka_metadata::{KafkaMetadata, KafkaPartition, OF_TOPIC};
-use crate::ids::{LeaderEpoch, TopicId};
+use coreline_pure::ids::{LeaderEpoch, TopicId};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Topics that only features use which a node of Coreline does not have: share groups, and remote storage.
@@ -220,7 +220,7 @@ fn other_directories(brokers: Option<Vec<i32>>) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::import::kafka_metadata::tests::{applied, partition, setting, topic};
+    use crate::import::kafka_metadata::tests::{applied, partition, setting, topic};
     use std::path::PathBuf;
     use uuid::Uuid;
 

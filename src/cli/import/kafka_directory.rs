@@ -1,15 +1,15 @@
 //! A data directory of a stopped broker of Kafka. It is only read.
 
-use crate::cli::log::batch_reader::{BatchReader, Next};
-use crate::cli::log::data_dir::{META_PROPERTIES, METADATA, bases_of, names, read_if_there};
-use crate::config::read_properties;
-use crate::controller::raft_log::has_log;
-use crate::ids::{LeaderEpoch, TopicId};
-use crate::log::index::OffsetEntry;
-use crate::log::leader_epochs::LeaderEpochs;
-use crate::log::partition_metadata;
-use crate::log::segment::{FileKind, file_name};
-use crate::protocol::topic_name::parse_directory;
+use crate::log::batch_reader::{BatchReader, Next};
+use crate::log::data_dir::{META_PROPERTIES, METADATA, bases_of, names, read_if_there};
+use coreline_pure::config::read_properties;
+use coreline_pure::controller::raft_log::has_log;
+use coreline_pure::ids::{LeaderEpoch, TopicId};
+use coreline_pure::log::index::OffsetEntry;
+use coreline_pure::log::leader_epochs::LeaderEpochs;
+use coreline_pure::log::partition_metadata;
+use coreline_pure::log::segment::{FileKind, file_name};
+use coreline_pure::protocol::topic_name::parse_directory;
 use rustix::fs::{FlockOperation, fcntl_lock};
 use rustix::io::Errno;
 use std::collections::BTreeMap;

@@ -4,14 +4,14 @@
 //! record   frame version 1 | number of its type | version of its type | fields, in the protocol's flexible encoding
 //! ```
 
-use crate::controller::security::{SecurityChange, SecurityImage};
-use crate::ids::TopicId;
-use crate::protocol::wire::{DecodeError, Reader};
-use crate::security::acl::{Acl, Operation, PatternKind, Permission, ResourceKind};
-use crate::security::protocol::ScramHash;
-use crate::security::quota::{EntityPart, QuotaEntity, QuotaKey, QuotaLimit};
-use crate::security::scram::ScramCredential;
-use crate::security::{Principal, Secret};
+use coreline_pure::controller::security::{SecurityChange, SecurityImage};
+use coreline_pure::ids::TopicId;
+use coreline_pure::protocol::wire::{DecodeError, Reader};
+use coreline_pure::security::acl::{Acl, Operation, PatternKind, Permission, ResourceKind};
+use coreline_pure::security::protocol::ScramHash;
+use coreline_pure::security::quota::{EntityPart, QuotaEntity, QuotaKey, QuotaLimit};
+use coreline_pure::security::scram::ScramCredential;
+use coreline_pure::security::{Principal, Secret};
 use std::collections::{BTreeMap, BTreeSet};
 use uuid::Uuid;
 
@@ -357,8 +357,8 @@ fn read_quota(r: &mut Reader<'_>) -> Result<(QuotaEntity, QuotaKey, Option<Quota
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
-    use crate::protocol::wire::{put_length, put_nullable_string, put_string, put_varint};
     use bytes::{BufMut, BytesMut};
+    use coreline_pure::protocol::wire::{put_length, put_nullable_string, put_string, put_varint};
     use proptest::prelude::*;
 
     /// Encodes a record. `fields` writes all fields, and the number of tagged ones at the end.

@@ -6,11 +6,11 @@
 //! ```
 
 use super::kafka_metadata::KafkaMetadata;
-use crate::cli::log::batch_reader::{BatchReader, Next};
-use crate::cli::log::data_dir::names;
-use crate::log::batch;
-use crate::log::compression::DECOMPRESSED_BYTES_MAX;
-use crate::log::segment::{FileKind, parse_file_name};
+use crate::log::batch_reader::{BatchReader, Next};
+use crate::log::data_dir::names;
+use coreline_pure::log::batch;
+use coreline_pure::log::compression::DECOMPRESSED_BYTES_MAX;
+use coreline_pure::log::segment::{FileKind, parse_file_name};
 use std::fmt::Display;
 use std::path::Path;
 

@@ -29,15 +29,15 @@ mod new_metadata;
 #[cfg(test)]
 mod tests;
 
-use crate::cli::client_security::random_salt;
-use crate::cli::log::data_dir::{METADATA, random_bytes};
-use crate::cli::parallel::in_parallel;
-use crate::controller::MetadataRecord;
-use crate::controller::meta_properties::{MetaProperties, new_id};
-use crate::controller::security::SecurityChange;
-use crate::ids::{BrokerId, TopicId};
-use crate::security::Secret;
+use crate::client_security::random_salt;
+use crate::log::data_dir::{METADATA, random_bytes};
+use crate::parallel::in_parallel;
 use copy::Job;
+use coreline_pure::controller::MetadataRecord;
+use coreline_pure::controller::meta_properties::{MetaProperties, new_id};
+use coreline_pure::controller::security::SecurityChange;
+use coreline_pure::ids::{BrokerId, TopicId};
+use coreline_pure::security::Secret;
 use imported_topics::Plan;
 use kafka_directory::{KafkaDirectory, keep_kafka_out};
 use kafka_metadata::KafkaMetadata;

@@ -1,13 +1,15 @@
 //! The new data directory: marked while its topics are being copied, and formatted at the end.
 
-use crate::cli::log::data_dir::{META_PROPERTIES, METADATA, lock, names, random_bytes, read_if_there, write_file};
-use crate::controller::MetadataRecord;
-use crate::controller::meta_properties::{MetaProperties, cluster_of_unfinished_import, new_id, unfinished_import};
-use crate::controller::raft_log::{first_log, log_name};
-use crate::controller::records::encode_records;
-use crate::controller::voters::first_voter_id;
-use crate::ids::BrokerId;
-use crate::protocol::topic_name::parse_directory;
+use crate::log::data_dir::{META_PROPERTIES, METADATA, lock, names, random_bytes, read_if_there, write_file};
+use coreline_pure::controller::MetadataRecord;
+use coreline_pure::controller::meta_properties::{
+    MetaProperties, cluster_of_unfinished_import, new_id, unfinished_import,
+};
+use coreline_pure::controller::raft_log::{first_log, log_name};
+use coreline_pure::controller::records::encode_records;
+use coreline_pure::controller::voters::first_voter_id;
+use coreline_pure::ids::BrokerId;
+use coreline_pure::protocol::topic_name::parse_directory;
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io;

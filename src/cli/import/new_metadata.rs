@@ -2,10 +2,10 @@
 
 use super::imported_topics::Plan;
 use super::kafka_metadata::{KafkaMetadata, OF_BROKER, OF_GROUP, OF_TOPIC, Settings};
-use crate::config::{AlterOperation, Scope, alter};
-use crate::controller::{ClusterImage, ConfigResource, MetadataRecord, PartitionImage};
-use crate::ids::{BrokerId, PartitionIndex};
-use crate::protocol::topic_name::{OFFSETS_TOPIC, STATE_TOPIC};
+use coreline_pure::config::{AlterOperation, Scope, alter};
+use coreline_pure::controller::{ClusterImage, ConfigResource, MetadataRecord, PartitionImage};
+use coreline_pure::ids::{BrokerId, PartitionIndex};
+use coreline_pure::protocol::topic_name::{OFFSETS_TOPIC, STATE_TOPIC};
 use std::collections::BTreeMap;
 
 /// The first free producer id if Kafka's metadata are missing. No cluster has ever used this many.

@@ -4,19 +4,19 @@
 use super::kafka_metadata::tests::{partition, setting, topic};
 use super::kafka_metadata::{OF_BROKER, OF_TOPIC};
 use super::{ImportArgs, run};
-use crate::cli::log::data_dir::{META_PROPERTIES, METADATA, names, properties, topics};
-use crate::ids::{LeaderEpoch, Offset, ProducerId, TopicId};
-use crate::log::batch::BatchBuilder;
-use crate::log::partition_metadata;
-use crate::log::txn_index::{self, AbortedTxn};
+use crate::log::data_dir::{META_PROPERTIES, METADATA, names, properties, topics};
 use clap::Parser;
+use coreline_pure::ids::{LeaderEpoch, Offset, ProducerId, TopicId};
+use coreline_pure::log::batch::BatchBuilder;
+use coreline_pure::log::partition_metadata;
+use coreline_pure::log::txn_index::{self, AbortedTxn};
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use uuid::Uuid;
 
-const KAFKA: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/log/testdata/kafka-4.2");
-const KAFKA_TXN: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/log/testdata/kafka-4.2-txn");
+const KAFKA: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../pure/log/testdata/kafka-4.2");
+const KAFKA_TXN: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../pure/log/testdata/kafka-4.2-txn");
 const LOG: &str = "00000000000000000000.log";
 const PAYMENTS: TopicId = TopicId(Uuid::from_u128(5));
 

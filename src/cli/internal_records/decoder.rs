@@ -1,11 +1,11 @@
 //! Makes JSON of a message by its schema. The fields have the order of the schema.
 
 use super::schemas::{Field, Schema, Type};
-use crate::cli::base64;
-use crate::ids::TopicId;
-use crate::log::partition_metadata::encode_id;
-use crate::protocol::wire::DecodeError;
-pub(super) use crate::protocol::wire::Reader;
+use crate::base64;
+use coreline_pure::ids::TopicId;
+use coreline_pure::log::partition_metadata::encode_id;
+use coreline_pure::protocol::wire::DecodeError;
+pub(super) use coreline_pure::protocol::wire::Reader;
 
 /// A decoded value.
 #[derive(Clone, Debug, PartialEq)]

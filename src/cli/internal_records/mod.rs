@@ -6,7 +6,7 @@
 mod decoder;
 mod schemas;
 
-use crate::protocol::wire::DecodeError;
+use coreline_pure::protocol::wire::DecodeError;
 use decoder::{Reader, decode, object, text};
 use schemas::{ASSIGNMENT, RecordType, SUBSCRIPTION};
 
@@ -112,10 +112,10 @@ impl Decoded {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::groups::records::{GroupMetadataValue, Key, MemberMetadata, OffsetCommitValue};
-    use crate::ids::{ProducerId, TopicId};
-    use crate::transactions::records as transactions;
-    use crate::transactions::transaction::{State, Transaction};
+    use coreline_pure::groups::records::{GroupMetadataValue, Key, MemberMetadata, OffsetCommitValue};
+    use coreline_pure::ids::{ProducerId, TopicId};
+    use coreline_pure::transactions::records as transactions;
+    use coreline_pure::transactions::transaction::{State, Transaction};
     use proptest::prelude::*;
     use std::collections::BTreeSet;
     use uuid::Uuid;

@@ -3,9 +3,9 @@
 
 use super::client_config::ConnectionArgs;
 use super::{ToolResult, print};
-use crate::protocol::Api;
 use clap::Parser;
-use coreline_bench::client::Client;
+use coreline_connection::Client;
+use coreline_pure::protocol::Api;
 use kafka_protocol::messages::DescribeClusterRequest;
 use std::fmt::Write as _;
 

@@ -3,11 +3,11 @@
 //! A tool uses the settings that mean something here, and names the others in a warning. It refuses those of TLS and
 //! SASL if nothing says whether to use them: ignoring them would send unprotected what the user wants to protect.
 
-use crate::cli::client_security::read_security;
-use crate::cli::config::load::ThisProcess;
-use crate::client::quorum::{connect_to_any, describe_controllers};
-use crate::config::replace_variables_of_client;
-use coreline_bench::client::{Client, ConnectOptions, Security};
+use crate::client_security::read_security;
+use crate::config::load::ThisProcess;
+use coreline_client::quorum::{connect_to_any, describe_controllers};
+use coreline_connection::{Client, ConnectOptions, Security};
+use coreline_pure::config::replace_variables_of_client;
 use kafka_protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -88,10 +88,7 @@ pub(super) fn connect_options(command_config: Option<&Path>) -> Result<ConnectOp
 
 /// Returns the settings of connections that a properties file has. `otherwise` has the values of those that are
 /// missing.
-pub(in crate::cli) fn options_of_file(
-    file: Option<&Path>,
-    otherwise: ConnectOptions,
-) -> Result<ConnectOptions, String> {
+pub(crate) fn options_of_file(file: Option<&Path>, otherwise: ConnectOptions) -> Result<ConnectOptions, String> {
     let mut config = ClientConfig::read(file, &[])?;
     let options = config.connection(otherwise)?;
     config.warn_of_rest();
@@ -199,7 +196,7 @@ impl ClientConfig {
 /// Reads a file in the format of Java's `Properties`. If a key is set twice, the last value counts.
 pub(super) fn read_properties(path: &Path) -> Result<BTreeMap<String, String>, String> {
     let file = std::fs::read(path).map_err(|e| format!("{}: {e}", path.display()))?;
-    let found = crate::config::read_properties(&file).map_err(|e| format!("{}: {e}", path.display()))?;
+    let found = coreline_pure::config::read_properties(&file).map_err(|e| format!("{}: {e}", path.display()))?;
     Ok(found.into_iter().map(|property| (property.key, property.value)).collect())
 }
 

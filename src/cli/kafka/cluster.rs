@@ -2,10 +2,10 @@
 
 use super::client_config::connect_options;
 use super::{ToolResult, print};
-use crate::client::check_code;
-use crate::client::quorum::connect_to_any;
 use clap::{Parser, Subcommand};
-use coreline_bench::client::{Client, ClientError};
+use coreline_client::check_code;
+use coreline_client::quorum::connect_to_any;
+use coreline_connection::{Client, ClientError};
 use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use kafka_protocol::messages::{DescribeClusterRequest, DescribeClusterResponse, UnregisterBrokerRequest};
 use std::fmt::Write as _;
@@ -133,7 +133,7 @@ fn table(nodes: &[DescribeClusterBroker], are_controllers: bool) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::client::str_bytes;
+    use coreline_client::str_bytes;
 
     #[test]
     fn the_table_is_like_kafkas() {

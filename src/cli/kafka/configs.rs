@@ -11,11 +11,11 @@ mod entities;
 
 use super::client_config::{NodesArgs, connect_options, read_properties};
 use super::{ToolResult, print};
-use crate::cli::secret_text::SecretText;
-use crate::client::settings::change_settings;
-use crate::client::{check_code, error_message, str_bytes};
+use crate::secret_text::SecretText;
 use clap::{ArgGroup, Parser};
-use coreline_bench::client::{Client, ConnectOptions, host_port};
+use coreline_client::settings::change_settings;
+use coreline_client::{check_code, error_message, str_bytes};
+use coreline_connection::{Client, ConnectOptions, host_port};
 use entities::{EntityArgs, EntityType};
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;

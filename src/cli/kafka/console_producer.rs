@@ -2,13 +2,13 @@
 
 use super::client_config::{ClientConfig, read_settings};
 use super::{TIMEOUT, ToolResult};
-use crate::cli::line_sender::{send_lines, split_once};
-use crate::cli::text_input::LoneCr;
-use crate::client::now_ms;
-use crate::client::record_sender::{BUFFER_BYTES, SendOptions, Sender};
+use crate::line_sender::{send_lines, split_once};
+use crate::text_input::LoneCr;
 use bytes::Bytes;
 use clap::Parser;
-use coreline_bench::client::{Compression, ConnectOptions, NewRecord};
+use coreline_client::now_ms;
+use coreline_client::record_sender::{BUFFER_BYTES, SendOptions, Sender};
+use coreline_connection::{Compression, ConnectOptions, NewRecord};
 use std::collections::BTreeMap;
 use std::io::{IsTerminal, Write};
 use std::path::PathBuf;

@@ -4,14 +4,14 @@
 use super::TIMEOUT;
 use super::client_config::ClientConfig;
 use super::consumer_groups::reset::parse_duration;
-use crate::client::group_member::{GroupMember, RESPONSE_TIMEOUT};
-use crate::client::group_reader::{COMMIT_INTERVAL, GroupOptions, GroupReader, SESSION_TIMEOUT_MS};
-use crate::client::groups::Groups;
-use crate::client::leaders::{Leaders, Topics};
-use crate::client::now_ms;
-use crate::client::record_reader::{IsolationLevel, PARTITION_BYTES, ReadOptions, Reader};
 use clap::ValueEnum;
-use coreline_bench::client::{ConnectOptions, OffsetSpec};
+use coreline_client::group_member::{GroupMember, RESPONSE_TIMEOUT};
+use coreline_client::group_reader::{COMMIT_INTERVAL, GroupOptions, GroupReader, SESSION_TIMEOUT_MS};
+use coreline_client::groups::Groups;
+use coreline_client::leaders::{Leaders, Topics};
+use coreline_client::now_ms;
+use coreline_client::record_reader::{IsolationLevel, PARTITION_BYTES, ReadOptions, Reader};
+use coreline_connection::{ConnectOptions, OffsetSpec};
 use std::time::Duration;
 
 #[derive(Clone, Debug)]

@@ -3,14 +3,14 @@
 //! After an error the exit code is 1; that of Kafka's tool is always 0.
 
 mod csv;
-pub(in crate::cli) mod describe;
-pub(in crate::cli) mod reset;
+pub(crate) mod describe;
+pub(crate) mod reset;
 
 use super::client_config::ClientConfig;
 use super::{ToolResult, print};
-use crate::client::error_name;
-use crate::client::groups::{Groups, Listed, TopicPartition, capitalised};
 use clap::{ArgGroup, Parser};
+use coreline_client::error_name;
+use coreline_client::groups::{Groups, Listed, TopicPartition, capitalised};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::path::PathBuf;
@@ -230,7 +230,7 @@ fn topic_arg(text: &str) -> Result<(&str, Option<Vec<i32>>), String> {
 }
 
 /// Returns the partitions that `--topic` names, and a list of the named topics that do not exist.
-pub(in crate::cli) fn named_partitions(
+pub(crate) fn named_partitions(
     groups: &mut Groups,
     topics: &[String],
 ) -> Result<(Vec<TopicPartition>, Vec<String>), String> {

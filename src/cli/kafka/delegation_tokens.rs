@@ -3,13 +3,13 @@
 use super::client_config::ConnectionArgs;
 use super::java_exceptions::in_words;
 use super::{ToolResult, print};
-use crate::cli::base64;
-use crate::cli::secret_text::SecretText;
-use crate::client::str_bytes;
-use crate::security::Principal;
+use crate::base64;
+use crate::secret_text::SecretText;
 use bytes::Bytes;
 use clap::Parser;
-use coreline_bench::client::Client;
+use coreline_client::str_bytes;
+use coreline_connection::Client;
+use coreline_pure::security::Principal;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use kafka_protocol::messages::create_delegation_token_request::CreatableRenewers;

@@ -3,12 +3,12 @@
 use super::client_config::ConnectionArgs;
 use super::java_exceptions::class_name;
 use super::{ToolResult, print, repeated};
-use crate::cli::terminal::note;
-use crate::cli::text_input::read_file;
-use crate::client::topic_name;
-use crate::error_code::ErrorCode;
+use crate::terminal::note;
+use crate::text_input::read_file;
 use clap::Parser;
-use coreline_bench::client::{Client, ConnectOptions};
+use coreline_client::topic_name;
+use coreline_connection::{Client, ConnectOptions};
+use coreline_pure::error_code::ErrorCode;
 use kafka_protocol::messages::DeleteRecordsRequest;
 use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use serde_json::Value;

@@ -1,9 +1,9 @@
 //! `kafka-dump-log`: prints files of partitions. `coreline log dump` prints the same, and more kinds of files.
 
 use super::{ToolResult, print};
-use crate::cli::log::dump::{Options, run as dump};
-use crate::cli::log::kind_of;
-use crate::cli::terminal::note;
+use crate::log::dump::{Options, run as dump};
+use crate::log::kind_of;
+use crate::terminal::note;
 use clap::Parser;
 use std::path::PathBuf;
 

@@ -3,10 +3,10 @@
 use super::client_config::{NodesArgs, connect_options};
 use super::release_versions::{feature_dependencies, find, level_name, levels, parse_level, version_mapping};
 use super::{TIMEOUT_MS, ToolResult, print};
-use crate::client::{check_code, error_message, str_bytes};
-use crate::controller::features::METADATA_VERSION;
 use clap::{Parser, Subcommand};
-use coreline_bench::client::{Client, host_port};
+use coreline_client::{check_code, error_message, str_bytes};
+use coreline_connection::{Client, host_port};
+use coreline_pure::controller::features::METADATA_VERSION;
 use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
 use kafka_protocol::messages::{
     ApiVersionsRequest, ApiVersionsResponse, UpdateFeaturesRequest, UpdateFeaturesResponse,

@@ -2,11 +2,11 @@
 
 use super::client_config::ConnectionArgs;
 use super::{IncludeList, ToolResult, print};
-use crate::cli::terminal::note;
-use crate::client::topic_name;
-use crate::error_code::ErrorCode;
+use crate::terminal::note;
 use clap::Parser;
-use coreline_bench::client::Client;
+use coreline_client::topic_name;
+use coreline_connection::Client;
+use coreline_pure::error_code::ErrorCode;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::{BrokerId, ListOffsetsRequest};
 use std::collections::BTreeMap;
@@ -161,7 +161,7 @@ fn list_offsets(
         for p in &topic.partitions {
             let name = topic.name.0.to_string();
             if p.error_code != ErrorCode::None.code() {
-                let error = crate::client::error_name(p.error_code);
+                let error = coreline_client::error_name(p.error_code);
                 note(format_args!(
                     "Skip getting offsets for topic-partition {name}-{} due to error: {error}",
                     p.partition_index

@@ -2,8 +2,8 @@
 
 use super::client_config::ConnectionArgs;
 use super::{ToolResult, print};
-use crate::client::groups::Groups;
 use clap::Parser;
+use coreline_client::groups::Groups;
 use std::fmt::Write as _;
 
 /// List groups of all types.

@@ -3,11 +3,11 @@
 use super::client_config::connect_options;
 use super::java_exceptions::class_name;
 use super::{ToolResult, print};
-use crate::cli::text_input::read_file;
-use crate::client::{error_reason, topic_name};
-use crate::error_code::ErrorCode;
+use crate::text_input::read_file;
 use clap::{Parser, ValueEnum};
-use coreline_bench::client::Client;
+use coreline_client::{error_reason, topic_name};
+use coreline_connection::Client;
+use coreline_pure::error_code::ErrorCode;
 use kafka_protocol::messages::ElectLeadersRequest;
 use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
 use kafka_protocol::messages::elect_leaders_response::ElectLeadersResponse;
@@ -163,7 +163,7 @@ fn report(election: ElectionType, response: &ElectLeadersResponse) -> (String, u
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::client::str_bytes;
+    use coreline_client::str_bytes;
     use kafka_protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
 
     fn wanted_by(flags: &[&str]) -> Result<Option<Partitions>, String> {

@@ -3,10 +3,10 @@
 use super::client_config::ConnectionArgs;
 use super::java_exceptions::in_words;
 use super::{ToolResult, print};
-use crate::client::{error_name, topic_name};
-use crate::error_code::ErrorCode;
 use clap::Parser;
-use coreline_bench::client::{Client, host_port};
+use coreline_client::{error_name, topic_name};
+use coreline_connection::{Client, host_port};
+use coreline_pure::error_code::ErrorCode;
 use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use kafka_protocol::messages::{DescribeClusterRequest, DescribeLogDirsRequest, DescribeLogDirsResponse};
 use serde_json::{Value, json};

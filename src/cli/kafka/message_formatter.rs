@@ -1,9 +1,9 @@
 //! The formatters of `kafka-console-consumer`, by the names of Kafka's classes.
 
-use crate::cli::internal_records::{InternalTopic, Undecoded, record as internal_record};
-use crate::client::fetched_records::{Fetched, Record};
+use crate::internal_records::{InternalTopic, Undecoded, record as internal_record};
 use bytes::Bytes;
 use clap::ValueEnum;
+use coreline_client::fetched_records::{Fetched, Record};
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 
@@ -276,7 +276,7 @@ impl MessageFormatter {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::groups::records::{Key, OffsetCommitValue};
+    use coreline_pure::groups::records::{Key, OffsetCommitValue};
 
     const PACKAGE: &str = "org.apache.kafka.tools.consumer";
 

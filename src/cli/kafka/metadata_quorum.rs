@@ -2,17 +2,17 @@
 
 use super::client_config::{ClientConfig, NodesArgs, connect_options};
 use super::{TIMEOUT, ToolResult, print};
-use crate::cli::client_security::connect_as;
-use crate::cli::quorum::new_controller;
-use crate::cli::transaction::table;
-use crate::client::now_ms;
-use crate::client::quorum::{Quorum, Replica, add_voter, listener_in_words, remove_voter};
-use crate::config::BrokerConfig;
-use crate::controller::voters::parse_directory_id;
-use crate::ids::TopicId;
-use crate::log::partition_metadata;
+use crate::client_security::connect_as;
+use crate::quorum::new_controller;
+use crate::transaction::table;
 use clap::{Parser, Subcommand};
-use coreline_bench::client::ConnectOptions;
+use coreline_client::now_ms;
+use coreline_client::quorum::{Quorum, Replica, add_voter, listener_in_words, remove_voter};
+use coreline_connection::ConnectOptions;
+use coreline_pure::config::BrokerConfig;
+use coreline_pure::controller::voters::parse_directory_id;
+use coreline_pure::ids::TopicId;
+use coreline_pure::log::partition_metadata;
 use std::path::{Path, PathBuf};
 use uuid::Uuid;
 
@@ -247,7 +247,7 @@ fn replication(quorum: &Quorum, now_ms: Option<i64>) -> Result<String, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::client::quorum::tests::three;
+    use coreline_client::quorum::samples::three;
 
     #[test]
     fn the_status_is_like_kafkas() {

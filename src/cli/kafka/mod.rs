@@ -39,9 +39,9 @@ pub(super) mod storage;
 mod topics;
 mod transactions;
 
-use crate::cli::terminal::{self, note};
-use crate::client::leaders::regex_of_names;
+use crate::terminal::{self, note};
 use clap::{Command, CommandFactory, FromArgMatches};
+use coreline_client::leaders::regex_of_names;
 use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::path::Path;

@@ -3,13 +3,13 @@
 use super::client_config::ClientConfig;
 use super::console_producer::{acks, codec};
 use super::{TIMEOUT, ToolResult, print};
-use crate::cli::text_input::{read_file, with_line_feeds};
-use crate::client::error_reason;
-use crate::ids::mix;
+use crate::text_input::{read_file, with_line_feeds};
 use bytes::Bytes;
 use clap::{ArgGroup, Parser};
-use coreline_bench::client::ConnectOptions;
 use coreline_bench::load::{Acknowledged, LoadError, RecordLoad};
+use coreline_client::error_reason;
+use coreline_connection::ConnectOptions;
+use coreline_pure::ids::mix;
 use regex::Regex;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -355,7 +355,7 @@ impl Report {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coreline_bench::client::Compression;
+    use coreline_connection::Compression;
 
     fn args(line: &str) -> Args {
         let line = format!("p --topic t --num-records 10 --throughput -1 {line}");

@@ -2,7 +2,9 @@
 //! and `kafka-storage`.
 
 use super::{ToolResult, print};
-use crate::controller::features::{Feature, GROUP_VERSION, METADATA_VERSION, METADATA_VERSIONS, MetadataVersion};
+use coreline_pure::controller::features::{
+    Feature, GROUP_VERSION, METADATA_VERSION, METADATA_VERSIONS, MetadataVersion,
+};
 use std::fmt::Write as _;
 
 /// Kafka's features besides `metadata.version`, in the order in which its tools print them. For each level from 1 on,

@@ -1,8 +1,8 @@
 //! `kafka-server-start`: runs a node with a configuration file, with `-daemon` in the background.
 
 use super::{ToolResult, print};
-use crate::cli::start::{self, StartArgs};
-use crate::cli::terminal::note;
+use crate::start::{self, StartArgs};
+use crate::terminal::note;
 use clap::Parser;
 use std::ffi::OsString;
 use std::fs::{File, OpenOptions};

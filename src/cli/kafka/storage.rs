@@ -15,19 +15,19 @@ use super::release_versions::{
     feature_dependencies, find, levels, mapping, needed_metadata_version, or_newest, parse_level,
 };
 use super::{ToolResult, print};
-use crate::cli::log::data_dir::{properties, random_bytes};
-use crate::cli::start::{StartArgs, read_config};
-use crate::config::BrokerConfig;
-use crate::controller::features::METADATA_VERSION;
-use crate::controller::meta_properties::new_id;
+use crate::log::data_dir::{properties, random_bytes};
+use crate::start::{StartArgs, read_config};
 use clap::{Parser, Subcommand};
+use coreline_pure::config::BrokerConfig;
+use coreline_pure::controller::features::METADATA_VERSION;
+use coreline_pure::controller::meta_properties::new_id;
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 
 /// Print what a data directory belongs to, and format one.
 #[derive(Debug, Parser)]
 #[command(name = "kafka-storage", version)]
-pub(in crate::cli) struct Args {
+pub(crate) struct Args {
     #[command(subcommand)]
     command: Command,
     /// Print JSON.
@@ -62,7 +62,7 @@ enum Command {
 }
 
 /// Runs the tool.
-pub(in crate::cli) fn run(args: &Args) -> ToolResult {
+pub(crate) fn run(args: &Args) -> ToolResult {
     let (out, is_good) = output(args)?;
     print(&out);
     if is_good { Ok(()) } else { Err(String::new()) }
@@ -90,7 +90,7 @@ fn output(args: &Args) -> Result<(String, bool), String> {
 }
 
 /// Formats a new data directory, as `kafka-storage format` does with these further flags.
-pub(in crate::cli) fn format_new(config: &BrokerConfig, cluster_id: &str, flags: &str) -> ToolResult {
+pub(crate) fn format_new(config: &BrokerConfig, cluster_id: &str, flags: &str) -> ToolResult {
     let id = format!("--cluster-id={cluster_id}");
     // The settings are read already, so the name of a file is only there because the tool needs one.
     let fixed = ["kafka-storage", "format", "--config=server.properties", id.as_str()];

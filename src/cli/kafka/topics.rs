@@ -2,16 +2,16 @@
 
 use super::client_config::ConnectionArgs;
 use super::{IncludeList, TIMEOUT_MS, ToolResult, print};
-use crate::cli::terminal::note;
-use crate::client::reassignments::{Reassignment, visible_reassignments};
-use crate::client::removed_brokers::RemovedBrokers;
-use crate::client::settings::TOPIC;
-use crate::client::topic_partitions::{PARTITIONS_MAX, describe_topics};
-use crate::client::{check_code, error_message, str_bytes, topic_name};
-use crate::ids::TopicId;
-use crate::log::partition_metadata::encode_id;
+use crate::terminal::note;
 use clap::{ArgGroup, Parser};
-use coreline_bench::client::Client;
+use coreline_client::reassignments::{Reassignment, visible_reassignments};
+use coreline_client::removed_brokers::RemovedBrokers;
+use coreline_client::settings::TOPIC;
+use coreline_client::topic_partitions::{PARTITIONS_MAX, describe_topics};
+use coreline_client::{check_code, error_message, str_bytes, topic_name};
+use coreline_connection::Client;
+use coreline_pure::ids::TopicId;
+use coreline_pure::log::partition_metadata::encode_id;
 use kafka_protocol::messages::create_partitions_request::{CreatePartitionsAssignment, CreatePartitionsTopic};
 use kafka_protocol::messages::create_topics_request::{
     CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig,

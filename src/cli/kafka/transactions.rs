@@ -4,10 +4,10 @@
 
 use super::client_config::ConnectionArgs;
 use super::{ToolResult, print};
-use crate::cli::transaction::{self, table};
-use crate::client::now_ms;
-use crate::client::transactions::{Abort, Filter, Transactions};
+use crate::transaction::{self, table};
 use clap::{Parser, Subcommand};
+use coreline_client::now_ms;
+use coreline_client::transactions::{Abort, Filter, Transactions};
 
 /// Print the state of transactions and producers, and abort hanging transactions.
 #[derive(Debug, Parser)]

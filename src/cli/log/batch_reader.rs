@@ -1,6 +1,6 @@
 //! Reads a segment batch by batch, so that it need not fit in memory.
 
-use crate::log::batch::{HEADER_LEN, LENGTH_END, RecordBatchHeader, parse_header};
+use coreline_pure::log::batch::{HEADER_LEN, LENGTH_END, RecordBatchHeader, parse_header};
 use std::fs::File;
 use std::io::{self, BufReader, Read};
 use std::path::Path;
@@ -10,7 +10,7 @@ const BUFFER_BYTES: usize = 1 << 20;
 const BATCH_BYTES_MAX: usize = 512 << 20;
 
 /// The next part of a segment.
-pub(in crate::cli) enum Next {
+pub(crate) enum Next {
     /// A batch, whose checksum is not checked yet.
     Batch { header: RecordBatchHeader, position: u64, bytes: Vec<u8> },
     /// The end of the file.
@@ -21,14 +21,14 @@ pub(in crate::cli) enum Next {
     Invalid { position: u64, bytes: u64, why: String },
 }
 
-pub(in crate::cli) struct BatchReader<R> {
+pub(crate) struct BatchReader<R> {
     input: R,
     position: u64,
     length: u64,
 }
 
 impl BatchReader<BufReader<File>> {
-    pub(in crate::cli) fn open(path: &Path) -> io::Result<Self> {
+    pub(crate) fn open(path: &Path) -> io::Result<Self> {
         let file = File::open(path)?;
         let length = file.metadata()?.len();
         Ok(Self::new(BufReader::with_capacity(BUFFER_BYTES, file), length))
@@ -36,12 +36,12 @@ impl BatchReader<BufReader<File>> {
 }
 
 impl<R: Read> BatchReader<R> {
-    pub(in crate::cli) fn new(input: R, length: u64) -> Self {
+    pub(crate) fn new(input: R, length: u64) -> Self {
         Self { input, position: 0, length }
     }
 
     /// Reads the next part. After padding or invalid bytes, only `End` follows.
-    pub(in crate::cli) fn next(&mut self) -> io::Result<Next> {
+    pub(crate) fn next(&mut self) -> io::Result<Next> {
         let (position, left) = (self.position, self.length - self.position);
         if left == 0 {
             return Ok(Next::End);

@@ -1,10 +1,10 @@
 //! `coreline log compact`: makes a broker compact a topic, shows the progress, and prints up to which offset it is compacted.
 
 use super::CompactArgs;
-use crate::cli::terminal::{self, Progress};
-use crate::client::{call_coreline, error_name, error_reason};
-use crate::protocol::compact_topic::{CompactTopicRequest, CompactTopicResponse, CompactedPartition};
-use coreline_bench::client::Client;
+use crate::terminal::{self, Progress};
+use coreline_client::{call_coreline, error_name, error_reason};
+use coreline_connection::Client;
+use coreline_pure::protocol::compact_topic::{CompactTopicRequest, CompactTopicResponse, CompactedPartition};
 use serde_json::json;
 use std::fmt::Write as _;
 use std::time::Duration;

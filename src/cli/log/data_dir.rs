@@ -1,14 +1,14 @@
 //! The data directory of a stopped node: reads `meta.properties`, the topics and the partition directories in it, locks
 //! it, and writes single files.
 
-use crate::controller::ClusterImage;
-use crate::controller::meta_properties::{MetaProperties, check_owner};
-use crate::controller::raft_log::{decode_snapshot, has_log, log_name};
-use crate::controller::salvage::readable_image;
-use crate::ids::{PartitionId, PartitionIndex};
-use crate::log::partition_metadata;
-use crate::log::segment::{FileKind, parse_file_name};
 use bytes::Bytes;
+use coreline_pure::controller::ClusterImage;
+use coreline_pure::controller::meta_properties::{MetaProperties, check_owner};
+use coreline_pure::controller::raft_log::{decode_snapshot, has_log, log_name};
+use coreline_pure::controller::salvage::readable_image;
+use coreline_pure::ids::{PartitionId, PartitionIndex};
+use coreline_pure::log::partition_metadata;
+use coreline_pure::log::segment::{FileKind, parse_file_name};
 use std::collections::HashMap;
 use std::fs::{self, File, OpenOptions};
 use std::hash::{BuildHasher, RandomState};
@@ -17,15 +17,15 @@ use std::path::{Path, PathBuf};
 use uuid::Uuid;
 
 /// The directory of the metadata log.
-pub(in crate::cli) const METADATA: &str = "__cluster_metadata-0";
+pub(crate) const METADATA: &str = "__cluster_metadata-0";
 /// The file that tells to whom the directory belongs.
-pub(in crate::cli) const META_PROPERTIES: &str = "meta.properties";
+pub(crate) const META_PROPERTIES: &str = "meta.properties";
 
 /// Reads `meta.properties`; `None` if there is none.
 ///
 /// # Errors
 /// The directory is one of Apache Kafka, or the file cannot be read or is damaged.
-pub(in crate::cli) fn properties(data_dir: &Path) -> Result<Option<MetaProperties>, String> {
+pub(crate) fn properties(data_dir: &Path) -> Result<Option<MetaProperties>, String> {
     let failed = |e: io::Error| format!("Error loading {}: {e}", data_dir.join(META_PROPERTIES).display());
     let found = properties_of_any(data_dir);
     if !matches!(found, Ok(None))
@@ -42,7 +42,7 @@ pub(in crate::cli) fn properties(data_dir: &Path) -> Result<Option<MetaPropertie
 ///
 /// # Errors
 /// The file cannot be read or is damaged.
-pub(in crate::cli) fn properties_of_any(data_dir: &Path) -> Result<Option<MetaProperties>, String> {
+pub(crate) fn properties_of_any(data_dir: &Path) -> Result<Option<MetaProperties>, String> {
     let path = data_dir.join(META_PROPERTIES);
     let failed = |e: &dyn std::fmt::Display| format!("Error loading {}: {e}", path.display());
     let Some(file) = read_if_there(&path).map_err(|e| failed(&e))? else { return Ok(None) };
@@ -50,7 +50,7 @@ pub(in crate::cli) fn properties_of_any(data_dir: &Path) -> Result<Option<MetaPr
 }
 
 /// Reads a file; `None` if it does not exist.
-pub(in crate::cli) fn read_if_there(path: &Path) -> io::Result<Option<Vec<u8>>> {
+pub(crate) fn read_if_there(path: &Path) -> io::Result<Option<Vec<u8>>> {
     match fs::read(path) {
         Ok(bytes) => Ok(Some(bytes)),
         Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(None),
@@ -59,7 +59,7 @@ pub(in crate::cli) fn read_if_there(path: &Path) -> io::Result<Option<Vec<u8>>> 
 }
 
 /// Returns the names in a directory; none if it does not exist.
-pub(in crate::cli) fn names(directory: &Path) -> io::Result<Vec<String>> {
+pub(crate) fn names(directory: &Path) -> io::Result<Vec<String>> {
     match fs::read_dir(directory) {
         Ok(entries) => entries.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect(),
         Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
@@ -68,7 +68,7 @@ pub(in crate::cli) fn names(directory: &Path) -> io::Result<Vec<String>> {
 }
 
 /// Returns the base offsets of the files of a kind among these names, in order.
-pub(in crate::cli) fn bases_of(names: &[String], wanted: FileKind) -> Vec<i64> {
+pub(crate) fn bases_of(names: &[String], wanted: FileKind) -> Vec<i64> {
     let found = names.iter().filter_map(|name| parse_file_name(name)).filter(|(_, kind)| *kind == wanted);
     let mut bases: Vec<i64> = found.map(|(base, _)| base).collect();
     bases.sort_unstable();
@@ -76,7 +76,7 @@ pub(in crate::cli) fn bases_of(names: &[String], wanted: FileKind) -> Vec<i64> {
 }
 
 /// Reads the metadata of the cluster, as far as it is readable.
-pub(in crate::cli) fn topics(data_dir: &Path) -> ClusterImage {
+pub(crate) fn topics(data_dir: &Path) -> ClusterImage {
     let directory = data_dir.join(METADATA);
     let snapshot = fs::read(directory.join("snapshot")).ok().map(Bytes::from);
     let index = snapshot.clone().and_then(|bytes| decode_snapshot(bytes).ok()).map_or(0, |s| s.index);
@@ -101,7 +101,7 @@ pub(super) fn partitions(data_dir: &Path) -> io::Result<HashMap<PartitionId, Pat
 }
 
 /// Locks the data directory, so that no node can start on it until the lock is dropped.
-pub(in crate::cli) fn lock(data_dir: &Path) -> Result<File, String> {
+pub(crate) fn lock(data_dir: &Path) -> Result<File, String> {
     let path = data_dir.join(".lock");
     let lock = OpenOptions::new().create(true).truncate(false).write(true).open(&path);
     let lock = lock.map_err(|e| format!("{}: {e}", path.display()))?;
@@ -112,12 +112,12 @@ pub(in crate::cli) fn lock(data_dir: &Path) -> Result<File, String> {
 }
 
 /// Makes the names in a directory durable.
-pub(in crate::cli) fn sync_dir(path: &Path) -> io::Result<()> {
+pub(crate) fn sync_dir(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()
 }
 
 /// Writes a file of these pieces, and makes it durable, but not its name.
-pub(in crate::cli) fn write_synced(path: &Path, pieces: impl IntoIterator<Item: AsRef<[u8]>>) -> io::Result<()> {
+pub(crate) fn write_synced(path: &Path, pieces: impl IntoIterator<Item: AsRef<[u8]>>) -> io::Result<()> {
     let mut file = File::create(path)?;
     for piece in pieces {
         file.write_all(piece.as_ref())?;
@@ -126,7 +126,7 @@ pub(in crate::cli) fn write_synced(path: &Path, pieces: impl IntoIterator<Item: 
 }
 
 /// Writes a file: after a crash, all of it is there or nothing.
-pub(in crate::cli) fn write_file(path: &Path, contents: &[u8]) -> io::Result<()> {
+pub(crate) fn write_file(path: &Path, contents: &[u8]) -> io::Result<()> {
     let next = path.with_extension("tmp");
     write_synced(&next, [contents])?;
     fs::rename(&next, path)?;
@@ -139,7 +139,7 @@ pub(in crate::cli) fn write_file(path: &Path, contents: &[u8]) -> io::Result<()>
 
 /// Returns random bytes for new ids: the standard library takes the keys of its hashes from the system's random
 /// numbers.
-pub(in crate::cli) fn random_bytes() -> [u8; 16] {
+pub(crate) fn random_bytes() -> [u8; 16] {
     let hashes = RandomState::new();
     Uuid::from_u64_pair(hashes.hash_one(0), hashes.hash_one(1)).into_bytes()
 }

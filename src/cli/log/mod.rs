@@ -20,9 +20,9 @@ mod stray;
 mod tests;
 mod verify;
 
-use crate::cli::CommonArgs;
-use crate::controller::format::FIRST_USERS;
-use crate::log::segment::{FileKind, parse_file_name};
+use crate::CommonArgs;
+use coreline_pure::controller::format::FIRST_USERS;
+use coreline_pure::log::segment::{FileKind, parse_file_name};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 

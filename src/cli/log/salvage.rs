@@ -14,18 +14,18 @@ use super::data_dir::{
     META_PROPERTIES, METADATA, bases_of, lock, names, partitions, read_if_there, sync_dir, topics, write_file,
     write_synced,
 };
-use crate::cli::terminal::{self, with_clock};
-use crate::controller::DecodeError;
-use crate::controller::meta_properties::MetaProperties;
-use crate::controller::raft_log::{decode_snapshot, group_after, log_name, replay};
-use crate::controller::salvage::{Salvage as Metadata, followers};
-use crate::ids::{BrokerId, Offset, PartitionId};
-use crate::log::batch;
-use crate::log::index::{OFFSET_ENTRY_LEN, OffsetEntry};
-use crate::log::journal::salvage::{LEFT_FILE, LapPart, LogEnd, LogEnds, Salvage};
-use crate::log::journal::{FrameHeader, Lap, decode_frame};
-use crate::log::segment::{FileKind, file_name};
+use crate::terminal::{self, with_clock};
 use bytes::Bytes;
+use coreline_pure::controller::DecodeError;
+use coreline_pure::controller::meta_properties::MetaProperties;
+use coreline_pure::controller::raft_log::{decode_snapshot, group_after, log_name, replay};
+use coreline_pure::controller::salvage::{Salvage as Metadata, followers};
+use coreline_pure::ids::{BrokerId, Offset, PartitionId};
+use coreline_pure::log::batch;
+use coreline_pure::log::index::{OFFSET_ENTRY_LEN, OffsetEntry};
+use coreline_pure::log::journal::salvage::{LEFT_FILE, LapPart, LogEnd, LogEnds, Salvage};
+use coreline_pure::log::journal::{FrameHeader, Lap, decode_frame};
+use coreline_pure::log::segment::{FileKind, file_name};
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::collections::hash_map::RandomState;
@@ -92,7 +92,7 @@ pub(super) fn run(args: &SalvageArgs) -> Result<bool, String> {
 }
 
 /// Creates the directory for the old files of `path`, below a new numbered directory in `set-aside`.
-pub(in crate::cli) fn set_aside(data_dir: &Path, path: &Path) -> io::Result<PathBuf> {
+pub(crate) fn set_aside(data_dir: &Path, path: &Path) -> io::Result<PathBuf> {
     let root = data_dir.join("set-aside");
     fs::create_dir_all(&root)?;
     let mut number = 1;
@@ -333,7 +333,7 @@ fn metadata(data_dir: &Path, dir: &Path) -> io::Result<Report> {
 }
 
 /// Copies the journals, because the next start drops their records of topics that are lost.
-pub(in crate::cli) fn copy_journals(data_dir: &Path, aside: &Path) -> io::Result<()> {
+pub(crate) fn copy_journals(data_dir: &Path, aside: &Path) -> io::Result<()> {
     for shard in needed_journals(data_dir) {
         let copy = aside.join("journal").join(shard.file_name().unwrap_or_default());
         fs::create_dir_all(&copy)?;
@@ -349,12 +349,12 @@ pub(in crate::cli) fn copy_journals(data_dir: &Path, aside: &Path) -> io::Result
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::controller::raft_log::{SnapshotFile, encode_group, encode_snapshot};
-    use crate::controller::records::encode_records;
-    use crate::controller::{Member, MetadataRecord, PartitionImage};
-    use crate::ids::{LeaderEpoch, PartitionIndex, TopicId};
-    use crate::log::batch::BatchBuilder;
-    use crate::log::journal::{Entry as Journaled, FrameBuilder};
+    use coreline_pure::controller::raft_log::{SnapshotFile, encode_group, encode_snapshot};
+    use coreline_pure::controller::records::encode_records;
+    use coreline_pure::controller::{Member, MetadataRecord, PartitionImage};
+    use coreline_pure::ids::{LeaderEpoch, PartitionIndex, TopicId};
+    use coreline_pure::log::batch::BatchBuilder;
+    use coreline_pure::log::journal::{Entry as Journaled, FrameBuilder};
     use raft::eraftpb::Entry;
     use uuid::Uuid;
 

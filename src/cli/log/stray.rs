@@ -4,12 +4,12 @@
 use super::batch_reader::{BatchReader, Next};
 use super::data_dir::{lock, properties, sync_dir, topics};
 use super::verify::{ended_cleanly, missing_segments};
-use crate::cli::terminal;
-use crate::controller::{ClusterImage, PartitionImage};
-use crate::ids::{BrokerId, TopicId};
-use crate::log::partition_metadata;
-use crate::log::segment::{FileKind, parse_file_name};
-use crate::protocol::topic_name::{
+use crate::terminal;
+use coreline_pure::controller::{ClusterImage, PartitionImage};
+use coreline_pure::ids::{BrokerId, TopicId};
+use coreline_pure::log::partition_metadata;
+use coreline_pure::log::segment::{FileKind, parse_file_name};
+use coreline_pure::protocol::topic_name::{
     BROKER_ENTRIES, STRAY_SUFFIX, directory_aside, parse_directory, parse_directory_aside,
 };
 use serde_json::json;
@@ -285,7 +285,7 @@ fn cut_torn_end(segment: &Path) -> io::Result<i64> {
     loop {
         let position = match reader.next()? {
             Next::Batch { header, position, bytes } => {
-                if crate::log::batch::check_crc(&header, &bytes).is_ok() && header.base_offset.0 >= end {
+                if coreline_pure::log::batch::check_crc(&header, &bytes).is_ok() && header.base_offset.0 >= end {
                     end = header.next_offset().0;
                     continue;
                 }

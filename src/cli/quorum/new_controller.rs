@@ -3,13 +3,13 @@
 //!
 //! The controller may be one of Apache Kafka, because the tool works with its clusters, too. Nothing is changed.
 
-use crate::cli::config::load::{Loaded, config_of, load};
-use crate::cli::log::data_dir::{METADATA, names, properties_of_any};
-use crate::client::quorum::NewVoter;
-use crate::config::{BrokerConfig, ConfigError, Endpoint, Setting};
-use crate::controller::NamedAddress;
-use crate::controller::raft_log::has_log;
-use crate::controller::voters::parse_directory_id;
+use crate::config::load::{Loaded, config_of, load};
+use crate::log::data_dir::{METADATA, names, properties_of_any};
+use coreline_client::quorum::NewVoter;
+use coreline_pure::config::{BrokerConfig, ConfigError, Endpoint, Setting};
+use coreline_pure::controller::NamedAddress;
+use coreline_pure::controller::raft_log::has_log;
+use coreline_pure::controller::voters::parse_directory_id;
 use std::path::Path;
 
 /// The settings, or the beginnings of their names, that say who a controller is and how to connect to others. The rest
@@ -31,12 +31,12 @@ const USED: [&str; 13] = [
 ];
 
 /// Reads the configuration file of a controller, and the data directory that it names.
-pub(in crate::cli) fn read(file: &Path) -> Result<NewVoter, String> {
+pub(crate) fn read(file: &Path) -> Result<NewVoter, String> {
     new_voter(&read_config(file)?)
 }
 
 /// Reads the configuration file of a controller. Its data directory is the one with the metadata.
-pub(in crate::cli) fn read_config(file: &Path) -> Result<BrokerConfig, String> {
+pub(crate) fn read_config(file: &Path) -> Result<BrokerConfig, String> {
     let Loaded { settings, config, .. } = load(Some(file), &[], &[])?;
     let is_used = |key: &str| USED.iter().any(|beginning| key.starts_with(beginning));
     // Otherwise the texts of these variables would count as the values.
@@ -97,8 +97,8 @@ fn new_voter(config: &BrokerConfig) -> Result<NewVoter, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::{Listener, QuorumConfig};
-    use crate::controller::raft_log::log_name;
+    use coreline_pure::config::{Listener, QuorumConfig};
+    use coreline_pure::controller::raft_log::log_name;
 
     #[test]
     fn a_controller_is_what_its_file_and_directory_say() {

@@ -1,20 +1,18 @@
 //! `coreline quorum recover`: makes the data directory of a stopped node the only voter, when most voters are gone for
-//! good. `crate::controller::quorum_recovery` says what becomes of the metadata. The old files stay below `set-aside` in the
+//! good. `coreline_pure::controller::quorum_recovery` says what becomes of the metadata. The old files stay below `set-aside` in the
 //! data directory.
 //!
 //! An interruption leaves the old voter or a directory that has no vote, never both. The command can then be repeated.
 
-use crate::cli::log::data_dir::{
-    META_PROPERTIES, METADATA, lock, names, properties, random_bytes, sync_dir, write_file,
-};
-use crate::cli::log::salvage::{copy_journals, set_aside};
-use crate::controller::meta_properties::{MetaProperties, new_id};
-use crate::controller::quorum_recovery::Remains;
-use crate::controller::raft_log::{decode_snapshot, encode_group, encode_snapshot, has_log, log_name};
-use crate::controller::salvage::followers;
-use crate::controller::voters::{first_voter_id, parse_directory_id, voter_id};
-use crate::ids::BrokerId;
+use crate::log::data_dir::{META_PROPERTIES, METADATA, lock, names, properties, random_bytes, sync_dir, write_file};
+use crate::log::salvage::{copy_journals, set_aside};
 use bytes::Bytes;
+use coreline_pure::controller::meta_properties::{MetaProperties, new_id};
+use coreline_pure::controller::quorum_recovery::Remains;
+use coreline_pure::controller::raft_log::{decode_snapshot, encode_group, encode_snapshot, has_log, log_name};
+use coreline_pure::controller::salvage::followers;
+use coreline_pure::controller::voters::{first_voter_id, parse_directory_id, voter_id};
+use coreline_pure::ids::BrokerId;
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -167,12 +165,12 @@ fn write(data_dir: &Path, found: &MetaProperties, remains: &Remains) -> io::Resu
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::log::data_dir::topics;
-    use crate::controller::features::FeatureLevels;
-    use crate::controller::format::NewDirectory;
-    use crate::controller::records::encode_records;
-    use crate::controller::voters::{Voter, Voters};
-    use crate::controller::{Member, MetadataRecord};
+    use crate::log::data_dir::topics;
+    use coreline_pure::controller::features::FeatureLevels;
+    use coreline_pure::controller::format::NewDirectory;
+    use coreline_pure::controller::records::encode_records;
+    use coreline_pure::controller::voters::{Voter, Voters};
+    use coreline_pure::controller::{Member, MetadataRecord};
     use raft::eraftpb::Entry;
     use uuid::Uuid;
 

@@ -1,10 +1,10 @@
 //! What Kafka's container images do with environment variables besides making settings of them. Without
 //! `--kafka-variables` they have no effect here, and who replaces such an image should know.
 
-use crate::cli::config::load::environment;
-use crate::cli::kafka::storage::format_new;
-use crate::cli::log::data_dir::properties;
-use crate::config::{BROKER_KEYS, BrokerConfig, key_of_variable};
+use crate::config::load::environment;
+use crate::kafka::storage::format_new;
+use crate::log::data_dir::properties;
+use coreline_pure::config::{BROKER_KEYS, BrokerConfig, key_of_variable};
 
 /// The id of the cluster to which a new data directory will belong.
 const CLUSTER_ID: &str = "CLUSTER_ID";

@@ -1,11 +1,11 @@
 //! Another number of replicas for the partitions of a topic.
 
-use crate::client::groups::TopicPartition;
-use crate::client::reassignments::{Reassignments, reassign, reassignments};
-use crate::controller::replica_placement::{Candidate, check_factor};
-use crate::controller::replication_factor::ReplicaChooser;
-use crate::ids::BrokerId;
-use coreline_bench::client::Client;
+use coreline_client::groups::TopicPartition;
+use coreline_client::reassignments::{Reassignments, reassign, reassignments};
+use coreline_connection::Client;
+use coreline_pure::controller::replica_placement::{Candidate, check_factor};
+use coreline_pure::controller::replication_factor::ReplicaChooser;
+use coreline_pure::ids::BrokerId;
 use kafka_protocol::messages::MetadataResponse;
 use std::collections::BTreeMap;
 
@@ -60,8 +60,8 @@ fn plan(name: &str, metadata: &MetadataResponse, going_on: &Reassignments, facto
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::client::reassignments::Reassignment;
-    use crate::client::topic_name;
+    use coreline_client::reassignments::Reassignment;
+    use coreline_client::topic_name;
     use kafka_protocol::messages::metadata_response::{
         MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
     };

@@ -1,6 +1,6 @@
 //! The committed offsets of groups, from brokers of any version.
 
-use coreline_bench::client::{Client, ClientResult};
+use coreline_connection::{Client, ClientResult};
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use kafka_protocol::messages::offset_fetch_response::{
     OffsetFetchResponseGroup, OffsetFetchResponsePartition, OffsetFetchResponsePartitions, OffsetFetchResponseTopic,
@@ -44,8 +44,8 @@ fn in_new_form(topic: OffsetFetchResponseTopic) -> OffsetFetchResponseTopics {
 
 #[cfg(test)]
 mod tests {
-    use crate::client::groups::{Committed, Groups};
-    use crate::client::old_kafka::old_kafka;
+    use crate::groups::{Committed, Groups};
+    use crate::old_kafka::old_kafka;
     use std::collections::BTreeMap;
 
     #[test]

@@ -3,7 +3,7 @@
 
 use super::committed::committed_offsets;
 use super::{Groups, Listed, TopicPartition, group_id};
-use coreline_bench::client::OffsetSpec;
+use coreline_connection::OffsetSpec;
 use kafka_protocol::messages::offset_fetch_response::OffsetFetchResponseTopics;
 use kafka_protocol::messages::{ConsumerGroupDescribeRequest, DescribeGroupsRequest, GroupId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,7 +13,7 @@ const GROUPS_MAX: usize = 100;
 
 /// The records that each group has not read yet, by group and topic. Topics whose end is unknown are missing, and
 /// groups whose coordinator does not return their offsets.
-pub(crate) type Lags = BTreeMap<String, BTreeMap<String, i64>>;
+pub type Lags = BTreeMap<String, BTreeMap<String, i64>>;
 
 /// The committed offsets of each group.
 type Offsets = BTreeMap<String, Vec<OffsetFetchResponseTopics>>;
@@ -54,7 +54,7 @@ impl Groups {
     }
 
     /// Returns how far groups are behind.
-    pub(crate) fn lags(&mut self, groups: &[Listed], tell: Tell<'_>) -> Result<Lags, String> {
+    pub fn lags(&mut self, groups: &[Listed], tell: Tell<'_>) -> Result<Lags, String> {
         let committed = self.committed(groups, tell)?;
         let mut partitions: BTreeSet<TopicPartition> = BTreeSet::new();
         for topic in committed.values().flatten() {
@@ -66,7 +66,7 @@ impl Groups {
     }
 
     /// Returns how far groups are behind these ends of partitions.
-    pub(crate) fn lags_behind<'a>(
+    pub fn lags_behind<'a>(
         &mut self,
         ends: impl IntoIterator<Item = (&'a TopicPartition, i64)>,
         groups: &[Listed],
@@ -76,7 +76,7 @@ impl Groups {
     }
 
     /// Returns the number of members of groups. Those that cannot be described are missing.
-    pub(crate) fn member_counts(&mut self, groups: &[Listed]) -> Result<BTreeMap<String, usize>, String> {
+    pub fn member_counts(&mut self, groups: &[Listed]) -> Result<BTreeMap<String, usize>, String> {
         let (empty, others): (Vec<&Listed>, Vec<&Listed>) = groups.iter().partition(|group| group.state == "Empty");
         let mut counts: BTreeMap<String, usize> = empty.iter().map(|group| (group.group.clone(), 0)).collect();
         let (consumer, classic): (Vec<&Listed>, Vec<&Listed>) = others.into_iter().partition(|g| g.kind == "Consumer");
@@ -116,7 +116,7 @@ fn lags<'a>(committed: &Offsets, ends: impl IntoIterator<Item = (&'a TopicPartit
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::client::topic_name;
+    use crate::topic_name;
     use kafka_protocol::messages::offset_fetch_response::OffsetFetchResponsePartitions;
 
     fn topic(name: &str, offsets: &[i64]) -> OffsetFetchResponseTopics {

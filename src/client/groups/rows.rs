@@ -5,14 +5,14 @@ use std::collections::BTreeMap;
 
 /// A partition with its committed offset and the member that it is assigned to. Members without partitions have a row,
 /// too.
-pub(crate) struct Row<'a> {
+pub struct Row<'a> {
     pub partition: Option<TopicPartition>,
     pub committed: Option<&'a Committed>,
     pub member: Option<&'a Member>,
 }
 
 /// Returns a row for each partition that the group has an offset of or reads, then those of members without partitions.
-pub(crate) fn rows<'a>(group: &'a Description, committed: &'a BTreeMap<TopicPartition, Committed>) -> Vec<Row<'a>> {
+pub fn rows<'a>(group: &'a Description, committed: &'a BTreeMap<TopicPartition, Committed>) -> Vec<Row<'a>> {
     let mut owners: BTreeMap<TopicPartition, Option<&Member>> = committed.keys().map(|p| (p.clone(), None)).collect();
     let mut idle = Vec::new();
     for member in &group.members {

@@ -1,10 +1,10 @@
 //! The schema in the body of a request, and the search for an equal one.
 
-use crate::registry::errors::invalid_schema;
-use crate::registry::formats::Parsed;
-use crate::registry::rest::RestRequest;
-use crate::registry::schema::{Reference, RestError, SchemaId, SchemaType};
-use crate::registry::state::{Definition, Registry, Version, Which};
+use crate::errors::invalid_schema;
+use crate::formats::Parsed;
+use crate::rest::RestRequest;
+use crate::schema::{Reference, RestError, SchemaId, SchemaType};
+use crate::state::{Definition, Registry, Version, Which};
 use serde::Deserialize;
 use serde_json::Value;
 use std::fmt::Display;

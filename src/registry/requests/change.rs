@@ -1,10 +1,10 @@
 //! The records that a request leads to.
 
 use super::{Decided, Decision};
-use crate::registry::records::{self, HighestId, Key, SubjectVersion, TopicRecord};
-use crate::registry::rest::RestAnswer;
-use crate::registry::schema::SchemaId;
-use crate::registry::state::{Definition, Registry};
+use crate::records::{self, HighestId, Key, SubjectVersion, TopicRecord};
+use crate::rest::RestAnswer;
+use crate::schema::SchemaId;
+use crate::state::{Definition, Registry};
 use serde::Serialize;
 use serde_json::Value;
 

@@ -2,10 +2,10 @@
 
 use super::candidate::Candidate;
 use super::{Decided, answer, parse_version};
-use crate::registry::errors::{invalid_schema, version_not_found};
-use crate::registry::rest::RestRequest;
-use crate::registry::schema::{Compatibility, RestError};
-use crate::registry::state::{Definition, Registry, Version, Which};
+use crate::errors::{invalid_schema, version_not_found};
+use crate::rest::RestRequest;
+use crate::schema::{Compatibility, RestError};
+use crate::state::{Definition, Registry, Version, Which};
 use serde_json::json;
 
 /// The most problems that an answer names.

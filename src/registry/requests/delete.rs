@@ -2,12 +2,12 @@
 
 use super::change::Change;
 use super::{Decided, check_writable};
-use crate::registry::errors::{subject_not_found, version_not_found};
-use crate::registry::records::{Deletion, Key, SubjectVersion};
-use crate::registry::rest::RestRequest;
-use crate::registry::schema::RestError;
-use crate::registry::state::{Registry, Which};
-use crate::registry::subject;
+use crate::errors::{subject_not_found, version_not_found};
+use crate::records::{Deletion, Key, SubjectVersion};
+use crate::rest::RestRequest;
+use crate::schema::RestError;
+use crate::state::{Registry, Which};
+use crate::subject;
 
 /// Checks that no schema refers to a version, except those in one subject. Deleted schemas can still be read, and need what
 /// they refer to: they count if the version is deleted for ever.

@@ -3,12 +3,12 @@
 use super::candidate::{Candidate, check_length};
 use super::change::Change;
 use super::{Decided, answer, compatibility, subjects};
-use crate::registry::errors::{invalid_schema, not_permitted};
-use crate::registry::records::{Key, SubjectVersion};
-use crate::registry::rest::RestRequest;
-use crate::registry::schema::{Mode, RestError, SchemaId};
-use crate::registry::state::{Definition, Registry, Version, Which};
-use crate::registry::subject;
+use crate::errors::{invalid_schema, not_permitted};
+use crate::records::{Key, SubjectVersion};
+use crate::rest::RestRequest;
+use crate::schema::{Mode, RestError, SchemaId};
+use crate::state::{Definition, Registry, Version, Which};
+use crate::subject;
 use serde_json::json;
 use std::collections::BTreeSet;
 

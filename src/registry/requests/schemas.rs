@@ -1,11 +1,11 @@
 //! Questions about schemas, by id or all together.
 
 use super::{Decided, answer, describe, not_served, prefix_of};
-use crate::registry::errors::schema_not_found;
-use crate::registry::rest::RestRequest;
-use crate::registry::schema::{RestError, SchemaId, SchemaType};
-use crate::registry::state::{Registry, Version, Which};
-use crate::registry::subject::plain;
+use crate::errors::schema_not_found;
+use crate::rest::RestRequest;
+use crate::schema::{RestError, SchemaId, SchemaType};
+use crate::state::{Registry, Version, Which};
+use crate::subject::plain;
 use serde_json::{Map, Value, json};
 
 /// The most schemas in one answer.

@@ -2,12 +2,12 @@
 
 use super::change::Change;
 use super::{Decided, answer, check_writable, not_served};
-use crate::registry::errors::{not_permitted, subject_not_found};
-use crate::registry::records::{Config, Key, ModeValue};
-use crate::registry::rest::{RestMethod, RestRequest};
-use crate::registry::schema::{Compatibility, Mode, RestError};
-use crate::registry::state::{Registry, Which};
-use crate::registry::subject;
+use crate::errors::{not_permitted, subject_not_found};
+use crate::records::{Config, Key, ModeValue};
+use crate::rest::{RestMethod, RestRequest};
+use crate::schema::{Compatibility, Mode, RestError};
+use crate::state::{Registry, Which};
+use crate::subject;
 use serde_json::{Map, Value, json};
 
 /// The longest name of a property: each node keeps the settings of all subjects.

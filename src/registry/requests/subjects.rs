@@ -1,12 +1,12 @@
 //! Questions about subjects and their versions.
 
 use super::{Decided, answer, describe, not_served, prefix_of, schemas};
-use crate::registry::errors::{subject_not_found, version_not_found};
-use crate::registry::records::SubjectVersion;
-use crate::registry::rest::RestRequest;
-use crate::registry::schema::{RestError, SchemaId};
-use crate::registry::state::{Registry, Version, Which};
-use crate::registry::subject;
+use crate::errors::{subject_not_found, version_not_found};
+use crate::records::SubjectVersion;
+use crate::rest::RestRequest;
+use crate::schema::{RestError, SchemaId};
+use crate::state::{Registry, Version, Which};
+use crate::subject;
 
 /// Returns which versions a list has.
 fn which(request: &RestRequest) -> Which {

@@ -12,7 +12,7 @@ use super::records::{self, Config, Deletion, HighestId, Key, ModeValue, SchemaVa
 use super::schema::{Compatibility, Mode, SchemaId};
 use super::subject;
 use super::wire::topic_of;
-use crate::log::schema_ids::SchemaIds;
+use coreline_pure::log::schema_ids::SchemaIds;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;

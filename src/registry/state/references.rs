@@ -1,11 +1,11 @@
 //! Parsing of schemas, with everything that they refer to.
 
 use super::{Registry, Version, Which};
-use crate::registry::errors::{invalid_schema, schema_not_found};
-use crate::registry::formats::{Parsed, Referenced};
-use crate::registry::records::SubjectVersion;
-use crate::registry::schema::{Reference, RestError, SchemaId};
-use crate::registry::subject;
+use crate::errors::{invalid_schema, schema_not_found};
+use crate::formats::{Parsed, Referenced};
+use crate::records::SubjectVersion;
+use crate::schema::{Reference, RestError, SchemaId};
+use crate::subject;
 use std::sync::Arc;
 
 /// The most schemas that one may refer to, directly or not.
@@ -37,7 +37,7 @@ impl Registry {
     }
 
     /// Returns the version that a reference means; `None` if there is none. It may be deleted.
-    pub(in crate::registry) fn referenced(&self, reference: &Reference) -> Option<(i32, Version)> {
+    pub(crate) fn referenced(&self, reference: &Reference) -> Option<(i32, Version)> {
         let name = subject::plain(&reference.subject);
         match reference.version {
             LATEST => self.latest(name),
@@ -49,7 +49,7 @@ impl Registry {
     ///
     /// # Errors
     /// It does.
-    pub(in crate::registry) fn check_references(&self, references: &[Reference]) -> Result<(), RestError> {
+    pub(crate) fn check_references(&self, references: &[Reference]) -> Result<(), RestError> {
         let is_deleted =
             |reference: &&Reference| self.referenced(reference).is_none_or(|(_, version)| version.is_deleted);
         match references.iter().find(is_deleted) {
@@ -64,7 +64,7 @@ impl Registry {
     ///
     /// # Errors
     /// Something is missing, refers to itself, or there is too much. The error names the reference.
-    pub(in crate::registry) fn resolve(&self, references: &[Reference]) -> Result<Vec<Referenced>, String> {
+    pub(crate) fn resolve(&self, references: &[Reference]) -> Result<Vec<Referenced>, String> {
         let mut found = Vec::new();
         self.collect(references, &mut Vec::new(), &mut found)?;
         Ok(found)
@@ -100,7 +100,7 @@ impl Registry {
     }
 
     /// Returns the schemas that refer to a version, and are in use themselves: by versions in other subjects than `except`.
-    pub(in crate::registry) fn users_of(&self, of: &SubjectVersion, which: Which, except: &str) -> Vec<SchemaId> {
+    pub(crate) fn users_of(&self, of: &SubjectVersion, which: Which, except: &str) -> Vec<SchemaId> {
         let is_used = |user: &SubjectVersion| {
             *user.subject != *except && self.version(user).is_some_and(|version| which.includes(version.is_deleted))
         };

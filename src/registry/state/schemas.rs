@@ -1,9 +1,9 @@
 //! All schemas by id, with indexes of equal ones and of references.
 
-use crate::registry::formats::Parsed;
-use crate::registry::records::{SchemaValue, SubjectVersion};
-use crate::registry::schema::{Reference, SchemaId, SchemaType};
-use crate::registry::subject;
+use crate::formats::Parsed;
+use crate::records::{SchemaValue, SubjectVersion};
+use crate::schema::{Reference, SchemaId, SchemaType};
+use crate::subject;
 use serde_json::{Map, Value};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -28,10 +28,10 @@ fn from_opaque(text: &Opaque) -> Option<Value> {
 
 /// What a schema consists of. Equal ones have one id in all subjects.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(in crate::registry) struct Definition {
-    pub(in crate::registry) text: Arc<str>,
-    pub(in crate::registry) kind: SchemaType,
-    pub(in crate::registry) references: Vec<Reference>,
+pub(crate) struct Definition {
+    pub(crate) text: Arc<str>,
+    pub(crate) kind: SchemaType,
+    pub(crate) references: Vec<Reference>,
     /// Properties and tags.
     metadata: Opaque,
     /// What clients do with fields, such as encryption.
@@ -39,7 +39,7 @@ pub(in crate::registry) struct Definition {
 }
 
 impl Definition {
-    pub(in crate::registry) fn new(
+    pub(crate) fn new(
         kind: SchemaType,
         text: Arc<str>,
         references: Vec<Reference>,
@@ -49,12 +49,12 @@ impl Definition {
         Self { text, kind, references, metadata: to_opaque(metadata), rules: to_opaque(rules) }
     }
 
-    pub(in crate::registry) fn with_text(&self, text: &Arc<str>) -> Self {
+    pub(crate) fn with_text(&self, text: &Arc<str>) -> Self {
         Self { text: Arc::clone(text), ..self.clone() }
     }
 
     /// Returns the same for a new version, with the metadata and rules of the latest one in place of missing ones.
-    pub(in crate::registry) fn filled_from(self, latest: &Self, version: i32) -> Self {
+    pub(crate) fn filled_from(self, latest: &Self, version: i32) -> Self {
         let metadata = self.metadata.or_else(|| {
             let mut metadata = from_opaque(&latest.metadata)?;
             // Some registries tell the version there, and clients take it for the true one.
@@ -68,18 +68,18 @@ impl Definition {
     }
 
     /// Returns true if another schema has the type of this one, and its metadata and rules, if it has any.
-    pub(in crate::registry) fn fits(&self, other: &Self) -> bool {
+    pub(crate) fn fits(&self, other: &Self) -> bool {
         let is_same = |own: &Opaque, other: &Opaque| own.is_none() || own == other;
         self.kind == other.kind && is_same(&self.metadata, &other.metadata) && is_same(&self.rules, &other.rules)
     }
 
     /// Returns a property of the metadata.
-    pub(in crate::registry) fn property(&self, name: &str) -> Option<String> {
+    pub(crate) fn property(&self, name: &str) -> Option<String> {
         from_opaque(&self.metadata)?.get("properties")?.get(name)?.as_str().map(str::to_owned)
     }
 
     /// Returns true if the metadata have all these properties.
-    pub(in crate::registry) fn has_properties(&self, wanted: &[(&str, &str)]) -> bool {
+    pub(crate) fn has_properties(&self, wanted: &[(&str, &str)]) -> bool {
         let metadata = from_opaque(&self.metadata);
         let properties = metadata.as_ref().and_then(|metadata| metadata.get("properties")?.as_object());
         properties.is_some_and(|properties| {
@@ -104,7 +104,7 @@ impl Definition {
     }
 
     /// Returns the fields by which the REST interface describes the schema.
-    pub(in crate::registry) fn to_fields(&self) -> Map<String, Value> {
+    pub(crate) fn to_fields(&self) -> Map<String, Value> {
         let references = (!self.references.is_empty()).then(|| serde_json::json!(self.references));
         let fields = [
             ("schemaType", (self.kind != SchemaType::Avro).then(|| Value::from(self.kind.name()))),
@@ -117,7 +117,7 @@ impl Definition {
     }
 
     /// Returns the text alone: as JSON, if it is some.
-    pub(in crate::registry) fn to_json(&self) -> Value {
+    pub(crate) fn to_json(&self) -> Value {
         serde_json::from_str(&self.text).unwrap_or_else(|_| Value::from(&*self.text))
     }
 
@@ -130,10 +130,10 @@ impl Definition {
 
 /// A schema with its id.
 #[derive(Debug)]
-pub(in crate::registry) struct Schema {
-    pub(in crate::registry) definition: Arc<Definition>,
+pub(crate) struct Schema {
+    pub(crate) definition: Arc<Definition>,
     /// The versions that have it, deleted ones included: at least one.
-    pub(in crate::registry) versions: BTreeSet<SubjectVersion>,
+    pub(crate) versions: BTreeSet<SubjectVersion>,
     /// Fields of other registries, which are written again.
     unknown: Opaque,
     parsed: OnceLock<Arc<Parsed>>,
@@ -151,7 +151,7 @@ impl Schema {
 
 /// See the [module](self).
 #[derive(Debug, Default)]
-pub(in crate::registry) struct Schemas {
+pub(crate) struct Schemas {
     by_id: BTreeMap<SchemaId, Schema>,
     by_definition: BTreeSet<(Arc<Definition>, SchemaId)>,
     /// Each version that a schema refers to, with that schema.
@@ -168,18 +168,18 @@ fn target(reference: &Reference) -> SubjectVersion {
 }
 
 impl Schemas {
-    pub(in crate::registry) fn get(&self, id: SchemaId) -> Option<&Schema> {
+    pub(crate) fn get(&self, id: SchemaId) -> Option<&Schema> {
         self.by_id.get(&id)
     }
 
     /// Returns the lowest id of a schema.
-    pub(in crate::registry) fn id_of(&self, definition: &Definition) -> Option<SchemaId> {
+    pub(crate) fn id_of(&self, definition: &Definition) -> Option<SchemaId> {
         let lowest = (Arc::new(definition.clone()), SchemaId(0));
         let (found, id) = self.by_definition.range(lowest..).next()?;
         (**found == *definition).then_some(*id)
     }
 
-    pub(in crate::registry) fn highest_id(&self) -> SchemaId {
+    pub(crate) fn highest_id(&self) -> SchemaId {
         SchemaId(self.highest_id)
     }
 
@@ -192,13 +192,13 @@ impl Schemas {
     }
 
     /// Returns the schemas that refer to a version.
-    pub(in crate::registry) fn referring_to(&self, of: &SubjectVersion) -> impl Iterator<Item = SchemaId> {
+    pub(crate) fn referring_to(&self, of: &SubjectVersion) -> impl Iterator<Item = SchemaId> {
         let first = (of.clone(), SchemaId(0));
         self.references.range(first..).take_while(move |(target, _)| target == of).map(|(_, id)| *id)
     }
 
     /// Returns the value to write for a version of a subject.
-    pub(in crate::registry) fn value_of(
+    pub(crate) fn value_of(
         &self,
         of: &SubjectVersion,
         id: SchemaId,

@@ -1,7 +1,7 @@
 //! Whoever reads the topic knows the same as the registry that has written it.
 
 use super::{A, B_WITH_DEFAULT, TestBed, avro_record, request};
-use crate::registry::{Decision, Registry, TopicRecord};
+use crate::{Decision, Registry, TopicRecord};
 use proptest::prelude::*;
 use proptest::sample::select;
 use serde_json::{Value, json};

@@ -1,8 +1,8 @@
 //! What clients send, and what they expect.
 
 use super::{A, B, B_WITH_DEFAULT, C, C_WITH_DEFAULT, TestBed, avro_record, canonical};
-use crate::registry::formats::Parsed;
-use crate::registry::{Compatibility as Level, SchemaId, SchemaType};
+use crate::formats::Parsed;
+use crate::{Compatibility as Level, SchemaId, SchemaType};
 use serde_json::{Value, json};
 
 const NOTHING: Value = Value::Null;

@@ -1,8 +1,8 @@
 //! Records of other registries, and those that others read.
 
 use super::{A, TestBed, avro_record, canonical};
-use crate::registry::records::{is_noop, noop};
-use crate::registry::{Registry, SchemaId, TopicRecord};
+use crate::records::{is_noop, noop};
+use crate::{Registry, SchemaId, TopicRecord};
 use proptest::prelude::*;
 use serde_json::{Value, json};
 

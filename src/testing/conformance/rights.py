@@ -7,7 +7,7 @@ Prints one line for each answer: that of a user without rights, of users with ex
 user with all rights, and of users who lack only one that the API needs, if theirs differs from that. The lines must be the same
 on every broker. Requests are about a topic, a group and a transactional id that exist, and then about others that do not.
 
-What an API needs is in src/security/required_rights.rs. The program ends with an error if the broker has an API that is not there,
+What an API needs is in src/pure/security/required_rights.rs. The program ends with an error if the broker has an API that is not there,
 or the other way round. Environment: SECURE_PASSWORD (of the super user `admin`) and SECURE_CA, as `secure/prepare.sh` makes them.
 """
 import os

@@ -5,7 +5,7 @@ use super::commands::spawn;
 use super::features::tool;
 use super::released::{KEEP, facts, releases, unpack};
 use super::{Node, PATIENCE, SMALL_JOURNAL, coreline, directory, expected, lines, refused, text};
-use coreline_bench::client::Client;
+use coreline_connection::Client;
 use kafka_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
 use kafka_protocol::messages::{DescribeQuorumRequest, TopicName};
 use kafka_protocol::protocol::StrBytes;

@@ -3,12 +3,12 @@
 use crate::cluster::eventually;
 use crate::features::tool;
 use crate::{Node, SMALL_JOURNAL, coreline, directory, expected, lines, refused, start_command, text};
-use coreline_bench::client::Client;
+use coreline_connection::Client;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 fn file_of_kafka(name: &str) -> PathBuf {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/config/testdata/server-properties");
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/pure/config/testdata/server-properties");
     folder.join(name).with_extension("properties")
 }
 

@@ -1,10 +1,10 @@
-//! Finds which file of the root package imports which. It reads `use` declarations with nested braces, `super::` and
+//! Finds which file of a crate below `src/` imports which. It reads `use` declarations with nested braces, `super::` and
 //! `self::`, paths in code, and re-exports, which it follows to the file that defines the name.
 
 use super::Source;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A module path from the crate's root: `["broker", "net", "frames"]`.
+/// A module path that begins with the crate's folder: `["broker", "net", "frames"]`.
 type Module = Vec<String>;
 
 /// A longer chain of re-exports than this is a loop.
@@ -214,7 +214,7 @@ impl<'a> Resolver<'a> {
         let mut full = module.clone();
         let mut rest = path;
         match path.first()?.as_str() {
-            "crate" => (full, rest) = (Vec::new(), &path[1..]),
+            "crate" => (full, rest) = (module.get(..1)?.to_vec(), &path[1..]),
             "self" => rest = &path[1..],
             "super" => {
                 while rest.first().is_some_and(|name| name == "super") {
@@ -290,19 +290,19 @@ fn tokens(code: &str) -> Vec<String> {
 fn imports_are_found_in_every_form() {
     let source = |path: &str, text: &str| Source { path: path.to_owned(), text: text.to_owned() };
     let sources = [
-        source("src/a/mod.rs", "mod b;\npub mod c;\npub(crate) use b::{B as Renamed, inner::*};\npub use c::C;"),
-        source("src/a/b.rs", "use super::c::{self, D, nested::{E, F}};\nfn f() -> &'static str { \"crate::d::X\" }"),
-        source("src/a/c.rs", "fn g() { let x = '\"'; crate::d::run(x); }"),
+        source("src/k/a/mod.rs", "mod b;\npub mod c;\npub(crate) use b::{B as Renamed, inner::*};\npub use c::C;"),
+        source("src/k/a/b.rs", "use super::c::{self, D, nested::{E, F}};\nfn f() -> &'static str { \"crate::d::X\" }"),
+        source("src/k/a/c.rs", "fn g() { let x = '\"'; crate::d::run(x); }"),
         source(
-            "src/d.rs",
+            "src/k/d.rs",
             "use crate::{a::{C, Renamed}, e};\nuse std::fmt;\nimpl<'a> X for Y { fn h() -> impl Z + use<'a> {} }",
         ),
-        source("src/e.rs", "// use crate::d;\nuse self::inner::G;\nmod inner { }\npub(in crate::a) fn i() {}"),
+        source("src/k/e.rs", "// use crate::d;\nuse self::inner::G;\nmod inner { }\npub(in crate::a) fn i() {}"),
     ];
     let imports = Imports::read(&sources);
-    let found: Vec<_> = imports.below("").collect();
+    let found: Vec<_> = imports.below("k/").map(|(a, b)| (&a[2..], &b[2..])).collect();
     let expected = [("a/b", "a/c"), ("a/c", "d"), ("a/mod", "a/b"), ("d", "a/b"), ("d", "a/c"), ("d", "e")];
     assert_eq!(found, expected);
-    assert_eq!(imports.circles(""), [BTreeSet::from(["a/b", "a/c", "d"])]);
-    assert!(imports.circles("a/").is_empty());
+    assert_eq!(imports.circles(""), [BTreeSet::from(["k/a/b", "k/a/c", "k/d"])]);
+    assert!(imports.circles("k/a/").is_empty());
 }

@@ -1,16 +1,16 @@
 //! All groups, the ones that lag most first.
 
 use super::{REFRESH, address_of, known_to, mood_of, or_dash};
-use crate::admin::answer::Refusal;
-use crate::admin::app::{App, Work};
-use crate::admin::console::page_elements::{badge, chart, filter, pager, period, rows_of_page};
-use crate::admin::console::{Page, Tab};
-use crate::admin::history::History;
-use crate::admin::login::User;
-use crate::admin::request::{Asked, Params};
-use crate::client::groups::{Groups, Listed};
-use crate::security::Resource;
-use crate::security::acl::Operation;
+use crate::answer::Refusal;
+use crate::app::{App, Work};
+use crate::console::page_elements::{badge, chart, filter, pager, period, rows_of_page};
+use crate::console::{Page, Tab};
+use crate::history::History;
+use crate::login::User;
+use crate::request::{Asked, Params};
+use coreline_client::groups::{Groups, Listed};
+use coreline_pure::security::Resource;
+use coreline_pure::security::acl::Operation;
 use maud::{Markup, html};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

@@ -12,13 +12,13 @@ mod reset;
 
 use super::Page;
 use super::page_elements::{Mood, address, number};
-use crate::admin::answer::{Answer, Refusal};
-use crate::admin::app::App;
-use crate::admin::login::User;
-use crate::admin::request::Asked;
-use crate::client::groups::Listed;
-use crate::security::Resource;
-use crate::security::acl::Operation;
+use crate::answer::{Answer, Refusal};
+use crate::app::App;
+use crate::login::User;
+use crate::request::Asked;
+use coreline_client::groups::Listed;
+use coreline_pure::security::Resource;
+use coreline_pure::security::acl::Operation;
 use std::time::Duration;
 
 const REFRESH: Duration = Duration::from_secs(10);

@@ -1,16 +1,16 @@
 //! One group: its members, the partitions that each reads, and how far it is behind.
 
 use super::{REFRESH, mood_of, or_dash};
-use crate::admin::answer::Refusal;
-use crate::admin::app::{App, Work};
-use crate::admin::console::page_elements::{address, badge, chart, facts, number, pager, period, rows_of_page, sorts};
-use crate::admin::console::{Page, Tab};
-use crate::admin::history::History;
-use crate::admin::request::{Asked, Params};
-use crate::client::groups::{Committed, Description, Groups, Member, TopicPartition, rows};
-use crate::security::Resource;
-use crate::security::acl::Operation;
-use coreline_bench::client::OffsetSpec;
+use crate::answer::Refusal;
+use crate::app::{App, Work};
+use crate::console::page_elements::{address, badge, chart, facts, number, pager, period, rows_of_page, sorts};
+use crate::console::{Page, Tab};
+use crate::history::History;
+use crate::request::{Asked, Params};
+use coreline_client::groups::{Committed, Description, Groups, Member, TopicPartition, rows};
+use coreline_connection::OffsetSpec;
+use coreline_pure::security::Resource;
+use coreline_pure::security::acl::Operation;
 use maud::{Markup, html};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

@@ -1,14 +1,14 @@
 //! Resets the offsets of a group. First the page shows what that would do; its button then commits exactly these offsets.
 
 use super::{address_of, or_dash};
-use crate::admin::answer::{Answer, Refusal};
-use crate::admin::app::{App, Work};
-use crate::admin::console::page_elements::{Mood, notice, number, pager, rows_of_page};
-use crate::admin::console::{Page, Tab};
-use crate::admin::request::{Asked, Params};
-use crate::client::groups::{Groups, Member, TopicPartition};
-use crate::client::in_words::parse_time;
-use crate::client::offset_reset::{self, Offsets, Plan, Target, state_with_members};
+use crate::answer::{Answer, Refusal};
+use crate::app::{App, Work};
+use crate::console::page_elements::{Mood, notice, number, pager, rows_of_page};
+use crate::console::{Page, Tab};
+use crate::request::{Asked, Params};
+use coreline_client::groups::{Groups, Member, TopicPartition};
+use coreline_client::in_words::parse_time;
+use coreline_client::offset_reset::{self, Offsets, Plan, Target, state_with_members};
 use hyper::StatusCode;
 use maud::{Markup, html};
 
@@ -230,7 +230,7 @@ pub(super) async fn act(app: &App, asked: &Asked) -> Result<Answer, Refusal> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::client::offset_reset::Limit;
+    use coreline_client::offset_reset::Limit;
     use proptest::prelude::*;
 
     fn at(index: i32) -> TopicPartition {

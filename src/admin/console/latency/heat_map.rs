@@ -1,8 +1,8 @@
 //! Latencies as a heat map: the minutes of the last hour across, cores down. Each cell leads to the slow requests behind it.
 
-use crate::admin::console::page_elements::{pager, rows_of_page, time};
-use crate::admin::history::Timeline;
-use crate::admin::request::Params;
+use crate::console::page_elements::{pager, rows_of_page, time};
+use crate::history::Timeline;
+use crate::request::Params;
 use jiff::Timestamp;
 use maud::{Markup, html};
 use std::collections::BTreeMap;
@@ -124,7 +124,7 @@ fn legend() -> Markup {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::admin::history::POINTS_MAX;
+    use crate::history::POINTS_MAX;
 
     fn timeline(brokers: i32, cores: i32, points: i64) -> Timeline<(i32, i32)> {
         let mut timeline = Timeline::new(4096);

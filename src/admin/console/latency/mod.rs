@@ -12,16 +12,16 @@ mod slow;
 
 use super::page_elements::{Mood, address, moment, notice, number, time};
 use super::{Page, Tab};
-use crate::admin::answer::Refusal;
-use crate::admin::app::App;
-use crate::admin::history::EVERY;
-use crate::admin::history::latencies::{Latencies, SlowRequest};
-use crate::admin::request::{Asked, Params};
-use crate::client::slow_requests::{api_name, busy, stage_name, stage_of};
-use crate::latency::Stage;
-use crate::protocol::describe_latency::LatencyRow;
-use crate::security::Resource;
-use crate::security::acl::Operation;
+use crate::answer::Refusal;
+use crate::app::App;
+use crate::history::EVERY;
+use crate::history::latencies::{Latencies, SlowRequest};
+use crate::request::{Asked, Params};
+use coreline_client::slow_requests::{api_name, busy, stage_name, stage_of};
+use coreline_pure::latency::Stage;
+use coreline_pure::protocol::describe_latency::LatencyRow;
+use coreline_pure::security::Resource;
+use coreline_pure::security::acl::Operation;
 use maud::{Markup, html};
 use std::cmp::Reverse;
 
@@ -155,7 +155,7 @@ fn table(rows: &[LatencyRow], node: Option<i32>, query: &Params) -> Markup {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::protocol::describe_latency::DescribeLatencyResponse;
+    use coreline_pure::protocol::describe_latency::DescribeLatencyResponse;
     use std::collections::BTreeMap;
 
     #[test]

@@ -1,10 +1,10 @@
 //! Slow requests with their stages, and what they waited for.
 
 use super::heat_map::{MINUTE_MS, clock};
-use crate::admin::console::page_elements::{Mood, facts, moment, notice, time};
-use crate::admin::history::latencies::{Latencies, SlowRequest};
-use crate::client::slow_requests::{Bar, busy, reasons, stage_name, title, total, waterfall};
-use crate::latency::Stage;
+use crate::console::page_elements::{Mood, facts, moment, notice, time};
+use crate::history::latencies::{Latencies, SlowRequest};
+use coreline_client::slow_requests::{Bar, busy, reasons, stage_name, title, total, waterfall};
+use coreline_pure::latency::Stage;
 use maud::{Markup, html};
 use std::cmp::Reverse;
 
@@ -103,7 +103,7 @@ const fn meaning(stage: Stage) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::protocol::describe_latency::{DescribeLatencyResponse, FlushRow, SlowRow};
+    use coreline_pure::protocol::describe_latency::{DescribeLatencyResponse, FlushRow, SlowRow};
     use std::collections::BTreeMap;
 
     #[test]

@@ -4,17 +4,17 @@ mod one;
 
 use super::page_elements::{Mood, age, badge, bytes, heat, notice, number, pager, rows_of_page};
 use super::{Page, Tab, page_elements};
-use crate::admin::answer::Refusal;
-use crate::admin::app::App;
-use crate::admin::cluster_status::status_and_refresh;
-use crate::admin::history::{CoreRates, History};
-use crate::admin::request::Asked;
-use crate::client::quorum::{Quorum, progress_in_words};
-use crate::client::status::{Broker, Status};
-use crate::controller::{ClusterImage, Registration};
-use crate::ids::BrokerId;
-use crate::security::Resource;
-use crate::security::acl::Operation;
+use crate::answer::Refusal;
+use crate::app::App;
+use crate::cluster_status::status_and_refresh;
+use crate::history::{CoreRates, History};
+use crate::request::Asked;
+use coreline_client::quorum::{Quorum, progress_in_words};
+use coreline_client::status::{Broker, Status};
+use coreline_pure::controller::{ClusterImage, Registration};
+use coreline_pure::ids::BrokerId;
+use coreline_pure::security::Resource;
+use coreline_pure::security::acl::Operation;
 use maud::{Markup, html};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -221,8 +221,8 @@ fn strip(cores: &[CoreRates]) -> Markup {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::client::status::tests::healthy;
-    use crate::controller::MetadataRecord;
+    use coreline_client::status::samples::healthy;
+    use coreline_pure::controller::MetadataRecord;
 
     /// Returns the metadata of two brokers.
     pub(super) fn two_brokers() -> ClusterImage {
@@ -261,7 +261,7 @@ mod tests {
             sent: 0.0,
             written: 0.0,
             read: 0.0,
-            totals: crate::protocol::describe_load::CoreRow { core, ..Default::default() },
+            totals: coreline_pure::protocol::describe_load::CoreRow { core, ..Default::default() },
         };
         let strip = strip(&[core(0, Some(0.02)), core(1, Some(1.0)), core(2, None)]).into_string();
         assert!(strip.contains("heat-0") && strip.contains("heat-9") && strip.contains("core 1: 100 %"), "{strip}");

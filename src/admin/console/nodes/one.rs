@@ -5,13 +5,13 @@ use super::super::page_elements::{
     rows_of_page, time,
 };
 use super::{Node, Nodes, nothing};
-use crate::admin::answer::Refusal;
-use crate::admin::history::{CoreRates, History};
-use crate::admin::request::{Asked, Params};
-use crate::controller::{ClusterImage, PartitionImage, TopicImage};
-use crate::ids::BrokerId;
-use crate::security::Resource;
-use crate::security::acl::Operation;
+use crate::answer::Refusal;
+use crate::history::{CoreRates, History};
+use crate::request::{Asked, Params};
+use coreline_pure::controller::{ClusterImage, PartitionImage, TopicImage};
+use coreline_pure::ids::BrokerId;
+use coreline_pure::security::Resource;
+use coreline_pure::security::acl::Operation;
 use maud::{Markup, html};
 use std::sync::Arc;
 
@@ -151,8 +151,8 @@ fn partitions(image: &ClusterImage, node: i32, core: Option<u16>, asked: &Asked)
 mod tests {
     use super::super::tests::two_brokers;
     use super::*;
-    use crate::controller::MetadataRecord;
-    use crate::ids::{PartitionIndex, TopicId};
+    use coreline_pure::controller::MetadataRecord;
+    use coreline_pure::ids::{PartitionIndex, TopicId};
     use uuid::Uuid;
 
     #[test]

@@ -1,8 +1,8 @@
 //! What is wrong with the cluster, and what helps. No I/O.
 
-use crate::admin::console::page_elements::{Mood, address, bytes};
-use crate::client::advice::FOR_SINGLE_REPLICA;
-use crate::client::status::{Broker, Status, Unavailable};
+use crate::console::page_elements::{Mood, address, bytes};
+use coreline_client::advice::FOR_SINGLE_REPLICA;
+use coreline_client::status::{Broker, Status, Unavailable};
 use std::collections::BTreeMap;
 
 /// Findings of one kind that are listed.
@@ -181,8 +181,8 @@ fn about_replicas(status: &Status, sees_nodes: bool) -> impl Iterator<Item = Fin
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::client::quorum::tests::three;
-    use crate::client::status::tests::{healthy, unavailable};
+    use coreline_client::quorum::samples::three;
+    use coreline_client::status::samples::{healthy, unavailable};
 
     fn whats(status: &Status, sees_nodes: bool) -> Vec<String> {
         findings(status, sees_nodes).into_iter().map(|finding| finding.what).collect()

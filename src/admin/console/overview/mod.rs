@@ -5,15 +5,15 @@ mod findings;
 use super::page_elements::{Mood, address, bytes, card, chart, chart_up_to, meter, notice, number, period};
 use super::topics::Troubles;
 use super::{Page, Tab};
-use crate::admin::answer::Refusal;
-use crate::admin::app::App;
-use crate::admin::cluster_status::{Answered, status_and_refresh};
-use crate::admin::history::{CoreRates, History};
-use crate::admin::request::Asked;
-use crate::client::status::{LaggingGroup, Status};
-use crate::controller::ClusterImage;
-use crate::security::Resource;
-use crate::security::acl::Operation;
+use crate::answer::Refusal;
+use crate::app::App;
+use crate::cluster_status::{Answered, status_and_refresh};
+use crate::history::{CoreRates, History};
+use crate::request::Asked;
+use coreline_client::status::{LaggingGroup, Status};
+use coreline_pure::controller::ClusterImage;
+use coreline_pure::security::Resource;
+use coreline_pure::security::acl::Operation;
 use findings::{Finding, findings, remarks};
 use maud::{Markup, html};
 use std::sync::Arc;
@@ -205,8 +205,8 @@ fn lagging_groups(lagging: &[LaggingGroup]) -> Markup {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::client::status::tests::healthy;
-    use crate::protocol::describe_load::{CoreRow, DescribeLoadResponse};
+    use coreline_client::status::samples::healthy;
+    use coreline_pure::protocol::describe_load::{CoreRow, DescribeLoadResponse};
     use std::collections::BTreeMap;
 
     fn history(busy: f64) -> History {

@@ -1,14 +1,14 @@
 //! Checks whether a schema would be compatible as the next version of a subject. Nothing is registered.
 
 use super::{address_of, ask};
-use crate::admin::answer::Refusal;
-use crate::admin::app::App;
-use crate::admin::console::page_elements::{Mood, notice};
-use crate::admin::console::{Page, Tab};
-use crate::admin::request::Asked;
-use crate::registry::rest::RestMethod;
-use crate::registry::schema::SchemaType;
+use crate::answer::Refusal;
+use crate::app::App;
+use crate::console::page_elements::{Mood, notice};
+use crate::console::{Page, Tab};
+use crate::request::Asked;
 use bytes::Bytes;
+use coreline_registry::rest::RestMethod;
+use coreline_registry::schema::SchemaType;
 use maud::{Markup, html};
 use serde_json::{Value, json};
 
@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 const PROBLEMS_MAX: usize = 100;
 
 /// Answers the form. A schema is too long for an address, so this is a `POST`, although it changes nothing.
-pub(in crate::admin::console) async fn check(app: &App, asked: &Asked) -> Result<Page, Refusal> {
+pub(in crate::console) async fn check(app: &App, asked: &Asked) -> Result<Page, Refusal> {
     let form = asked.form();
     let subject = form.needed("subject")?;
     let text = form.get("schema").unwrap_or_default();

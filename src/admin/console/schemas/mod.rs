@@ -12,12 +12,12 @@ mod subject;
 
 use super::page_elements::{Mood, address, filter, notice, pager, rows_of_page};
 use super::{Page, Tab};
-use crate::admin::answer::Refusal;
-use crate::admin::app::App;
-use crate::admin::request::Asked;
-use crate::registry::rest::{RestMethod, RestRequest};
-use crate::registry::schema::SchemaType;
+use crate::answer::Refusal;
+use crate::app::App;
+use crate::request::Asked;
 use bytes::Bytes;
+use coreline_registry::rest::{RestMethod, RestRequest};
+use coreline_registry::schema::SchemaType;
 use hyper::StatusCode;
 use maud::{Markup, html};
 use serde_json::Value;

@@ -2,15 +2,15 @@
 
 use super::difference::{Line, lines, near_differences};
 use super::{check, get, level_of, number_in, type_of};
-use crate::admin::answer::Refusal;
-use crate::admin::app::App;
-use crate::admin::console::indent::indented;
-use crate::admin::console::page_elements::{address, facts};
-use crate::admin::console::{Page, Tab};
-use crate::admin::request::Asked;
-use crate::registry::formats::text_of_descriptor;
-use crate::registry::schema::SchemaType;
-use crate::registry::wire::topic_of;
+use crate::answer::Refusal;
+use crate::app::App;
+use crate::console::indent::indented;
+use crate::console::page_elements::{address, facts};
+use crate::console::{Page, Tab};
+use crate::request::Asked;
+use coreline_registry::formats::text_of_descriptor;
+use coreline_registry::schema::SchemaType;
+use coreline_registry::wire::topic_of;
 use maud::{Markup, html};
 use serde_json::Value;
 

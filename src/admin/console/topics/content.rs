@@ -9,7 +9,7 @@
 
 use super::super::indent::indented;
 use super::super::page_elements::{Mood, badge, bytes as in_bytes};
-use crate::admin::registry::Decoded;
+use crate::registry::Decoded;
 use maud::{Markup, html};
 use serde::de::IgnoredAny;
 use std::fmt::Write as _;
@@ -158,7 +158,7 @@ fn table(bytes: &[u8]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::registry::SchemaId;
+    use coreline_registry::SchemaId;
     use proptest::prelude::*;
     use serde_json::json;
 

@@ -3,11 +3,11 @@
 use super::super::page_elements::{Mood, address, badge, bytes, filter, listed, number, pager, rows_of_page, sorts};
 use super::super::{Page, Tab};
 use super::Troubles;
-use crate::admin::history::History;
-use crate::admin::request::{Asked, Params};
-use crate::controller::{ClusterImage, TopicImage};
-use crate::security::Resource;
-use crate::security::acl::Operation;
+use crate::history::History;
+use crate::request::{Asked, Params};
+use coreline_pure::controller::{ClusterImage, TopicImage};
+use coreline_pure::security::Resource;
+use coreline_pure::security::acl::Operation;
 use maud::{Markup, html};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -109,8 +109,8 @@ pub(super) fn state(troubles: Troubles) -> Markup {
 mod tests {
     use super::super::tests::with_topics;
     use super::*;
-    use crate::controller::MetadataRecord;
-    use crate::ids::BrokerId;
+    use coreline_pure::controller::MetadataRecord;
+    use coreline_pure::ids::BrokerId;
 
     fn names(image: &ClusterImage, query: &str, growth: &Growth<'_>) -> Vec<String> {
         let found = select(image, &Params::parse(query.as_bytes()), |topic| topic != "secret", growth);

@@ -1,12 +1,12 @@
 //! Asks the leaders of a topic's partitions for offsets, sizes and records. The records are decoded by the code of the broker's
 //! log: it bears whatever a producer has sent, and this is the broker's process.
 
-use crate::client::leaders::Leaders;
-use crate::client::{ClusterAccess, error_reason, topic_name};
-use crate::error_code::ErrorCode;
-use crate::log::batch::{Record, RecordBatchHeader, batches, for_each_record};
-use crate::log::compression::DECOMPRESSED_BYTES_MAX;
-use coreline_bench::client::{FetchLimits, OffsetSpec, Positions};
+use coreline_client::leaders::Leaders;
+use coreline_client::{ClusterAccess, error_reason, topic_name};
+use coreline_connection::{FetchLimits, OffsetSpec, Positions};
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::log::batch::{Record, RecordBatchHeader, batches, for_each_record};
+use coreline_pure::log::compression::DECOMPRESSED_BYTES_MAX;
 use kafka_protocol::messages::DescribeLogDirsRequest;
 use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use std::collections::BTreeMap;
@@ -160,7 +160,7 @@ fn read_batches(bytes: &[u8], offsets: &Range<i64>, visitor: &mut dyn Visitor) -
 mod tests {
     use super::*;
     use bytes::Bytes;
-    use coreline_bench::client::{Compression, NewRecord, encode_batch};
+    use coreline_connection::{Compression, NewRecord, encode_batch};
     use proptest::prelude::*;
 
     /// Notes what it sees.

@@ -22,12 +22,12 @@ mod search;
 mod wanted;
 
 use super::Page;
-use crate::admin::answer::Refusal;
-use crate::admin::app::App;
-use crate::admin::request::Asked;
-use crate::controller::{ClusterImage, PartitionImage, TopicImage};
-use crate::security::Resource;
-use crate::security::acl::Operation;
+use crate::answer::Refusal;
+use crate::app::App;
+use crate::request::Asked;
+use coreline_pure::controller::{ClusterImage, PartitionImage, TopicImage};
+use coreline_pure::security::Resource;
+use coreline_pure::security::acl::Operation;
 
 pub(super) async fn page(app: &App, asked: &Asked, rest: &[&str]) -> Result<Page, Refusal> {
     let image = app.metadata().await?;
@@ -71,8 +71,8 @@ impl Troubles {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::controller::MetadataRecord;
-    use crate::ids::{BrokerId, PartitionIndex, TopicId};
+    use coreline_pure::controller::MetadataRecord;
+    use coreline_pure::ids::{BrokerId, PartitionIndex, TopicId};
     use uuid::Uuid;
 
     /// Returns the metadata of broker 1, and of topics with one partition each.

@@ -5,13 +5,13 @@ use super::super::{Page, Tab};
 use super::content::{ALONE, Content, Decode, IN_LIST};
 use super::logs::{Logs, Visitor};
 use super::records::timestamp;
-use crate::admin::answer::Refusal;
-use crate::admin::app::App;
-use crate::admin::request::Asked;
-use crate::controller::TopicImage;
-use crate::log::batch::{Record, RecordBatchHeader};
-use crate::security::Resource;
-use crate::security::acl::Operation;
+use crate::answer::Refusal;
+use crate::app::App;
+use crate::request::Asked;
+use coreline_pure::controller::TopicImage;
+use coreline_pure::log::batch::{Record, RecordBatchHeader};
+use coreline_pure::security::Resource;
+use coreline_pure::security::acl::Operation;
 use maud::{Markup, html};
 
 /// Headers on one page.
@@ -136,8 +136,8 @@ fn content(topic: &str, (partition, offset): (i32, i64), whole: &Whole) -> Marku
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::{LeaderEpoch, Offset};
-    use crate::log::batch::{BatchBuilder, for_each_record, parse_header};
+    use coreline_pure::ids::{LeaderEpoch, Offset};
+    use coreline_pure::log::batch::{BatchBuilder, for_each_record, parse_header};
 
     #[test]
     fn odd_bytes_are_shown_as_they_are() {

@@ -6,10 +6,10 @@
 
 use super::content::Decode;
 use super::search::Order;
-use crate::admin::answer::Refusal;
-use crate::admin::request::Params;
-use crate::client::in_words::parse_time;
-use crate::log::batch::Record;
+use crate::answer::Refusal;
+use crate::request::Params;
+use coreline_client::in_words::parse_time;
+use coreline_pure::log::batch::Record;
 use regex::bytes::{Regex, RegexBuilder};
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -138,9 +138,9 @@ pub(super) fn write_rest(rest: &BTreeMap<i32, i64>) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::admin::registry::Decoded;
-    use crate::ids::Offset;
-    use crate::registry::SchemaId;
+    use crate::registry::Decoded;
+    use coreline_pure::ids::Offset;
+    use coreline_registry::SchemaId;
     use proptest::prelude::*;
     use serde_json::json;
 

@@ -2,13 +2,13 @@
 //! page says what that means; its button aborts the transaction that was shown, and no later one.
 
 use super::{held_back, is_open};
-use crate::admin::answer::{Answer, Refusal};
-use crate::admin::app::{App, Work};
-use crate::admin::console::page_elements::{address, facts, moment, number};
-use crate::admin::console::{Page, Tab};
-use crate::admin::request::{Asked, Params};
-use crate::client::groups::TopicPartition;
-use crate::client::transactions::{Abort, Description, Transactions};
+use crate::answer::{Answer, Refusal};
+use crate::app::{App, Work};
+use crate::console::page_elements::{address, facts, moment, number};
+use crate::console::{Page, Tab};
+use crate::request::{Asked, Params};
+use coreline_client::groups::TopicPartition;
+use coreline_client::transactions::{Abort, Description, Transactions};
 use hyper::StatusCode;
 use maud::{Markup, html};
 

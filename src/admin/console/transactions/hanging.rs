@@ -2,18 +2,18 @@
 //! producers, so it begins only when somebody wants it.
 
 use super::held_back;
-use crate::admin::answer::Refusal;
-use crate::admin::app::{App, Work};
-use crate::admin::console::page_elements::{Mood, address, moment, notice, number};
-use crate::admin::console::{Page, Tab};
-use crate::admin::request::{Asked, Params};
-use crate::broker::net::on_behalf::Asker;
-use crate::client::groups::TopicPartition;
-use crate::client::now_ms;
-use crate::client::transactions::{Open, Transactions};
-use crate::controller::{ClusterImage, TopicImage};
-use crate::security::Resource;
-use crate::security::acl::Operation;
+use crate::answer::Refusal;
+use crate::app::{App, Work};
+use crate::console::page_elements::{Mood, address, moment, notice, number};
+use crate::console::{Page, Tab};
+use crate::request::{Asked, Params};
+use coreline_broker::net::on_behalf::Asker;
+use coreline_client::groups::TopicPartition;
+use coreline_client::now_ms;
+use coreline_client::transactions::{Open, Transactions};
+use coreline_pure::controller::{ClusterImage, TopicImage};
+use coreline_pure::security::Resource;
+use coreline_pure::security::acl::Operation;
 use maud::{Markup, html};
 use std::collections::BTreeMap;
 
@@ -151,7 +151,7 @@ fn show(found: &Found, query: &Params) -> Markup {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::client::transactions::Producer;
+    use coreline_client::transactions::Producer;
 
     #[test]
     fn a_search_that_has_not_seen_everything_says_where_it_goes_on() {

@@ -1,13 +1,13 @@
 //! All transactional ids, the oldest open transactions first.
 
 use super::{REFRESH, age, is_open, mood_of};
-use crate::admin::answer::Refusal;
-use crate::admin::app::{App, Work};
-use crate::admin::console::page_elements::{Mood, address, badge, filter, moment, pager, rows_of_page};
-use crate::admin::console::{Page, Tab};
-use crate::admin::request::{Asked, Params};
-use crate::client::now_ms;
-use crate::client::transactions::{Description, Filter, Listed, Transactions};
+use crate::answer::Refusal;
+use crate::app::{App, Work};
+use crate::console::page_elements::{Mood, address, badge, filter, moment, pager, rows_of_page};
+use crate::console::{Page, Tab};
+use crate::request::{Asked, Params};
+use coreline_client::now_ms;
+use coreline_client::transactions::{Description, Filter, Listed, Transactions};
 use maud::{Markup, html};
 
 /// Open transactions whose age is looked up, to sort them by it. Of more, the others follow without an age.

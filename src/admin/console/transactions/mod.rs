@@ -14,11 +14,11 @@ mod one;
 
 use super::Page;
 use super::page_elements::{self, Mood};
-use crate::admin::answer::{Answer, Refusal};
-use crate::admin::app::{App, Work};
-use crate::admin::request::Asked;
-use crate::client::groups::{Groups, TopicPartition};
-use coreline_bench::client::OffsetSpec;
+use crate::answer::{Answer, Refusal};
+use crate::app::{App, Work};
+use crate::request::Asked;
+use coreline_client::groups::{Groups, TopicPartition};
+use coreline_connection::OffsetSpec;
 use std::collections::BTreeMap;
 use std::time::Duration;
 

@@ -1,14 +1,14 @@
 //! One transactional id: its producer, and the partitions of its open transaction.
 
 use super::{REFRESH, age, held_back, is_open, mood_of};
-use crate::admin::answer::Refusal;
-use crate::admin::app::{App, Work};
-use crate::admin::console::page_elements::{Mood, address, badge, facts, moment, number, pager, rows_of_page};
-use crate::admin::console::{Page, Tab};
-use crate::admin::request::{Asked, Params};
-use crate::client::groups::TopicPartition;
-use crate::client::now_ms;
-use crate::client::transactions::{Description, Transactions};
+use crate::answer::Refusal;
+use crate::app::{App, Work};
+use crate::console::page_elements::{Mood, address, badge, facts, moment, number, pager, rows_of_page};
+use crate::console::{Page, Tab};
+use crate::request::{Asked, Params};
+use coreline_client::groups::TopicPartition;
+use coreline_client::now_ms;
+use coreline_client::transactions::{Description, Transactions};
 use maud::{Markup, html};
 use std::collections::BTreeMap;
 

@@ -1,9 +1,9 @@
 //! Logs rebalances of groups: one line each, but only so many a minute, because thousands of groups may rebalance
 //! together.
 
-use crate::groups::Rebalance;
 use crate::line_limit::LineLimit;
 use coreline_io::Monotonic;
+use coreline_pure::groups::Rebalance;
 use std::cell::RefCell;
 use std::time::Duration;
 

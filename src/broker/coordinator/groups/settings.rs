@@ -1,8 +1,8 @@
 //! The configuration in the form that the state machine of groups takes.
 
-use crate::config::{BrokerConfig, resolve_group};
-use crate::controller::ClusterImage;
-use crate::groups::config::{GroupConfigs, GroupsConfig, MigrationPolicy};
+use coreline_pure::config::{BrokerConfig, resolve_group};
+use coreline_pure::controller::ClusterImage;
+use coreline_pure::groups::config::{GroupConfigs, GroupsConfig, MigrationPolicy};
 use std::sync::Arc;
 
 /// Returns the broker's settings for all groups.

@@ -1,9 +1,9 @@
 //! The topics of the cluster as the state machine of groups sees them.
 
-use crate::controller::image::TopicChange;
-use crate::controller::{ClusterImage, PartitionImage, TopicImage};
-use crate::groups::{Topic, Topics};
-use crate::ids::{BrokerId, TopicId};
+use coreline_pure::controller::image::TopicChange;
+use coreline_pure::controller::{ClusterImage, PartitionImage, TopicImage};
+use coreline_pure::groups::{Topic, Topics};
+use coreline_pure::ids::{BrokerId, TopicId};
 use std::sync::Arc;
 
 /// The topics of one metadata image. Creating and cloning a view is cheap.
@@ -91,8 +91,8 @@ impl Topics for TopicsView {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::controller::MetadataRecord;
-    use crate::ids::PartitionIndex;
+    use coreline_pure::controller::MetadataRecord;
+    use coreline_pure::ids::PartitionIndex;
     use uuid::Uuid;
 
     fn with(image: &Arc<ClusterImage>, records: &[MetadataRecord]) -> Arc<ClusterImage> {

@@ -1,14 +1,14 @@
 //! Transactions as a kind of coordinator.
 
 use super::state_topic;
-use crate::broker::coordinator::Coordinators;
-use crate::broker::coordinator::kind::{ClientRequest, EffectsOf, Kind, Replayed};
-use crate::broker::cores::messages::{Event as MeshEvent, TransactionMessage};
-use crate::config::BrokerConfig;
-use crate::controller::ClusterImage;
-use crate::coordinator::{InTransaction, Now, Token};
-use crate::error_code::ErrorCode;
-use crate::transactions::{Coordinator, Event, Order, Request, Response, TopicPartition, TransactionsConfig};
+use crate::coordinator::Coordinators;
+use crate::coordinator::kind::{ClientRequest, EffectsOf, Kind, Replayed};
+use crate::cores::messages::{Event as MeshEvent, TransactionMessage};
+use coreline_pure::config::BrokerConfig;
+use coreline_pure::controller::ClusterImage;
+use coreline_pure::coordinator::{InTransaction, Now, Token};
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::transactions::{Coordinator, Event, Order, Request, Response, TopicPartition, TransactionsConfig};
 use std::cell::RefCell;
 use std::sync::Arc;
 
@@ -133,8 +133,8 @@ impl Kind for TransactionKind {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::controller::{MetadataRecord, PartitionImage};
-    use crate::ids::{PartitionIndex, ProducerId, TopicId};
+    use coreline_pure::controller::{MetadataRecord, PartitionImage};
+    use coreline_pure::ids::{PartitionIndex, ProducerId, TopicId};
     use uuid::Uuid;
 
     #[test]

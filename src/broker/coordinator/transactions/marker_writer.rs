@@ -8,16 +8,16 @@
 
 use super::kind::Transactions;
 use super::other_brokers;
-use crate::broker::Shard;
-use crate::broker::cores::resolve::owned_without_replicas;
-use crate::broker::cores::txn_markers::write_markers;
-use crate::broker::store::TxnMarker;
-use crate::controller::ClusterImage;
-use crate::error_code::ErrorCode;
-use crate::ids::{BrokerId, PartitionId};
-use crate::protocol::txn_markers::Marker;
-use crate::transactions::{Event, Order, TopicPartition};
+use crate::Shard;
+use crate::cores::resolve::owned_without_replicas;
+use crate::cores::txn_markers::write_markers;
 use coreline_io::{Monotonic, Runtime, TaskGroup};
+use coreline_pure::controller::ClusterImage;
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::ids::{BrokerId, PartitionId};
+use coreline_pure::protocol::txn_markers::Marker;
+use coreline_pure::transactions::{Event, Order, TopicPartition};
+use coreline_store::TxnMarker;
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, HashMap};
 use std::rc::{Rc, Weak};

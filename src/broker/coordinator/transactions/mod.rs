@@ -1,4 +1,4 @@
-//! The coordinators of transactions: one [`Coordinator`](crate::transactions::Coordinator) for each partition of
+//! The coordinators of transactions: one [`Coordinator`](coreline_pure::transactions::Coordinator) for each partition of
 //! `__transaction_state`.
 //!
 //! ```text
@@ -25,8 +25,8 @@ mod verify;
 pub(crate) use kind::Transactions;
 pub(crate) use verify::{AddPartitionsOnAppend, VerifyPartitions, add_or_verify};
 
-use crate::broker::Shard;
-use crate::broker::coordinator::Coordinators;
+use crate::Shard;
+use crate::coordinator::Coordinators;
 use coreline_io::Runtime;
 use kind::TransactionKind;
 use marker_writer::MarkerWriter;

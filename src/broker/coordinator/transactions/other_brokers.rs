@@ -1,13 +1,13 @@
 //! Requests about transactions to other brokers: markers for partitions that they lead, and partitions to add or verify
 //! where they run the coordinator. Both are Kafka's own APIs between brokers.
 
-use crate::broker::Shard;
-use crate::error_code::ErrorCode;
-use crate::ids::BrokerId;
-use crate::protocol::codec::text;
-use crate::protocol::txn_markers::{Marker, TRANSACTION_VERSION, WriteMarkersRequest, WriteMarkersResponse};
-use crate::transactions::{Producer, TopicPartition};
+use crate::Shard;
 use coreline_io::Runtime;
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::ids::BrokerId;
+use coreline_pure::protocol::codec::text;
+use coreline_pure::protocol::txn_markers::{Marker, TRANSACTION_VERSION, WriteMarkersRequest, WriteMarkersResponse};
+use coreline_pure::transactions::{Producer, TopicPartition};
 use kafka_protocol::messages::add_partitions_to_txn_request::{AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction};
 use kafka_protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, TopicName, TransactionalId};
 use std::collections::{BTreeMap, HashMap};

@@ -3,13 +3,13 @@
 
 use super::kind::Transactions;
 use super::other_brokers;
-use crate::broker::controller::settings::dynamic_values;
-use crate::broker::cores::resolve::owned_without_replicas;
-use crate::coordinator::Client;
-use crate::error_code::ErrorCode;
-use crate::ids::{BrokerId, PartitionId, ProducerEpoch, ProducerId};
-use crate::transactions::{Producer, Request, Response, TopicPartition};
+use crate::controller::settings::dynamic_values;
+use crate::cores::resolve::owned_without_replicas;
 use coreline_io::Runtime;
+use coreline_pure::coordinator::Client;
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::ids::{BrokerId, PartitionId, ProducerEpoch, ProducerId};
+use coreline_pure::transactions::{Producer, Request, Response, TopicPartition};
 use std::rc::Rc;
 use std::sync::Arc;
 

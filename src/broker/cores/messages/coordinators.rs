@@ -1,13 +1,13 @@
 //! Requests to the coordinator of a group or a transaction, and its replies. Both travel as events: a JoinGroup may
 //! wait for minutes, and a call of the mesh must not be held that long.
 
-use crate::broker::store::CommitTimes;
-use crate::coordinator::{Client, Token};
-use crate::error_code::ErrorCode;
-use crate::ids::PartitionId;
-use crate::security::time_quota::TimeQuota;
-use crate::{groups, transactions};
 use coreline_io::Monotonic;
+use coreline_pure::coordinator::{Client, Token};
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::ids::PartitionId;
+use coreline_pure::security::time_quota::TimeQuota;
+use coreline_pure::{groups, transactions};
+use coreline_store::CommitTimes;
 
 /// The messages between shards about groups.
 pub type GroupMessage = CoordinatorMessage<(Client, groups::Request), groups::Response>;

@@ -9,18 +9,18 @@ pub use partitions::{
     AppendReply, AppendRequest, EpochEndLookup, OffsetLookup, PartitionRead, PartitionReply, PartitionRequest,
 };
 
-use crate::broker::fatal::ExitReason;
-use crate::broker::metrics::{CoreLoad, ShardReport};
-use crate::broker::store::{Handed, Isolation};
-use crate::controller::core_balancing::PartitionLoad;
-use crate::controller::node_messages::{QuorumAnswer, QuorumCall};
-use crate::controller::{ClusterImage, Command, CommandError, Outcome};
-use crate::ids::{Offset, PartitionId};
-use crate::latency::{Snapshot, Span};
-use crate::security::time_quota::TimeQuota;
-use crate::stalls::self_check::{CoreSample, Symptom};
+use crate::fatal::ExitReason;
+use crate::metrics::{CoreLoad, ShardReport};
 use coreline_io::Monotonic;
+use coreline_pure::controller::core_balancing::PartitionLoad;
+use coreline_pure::controller::node_messages::{QuorumAnswer, QuorumCall};
+use coreline_pure::controller::{ClusterImage, Command, CommandError, Outcome};
+use coreline_pure::ids::{Offset, PartitionId};
+use coreline_pure::latency::{Snapshot, Span};
+use coreline_pure::security::time_quota::TimeQuota;
+use coreline_pure::stalls::self_check::{CoreSample, Symptom};
 use coreline_shards::{HandOff, MeshProtocol, ShardId};
+use coreline_store::{Handed, Isolation};
 use std::sync::Arc;
 use std::time::Duration;
 

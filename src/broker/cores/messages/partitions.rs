@@ -1,13 +1,13 @@
 //! Requests about partitions, to the shard that owns them.
 
-use crate::broker::store::{
+use bytes::BytesMut;
+use coreline_io::Monotonic;
+use coreline_pure::ids::{LeaderEpoch, Offset, PartitionId};
+use coreline_shards::ShardId;
+use coreline_store::{
     Acks, AppendError, Appended, CommitTimes, CompactionState, EpochEnd, Isolation, OffsetFound, OffsetQuery,
     ProducerInfo, ReadError, ReadRequest, ReadResult, TxnMarker, TxnProducer, TxnState, VerificationGuard,
 };
-use crate::ids::{LeaderEpoch, Offset, PartitionId};
-use bytes::BytesMut;
-use coreline_io::Monotonic;
-use coreline_shards::ShardId;
 use std::time::Duration;
 
 /// Record batches for partitions of one shard.

@@ -1,16 +1,16 @@
 //! Passwords for SCRAM and delegation tokens: clients get them by requests, and log in with them.
 
 use super::harness::*;
-use crate::error_code::ErrorCode;
-use crate::protocol::codec::text;
-use crate::security::client_login::ClientExchange;
-use crate::security::protocol::ScramHash;
-use crate::security::scram::salted_password;
-use crate::security::settings::ClientLogin;
-use crate::security::{Mechanism, Secret};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::protocol::codec::text;
+use coreline_pure::security::client_login::ClientExchange;
+use coreline_pure::security::protocol::ScramHash;
+use coreline_pure::security::scram::salted_password;
+use coreline_pure::security::settings::ClientLogin;
+use coreline_pure::security::{Mechanism, Secret};
 use kafka_protocol::messages as m;
 use m::alter_user_scram_credentials_request::{ScramCredentialDeletion, ScramCredentialUpsertion};
 use m::create_delegation_token_request::CreatableRenewers;

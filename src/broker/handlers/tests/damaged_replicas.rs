@@ -3,12 +3,12 @@
 use super::fetching::{fetch, partitions_of, wanted};
 use super::harness::*;
 use super::replicas::{LONG_MS, NODES, cut_off, start, to_first, until_in_sync, write};
-use crate::error_code::ErrorCode;
-use crate::ids::{BrokerId, LeaderEpoch, Offset};
-use crate::log::batch::assign;
 use bytes::BytesMut;
 use coreline_io::Clock;
 use coreline_io::sim::SimNode;
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::ids::{BrokerId, LeaderEpoch, Offset};
+use coreline_pure::log::batch::assign;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 

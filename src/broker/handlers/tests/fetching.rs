@@ -1,11 +1,11 @@
 use super::harness::*;
 use super::producing::{produce, topic_data};
-use crate::broker::store::{Isolation, LogStore, ReadRequest};
-use crate::error_code::ErrorCode;
-use crate::ids::{Offset, PartitionId, PartitionIndex};
-use crate::protocol::codec::text;
 use coreline_io::sim::SimRuntime;
 use coreline_io::{Clock, TaskGroup, Tasks};
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::ids::{Offset, PartitionId, PartitionIndex};
+use coreline_pure::protocol::codec::text;
+use coreline_store::{Isolation, LogStore, ReadRequest};
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
 use kafka_protocol::messages::{FetchRequest, FetchResponse};
 use std::rc::Rc;

@@ -7,12 +7,12 @@ use super::replicas::{
     LONG_MS, NODES, cut_off, elect_second, ends_of, partition_on, start, start_and_cut_off, start_with, to_all,
     to_first, write,
 };
-use crate::error_code::ErrorCode;
-use crate::ids::Offset;
-use crate::protocol::ApiKey;
-use crate::protocol::replica_fetch::{Position, ReplicaFetchRequest, ReplicaFetchResponse};
 use bytes::BytesMut;
 use coreline_io::Clock;
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::ids::Offset;
+use coreline_pure::protocol::ApiKey;
+use coreline_pure::protocol::replica_fetch::{Position, ReplicaFetchRequest, ReplicaFetchResponse};
 use std::time::Duration;
 
 /// Fetches as another session of the third node does.

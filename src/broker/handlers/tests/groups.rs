@@ -2,17 +2,17 @@
 
 use super::harness::*;
 use super::producing::{produce, topic_data};
-use crate::broker::coordinator::groups::offsets_topic::OFFSETS_TOPIC;
-use crate::controller::MetadataRecord;
-use crate::error_code::ErrorCode;
-use crate::groups::Request;
-use crate::ids::PartitionIndex;
-use crate::log::log_config::LogConfig;
-use crate::protocol::codec::text;
-use crate::protocol::offsets_by_topic_id::ByTopicId;
+use crate::coordinator::groups::offsets_topic::OFFSETS_TOPIC;
 use bytes::Bytes;
 use coreline_io::Clock;
 use coreline_io::sim::DiskOp;
+use coreline_pure::controller::MetadataRecord;
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::groups::Request;
+use coreline_pure::ids::PartitionIndex;
+use coreline_pure::log::log_config::LogConfig;
+use coreline_pure::protocol::codec::text;
+use coreline_pure::protocol::offsets_by_topic_id::ByTopicId;
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use kafka_protocol::messages::leave_group_request::MemberIdentity;
@@ -564,7 +564,7 @@ fn a_broker_that_stops_does_not_say_that_it_has_no_groups() {
         handlers.shard().shutdown.request();
         node.until(|| handlers.groups.hosted().is_empty()).await;
         let request = |after| Request::ListGroups { request: ListGroupsRequest::default(), after };
-        let client = crate::coordinator::Client::default();
+        let client = coreline_pure::coordinator::Client::default();
         let listed = handlers.groups.list(|_| true, &client, request, |_| None).await;
         assert_eq!(listed, Err(ErrorCode::CoordinatorLoadInProgress));
     });

@@ -1,39 +1,39 @@
 //! Simulated nodes of several shards with the real log and handlers, but without Raft, and a client.
 
-use crate::broker::Shard;
-use crate::broker::controller::settings::topic_config;
-use crate::broker::controller::{ControllerHandle, role_of};
-use crate::broker::cores::connection_hand_over::{Arrivals, ConnectionMover};
-use crate::broker::cores::connection_steering::SteeringRules;
-use crate::broker::cores::core_brokers::CoreBrokers;
-use crate::broker::cores::messages::{BrokerMesh, Event, Reply, Request};
-use crate::broker::cores::partition_gate::PartitionGate;
-use crate::broker::cores::partition_requests;
-use crate::broker::handlers::Handlers;
-use crate::broker::metrics::{Latencies, Meters, RoutingCounts, core_load};
-use crate::broker::net::ConnectionSlots;
-use crate::broker::net::connection::ConnectionLimits;
-use crate::broker::net::listener::{self, ListenerOptions, OpenListener};
-use crate::broker::net::request_memory::RequestMemory;
-use crate::broker::net::timeline::CurrentRequest;
-use crate::broker::peers::Peers;
-use crate::broker::security::ServerSecurity;
-use crate::broker::store::{EndOffsets, LogStore, PartitionSpec, StoreOptions};
-use crate::config::{BrokerConfig, Endpoint, ListenerId};
-use crate::controller::node_messages::{Follower, QuorumState};
-use crate::controller::{
-    self, ClusterImage, Command, Member, MetadataRecord, NamedAddress, NewTopic, Outcome, PartitionImage,
-};
-use crate::ids::{BrokerId, LeaderEpoch, Offset, PartitionId, ProducerEpoch, ProducerId};
-use crate::log::batch::BatchBuilder;
-use crate::log::schema_ids::KnownSchemas;
-use crate::protocol;
-use crate::security::authorizer::AuthorizerRules;
+use crate::Shard;
+use crate::controller::settings::topic_config;
+use crate::controller::{ControllerHandle, role_of};
+use crate::cores::connection_hand_over::{Arrivals, ConnectionMover};
+use crate::cores::connection_steering::SteeringRules;
+use crate::cores::core_brokers::CoreBrokers;
+use crate::cores::messages::{BrokerMesh, Event, Reply, Request};
+use crate::cores::partition_gate::PartitionGate;
+use crate::cores::partition_requests;
+use crate::handlers::Handlers;
+use crate::metrics::{Latencies, Meters, RoutingCounts, core_load};
+use crate::net::ConnectionSlots;
+use crate::net::connection::ConnectionLimits;
+use crate::net::listener::{self, ListenerOptions, OpenListener};
+use crate::net::request_memory::RequestMemory;
+use crate::net::timeline::CurrentRequest;
+use crate::peers::Peers;
+use crate::security::ServerSecurity;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use coreline_io::sim::{SimNode, SimOptions, SimRuntime, SimWorld};
 use coreline_io::sync::Semaphore;
 use coreline_io::{Clock as _, Entropy, ListenOptions, Net, Stream, TaskGroup, Tasks};
+use coreline_pure::config::{BrokerConfig, Endpoint, ListenerId};
+use coreline_pure::controller::node_messages::{Follower, QuorumState};
+use coreline_pure::controller::{
+    self, ClusterImage, Command, Member, MetadataRecord, NamedAddress, NewTopic, Outcome, PartitionImage,
+};
+use coreline_pure::ids::{BrokerId, LeaderEpoch, Offset, PartitionId, ProducerEpoch, ProducerId};
+use coreline_pure::log::batch::BatchBuilder;
+use coreline_pure::log::schema_ids::KnownSchemas;
+use coreline_pure::protocol;
+use coreline_pure::security::authorizer::AuthorizerRules;
 use coreline_shards::{Blocking, MeshHandler, ReplyTo, ShardId};
+use coreline_store::{EndOffsets, LogStore, PartitionSpec, StoreOptions};
 use futures_util::future::LocalBoxFuture;
 use kafka_protocol::messages::{ApiKey, RequestHeader, ResponseHeader};
 use kafka_protocol::protocol::{Decodable, Encodable, Message, Request as CodecRequest, StrBytes};
@@ -207,7 +207,7 @@ fn context(random: &mut dyn FnMut() -> u64) -> controller::Context<'_> {
         may_serve_soon: &|_, _| false,
         salvaged_end: &|_, _| None,
         disk_of: &|_| controller::broker_sessions::DiskState::HasRoom,
-        standing_of: &|_| crate::stalls::Standing::Healthy,
+        standing_of: &|_| coreline_pure::stalls::Standing::Healthy,
         comparison: None,
     }
 }
@@ -357,7 +357,7 @@ impl Node {
                     current_request: CurrentRequest::default(),
                     gate: PartitionGate::default(),
                     move_lock: Semaphore::new(1),
-                    lease: crate::broker::lease::Lease::default(),
+                    lease: crate::lease::Lease::default(),
                     symptom: std::cell::Cell::default(),
                     security: Vec::new(),
                 });
@@ -591,9 +591,9 @@ pub(super) fn produced_batch(values: &[&str], producer_id: i64, epoch: i16, sequ
 /// Returns the values of all records in whole batches.
 pub(super) fn values(records: &[u8]) -> Vec<String> {
     let mut found = Vec::new();
-    for batch in crate::log::batch::batches(records) {
+    for batch in coreline_pure::log::batch::batches(records) {
         let (header, range) = batch.expect("whole batches");
-        for record in crate::log::batch::records(&header, &records[range]) {
+        for record in coreline_pure::log::batch::records(&header, &records[range]) {
             let record = record.expect("whole records");
             found.push(String::from_utf8(record.value.expect("a value").to_vec()).unwrap());
         }

@@ -1,13 +1,13 @@
 //! Transactions in partitions: WriteTxnMarkers, `read_committed` consumers, and DescribeProducers.
 
 use super::harness::*;
-use crate::broker::store::{Acks, AppendOrigin, TxnAppend, TxnProducer, TxnState};
-use crate::error_code::ErrorCode;
-use crate::ids::{LeaderEpoch, Offset, PartitionId, PartitionIndex, ProducerEpoch, ProducerId, TopicId};
-use crate::log::batch::BatchBuilder;
-use crate::protocol::ApiKey;
-use crate::protocol::codec::text;
 use bytes::BytesMut;
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::ids::{LeaderEpoch, Offset, PartitionId, PartitionIndex, ProducerEpoch, ProducerId, TopicId};
+use coreline_pure::log::batch::BatchBuilder;
+use coreline_pure::protocol::ApiKey;
+use coreline_pure::protocol::codec::text;
+use coreline_store::{Acks, AppendOrigin, TxnAppend, TxnProducer, TxnState};
 use futures_util::future::join;
 use kafka_protocol::messages::describe_producers_request::TopicRequest;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};

@@ -3,11 +3,11 @@
 use super::groups::{commit, commit_codes, ready};
 use super::harness::*;
 use super::producing::{produce, topic_data};
-use crate::latency::Stage;
-use crate::protocol::ApiKey;
-use crate::protocol::codec::text;
-use crate::protocol::describe_latency::{DescribeLatencyRequest, DescribeLatencyResponse, SlowRow};
 use coreline_io::sim::DiskOp;
+use coreline_pure::latency::Stage;
+use coreline_pure::protocol::ApiKey;
+use coreline_pure::protocol::codec::text;
+use coreline_pure::protocol::describe_latency::{DescribeLatencyRequest, DescribeLatencyResponse, SlowRow};
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::{BrokerId, FetchRequest, HeartbeatRequest, ListOffsetsRequest, MetadataRequest};
@@ -20,7 +20,7 @@ pub(super) const SLOW: Duration = Duration::from_millis(80);
 pub(super) async fn latencies(node: &Node, by_shard: bool) -> DescribeLatencyResponse {
     let handlers = Rc::clone(&node.handlers.borrow()[1]);
     let request = DescribeLatencyRequest { since_start: false, by_shard, slowest: 1000 };
-    crate::broker::handlers::describe_latency::describe(handlers.shard(), request).await
+    crate::handlers::describe_latency::describe(handlers.shard(), request).await
 }
 
 pub(super) fn nanos(time: Duration) -> i64 {

@@ -2,17 +2,17 @@
 
 use super::harness::*;
 use super::replicas::{LONG_MS, to_first, write};
-use crate::broker::Shard;
-use crate::broker::cores::messages::MoveStep;
-use crate::broker::cores::partition_moves::{carry_out, run_move};
-use crate::broker::handlers::move_partition;
-use crate::controller::{Command, Member, NamedAddress, NewTopic};
-use crate::error_code::ErrorCode;
-use crate::ids::BrokerId;
-use crate::protocol::codec::text;
-use crate::protocol::move_partition::MovePartitionRequest;
+use crate::Shard;
+use crate::cores::messages::MoveStep;
+use crate::cores::partition_moves::{carry_out, run_move};
+use crate::handlers::move_partition;
 use coreline_io::sim::SimRuntime;
 use coreline_io::{TaskGroup, Tasks};
+use coreline_pure::controller::{Command, Member, NamedAddress, NewTopic};
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::ids::BrokerId;
+use coreline_pure::protocol::codec::text;
+use coreline_pure::protocol::move_partition::MovePartitionRequest;
 use coreline_shards::ShardId;
 use kafka_protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
 use kafka_protocol::messages::list_partition_reassignments_request::ListPartitionReassignmentsTopics;

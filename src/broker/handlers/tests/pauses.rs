@@ -5,23 +5,23 @@ use super::fetching::{fetch, wanted};
 use super::groups::{commit, commit_codes, ready};
 use super::harness::*;
 use super::transactions::load_coordinators;
-use crate::broker::handlers::metadata_access::MetadataAccess;
-use crate::broker::handlers::{
+use crate::handlers::support::metadata_access::MetadataAccess;
+use crate::handlers::{
     alter_configs, describe_configs, describe_topic_partitions, incremental_alter_configs, list_groups, list_offsets,
     list_partition_reassignments, list_transactions, metadata, offset_fetch,
 };
-use crate::broker::net::request_memory::RequestMemory;
-use crate::broker::net::timeline::RequestTimeline;
-use crate::broker::net::{RequestContext, Session};
-use crate::broker::security::quota_usage::Usage;
-use crate::config::ListenerId;
-use crate::ids::PartitionId;
-use crate::latency::{Stage, Timeline};
-use crate::protocol::client_frame::decode_answer;
-use crate::protocol::codec::text;
-use crate::protocol::offsets_by_topic_id::ByTopicId;
-use crate::protocol::{Api, ApiKey, Request, RequestHeader};
-use crate::security::{Identity, Rights, SecurityProtocol};
+use crate::net::request_memory::RequestMemory;
+use crate::net::timeline::RequestTimeline;
+use crate::net::{RequestContext, Session};
+use crate::security::quota_usage::Usage;
+use coreline_pure::config::ListenerId;
+use coreline_pure::ids::PartitionId;
+use coreline_pure::latency::{Stage, Timeline};
+use coreline_pure::protocol::client_frame::decode_answer;
+use coreline_pure::protocol::codec::text;
+use coreline_pure::protocol::offsets_by_topic_id::ByTopicId;
+use coreline_pure::protocol::{Api, ApiKey, Request, RequestHeader};
+use coreline_pure::security::{Identity, Rights, SecurityProtocol};
 use coreline_shards::ShardId;
 use coreline_shards::mesh::CALL_CREDITS;
 use futures_util::FutureExt;

@@ -7,14 +7,14 @@ use super::replicas::{
     LONG_MS, NODES, SMALL_PARTS, cut_off, elect_second, ends_of, partition_on, partitions, start, start_and_cut_off,
     start_with, to_all, to_first, write,
 };
-use crate::broker::controller::CONTROLLER_SHARD;
-use crate::broker::cores::messages::{PartitionReply, PartitionRequest};
-use crate::broker::cores::partition_requests::{scatter, stopping};
-use crate::controller::{Command, MetadataRecord, PartitionImage, Registration};
-use crate::error_code::ErrorCode;
-use crate::ids::{BrokerId, Offset, PartitionId, PartitionIndex};
-use crate::protocol::codec::text;
+use crate::controller::CONTROLLER_SHARD;
+use crate::cores::messages::{PartitionReply, PartitionRequest};
+use crate::cores::partition_requests::{scatter, stopping};
 use coreline_io::Clock;
+use coreline_pure::controller::{Command, MetadataRecord, PartitionImage, Registration};
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::ids::{BrokerId, Offset, PartitionId, PartitionIndex};
+use coreline_pure::protocol::codec::text;
 use coreline_shards::mesh::CALL_CREDITS;
 use futures_util::future::{Either, join, join_all, select};
 use kafka_protocol::messages::DeleteRecordsRequest;

@@ -1,8 +1,8 @@
 //! Which connections a node accepts, and which it closes.
 
 use super::*;
-use crate::config::ConnectionRules;
-use crate::security::quota::EntityPart;
+use coreline_pure::config::ConnectionRules;
+use coreline_pure::security::quota::EntityPart;
 use futures_util::future::{Either, select};
 use std::pin::pin;
 

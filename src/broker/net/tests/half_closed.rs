@@ -2,7 +2,7 @@
 //! `nc -N` does, and read on. The streams of the simulator can only end in both directions.
 
 use super::*;
-use crate::broker::net::connection::Connection;
+use crate::net::connection::Connection;
 use coreline_io::IoResult;
 
 /// The broker's side of such a connection, when all requests are read.

@@ -1,15 +1,15 @@
 //! Clients that authenticate by SASL, and clients that do not.
 
 use super::*;
-use crate::broker::security::kerberos::Acceptor;
-use crate::broker::security::tls::TlsClient;
-use crate::error_code::ErrorCode;
-use crate::security::certificate_authority::Authority;
-use crate::security::gssapi::GssContext;
-use crate::security::oauth::test_provider::Provider;
-use crate::security::settings::{ListenerSecurity, TlsSettings};
-use crate::security::test_kerberos::FakeContext;
-use crate::security::{Mechanism, Secret, SecurityProtocol};
+use crate::security::kerberos::Acceptor;
+use crate::security::tls::TlsClient;
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::security::certificate_authority::Authority;
+use coreline_pure::security::gssapi::GssContext;
+use coreline_pure::security::oauth::test_provider::Provider;
+use coreline_pure::security::settings::{ListenerSecurity, TlsSettings};
+use coreline_pure::security::test_kerberos::FakeContext;
+use coreline_pure::security::{Mechanism, Secret, SecurityProtocol};
 use coreline_shards::Blocking;
 use futures_util::FutureExt;
 use serde_json::json;

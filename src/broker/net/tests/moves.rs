@@ -1,9 +1,9 @@
 //! Connections that move between two shards of a node. The first byte of a body names the shard that the request uses.
 
 use super::*;
-use crate::broker::cores::connection_hand_over::{Arrivals, ConnectionMover};
-use crate::broker::cores::connection_steering::SteeringRules;
-use crate::broker::metrics::RoutingCounts;
+use crate::cores::connection_hand_over::{Arrivals, ConnectionMover};
+use crate::cores::connection_steering::SteeringRules;
+use crate::metrics::RoutingCounts;
 use coreline_io::Entropy;
 
 /// Virtual time after which a test fails.

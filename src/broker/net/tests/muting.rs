@@ -1,9 +1,9 @@
 //! Connections whose client has used up a quota.
 
 use super::*;
-use crate::security::quota::EntityPart;
-use crate::security::quota_throttling::{QuotaWindows, Windows};
 use coreline_io::Entropy;
+use coreline_pure::security::quota::EntityPart;
+use coreline_pure::security::quota_throttling::{QuotaWindows, Windows};
 use futures_util::future::{join, select};
 use std::pin::pin;
 

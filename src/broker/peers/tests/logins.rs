@@ -1,13 +1,13 @@
 //! Logins at other nodes, and at what is none.
 
 use super::*;
-use crate::broker::security::tls::TlsServer;
-use crate::error_code::ErrorCode;
-use crate::protocol::codec::text;
-use crate::security::certificate_authority::Authority;
-use crate::security::settings::{ClientLogin, TlsSettings};
-use crate::security::{Mechanism, Secret};
+use crate::security::tls::TlsServer;
 use bytes::BufMut;
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::protocol::codec::text;
+use coreline_pure::security::certificate_authority::Authority;
+use coreline_pure::security::settings::{ClientLogin, TlsSettings};
+use coreline_pure::security::{Mechanism, Secret};
 use futures_util::future::join;
 use kafka_protocol::messages::{
     SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,

@@ -2,7 +2,7 @@
 //! so nobody sees these errors.
 
 use super::Acceptor;
-use crate::security::gssapi::GssContext;
+use coreline_pure::security::gssapi::GssContext;
 
 const WHY: &str = "this build of Coreline has no Kerberos";
 

@@ -3,10 +3,10 @@
 //! A handshake looks at the files if nobody has for ten seconds: a node without new connections needs no new
 //! certificate.
 
-use crate::broker::security::secret_files::warn_if_open;
-use crate::security::certificates::{CertificateError, SYSTEM_AUTHORITIES, StoreFiles};
-use crate::security::settings::{Store, StoreSource, TlsSettings};
+use crate::security::secret_files::warn_if_open;
 use coreline_io::Monotonic;
+use coreline_pure::security::certificates::{CertificateError, SYSTEM_AUTHORITIES, StoreFiles};
+use coreline_pure::security::settings::{Store, StoreSource, TlsSettings};
 use coreline_shards::Blocking;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -143,7 +143,7 @@ fn version(path: &Path) -> Option<Version> {
 }
 
 /// Reads the files of both stores.
-pub(in crate::broker::security) fn read_files(settings: &TlsSettings) -> Result<StoreFiles, String> {
+pub(in crate::security) fn read_files(settings: &TlsSettings) -> Result<StoreFiles, String> {
     let [keys, authorities] = paths(settings);
     if let Some(warning) = keys.as_deref().and_then(|path| warn_if_open(path, "a private key")) {
         tracing::warn!("{warning}");

@@ -1,10 +1,10 @@
 //! The way of a stranger's bytes into a connection, for the fuzz targets.
 
 use super::session::TlsSession;
-use crate::security::certificate_authority::Authority;
-use crate::security::certificates::{StoreFiles, client_config, server_config};
-use crate::security::settings::TlsSettings;
 use bytes::{Bytes, BytesMut};
+use coreline_pure::security::certificate_authority::Authority;
+use coreline_pure::security::certificates::{StoreFiles, client_config, server_config};
+use coreline_pure::security::settings::TlsSettings;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ContentType, ServerConfig};
 use std::collections::VecDeque;

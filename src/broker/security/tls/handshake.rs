@@ -171,21 +171,21 @@ async fn receive<S: Stream>(stream: &S, session: &mut TlsSession, is_first: bool
 
 /// Counts the handshakes of clients that are under way, on all shards of a node.
 #[derive(Debug, Default)]
-pub(in crate::broker::security) struct HandshakePlaces(AtomicUsize);
+pub(in crate::security) struct HandshakePlaces(AtomicUsize);
 
 /// The place of one handshake; dropping it frees the place.
 #[derive(Debug)]
-pub(in crate::broker::security) struct HandshakePlace<'a>(&'a AtomicUsize);
+pub(in crate::security) struct HandshakePlace<'a>(&'a AtomicUsize);
 
 impl HandshakePlaces {
     /// Returns true if no further handshake may begin.
-    pub(in crate::broker::security) fn are_taken(&self) -> bool {
+    pub(in crate::security) fn are_taken(&self) -> bool {
         self.0.load(Ordering::Relaxed) >= UNDER_WAY_MAX
     }
 
     /// Takes a place; waits while there is none. Shards that take one at the same moment may exceed the limit by one
     /// each.
-    pub(in crate::broker::security) async fn take(&self, clock: &impl Clock) -> HandshakePlace<'_> {
+    pub(in crate::security) async fn take(&self, clock: &impl Clock) -> HandshakePlace<'_> {
         while self.are_taken() {
             clock.sleep(PLACE_RETRY).await;
         }

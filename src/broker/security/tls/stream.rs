@@ -6,9 +6,9 @@
 
 use super::session::TlsSession;
 use super::traffic::PIECE;
-use crate::security::tls_errors::ConnectionError;
 use bytes::{Bytes, BytesMut};
 use coreline_io::{IoError, IoResult, Stream};
+use coreline_pure::security::tls_errors::ConnectionError;
 use futures_util::FutureExt;
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -63,11 +63,11 @@ async fn pause() {
 }
 
 impl<S: Stream> TlsStream<S> {
-    pub(in crate::broker::security) fn into_parts(self) -> (S, Box<TlsSession>) {
+    pub(in crate::security) fn into_parts(self) -> (S, Box<TlsSession>) {
         (self.stream, self.session.into_inner())
     }
 
-    pub(in crate::broker::security) fn from_parts(stream: S, session: Box<TlsSession>) -> Self {
+    pub(in crate::security) fn from_parts(stream: S, session: Box<TlsSession>) -> Self {
         Self { stream, session: RefCell::new(session), is_writing: Cell::new(false) }
     }
 

@@ -1,7 +1,7 @@
 //! The ACLs that the flags of `kafka-acls` stand for, with Kafka's rules and messages.
 
 use super::{Args, Failure};
-use crate::security::acl::{CLUSTER_NAME, Operation, Permission, ResourceKind, WILDCARD};
+use coreline_pure::security::acl::{CLUSTER_NAME, Operation, Permission, ResourceKind, WILDCARD};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 

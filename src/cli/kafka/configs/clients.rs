@@ -3,17 +3,17 @@
 
 use super::Changes;
 use super::entities::{Entities, EntityType};
-use crate::cli::client_security::random_salt;
-use crate::cli::kafka::java_exceptions::in_words;
-use crate::cli::kafka::message_formatter::java_number;
-use crate::cli::kafka::{ToolResult, print};
-use crate::client::{check_code, str_bytes};
-use crate::error_code::ErrorCode;
-use crate::security::Secret;
-use crate::security::protocol::{Mechanism, ScramHash};
-use crate::security::quota::QuotaKey;
-use crate::security::scram::{ITERATIONS, salted_password};
-use coreline_bench::client::Client;
+use crate::client_security::random_salt;
+use crate::kafka::java_exceptions::in_words;
+use crate::kafka::message_formatter::java_number;
+use crate::kafka::{ToolResult, print};
+use coreline_client::{check_code, str_bytes};
+use coreline_connection::Client;
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::security::Secret;
+use coreline_pure::security::protocol::{Mechanism, ScramHash};
+use coreline_pure::security::quota::QuotaKey;
+use coreline_pure::security::scram::{ITERATIONS, salted_password};
 use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use kafka_protocol::messages::alter_user_scram_credentials_request::{
     ScramCredentialDeletion, ScramCredentialUpsertion,

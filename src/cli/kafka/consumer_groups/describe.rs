@@ -3,16 +3,16 @@
 
 use super::super::{ToolResult, print};
 use super::{Args, NAME};
-use crate::cli::terminal::note;
-use crate::client::groups::{Description, Groups, Member, Row, TopicPartition, rows};
-use coreline_bench::client::OffsetSpec;
+use crate::terminal::note;
+use coreline_client::groups::{Description, Groups, Member, Row, TopicPartition, rows};
+use coreline_connection::OffsetSpec;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 /// The part of a group's description to print.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::cli) enum Section {
+pub(crate) enum Section {
     Offsets,
     Members,
     State,
@@ -36,7 +36,7 @@ pub(super) fn run(groups: &mut Groups, args: &Args, names: &[String]) -> ToolRes
 }
 
 /// Returns what to know of a group's members if they do not read now, and the description of the group as a table.
-pub(in crate::cli) fn text(
+pub(crate) fn text(
     groups: &mut Groups,
     name: &str,
     what: Section,
@@ -73,7 +73,7 @@ fn end_offsets(groups: &mut Groups, rows: &[Row<'_>]) -> Result<BTreeMap<TopicPa
 }
 
 /// Returns the description of a group as JSON.
-pub(in crate::cli) fn json(groups: &mut Groups, name: &str, what: Section) -> Result<Vec<Value>, String> {
+pub(crate) fn json(groups: &mut Groups, name: &str, what: Section) -> Result<Vec<Value>, String> {
     let group = groups.describe(name)?;
     let assignment = |assignment: &BTreeMap<String, Vec<i32>>| {
         let each =
@@ -269,7 +269,7 @@ fn state(out: &mut String, group: &Description, verbose: bool) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::client::groups::Committed;
+    use coreline_client::groups::Committed;
 
     fn group() -> Description {
         let member = Member {

@@ -2,12 +2,12 @@
 
 use super::super::{ToolResult, print};
 use super::{Args, NAME, csv, named_partitions};
-use crate::cli::terminal::note;
-use crate::cli::text_input::read_file;
-use crate::client::groups::{Groups, TopicPartition};
-use crate::client::in_words::parse_date_time;
-use crate::client::now_ms;
-use crate::client::offset_reset::{self, Limit, Offsets, state_with_members, within_logs};
+use crate::terminal::note;
+use crate::text_input::read_file;
+use coreline_client::groups::{Groups, TopicPartition};
+use coreline_client::in_words::parse_date_time;
+use coreline_client::now_ms;
+use coreline_client::offset_reset::{self, Limit, Offsets, state_with_members, within_logs};
 use jiff::{Span, SpanRelativeTo, Unit};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -16,7 +16,7 @@ use std::path::PathBuf;
 /// How the new offsets are chosen.
 #[derive(Debug, clap::Args)]
 #[group(id = "target", multiple = false)]
-pub(in crate::cli) struct Target {
+pub(crate) struct Target {
     /// Reset to this offset, limited to the range of each log.
     #[arg(long, value_name = "OFFSET", allow_negative_numbers = true)]
     to_offset: Option<i64>,
@@ -45,7 +45,7 @@ pub(in crate::cli) struct Target {
 
 /// What to reset: the topics that `--topic` names, or all partitions for which the group has committed offsets.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::cli) struct Scope<'a> {
+pub(crate) struct Scope<'a> {
     pub topics: &'a [String],
     pub all_topics: bool,
 }
@@ -75,7 +75,7 @@ pub(super) fn run(groups: &mut Groups, args: &Args, names: &[String]) -> ToolRes
     result
 }
 
-pub(in crate::cli) fn table(planned: &BTreeMap<String, Offsets>) -> String {
+pub(crate) fn table(planned: &BTreeMap<String, Offsets>) -> String {
     let groups = planned.keys().map(String::len).max().unwrap_or(0).max(NAME);
     let topics =
         planned.values().flat_map(|plan| plan.keys()).map(|(topic, _)| topic.len()).max().unwrap_or(0).max(NAME);
@@ -89,7 +89,7 @@ pub(in crate::cli) fn table(planned: &BTreeMap<String, Offsets>) -> String {
 }
 
 /// Formats the offsets as lines that `--from-file` can read. The lines name the group only if there are several groups.
-pub(in crate::cli) fn export(planned: &BTreeMap<String, Offsets>) -> String {
+pub(crate) fn export(planned: &BTreeMap<String, Offsets>) -> String {
     let mut out = String::new();
     for (group, plan) in planned {
         for ((topic, partition), offset) in plan {
@@ -127,7 +127,7 @@ impl Target {
 
 /// Computes the new offsets of a group. `only` is true if no other group is reset: then a CSV file may leave out the
 /// group's name. Prints a warning for each partition that gets another offset than the one that was asked for.
-pub(in crate::cli) fn plan(
+pub(crate) fn plan(
     groups: &mut Groups,
     target: &Target,
     scope: Scope<'_>,
@@ -209,7 +209,7 @@ fn parse_csv(file: &str, group: &str, only: bool) -> Result<Offsets, String> {
 }
 
 /// Parses `PnDTnHnMnS` to milliseconds. Days have 24 hours.
-pub(in crate::cli::kafka) fn parse_duration(text: &str) -> Result<i64, String> {
+pub(in crate::kafka) fn parse_duration(text: &str) -> Result<i64, String> {
     let wrong = |e: jiff::Error| format!("{text}: {e}; expected PnDTnHnMnS");
     let span: Span = text.parse().map_err(wrong)?;
     if span.get_months() != 0 || span.get_years() != 0 {

@@ -1,8 +1,8 @@
 //! The brokers of a cluster, and changes of settings. Only a broker itself changes its settings, or a controller.
 
-use crate::cli::terminal::note;
-use crate::client::{error_message, settings};
-use coreline_bench::client::{Client, ConnectOptions, host_port};
+use crate::terminal::note;
+use coreline_client::{error_message, settings};
+use coreline_connection::{Client, ConnectOptions, host_port};
 use kafka_protocol::messages::DescribeClusterRequest;
 use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use std::collections::{BTreeMap, BTreeSet};

@@ -2,10 +2,10 @@
 
 use super::brokers::Brokers;
 use super::json_files::{Replica, Replicas, in_words};
-use crate::cli::kafka::print;
-use crate::client::groups::TopicPartition;
-use crate::client::{error_name, str_bytes, topic_name};
-use crate::error_code::ErrorCode;
+use crate::kafka::print;
+use coreline_client::groups::TopicPartition;
+use coreline_client::{error_name, str_bytes, topic_name};
+use coreline_pure::error_code::ErrorCode;
 use kafka_protocol::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
 use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use kafka_protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;

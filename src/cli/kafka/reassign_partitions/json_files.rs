@@ -1,7 +1,7 @@
 //! The files of the tool: which replicas partitions are to have, and which topics are to move.
 
-use crate::cli::kafka::repeated;
-use crate::client::groups::TopicPartition;
+use crate::kafka::repeated;
+use coreline_client::groups::TopicPartition;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 

@@ -3,11 +3,11 @@
 
 use super::brokers::{Brokers, Change, change_settings};
 use super::json_files::{Replicas, plural};
-use crate::cli::kafka::print;
-use crate::client::groups::TopicPartition;
-use crate::client::reassignments::Reassignments;
-use crate::client::settings::TOPIC;
-use coreline_bench::client::Client;
+use crate::kafka::print;
+use coreline_client::groups::TopicPartition;
+use coreline_client::reassignments::Reassignments;
+use coreline_client::settings::TOPIC;
+use coreline_connection::Client;
 use std::collections::{BTreeMap, BTreeSet};
 
 const LEADER_REPLICAS: &str = "leader.replication.throttled.replicas";
@@ -108,7 +108,7 @@ pub(super) fn clear(client: &mut Client, brokers: &Brokers, replicas: &Replicas)
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::client::reassignments::Reassignment;
+    use coreline_client::reassignments::Reassignment;
 
     #[test]
     fn old_replicas_send_and_new_ones_receive() {

@@ -1,13 +1,13 @@
 //! The users of `--add-scram`, who may log in by SCRAM from the first start of a cluster on. The form and the messages
 //! are Kafka's, but no message has a part of a password.
 
-use crate::cli::base64;
-use crate::cli::client_security::random_salt;
-use crate::cli::secret_text::SecretText;
-use crate::controller::security::SecurityChange;
-use crate::security::Secret;
-use crate::security::protocol::{Mechanism, ScramHash};
-use crate::security::scram::{ITERATIONS, ScramCredential, salted_password};
+use crate::base64;
+use crate::client_security::random_salt;
+use crate::secret_text::SecretText;
+use coreline_pure::controller::security::SecurityChange;
+use coreline_pure::security::Secret;
+use coreline_pure::security::protocol::{Mechanism, ScramHash};
+use coreline_pure::security::scram::{ITERATIONS, ScramCredential, salted_password};
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;
 

@@ -1,10 +1,10 @@
 //! Decides what a new data directory is for, by the settings of its node and the flags of the command. The rules and
 //! most messages are Kafka's (KIP-853).
 
-use crate::config::{BrokerConfig, Endpoint, NamedController, QuorumConfig};
-use crate::controller::automatic_voters::VOTERS_MAX;
-use crate::controller::voters::{Voter, Voters, parse_directory_id, voter_id};
-use crate::ids::BrokerId;
+use coreline_pure::config::{BrokerConfig, Endpoint, NamedController, QuorumConfig};
+use coreline_pure::controller::automatic_voters::VOTERS_MAX;
+use coreline_pure::controller::voters::{Voter, Voters, parse_directory_id, voter_id};
+use coreline_pure::ids::BrokerId;
 use uuid::Uuid;
 
 /// What a new data directory is for.
@@ -149,8 +149,8 @@ fn parse_voter(item: &str) -> Option<Voter> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::Listener;
     use clap::Parser;
+    use coreline_pure::config::Listener;
     use proptest::prelude::*;
 
     const IDS: [&str; 3] = ["JEXY6aqzQY-32P5TStzaFg", "MvDxzVmcRsaTz33bUuRU6A", "07R5amHmR32VDA6jHkGbTA"];

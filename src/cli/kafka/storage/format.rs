@@ -2,21 +2,21 @@
 
 use super::first_users::first_users;
 use super::first_voters::{Flags, Purpose, purpose};
-use crate::cli::kafka::ToolResult;
-use crate::cli::kafka::release_versions::{find, level_name, levels, parse_level};
-use crate::cli::log::data_dir::{META_PROPERTIES, METADATA, lock, names, properties, random_bytes, topics, write_file};
-use crate::cli::secret_text::SecretText;
-use crate::config::BrokerConfig;
-use crate::controller::MetadataRecord;
-use crate::controller::features::{FEATURES, Feature, FeatureLevels, KRAFT_VERSION, METADATA_VERSION};
-use crate::controller::format::{FIRST_USERS, NewDirectory, NewFile, first_users_file};
-use crate::controller::meta_properties::{MetaProperties, is_id, new_id};
-use crate::controller::raft_log::{decode_snapshot, first_log, has_log, is_log_name, log_name, replay};
-use crate::controller::records::encode_records;
-use crate::controller::security::SecurityChange;
-use crate::controller::voters::{first_voter_id, parse_directory_id};
-use crate::ids::BrokerId;
+use crate::kafka::ToolResult;
+use crate::kafka::release_versions::{find, level_name, levels, parse_level};
+use crate::log::data_dir::{META_PROPERTIES, METADATA, lock, names, properties, random_bytes, topics, write_file};
+use crate::secret_text::SecretText;
 use bytes::Bytes;
+use coreline_pure::config::BrokerConfig;
+use coreline_pure::controller::MetadataRecord;
+use coreline_pure::controller::features::{FEATURES, Feature, FeatureLevels, KRAFT_VERSION, METADATA_VERSION};
+use coreline_pure::controller::format::{FIRST_USERS, NewDirectory, NewFile, first_users_file};
+use coreline_pure::controller::meta_properties::{MetaProperties, is_id, new_id};
+use coreline_pure::controller::raft_log::{decode_snapshot, first_log, has_log, is_log_name, log_name, replay};
+use coreline_pure::controller::records::encode_records;
+use coreline_pure::controller::security::SecurityChange;
+use coreline_pure::controller::voters::{first_voter_id, parse_directory_id};
+use coreline_pure::ids::BrokerId;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
@@ -254,11 +254,11 @@ fn first_records(cluster_id: &str, levels: &FeatureLevels, users: &[SecurityChan
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::kafka::storage::info;
-    use crate::config::{Endpoint, Listener, NamedController, QuorumConfig};
-    use crate::controller::format::first_snapshot;
-    use crate::controller::raft_log::encode_snapshot;
+    use crate::kafka::storage::info;
     use clap::Parser;
+    use coreline_pure::config::{Endpoint, Listener, NamedController, QuorumConfig};
+    use coreline_pure::controller::format::first_snapshot;
+    use coreline_pure::controller::raft_log::encode_snapshot;
 
     #[derive(Parser)]
     struct Line {

@@ -1,8 +1,8 @@
 //! Small text files of a partition: leader epochs, topic id, log start offset.
 
 use super::super::Kind;
-use crate::log::leader_epochs::LeaderEpochs;
-use crate::log::partition_metadata;
+use coreline_pure::log::leader_epochs::LeaderEpochs;
+use coreline_pure::log::partition_metadata;
 use std::io::{self, Write};
 
 pub(super) fn print(bytes: &[u8], kind: Kind, out: &mut impl Write, problems: &mut Vec<String>) -> io::Result<()> {
@@ -25,7 +25,7 @@ pub(super) fn print(bytes: &[u8], kind: Kind, out: &mut impl Write, problems: &m
 }
 
 /// Returns what is wrong with the file, if anything.
-pub(in crate::cli::log) fn checkpoint_problem(text: &str, kind: Kind) -> Option<String> {
+pub(in crate::log) fn checkpoint_problem(text: &str, kind: Kind) -> Option<String> {
     let (good, what) = match kind {
         Kind::LeaderEpochs => (LeaderEpochs::decode(text).is_some(), "leader epochs that grow"),
         Kind::TopicId => (partition_metadata::decode(text).is_some(), "version 0 and a topic id"),
@@ -34,6 +34,6 @@ pub(in crate::cli::log) fn checkpoint_problem(text: &str, kind: Kind) -> Option<
     (!good).then(|| format!("expected {what}"))
 }
 
-pub(in crate::cli::log) fn log_start(text: &str) -> Option<i64> {
+pub(in crate::log) fn log_start(text: &str) -> Option<i64> {
     text.lines().nth(2)?.rsplit(' ').next()?.trim().parse().ok()
 }

@@ -1,11 +1,11 @@
 //! Offset, time and transaction indexes: a line for each entry, as Kafka's dump-log prints them.
 
 use super::Options;
-use crate::ids::Offset;
-use crate::log::batch;
-use crate::log::index::{OFFSET_ENTRY_LEN, OffsetEntry, TIME_ENTRY_LEN, TimeEntry};
-use crate::log::segment::{FileKind, file_name};
-use crate::log::txn_index;
+use coreline_pure::ids::Offset;
+use coreline_pure::log::batch;
+use coreline_pure::log::index::{OFFSET_ENTRY_LEN, OffsetEntry, TIME_ENTRY_LEN, TimeEntry};
+use coreline_pure::log::segment::{FileKind, file_name};
+use coreline_pure::log::txn_index;
 use std::fs;
 use std::io::{self, Read, Seek, Write};
 use std::path::Path;

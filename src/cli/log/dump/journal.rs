@@ -1,22 +1,22 @@
 //! Journal files: a line for each frame, and for each entry in it.
 
 use super::{Options, segment};
-use crate::ids::PartitionId;
-use crate::log::batch;
-use crate::log::journal::{Entry, FrameHeader, Lap, decode_frame};
-use crate::log::partition_metadata;
-use crate::log::partition_state::PartitionState;
 use bytes::Bytes;
+use coreline_pure::ids::PartitionId;
+use coreline_pure::log::batch;
+use coreline_pure::log::journal::{Entry, FrameHeader, Lap, decode_frame};
+use coreline_pure::log::partition_metadata;
+use coreline_pure::log::partition_state::PartitionState;
 use std::io::{self, Write};
 
 /// Formats a lap as its number and its random part.
-pub(in crate::cli::log) fn lap_text(lap: Lap) -> String {
+pub(in crate::log) fn lap_text(lap: Lap) -> String {
     format!("{}:{:08x}", lap.0 >> 32, lap.0 & 0xffff_ffff)
 }
 
 /// Reads the frames of the lap with which the file begins. Returns position, header and entries of each frame, and the
 /// position at which the lap ends.
-pub(in crate::cli::log) fn frames(file: &Bytes) -> (Vec<(usize, FrameHeader, Vec<Entry>)>, usize) {
+pub(in crate::log) fn frames(file: &Bytes) -> (Vec<(usize, FrameHeader, Vec<Entry>)>, usize) {
     let (mut found, mut at) = (Vec::new(), 0);
     let mut expected: Option<(Lap, u64)> = None;
     while at < file.len() {

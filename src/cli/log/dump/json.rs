@@ -2,29 +2,29 @@
 
 use super::super::batch_reader::{BatchReader, Next};
 use super::{Options, checkpoints, journal, segment};
-use crate::cli::internal_records::record as internal_record;
-use crate::cli::json_records::text_or_hex;
-use crate::cli::log::{Kind, kind_of};
-use crate::controller::raft_log::{decode_snapshot, replay};
-use crate::controller::raft_wire::entry_records;
-use crate::controller::records::decode_records;
-use crate::ids::Offset;
-use crate::log::batch::{self, Record, RecordBatchHeader};
-use crate::log::compression::DECOMPRESSED_BYTES_MAX;
-use crate::log::index::{OffsetEntry, TimeEntry, valid_offset_index, valid_time_index};
-use crate::log::leader_epochs::LeaderEpochs;
-use crate::log::partition_metadata;
-use crate::log::producer_state::snapshot_entries;
-use crate::log::segment::{FileKind, file_name};
-use crate::log::txn_index;
+use crate::internal_records::record as internal_record;
+use crate::json_records::text_or_hex;
+use crate::log::{Kind, kind_of};
 use bytes::Bytes;
+use coreline_pure::controller::raft_log::{decode_snapshot, replay};
+use coreline_pure::controller::raft_wire::entry_records;
+use coreline_pure::controller::records::decode_records;
+use coreline_pure::ids::Offset;
+use coreline_pure::log::batch::{self, Record, RecordBatchHeader};
+use coreline_pure::log::compression::DECOMPRESSED_BYTES_MAX;
+use coreline_pure::log::index::{OffsetEntry, TimeEntry, valid_offset_index, valid_time_index};
+use coreline_pure::log::leader_epochs::LeaderEpochs;
+use coreline_pure::log::partition_metadata;
+use coreline_pure::log::producer_state::snapshot_entries;
+use coreline_pure::log::segment::{FileKind, file_name};
+use coreline_pure::log::txn_index;
 use serde_json::{Map, Value, json};
 use std::fs;
 use std::io::{self, Write};
 use std::path::Path;
 
 /// Prints one file, and adds its defects to `problems`.
-pub(in crate::cli::log) fn file(
+pub(in crate::log) fn file(
     path: &Path,
     options: &Options,
     out: &mut impl Write,

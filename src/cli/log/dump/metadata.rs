@@ -1,11 +1,11 @@
 //! The metadata log and its snapshots: a line for each entry, and for each metadata record in it.
 
-use crate::controller::DecodeError;
-use crate::controller::raft_log::{decode_snapshot, group_after, replay};
-use crate::controller::raft_wire::entry_records;
-use crate::controller::records::decode_records;
-use crate::log::journal::BLOCK;
 use bytes::Bytes;
+use coreline_pure::controller::DecodeError;
+use coreline_pure::controller::raft_log::{decode_snapshot, group_after, replay};
+use coreline_pure::controller::raft_wire::entry_records;
+use coreline_pure::controller::records::decode_records;
+use coreline_pure::log::journal::BLOCK;
 use std::io::{self, Write};
 
 pub(super) fn print_log(file: &Bytes, out: &mut impl Write, problems: &mut Vec<String>) -> io::Result<()> {

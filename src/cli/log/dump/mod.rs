@@ -10,48 +10,48 @@ mod producer_snapshot;
 mod segment;
 
 use super::{Kind, kind_of};
-use crate::cli::internal_records::InternalTopic;
-use crate::cli::terminal::note;
-use crate::log::segment::FileKind;
+use crate::internal_records::InternalTopic;
+use crate::terminal::note;
 use bytes::Bytes;
 use clap::ValueEnum;
+use coreline_pure::log::segment::FileKind;
 use std::fs;
 use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
 
 /// What to print: flags that Kafka's dump-log has, too.
 #[derive(Debug, Default, clap::Args)]
-pub(in crate::cli) struct Options {
+pub(crate) struct Options {
     /// Also print the records of each batch.
     #[arg(long)]
-    pub(in crate::cli) deep_iteration: bool,
+    pub(crate) deep_iteration: bool,
     /// Also print the keys and values of the records.
     #[arg(long)]
-    pub(in crate::cli) print_data_log: bool,
+    pub(crate) print_data_log: bool,
     /// Do not print offset, timestamp and sizes of the records.
     #[arg(long)]
-    pub(in crate::cli) skip_record_metadata: bool,
+    pub(crate) skip_record_metadata: bool,
     /// Print keys and values as those of the topic __consumer_offsets.
     #[arg(long, conflicts_with_all = ["transaction_log_decoder", "key_decoder_class", "value_decoder_class"])]
-    pub(in crate::cli) offsets_decoder: bool,
+    pub(crate) offsets_decoder: bool,
     /// Print keys and values as those of the topic __transaction_state.
     #[arg(long, conflicts_with_all = ["key_decoder_class", "value_decoder_class"])]
-    pub(in crate::cli) transaction_log_decoder: bool,
+    pub(crate) transaction_log_decoder: bool,
     /// How to print keys: StringDecoder, IntegerDecoder or LongDecoder, with or without Kafka's package.
     #[arg(long, value_name = "CLASS", value_parser = Decoder::parse)]
-    pub(in crate::cli) key_decoder_class: Option<Decoder>,
+    pub(crate) key_decoder_class: Option<Decoder>,
     /// How to print values: StringDecoder, IntegerDecoder or LongDecoder, with or without Kafka's package.
     #[arg(long, value_name = "CLASS", value_parser = Decoder::parse)]
-    pub(in crate::cli) value_decoder_class: Option<Decoder>,
+    pub(crate) value_decoder_class: Option<Decoder>,
     /// Check indexes, and print whether they are whole instead of their entries.
     #[arg(long)]
-    pub(in crate::cli) index_sanity_check: bool,
+    pub(crate) index_sanity_check: bool,
     /// Check indexes without printing their entries.
     #[arg(long)]
-    pub(in crate::cli) verify_index_only: bool,
+    pub(crate) verify_index_only: bool,
     /// Print only the batches in the first bytes of each segment.
     #[arg(long, value_name = "BYTES")]
-    pub(in crate::cli) max_bytes: Option<u64>,
+    pub(crate) max_bytes: Option<u64>,
 }
 
 impl Options {
@@ -81,7 +81,7 @@ impl Options {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 #[value(rename_all = "PascalCase")]
 #[allow(clippy::enum_variant_names, reason = "Kafka's own names")]
-pub(in crate::cli) enum Decoder {
+pub(crate) enum Decoder {
     StringDecoder,
     IntegerDecoder,
     LongDecoder,
@@ -105,7 +105,7 @@ impl Decoder {
 }
 
 /// Prints files, as Kafka's dump-log does or `as_json`. Returns false if one of them is damaged.
-pub(in crate::cli) fn run(files: &[PathBuf], options: &Options, as_json: bool) -> Result<bool, String> {
+pub(crate) fn run(files: &[PathBuf], options: &Options, as_json: bool) -> Result<bool, String> {
     let mut out = BufWriter::new(std::io::stdout().lock());
     let mut whole = true;
     for path in files {

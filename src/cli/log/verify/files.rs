@@ -4,16 +4,16 @@ use super::super::dump::checkpoints::checkpoint_problem;
 use super::super::dump::journal::{frames, lap_text};
 use super::super::{Kind, kind_of};
 use super::{Unit, segment};
-use crate::controller::raft_log::{decode_snapshot, group_after, replay};
-use crate::controller::raft_wire::entry_records;
-use crate::controller::records::decode_records;
-use crate::ids::Offset;
-use crate::log::batch;
-use crate::log::journal::{BLOCK, Entry, FrameHeader, decode_frame};
-use crate::log::producer_state::ProducerStates;
-use crate::log::segment::FileKind;
-use crate::log::txn_index;
 use bytes::Bytes;
+use coreline_pure::controller::raft_log::{decode_snapshot, group_after, replay};
+use coreline_pure::controller::raft_wire::entry_records;
+use coreline_pure::controller::records::decode_records;
+use coreline_pure::ids::Offset;
+use coreline_pure::log::batch;
+use coreline_pure::log::journal::{BLOCK, Entry, FrameHeader, decode_frame};
+use coreline_pure::log::producer_state::ProducerStates;
+use coreline_pure::log::segment::FileKind;
+use coreline_pure::log::txn_index;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -21,12 +21,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 /// A problem in a file.
 #[derive(Debug, PartialEq, Eq)]
-pub(in crate::cli::log) struct Finding {
-    pub(in crate::cli::log) file: PathBuf,
-    pub(in crate::cli::log) byte: u64,
+pub(in crate::log) struct Finding {
+    pub(in crate::log) file: PathBuf,
+    pub(in crate::log) byte: u64,
     /// True if records are lost, or would be read wrong. Otherwise the next start of the node repairs the file.
-    pub(in crate::cli::log) damage: bool,
-    pub(in crate::cli::log) what: String,
+    pub(in crate::log) damage: bool,
+    pub(in crate::log) what: String,
 }
 
 /// The result of checking one file.

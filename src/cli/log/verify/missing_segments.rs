@@ -2,21 +2,21 @@
 //! same rules as a start of the broker.
 
 use super::files::Finding;
-use crate::cli::log::data_dir::{bases_of, names, properties_of_any, topics};
-use crate::cli::log::dump::checkpoints::log_start;
-use crate::cli::log::dump::journal::frames;
-use crate::ids::{BrokerId, PartitionId};
-use crate::log::journal::Entry;
-use crate::log::partition_metadata;
-use crate::log::partition_state::segment_list::{Found, SegmentList, decode};
-use crate::log::segment::FileKind;
+use crate::log::data_dir::{bases_of, names, properties_of_any, topics};
+use crate::log::dump::checkpoints::log_start;
+use crate::log::dump::journal::frames;
 use bytes::Bytes;
+use coreline_pure::ids::{BrokerId, PartitionId};
+use coreline_pure::log::journal::Entry;
+use coreline_pure::log::partition_metadata;
+use coreline_pure::log::partition_state::segment_list::{Found, SegmentList, decode};
+use coreline_pure::log::segment::FileKind;
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
 /// Reads the topic id of a partition's directory.
-pub(in crate::cli::log) fn topic_of(directory: &Path) -> Option<crate::ids::TopicId> {
+pub(in crate::log) fn topic_of(directory: &Path) -> Option<coreline_pure::ids::TopicId> {
     partition_metadata::decode(&fs::read_to_string(directory.join("partition.metadata")).ok()?)
 }
 
@@ -114,11 +114,11 @@ fn journaled_starts(directory: &Path) -> BTreeMap<PartitionId, i64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::controller::raft_log::{SnapshotFile, encode_snapshot};
-    use crate::controller::records::encode_records;
-    use crate::controller::{MetadataRecord, PartitionImage};
-    use crate::ids::{LeaderEpoch, PartitionIndex, TopicId};
-    use crate::log::partition_state::segment_list::encode;
+    use coreline_pure::controller::raft_log::{SnapshotFile, encode_snapshot};
+    use coreline_pure::controller::records::encode_records;
+    use coreline_pure::controller::{MetadataRecord, PartitionImage};
+    use coreline_pure::ids::{LeaderEpoch, PartitionIndex, TopicId};
+    use coreline_pure::log::partition_state::segment_list::encode;
     use uuid::Uuid;
 
     #[test]

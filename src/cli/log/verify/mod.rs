@@ -7,11 +7,11 @@ pub(super) mod missing_segments;
 pub(super) mod segment;
 
 use super::{Kind, VerifyArgs, kind_of};
-use crate::cli::parallel::in_parallel;
-use crate::cli::terminal;
-use crate::log::compaction::Swap;
-use crate::log::segment::FileKind;
-use crate::protocol::topic_name::{DAMAGED_SUFFIX, DELETED_SUFFIX, STRAY_SUFFIX, TRUNCATED_SUFFIX};
+use crate::parallel::in_parallel;
+use crate::terminal;
+use coreline_pure::log::compaction::Swap;
+use coreline_pure::log::segment::FileKind;
+use coreline_pure::protocol::topic_name::{DAMAGED_SUFFIX, DELETED_SUFFIX, STRAY_SUFFIX, TRUNCATED_SUFFIX};
 use files::{Checked, Finding};
 use serde_json::json;
 use std::collections::BTreeMap;
@@ -215,8 +215,8 @@ fn to_json(directory: &Path, report: &Report) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::{LeaderEpoch, Offset};
-    use crate::log::batch::BatchBuilder;
+    use coreline_pure::ids::{LeaderEpoch, Offset};
+    use coreline_pure::log::batch::BatchBuilder;
 
     fn batches(offsets: &[i64]) -> Vec<u8> {
         let batch = |offset: &i64| {

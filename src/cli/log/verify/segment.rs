@@ -4,14 +4,14 @@ use super::super::batch_reader::{BatchReader, Next};
 use super::super::data_dir::read_if_there;
 use super::Unit;
 use super::files::Checked;
-use crate::ids::Offset;
-use crate::log::batch::{self, RecordBatchHeader};
-use crate::log::compression::DECOMPRESSED_BYTES_MAX;
-use crate::log::index::{OFFSET_ENTRY_LEN, OffsetEntry, TIME_ENTRY_LEN, TimeEntry};
-use crate::log::index::{valid_offset_index, valid_time_index};
-use crate::log::segment::{FileKind, file_name};
-use crate::log::txn_index::{self, AbortedTxn};
-use crate::log::txn_marker::read_marker;
+use coreline_pure::ids::Offset;
+use coreline_pure::log::batch::{self, RecordBatchHeader};
+use coreline_pure::log::compression::DECOMPRESSED_BYTES_MAX;
+use coreline_pure::log::index::{OFFSET_ENTRY_LEN, OffsetEntry, TIME_ENTRY_LEN, TimeEntry};
+use coreline_pure::log::index::{valid_offset_index, valid_time_index};
+use coreline_pure::log::segment::{FileKind, file_name};
+use coreline_pure::log::txn_index::{self, AbortedTxn};
+use coreline_pure::log::txn_marker::read_marker;
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::{self, Read, Seek};
@@ -280,7 +280,7 @@ fn check_batch(
 
 /// Finds the first intact batch after `position` that could continue the log. If there is one, the bytes at `position`
 /// are damaged, and not the torn end of the segment.
-pub(in crate::cli::log) fn batch_after(path: &Path, position: u64, expected: i64) -> io::Result<Option<u64>> {
+pub(in crate::log) fn batch_after(path: &Path, position: u64, expected: i64) -> io::Result<Option<u64>> {
     let mut file = fs::File::open(path)?;
     file.seek(io::SeekFrom::Start(position))?;
     let mut rest = Vec::new();

@@ -21,7 +21,7 @@ use super::model::{Choice, Model, Node};
 use super::problem::{problem, within};
 use super::types::Types;
 use super::values::{compare_types, compare_values, listed_steps};
-use crate::registry::formats::{Incompatibility, PROBLEMS_MAX};
+use crate::formats::{Incompatibility, PROBLEMS_MAX};
 use regex::Regex;
 use std::collections::{BTreeSet, HashMap};
 

@@ -14,7 +14,7 @@ use super::compare::{Comparison, Place, Written};
 use super::model::{Members, Node, Rest};
 use super::patterns;
 use super::problem::{problem, segment, shortened, within};
-use crate::registry::formats::Incompatibility;
+use crate::formats::Incompatibility;
 use std::collections::BTreeSet;
 use std::collections::hash_map::Entry;
 

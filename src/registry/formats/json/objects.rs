@@ -5,7 +5,7 @@ use super::members::{ITEMS, Names, PROPERTIES, Said};
 use super::problem::{problem, segment, shortened, within};
 use super::types::Types;
 use super::values::LISTED_IN_STEP;
-use crate::registry::formats::Incompatibility;
+use crate::formats::Incompatibility;
 use std::collections::BTreeSet;
 
 impl<'a> Comparison<'a> {

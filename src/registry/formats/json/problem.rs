@@ -1,6 +1,6 @@
 //! Makes problems and their paths.
 
-use crate::registry::formats::Incompatibility;
+use crate::formats::Incompatibility;
 
 /// Longer names are cut: each problem repeats them.
 const NAME_LEN_MAX: usize = 100;

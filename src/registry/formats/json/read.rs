@@ -4,7 +4,7 @@
 use super::model::{Choice, Dependency, Members, Model, Node, Rest};
 use super::problem::segment;
 use super::types::Types;
-use crate::registry::formats::{InvalidSchema, Referenced};
+use crate::formats::{InvalidSchema, Referenced};
 use jsonschema::{Draft, ReferencingError, Registry, Retrieve, Uri};
 use serde_json::{Map, Value};
 use std::collections::{BTreeSet, HashMap};

@@ -3,7 +3,7 @@
 use super::model::Node;
 use super::problem::problem;
 use super::types::Types;
-use crate::registry::formats::Incompatibility;
+use crate::formats::Incompatibility;
 use serde_json::Value;
 use std::collections::HashSet;
 

@@ -1,7 +1,7 @@
 //! Decodes records into JSON that people read.
 
 use super::super::readable::{float, short_float, text_or_hex, time_of};
-use crate::log::batch::varint;
+use coreline_pure::log::batch::varint;
 use prost_reflect::{
     DynamicMessage, FileDescriptor, Kind, MapKey, MessageDescriptor, ReflectMessage, Value as Decoded,
 };

@@ -337,7 +337,7 @@ pub(crate) fn group_records() -> Vec<Vec<u8>> {
         let length = u16::try_from(bytes.len()).expect("a short record");
         [&length.to_be_bytes()[..], &bytes].concat()
     };
-    let table = include_str!("../../../groups/testdata/records.txt").lines().filter(|line| !line.starts_with('#'));
+    let table = include_str!("../../../pure/groups/testdata/records.txt").lines().filter(|line| !line.starts_with('#'));
     let mut seeds: Vec<Vec<u8>> = table
         .map(|line| {
             let columns: Vec<&str> = line.split(' ').collect();
@@ -351,7 +351,7 @@ pub(crate) fn group_records() -> Vec<Vec<u8>> {
 /// Returns each key and each value of the same table as a seed. The table's lines have the form
 /// `name version key value`, with key and value in hexadecimal digits.
 pub(crate) fn group_values() -> Vec<Vec<u8>> {
-    let table = include_str!("../../../groups/testdata/records.txt");
+    let table = include_str!("../../../pure/groups/testdata/records.txt");
     let fields = table.lines().filter(|line| !line.starts_with('#')).flat_map(|line| line.split(' ').skip(2));
     fields.map(from_hex).collect()
 }

@@ -1,13 +1,13 @@
 //! Nodes that log in to each other.
 
 use super::*;
-use crate::controller::commands::{ScramAlteration, SecurityCommand};
-use crate::controller::format::first_users_file;
-use crate::controller::security::SecurityChange;
-use crate::security::protocol::ScramHash;
-use crate::security::scram::{ScramCredential, salted_password};
-use crate::security::settings::{ClientSecurity, ListenerSecurity};
-use crate::security::{Secret, SecurityProtocol};
+use coreline_pure::controller::commands::{ScramAlteration, SecurityCommand};
+use coreline_pure::controller::format::first_users_file;
+use coreline_pure::controller::security::SecurityChange;
+use coreline_pure::security::protocol::ScramHash;
+use coreline_pure::security::scram::{ScramCredential, salted_password};
+use coreline_pure::security::settings::{ClientSecurity, ListenerSecurity};
+use coreline_pure::security::{Secret, SecurityProtocol};
 use std::num::NonZeroU32;
 
 /// Returns the settings of a node that logs in to controllers as the user `node`. With PLAIN, its own listener lets

@@ -1,9 +1,9 @@
 //! What a peer may not do after a handshake, and what it is told then; and how long a key is used.
 
 use super::sessions::{TLS_1_2, decrypted, encrypted, wire_of};
-use crate::broker::security::tls::TlsSession;
-use crate::broker::security::tls::fuzz::{CONFIGS, Configs, connected, pass};
-use crate::broker::security::tls::records::{RECORD_TEXT, record_len};
+use crate::security::tls::TlsSession;
+use crate::security::tls::fuzz::{CONFIGS, Configs, connected, pass};
+use crate::security::tls::records::{RECORD_TEXT, record_len};
 use bytes::{Bytes, BytesMut};
 use rustls::{AlertDescription, ContentType, Error, HandshakeType, InvalidMessage, PeerMisbehaved};
 use std::collections::VecDeque;

@@ -1,7 +1,7 @@
 //! A handshake on a real core. In a simulation there are no other threads that could do a part of it.
 
-use crate::broker::security::tls::handshake::{self, HandshakeError};
-use crate::broker::security::tls::{TlsSession, fuzz};
+use crate::security::tls::handshake::{self, HandshakeError};
+use crate::security::tls::{TlsSession, fuzz};
 use coreline_io::linux::Backend;
 use coreline_io::{ListenOptions, Listener as _, Runtime};
 use coreline_shards::threads::{ShardsOptions, run};

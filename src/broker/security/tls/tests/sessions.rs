@@ -1,10 +1,10 @@
 //! What a session makes of bytes, however they come.
 
-use crate::broker::security::tls::TlsSession;
-use crate::broker::security::tls::fuzz::{CONFIGS, Configs, HOST, configs, connected, pass};
-use crate::broker::security::tls::records::{ADDED_MAX, ADDED_MIN, HEADER, RECORD_TEXT};
-use crate::broker::security::tls::session::RECEIVED_ROOM;
-use crate::broker::security::tls::traffic::PIECE;
+use crate::security::tls::TlsSession;
+use crate::security::tls::fuzz::{CONFIGS, Configs, HOST, configs, connected, pass};
+use crate::security::tls::records::{ADDED_MAX, ADDED_MIN, HEADER, RECORD_TEXT};
+use crate::security::tls::session::RECEIVED_ROOM;
+use crate::security::tls::traffic::PIECE;
 use bytes::{Bytes, BytesMut};
 use proptest::collection::vec;
 use proptest::prelude::*;

@@ -2,8 +2,8 @@
 //! must understand its own, with every cipher suite.
 
 use super::sessions::encrypted;
-use crate::broker::security::tls::TlsSession;
-use crate::broker::security::tls::fuzz::{self, Configs, HOST};
+use crate::security::tls::TlsSession;
+use crate::security::tls::fuzz::{self, Configs, HOST};
 use bytes::BytesMut;
 use coreline_io::sim::{SimRng, run_seeds};
 use rustls::pki_types::ServerName;

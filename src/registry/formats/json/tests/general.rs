@@ -1,7 +1,7 @@
 //! What holds for all schemas.
 
 use super::{found, referenced};
-use crate::registry::formats::json::{JsonSchema, compare, read};
+use crate::formats::json::{JsonSchema, compare, read};
 use jsonschema::{Draft, draft7};
 use proptest::prelude::*;
 use serde_json::{Value, json};

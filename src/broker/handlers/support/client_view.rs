@@ -1,0 +1,70 @@
+//! The cluster as the clients of a listener see it: the brokers that they can reach, and which of them leads a
+//! partition.
+
+use crate::Shard;
+use crate::advertised_brokers::AdvertisedBroker;
+use coreline_io::Runtime;
+use coreline_pure::config::ListenerId;
+use coreline_pure::controller::{ClusterImage, PartitionImage};
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::ids::BrokerId;
+use kafka_protocol::messages::BrokerId as CodecId;
+
+/// What the clients of one listener are told about one image.
+pub(in crate::handlers) struct ClientView<'a, R: Runtime> {
+    shard: &'a Shard<R>,
+    image: &'a ClusterImage,
+    listener: ListenerId,
+    /// The brokers that clients can reach, without those that are fenced.
+    pub(in crate::handlers) brokers: Vec<AdvertisedBroker>,
+}
+
+impl<'a, R: Runtime> ClientView<'a, R> {
+    pub(in crate::handlers) fn new(shard: &'a Shard<R>, image: &'a ClusterImage, listener: ListenerId) -> Self {
+        Self { shard, image, listener, brokers: shard.advertised_brokers(image, listener, false) }
+    }
+
+    /// Returns the fenced brokers, with the addresses at which clients reached them.
+    pub(in crate::handlers) fn fenced(&self) -> Vec<AdvertisedBroker> {
+        self.shard.advertised_brokers(self.image, self.listener, true)
+    }
+
+    /// Returns the broker that leads a partition.
+    ///
+    /// # Errors
+    /// `LEADER_NOT_AVAILABLE` if no broker leads it now, `LISTENER_NOT_FOUND` if its leader has no such listener.
+    pub(in crate::handlers) fn leader(&self, partition: &PartitionImage) -> Result<&AdvertisedBroker, ErrorCode> {
+        let leader = self.image.leader_of(partition).ok_or(ErrorCode::LeaderNotAvailable)?;
+        self.find(partition, leader).ok_or(ErrorCode::ListenerNotFound)
+    }
+
+    /// Returns the ids under which clients know the replicas of a partition.
+    pub(in crate::handlers) fn ids(&self, partition: &PartitionImage, replicas: &[BrokerId]) -> Vec<CodecId> {
+        replicas.iter().map(|id| CodecId(self.shard.advertised_id(partition, *id, self.listener).0)).collect()
+    }
+
+    /// As [`Self::ids`], without replicas on brokers that clients cannot reach.
+    pub(in crate::handlers) fn reachable_ids(&self, partition: &PartitionImage, replicas: &[BrokerId]) -> Vec<CodecId> {
+        let found = replicas.iter().filter_map(|id| self.find(partition, *id));
+        found.map(|broker| CodecId(broker.id.0)).collect()
+    }
+
+    /// Returns the ids of the replicas that are on brokers which clients cannot reach.
+    pub(in crate::handlers) fn offline(&self, partition: &PartitionImage) -> Vec<CodecId> {
+        let away = partition.replicas.iter().filter(|id| self.find(partition, **id).is_none());
+        away.map(|id| CodecId(id.0)).collect()
+    }
+
+    /// Returns the id of the broker that clients take for the controller; -1 if they can reach none. As in Kafka it is
+    /// any active broker, because all of them pass changes on to the active controller.
+    pub(in crate::handlers) fn controller(&self) -> CodecId {
+        let here = self.shard.node_id();
+        let found = self.brokers.iter().find(|broker| broker.id == here).or(self.brokers.first());
+        found.map_or(CodecId(-1), |broker| CodecId(broker.id.0))
+    }
+
+    fn find(&self, partition: &PartitionImage, id: BrokerId) -> Option<&AdvertisedBroker> {
+        let id = self.shard.advertised_id(partition, id, self.listener);
+        self.brokers.iter().find(|broker| broker.id == id)
+    }
+}

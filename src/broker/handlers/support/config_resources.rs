@@ -1,0 +1,184 @@
+//! The resources that have configurations. The handlers that read and change configurations share this module.
+
+use super::metadata_access::MetadataAccess;
+use crate::controller::settings::dynamic_values;
+use coreline_io::Runtime;
+use coreline_pure::config::{
+    ConfigError, Described, Source, describe_broker, describe_group, describe_topic, validate_effective, validate_group,
+};
+use coreline_pure::controller::ClusterImage;
+use coreline_pure::controller::commands::ResourceRef;
+use coreline_pure::error_code::{CommandError, ErrorCode};
+use coreline_pure::ids::BrokerId;
+use coreline_pure::protocol::topic_name;
+use coreline_pure::security::Resource;
+use coreline_pure::security::acl::Operation;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Types of resources, as in `ConfigResource.Type` of Kafka's clients.
+pub(in crate::handlers) const TOPIC: i8 = 2;
+pub(in crate::handlers) const BROKER: i8 = 4;
+pub(in crate::handlers) const BROKER_LOGGER: i8 = 8;
+pub(in crate::handlers) const CLIENT_METRICS: i8 = 16;
+pub(in crate::handlers) const GROUP: i8 = 32;
+
+fn refuse<T>(code: ErrorCode, message: String) -> Result<T, CommandError> {
+    Err(CommandError { code, message })
+}
+
+/// Checks that the client may do something with the settings of a resource. Those of brokers belong to the cluster.
+pub(in crate::handlers) fn check_rights<R: Runtime>(
+    node: &MetadataAccess<'_, R>,
+    operation: Operation,
+    kind: i8,
+    name: &str,
+) -> Result<(), CommandError> {
+    let resource = match kind {
+        TOPIC => Resource::Topic(name),
+        GROUP => Resource::Group(name),
+        _ => Resource::Cluster,
+    };
+    let refused = |code| CommandError::new(code, resource.message());
+    node.rights.check(operation, resource).map_err(refused)
+}
+
+/// Returns the resource that a request names. Refuses invalid names, other brokers, and types of resources without a
+/// configuration.
+pub(in crate::handlers) fn resource<R: Runtime>(
+    node: &MetadataAccess<'_, R>,
+    kind: i8,
+    name: &str,
+) -> Result<ResourceRef, CommandError> {
+    match kind {
+        TOPIC => match topic_name::check(name) {
+            Ok(()) => Ok(ResourceRef::Topic(name.to_owned())),
+            Err(error) => refuse(ErrorCode::InvalidTopicException, error.to_string()),
+        },
+        BROKER if name.is_empty() => Ok(ResourceRef::Broker(None)),
+        BROKER => match name.parse::<i32>() {
+            Ok(id) if node.node_of(BrokerId(id)) == node.node_id() => Ok(ResourceRef::Broker(Some(node.node_id()))),
+            Ok(id) => {
+                let here = node.config.node_id;
+                let message = format!("Unexpected broker id, expected {here} or empty string, but received {id}");
+                refuse(ErrorCode::InvalidRequest, message)
+            }
+            Err(_) => refuse(ErrorCode::InvalidRequest, format!("Broker id must be an integer, but it is: {name}")),
+        },
+        GROUP if name.is_empty() => {
+            refuse(ErrorCode::InvalidRequest, "Default group resources are not allowed.".to_owned())
+        }
+        GROUP => Ok(ResourceRef::Group(name.to_owned())),
+        BROKER_LOGGER => {
+            let message = "Broker loggers are not supported: the variable CORELINE_LOG of the node's environment sets \
+                           what it logs.";
+            refuse(ErrorCode::InvalidRequest, message.to_owned())
+        }
+        CLIENT_METRICS => {
+            refuse(ErrorCode::InvalidRequest, "Client metrics are not supported: no broker collects them.".to_owned())
+        }
+        other => refuse(ErrorCode::InvalidRequest, format!("Unsupported resource type: {other}")),
+    }
+}
+
+/// As [`resource`], for a change. Refuses the resources in `repeated`, which the request names more than once, and
+/// those whose settings the client may not change.
+pub(in crate::handlers) fn changed_resource<R: Runtime>(
+    node: &MetadataAccess<'_, R>,
+    kind: i8,
+    name: &str,
+    repeated: &BTreeSet<(i8, &str)>,
+) -> Result<ResourceRef, CommandError> {
+    if repeated.contains(&(kind, name)) {
+        return refuse(ErrorCode::InvalidRequest, "Each resource must appear at most once.".to_owned());
+    }
+    check_rights(node, Operation::AlterConfigs, kind, name)?;
+    if kind == TOPIC && name.is_empty() {
+        return refuse(ErrorCode::InvalidRequest, "Default topic resources are not allowed.".to_owned());
+    }
+    // A controller changes settings of every broker, also of one that does not start because of them.
+    if let Some(id) = name.parse::<i32>().ok().map(BrokerId)
+        && kind == BROKER
+        && node.by_controller
+    {
+        if !node.image().brokers.contains_key(&id) {
+            return refuse(ErrorCode::BrokerIdNotRegistered, format!("No broker with id {id} found."));
+        }
+        return Ok(ResourceRef::Broker(Some(id)));
+    }
+    resource(node, kind, name)
+}
+
+/// Returns the resources that a request names more than once.
+pub(in crate::handlers) fn repeated<'a>(resources: impl Iterator<Item = (i8, &'a str)>) -> BTreeSet<(i8, &'a str)> {
+    let mut seen = BTreeSet::new();
+    resources.filter(|resource| !seen.insert(*resource)).collect()
+}
+
+/// Returns the settings made on the resource itself.
+pub(in crate::handlers) fn own_values(image: &ClusterImage, resource: &ResourceRef) -> BTreeMap<String, String> {
+    let own = match resource {
+        ResourceRef::Topic(name) => image.topic(name).map(|topic| &topic.configs),
+        ResourceRef::Group(id) => image.group_configs.get(id.as_str()),
+        ResourceRef::Broker(id) => image.broker_configs.get(id),
+    };
+    own.cloned().unwrap_or_default()
+}
+
+/// Returns all keys of a resource with their values.
+pub(in crate::handlers) fn describe<R: Runtime>(
+    node: &MetadataAccess<'_, R>,
+    image: &ClusterImage,
+    resource: &ResourceRef,
+) -> Result<Vec<Described>, CommandError> {
+    let dynamic = dynamic_values(image, node.node_id());
+    match resource {
+        ResourceRef::Topic(name) => match image.topic(name) {
+            Some(topic) => Ok(describe_topic(node.config, dynamic, &topic.configs)),
+            None => refuse(ErrorCode::UnknownTopicOrPartition, no_topic(name)),
+        },
+        ResourceRef::Group(id) => {
+            let own = image.group_configs.get(id.as_str());
+            Ok(describe_group(node.config, own.unwrap_or(&BTreeMap::new())))
+        }
+        ResourceRef::Broker(Some(_)) => Ok(describe_broker(node.config, dynamic)),
+        // The resource that stands for all brokers lists only the settings that were made for all brokers.
+        ResourceRef::Broker(None) => {
+            let set = dynamic.default;
+            let mut all =
+                describe_broker(node.config, coreline_pure::config::DynamicValues { broker: None, default: set });
+            all.retain(|d| set.is_some_and(|s| s.contains_key(d.name)));
+            all.iter_mut().for_each(|d| d.synonyms.retain(|s| s.source == Source::DynamicDefaultBroker));
+            Ok(all)
+        }
+    }
+}
+
+fn no_topic(name: &str) -> String {
+    format!("The topic '{name}' does not exist.")
+}
+
+/// Checks that the settings after a change are consistent with each other and with the broker's. `own` are the settings of the
+/// resource that stay unless they are in `values`.
+pub(in crate::handlers) fn validate_change<R: Runtime>(
+    node: &MetadataAccess<'_, R>,
+    image: &ClusterImage,
+    resource: &ResourceRef,
+    mut own: BTreeMap<String, String>,
+    values: Vec<(String, Option<String>)>,
+) -> Result<(), CommandError> {
+    for (key, value) in values {
+        match value {
+            Some(value) => drop(own.insert(key, value)),
+            None => drop(own.remove(&key)),
+        }
+    }
+    let invalid = |error: ConfigError| CommandError::new(ErrorCode::InvalidConfig, error.to_string());
+    match resource {
+        ResourceRef::Group(_) => validate_group(node.config, &own).map_err(invalid),
+        // Whether the topic exists, only the active controller knows: another node may have just created it.
+        ResourceRef::Topic(_) => {
+            validate_effective(node.config, dynamic_values(image, node.node_id()), &own).map_err(invalid)
+        }
+        ResourceRef::Broker(_) => Ok(()),
+    }
+}

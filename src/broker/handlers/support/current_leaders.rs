@@ -1,0 +1,82 @@
+//! Tells clients that have asked the wrong broker who leads a partition, and where that broker is (KIP-951).
+
+use super::client_view::ClientView;
+use crate::Shard;
+use coreline_io::Runtime;
+use coreline_pure::config::ListenerId;
+use coreline_pure::controller::{ClusterImage, TopicImage};
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::protocol::current_leader::NodeEndpoint;
+use coreline_pure::protocol::fetch::{FetchedTopic, NODE_ENDPOINTS};
+use coreline_pure::protocol::produce::{CURRENT_LEADERS, TopicOutcome};
+
+/// Adds the current leaders to the outcomes of partitions that this broker does not lead. Returns their addresses.
+pub(in crate::handlers) fn tell_producer<R: Runtime>(
+    shard: &Shard<R>,
+    listener: ListenerId,
+    version: i16,
+    topics: &mut [TopicOutcome],
+) -> Vec<NodeEndpoint> {
+    let is_wrong = |code: ErrorCode| code == ErrorCode::NotLeaderOrFollower;
+    if version < CURRENT_LEADERS || !topics.iter().flat_map(|t| &t.partitions).any(|p| is_wrong(p.error)) {
+        return Vec::new();
+    }
+    let image = shard.image();
+    let mut leaders = CurrentLeaders::new(shard, &image, listener);
+    for topic in topics {
+        let found = if topic.name.is_empty() { image.topic_by_id(topic.id) } else { image.topic(&topic.name) };
+        for partition in topic.partitions.iter_mut().filter(|p| is_wrong(p.error)) {
+            partition.current_leader = leaders.find(found.map(|found| &**found), partition.index);
+        }
+    }
+    leaders.named
+}
+
+/// Adds the current leaders to the partitions of a Fetch response whose leader or leader epoch the client does not
+/// know. Returns their addresses.
+pub(in crate::handlers) fn tell_consumer<R: Runtime>(
+    shard: &Shard<R>,
+    listener: ListenerId,
+    version: i16,
+    topics: &mut [FetchedTopic],
+) -> Vec<NodeEndpoint> {
+    let is_wrong = |code: ErrorCode| matches!(code, ErrorCode::NotLeaderOrFollower | ErrorCode::FencedLeaderEpoch);
+    if version < NODE_ENDPOINTS || !topics.iter().flat_map(|t| &t.partitions).any(|p| is_wrong(p.error)) {
+        return Vec::new();
+    }
+    let image = shard.image();
+    let mut leaders = CurrentLeaders::new(shard, &image, listener);
+    for topic in topics {
+        let found = image.topic_by_id(topic.id);
+        for partition in topic.partitions.iter_mut().filter(|p| is_wrong(p.error)) {
+            partition.current_leader = leaders.find(found.map(|found| &**found), partition.index);
+        }
+    }
+    leaders.named
+}
+
+/// The leaders that one response names.
+struct CurrentLeaders<'a, R: Runtime> {
+    view: ClientView<'a, R>,
+    named: Vec<NodeEndpoint>,
+}
+
+impl<'a, R: Runtime> CurrentLeaders<'a, R> {
+    fn new(shard: &'a Shard<R>, image: &'a ClusterImage, listener: ListenerId) -> Self {
+        Self { view: ClientView::new(shard, image, listener), named: Vec::new() }
+    }
+
+    /// Returns the leader's id and epoch; the id is -1 if no broker leads the partition now. Returns `None` if there is
+    /// no such partition.
+    fn find(&mut self, topic: Option<&TopicImage>, index: i32) -> Option<(i32, i32)> {
+        let partition = topic?.partition(index)?;
+        let epoch = partition.leader_epoch.0;
+        let Ok(leader) = self.view.leader(partition) else { return Some((-1, epoch)) };
+        let id = leader.id.0;
+        if !self.named.iter().any(|endpoint| endpoint.id == id) {
+            let (host, rack) = (leader.host.clone(), leader.rack.clone());
+            self.named.push(NodeEndpoint { id, host, port: leader.port, rack });
+        }
+        Some((id, epoch))
+    }
+}

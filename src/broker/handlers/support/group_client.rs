@@ -1,0 +1,45 @@
+//! What the handlers of group APIs have in common.
+
+use crate::coordinator::groups::Groups;
+use crate::net::RequestContext;
+use coreline_io::Runtime;
+use coreline_pure::controller::features::GROUP_VERSION;
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::groups::Client;
+use coreline_pure::security::Resource;
+use coreline_pure::security::acl::Operation;
+use std::rc::Rc;
+use std::sync::Arc;
+
+/// The longest client id that coordinators keep, in bytes. Member ids begin with the client id and are limited to 32,767 bytes.
+const CLIENT_ID_MAX: usize = 32_000;
+
+/// Returns the client of a request, in the form that coordinators use.
+pub(in crate::handlers) fn client(context: &RequestContext) -> Client {
+    let header = &context.request.header;
+    let mut id = header.client_id.clone().unwrap_or_default();
+    if id.len() > CLIENT_ID_MAX {
+        id = Arc::from(&id[..id.floor_char_boundary(CLIENT_ID_MAX)]);
+    }
+    let (host, rights) = (Arc::clone(&context.session.borrow().host), context.rights.of_client());
+    Client { id, host, api_version: header.api_version, rights }
+}
+
+/// Records the shard of the group's coordinator, so that the connection may move there.
+pub(in crate::handlers) fn record_shard<R: Runtime>(groups: &Rc<Groups<R>>, context: &RequestContext, group: &str) {
+    if let Ok((_, shard)) = groups.find(group) {
+        context.session.borrow_mut().touched.add(shard, 1);
+    }
+}
+
+/// Checks that the client may do something with a group, and that the group's id is not empty.
+pub(in crate::handlers) fn check(context: &RequestContext, operation: Operation, group: &str) -> Result<(), ErrorCode> {
+    context.rights.check(operation, Resource::Group(group))?;
+    if group.is_empty() { Err(ErrorCode::InvalidGroupId) } else { Ok(()) }
+}
+
+/// Checks that the cluster allows the consumer protocol (KIP-848).
+pub(in crate::handlers) fn check_consumer_protocol<R: Runtime>(groups: &Rc<Groups<R>>) -> Result<(), ErrorCode> {
+    let is_on = groups.shard().image().features.level(GROUP_VERSION) > 0;
+    if is_on { Ok(()) } else { Err(ErrorCode::UnsupportedVersion) }
+}

@@ -1,0 +1,41 @@
+//! Creates the internal topics of coordinators for requests that need them, without keeping a client waiting.
+
+use crate::Shard;
+use crate::coordinator::internal_topic::InternalTopic;
+use coreline_io::Runtime;
+use coreline_pure::error_code::ErrorCode;
+use futures_util::future::{Either, select};
+use std::pin::pin;
+use std::rc::Rc;
+use std::time::Duration;
+
+/// How long a request may wait for a new topic. While the cluster has no active controller, no topic can be created,
+/// and the connection's next requests wait.
+const WITHIN: Duration = Duration::from_secs(5);
+/// How long a new topic waits for brokers that are starting. Its partitions, and with them the coordinators, go to the
+/// brokers that serve clients when it is created, and stay there.
+const STARTED_WITHIN: Duration = Duration::from_secs(3);
+
+/// Creates the topic if it does not exist.
+///
+/// # Errors
+/// `COORDINATOR_NOT_AVAILABLE`: the client tries again.
+pub(in crate::handlers) async fn ensure<R: Runtime>(
+    shard: &Rc<Shard<R>>,
+    topic: &InternalTopic,
+) -> Result<(), ErrorCode> {
+    if shard.image().topic(topic.name).is_none() {
+        select(pin!(all_serve(shard)), pin!(shard.runtime.sleep(STARTED_WITHIN))).await;
+    }
+    match select(pin!(topic.ensure(shard)), pin!(shard.runtime.sleep(WITHIN))).await {
+        Either::Left((created, _)) => created,
+        Either::Right(_) => Err(ErrorCode::CoordinatorNotAvailable),
+    }
+}
+
+/// Waits until all registered brokers serve clients.
+async fn all_serve<R: Runtime>(shard: &Shard<R>) {
+    while shard.image().brokers.values().any(|broker| broker.fenced) {
+        shard.controller.changed().await;
+    }
+}

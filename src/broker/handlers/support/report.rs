@@ -1,0 +1,40 @@
+//! What the handlers of a shard contribute to its report for a scrape.
+
+use crate::coordinator::groups::Groups;
+use crate::coordinator::transactions::Transactions;
+use crate::handlers::fetch::FetchHandler;
+use crate::metrics::HandlerStats;
+use coreline_io::Runtime;
+use std::sync::Arc;
+
+/// Counts sessions, groups and transactional ids. Calls `pause` after each short step.
+pub(in crate::handlers) async fn handler_stats<R: Runtime>(
+    fetch: &FetchHandler<R>,
+    groups: &Groups<R>,
+    transactions: &Transactions<R>,
+    pause: &impl AsyncFn(),
+) -> HandlerStats {
+    let (sessions, session_evictions) = fetch.session_counts();
+    let mut stats = HandlerStats { sessions, session_evictions, ..HandlerStats::default() };
+    for partition in groups.hosted() {
+        let survey = &mut stats.groups;
+        in_steps(pause, |after| groups.look_at(partition, |groups| groups.survey(after, survey)).flatten()).await;
+    }
+    for partition in transactions.hosted() {
+        let counts = &mut stats.transactional_ids;
+        in_steps(pause, |after| transactions.look_at(partition, |ids| ids.count_states(after, counts)).flatten()).await;
+    }
+    stats
+}
+
+/// Repeats a step, which gets the id that the one before it has returned, until it returns none.
+async fn in_steps(pause: &impl AsyncFn(), mut step: impl FnMut(Option<&str>) -> Option<Arc<str>>) {
+    let mut last: Option<Arc<str>> = None;
+    loop {
+        last = step(last.as_deref());
+        pause().await;
+        if last.is_none() {
+            return;
+        }
+    }
+}

@@ -1,0 +1,50 @@
+//! The broker on its cores. It connects the modules without I/O to disk and network, on any runtime of `coreline_io`.
+//!
+//! | folder or file | job |
+//! | --- | --- |
+//! | `shard` | [`Shard`]: what one core has |
+//! | `advertised_brokers` | which brokers clients are told, and at which addresses |
+//! | `controller_service` | requests of other nodes, and of tools, to the controller listener |
+//! | `server` | a node's start, run and stop over its cores |
+//! | `open_controller` | the listener for other nodes |
+//! | `open_listeners` | the sockets on which a node listens |
+//! | `fatal` | exit codes |
+//! | `lease` | whether this broker can be sure that it still leads a partition |
+//! | `http_link` | requests of the HTTP side of the node, which has threads of its own |
+//! | `net` | listener, connections, frames, request memory, the timeline of a request |
+//! | `cores` | messages between cores, requests to a partition's core, moves of connections and partitions |
+//! | `handlers` | one API per file |
+//! | `coordinator` | the driver of coordinators, of groups and of transactions |
+//! | `controller` | the driver of the metadata |
+//! | `peers` | requests to other nodes |
+//! | `replication` | the driver of replication: answers followers, and fetches from leaders |
+//! | `security` | TLS, SASL, rights and quotas of connections |
+//! | `metrics` | counters and the metrics endpoint |
+//! | `line_limit` | rate limit for log messages |
+//!
+//! `src/testing/tidy.rs` holds the table of imports that are allowed between them.
+
+pub mod advertised_brokers;
+pub mod controller;
+mod controller_service;
+pub mod coordinator;
+pub mod cores;
+pub mod fatal;
+pub mod handlers;
+pub mod http_link;
+pub mod lease;
+mod line_limit;
+pub mod metrics;
+pub mod net;
+mod open_controller;
+mod open_listeners;
+pub mod peers;
+pub mod replication;
+pub mod security;
+pub mod server;
+pub mod shard;
+
+/// The storage engine, under the path that it was released with.
+pub use coreline_store as store;
+pub use open_listeners::open_http_listener;
+pub use shard::Shard;

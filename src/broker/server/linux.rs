@@ -1,0 +1,19 @@
+//! Runs a node on the threads of a real machine.
+
+use super::{Node, ServerError, run_shard};
+use crate::cores::messages::BrokerMesh;
+use coreline_io::linux::LinuxRuntime;
+use coreline_shards::ShardContext;
+use coreline_shards::threads::{self, ShardsError, ShardsOptions};
+
+/// Runs one shard per selected core until the node shuts down.
+///
+/// Code that is generic over its runtime is compiled in the crate that names the runtime. That is this function, so the
+/// request path gets this crate's optimisation level, and compiles in parallel with the command line.
+///
+/// # Errors
+/// A thread or its executor cannot start, or a shard has failed.
+#[inline(never)]
+pub fn run(options: ShardsOptions, node: Node) -> Result<(), ShardsError<ServerError>> {
+    threads::run(options, move |ctx: ShardContext<LinuxRuntime, BrokerMesh>| run_shard(ctx, node.clone()))
+}

@@ -1,0 +1,199 @@
+//! Works with a cluster, for the command line and for the HTTP side of a broker. It uses the client of `coreline_connection`,
+//! whose calls block their thread.
+//!
+//! | module | job |
+//! | --- | --- |
+//! | `coordinators` | find and call the coordinators of groups or transactions |
+//! | `groups` | list, describe and change groups and their offsets |
+//! | `offset_reset` | plan new offsets for a group |
+//! | `group_member` | be a member of a classic group |
+//! | `transactions` | list, describe and abort transactions |
+//! | `topic_partitions` | describe partitions with their replicas |
+//! | `settings` | change settings of topics and brokers |
+//! | `reassignments` | list the partitions that get other replicas, and change them |
+//! | `quorum` | describe the metadata quorum and change its voters |
+//! | `leaders` | find and call the leaders of partitions |
+//! | `removed_brokers` | explain why partitions have no leader |
+//! | `missing_replicas` | find partitions whose replicas are not all in sync |
+//! | `record_reader` | read partitions without a group |
+//! | `fetched_records` | decode the records that a broker has sent |
+//! | `group_reader` | read partitions as a member of a group |
+//! | `slow_requests` | say what slow requests waited for |
+//! | `in_words` | durations and sizes as people read them |
+//! | `status` | find out whether the cluster works |
+//! | `partition_survey` | find out which partitions are available and in sync |
+//! | `advice` | the next step for an operator |
+//! | `record_sender`, `record_batch`, `broker_threads` | send records to a topic |
+
+// The crate is internal, and most of its public fields repeat those of Kafka's responses.
+#![allow(missing_docs)]
+
+pub mod advice;
+mod broker_threads;
+pub mod coordinators;
+pub mod fetched_records;
+pub mod group_member;
+pub mod group_reader;
+pub mod groups;
+pub mod in_words;
+pub mod leaders;
+pub mod missing_replicas;
+pub mod offset_reset;
+#[cfg(test)]
+mod old_kafka;
+mod partition_survey;
+pub mod quorum;
+pub mod reassignments;
+mod record_batch;
+pub mod record_reader;
+pub mod record_sender;
+pub mod removed_brokers;
+pub mod settings;
+pub mod slow_requests;
+pub mod status;
+pub mod topic_partitions;
+pub mod transactions;
+
+use coreline_connection::{Client, ClientError, ConnectOptions};
+use coreline_pure::error_code::ErrorCode;
+use kafka_protocol::messages::TopicName;
+use kafka_protocol::protocol::{Request, StrBytes};
+use std::time::{Duration, Instant, SystemTime};
+
+/// The pause before a request is repeated.
+const RETRY: Duration = Duration::from_millis(100);
+
+/// How to reach a cluster: what the functions of this module need to connect.
+#[derive(Clone, Debug)]
+pub struct ClusterAccess {
+    /// The brokers to ask first, as `host:port,…`.
+    pub servers: String,
+    /// The settings of all connections.
+    pub options: ConnectOptions,
+}
+
+/// The reason why a request failed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Trouble {
+    /// A reason that passes: the broker restarts, or a partition or group has another leader or coordinator than
+    /// before.
+    Passing(String),
+    /// Any other reason.
+    Lasting(String),
+}
+
+impl From<ClientError> for Trouble {
+    fn from(error: ClientError) -> Self {
+        if error.is_disconnect() { Self::Passing(error.to_string()) } else { Self::Lasting(error.to_string()) }
+    }
+}
+
+impl From<String> for Trouble {
+    fn from(why: String) -> Self {
+        Self::Lasting(why)
+    }
+}
+
+impl From<Trouble> for String {
+    fn from(trouble: Trouble) -> Self {
+        match trouble {
+            Trouble::Passing(why) | Trouble::Lasting(why) => why,
+        }
+    }
+}
+
+/// Failures that last shorter than this are not reported: a coordinator that is being chosen, for example.
+const OUTAGE_MIN: Duration = Duration::from_secs(1);
+
+/// Reports once that requests fail for a reason that passes, and once that it has passed.
+#[derive(Debug, Default)]
+pub struct Outage {
+    since: Option<Instant>,
+    is_reported: bool,
+}
+
+impl Outage {
+    /// Notes a failed attempt.
+    pub fn note(&mut self, why: &str) {
+        let since = *self.since.get_or_insert_with(Instant::now);
+        if !self.is_reported && since.elapsed() >= OUTAGE_MIN {
+            tracing::warn!("{why}; trying again");
+            self.is_reported = true;
+        }
+    }
+
+    /// Notes a successful attempt.
+    pub fn end(&mut self) {
+        self.since = None;
+        if std::mem::take(&mut self.is_reported) {
+            tracing::info!("the requests succeed again");
+        }
+    }
+
+    /// Returns the time since the first failed attempt; zero if the last attempt was successful.
+    pub fn duration(&self) -> Duration {
+        self.since.map_or(Duration::ZERO, |since| since.elapsed())
+    }
+}
+
+/// Returns Kafka's name of an error code, such as `NOT_COORDINATOR`.
+pub fn error_name(code: i16) -> String {
+    ErrorCode::from_code(code).map_or_else(|| format!("error code {code}"), |c| c.name().to_owned())
+}
+
+/// Returns the broker's error message; Kafka's name of the error code if there is no message.
+pub fn error_message(code: i16, message: Option<&StrBytes>) -> String {
+    match message {
+        Some(message) if !message.is_empty() => message.to_string(),
+        _ => error_name(code),
+    }
+}
+
+/// Returns the error of a response or of a part of it, see [`error_message`].
+pub fn check_code(code: i16, message: Option<&StrBytes>) -> Result<(), String> {
+    if code == 0 { Ok(()) } else { Err(error_message(code, message)) }
+}
+
+/// Sends a request that only Coreline knows.
+pub fn call_coreline<Q: Request>(client: &mut Client, request: &Q) -> Result<Q::Response, String> {
+    client.call_version(request, 0).map_err(|e| format!("{e} (only Coreline brokers support this request)"))
+}
+
+pub fn str_bytes(text: &str) -> StrBytes {
+    StrBytes::from_string(text.to_owned())
+}
+
+pub fn topic_name(name: &str) -> TopicName {
+    TopicName(str_bytes(name))
+}
+
+/// Returns the current time in milliseconds since the epoch.
+pub fn now_ms() -> i64 {
+    SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).map_or(0, |d| d.as_millis() as i64)
+}
+
+/// Formats an error code with its reason: the broker's message, or a description of the code if there is no message.
+pub fn error_reason(code: i16, message: Option<&str>) -> String {
+    let described = || ErrorCode::from_code(code).map_or("", ErrorCode::text);
+    let name = error_name(code);
+    match message.filter(|message| !message.is_empty()).unwrap_or_else(described) {
+        "" => name,
+        reason => format!("{name}: {reason}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_error_has_the_reason_of_the_broker() {
+        let code = ErrorCode::InvalidRecord.code();
+        assert_eq!(error_reason(code, Some("record 2 has no key")), "INVALID_RECORD: record 2 has no key");
+        for without in [None, Some("")] {
+            assert_eq!(error_reason(code, without), "INVALID_RECORD: A record failed the broker's validation");
+        }
+        assert_eq!(error_reason(999, None), "error code 999");
+        assert_eq!(error_reason(999, Some("why")), "error code 999: why");
+    }
+}

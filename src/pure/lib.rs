@@ -1,0 +1,19 @@
+//! The formats and decisions of Coreline. These modules have no I/O, clock or randomness: they take time and random
+//! numbers as arguments, and return what is to be done. The store and the broker drive them.
+
+pub mod config;
+pub mod controller;
+pub mod coordinator;
+pub mod cow_map;
+pub mod error_code;
+pub mod groups;
+pub mod id_map;
+pub mod ids;
+pub mod latency;
+pub mod log;
+pub mod metrics;
+pub mod protocol;
+pub mod replication;
+pub mod security;
+pub mod stalls;
+pub mod transactions;

@@ -1,0 +1,105 @@
+//! What a core knows of registered schemas, for topics that accept no others.
+//!
+//! A schema may have been registered on another node a moment ago. So a batch with an unknown id waits until the
+//! registry of this node knows everything that was registered before. Later batches of the partition wait behind it,
+//! also those of other clients. So if a wait finds no new schema, batches of the topic do not wait for the next second.
+//! Unknown ids that were looked for are then refused for good. For others, clients get an error after which they try
+//! again, and the registry follows meanwhile.
+
+use coreline_io::{Clock, Monotonic};
+use coreline_pure::id_map::TopicMap;
+use coreline_pure::ids::TopicId;
+use coreline_pure::log::log_config::LogConfig;
+use coreline_pure::log::schema_ids::{KnownSchemas, SchemaIds};
+use futures_util::future::{Either, select};
+use std::cell::{Ref, RefCell};
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The longest wait for the registry.
+pub(crate) const WAIT_MAX: Duration = Duration::from_secs(1);
+/// How long batches of a topic do not wait after a wait that has found no new schema.
+const PAUSE: Duration = Duration::from_secs(1);
+
+/// How the registry of the node answers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Registry {
+    /// This core knows everything that was registered before the question.
+    Answers,
+    /// It does not answer in time: nobody knows whether an id is registered.
+    IsSilent,
+    /// It has answered a moment ago, but that was about other ids.
+    IsNotAsked,
+}
+
+/// The last wait of a topic that has found no new schema.
+#[derive(Debug)]
+struct Vain {
+    until: Monotonic,
+    registry: Registry,
+    /// What is not registered.
+    ids: Vec<i32>,
+}
+
+impl Vain {
+    /// Returns what the registry would say about ids, as far as is known from the last time.
+    fn answer(&self, ids: &[i32]) -> Registry {
+        let are_known = ids.iter().all(|id| self.ids.contains(id));
+        if self.registry == Registry::Answers && !are_known { Registry::IsNotAsked } else { self.registry }
+    }
+}
+
+/// See the [module](self).
+#[derive(Debug)]
+pub(crate) struct RegisteredSchemas {
+    known: KnownSchemas,
+    /// The ids, and their version in `known`.
+    copy: RefCell<(u64, Arc<SchemaIds>)>,
+    vain: RefCell<TopicMap<Vain>>,
+}
+
+impl RegisteredSchemas {
+    pub(crate) fn new(known: KnownSchemas) -> Self {
+        Self { known, copy: RefCell::default(), vain: RefCell::default() }
+    }
+
+    /// Returns the registered schemas if the topic with these settings checks them. This touches no memory that other
+    /// cores write to, unless a schema was registered since the last call.
+    pub(crate) fn for_topic(&self, config: &LogConfig) -> Option<Ref<'_, Arc<SchemaIds>>> {
+        if !config.validates_schemas() {
+            return None;
+        }
+        let version = self.known.version();
+        if self.copy.borrow().0 != version {
+            *self.copy.borrow_mut() = (version, self.known.current());
+        }
+        Some(Ref::map(self.copy.borrow(), |(_, ids)| ids))
+    }
+
+    /// Waits until this core knows all schemas that were registered before the call, or until that takes too long. Does
+    /// not wait if that has found no new schema for the topic a moment ago. `ids` are those that this core does not
+    /// know.
+    pub(crate) async fn refresh(&self, clock: &impl Clock, topic: TopicId, ids: &[i32]) -> Registry {
+        let now = clock.now();
+        let known = self.vain.borrow().get(&topic).filter(|vain| now < vain.until).map(|vain| vain.answer(ids));
+        if let Some(registry) = known {
+            return registry;
+        }
+        match select(pin!(self.known.refreshed()), pin!(clock.sleep(WAIT_MAX))).await {
+            Either::Left((true, _)) => Registry::Answers,
+            Either::Left((false, _)) | Either::Right(_) => Registry::IsSilent,
+        }
+    }
+
+    /// Notes that a wait has found no new schema: the topic has none with these ids.
+    pub(crate) fn was_vain(&self, clock: &impl Clock, topic: TopicId, registry: Registry, ids: &[i32]) {
+        let (now, mut vain) = (clock.now(), self.vain.borrow_mut());
+        vain.retain(|_, known| now < known.until);
+        let vain = vain.entry(topic).or_insert_with(|| Vain { until: now.plus(PAUSE), registry, ids: Vec::new() });
+        if vain.registry == registry {
+            let new: Vec<i32> = ids.iter().copied().filter(|id| !vain.ids.contains(id)).collect();
+            vain.ids.extend(new);
+        }
+    }
+}

@@ -1,0 +1,173 @@
+//! Validates appends. A helper thread does the work that takes long; a partition's appends still reach its log in
+//! order.
+//!
+//! ```text
+//! appends of one partition, in order of arrival     a: must be recompressed   b, c: stored unchanged
+//!   a ─▶ helper thread …                 ┐
+//!   b ─▶ waits for a                     ├─ a is done ─▶ a, b, c are appended to the log
+//!   c ─▶ waits for a                     ┘
+//! ```
+//! An append that needs no helper thread is passed to the log within the call, unless earlier appends of the partition
+//! still wait. One with an unknown schema waits for the [registry](super::registered_schemas) in the same way.
+//! Back-pressure: the queue of the helper threads is bounded, and the records of unanswered requests count against the
+//! shard's memory for requests.
+
+use super::registered_schemas::{Registry, WAIT_MAX};
+use crate::LogStore;
+use crate::partition::Partition;
+use crate::partition::pending_appends::{AnswerSender, Outcome, Payload, QueuedAppend};
+use crate::types::{AppendError, AppendOrigin, PartitionSpec, TxnAppend};
+use bytes::BytesMut;
+use coreline_io::{Monotonic, Runtime, TaskGroup};
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::ids::TopicId;
+use coreline_pure::log::append_validation::{Accepted, Intake, Refused, Unregistered};
+use coreline_pure::log::schema_ids::SchemaIds;
+use std::rc::Rc;
+use std::sync::Arc;
+
+/// Returns what decides about a batch for a partition, besides the registered schemas.
+fn intake_of(spec: &PartitionSpec, now_ms: i64, own: bool) -> Intake<'_> {
+    Intake { config: &spec.config, topic: &spec.topic, partition: spec.id.index.0, now_ms, own, schemas: None }
+}
+
+/// What decides about a batch that has to wait: a copy, because the partition's settings may change meanwhile.
+#[derive(Clone)]
+struct Rules {
+    spec: PartitionSpec,
+    now_ms: i64,
+    own: bool,
+}
+
+impl Rules {
+    fn intake<'a>(&'a self, schemas: Option<&'a SchemaIds>) -> Intake<'a> {
+        Intake { schemas, ..intake_of(&self.spec, self.now_ms, self.own) }
+    }
+}
+
+impl<R: Runtime> LogStore<R> {
+    /// Validates an append and passes it to the log: within this call, unless this append needs a helper thread or a
+    /// newer schema, or an earlier one still waits.
+    pub(crate) fn validate(
+        self: &Rc<Self>,
+        partition: Rc<Partition>,
+        payload: Payload<BytesMut>,
+        origin: AppendOrigin,
+        sender: AnswerSender,
+    ) {
+        let (records, txn) = match payload {
+            Payload::Batch(records, txn) => (records, txn),
+            Payload::Marker(marker) => {
+                let (payload, entered) = (Payload::Marker(marker), Monotonic::default());
+                return self.append_in_turn(&partition, Ok(QueuedAppend { payload, origin, entered, sender }));
+            }
+        };
+        let (now_ms, own) = (origin.now_ms, txn.by_coordinator);
+        let checked = self.check_at_once(intake_of(&partition.spec.borrow(), now_ms, own), records);
+        let checked = match checked {
+            Ok(result) if !has_unknown_schemas(&result) => {
+                return self.append_in_turn(&partition, outcome(result, txn, origin, sender));
+            }
+            checked => checked,
+        };
+        let rules = Rules { spec: partition.spec.borrow().clone(), now_ms, own };
+        let place = partition.pending_appends.push(None);
+        let store = self.clone();
+        let _detached = self.rt.spawn(TaskGroup::Requests, "validate an append", async move {
+            let result = match checked {
+                Ok(result) => result,
+                Err(records) => store.check_on_helper(&rules, records).await,
+            };
+            let result = match result {
+                Err(Refused { unregistered: Some(unregistered), .. }) => {
+                    store.check_again(partition.id.topic, &rules, unregistered).await
+                }
+                result => result,
+            };
+            *place.borrow_mut() = Some(outcome(result, txn, origin, sender));
+            while let Some(mut outcome) = partition.pending_appends.take_ready() {
+                outcome.iter_mut().for_each(|append| append.entered = store.rt.now());
+                store.append_when_loaded(&partition, outcome);
+            }
+        });
+    }
+
+    /// Checks a batch, or returns it if that takes too long for the shard's own thread. The registered schemas are those
+    /// that this core knows now.
+    fn check_at_once(&self, intake: Intake<'_>, records: BytesMut) -> Result<Result<Accepted, Refused>, BytesMut> {
+        let schemas = self.schemas.for_topic(intake.config);
+        let intake = Intake { schemas: schemas.as_deref().map(|schemas| &**schemas), ..intake };
+        if intake.is_heavy(&records) { Err(records) } else { Ok(intake.accept(records)) }
+    }
+
+    async fn check_on_helper(&self, rules: &Rules, records: BytesMut) -> Result<Accepted, Refused> {
+        let schemas = self.schemas.for_topic(&rules.spec.config).map(|schemas| Arc::clone(&schemas));
+        let rules = rules.clone();
+        let work = move || rules.intake(schemas.as_deref()).accept(records);
+        let failed = |_| Refused::new(ErrorCode::UnknownServerError, "the records could not be recompressed");
+        self.options.helpers.run(work).await.map_err(failed).and_then(|result| result)
+    }
+
+    /// Checks a batch with unknown schemas again, once the registry has told which ones are new.
+    async fn check_again(
+        &self,
+        topic: TopicId,
+        rules: &Rules,
+        Unregistered { batch, ids }: Unregistered,
+    ) -> Result<Accepted, Refused> {
+        let registry = self.schemas.refresh(&self.rt, topic, &ids).await;
+        let result = match self.check_at_once(rules.intake(None), batch) {
+            Ok(result) => result,
+            Err(records) => self.check_on_helper(rules, records).await,
+        };
+        let Err(Refused { unregistered: Some(Unregistered { ids, .. }), .. }) = &result else { return result };
+        let why = match registry {
+            Registry::Answers => {
+                self.schemas.was_vain(&self.rt, topic, registry, ids);
+                return result;
+            }
+            Registry::IsSilent => {
+                self.schemas.was_vain(&self.rt, topic, registry, ids);
+                format!("has not answered within {} ms", WAIT_MAX.as_millis())
+            }
+            Registry::IsNotAsked => "was asked about others a moment ago".to_owned(),
+        };
+        let topic = &rules.spec.topic;
+        let why = format!(
+            "topic {topic} accepts only records with a registered schema, but this broker's schema registry {why}: try again"
+        );
+        // Clients send the batch again after this error, not after the other one.
+        Err(Refused::new(ErrorCode::RequestTimedOut, why))
+    }
+
+    /// True if these records do not reach the log within the call: they need a helper thread, or earlier appends wait.
+    pub(crate) fn needs_helper(partition: &Partition, records: &[u8]) -> bool {
+        !partition.pending_appends.is_empty() || intake_of(&partition.spec.borrow(), 0, false).is_heavy(records)
+    }
+
+    /// Passes on an append that needs no helper thread. It waits only for earlier appends.
+    fn append_in_turn(self: &Rc<Self>, partition: &Rc<Partition>, outcome: Outcome) {
+        if partition.pending_appends.is_empty() {
+            self.append_when_loaded(partition, outcome);
+        } else {
+            partition.pending_appends.push(Some(outcome));
+        }
+    }
+}
+
+/// Returns true if a batch was refused only because of schemas that this core does not know.
+fn has_unknown_schemas(result: &Result<Accepted, Refused>) -> bool {
+    result.as_ref().is_err_and(|refused| refused.unregistered.is_some())
+}
+
+fn outcome(result: Result<Accepted, Refused>, txn: TxnAppend, origin: AppendOrigin, sender: AnswerSender) -> Outcome {
+    match result {
+        Ok(accepted) => {
+            let (payload, entered) = (Payload::Batch(accepted, txn), Monotonic::default());
+            Ok(QueuedAppend { payload, origin, entered, sender })
+        }
+        Err(Refused { code, message, record_errors, .. }) => {
+            Err((AppendError { code, message, record_errors }, sender))
+        }
+    }
+}

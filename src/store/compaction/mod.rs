@@ -1,0 +1,342 @@
+//! The cleaner of a shard: one task that compacts this shard's partitions, one at a time, in the background.
+//!
+//! | file | content |
+//! | --- | --- |
+//! | `mod` | chooses the next partition and when to check it; sets aside partitions that cannot be cleaned |
+//! | `cleaner` | the cleaner's state: which partitions wait for a check, and until when |
+//! | `clean` | cleans one partition: fills the offset map, copies the segments |
+//! | `files` | reads the batches of a segment, writes a cleaned segment |
+//! | `on_demand` | compaction on request |
+//! | `swap` | replaces old segments with the cleaned one, also after a crash |
+//!
+//! [`coreline_pure::log::compaction`] makes the decisions: dirty ratio, ranges, which records stay.
+
+mod clean;
+pub(super) mod cleaner;
+mod files;
+mod on_demand;
+mod swap;
+
+use crate::LogStore;
+use crate::partition::{Log, Partition, Segment};
+use crate::segments::file_names::CHECKPOINT_FILE;
+use crate::types::StoreError;
+use coreline_io::{IoErrorKind, Monotonic, Runtime};
+use coreline_pure::ids::{Offset, PartitionId};
+use coreline_pure::log::compaction::{Assessment, CleaningRules, LogView, SegmentView, assess, choose};
+use coreline_pure::log::index::{OFFSET_ENTRY_LEN, TIME_ENTRY_LEN};
+use coreline_pure::log::log_config::LogConfig;
+use futures_util::future::select;
+use std::pin::pin;
+use std::rc::Rc;
+use std::time::Duration;
+
+/// The longest sleep before the cleaner compares due times with the wall clock again: the clock may be set meanwhile.
+const LOOK_AFTER_MAX: Duration = Duration::from_secs(3600);
+/// The shortest wait after a failed attempt, even if `log.cleaner.backoff.ms` is less.
+const AGAIN_AFTER_MIN: Duration = Duration::from_millis(100);
+
+/// Why a cleaning was given up.
+#[derive(Debug)]
+enum CleanError {
+    /// The partition changed during the cleaning, or the store is stopping.
+    Changed,
+    /// A temporary obstacle: the disk is full, the partition cannot be loaded, or its indexes are being rebuilt.
+    Later(String),
+    /// An error that a retry does not fix, for example a damaged segment.
+    Uncleanable(String),
+}
+
+impl From<StoreError> for CleanError {
+    fn from(error: StoreError) -> Self {
+        Self::Uncleanable(error.to_string())
+    }
+}
+
+impl<R: Runtime> LogStore<R> {
+    /// Runs the cleaner's task until the store closes.
+    pub(super) async fn run_cleaner(self: Rc<Self>) {
+        let mut last_round = self.rt.now();
+        while self.lifecycle.is_open() {
+            let woken = self.cleaner.wake.notified();
+            let Some(due) = self.cleaner.next_due() else {
+                woken.await;
+                continue;
+            };
+            let wait = self.until_next_round(last_round, due);
+            if !wait.is_zero() {
+                select(pin!(self.rt.sleep(wait)), pin!(woken)).await;
+                continue;
+            }
+            while self.lifecycle.is_open() && self.clean_dirtiest().await {}
+            last_round = self.rt.now();
+        }
+    }
+
+    fn until_next_round(&self, last_round: Monotonic, due_ms: i64) -> Duration {
+        let backoff = self.cleaner.options.borrow().backoff;
+        let pause = last_round.plus(backoff).since(self.rt.now());
+        let due = u64::try_from(due_ms.saturating_sub(self.rt.wall_ms())).unwrap_or(0);
+        let wait = Duration::from_millis(due).min(LOOK_AFTER_MAX).max(pause);
+        self.until_asked().map_or(wait, |asked| asked.min(wait))
+    }
+
+    /// Cleans the partition with the highest dirty ratio among those that are due. Returns false if none needs a
+    /// cleaning.
+    async fn clean_dirtiest(self: &Rc<Self>) -> bool {
+        let mut candidates = Vec::new();
+        for id in self.cleaner.take_due(self.rt.wall_ms()) {
+            let Some(partition) = self.partition(id).filter(|p| p.spec.borrow().config.compacted) else {
+                // Deleted, leaving this shard, or not compacted any more: drop a request to compact it.
+                self.cleaner.asked.borrow_mut().remove(&id);
+                continue;
+            };
+            match self.assess_with_wish(&partition).await {
+                Ok((found, generation)) if found.wanted => candidates.push(((partition, generation), found)),
+                Ok((found, _)) => found.look_again_ms.into_iter().for_each(|at| self.cleaner.mark_at(id, at)),
+                Err(error) => self.give_up(&partition, error),
+            }
+            // After a start or a change of settings, thousands may be due. Most need no I/O.
+            self.rt.yield_if_due().await;
+        }
+        for ((partition, _), _) in &candidates {
+            self.cleaner.mark(partition.id);
+        }
+        let Some(((partition, generation), found)) = choose(candidates) else { return false };
+        self.cleaner.cleaning.set(Some(partition.id));
+        let cleaned = self.clean(&partition, &found, generation).await;
+        let stays = self.lifecycle.is_open() && !partition.leaving.get();
+        if stays && partition.with(|log| log.has_dead_segments()) == Some(true) {
+            // What moved the log start has left them. If this fails, the next check of retention deletes them.
+            let _ = self.delete_dead_segments(&partition).await;
+        }
+        self.cleaner.cleaning.set(None);
+        self.cleaner.cleaned.notify_all();
+        if let Err(error) = cleaned {
+            self.give_up(&partition, error);
+        }
+        self.lifecycle.is_open()
+    }
+
+    /// Determines what can be cleaned in a partition. Loads the partition and seals its full segments first. Also
+    /// returns the log's generation: once the log has another one, the assessment is outdated.
+    async fn assess_partition(self: &Rc<Self>, partition: &Rc<Partition>) -> Result<(Assessment, u64), CleanError> {
+        if !partition.is_ready() {
+            self.load(partition).await.map_err(|e| CleanError::Later(e.message))?;
+        }
+        let unsealed = |log: &mut Log| log.segments.iter().filter(|s| !s.is_sealed()).count();
+        if partition.with(unsealed).is_some_and(|count| count > 1) {
+            let flushed = self.complete_segments(partition).await;
+            flushed.map_err(|e| self.clean_failed(&e))?;
+        }
+        being_made(partition)?;
+        let generation = partition.with(|log| log.segments.generation()).ok_or(CleanError::Changed)?;
+        let found = self.assess_loaded(partition).await;
+        if partition.with(|log| log.segments.generation()) != Some(generation) {
+            return Err(CleanError::Changed);
+        }
+        Ok((found?, generation))
+    }
+
+    async fn assess_loaded(self: &Rc<Self>, partition: &Rc<Partition>) -> Result<Assessment, CleanError> {
+        let config = partition.spec.borrow().config.clone();
+        // A segment that is sealed during the reads below waits for the next assessment: nobody has checked its age.
+        let (mut sealed, active_base) = sealed_segments(partition, &config)?;
+        self.read_ages(partition, &mut sealed, &config).await?;
+        let checkpoint = self.checkpoint(partition).await?;
+        let (log_start, ends) = partition.with(|log| (log.start(), log.ends())).ok_or(CleanError::Changed)?;
+        let stable_end = ends.last_stable.min(ends.high_watermark).0;
+        let view = LogView { log_start, checkpoint, stable_end, sealed: &sealed, active_base };
+        Ok(assess(&view, &rules(&config), self.rt.wall_ms()))
+    }
+
+    /// Adds the timestamps on which the compaction lags depend. Reads those that are not in memory.
+    async fn read_ages(
+        self: &Rc<Self>,
+        partition: &Rc<Partition>,
+        sealed: &mut [SegmentView],
+        config: &LogConfig,
+    ) -> Result<(), CleanError> {
+        for segment in sealed {
+            if config.min_compaction_lag_ms > 0 {
+                let last = self.largest_timestamp(partition, segment.base).await;
+                let last = last.map_err(|e| CleanError::Uncleanable(e.message))?.ok_or_else(indexes_are_being_made)?;
+                segment.largest_timestamp = self.time_or_file_time(partition, segment, last).await?;
+            }
+            if config.max_compaction_lag_ms < i64::MAX && segment.size > 0 {
+                let first = self.first_timestamp_of_sealed(partition, segment.base).await?;
+                segment.first_timestamp = Some(self.time_or_file_time(partition, segment, first).await?);
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the timestamp of a sealed segment's first batch, -1 if there is none. Reads it only once.
+    async fn first_timestamp_of_sealed(&self, partition: &Rc<Partition>, base: i64) -> Result<i64, CleanError> {
+        let known = |log: &mut Log| (log.segments.generation(), log.segments.at(base).and_then(|s| s.first_timestamp));
+        let (generation, known) = partition.with(known).ok_or(CleanError::Changed)?;
+        if let Some(known) = known {
+            return Ok(known);
+        }
+        let first = self.first_timestamp(partition, base).await?.unwrap_or(-1);
+        partition.with(|log| {
+            let same = log.segments.generation() == generation;
+            let segment = log.segments.at_mut(base).filter(|_| same);
+            segment.into_iter().for_each(|s| s.first_timestamp = Some(first));
+        });
+        Ok(first)
+    }
+
+    /// Returns `timestamp` if the records have one, else the modification time of the segment's file, as Kafka does.
+    async fn time_or_file_time(
+        &self,
+        partition: &Partition,
+        segment: &SegmentView,
+        timestamp: i64,
+    ) -> Result<i64, CleanError> {
+        if timestamp >= 0 {
+            return Ok(timestamp);
+        }
+        self.file_time(partition, segment.base).await?.ok_or(CleanError::Changed)
+    }
+
+    /// Returns the offset at which the last cleaning ended, or 0 if there was none.
+    async fn checkpoint(&self, partition: &Rc<Partition>) -> Result<i64, CleanError> {
+        let state = partition.with(|log| (log.segments.generation(), log.compacted_end()));
+        let (generation, known) = state.ok_or(CleanError::Changed)?;
+        if let Some(known) = known {
+            return Ok(known);
+        }
+        let end = match self.rt.read_file(&self.dir(partition).join(CHECKPOINT_FILE)).await {
+            Ok(text) => decode_checkpoint(&String::from_utf8_lossy(&text)).unwrap_or(0),
+            Err(error) if error.kind == IoErrorKind::NotFound => 0,
+            Err(error) => return Err(CleanError::Uncleanable(error.to_string())),
+        };
+        partition.with(|log| {
+            // If the log was truncated meanwhile, the offset belongs to what it had before. A cleaning may have ended,
+            // too.
+            if log.segments.generation() == generation && log.compacted_end().is_none() {
+                log.compacted_to(end);
+            }
+        });
+        Ok(end)
+    }
+
+    /// Records the end of a cleaning. If the disk is full, only in memory: the cleaning is then repeated after the next
+    /// start. The caller holds the segments lock. Otherwise the log could be truncated just before, and what is
+    /// appended next would count as compacted.
+    async fn write_checkpoint(&self, partition: &Rc<Partition>, end: i64) -> Result<(), CleanError> {
+        partition.with(|log| log.compacted_to(end));
+        let spec = partition.spec.borrow().clone();
+        let text = format!("0\n1\n{} {} {end}\n", spec.topic, spec.id.index);
+        match self.rt.write_file_atomic(&self.dir(partition).join(CHECKPOINT_FILE), text.as_bytes()).await {
+            Err(error) if !partition.is_ready() && error.kind == IoErrorKind::NotFound => Err(CleanError::Changed),
+            Err(error) if error.kind != IoErrorKind::StorageFull => {
+                Err(self.clean_failed(&self.directory_failed(error)))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn clean_failed(&self, error: &coreline_io::IoError) -> CleanError {
+        match error.kind {
+            IoErrorKind::StorageFull => CleanError::Later(error.to_string()),
+            _ => CleanError::Uncleanable(error.to_string()),
+        }
+    }
+
+    fn give_up(&self, partition: &Rc<Partition>, error: CleanError) {
+        if matches!(error, CleanError::Uncleanable(_)) {
+            self.cleaner.asked.borrow_mut().remove(&partition.id);
+        }
+        // Without a minimum wait, a backoff of 0 would make the cleaner retry in a tight loop. Other tasks, such as the
+        // index rebuild that it waits for, would not run.
+        let backoff = self.cleaner.options.borrow().backoff.max(AGAIN_AFTER_MIN);
+        let later = self.rt.wall_ms().saturating_add(backoff.as_millis() as i64);
+        match error {
+            CleanError::Changed => self.cleaner.put_off(partition.id, later),
+            CleanError::Later(why) => {
+                tracing::warn!(partition = %partition.dir_name(), why, "partition is not compacted yet: trying again later");
+                self.cleaner.put_off(partition.id, later);
+            }
+            CleanError::Uncleanable(why) => {
+                let known = self.partition(partition.id).filter(|p| p.spec.borrow().config.compacted);
+                if !self.lifecycle.is_open() || known.is_none() {
+                    return;
+                }
+                tracing::error!(
+                    partition = %partition.dir_name(),
+                    why,
+                    "partition cannot be compacted: it is left as it is until the next start or a change of its settings"
+                );
+                self.cleaner.due.borrow_mut().remove(&partition.id);
+                self.cleaner.aside.borrow_mut().insert(partition.id, why);
+            }
+        }
+    }
+
+    /// Waits until `bytes` more may be read or written (`log.cleaner.io.max.bytes.per.second`).
+    async fn throttle(&self, bytes: usize) {
+        let rate = self.cleaner.options.borrow().bytes_per_second;
+        let now = self.rt.now();
+        let from = self.cleaner.free_at.get().max(now);
+        self.cleaner.free_at.set(from.plus(Duration::from_secs_f64((bytes as f64 / rate).clamp(0.0, 60.0))));
+        let wait = from.since(now);
+        if !wait.is_zero() {
+            self.rt.sleep(wait).await;
+        }
+    }
+}
+
+/// Fails while indexes of the partition are being rebuilt: until then, the age of such a segment is not known.
+fn being_made(partition: &Partition) -> Result<(), CleanError> {
+    let rebuilding = partition.with(|log| log.segments.iter().any(Segment::is_rebuilding));
+    if rebuilding == Some(true) { Err(indexes_are_being_made()) } else { Ok(()) }
+}
+
+fn indexes_are_being_made() -> CleanError {
+    CleanError::Later("indexes are being made".into())
+}
+
+/// Returns the sealed segments, without their timestamps, and the base offset of the first one after them.
+fn sealed_segments(partition: &Partition, config: &LogConfig) -> Result<(Vec<SegmentView>, i64), CleanError> {
+    let interval = config.index_interval_bytes.max(1);
+    let view = |s: &Segment| SegmentView {
+        base: s.base,
+        size: s.size,
+        // An estimate of the indexes' size after the cleaning, which builds new ones.
+        index_bytes: s.size / interval * OFFSET_ENTRY_LEN as u64,
+        time_index_bytes: (s.size / interval + 1) * TIME_ENTRY_LEN as u64,
+        largest_timestamp: i64::MIN,
+        first_timestamp: None,
+    };
+    let found = partition.with(|log| {
+        let sealed: Vec<_> = log.segments.iter().take_while(|s| s.is_sealed()).map(view).collect();
+        let active_base = log.segments.get(sealed.len())?.base;
+        Some((sealed, active_base))
+    });
+    found.flatten().ok_or(CleanError::Changed)
+}
+
+fn rules(config: &LogConfig) -> CleaningRules {
+    CleaningRules {
+        min_dirty_ratio: config.min_cleanable_dirty_ratio.get(),
+        min_lag_ms: config.min_compaction_lag_ms,
+        max_lag_ms: config.max_compaction_lag_ms,
+        segment_bytes: config.segment_bytes,
+        segment_index_bytes: config.segment_index_bytes,
+    }
+}
+
+fn decode_checkpoint(text: &str) -> Option<i64> {
+    text.lines().nth(2)?.rsplit(' ').next()?.trim().parse().ok().filter(|end: &i64| *end >= 0)
+}
+
+/// The end of the last cleaning, for tests and diagnosis.
+impl<R: Runtime> LogStore<R> {
+    /// Returns the offset up to which a partition was compacted, if that is known in memory.
+    #[must_use]
+    pub fn compacted_end(&self, id: PartitionId) -> Option<Offset> {
+        self.partition(id)?.with(|log| log.compacted_end()).flatten().map(Offset)
+    }
+}

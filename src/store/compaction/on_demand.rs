@@ -1,0 +1,112 @@
+//! Compaction on request: compacts one partition as soon as possible, whatever its dirty ratio, up to the high
+//! watermark at the time of the request.
+//!
+//! The active segment is rolled for this: at once if no appends are in progress, else before the next batch. As in
+//! every cleaning, records that are younger than `min.compaction.lag.ms` or belong to an open transaction stay
+//! unchanged.
+
+use super::{Assessment, CleanError};
+use crate::partition::{Log, Partition, Segment};
+use crate::types::{CompactionState, EndOffsets};
+use crate::{LogStore, ReadError};
+use coreline_io::Runtime;
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::ids::{Offset, PartitionId};
+use std::rc::Rc;
+use std::time::Duration;
+
+/// If appends or other replicas keep the cleaner from taking the active segment: milliseconds until it checks the partition
+/// again.
+const LOOK_AGAIN_MS: i64 = 100;
+
+impl<R: Runtime> LogStore<R> {
+    /// Requests the compaction of a partition. Returns before the compaction is done: [`LogStore::compaction_state`]
+    /// tells how far it is.
+    ///
+    /// # Errors
+    /// As [`LogStore::read`]; `POLICY_VIOLATION` if the topic is not compacted.
+    pub async fn compact_now(self: &Rc<Self>, id: PartitionId) -> Result<CompactionState, ReadError> {
+        let partition = self.loaded(id).await?;
+        if !partition.spec.borrow().config.compacted {
+            let message = format!("{}: cleanup.policy has no compact", partition.dir_name());
+            return Err(ReadError::new(ErrorCode::PolicyViolation, message));
+        }
+        let _ = self.checkpoint(&partition).await;
+        let high_watermark = self.with_log(&partition, |log, _| log.ends().high_watermark.0)?;
+        self.cleaner.asked.borrow_mut().insert(id, high_watermark);
+        self.cleaner.try_again(id);
+        // There is no `await` since the request was stored. So the caller learns the end offset that the compaction
+        // will reach, not a later one.
+        self.compaction_state_now(&partition)
+    }
+
+    /// Returns how far the compaction of a partition is.
+    ///
+    /// # Errors
+    /// As [`LogStore::read`].
+    pub async fn compaction_state(self: &Rc<Self>, id: PartitionId) -> Result<CompactionState, ReadError> {
+        let partition = self.loaded(id).await?;
+        // Read the checkpoint file into memory, because `compaction_state_now` reads no files.
+        let _ = self.checkpoint(&partition).await;
+        self.compaction_state_now(&partition)
+    }
+
+    fn compaction_state_now(&self, partition: &Partition) -> Result<CompactionState, ReadError> {
+        let pending = self.cleaner.asked.borrow().contains_key(&partition.id);
+        let failure = self.cleaner.aside.borrow().get(&partition.id).cloned();
+        self.with_log(partition, |log, _| {
+            let EndOffsets { log_start, high_watermark, .. } = log.ends();
+            let compacted_end = Offset(log.compacted_end().unwrap_or(0)).max(log_start);
+            CompactionState { pending, log_start, compacted_end, high_watermark, failure }
+        })
+    }
+
+    /// Returns the time until the first requested compaction is due.
+    pub(super) fn until_asked(&self) -> Option<Duration> {
+        let (asked, due) = (self.cleaner.asked.borrow(), self.cleaner.due.borrow());
+        let first = asked.keys().filter_map(|id| due.get(id)).min()?;
+        Some(Duration::from_millis(u64::try_from(first.saturating_sub(self.rt.wall_ms())).unwrap_or(0)))
+    }
+
+    /// Determines what can be cleaned in a partition. If a compaction was requested, any dirty bytes are enough for a
+    /// cleaning.
+    pub(super) async fn assess_with_wish(
+        self: &Rc<Self>,
+        partition: &Rc<Partition>,
+    ) -> Result<(Assessment, u64), CleanError> {
+        let asked = self.cleaner.asked.borrow().get(&partition.id).copied();
+        let Some(target) = asked else { return self.assess_partition(partition).await };
+        if !partition.is_ready() {
+            self.load(partition).await.map_err(|e| CleanError::Later(e.message))?;
+        }
+        let closed = self.close_before(partition, target).await?;
+        let (mut found, generation) = self.assess_partition(partition).await?;
+        let reached = found.first_dirty >= target || found.dirty_bytes == 0;
+        if !reached {
+            found.wanted = true;
+        } else if closed {
+            self.cleaner.forget_wish(partition.id, target);
+        } else {
+            let again = self.rt.wall_ms() + LOOK_AGAIN_MS;
+            found.look_again_ms = Some(found.look_again_ms.map_or(again, |at| at.min(again)));
+        }
+        Ok((found, generation))
+    }
+
+    /// Rolls the active segment if it holds offsets below `target`. Returns false if the cleaner cannot take all segments
+    /// with such offsets yet: one of them ends with the next batch, or in-sync replicas lack its last records.
+    async fn close_before(self: &Rc<Self>, partition: &Rc<Partition>, target: i64) -> Result<bool, CleanError> {
+        let open = partition.with(|log| log.segments.close_before(target).then_some(log.end()));
+        if let Some(end) = open.ok_or(CleanError::Changed)? {
+            self.roll_at(partition, end).await.map_err(|e| self.clean_failed(&e))?;
+        }
+        let is_closed = |log: &mut Log| {
+            let EndOffsets { high_watermark, log_end, .. } = log.ends();
+            // The log may have been truncated since the request.
+            let target = target.min(log_end.0);
+            let (before, after) = log.segments.split_at(log.segments.partition_point(|s| s.base < target));
+            before.iter().all(Segment::is_sealed) && after.first().is_some_and(|next| next.base <= high_watermark.0)
+        };
+        partition.with(is_closed).ok_or(CleanError::Changed)
+    }
+}

@@ -1,0 +1,169 @@
+//! A note about the newest lap of a journal, outside of the journal's directory. It shows a start that this directory,
+//! or the file of a lap that is needed, is missing.
+//!
+//! `journal-laps/shard-0003` is one frame in the journal's format. The frame's lap is the newest lap, its sequence is
+//! the number of that lap's file, and its only entry is the first lap that is needed. It is overwritten in place before
+//! the first frame of each lap, that is, before a file is reused.
+//!
+//! After a clean shutdown its lap is 0, and the entry is the newest lap: neither that one nor any before it is needed.
+//! The next process removes the clean mark, and may be killed before it writes to this journal. Without the note, all
+//! frames in the files would count again then, also those of partitions that another shard has had since.
+
+use bytes::Bytes;
+use coreline_io::{File, IoErrorKind, IoResult, OpenOptions, Runtime};
+use coreline_pure::log::journal::{Entry, FrameBuilder, Lap, decode_frame};
+use std::path::{Path, PathBuf};
+
+const DIRECTORY: &str = "journal-laps";
+
+/// The newest lap.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Begun {
+    pub(crate) lap: Lap,
+    /// The number of the lap's file.
+    pub(crate) file: usize,
+    /// The first lap that is needed. After a clean shutdown: the newest lap, which is not.
+    pub(crate) live_from: Lap,
+}
+
+impl Begun {
+    /// Returns the note of a clean shutdown.
+    fn over(newest: Lap) -> Self {
+        Self { live_from: newest, ..Self::default() }
+    }
+
+    /// Returns true after a clean shutdown: no lap was begun since.
+    pub(crate) fn is_over(self) -> bool {
+        self.lap == Lap::default()
+    }
+}
+
+/// Returns the directory with the notes of all shards.
+pub(crate) fn directory(data_dir: &Path) -> PathBuf {
+    data_dir.join(DIRECTORY)
+}
+
+/// Returns the path of the note about the journal in `dir`, which is `journal/shard-0003` in the data directory.
+fn path(dir: &Path) -> PathBuf {
+    let data_dir = dir.parent().and_then(Path::parent).expect("a journal is two levels below the data directory");
+    directory(data_dir).join(dir.file_name().expect("a journal's directory has a name"))
+}
+
+/// Returns the note about the journal in `dir`. `None` if there is no readable one.
+pub(crate) async fn read<R: Runtime>(rt: &R, dir: &Path) -> IoResult<Option<Begun>> {
+    let path = path(dir);
+    let bytes = match rt.read_file(&path).await {
+        Ok(bytes) => bytes,
+        Err(error) if error.kind == IoErrorKind::NotFound => return Ok(None),
+        Err(error) => return Err(error),
+    };
+    let said = decode_frame(&bytes.into()).and_then(|(header, entries)| match entries[..] {
+        [Entry::LiveFrom { lap: live_from, .. }] => {
+            Some(Begun { lap: header.lap, file: usize::try_from(header.sequence).ok()?, live_from })
+        }
+        _ => None,
+    });
+    if said.is_none() {
+        // No records are lost with the note.
+        tracing::warn!(path = %path.display(), "damaged: this start cannot check whether files of the journal are missing");
+    }
+    Ok(said)
+}
+
+/// Notes that a lap begins. The note is durable when this returns. If there is no disk space to create it, the journal
+/// continues without one.
+pub(crate) async fn begin<R: Runtime>(rt: &R, dir: &Path, begun: Begun) -> IoResult<()> {
+    write(rt, &path(dir), begun).await
+}
+
+/// Notes that nothing of the journal is needed any more, up to its newest lap. Writes the note even if it says so
+/// already: a killed process may have left it unsynced, and a power loss would bring back the previous one. Without disk
+/// space to create it, there is none.
+pub(crate) async fn end<R: Runtime>(rt: &R, dir: &Path, newest: Lap) -> IoResult<()> {
+    write(rt, &path(dir), Begun::over(newest)).await
+}
+
+/// Removes the notes about laps that are needed. Those of clean shutdowns stay.
+pub(crate) async fn forget_needed<R: Runtime>(rt: &R, data_dir: &Path) -> IoResult<()> {
+    let notes = directory(data_dir);
+    let entries = match rt.list_dir(&notes).await {
+        Err(error) if error.kind == IoErrorKind::NotFound => return Ok(()),
+        entries => entries?,
+    };
+    for entry in entries {
+        let begun = read(rt, &data_dir.join("journal").join(&entry.name)).await?;
+        if begun.is_some_and(|begun| !begun.is_over()) {
+            rt.remove_file(&notes.join(&entry.name)).await?;
+        }
+    }
+    rt.sync_dir(&notes).await
+}
+
+async fn write<R: Runtime>(rt: &R, path: &Path, begun: Begun) -> IoResult<()> {
+    match rt.open(path, OpenOptions::default()).await {
+        Ok(file) => overwrite::<R>(&file, begun).await,
+        Err(error) if error.kind == IoErrorKind::NotFound => make(rt, path, note(begun).to_vec()).await,
+        Err(error) => Err(error),
+    }
+}
+
+fn note(begun: Begun) -> Bytes {
+    let mut frame = FrameBuilder::default();
+    frame.push(&Entry::LiveFrom { lap: begun.live_from, frames_before: None });
+    frame.finish(begun.lap, begun.file as u64).bytes
+}
+
+/// The old and the new note differ in one sector only, so a crash leaves one of them whole.
+async fn overwrite<R: Runtime>(file: &R::File, begun: Begun) -> IoResult<()> {
+    file.write_at(0, &[note(begun)]).await?;
+    file.sync_data().await
+}
+
+async fn make<R: Runtime>(rt: &R, path: &Path, note: Vec<u8>) -> IoResult<()> {
+    let directory = path.parent().expect("a file in a directory");
+    let made = async {
+        rt.create_dir_all(directory).await?;
+        rt.write_file_atomic(path, &note).await?;
+        rt.sync_dir(directory.parent().expect("the data directory")).await
+    };
+    match made.await {
+        Err(error) if error.kind == IoErrorKind::StorageFull => {
+            tracing::debug!("the newest lap of a journal could not be recorded: {error}");
+            Ok(())
+        }
+        made => made,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use coreline_io::Disk;
+    use coreline_io::sim::{CrashKind, SimNode, SimOptions, SimWorld};
+
+    #[test]
+    fn an_end_that_a_killed_process_left_unsynced_is_durable_once_it_is_noted_again() {
+        let dir = Path::new(SimNode::DATA_DIR).join("journal/shard-0000");
+        for seed in 0..32 {
+            let world = SimWorld::new(seed, SimOptions::default());
+            let node = world.node("a");
+            let lap = Lap::default().next(7);
+            world.block_on(async {
+                let rt = node.runtime();
+                let begun = Begun { lap, ..Begun::default() };
+                begin(&rt, &dir, begun).await.expect("written");
+                assert_eq!(read(&rt, &dir).await.expect("read"), Some(begun));
+                let file = rt.open(&path(&dir), OpenOptions::default()).await.expect("the note");
+                file.write_at(0, &[note(Begun::over(lap))]).await.expect("written, not synced");
+            });
+            node.crash_by(CrashKind::Kill);
+            node.restart();
+            world.block_on(async { end(&node.runtime(), &dir, lap).await.expect("noted") });
+            node.crash_by(CrashKind::PowerLoss);
+            node.restart();
+            world.block_on(async {
+                assert_eq!(read(&node.runtime(), &dir).await.expect("read"), Some(Begun::over(lap)), "seed {seed}");
+            });
+        }
+    }
+}

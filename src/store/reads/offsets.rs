@@ -1,0 +1,408 @@
+//! Answers ListOffsets, OffsetForLeaderEpoch and DescribeProducers.
+
+use super::read::{check_epoch, epoch_of, with_ends};
+use crate::LogStore;
+use crate::partition::{Log, Partition, Segment};
+use crate::types::{EpochEnd, Isolation, OffsetFound, OffsetQuery, ProducerInfo, ReadError, ReadRequest};
+use bytes::Bytes;
+use coreline_io::Runtime;
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::ids::{LeaderEpoch, Offset, PartitionId};
+use coreline_pure::log::batch::{self, RecordBatchHeader};
+use coreline_pure::log::index::{TIME_ENTRY_LEN, TimeEntry};
+use coreline_pure::log::segment::FileKind;
+use std::rc::Rc;
+
+const SEARCH_BYTES: usize = 512 << 10;
+
+/// What the log knows in memory of a segment's time index.
+struct Times {
+    segment: i64,
+    /// The largest timestamp of the segment, if it is known without a look at the index.
+    largest: Option<i64>,
+    /// For a growing segment: the valid bytes of its index file, the entries that are not in the file yet, and the
+    /// entry with the largest timestamp. `None` for a sealed segment: its file has all entries.
+    pending: Option<(u64, Vec<u8>, Option<TimeEntry>)>,
+}
+
+impl<R: Runtime> LogStore<R> {
+    pub(crate) async fn find_offset(
+        self: &Rc<Self>,
+        id: PartitionId,
+        query: OffsetQuery,
+        current_leader_epoch: Option<LeaderEpoch>,
+    ) -> Result<Option<OffsetFound>, ReadError> {
+        let partition = self.loaded(id).await?;
+        let ends = self.with_log(&partition, |log, epoch| {
+            check_epoch(current_leader_epoch, epoch, log)?;
+            if matches!(query, OffsetQuery::Latest(Isolation::ReadUncommitted | Isolation::ReadCommitted)) {
+                check_end_is_known(log)?;
+            }
+            let found = |offset| OffsetFound { offset, timestamp: -1, leader_epoch: epoch_of(log, offset) };
+            Ok::<_, ReadError>(match query {
+                OffsetQuery::Earliest if log.start() < log.end() => Some(found(log.ends().log_start)),
+                // The log end belongs to the epoch of the current leader.
+                OffsetQuery::Earliest => Some(OffsetFound { leader_epoch: epoch, ..found(log.ends().log_start) }),
+                OffsetQuery::Latest(Isolation::ReadUncommitted) => {
+                    Some(OffsetFound { leader_epoch: epoch, ..found(log.ends().high_watermark) })
+                }
+                OffsetQuery::Latest(Isolation::ReadCommitted) => {
+                    Some(OffsetFound { leader_epoch: epoch, ..found(log.ends().last_stable) })
+                }
+                OffsetQuery::Latest(Isolation::Replica) => {
+                    Some(OffsetFound { leader_epoch: epoch, ..found(log.ends().committed) })
+                }
+                OffsetQuery::MaxTimestamp | OffsetQuery::Timestamp(_) => None,
+            })
+        })??;
+        if matches!(query, OffsetQuery::MaxTimestamp | OffsetQuery::Timestamp(_)) {
+            self.commits_what_is_written(&partition).await;
+        }
+        loop {
+            self.load(&partition).await?;
+            let before = self.with_log(&partition, |log, _| (log.segments.generation(), log.start()))?;
+            let found = match query {
+                OffsetQuery::MaxTimestamp => self.max_timestamp(&partition).await,
+                OffsetQuery::Timestamp(at) => self.first_at_or_after(&partition, at).await,
+                _ => return Ok(ends),
+            };
+            // Retention or compaction may remove segments during the search, and a truncation loads the log again. Then
+            // search again.
+            if partition.with(|log| (log.segments.generation(), log.start())) == Some(before) {
+                if found == Ok(None) {
+                    self.with_log(&partition, |log, _| check_end_is_known(log))??;
+                }
+                return found;
+            }
+        }
+    }
+
+    /// Waits until all flushed batches are committed. Indexes contain a batch as soon as it is written, but after a
+    /// direct write readers may not see it until it is committed.
+    async fn commits_what_is_written(&self, partition: &Partition) {
+        loop {
+            let changed = partition.changed.notified();
+            if partition.with(|log| log.flushed_end() <= log.ends().committed.0) != Some(false) {
+                return;
+            }
+            changed.await;
+        }
+    }
+
+    /// Finds the first record with a timestamp of at least `time`, also within compressed batches.
+    async fn first_at_or_after(
+        self: &Rc<Self>,
+        partition: &Rc<Partition>,
+        time: i64,
+    ) -> Result<Option<OffsetFound>, ReadError> {
+        for times in self.segment_times(partition)? {
+            let Some(entry) = self.time_lookup(partition, &times, time).await? else { continue };
+            let found = self.first_in_segment(partition, &times, entry, time).await?;
+            if found.is_some() {
+                return Ok(found);
+            }
+        }
+        Ok(None)
+    }
+
+    /// As [`Self::first_at_or_after`], within one segment. The search begins at `entry` of the segment's time index.
+    async fn first_in_segment(
+        self: &Rc<Self>,
+        partition: &Rc<Partition>,
+        times: &Times,
+        entry: Option<TimeEntry>,
+        time: i64,
+    ) -> Result<Option<OffsetFound>, ReadError> {
+        let generation = self.with_log(partition, |log, _| log.segments.generation())?;
+        let last = times.pending.is_some();
+        let wanted = |h: &RecordBatchHeader| h.record_count > 0 && h.max_timestamp >= time;
+        let mut wrong = false;
+        let from = entry.map_or(times.segment, |entry| entry.offset);
+        let found = self
+            .search(partition, from, times.segment, last, |header, bytes| {
+                // If the batch that holds the entry's offset has another timestamp, the index is wrong.
+                let named = entry.filter(|e| (header.base_offset.0..=header.last_offset().0).contains(&e.offset));
+                wrong |= named.is_some_and(|e| e.timestamp != header.max_timestamp);
+                let found = wanted(header).then(|| self.record_at(partition, header, bytes, |t| t >= time));
+                found.flatten()
+            })
+            .await?;
+        if !wrong {
+            return Ok(found);
+        }
+        self.suspect_index(partition, times.segment, generation, "an entry is not of its batch");
+        self.search(partition, times.segment, times.segment, last, |header, bytes| {
+            wanted(header).then(|| self.record_at(partition, header, bytes, |t| t >= time)).flatten()
+        })
+        .await
+    }
+
+    /// Finds the first record with the largest timestamp of the log.
+    async fn max_timestamp(self: &Rc<Self>, partition: &Rc<Partition>) -> Result<Option<OffsetFound>, ReadError> {
+        let best = loop {
+            let changed = partition.changed.notified();
+            let rebuilding = || self.with_log(partition, |log, _| log.segments.iter().any(Segment::is_rebuilding));
+            if !rebuilding()? {
+                let best = self.largest_entry(partition).await?;
+                if !rebuilding()? {
+                    break best;
+                }
+            }
+            // While a segment has no index, its largest timestamp is unknown.
+            self.with_log(partition, |log, _| log.segments.iter().try_for_each(Segment::check_rebuild))??;
+            changed.await;
+        };
+        let Some(best) = best.filter(|b| b.timestamp >= 0) else { return Ok(None) };
+        let wanted = |h: &RecordBatchHeader| h.record_count > 0 && h.max_timestamp == best.timestamp;
+        let found = self
+            .search(partition, best.offset, i64::MIN, true, |header, bytes| {
+                if wanted(header) { self.record_at(partition, header, bytes, |t| t == best.timestamp) } else { None }
+            })
+            .await?;
+        match found {
+            Some(found) => Ok(Some(found)),
+            // The record is before the log start, in a segment that still contains it.
+            None => self.max_timestamp_of_all(partition).await,
+        }
+    }
+
+    /// Returns the entry with the largest timestamp of all time indexes and of the batches in memory.
+    async fn largest_entry(self: &Rc<Self>, partition: &Rc<Partition>) -> Result<Option<TimeEntry>, ReadError> {
+        // Read the tail and the segments without an await in between: a flush moves batches from one to the other.
+        let (mut best, high_watermark) =
+            self.with_log(partition, |log, _| (log.resident_max(), log.ends().high_watermark.0))?;
+        for times in self.segment_times(partition)? {
+            let entry = match &times.pending {
+                Some((_, _, max)) => *max,
+                None => {
+                    let index = self.sealed_index(partition, times.segment, FileKind::TimeIndex).await?;
+                    TimeEntry::last(&index, times.segment)
+                }
+            };
+            let entry = match entry.filter(|entry| entry.offset >= high_watermark) {
+                Some(_) => self.largest_below(partition, &times, high_watermark).await?,
+                None => entry,
+            };
+            // Of several entries with the same timestamp, take the one with the lowest offset.
+            let better = |e: &TimeEntry, b: TimeEntry| (e.timestamp, b.offset) > (b.timestamp, e.offset);
+            if let Some(entry) = entry.filter(|e| best.is_none_or(|b| better(e, b))) {
+                best = Some(entry);
+            }
+        }
+        Ok(best)
+    }
+
+    /// Returns the largest timestamp of a segment below the high watermark. The largest one of the whole segment is
+    /// above it, so the batches after the last index entry below it are searched.
+    async fn largest_below(
+        self: &Rc<Self>,
+        partition: &Rc<Partition>,
+        times: &Times,
+        high_watermark: i64,
+    ) -> Result<Option<TimeEntry>, ReadError> {
+        let (entries, base) = (self.time_entries(partition, times).await?, times.segment);
+        let mut entries = (0..entries.len() / TIME_ENTRY_LEN).rev().filter_map(|n| TimeEntry::get(&entries, base, n));
+        let mut best = entries.find(|entry| entry.offset < high_watermark);
+        let from = best.map_or(base, |entry| entry.offset);
+        let none = self
+            .search(partition, from, base, false, |header, _| {
+                if header.record_count > 0 && best.is_none_or(|best| best.timestamp < header.max_timestamp) {
+                    best = Some(TimeEntry { timestamp: header.max_timestamp, offset: header.last_offset().0 });
+                }
+                None
+            })
+            .await?;
+        debug_assert!(none.is_none());
+        Ok(best)
+    }
+
+    /// As [`Self::max_timestamp`], but reads all records. Indexes do not tell which records of a segment are before the
+    /// log start.
+    async fn max_timestamp_of_all(
+        self: &Rc<Self>,
+        partition: &Rc<Partition>,
+    ) -> Result<Option<OffsetFound>, ReadError> {
+        let mut best: Option<OffsetFound> = None;
+        let none = self
+            .search(partition, 0, i64::MIN, true, |header, bytes| {
+                let than = best.as_ref().map_or(-1, |b| b.timestamp);
+                if header.record_count > 0 && header.max_timestamp > than {
+                    let largest = self.record_at(partition, header, bytes, |t| t == header.max_timestamp);
+                    best = largest.or_else(|| self.largest_in(partition, header, bytes, than)).or(best.take());
+                }
+                None
+            })
+            .await?;
+        debug_assert!(none.is_none());
+        Ok(best)
+    }
+
+    fn segment_times(&self, partition: &Rc<Partition>) -> Result<Vec<Times>, ReadError> {
+        self.with_log(partition, |log, _| {
+            // That of a sealed segment may come from its index: a wrong one if it is being rebuilt, and an empty one
+            // excludes nothing.
+            let is_known = |s: &Segment, time: i64| s.index().is_some() || time >= 0 && !s.is_rebuilding();
+            let times = |s: &Segment| Times {
+                segment: s.base,
+                largest: s.max_timestamp.filter(|time| is_known(s, *time)),
+                pending: s.index().map(|i| (i.times.written, i.times.pending.clone(), i.max)),
+            };
+            log.segments.iter().filter(|s| s.size > 0).map(times).collect()
+        })
+    }
+
+    /// Returns the time index entry at which a search for `time` begins, or `Some(None)` for the segment's start.
+    /// Returns `None` if all records of the segment are earlier.
+    async fn time_lookup(
+        self: &Rc<Self>,
+        partition: &Rc<Partition>,
+        times: &Times,
+        time: i64,
+    ) -> Result<Option<Option<TimeEntry>>, ReadError> {
+        if times.largest.is_some_and(|largest| largest < time) {
+            return Ok(None);
+        }
+        let (entries, base) = (self.time_entries(partition, times).await?, times.segment);
+        // An empty index excludes nothing: the records have no timestamps, or the index is being rebuilt.
+        let earlier = TimeEntry::last(&entries, base).is_some_and(|last| last.timestamp < time);
+        // The index of a growing segment lacks the last batches.
+        let excluded = earlier && times.pending.is_none();
+        Ok((!excluded).then(|| TimeEntry::before(&entries, base, time)))
+    }
+
+    /// Returns the entries of a segment's time index.
+    async fn time_entries(self: &Rc<Self>, partition: &Rc<Partition>, times: &Times) -> Result<Bytes, ReadError> {
+        let base = times.segment;
+        let Some((written, pending, _)) = &times.pending else {
+            return self.sealed_index(partition, base, FileKind::TimeIndex).await;
+        };
+        let file = match written {
+            0 => Bytes::new(),
+            _ => self.growing_index(partition, base, FileKind::TimeIndex).await?,
+        };
+        Ok([&file[..(*written as usize).min(file.len())], &pending[..]].concat().into())
+    }
+
+    /// Calls `pick` for each committed batch from offset `from` on, and returns the first result. Stops at the end of
+    /// the segment at `segment`, unless `beyond` is true.
+    async fn search(
+        self: &Rc<Self>,
+        partition: &Rc<Partition>,
+        from: i64,
+        segment: i64,
+        beyond: bool,
+        mut pick: impl FnMut(&RecordBatchHeader, &[u8]) -> Option<OffsetFound>,
+    ) -> Result<Option<OffsetFound>, ReadError> {
+        let next_segment = self.with_log(partition, |log, _| {
+            log.segments.iter().map(|s| s.base).find(|b| *b > segment).filter(|_| !beyond).unwrap_or(i64::MAX)
+        })?;
+        let ends = self.with_log(partition, |log, _| log.ends())?;
+        let mut offset = from.max(ends.log_start.0);
+        while offset < next_segment.min(ends.high_watermark.0) {
+            let request = ReadRequest {
+                offset: Offset(offset),
+                max_bytes: SEARCH_BYTES,
+                at_least_one: true,
+                isolation: Isolation::ReadUncommitted,
+                current_leader_epoch: None,
+            };
+            let (result, _) = self.read_next(partition.id, &request).await?;
+            // A gigabyte of batches may be in memory: then no read waits.
+            self.rt.yield_if_due().await;
+            let bytes = Bytes::from(result.records.concat());
+            if bytes.is_empty() {
+                return Ok(None);
+            }
+            for found in batch::batches(&bytes.clone()) {
+                let Ok((header, range)) = found else { return Ok(None) };
+                if let Some(found) = pick(&header, &bytes[range]) {
+                    return Ok(Some(found));
+                }
+                offset = header.next_offset().0;
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns the first record of a batch that is not before the log start and has a `wanted` timestamp.
+    fn record_at(
+        &self,
+        partition: &Partition,
+        header: &RecordBatchHeader,
+        bytes: &[u8],
+        wanted: impl Fn(i64) -> bool,
+    ) -> Option<OffsetFound> {
+        let start = partition.with(|log| log.start()).unwrap_or(0);
+        let mut found = OffsetFound {
+            offset: Offset(header.base_offset.0.max(start)),
+            timestamp: header.max_timestamp,
+            leader_epoch: header.partition_leader_epoch,
+        };
+        // Compressed batches may hold unreadable records, because appends check them only if
+        // `coreline.validate.compressed` is set. The answer is then the first offset and the largest timestamp of the
+        // batch.
+        let Ok(times) = batch::record_times(header, bytes) else { return Some(found) };
+        (found.offset, found.timestamp) = times.into_iter().find(|(o, t)| o.0 >= start && wanted(*t))?;
+        Some(found)
+    }
+
+    /// Returns the first record with the largest timestamp among the records of a batch that are not before the log
+    /// start. Returns `None` if that timestamp is not larger than `than`.
+    fn largest_in(
+        &self,
+        partition: &Partition,
+        header: &RecordBatchHeader,
+        bytes: &[u8],
+        than: i64,
+    ) -> Option<OffsetFound> {
+        let start = partition.with(|log| log.start()).unwrap_or(0);
+        let times = batch::record_times(header, bytes).ok()?;
+        let largest = times.into_iter().filter(|(o, _)| o.0 >= start).map(|(_, t)| t).max().filter(|t| *t > than)?;
+        self.record_at(partition, header, bytes, |t| t == largest)
+    }
+
+    pub(crate) async fn epoch_end(
+        self: &Rc<Self>,
+        id: PartitionId,
+        epoch: LeaderEpoch,
+        current_leader_epoch: Option<LeaderEpoch>,
+    ) -> Result<EpochEnd, ReadError> {
+        let partition = self.loaded(id).await?;
+        self.with_log(&partition, |log, ours| {
+            check_epoch(current_leader_epoch, ours, log)?;
+            let end = log.epochs().end_offset_for(epoch, ours, Offset(log.end()));
+            let (leader_epoch, end_offset) = end.unwrap_or((LeaderEpoch(-1), Offset(-1)));
+            Ok(EpochEnd { leader_epoch, end_offset })
+        })?
+    }
+
+    pub(crate) async fn active_producers(self: &Rc<Self>, id: PartitionId) -> Result<Vec<ProducerInfo>, ReadError> {
+        let partition = self.loaded(id).await?;
+        self.with_log(&partition, |log, _| {
+            let mut found: Vec<_> = log
+                .producers
+                .states()
+                .iter()
+                .map(|(producer_id, p)| ProducerInfo {
+                    producer_id,
+                    producer_epoch: p.epoch,
+                    last_sequence: p.batches.back().map_or(-1, |b| b.last_sequence),
+                    last_timestamp: p.last_timestamp,
+                    coordinator_epoch: p.coordinator_epoch,
+                    current_txn_start_offset: p.current_txn_first_offset.unwrap_or(Offset(-1)),
+                })
+                .collect();
+            found.sort_by_key(|p| p.producer_id);
+            found
+        })
+    }
+}
+
+/// Fails while a new leader does not know how far consumers could read before its epoch (KIP-207).
+fn check_end_is_known(log: &Log) -> Result<(), ReadError> {
+    if !log.is_behind_its_epoch() {
+        return Ok(());
+    }
+    let message = "the high watermark has not reached the start of the leader epoch";
+    Err(with_ends(ReadError::new(ErrorCode::OffsetNotAvailable, message), log))
+}

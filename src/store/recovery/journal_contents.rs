@@ -1,0 +1,235 @@
+//! The contents of the journal when the store was opened, by partition. The load of a partition takes the partition's
+//! part.
+
+use bytes::Bytes;
+use coreline_pure::id_map::IdMap;
+use coreline_pure::ids::PartitionId;
+use coreline_pure::log::batch;
+use coreline_pure::log::segment_mark::SegmentMark;
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
+
+/// The journal's part of a partition.
+#[derive(Debug, Default)]
+pub(crate) struct Recovered {
+    /// First offset, last offset and bytes of each batch, in order. A batch of a follower also takes the offsets before
+    /// it that compaction has removed on the leader. Between the others there may be gaps: segments have the missing
+    /// records.
+    pub(crate) batches: Vec<(i64, i64, Bytes)>,
+    /// The new log start offset, if the start moved.
+    pub(crate) log_start: Option<i64>,
+}
+
+/// The journal's newest notes about flushes of a partition.
+#[derive(Debug, Default)]
+pub(crate) struct FlushNote {
+    /// All records below this offset were in segments and synced.
+    pub(crate) flushed: i64,
+    /// The newest segment mark, and the offset up to which it describes the log.
+    pub(crate) mark: Option<(i64, SegmentMark)>,
+}
+
+impl FlushNote {
+    pub(super) fn flushed(&mut self, to: i64, mark: Option<SegmentMark>) {
+        self.flushed = self.flushed.max(to);
+        // Without a new mark the older one stays valid.
+        self.mark = mark.map(|mark| (to, mark)).or(self.mark.take());
+    }
+
+    /// Adapts the notes to a truncation of the log: notes about offsets after `to`, its new end, are not valid any
+    /// more.
+    pub(super) fn cut(&mut self, to: i64) {
+        self.flushed = self.flushed.min(to);
+        self.mark = self.mark.take().filter(|(end, _)| *end <= to);
+    }
+}
+
+/// The contents of the frames that were read, by partition.
+#[derive(Debug, Default)]
+pub(super) struct FoundInFrames {
+    pub(super) recovered: IdMap<Recovered>,
+    pub(super) flushed: IdMap<FlushNote>,
+}
+
+impl Recovered {
+    /// Adds batches at the end, and drops earlier batches with the same or later offsets. Returns the offset after the
+    /// last added batch.
+    pub(super) fn add(&mut self, base_offset: i64, bytes: &Bytes) -> Result<Option<i64>, batch::BatchError> {
+        self.cut(base_offset);
+        if self.batches.is_empty() {
+            // Of very many partitions, most have one batch. A vector would begin with room for four.
+            self.batches.reserve_exact(1);
+        }
+        let mut next = base_offset;
+        for found in batch::batches(bytes) {
+            let (header, range) = found?;
+            let last = header.last_offset().0;
+            self.batches.push((next, last, bytes.slice(range)));
+            next = last + 1;
+        }
+        Ok((next > base_offset).then_some(next))
+    }
+
+    /// Returns true if the batches continue a log that ends at `end`, without a gap, and reach the log start offset if
+    /// that moved.
+    pub(super) fn goes_on_from(&self, end: i64) -> bool {
+        let mut expected = end;
+        for (base, last, _) in self.batches.iter().filter(|batch| batch.1 >= end) {
+            if *base != expected {
+                return false;
+            }
+            expected = last + 1;
+        }
+        self.log_start.is_none_or(|start| start <= expected)
+    }
+
+    /// Returns the first offset after a gap in a log that ends at `end` in the segments. Gaps before `start`, the log
+    /// start, do not count: their records were deleted.
+    pub(super) fn gap_after(&self, end: i64, start: i64) -> Option<i64> {
+        let mut expected = end;
+        for (base, last, _) in self.batches.iter().filter(|batch| batch.1 >= end) {
+            if *base > expected.max(start) {
+                return Some(*base);
+            }
+            expected = last + 1;
+        }
+        None
+    }
+
+    /// Returns where a log ends that ends at `end` in the segments.
+    pub(super) fn end_after(&self, end: i64) -> i64 {
+        self.batches.last().map_or(end, |batch| end.max(batch.1 + 1))
+    }
+
+    /// Returns the offset where the batches after the last gap begin.
+    pub(super) fn last_run(&self) -> Option<i64> {
+        let hole = self.batches.windows(2).rposition(|pair| pair[0].1 + 1 != pair[1].0);
+        self.batches.get(hole.map_or(0, |i| i + 1)).map(|batch| batch.0)
+    }
+
+    /// Drops the batches whose last offset is `to` or later.
+    pub(super) fn cut(&mut self, to: i64) {
+        while self.batches.pop_if(|(_, last, _)| *last >= to).is_some() {}
+    }
+}
+
+/// Partitions whose segments may contain readable data that no sync covers. A load settles them: it makes the data
+/// durable (see [`super::unsynced_files`]).
+#[derive(Clone, Debug)]
+pub(crate) enum Unsettled {
+    /// All partitions, because the store was not closed cleanly.
+    All,
+    /// The partitions whose directories have these names.
+    Only(BTreeSet<String>),
+}
+
+impl Unsettled {
+    pub(crate) fn holds(&self, dir_name: &str) -> bool {
+        match self {
+            Self::All => true,
+            Self::Only(names) => names.contains(dir_name),
+        }
+    }
+}
+
+/// The contents of the journal for partitions that are not loaded yet.
+#[derive(Debug)]
+pub(crate) struct JournalContents {
+    recovered: RefCell<IdMap<Recovered>>,
+    flushed: RefCell<IdMap<FlushNote>>,
+    /// Partitions whose segments cannot be trusted before their first load.
+    unsettled: Unsettled,
+    /// True if the journal held nothing, or once [`Self::became_empty`] has returned true.
+    is_empty: Cell<bool>,
+}
+
+impl JournalContents {
+    pub(super) fn new(found: FoundInFrames, unsettled: Unsettled) -> Self {
+        let FoundInFrames { recovered, flushed } = found;
+        let is_empty = Cell::new(recovered.is_empty());
+        Self { recovered: RefCell::new(recovered), flushed: RefCell::new(flushed), unsettled, is_empty }
+    }
+
+    /// Returns true if the partition's segments may contain data that no sync covers.
+    pub(crate) fn is_unsettled(&self, dir_name: &str) -> bool {
+        self.unsettled.holds(dir_name)
+    }
+
+    pub(crate) fn holds(&self, id: PartitionId) -> bool {
+        self.recovered.borrow().contains_key(&id)
+    }
+
+    pub(crate) fn ids(&self) -> Vec<PartitionId> {
+        self.recovered.borrow().keys().collect()
+    }
+
+    /// Returns those of the `wanted` partitions that have batches in the journal.
+    pub(crate) fn ids_with_records(&self, wanted: impl Fn(PartitionId) -> bool) -> Vec<PartitionId> {
+        let recovered = self.recovered.borrow();
+        recovered.entries().filter(|(id, found)| !found.batches.is_empty() && wanted(*id)).map(|(id, _)| id).collect()
+    }
+
+    /// Runs `f` on the partition's part. `f` must not call back into the store.
+    pub(crate) fn with<T>(&self, id: PartitionId, f: impl FnOnce(&Recovered) -> T) -> Option<T> {
+        self.recovered.borrow().get(&id).map(f)
+    }
+
+    pub(crate) fn take(&self, id: PartitionId) -> Option<Recovered> {
+        self.recovered.borrow_mut().remove(&id)
+    }
+
+    pub(crate) fn put(&self, id: PartitionId, recovered: Recovered) {
+        self.recovered.borrow_mut().insert(id, recovered);
+    }
+
+    /// Gives the partition an empty part, unless it has one.
+    pub(crate) fn hold(&self, id: PartitionId) {
+        self.recovered.borrow_mut().get_or_default(id);
+    }
+
+    /// Adds what another file than the journal says: all records of the partition below `to` were synced in segments.
+    pub(crate) fn was_flushed(&self, id: PartitionId, to: i64) {
+        self.flushed.borrow_mut().get_or_default(id).flushed(to, None);
+    }
+
+    /// Drops the batches of a partition before the last gap: the segments have them, in the directory with the topic's
+    /// name. Another directory could not hold both sides of the gap.
+    pub(crate) fn keep_last_run(&self, id: PartitionId) {
+        if let Some(recovered) = self.recovered.borrow_mut().get_mut(&id)
+            && let Some(start) = recovered.last_run()
+        {
+            recovered.batches.retain(|batch| batch.0 >= start);
+        }
+    }
+
+    /// Returns the offset up to which the partition was flushed and synced, according to the journal.
+    pub(crate) fn flushed_to(&self, id: PartitionId) -> Option<i64> {
+        self.flushed.borrow().get(&id).map(|note| note.flushed)
+    }
+
+    /// Returns the newest mark of a partition's flushed part, and the offset up to which it describes the log.
+    pub(crate) fn flush_mark(&self, id: PartitionId) -> Option<(i64, SegmentMark)> {
+        self.flushed.borrow().get(&id)?.mark.clone()
+    }
+
+    /// Forgets the partitions that this shard does not have, and returns them.
+    pub(crate) fn keep_only(&self, is_here: impl Fn(PartitionId) -> bool) -> BTreeSet<PartitionId> {
+        let (mut recovered, mut flushed) = (self.recovered.borrow_mut(), self.flushed.borrow_mut());
+        let all = recovered.keys().chain(flushed.keys());
+        let others: BTreeSet<PartitionId> = all.filter(|id| !is_here(*id)).collect();
+        recovered.retain(|id, _| !others.contains(&id));
+        flushed.retain(|id, _| !others.contains(&id));
+        others
+    }
+
+    /// Forgets the flushes of a partition: from here on its files may differ from what the journal says.
+    pub(crate) fn forget_flushes(&self, id: PartitionId) {
+        self.flushed.borrow_mut().remove(&id);
+    }
+
+    /// Returns true once: when the partitions have taken all that the journal held. Never returns true if it held
+    /// nothing when the store was opened.
+    pub(crate) fn became_empty(&self) -> bool {
+        self.recovered.borrow().is_empty() && !self.is_empty.replace(true)
+    }
+}

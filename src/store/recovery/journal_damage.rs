@@ -1,0 +1,230 @@
+//! Distinguishes damage of the journal from what a crash leaves behind. If data is missing that was durable, the start
+//! is refused: otherwise acknowledged records would be lost silently. These rules hold for every crash:
+//!
+//! | damage | no damage |
+//! | --- | --- |
+//! | a frame is invalid, although it was durable | the last frames of the newest lap are torn or were not synced |
+//! | a lap has fewer frames than the next lap says: it was synced before that one began | |
+//! | a needed lap is missing: before a file is reused, a note says which laps are needed | |
+//! | the newest lap's file is missing, or its first frame is invalid, although it was durable | the first frame is torn |
+//! | a shard's directory is missing, though a lap was begun in it after the last clean stop | |
+//!
+//! A frame was durable if a later frame of its lap says so ([`FrameHeader::vouches_for`]). Laps of older versions lack
+//! this information: an invalid frame in them always counts as torn by the crash.
+
+use super::journal_replay::{End, Found};
+use crate::journal::files::{file_name, parse_file_name};
+use crate::journal::last_lap;
+use crate::types::{StoreError, StoreOptions};
+use coreline_io::{BLOCK, File, IoErrorKind, Runtime};
+use coreline_pure::controller::ClusterImage;
+use coreline_pure::controller::format::{METADATA_DIRECTORY, SNAPSHOT};
+use coreline_pure::controller::raft_log::{decode_snapshot, log_name};
+use coreline_pure::controller::salvage::readable_image;
+use coreline_pure::log::journal::salvage::{LapPart, Salvage};
+use coreline_pure::log::journal::{FrameHeader, Lap, decode_frame};
+use coreline_pure::log::salvage_command::salvage_command;
+use std::collections::BTreeSet;
+use std::path::Path;
+
+/// Bytes that the search for a later frame reads at a time.
+const SEARCH_BYTES: usize = 4 << 20;
+
+/// Checks that no shard's journal is missing completely. Checks all shards, because `LogStore::drain_journals` handles
+/// only the directories that exist.
+pub(super) async fn check_directories<R: Runtime>(rt: &R, options: &StoreOptions) -> Result<(), StoreError> {
+    let root = options.data_dir.join("journal");
+    let noted = shards_in(rt, &last_lap::directory(&options.data_dir)).await?;
+    let there = if noted.is_empty() { BTreeSet::new() } else { shards_in(rt, &root).await? };
+    for name in noted.difference(&there) {
+        let dir = root.join(name);
+        if begun(rt, &dir).await?.is_some_and(|begun| !begun.is_over()) {
+            let what = format!(
+                "{}: missing, though the node did not end cleanly: it had what was acknowledged last and is in no segment yet",
+                dir.display()
+            );
+            return Err(refused(rt, &dir, what).await);
+        }
+    }
+    Ok(())
+}
+
+async fn shards_in<R: Runtime>(rt: &R, dir: &Path) -> Result<BTreeSet<String>, StoreError> {
+    let entries = match rt.list_dir(dir).await {
+        Ok(entries) => entries,
+        Err(error) if error.kind == IoErrorKind::NotFound => return Ok(BTreeSet::new()),
+        Err(error) => return Err(StoreError::io("list the journals")(error)),
+    };
+    let is_shard = |name: &String| name.strip_prefix("shard-").is_some_and(|n| n.parse::<u16>().is_ok());
+    Ok(entries.into_iter().map(|entry| entry.name).filter(is_shard).collect())
+}
+
+async fn begun<R: Runtime>(rt: &R, dir: &Path) -> Result<Option<last_lap::Begun>, StoreError> {
+    last_lap::read(rt, dir).await.map_err(StoreError::io("read which lap of the journal was begun last"))
+}
+
+/// Checks that all needed laps exist, each with a valid first frame. `found` must be sorted by lap. Returns the first
+/// needed lap according to the note, if there is one. The file of an older lap may be partly overwritten. After an
+/// orderly stop none is needed, until another one is begun.
+///
+/// ```text
+/// note: the newest lap is 8, in file 0; laps are needed from 6 on
+/// [ 8 ][ 6 ][ 7 ]        complete
+/// [ torn ][ 6 ][ 7 ]     the crash came while the first frame of 8 was written
+/// [ 8 ]     [ 7 ]        6 is missing
+/// ```
+pub(super) async fn check_ring<R: Runtime>(rt: &R, dir: &Path, found: &[Found]) -> Result<Lap, StoreError> {
+    let Some(begun) = begun(rt, dir).await? else { return Ok(Lap::default()) };
+    if begun.is_over() {
+        // An older version, which writes no note, may have begun other laps since.
+        if found.last().and_then(|file| file.lap) != Some(begun.live_from) {
+            return Ok(Lap::default());
+        }
+        // A killed process may have left the note unsynced. After a power loss, these laps would count again.
+        let written = last_lap::end(rt, dir, begun.live_from).await;
+        written.map_err(StoreError::io("note again that the journal is not needed"))?;
+        return Ok(begun.live_from.next(0));
+    }
+    let there: BTreeSet<u64> = found.iter().filter_map(|file| file.lap.map(Lap::number)).collect();
+    let (newest, noted) = (there.last().copied().unwrap_or(0), begun.lap.number());
+    // An older version, which writes no note, has used the journal since.
+    if newest > noted {
+        return Ok(Lap::default());
+    }
+    let what = match (begun.live_from.number()..noted).find(|lap| !there.contains(lap)) {
+        Some(lap) => Some(gone(rt, dir, found, lap).await),
+        None if newest < noted => newest_gone(rt, dir, found, begun).await?,
+        None => None,
+    };
+    match what {
+        Some(what) => Err(refused(rt, dir, what).await),
+        None => Ok(begun.live_from),
+    }
+}
+
+/// Describes a missing lap: the first frame in its file is damaged, or the file is missing.
+async fn gone<R: Runtime>(rt: &R, dir: &Path, found: &[Found], lap: u64) -> String {
+    for file in found.iter().filter(|file| file.lap.is_none()) {
+        let path = dir.join(file_name(file.file));
+        let part = rt.read_file(&path).await.ok().and_then(|bytes| LapPart::read(&bytes.into()));
+        if part.is_some_and(|part| part.lap().number() == lap) {
+            return format!(
+                "{}: damaged at byte 0: the first frame of lap {lap} is not whole, though later ones are",
+                path.display()
+            );
+        }
+    }
+    format!("{}: the file with lap {lap} is missing or damaged, though a later lap was begun", dir.display())
+}
+
+/// Describes the damage if the newest lap is missing. `None` if a crash may have torn its first frame.
+async fn newest_gone<R: Runtime>(
+    rt: &R,
+    dir: &Path,
+    found: &[Found],
+    begun: last_lap::Begun,
+) -> Result<Option<String>, StoreError> {
+    let path = dir.join(file_name(begun.file));
+    if !found.iter().any(|file| file.file == begun.file) {
+        return Ok(Some(format!("{}: missing, though the newest lap was begun in it", path.display())));
+    }
+    let file = super::journal_replay::open(rt, dir, begun.file).await?;
+    let later = later_frame::<R>(&file, BLOCK as u64, begun.lap, 0).await?;
+    Ok(later.map(|(at, _)| {
+        format!(
+            "{}: damaged at byte 0: the first frame of lap {} is not whole, though the one at byte {at} is",
+            path.display(),
+            begun.lap.number()
+        )
+    }))
+}
+
+/// Checks that nothing durable follows the valid part of a lap, which has `frames` frames and ends at byte `whole`.
+pub(super) async fn check_end<R: Runtime>(
+    rt: &R,
+    dir: &Path,
+    file: &R::File,
+    (number, lap): (usize, Lap),
+    (whole, frames): (u64, u64),
+    end: End,
+) -> Result<(), StoreError> {
+    let why = match end {
+        End::Recorded(Some(all)) if frames < all => format!("the lap after it was begun when {all} frames were whole"),
+        End::Recorded(_) => return Ok(()),
+        End::Newest => match later_frame::<R>(file, whole, lap, frames).await? {
+            Some((at, header)) => {
+                format!("frame {} at byte {at} is, and was written when this one was on the device", header.sequence)
+            }
+            None => return Ok(()),
+        },
+    };
+    let path = dir.join(file_name(number));
+    let what = format!(
+        "{}: damaged at byte {whole}: frame {frames} of lap {} is not whole, though ",
+        path.display(),
+        lap.number()
+    );
+    Err(refused(rt, dir, what + &why).await)
+}
+
+/// Finds a valid frame of `lap`, at `from` or later, that says that frame `sequence` was durable.
+async fn later_frame<R: Runtime>(
+    file: &R::File,
+    from: u64,
+    lap: Lap,
+    sequence: u64,
+) -> Result<Option<(u64, FrameHeader)>, StoreError> {
+    let read = |at, len| async move { file.read_at(at, len).await.map_err(StoreError::io("read the journal")) };
+    let size = file.size().await.map_err(StoreError::io("read the journal"))?;
+    let mut at = from.next_multiple_of(BLOCK as u64);
+    while at < size {
+        let piece = read(at, SEARCH_BYTES).await?;
+        for block in (0..piece.len()).step_by(BLOCK) {
+            let header = FrameHeader::parse(&piece[block..]);
+            let Some(header) = header.filter(|h| h.lap == lap && h.vouches_for(sequence)) else { continue };
+            let position = at + block as u64;
+            if decode_frame(&read(position, header.encoded_len()).await?).is_some() {
+                return Ok(Some((position, header)));
+            }
+        }
+        at += SEARCH_BYTES as u64;
+    }
+    Ok(None)
+}
+
+/// Returns the readable part of the node's metadata, so that an error message can name topics.
+async fn read_image<R: Runtime>(rt: &R, data_dir: &Path) -> ClusterImage {
+    let directory = data_dir.join(METADATA_DIRECTORY);
+    let snapshot = rt.read_file(&directory.join(SNAPSHOT)).await.ok().map(bytes::Bytes::from);
+    let index = snapshot.clone().and_then(|bytes| decode_snapshot(bytes).ok()).map_or(0, |s| s.index);
+    let log = rt.read_file(&directory.join(log_name(index))).await.unwrap_or_default();
+    readable_image(snapshot, &log.into())
+}
+
+/// Creates the error that refuses the start. It says what is damaged, which records are lost as far as known, and what
+/// to do.
+async fn refused<R: Runtime>(rt: &R, dir: &Path, what: String) -> StoreError {
+    let mut laps = Vec::new();
+    for entry in rt.list_dir(dir).await.unwrap_or_default() {
+        if parse_file_name(&entry.name).is_some()
+            && let Ok(bytes) = rt.read_file(&dir.join(&entry.name)).await
+        {
+            laps.extend(LapPart::read(&bytes.into()));
+        }
+    }
+    let left = match Salvage::of(laps, |_| None) {
+        Ok(left) => left,
+        Err(newer) => return StoreError::Corrupt(format!("{what}. The journal is not only damaged: {newer}")),
+    };
+    let data_dir = dir.parent().and_then(Path::parent).unwrap_or(dir);
+    let image = read_image(rt, data_dir).await;
+    let lost = match left.missing_in_words(|id| image.partition_name(id)) {
+        Some(missing) => format!("Missing, unless it is in segments: {missing}"),
+        None => "Which records are missing cannot be known".to_owned(),
+    };
+    let (whole, command) = (left.whole, salvage_command(dir));
+    StoreError::Corrupt(format!(
+        "{what}. {lost}. {whole} frames of this journal can still be read. Bring it back from a backup, or go on without what is lost: \
+         {command}"
+    ))
+}

@@ -1,0 +1,458 @@
+//! Loads a partition at its first use: its directory, the valid end of its last segment, producer state, then its part
+//! of the journal. Appends that arrive during the load are queued; reads wait until it ends.
+
+use super::directory_files::{list, small_files};
+use super::journal_contents::Recovered;
+use crate::disk_full::storage_full;
+use crate::lifecycle::StoreState;
+use crate::partition::pending_appends::QueuedAppend;
+use crate::partition::tail::OWNED_BYTES_MIN;
+use crate::partition::{LoadedLog, Log, Partition, Phase, Segment};
+use crate::segments::file_names::{DELETED_FILE_SUFFIX, TXN_INDEXES_FILE};
+use crate::types::{AppendError, ReadError, Role, StoreError};
+use crate::{LOADS_MAX, LogStore};
+use bytes::Bytes;
+use coreline_io::{DirContents, IoErrorKind, Runtime, TaskGroup};
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::ids::{Offset, PartitionId};
+use coreline_pure::log::batch::{self};
+use coreline_pure::log::segment::FileKind;
+use coreline_pure::log::txn_index::decode_notes;
+use std::rc::Rc;
+use std::time::Duration;
+
+/// Memory is returned to the system three times, after these pauses: when all partitions are loaded, when most of the
+/// recovered data is flushed, and when the rest is flushed because of its age.
+const GIVE_BACK_AFTER: [Duration; 3] = [Duration::from_millis(10), Duration::from_secs(5), Duration::from_secs(30)];
+/// The least number of concurrent loads, however few files may be open.
+const LOADS_LEAST: usize = 8;
+
+/// A partition's log according to its files, without the journal's part.
+pub(crate) struct OnDisk {
+    pub(crate) log: Log,
+    /// The log start offset according to its file. It may be after the end of the segments, in the journal's part.
+    pub(crate) start: i64,
+    /// True if the files may contain data that no sync covers.
+    pub(crate) settle: bool,
+    /// How many bytes of the last segment are known to be synced.
+    pub(crate) synced: u64,
+    /// The directory, as the load found it.
+    pub(crate) contents: DirContents,
+    /// Producer state below this offset is known, from a snapshot. The journal may lack some of the batches below it.
+    pub(crate) producers_to: i64,
+}
+
+impl<R: Runtime> LogStore<R> {
+    /// Starts to load a partition, whose phase must be `Loading` already. A partition that waits for its turn is an
+    /// entry in a queue, not a task, because thousands may arrive at once.
+    pub(crate) fn spawn_load(self: &Rc<Self>, partition: Rc<Partition>) {
+        self.loads.waiting.borrow_mut().push_back(partition);
+        if self.loads.tasks.get() >= self.loads_max() {
+            return;
+        }
+        self.loads.tasks.set(self.loads.tasks.get() + 1);
+        let store = self.clone();
+        drop(self.rt.spawn(TaskGroup::Requests, "load partition", async move {
+            while let Some(partition) = store.loads.next() {
+                store.load_now(&partition).await;
+                // A partition with a known state is loaded without a wait.
+                store.rt.yield_if_due().await;
+            }
+            store.loads.tasks.set(store.loads.tasks.get() - 1);
+        }));
+    }
+
+    /// Returns the limit on concurrent loads. Each load opens some files in addition to those that stay open.
+    fn loads_max(&self) -> usize {
+        (self.options.open_files_max / 4).clamp(LOADS_LEAST, LOADS_MAX)
+    }
+
+    /// Starts to load a partition that will be needed soon, unless it is loaded or loading.
+    pub fn start_load(self: &Rc<Self>, id: PartitionId) {
+        let Some(partition) = self.partition(id) else { return };
+        if partition.with_phase(|phase| {
+            let unloaded = matches!(phase, Phase::Unloaded);
+            if unloaded {
+                *phase = Phase::Loading(Vec::new());
+            }
+            unloaded
+        }) {
+            self.spawn_load(partition);
+        }
+    }
+
+    /// Waits until the partition is loaded. Starts the load if it has not begun.
+    pub(crate) async fn load(self: &Rc<Self>, partition: &Rc<Partition>) -> Result<(), ReadError> {
+        loop {
+            let changed = partition.changed.notified();
+            let start = partition.with_phase(|phase| match phase {
+                Phase::Ready(_) => Some(Ok(())),
+                Phase::Deleted => Some(Err(self.unknown_partition(partition.id).into())),
+                Phase::Loading(_) => None,
+                Phase::Unloaded => {
+                    *phase = Phase::Loading(Vec::new());
+                    self.spawn_load(partition.clone());
+                    None
+                }
+            });
+            match start {
+                Some(done) => return done,
+                None => changed.await,
+            }
+            if partition.with_phase(|phase| matches!(phase, Phase::Unloaded)) {
+                let why = partition.load_error.get().unwrap_or_default();
+                let message = format!("{} could not be loaded: {why}", partition.dir_name());
+                return Err(ReadError::new(ErrorCode::KafkaStorageError, message));
+            }
+        }
+    }
+
+    async fn load_now(self: &Rc<Self>, partition: &Rc<Partition>) {
+        let result = self.load_log(partition).await;
+        let queued = partition.with_phase(|phase| {
+            let Phase::Loading(queued) = phase else { return None };
+            let queued = std::mem::take(queued);
+            if result.is_err() {
+                *phase = Phase::Unloaded;
+            }
+            Some(queued)
+        });
+        // The partition was deleted during the load, and the deletion has answered the appends.
+        let Some(queued) = queued else { return };
+        match result {
+            Ok(mut log) => {
+                if let Some(handed) = self.partitions.take_arriving(partition.id) {
+                    handed.put_into(&mut log);
+                }
+                log.segments.loaded(self.partitions.next_generation());
+                log.segments.set_jitter_salt(partition.jitter_salt());
+                let (role, known) = (partition.spec.borrow().role, self.replicas.take(partition.id));
+                if role != Role::Alone {
+                    log.recall_high_watermark(known);
+                    if known > Some(log.ends().high_watermark.0) {
+                        // A power loss has taken unsynced records, and others will get their offsets.
+                        self.replicas.note_change();
+                    }
+                }
+                let begun = log.begin_epoch(role, self.rt.now());
+                self.pending.add_unflushed(log.journaled_bytes());
+                let synced = log.synced_end();
+                let flush = log.journaled_bytes() > 0 || !log.files.has_start();
+                let rebuild = log.segments.iter().any(Segment::is_rebuilding);
+                partition.with_phase(|phase| *phase = Phase::Ready(LoadedLog::new(log)));
+                partition.load_error.replace(None);
+                self.report(partition, &begun);
+                let entered = self.rt.now();
+                for append in queued {
+                    self.append_to_log(partition, QueuedAppend { entered, ..append });
+                }
+                self.journal.release(partition.id, synced, !flush);
+                if flush {
+                    self.queue_flush(partition);
+                }
+                self.give_back_memory_once();
+                if self.is_refused(partition.id) {
+                    self.remove_refused_later(partition);
+                }
+                if rebuild {
+                    self.rebuild_in_background(partition.clone());
+                }
+            }
+            Err(error) => {
+                if error.is_damage() && partition.spec.borrow().role != Role::Alone {
+                    self.replicas.found_damage(partition.id);
+                }
+                let before = partition.load_error.replace(Some(error.to_string()));
+                // Each request for the partition tries again, so only a new error is logged.
+                if before != Some(error.to_string()) {
+                    tracing::error!(partition = %partition.dir_name(), %error, "partition cannot be loaded: its clients are refused");
+                }
+                for append in queued {
+                    append.sender.send(Err(AppendError::new(ErrorCode::KafkaStorageError, error.to_string())));
+                }
+            }
+        }
+        partition.changed.notify_all();
+    }
+
+    /// Returns freed memory to the system, once partitions have taken all that the journal held. The journal was read
+    /// in large pieces, and some of them stay in memory until they are flushed.
+    fn give_back_memory_once(self: &Rc<Self>) {
+        let Some(give_back) = self.options.give_back_memory else { return };
+        if !self.contents.became_empty() {
+            return;
+        }
+        let store = self.clone();
+        drop(self.rt.spawn(TaskGroup::Background, "give back memory", async move {
+            for pause in GIVE_BACK_AFTER {
+                store.rt.sleep(pause).await;
+                if store.options.helpers.run(give_back).await.is_err() {
+                    return;
+                }
+            }
+        }));
+    }
+
+    async fn load_log(self: &Rc<Self>, partition: &Rc<Partition>) -> Result<Log, StoreError> {
+        // After the store has died, the contents of its files are unknown: only another process may use them.
+        if self.lifecycle.state() == StoreState::Dead {
+            return Err(StoreError::Stopped);
+        }
+        if self.replicas.is_given_up(partition.id) {
+            let why = partition.load_error.get().unwrap_or_default();
+            return Err(StoreError::Corrupt(why));
+        }
+        if self.options.late_deletions.contains(partition.id) {
+            return Err(StoreError::io("wait until the replica that was here before is deleted")(storage_full()));
+        }
+        if self.partitions.is_arriving(partition.id) {
+            // The partition may have been on this shard before. Files that are still open from then may have been
+            // replaced.
+            self.forget_files(&self.dir(partition));
+        }
+        let is_kept = self.bring_back(partition.id).await?;
+        let loaded = self.load_files(partition).await;
+        if loaded.as_ref().is_err_and(|error| !error.is_full()) && self.lifecycle.is_running() {
+            // Until the partition can be loaded, these records must not keep the journal's files in use.
+            if is_kept {
+                self.contents.take(partition.id);
+            } else {
+                self.keep_refused(partition).await;
+            }
+        }
+        loaded
+    }
+
+    async fn load_files(self: &Rc<Self>, partition: &Rc<Partition>) -> Result<Log, StoreError> {
+        self.check_refused(partition.id)?;
+        let on_disk = match self.known_log(partition) {
+            Some(known) => known,
+            None => {
+                // This ends the partition's state, because from here on the journal may free records that the state
+                // does not cover.
+                self.touch(partition).await.map_err(StoreError::io("void the partition's state"))?;
+                let found = self.load_segments(partition).await?;
+                self.states.not_noted(partition);
+                found
+            }
+        };
+        self.check_records(partition, &on_disk)?;
+        if on_disk.settle {
+            self.settle(partition, &on_disk.log, on_disk.synced, &on_disk.contents).await?;
+        }
+        let recovered = self.contents.take(partition.id);
+        let loaded = self.add_journal_part(partition, on_disk, recovered.as_ref()).await;
+        if let (Err(_), Some(recovered)) = (&loaded, recovered) {
+            // The next load needs it again.
+            self.contents.put(partition.id, recovered);
+        }
+        loaded
+    }
+
+    /// Completes the log that was found on disk with the journal's part, and moves the log start.
+    async fn add_journal_part(
+        self: &Rc<Self>,
+        partition: &Rc<Partition>,
+        on_disk: OnDisk,
+        recovered: Option<&Recovered>,
+    ) -> Result<Log, StoreError> {
+        let journaled_start = recovered.and_then(|r| r.log_start).unwrap_or(0);
+        let OnDisk { mut log, start, producers_to, .. } = on_disk;
+        let new_start = start.max(journaled_start);
+        tracing::debug!(
+            partition = %partition.dir_name(),
+            start,
+            end = log.end(),
+            journal = ?recovered.and_then(|r| Some((r.batches.first()?.0, r.batches.last()?.1))),
+            "segments read"
+        );
+        // A partition that still has its state was loaded without a look at its files. They may have all that the journal
+        // has, from a flush that a crash interrupted.
+        let journaled = recovered.and_then(|r| r.batches.last()).filter(|_| partition.stated.get());
+        let unseen_end = journaled.map_or(0, |batch| batch.1 + 1);
+        log.files.may_reach(unseen_end);
+        if partition.spec.borrow().role != Role::Alone {
+            log.expect_truncation(log.end().max(producers_to).max(unseen_end));
+        }
+        if let Some(recovered) = recovered {
+            self.replay(partition, &mut log, recovered, (new_start, producers_to)).await?;
+        }
+        // From here on the partition's files may differ from what the journal says about flushes.
+        self.contents.forget_flushes(partition.id);
+        if new_start > log.end() {
+            log = self.start_over(partition, &log, new_start, producers_to).await?;
+        }
+        // A start that came from the file need not be written to it again.
+        log.load_start(new_start, journaled_start <= start);
+        log.assert_invariants();
+        self.states.lists.is_loaded(partition.id);
+        Ok(log)
+    }
+
+    /// Adds the batches that the journal has after the end of the segments.
+    async fn replay(
+        self: &Rc<Self>,
+        partition: &Rc<Partition>,
+        log: &mut Log,
+        recovered: &Recovered,
+        (start, producers_to): (i64, i64),
+    ) -> Result<(), StoreError> {
+        let mut expected = log.end();
+        let mut anew = None;
+        for (base, last, _) in recovered.batches.iter().filter(|b| b.1 >= log.end()) {
+            // The gap is before the log start: an earlier process emptied the log and continued it after the gap.
+            if *base > expected && *base <= start {
+                anew = Some(*base);
+            }
+            expected = last + 1;
+        }
+        if let Some(base) = anew {
+            *log = self.start_over(partition, log, base, producers_to).await?;
+        }
+        replay_into(log, partition, recovered, producers_to, self.committed_before(partition))
+    }
+
+    /// Empties a log that ends before its start, and continues it at `start`. This happens to a follower that was away
+    /// until its leader had deleted the records which it needs next. It also happens if a power loss took records that
+    /// were written but not synced, after the first of them were deleted: their offsets must not be assigned again.
+    async fn start_over(
+        self: &Rc<Self>,
+        partition: &Rc<Partition>,
+        log: &Log,
+        start: i64,
+        producers_to: i64,
+    ) -> Result<Log, StoreError> {
+        let (partition_name, end) = (partition.dir_name(), log.end());
+        let segments = log.segments.iter().rev().filter(|s| s.is_on_disk()).map(|s| s.base);
+        let mut old: Vec<(i64, FileKind)> =
+            segments.flat_map(|base| FileKind::SEGMENT.into_iter().rev().map(move |kind| (base, kind))).collect();
+        let is_follower = partition.spec.borrow().role == Role::Follower;
+        if is_follower {
+            tracing::info!(partition = %partition_name, start, end, "the log ends before that of its leader begins: it begins there");
+        } else {
+            tracing::warn!(partition = %partition_name, start, end, "the log ends before its log start offset: it is empty now, and begins there");
+        }
+        // Transactions may have ended in what a follower lacks. So it knows the producers only if its leader has told them.
+        let keeps_producers = !is_follower || start <= producers_to;
+        if !keeps_producers {
+            old.extend(log.snapshots.files().iter().map(|offset| (*offset, FileKind::Snapshot)));
+        }
+        for (base, kind) in old {
+            let path = self.segment_path(partition, base, kind);
+            self.files.forget(&path);
+            match self.rt.remove_file(&path).await {
+                Err(error) if error.kind != IoErrorKind::NotFound => {
+                    return Err(StoreError::io("remove a file from before the log's start")(error));
+                }
+                _ => {}
+            }
+        }
+        if !keeps_producers && !log.snapshots.files().is_empty() {
+            // A power loss must not bring them back once the log goes on.
+            let synced = self.rt.sync_dir(&self.dir(partition)).await;
+            synced.map_err(|e| StoreError::io("remove the snapshots of producers")(self.sync_failed(e)))?;
+        }
+        Ok(log.emptied(start, keeps_producers))
+    }
+
+    async fn load_segments(self: &Rc<Self>, partition: &Rc<Partition>) -> Result<OnDisk, StoreError> {
+        let dir = self.dir(partition);
+        let mut contents = match self.read_dir_together(dir.clone(), small_files).await? {
+            Ok(contents) => contents,
+            Err(error) if error.kind == IoErrorKind::NotFound => return self.without_directory(partition).await,
+            Err(error) => return Err(StoreError::io("read the partition's directory")(error)),
+        };
+        if let Some(other) = self.other_topic(partition, &contents).await? {
+            self.set_aside(partition, other).await?;
+            return self.without_directory(partition).await;
+        }
+        if let Some(entries) = self.settle_compaction(&dir, &contents.entries).await? {
+            contents = DirContents { entries, ..DirContents::default() };
+        }
+        let mut listing = list(&contents.entries);
+        let start = if listing.log_start { self.read_log_start(&dir, &contents).await?.unwrap_or(0) } else { 0 };
+        if contents.entries.iter().any(|e| e.name == TXN_INDEXES_FILE) {
+            let text = self.small_file(&dir, TXN_INDEXES_FILE, &contents).await;
+            let text = text.map_err(StoreError::io("read which transaction indexes there are"))?;
+            listing.txn_indexes = decode_notes(&String::from_utf8_lossy(&text));
+        }
+        let journaled_start = self.contents.with(partition.id, |r| r.log_start).flatten().unwrap_or(0);
+        let bases: Vec<i64> = listing.logs.keys().copied().collect();
+        let expected_end = self.check_segments(partition, Some(&contents), start.max(journaled_start), &bases).await?;
+        let left = contents.entries.iter().filter(|e| e.name.ends_with(DELETED_FILE_SUFFIX));
+        self.remove_files_after(left.map(|e| dir.join(&e.name)).collect(), Duration::ZERO);
+        if listing.logs.is_empty() {
+            let mut empty = self.empty(partition, start);
+            empty.settle = self.contents.is_unsettled(&partition.dir_name());
+            // Without a segment, the directory's name and `partition.metadata` may not be durable. They always are
+            // before the first segment is created.
+            empty.log.files.found(listing.directory(!empty.settle));
+            // Retention may have deleted all batches of the producers. Their state is still needed.
+            let (producers, snapshot) = self.read_snapshot(partition, &listing, &contents).await?;
+            empty.log.producers.found(producers);
+            empty.producers_to = snapshot.unwrap_or(0);
+            empty.log.snapshots.found(listing.snapshots.iter().copied().collect(), 0);
+            empty.contents = contents;
+            return Ok(empty);
+        }
+        self.rebuild_indexes(partition, &mut listing).await?;
+        let loaded = self.load_end(partition, &listing, &contents, start.max(journaled_start)).await?;
+        let (mut log, synced, producers_to) = loaded;
+        self.check_end(partition, log.end(), expected_end)?;
+        log.files.found(listing.directory(true));
+        let settle = self.contents.is_unsettled(&partition.dir_name());
+        Ok(OnDisk { log, start, settle, synced, contents, producers_to })
+    }
+
+    /// Returns an empty log for a partition that has no directory: nothing of it was flushed. Refuses the partition if
+    /// the segment lists show that its directory is lost.
+    async fn without_directory(&self, partition: &Partition) -> Result<OnDisk, StoreError> {
+        self.check_segments(partition, None, 0, &[]).await?;
+        Ok(self.empty(partition, 0))
+    }
+
+    /// Returns a log without segments: nothing was flushed yet, or all flushed records were before `start` and are
+    /// deleted.
+    fn empty(&self, partition: &Partition, start: i64) -> OnDisk {
+        let first = self.contents.with(partition.id, |r| r.batches.first().map(|b| b.0)).flatten().unwrap_or(start);
+        let log = Log::new(first, first, vec![Segment::new(first)]);
+        OnDisk { log, start, settle: false, synced: 0, contents: DirContents::default(), producers_to: 0 }
+    }
+}
+
+/// Adds the batches that the journal has after the end of the segments. Producer state below `producers_to` is already
+/// known. The journal may end before that offset, if segments after it were deleted; its batches would set the state
+/// back. Batches below `committed` are committed on the other replicas, too.
+fn replay_into(
+    log: &mut Log,
+    partition: &Partition,
+    recovered: &Recovered,
+    producers_to: i64,
+    committed: Offset,
+) -> Result<(), StoreError> {
+    let config = partition.spec.borrow().config.clone();
+    // The segments must begin where they did before: a flush that a crash interrupted may have written them.
+    log.segments.set_jitter_salt(partition.jitter_salt());
+    for (base, last, bytes) in &recovered.batches {
+        if *last < log.end() {
+            continue;
+        }
+        let header = batch::parse_header(bytes).map_err(|e| StoreError::Corrupt(e.to_string()))?;
+        if !(*base..=header.base_offset.0).contains(&log.end()) {
+            return Err(StoreError::Corrupt(format!(
+                "{}: the journal goes on at offset {base}, the segments end at {}",
+                partition.dir_name(),
+                log.end()
+            )));
+        }
+        batch::check_crc(&header, bytes).map_err(|e| StoreError::Corrupt(format!("journal: {e}")))?;
+        // The tail keeps the buffer of a large batch, which is a slice of a large piece of the journal. A copy frees
+        // that piece.
+        let own = if bytes.len() >= OWNED_BYTES_MIN { Bytes::copy_from_slice(bytes) } else { bytes.clone() };
+        log.replay_batch(&config, &header, own, (producers_to, committed));
+    }
+    if let Some(start) = recovered.log_start {
+        log.move_start(start);
+    }
+    Ok(())
+}

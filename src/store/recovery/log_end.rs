@@ -1,0 +1,337 @@
+//! Finds the end of a log in its segments. Reads the last batches, and derives producer state, leader epochs and
+//! timestamps from them.
+
+use super::directory_files::Listing;
+use super::segment_marks::MARK_READ_BYTES;
+use crate::LogStore;
+use crate::partition::index_builder::IndexBuilder;
+use crate::partition::{Log, Partition, Segment, TxnFile};
+use crate::types::StoreError;
+use bytes::{Buf, Bytes};
+use coreline_io::{DirContents, File, Runtime};
+use coreline_pure::ids::Offset;
+use coreline_pure::log::batch::{self, RecordBatchHeader};
+use coreline_pure::log::index::OffsetEntry;
+use coreline_pure::log::leader_epochs::LeaderEpochs;
+use coreline_pure::log::producer_state::ProducerStates;
+use coreline_pure::log::segment::{FileKind, ScanEnd, file_name, scan};
+use coreline_pure::log::segment_mark::SegmentMark;
+use coreline_pure::log::txn_index::{AbortedTxn, FileNote};
+use std::ops::ControlFlow;
+use std::rc::Rc;
+
+const SCAN_BYTES: usize = 1 << 20;
+
+/// What the files beside the last segment tell about its batches.
+struct LastSegment<'a> {
+    /// The entries of its offset index.
+    entries: Vec<u8>,
+    /// The whole segment, if it is in memory.
+    whole: Option<&'a Bytes>,
+    /// Its mark, the offset where that ends, and the segment's bytes from the mark's last batch on.
+    marked: Option<(SegmentMark, i64, Bytes)>,
+}
+
+/// What is known of the end of a log, and grows with each batch of a scan.
+struct Found {
+    /// `index.interval.bytes`
+    interval: u64,
+    /// The leader epochs before this offset are known.
+    from: i64,
+    /// The producer state before this offset is known.
+    producers_from: i64,
+    /// Batches that end before this offset are synced.
+    synced_offset: i64,
+    /// Batches before this offset are committed on the other replicas, too.
+    committed: Offset,
+    /// The offset after the last batch.
+    end: i64,
+    /// Bytes of the last segment that are synced.
+    synced: u64,
+    /// The largest timestamp of the last segment's first batch.
+    first_timestamp: Option<i64>,
+    /// The indexes of the last segment.
+    index: IndexBuilder,
+    epochs: LeaderEpochs,
+    producers: ProducerStates,
+    /// The transactions that were aborted in the last segment.
+    aborted: Vec<AbortedTxn>,
+}
+
+impl Found {
+    /// Takes over a mark of the last segment, which ends at `to`.
+    fn resume(&mut self, mark: &SegmentMark, to: i64, snapshot: Option<i64>) {
+        self.index.resume(mark);
+        self.first_timestamp = Some(mark.first_timestamp);
+        if snapshot.is_none_or(|offset| offset <= to) {
+            // A mark is only made if no producers are known. So the producers of an older snapshot have expired.
+            (self.producers, self.producers_from) = (ProducerStates::default(), to);
+        }
+    }
+
+    fn add(&mut self, header: &RecordBatchHeader, bytes: &[u8], position: u64, is_last_segment: bool) {
+        let (base, last, len) = (header.base_offset.0, header.last_offset().0, header.size_in_bytes());
+        if is_last_segment {
+            self.index.on_batch(base, last, header.max_timestamp, position, len as u32, self.interval);
+            if last < self.synced_offset {
+                self.synced = self.synced.max(position + len as u64);
+            }
+            if position == 0 {
+                self.first_timestamp = Some(header.max_timestamp);
+            }
+        }
+        // The first snapshot of a new replica is at its log start, which may be inside a batch.
+        if last >= self.producers_from {
+            let noted = self.producers.note(header, bytes);
+            self.producers.committed(header.next_offset().min(self.committed));
+            // Aborted transactions of sealed segments are in their index files.
+            self.aborted.extend(noted.aborted.filter(|_| is_last_segment));
+        }
+        if base >= self.from {
+            self.epochs.note(header.partition_leader_epoch, header.base_offset);
+        }
+        self.end = header.next_offset().0;
+    }
+
+    /// Returns the log that has these segments.
+    fn into_log(self, mut segments: Vec<Segment>) -> Log {
+        let last = segments.last_mut().expect("there is a segment");
+        last.max_timestamp = Some(self.index.max.map_or(-1, |max| max.timestamp));
+        last.grow_again(self.index, false);
+        last.aborted = self.aborted;
+        let end = self.end.max(last.base);
+        let mut log = Log::new(segments[0].base, end, segments);
+        log.epochs_found(self.epochs);
+        log.producers.found(self.producers);
+        log
+    }
+}
+
+fn note_of(listing: &Listing, base: i64) -> Option<FileNote> {
+    listing.txn_indexes.get(&base).copied().flatten()
+}
+
+/// Returns the segments that a directory has. All count as sealed.
+fn segments_of(listing: &Listing) -> Vec<Segment> {
+    let segment = |(base, size): (&i64, &u64)| {
+        let mut segment = Segment::sealed(*base, *size);
+        let rebuild = listing.rebuild_later.contains(base);
+        if rebuild {
+            segment.rebuild();
+        }
+        segment.txn_file = match listing.indexes.contains(&(*base, FileKind::TxnIndex)) {
+            true => TxnFile::Stale(note_of(listing, *base)),
+            false if rebuild => TxnFile::Unknown,
+            false => TxnFile::Missing,
+        };
+        segment
+    };
+    listing.logs.iter().map(segment).collect()
+}
+
+impl<R: Runtime> LogStore<R> {
+    /// Finds the end of the log: scans from the newest snapshot or index entry, whichever is earlier. Returns the log,
+    /// the number of bytes of the last segment that are known to be synced, and the offset of the snapshot that was
+    /// used (0 without one).
+    ///
+    /// Batches are known to be synced if an index entry or a snapshot covers them, or if the journal shows it
+    /// ([`Self::synced_by_journal`]): all of these are written after the sync.
+    pub(crate) async fn load_end(
+        &self,
+        partition: &Rc<Partition>,
+        listing: &Listing,
+        contents: &DirContents,
+        log_start: i64,
+    ) -> Result<(Log, u64, i64), StoreError> {
+        let dir = self.dir(partition);
+        let mut segments = segments_of(listing);
+        let (first, last) = (segments[0].base, segments[segments.len() - 1].base);
+        let epochs = if listing.epochs { self.read_epochs(&dir, contents).await? } else { None };
+        let has_txn_file = listing.indexes.contains(&(last, FileKind::TxnIndex));
+        let has_txn_index = has_txn_file || listing.txn_indexes.contains_key(&last);
+        let aborted = match has_txn_file {
+            true => self.read_txn_index(partition, last, note_of(listing, last)).await?,
+            // The index is missing, but a note says that there was one.
+            false if has_txn_index => None,
+            false => Some(Vec::new()),
+        };
+        let (producers, snapshot) = match &aborted {
+            Some(_) => self.read_snapshot(partition, listing, contents).await?,
+            // Without the index, only the batches show which transactions were aborted. So all batches are read,
+            // without a snapshot.
+            None => (ProducerStates::default(), None),
+        };
+        let (index, entries) = self.read_indexes(partition, last, listing.logs[&last], contents).await?;
+        let whole = contents.files.get(&file_name(last, FileKind::Log));
+        // A mark contains neither leader epochs nor transactions.
+        let unmarked = epochs.is_none() || has_txn_index;
+        let marked = if unmarked { None } else { self.read_at_mark(partition, last, &index, whole).await? };
+        // Without epochs or without a snapshot, all batches are read.
+        let producers_from = snapshot.map_or(first, |offset| offset.max(first));
+        let mut found = Found {
+            interval: partition.spec.borrow().config.index_interval_bytes,
+            from: if epochs.is_some() { producers_from } else { first },
+            producers_from,
+            synced_offset: snapshot.into_iter().chain(self.synced_by_journal(partition)).max().unwrap_or(0),
+            committed: self.committed_before(partition),
+            end: last,
+            synced: index.last_position(),
+            first_timestamp: None,
+            index,
+            epochs: epochs.unwrap_or_default(),
+            producers,
+            aborted: aborted.unwrap_or_default(),
+        };
+        // The scan finds transactions again that were aborted after the snapshot.
+        found.aborted.retain(|txn| txn.last_offset.0 < producers_from);
+        if let Some((mark, to, _)) = &marked {
+            found.resume(mark, *to, snapshot);
+        }
+        let known = LastSegment { entries, whole, marked };
+        let scanned = self.scan_end(partition, &mut segments, &known, &mut found).await?;
+        // A snapshot at or before the log start may cover batches that do not exist: they were deleted, and a power
+        // loss undid a part of the deletion.
+        if found.end < found.producers_from && found.producers_from > log_start {
+            return Err(StoreError::Corrupt(format!(
+                "{}: batches end at offset {}, but there was a snapshot at {}",
+                dir.display(),
+                found.end,
+                found.producers_from
+            )));
+        }
+        // The index may name later batches: if one before them is damaged, and the journal still has all of them.
+        let synced = found.synced.min(segments[segments.len() - 1].size);
+        let mut log = found.into_log(segments);
+        let snapshots = listing.snapshots.iter().copied().filter(|s| *s <= log.end().max(log_start)).collect();
+        log.snapshots.found(snapshots, scanned);
+        Ok((log, synced, snapshot.unwrap_or(0)))
+    }
+
+    /// Scans the last segments, and completes what is known of them. Returns the number of bytes after the newest
+    /// snapshot of the producers.
+    async fn scan_end(
+        &self,
+        partition: &Rc<Partition>,
+        segments: &mut [Segment],
+        known: &LastSegment<'_>,
+        found: &mut Found,
+    ) -> Result<u64, StoreError> {
+        let LastSegment { entries, whole, marked } = known;
+        let last = segments.len() - 1;
+        let first = match marked {
+            Some(_) => last,
+            None => segments.partition_point(|s| s.base <= found.from).saturating_sub(1),
+        };
+        found.end = segments[first].base;
+        let mut start = 0;
+        for (at, segment) in segments.iter_mut().enumerate().skip(first) {
+            let is_last = at == last;
+            start = match (at == first, is_last) {
+                (true, true) if let Some((mark, ..)) = marked => u64::from(mark.last_batch),
+                (true, true) => u64::from(OffsetEntry::lookup(entries, segment.base, found.from)),
+                (true, false) => self.position_before(partition, segment.base, found.from).await?,
+                (false, _) => 0,
+            };
+            let size = match whole.filter(|_| is_last) {
+                Some(bytes) => {
+                    segment.first_timestamp = batch::parse_header(bytes).ok().map(|h| h.max_timestamp);
+                    scan_whole(bytes, segment.base, start, |header, bytes, at| found.add(header, bytes, at, is_last))
+                }
+                None => {
+                    let _turn = self.loads.scans.acquire(1).await;
+                    if is_last && start > 0 && marked.is_none() {
+                        segment.first_timestamp = self.first_timestamp(partition, segment.base).await?;
+                    }
+                    let read = marked.as_ref().map(|(_, _, bytes)| bytes.clone());
+                    let add = |header: &RecordBatchHeader, bytes: &[u8], at| found.add(header, bytes, at, is_last);
+                    self.scan_on(partition, segment.base, start, read, add).await?
+                }
+            };
+            if is_last {
+                segment.first_timestamp = segment.first_timestamp.or(found.first_timestamp);
+                segment.size = size;
+            } else if size < segment.size {
+                return Err(StoreError::Corrupt(format!(
+                    "{}: batch at byte {size} of segment {} is damaged, {} bytes are expected",
+                    self.dir(partition).display(),
+                    segment.base,
+                    segment.size
+                )));
+            }
+        }
+        let size = segments[last].size;
+        Ok(match marked {
+            Some((mark, ..)) => mark.bytes_since_snapshot + size.saturating_sub(u64::from(mark.position)),
+            None => size - start,
+        })
+    }
+
+    /// Reads the largest timestamp of a segment's first batch: `segment.ms` counts from it.
+    pub(crate) async fn first_timestamp(&self, partition: &Partition, base: i64) -> Result<Option<i64>, StoreError> {
+        let file = self.segment_file(partition, base).await.map_err(StoreError::io("open a segment"))?;
+        let bytes = file.read_at(0, batch::HEADER_LEN).await.map_err(StoreError::io("read a segment"))?;
+        Ok(batch::parse_header(&bytes).ok().map(|h| h.max_timestamp))
+    }
+
+    /// Calls `found(header, batch, position)` for each valid batch from `start` on. Returns the position after the last
+    /// one.
+    pub(crate) async fn scan_segment(
+        &self,
+        partition: &Rc<Partition>,
+        base: i64,
+        start: u64,
+        found: impl FnMut(&RecordBatchHeader, &[u8], u64),
+    ) -> Result<u64, StoreError> {
+        self.scan_on(partition, base, start, None, found).await
+    }
+
+    /// Scans like [`Self::scan_segment`]. `read` is what was already read at `start`: [`MARK_READ_BYTES`], or fewer at
+    /// the end of the file.
+    pub(crate) async fn scan_on(
+        &self,
+        partition: &Rc<Partition>,
+        base: i64,
+        start: u64,
+        mut read: Option<Bytes>,
+        mut found: impl FnMut(&RecordBatchHeader, &[u8], u64),
+    ) -> Result<u64, StoreError> {
+        let file = self.segment_file(partition, base).await.map_err(StoreError::io("open a segment"))?;
+        let (mut position, mut expected, mut want) = (start, base, SCAN_BYTES);
+        let mut buffer = Bytes::new();
+        loop {
+            let from = position + buffer.len() as u64;
+            let (more, at_end) = match read.take() {
+                Some(read) => (read.clone(), read.len() < MARK_READ_BYTES),
+                None => {
+                    let more = file.read_at(from, want).await.map_err(StoreError::io("read a segment"))?;
+                    let at_end = more.len() < want;
+                    (more, at_end)
+                }
+            };
+            buffer = if buffer.is_empty() { more } else { [&buffer[..], &more[..]].concat().into() };
+            let (used, end) = scan(&buffer, expected, |header, at| {
+                found(header, &buffer[at..at + header.size_in_bytes()], position + at as u64);
+                expected = header.next_offset().0;
+                ControlFlow::Continue(())
+            });
+            buffer.advance(used);
+            position += used as u64;
+            match end {
+                ScanEnd::Invalid => return Ok(position),
+                ScanEnd::More(_) if at_end => return Ok(position),
+                ScanEnd::More(needed) => want = needed.saturating_sub(buffer.len()).max(SCAN_BYTES),
+            }
+            self.rt.yield_if_due().await;
+        }
+    }
+}
+
+/// Scans like [`LogStore::scan_segment`], for a segment whose bytes are in memory.
+fn scan_whole(bytes: &[u8], base: i64, start: u64, mut found: impl FnMut(&RecordBatchHeader, &[u8], u64)) -> u64 {
+    let rest = bytes.get(start as usize..).unwrap_or_default();
+    let (used, _) = scan(rest, base, |header, at| {
+        found(header, &rest[at..at + header.size_in_bytes()], start + at as u64);
+        ControlFlow::Continue(())
+    });
+    start + used as u64
+}

@@ -1,0 +1,179 @@
+//! Appends the batches that a leader has sent, as they are: with their offsets, leader epochs and producers.
+
+use crate::LogStore;
+use crate::partition::pending_appends::{AnswerSender, AppendResult};
+use crate::partition::tail::OWNED_BYTES_MIN;
+use crate::partition::{Log, Partition};
+use crate::types::{AppendError, Appended, PartitionSpec, Role};
+use bytes::Bytes;
+use coreline_io::sync::{OneshotReceiver, oneshot};
+use coreline_io::{Monotonic, Runtime};
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::ids::{LeaderEpoch, Offset, PartitionId};
+use coreline_pure::log::batch::{self, BatchError, RecordBatchHeader};
+use std::rc::Rc;
+
+/// The batches of one fetch in the log, on their way to be committed.
+struct Fetched {
+    committed: OneshotReceiver<AppendResult>,
+    end: Offset,
+    /// The leader epoch of the last record.
+    last_epoch: LeaderEpoch,
+    /// The log start, if the first batch begins before it.
+    start: Option<i64>,
+}
+
+impl<R: Runtime> LogStore<R> {
+    /// Appends whole batches that the leader of `leader_epoch` has sent, as they are. The first one may begin before
+    /// the log end, and there may be gaps where compaction has removed records. Once everything is committed, returns
+    /// the new end, and the leader epoch of the last record.
+    ///
+    /// After the load of a log, and after each truncation, [`LogStore::committed_end`] must tell where to fetch from.
+    /// Until then, all batches are refused: they may have been asked for before, and would leave a gap.
+    ///
+    /// # Errors
+    /// `FENCED_LEADER_EPOCH`, `OFFSET_OUT_OF_RANGE`, `CORRUPT_MESSAGE`, `KAFKA_STORAGE_ERROR`,
+    /// `UNKNOWN_TOPIC_OR_PARTITION`.
+    pub fn append_fetched(
+        self: &Rc<Self>,
+        id: PartitionId,
+        leader_epoch: LeaderEpoch,
+        records: Bytes,
+    ) -> impl Future<Output = Result<(Offset, LeaderEpoch), AppendError>> + 'static {
+        let store = Rc::clone(self);
+        async move { store.take_fetched(id, leader_epoch, &records).await }
+    }
+
+    async fn take_fetched(
+        self: &Rc<Self>,
+        id: PartitionId,
+        leader_epoch: LeaderEpoch,
+        records: &Bytes,
+    ) -> Result<(Offset, LeaderEpoch), AppendError> {
+        // An answer may have records of thousands of partitions.
+        self.rt.yield_if_due().await;
+        let partition = self.loaded(id).await?;
+        let batches = whole_batches(records)?;
+        let Fetched { committed, end, last_epoch, start } = self.add_fetched(&partition, leader_epoch, &batches)?;
+        committed.await.unwrap_or_else(|| Err(AppendError::stopped()))?;
+        if let Some(start) = start {
+            self.take_over_start(&partition, start).await?;
+        }
+        Ok((end, last_epoch))
+    }
+
+    /// Adds the batches to the log that it lacks.
+    fn add_fetched(
+        &self,
+        partition: &Rc<Partition>,
+        leader_epoch: LeaderEpoch,
+        batches: &[(RecordBatchHeader, Bytes)],
+    ) -> Result<Fetched, AppendError> {
+        let spec = partition.spec.borrow().clone();
+        if spec.role != Role::Follower || spec.leader_epoch != leader_epoch {
+            let message = format!("records of leader epoch {leader_epoch}, {} here", spec.leader_epoch);
+            return Err(AppendError::new(ErrorCode::FencedLeaderEpoch, message));
+        }
+        if !self.lifecycle.is_open() {
+            return Err(AppendError::stopping());
+        }
+        let (sender, committed) = oneshot();
+        let now_ms = self.rt.wall_ms();
+        let added = partition.with(|log| {
+            let (added, start) = add_to_log(log, &spec, batches, now_ms)?;
+            let end = Offset(log.end());
+            let appended = Appended { base_offset: end, log_append_time_ms: -1, log_start_offset: Offset(log.start()) };
+            log.wait_for(end.0, appended, Monotonic::default(), false, AnswerSender::new(sender, None));
+            Ok((added, Fetched { committed, end, last_epoch: last_epoch(log), start }))
+        });
+        let (added, fetched) = added.unwrap_or_else(|| Err(AppendError::stopped()))?;
+        self.counters.count(|stats| {
+            stats.batches += added.batches;
+            stats.bytes += added.bytes as u64;
+        });
+        self.activity.was_used(partition.id, added.bytes, 0);
+        // The leader has grouped these batches already, and sends no more before they are committed.
+        if added.bytes > 0 {
+            self.hurry_commit();
+        }
+        self.queue_commit(partition);
+        Ok(fetched)
+    }
+}
+
+#[derive(Default)]
+struct Added {
+    batches: u64,
+    bytes: usize,
+}
+
+/// Checks the length, format and checksum of each batch.
+fn whole_batches(records: &Bytes) -> Result<Vec<(RecordBatchHeader, Bytes)>, AppendError> {
+    let whole = batch::batches(records).map(|found| {
+        let (header, range) = found?;
+        let bytes = records.slice(range);
+        batch::check_crc(&header, &bytes)?;
+        Ok((header, bytes))
+    });
+    let whole: Result<Vec<_>, BatchError> = whole.collect();
+    whole.map_err(|error| AppendError::new(ErrorCode::CorruptMessage, error.to_string()))
+}
+
+/// Adds the batches from the log end on. Also returns the log start, if the first batch begins before it. After an
+/// error the log is as it was.
+fn add_to_log(
+    log: &mut Log,
+    spec: &PartitionSpec,
+    batches: &[(RecordBatchHeader, Bytes)],
+    now_ms: i64,
+) -> Result<(Added, Option<i64>), AppendError> {
+    if !log.end_is_told() {
+        let message = "the log was truncated after these records were asked for";
+        return Err(AppendError::new(ErrorCode::OffsetOutOfRange, message));
+    }
+    let missing = &batches[batches.partition_point(|(header, _)| header.last_offset().0 < log.end())..];
+    check_order(missing, log.epochs().latest().filter(|latest| *latest <= spec.leader_epoch))?;
+    let mut start = None;
+    if let Some((first, _)) = missing.first()
+        && first.base_offset.0 < log.end()
+    {
+        start = Some(log.start());
+        if !log.begin_earlier(first.base_offset.0) {
+            let message = format!("a batch begins at offset {}, the log ends at {}", first.base_offset, log.end());
+            return Err(AppendError::new(ErrorCode::OffsetOutOfRange, message));
+        }
+    }
+    let mut added = Added::default();
+    for (header, bytes) in missing {
+        // The answer that a large batch came with would stay in memory with it. Small ones are copied in any case.
+        let own = if bytes.len() >= OWNED_BYTES_MIN { Bytes::copy_from_slice(bytes) } else { bytes.clone() };
+        log.add_batch(&spec.config, header, own, now_ms);
+        if header.is_control() {
+            // The coordinator forgets a transaction once its markers are on all in-sync replicas.
+            log.sync_to_end();
+        }
+        added.batches += 1;
+        added.bytes += bytes.len();
+    }
+    Ok((added, start))
+}
+
+/// Checks that offsets and leader epochs grow. `newest` is the leader epoch of the last record before the batches.
+fn check_order(batches: &[(RecordBatchHeader, Bytes)], mut newest: Option<LeaderEpoch>) -> Result<(), AppendError> {
+    let mut end = Offset(0);
+    for (header, _) in batches {
+        let (base, epoch) = (header.base_offset, header.partition_leader_epoch);
+        if base < end || newest.is_some_and(|newest| epoch < newest) {
+            let message =
+                format!("batch at offset {base} of leader epoch {epoch}, expected {end} and {newest:?} or later");
+            return Err(AppendError::new(ErrorCode::CorruptMessage, message));
+        }
+        (end, newest) = (header.next_offset(), Some(epoch));
+    }
+    Ok(())
+}
+
+/// Returns the leader epoch of the last record; -1 if there is none.
+pub(super) fn last_epoch(log: &Log) -> LeaderEpoch {
+    log.epochs().epoch_of(Offset(log.end() - 1)).unwrap_or(LeaderEpoch(-1))
+}

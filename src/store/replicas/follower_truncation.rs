@@ -1,0 +1,347 @@
+//! Finds where the log of a follower parts from that of its leader, and removes what the leader does not have (KIP-101,
+//! KIP-595).
+//!
+//! ```text
+//! leader     epoch 1: 0..=49   epoch 4: 50..=79
+//! follower   epoch 1: 0..=59   epoch 2: 60..=64     its end: 65, in epoch 2
+//!
+//! the leader's newest epoch up to 2 is 1, which ends at 50: the follower truncates to min(60, 50)
+//! ```
+//! Each record has the epoch of the leader that wrote it, and an epoch has one leader. So two logs with the same last
+//! epoch are the same up to the end of the shorter one.
+
+use super::fetched::last_epoch;
+use super::unreadable::UNREADABLE;
+use super::{Diverged, check_follows};
+use crate::LogStore;
+use crate::append::not_leader;
+use crate::partition::{Log, Partition};
+use crate::reads::read::{check_epoch, read_failed, with_ends};
+use crate::segments::flush::RETRY_AFTER;
+use crate::types::{EndOffsets, ReadError, Role};
+use coreline_io::{Runtime, TaskGroup};
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::ids::{LeaderEpoch, Offset, PartitionId};
+use coreline_pure::log::journal::Entry;
+use coreline_pure::log::journal::salvage::LogEnd;
+use coreline_pure::replication::truncation::PlannedTruncation;
+use std::rc::Rc;
+
+/// How to truncate a log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Cut {
+    /// It has nothing to remove.
+    Nothing,
+    /// It was truncated in memory: no segment had the batches from this offset on.
+    Done(i64),
+    /// Remove the batches from this offset on, also from segments.
+    Files(i64),
+    /// Both logs have nothing in common.
+    All,
+}
+
+impl<R: Runtime> LogStore<R> {
+    /// Waits until nothing of a log is uncommitted. Returns its end, and the leader epoch of its last record, which is
+    /// -1 if there is none. Loads the partition if necessary.
+    ///
+    /// # Errors
+    /// As [`LogStore::read`].
+    pub async fn committed_end(self: &Rc<Self>, id: PartitionId) -> Result<(Offset, LeaderEpoch), ReadError> {
+        let partition = self.loaded(id).await?;
+        // The replica may have been here before. Nothing is fetched until this is noted.
+        if !self.write_if_anew(id).await {
+            let message = "it could not be noted that the replica has begun anew";
+            return Err(ReadError::new(ErrorCode::KafkaStorageError, message));
+        }
+        loop {
+            let turn = self.replicas.turn(id).await;
+            self.load(&partition).await?;
+            if self.replicas.is_given_up(id) {
+                // It is about to begin anew, and a leader that knows its end could take it for in sync.
+                return Err(ReadError::new(ErrorCode::KafkaStorageError, UNREADABLE));
+            }
+            let changed = partition.changed.notified();
+            let end = self.with_log(&partition, |log, _| {
+                (!log.has_uncommitted()).then(|| {
+                    log.tell_end();
+                    (Offset(log.end()), last_epoch(log))
+                })
+            })?;
+            if let Some(end) = end {
+                return Ok(end);
+            }
+            drop(turn);
+            changed.await;
+        }
+    }
+
+    /// Returns how far a log is committed here, and its high watermark. Loads the partition if necessary.
+    ///
+    /// # Errors
+    /// As [`LogStore::read`].
+    pub async fn extent(self: &Rc<Self>, id: PartitionId) -> Result<(LogEnd, Offset), ReadError> {
+        let partition = self.loaded(id).await?;
+        if self.replicas.is_given_up(id) {
+            return Err(ReadError::new(ErrorCode::KafkaStorageError, UNREADABLE));
+        }
+        self.with_log(&partition, |log, _| {
+            let EndOffsets { committed, high_watermark, .. } = log.ends();
+            (LogEnd { epoch: epoch_before(log, committed), offset: committed }, high_watermark)
+        })
+    }
+
+    /// Returns what [`Self::truncate_to`] would do. Loads the partition if necessary.
+    ///
+    /// # Errors
+    /// As [`LogStore::read`].
+    pub async fn plan_truncation(
+        self: &Rc<Self>,
+        id: PartitionId,
+        diverged: Diverged,
+    ) -> Result<PlannedTruncation, ReadError> {
+        let partition = self.loaded(id).await?;
+        let is_compacted = partition.spec.borrow().config.compacted;
+        self.with_log(&partition, |log, _| {
+            let EndOffsets { log_start, high_watermark, .. } = log.ends();
+            let (to, committed_epoch) = (Offset(common_end(log, diverged)), epoch_before(log, high_watermark));
+            PlannedTruncation { to, log_start, high_watermark, committed_epoch, is_compacted }
+        })
+    }
+
+    /// Compares the end of a follower's log, and the leader epoch of its last record, with this log. Returns `None` if
+    /// this log begins with the same records; otherwise, where the two part. `may_lead`: the follower may lead next, so
+    /// it has all that was acknowledged.
+    ///
+    /// # Errors
+    /// As [`LogStore::read`]; `OFFSET_OUT_OF_RANGE` if the follower's log ends before this one begins.
+    pub async fn find_divergence(
+        self: &Rc<Self>,
+        id: PartitionId,
+        leader_epoch: LeaderEpoch,
+        (end, last_epoch): (Offset, LeaderEpoch),
+        may_lead: bool,
+    ) -> Result<Option<Diverged>, ReadError> {
+        let partition = self.loaded(id).await?;
+        loop {
+            let changed = partition.changed.notified();
+            let is_follower = partition.spec.borrow().role == Role::Follower;
+            let found = self.with_log(&partition, |log, epoch| {
+                check_epoch(Some(leader_epoch), epoch, log)?;
+                if is_follower {
+                    return Err(with_ends(not_leader().into(), log));
+                }
+                if end.0 < log.start() {
+                    let message = format!("the follower ends at {end}, the log begins at {}", log.start());
+                    return Err(with_ends(ReadError::new(ErrorCode::OffsetOutOfRange, message), log));
+                }
+                Ok((!log.is_settling()).then(|| parting(log, end.0, last_epoch, may_lead)))
+            })??;
+            if let Some(found) = found {
+                return Ok(found);
+            }
+            changed.await;
+        }
+    }
+
+    /// Removes what a follower has beyond the common part of both logs, as the leader of `leader_epoch` has found it.
+    /// Returns the new end, and the leader epoch of the last record.
+    ///
+    /// # Errors
+    /// As [`LogStore::read`]; `NOT_LEADER_OR_FOLLOWER` in another leader epoch.
+    pub async fn truncate_to(
+        self: &Rc<Self>,
+        id: PartitionId,
+        leader_epoch: LeaderEpoch,
+        diverged: Diverged,
+    ) -> Result<(Offset, LeaderEpoch), ReadError> {
+        let partition = self.loaded(id).await?;
+        let store = Rc::clone(self);
+        // A node that stops drops whoever follows leaders. The truncation goes on, and the store closes after it: the next
+        // start trusts the files.
+        let truncating = async move {
+            let _turn = store.replicas.turn(id).await;
+            store.truncate_diverged(&partition, leader_epoch, diverged).await
+        };
+        self.rt.spawn(TaskGroup::Replication, "truncate a log", truncating).await?;
+        self.committed_end(id).await
+    }
+
+    /// Truncates as [`Self::truncate_to`] does, after it has made a durable copy of the records from `from` on.
+    ///
+    /// # Errors
+    /// As [`Self::truncate_to`]; `KAFKA_STORAGE_ERROR` if the disk has no space for the copy. The log stays as it is then.
+    pub async fn set_aside_and_truncate(
+        self: &Rc<Self>,
+        id: PartitionId,
+        leader_epoch: LeaderEpoch,
+        diverged: Diverged,
+        from: Offset,
+    ) -> Result<(), ReadError> {
+        let partition = self.loaded(id).await?;
+        let store = Rc::clone(self);
+        // It must not end halfway, as in `truncate_to`.
+        let truncating = async move {
+            let _turn = store.replicas.turn(id).await;
+            let aside = store.copy_aside(&partition, leader_epoch, from).await?;
+            store.truncate_diverged(&partition, leader_epoch, diverged).await?;
+            store.counters.count(|stats| stats.set_aside_records += aside.records);
+            tracing::warn!(
+                partition = %partition.dir_name(),
+                records = aside.records,
+                "removed records that the leader lacks after an unclean election: a copy is in {}",
+                aside.directory.display()
+            );
+            Ok(())
+        };
+        self.rt.spawn(TaskGroup::Replication, "set records aside", truncating).await
+    }
+
+    /// See [`Self::truncate_to`]. The caller has the turn.
+    async fn truncate_diverged(
+        self: &Rc<Self>,
+        partition: &Rc<Partition>,
+        leader_epoch: LeaderEpoch,
+        diverged: Diverged,
+    ) -> Result<(), ReadError> {
+        self.load(partition).await?;
+        self.remove_refused(partition).await.map_err(read_failed)?;
+        self.hold(partition).await;
+        let before = self.with_log(partition, |log, _| log.ends());
+        let cut =
+            check_follows(partition, leader_epoch).and_then(|()| self.with_log(partition, |log, _| cut(log, diverged)));
+        self.leave_segments(partition);
+        let mut noted = Ok(());
+        if let Ok((Cut::Done(end), journaled)) = cut {
+            self.pending.flushed(journaled);
+            self.lifecycle.progressed();
+            noted = self.journal_truncation(partition, end).await;
+        }
+        // Also after an error: the store is closing, and waits for what is not committed.
+        self.let_commit(partition);
+        noted?;
+        let is_whole = match cut?.0 {
+            Cut::Nothing | Cut::Done(_) => true,
+            Cut::Files(to) => {
+                let still_follows = || check_follows(partition, leader_epoch);
+                let is_cut = self.cut_segments(partition, Offset(to), still_follows).await?;
+                if is_cut {
+                    self.write_lists_after_cut().await;
+                }
+                is_cut
+            }
+            Cut::All => false,
+        };
+        if !is_whole {
+            self.begin_from_scratch(partition).await?;
+        }
+        self.high_watermark_was(partition, before?).await;
+        Ok(())
+    }
+
+    /// Journals that a log ends at `end` now. Until then, no batches may be committed there: the journal still has the
+    /// removed ones.
+    async fn journal_truncation(self: &Rc<Self>, partition: &Partition, end: i64) -> Result<(), ReadError> {
+        let entry = Entry::Truncate { partition: partition.id, to: Offset(end) };
+        while let Err(code) = self.journal_entry(entry.clone()).await {
+            // The deletion of the partition waits for this task, and a full disk perhaps for the deletion.
+            if !self.lifecycle.is_open() || self.resident(partition.id).is_none() {
+                return Err(ReadError::new(code, "the truncation could not be journaled"));
+            }
+            self.rt.sleep(RETRY_AFTER).await;
+        }
+        Ok(())
+    }
+
+    /// Notes that a truncation has lowered the high watermark, if it has. Otherwise the next start could take records
+    /// for committed that were appended in their place.
+    async fn high_watermark_was(&self, partition: &Partition, before: EndOffsets) {
+        let after = partition.with(|log| log.ends().high_watermark).filter(|after| *after < before.high_watermark);
+        let Some(after) = after else { return };
+        if has_lost_committed(before, after) {
+            let (name, before) = (partition.dir_name(), before.high_watermark);
+            tracing::warn!(partition = %name, %before, %after, "records that were committed are lost: the leader does not have them");
+        }
+        self.replicas.note_change();
+        self.write_high_watermarks().await;
+    }
+}
+
+/// Returns true if a truncation down to this high watermark has removed committed records. What was before the log start
+/// had been deleted.
+fn has_lost_committed(before: EndOffsets, high_watermark: Offset) -> bool {
+    high_watermark.max(before.log_start) < before.high_watermark
+}
+
+/// Returns the newest leader epoch of a log up to `epoch`, and where it ends. If none is known, the epoch that was asked
+/// for ends where the first known one begins. That is the log start if retention has deleted what was before.
+///
+/// Compaction may leave a gap in between, in which a follower keeps records of its own. Even so, the epoch does not end at
+/// the log start: if Kafka wrote the file with the epochs, it may lack the first ones, and a follower that has copied their
+/// records would drop them again and again.
+fn end_of_epoch(log: &Log, epoch: LeaderEpoch) -> (LeaderEpoch, i64) {
+    let committed = log.ends().committed.0;
+    let entries = log.epochs().entries();
+    let next = entries.partition_point(|entry| entry.epoch <= epoch);
+    let end = entries.get(next).map_or(committed, |entry| entry.start.0.min(committed));
+    (next.checked_sub(1).map_or(epoch, |last| entries[last].epoch), end)
+}
+
+/// Returns where a log parts from this one, if it does. It ends at `end`, with a record of `epoch`.
+///
+/// Without an epoch, it is empty. If it may lead next, what was before its end had been deleted. Otherwise it fits only
+/// where this one begins: this leader may have been elected without the records that were deleted there, and have others.
+/// ```text
+/// leader      epoch 4: 0..=199   epoch 6: 200..=349
+/// follower    [ 300 )            begins anew at 0
+/// ```
+fn parting(log: &Log, end: i64, epoch: LeaderEpoch, may_lead: bool) -> Option<Diverged> {
+    let (known, own_end) = match epoch.0 < 0 && may_lead {
+        true => (epoch, log.ends().committed.0),
+        false => end_of_epoch(log, epoch),
+    };
+    // The file with the epochs may have some from before the log start.
+    let own_end = own_end.max(log.start());
+    (known < epoch || own_end < end).then_some(Diverged { epoch: known, end: Offset(own_end) })
+}
+
+/// Returns the leader epoch of the record before `end`; -1 if it is not known.
+fn epoch_before(log: &Log, end: Offset) -> LeaderEpoch {
+    log.epochs().epoch_of(Offset(end.0 - 1)).unwrap_or(LeaderEpoch(-1))
+}
+
+/// Returns where the part of a follower's log ends that its leader has, too.
+fn common_end(log: &Log, diverged: Diverged) -> i64 {
+    end_of_epoch(log, diverged.epoch).1.min(diverged.end.0)
+}
+
+/// Truncates a log that is held, if that needs no I/O; otherwise returns what to do. Also returns how many of the
+/// removed bytes were committed through the journal.
+fn cut(log: &mut Log, diverged: Diverged) -> (Cut, usize) {
+    const WHY: &str = "the log is being truncated";
+    log.undo_uncommitted(ErrorCode::NotLeaderOrFollower, WHY);
+    let to = common_end(log, diverged);
+    if to >= log.end() {
+        return (Cut::Nothing, 0);
+    }
+    if to < log.start() {
+        return (Cut::All, 0);
+    }
+    let Some(end) = log.end_in_memory(to) else { return (Cut::Files(to), 0) };
+    let journaled = log.cut_in_memory(end, ErrorCode::NotLeaderOrFollower, WHY);
+    (Cut::Done(end), journaled)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn deleted_records_are_not_reported_as_lost() {
+        // The log start, and the high watermark before and after.
+        for (log_start, before, after, expected) in [(0, 3, 2, true), (2, 3, 0, true), (3, 3, 0, false)] {
+            let (log_start, high_watermark) = (Offset(log_start), Offset(before));
+            let ends = EndOffsets { log_start, high_watermark, ..EndOffsets::default() };
+            assert_eq!(has_lost_committed(ends, Offset(after)), expected, "{ends:?}, then {after}");
+        }
+    }
+}

@@ -1,0 +1,87 @@
+//! Keeps a copy of the records that a follower removes after an unclean election.
+//!
+//! ```text
+//! orders-3.<32 hex digits>-truncated/00000000000000000100.log     whole batches, as in a segment
+//! ```
+//! The broker never reads or removes such a directory. Its name follows from the truncation, so an attempt that is repeated
+//! after a failure or a crash replaces the files of the earlier one.
+
+use super::check_follows;
+use crate::LogStore;
+use crate::partition::Partition;
+use crate::reads::read::read_failed;
+use crate::types::{Isolation, ReadError, ReadRequest};
+use bytes::Bytes;
+use coreline_io::Runtime;
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::ids::{LeaderEpoch, Offset};
+use coreline_pure::log::batch;
+use coreline_pure::log::segment::{FileKind, file_name};
+use coreline_pure::protocol::topic_name::{TRUNCATED_SUFFIX, directory_aside};
+use std::path::PathBuf;
+use std::rc::Rc;
+
+/// The size of one file, unless a single batch is larger. A file is in memory while it is written.
+const FILE_BYTES: usize = 4 << 20;
+
+/// A durable copy of the end of a log.
+#[derive(Debug)]
+pub(super) struct SetAside {
+    pub(super) directory: PathBuf,
+    pub(super) records: u64,
+}
+
+impl<R: Runtime> LogStore<R> {
+    /// Copies the batches from `from` on. The caller has the turn of the partition, which follows the leader of
+    /// `leader_epoch`. Batches that cannot be read end the copy: the replica would never get in sync otherwise.
+    pub(super) async fn copy_aside(
+        self: &Rc<Self>,
+        partition: &Rc<Partition>,
+        leader_epoch: LeaderEpoch,
+        from: Offset,
+    ) -> Result<SetAside, ReadError> {
+        let (id, data_dir) = (partition.id, &self.options.data_dir);
+        let truncation = u128::from(leader_epoch.0.unsigned_abs()) << 64 | u128::from(from.0.unsigned_abs());
+        let topic = partition.spec.borrow().topic.clone();
+        let name = directory_aside(&topic, id.index.0, id.topic.0.as_u128() ^ truncation, TRUNCATED_SUFFIX);
+        let mut aside = SetAside { directory: data_dir.join(name), records: 0 };
+        let (bytes, free) = (self.bytes_from(id, from), self.rt.free_bytes(data_dir).await.map_err(read_failed)?);
+        // A part stays free: on a full disk, all partitions would refuse writes.
+        if free / 5 * 4 < bytes {
+            let message = format!(
+                "{bytes} bytes of committed records must be set aside after an unclean election, and {} has {free} bytes \
+                 free: free some space",
+                data_dir.display()
+            );
+            return Err(ReadError::new(ErrorCode::KafkaStorageError, message));
+        }
+        check_follows(partition, leader_epoch)?;
+        self.rt.create_dir_all(&aside.directory).await.map_err(read_failed)?;
+        self.rt.sync_dir(data_dir).await.map_err(read_failed)?;
+        let mut offset = from;
+        loop {
+            check_follows(partition, leader_epoch)?;
+            if !self.lifecycle.is_open() {
+                return Err(ReadError::new(ErrorCode::NotLeaderOrFollower, "the broker is shutting down"));
+            }
+            let (isolation, current_leader_epoch) = (Isolation::Replica, None);
+            let request =
+                ReadRequest { offset, max_bytes: FILE_BYTES, at_least_one: true, isolation, current_leader_epoch };
+            let file = match self.read_partition(id, &request).await {
+                Ok(read) => Bytes::from(read.records.concat()),
+                Err(error) if matches!(error.code, ErrorCode::KafkaStorageError | ErrorCode::CorruptMessage) => {
+                    let name = partition.dir_name();
+                    tracing::warn!(partition = %name, %offset, "failed to set aside the records from this offset on: {error}");
+                    return Ok(aside);
+                }
+                Err(error) => return Err(error),
+            };
+            let headers: Vec<_> = batch::batches(&file).map_while(Result::ok).map(|(header, _)| header).collect();
+            let Some((first, last)) = headers.first().zip(headers.last()) else { return Ok(aside) };
+            let path = aside.directory.join(file_name(first.base_offset.0, FileKind::Log));
+            self.rt.write_large_file_atomic(&path, file).await.map_err(read_failed)?;
+            aside.records += headers.iter().map(|header| u64::from(header.record_count.unsigned_abs())).sum::<u64>();
+            offset = last.next_offset();
+        }
+    }
+}

@@ -1,0 +1,43 @@
+//! Tests that the store forgets idle producers, whether or not others write to the partition.
+
+use super::harness::*;
+use super::txn::{produce_v, txn_batch};
+use crate::*;
+use coreline_io::Clock;
+use coreline_pure::ids::{ProducerEpoch, ProducerId};
+use std::time::Duration;
+
+const EXPIRATION: Duration = Duration::from_secs(86_400);
+
+async fn known(store: &Store, n: u32) -> Vec<i64> {
+    store.producers(id(n)).await.expect("loaded").iter().map(|p| p.producer_id.0).collect()
+}
+
+#[test]
+fn an_idle_producer_is_forgotten_without_another_append() {
+    let (world, node) = world(5);
+    world.block_on(async {
+        let rt = node.runtime();
+        let store = open(&node, &Fatals::default(), 3, 0).await;
+        let now = || AppendOrigin { acks: Acks::Local, now_ms: rt.wall_ms() };
+        // All records have timestamps near NOW. The expiration counts from the time of the append, not from these
+        // timestamps.
+        for producer in 0..1_200 {
+            store.append(id(0), with_producer(&[1], 8, Some((producer, 0, 0))), now()).await.expect("acked");
+        }
+        store.append(id(1), with_producer(&[1], 8, Some((7, 0, 0))), now()).await.expect("acked");
+        produce_v(&store, id(1), txn_batch(&[2], 8, (8, 0, 0)), false).await.expect("acked");
+        let asked =
+            TxnProducer { producer_id: ProducerId(9), producer_epoch: ProducerEpoch(0), base_sequence: 0, v2: false };
+        store.txn_state(id(1), asked, rt.wall_ms()).await.expect("a state");
+        rt.sleep(EXPIRATION / 2).await;
+        assert_eq!((known(&store, 0).await.len(), known(&store, 1).await), (1_200, vec![7, 8]));
+        store.append(id(0), with_producer(&[2], 8, Some((5, 0, 1))), now()).await.expect("acked");
+        rt.sleep(EXPIRATION / 2 + Duration::from_secs(1_200)).await;
+        assert_eq!(known(&store, 0).await, [5], "it wrote half a day ago");
+        assert_eq!(known(&store, 1).await, [8], "its transaction is open");
+        assert!(known(&store, 2).await.is_empty());
+        let again = store.append(id(0), with_producer(&[3], 8, Some((5, 0, 2))), now()).await.expect("acked");
+        assert_eq!(again.base_offset.0, 1_201);
+    });
+}

@@ -1,0 +1,328 @@
+//! Tests of cold reads, which need the disk: readers share them, and neither slow down group commits nor suffer from
+//! the failures of others.
+
+use super::compaction::{of_one_key, ten_batches_a_segment};
+use super::harness::*;
+use crate::*;
+use coreline_io::Clock;
+use coreline_io::sim::{DiskOp, SimNode};
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::ids::Offset;
+use coreline_pure::log::batch;
+use coreline_pure::log::log_config::{LogConfig, Ratio};
+use futures_util::FutureExt;
+use futures_util::future::join_all;
+use std::time::Duration;
+
+/// Returns a store with 40 batches of 4,000 bytes, none of them in memory. The first segment holds 24 batches.
+async fn cold(node: &SimNode, fatals: &Fatals) -> Store {
+    let store = open(node, fatals, 1, 0).await;
+    for n in 0..40 {
+        store.append(id(0), batch_of(&[n], 4000), LOCAL).await.expect("acked");
+    }
+    store.shutdown().await.expect("closes");
+    restart(node);
+    let store = open(node, fatals, 1, 0).await;
+    store.load_end_offsets(id(0)).await.expect("loads");
+    store
+}
+
+/// Returns a store with logs of this many batches of 50,000 bytes, none of them in memory.
+async fn cold_logs(node: &SimNode, fatals: &Fatals, logs: u32, batches: u64) -> Store {
+    let open_all = async || {
+        let store = LogStore::open(node.runtime(), dying_options(0, fatals)).await.expect("the store opens");
+        let config = || LogConfig { segment_bytes: 16 << 20, ..small_config() };
+        (0..logs).for_each(|log| store.assign(spec(log, 0, config())));
+        store
+    };
+    let store = open_all().await;
+    for number in 0..batches {
+        for log in 0..logs {
+            store.append(id(log), batch_of(&[number], 50_000), LOCAL).await.expect("acked");
+        }
+    }
+    store.shutdown().await.expect("closes");
+    restart(node);
+    open_all().await
+}
+
+fn numbers(result: Result<ReadResult, ReadError>) -> Vec<u64> {
+    decode(&result.expect("readable")).into_iter().map(|r| r.1).collect()
+}
+
+#[test]
+fn readers_of_one_cold_range_share_what_is_read() {
+    let (world, node) = world(1);
+    let fatals = Fatals::default();
+    world.block_on(async {
+        let store = cold(&node, &fatals).await;
+        assert_eq!(store.stats().device_read_bytes, 0);
+        let reads = [0, 0, 3, 5].map(|offset| store.read(id(0), request(offset, 30_000)));
+        let found: Vec<_> = join_all(reads).await.into_iter().map(numbers).collect();
+        assert_eq!(found, [0, 0, 3, 5].map(|first| (first..first + 7).collect::<Vec<u64>>()));
+        // The segment is shorter than a piece of 256 KiB, so one read gets all of it.
+        let once = store.stats().device_read_bytes;
+        assert!((80_000..100_000).contains(&once), "{once}");
+        assert_eq!(store.stats().shared_read_bytes, 3 * once);
+        let later = numbers(store.read(id(0), request(7, 30_000)).await);
+        assert_eq!(later, (7..14).collect::<Vec<u64>>());
+        assert_eq!(store.stats().device_read_bytes, once, "it was there still");
+    });
+}
+
+#[test]
+fn what_could_be_read_besides_is_told() {
+    let (world, node) = world(1);
+    let fatals = Fatals::default();
+    world.block_on(async {
+        let store = cold(&node, &fatals).await;
+        let size = batch_of(&[0], 4000).len();
+        let told = |result: Result<ReadResult, ReadError>| {
+            let result = result.expect("readable");
+            let len: usize = result.records.iter().map(bytes::Bytes::len).sum();
+            (len / size, result.available / size, result.behind)
+        };
+        assert_eq!(told(store.read(id(0), request(0, 30_000)).await), (7, 8, true), "one more did not fit");
+        assert_eq!(told(store.read(id(0), request(35, 10_000)).await), (2, 3, false));
+        assert_eq!(told(store.read(id(0), request(35, 30_000)).await), (5, 5, false));
+        // These batches are in memory. They belong to the same segment as the last ones on disk.
+        for n in 40..43 {
+            store.append(id(0), batch_of(&[n], 4000), LOCAL).await.expect("acked");
+        }
+        assert_eq!(told(store.read(id(0), request(35, 60_000)).await), (5, 8, false));
+        assert_eq!(told(store.read(id(0), request(40, 5000)).await), (1, 2, false));
+        assert_eq!(told(store.read(id(0), request(41, 60_000)).await), (2, 2, false));
+    });
+}
+
+/// A fetch asks for all its partitions, thousands perhaps, also once its response is full.
+#[test]
+fn a_read_without_room_needs_no_disk() {
+    let (world, node) = world(11);
+    let fatals = Fatals::default();
+    world.block_on(async {
+        let store = cold(&node, &fatals).await;
+        for (offset, behind) in [(0, true), (39, true), (40, false)] {
+            let without_room = ReadRequest { at_least_one: false, ..request(offset, 0) };
+            let found = store.read(id(0), without_room).await.expect("readable");
+            assert_eq!((found.records.len(), found.behind), (0, behind), "from offset {offset}");
+        }
+        assert_eq!(store.stats().device_read_bytes, 0);
+    });
+}
+
+/// The other partitions of a fetch may have left too little room. The index does not name this batch, so the read begins
+/// before it.
+#[test]
+fn a_batch_that_does_not_fit_leaves_the_result_empty() {
+    let (world, node) = world(13);
+    let fatals = Fatals::default();
+    let open = async || {
+        let store = LogStore::open(node.runtime(), dying_options(0, &fatals)).await.expect("the store opens");
+        store.assign(spec(0, 0, LogConfig { index_interval_bytes: 1 << 20, ..small_config() }));
+        store.assignments_complete();
+        store
+    };
+    world.block_on(async {
+        let store = open().await;
+        for n in 0..4 {
+            store.append(id(0), batch_of(&[n], 4000), LOCAL).await.expect("acked");
+        }
+        store.shutdown().await.expect("closes");
+        restart(&node);
+        let store = open().await;
+        let asked = ReadRequest { at_least_one: false, ..request(2, 1000) };
+        let found = store.read(id(0), asked).await.expect("readable");
+        assert_eq!((found.records.len(), found.available), (0, batch_of(&[2], 4000).len()));
+    });
+}
+
+/// Clients often ask for the offset of the present time. If timestamps do not grow, they would read a whole segment.
+#[test]
+fn a_search_for_a_time_after_all_records_reads_none() {
+    let (world, node) = world(8);
+    let fatals = Fatals::default();
+    world.block_on(async {
+        let store = cold(&node, &fatals).await;
+        let found = store.list_offset(id(0), OffsetQuery::Timestamp(i64::MAX), None).await;
+        assert_eq!((found, store.stats().cold_bytes), (Ok(None), 0));
+    });
+}
+
+/// The indexes of a full segment take megabytes, and there may be thousands of segments.
+#[test]
+fn a_search_by_time_reads_the_index_of_an_earlier_segment_once() {
+    let (world, node) = world(10);
+    let fatals = Fatals::default();
+    world.block_on(async {
+        let store = cold(&node, &fatals).await;
+        let search = async || store.list_offset(id(0), OffsetQuery::Timestamp(i64::MAX), None).await;
+        assert_eq!(search().await, Ok(None));
+        // Others need the room in the cache.
+        store.files.forget_dir(&store.dir(&store.partition(id(0)).expect("assigned")));
+        node.disk_faults(|f| f.slow(DiskOp::Read, "index", Duration::from_millis(1)));
+        assert_eq!(search().await, Ok(None));
+        assert_eq!(node.disk_faults(|f| f.hits()), 0, "an index was read again");
+    });
+}
+
+#[test]
+fn a_reader_that_goes_away_takes_nothing_from_the_others() {
+    let (world, node) = world(2);
+    let fatals = Fatals::default();
+    world.block_on(async {
+        let store = cold(&node, &fatals).await;
+        // The device is slow, so that both readers wait for it at the same time.
+        node.disk_faults(|f| f.slow(DiskOp::Read, ".log", Duration::from_millis(10)));
+        let mut first = Box::pin(store.read(id(0), request(0, 30_000)));
+        let mut second = Box::pin(store.read(id(0), request(0, 30_000)));
+        while store.stats().shared_read_bytes == 0 {
+            assert!(first.as_mut().now_or_never().is_none(), "the device has not answered");
+            assert!(second.as_mut().now_or_never().is_none());
+            node.runtime().sleep(Duration::from_micros(1)).await;
+        }
+        drop(first);
+        assert_eq!(numbers(second.await), (0..7).collect::<Vec<u64>>());
+    });
+}
+
+#[test]
+fn a_read_that_failed_is_tried_again_by_the_next() {
+    let (world, node) = world(3);
+    let fatals = Fatals::default();
+    world.block_on(async {
+        let store = cold(&node, &fatals).await;
+        node.disk_faults(|f| f.fail_every(DiskOp::Read, ".log"));
+        let reads = [0, 0].map(|offset| store.read(id(0), request(offset, 30_000)));
+        for failed in join_all(reads).await {
+            assert_eq!(failed.expect_err("EIO").code, ErrorCode::KafkaStorageError);
+        }
+        node.disk_faults(|f| f.clear());
+        assert_eq!(numbers(store.read(id(0), request(0, 30_000)).await), (0..7).collect::<Vec<u64>>());
+    });
+    assert!(fatals.borrow().is_empty());
+}
+
+/// Its clients ask again at once, for as long as that lasts.
+#[test]
+fn the_log_tells_once_a_minute_of_a_partition_that_cannot_be_read() {
+    let (world, node) = world(9);
+    let fatals = Fatals::default();
+    world.block_on(async {
+        let store = open(&node, &fatals, 2, 0).await;
+        for _ in 0..2 {
+            assert_eq!([0, 0, 1].map(|partition| store.is_failure_news(id(partition))), [true, false, true]);
+            node.runtime().sleep(Duration::from_secs(60)).await;
+        }
+    });
+}
+
+/// Starts a group commit that lasts for `takes`, then a cold read. Returns how long the read took, and whether the
+/// commit ended first.
+fn beside_a_commit(seed: u64, takes: Duration) -> (Duration, bool) {
+    let (world, node) = world(seed);
+    let fatals = Fatals::default();
+    world.block_on(async {
+        let store = cold(&node, &fatals).await;
+        node.disk_faults(|f| f.slow(DiskOp::Write, ".journal", takes));
+        let mut commit = Box::pin(store.append(id(0), batch_of(&[99], 100), LOCAL));
+        assert!(commit.as_mut().now_or_never().is_none());
+        until_hit(&node).await;
+        let began = node.runtime().now();
+        let read = numbers(store.read(id(0), request(0, 30_000)).await);
+        assert_eq!(read, (0..7).collect::<Vec<u64>>());
+        let took = node.runtime().now().since(began);
+        (took, commit.now_or_never().is_some_and(|done| done.is_ok()))
+    })
+}
+
+#[test]
+fn a_cold_read_gives_way_to_a_group_commit_for_a_while() {
+    let (took, commit_first) = beside_a_commit(5, Duration::from_micros(500));
+    assert!(commit_first, "the read took {took:?}, before the commit ended");
+    let (took, commit_first) = beside_a_commit(6, Duration::from_secs(5));
+    assert!(!commit_first && took < Duration::from_secs(1), "a read waits {took:?} for a journal that is stuck");
+}
+
+#[test]
+fn who_goes_on_where_he_stopped_finds_the_next_pieces_read() {
+    let (world, node) = world(4);
+    let fatals = Fatals::default();
+    world.block_on(async {
+        let store = cold_logs(&node, &fatals, 1, 80).await;
+        for first in [0, 6] {
+            assert_eq!(numbers(store.read(id(0), request(first, 310_000)).await)[0], first as u64);
+        }
+        until(&node, || store.shared_reads.are_done()).await;
+        let read = store.stats().device_read_bytes;
+        assert_eq!(numbers(store.read(id(0), request(12, 310_000)).await), [12, 13, 14, 15, 16, 17]);
+        assert_eq!(store.stats().device_read_bytes, read, "it was there");
+        until(&node, || store.shared_reads.are_done()).await;
+        let ahead = store.stats().device_read_bytes;
+        assert!(ahead < 60 * 50_000, "not all of it is read for one reader: {ahead}");
+    });
+}
+
+/// What is read ahead for one must not take the place of what was read ahead for another, who has not come back yet.
+#[test]
+fn readers_who_take_turns_do_not_have_everything_read_again() {
+    let (world, node) = world(7);
+    let fatals = Fatals::default();
+    world.block_on(async {
+        let store = cold_logs(&node, &fatals, 3, 120).await;
+        let mut ends = [0; 3];
+        while ends.iter().any(|end| *end < 120) {
+            for (log, end) in (0..).zip(&mut ends) {
+                *end += numbers(store.read(id(log), request(*end, 1_000_000)).await).len() as i64;
+            }
+        }
+        let (read, size) = (store.stats().device_read_bytes, 3 * 120 * 50_000);
+        assert!(read < size * 3 / 2, "{read} bytes were read for {size}");
+    });
+}
+
+/// Their checksums are checked. Some of these batches lie in two of the pieces in which a segment is read.
+#[test]
+fn followers_get_old_records() {
+    let (world, node) = world(10);
+    let fatals = Fatals::default();
+    world.block_on(async {
+        let store = cold_logs(&node, &fatals, 1, 12).await;
+        let asked = ReadRequest { isolation: Isolation::Replica, ..request(0, 1 << 20) };
+        assert_eq!(numbers(store.read(id(0), asked).await), (0..12).collect::<Vec<u64>>());
+        assert!(store.stats().device_read_bytes > 0, "they were in memory");
+    });
+}
+
+/// The first batch of a leader epoch stays in a compacted log without its record. Here it is the last one of a segment,
+/// and the next record is in a later one. A consumer that gets only that batch may ask for it again and again.
+#[test]
+fn a_consumer_gets_records_if_there_are_any() {
+    let (world, node) = world(12);
+    let fatals = Fatals::default();
+    world.block_on(async {
+        // The cleaner compacts only on demand.
+        let config = || LogConfig { min_cleanable_dirty_ratio: Ratio::new(1.0), ..ten_batches_a_segment() };
+        let store = open_cleaning(&node, &fatals, [spec(0, 0, config())]).await;
+        for key in 10..18 {
+            store.append(id(0), one_record(NOW, Some(&[key]), &[key; 700]), LOCAL).await.expect("acked");
+        }
+        store.assign(spec(0, 1, config()));
+        for later_ms in 8..25 {
+            store.append(id(0), of_one_key(later_ms), LOCAL).await.expect("acked");
+        }
+        store.compact_now(id(0)).await.expect("begun");
+        until(&node, || store.compacted_end(id(0)) == Some(Offset(25))).await;
+        let read = async |isolation| {
+            let found = store.read(id(0), ReadRequest { isolation, ..request(8, 50_000) }).await.expect("readable");
+            let bytes = found.records.concat();
+            batch::batches(&bytes).map(|found| found.expect("whole batches").0.base_offset.0).collect::<Vec<_>>()
+        };
+        assert_eq!(read(Isolation::ReadUncommitted).await, [24]);
+        assert_eq!(read(Isolation::Replica).await, [8], "a follower learns where the epoch began");
+        // Consumers must get past the batch also if nothing follows.
+        assert_eq!(store.truncate(id(0), Offset(9)).await.expect("cut").log_end, Offset(9));
+        assert_eq!(read(Isolation::ReadUncommitted).await, [8]);
+    });
+    assert!(fatals.borrow().is_empty());
+}

@@ -1,0 +1,314 @@
+//! Tests of logs in use whose old records cannot be read, while other replicas have them.
+
+use super::compaction::{of_one_key, ten_batches_a_segment};
+use super::harness::*;
+use super::replicas::{bytes_of, catch_up, crash_all, replica, two_nodes};
+use crate::*;
+use coreline_io::sim::{DiskOp, SimNode};
+use coreline_io::{Clock, TaskGroup, Tasks};
+use coreline_pure::ids::{LeaderEpoch, Offset};
+use coreline_pure::log::log_config::LogConfig;
+use futures_util::FutureExt;
+use std::ops::Range;
+use std::pin::pin;
+use std::rc::Rc;
+use std::time::Duration;
+
+fn two_batches_a_segment() -> LogConfig {
+    LogConfig { segment_bytes: 10_000, ..small_config() }
+}
+
+async fn open_in(node: &SimNode, fatals: &Fatals, role: Role, epoch: i32) -> Store {
+    let store = LogStore::open(node.runtime(), dying_options(0, fatals)).await.expect("the store opens");
+    store.assign(replica(role, epoch, two_batches_a_segment()));
+    store.assignments_complete();
+    store
+}
+
+/// Returns a store with ten batches in this role, none of them in memory. `follower` has them, too.
+async fn cold(node: &SimNode, fatals: &Fatals, role: Role, follower: Option<&Store>) -> Store {
+    let store = open_in(node, fatals, role, 1).await;
+    for number in 0..10 {
+        store.append(id(0), batch_of(&[number], 4_000), LOCAL).await.expect("committed here");
+    }
+    if let Some(follower) = follower {
+        catch_up(&store, follower, 1).await;
+    }
+    store.shutdown().await.expect("closes");
+    restart(node);
+    let store = open_in(node, fatals, role, 1).await;
+    store.load_end_offsets(id(0)).await.expect("the end of the log can be read");
+    store
+}
+
+async fn can_read(store: &Store, offset: i64) -> bool {
+    store.read(id(0), ReadRequest { isolation: Isolation::Replica, ..request(offset, 1_000) }).await.is_ok()
+}
+
+/// The byte of a batch's header that names its format. Readers notice another one.
+const MAGIC: Range<u64> = 16..17;
+/// A part of the first batch that only the checksum covers.
+const VALUE: Range<u64> = 200..300;
+
+fn first_segment() -> String {
+    format!("{}/topic0-0/00000000000000000000.log", SimNode::DATA_DIR)
+}
+
+/// Damages the first segment.
+fn damage(node: &SimNode, bytes: Range<u64>) {
+    assert!(node.flip_bit(first_segment(), bytes));
+}
+
+/// Looks into a failed read, a minute later. `can_spare`: the other replicas can do without this one. Returns true if there
+/// are others.
+async fn look(node: &SimNode, store: &Store, can_spare: bool) -> bool {
+    node.runtime().sleep(Duration::from_secs(60)).await;
+    store.look_into_failed_read(|_| can_spare, |_, _| false).await
+}
+
+/// Finds partition 0 damaged, and does what the controller decides: another broker leads.
+async fn leads_no_more(node: &SimNode, store: &Store) {
+    if store.damaged().is_empty() {
+        look(node, store, true).await;
+    }
+    assert_eq!(store.damaged(), [id(0)]);
+    store.give_up_damaged(id(0), true);
+    store.assign(replica(Role::Follower, 2, two_batches_a_segment()));
+    store.committed_end(id(0)).await.expect_err("the new leader must not take it for in sync");
+}
+
+/// Half of the runs lose power while the files are set aside. The next process finds the damage again, or an empty log.
+#[test]
+fn a_log_in_use_begins_anew_if_old_records_cannot_be_read() {
+    for seed in 0..20 {
+        let (world, one, two) = two_nodes(seed);
+        let (fatals, rng) = (Fatals::default(), world.rng());
+        let (mut store, other) = world.block_on(async {
+            let other = open_in(&two, &fatals, Role::Follower, 1).await;
+            let store = cold(&one, &fatals, Role::Leader, Some(&other)).await;
+            damage(&one, if seed % 2 == 0 { MAGIC } else { VALUE });
+            assert!(!can_read(&store, 0).await, "a follower must not get it");
+            other.assign(replica(Role::Leader, 2, two_batches_a_segment()));
+            leads_no_more(&one, &store).await;
+            (store, other)
+        });
+        if rng.one_in(2) {
+            let store_aside = Rc::clone(&store);
+            drop(one.runtime().spawn(TaskGroup::Background, "set aside", async move {
+                let _ = store_aside.set_damaged_aside(id(0), |_, _| false).await;
+            }));
+            world.run_for(Duration::from_micros(rng.below(3_000)));
+            crash_all(&[&one]);
+            store = world.block_on(open_in(&one, &fatals, Role::Follower, 2));
+        }
+        world.block_on(async {
+            while !can_read(&store, 0).await {
+                leads_no_more(&one, &store).await;
+                store.set_damaged_aside(id(0), |_, _| false).await.expect("set aside");
+                assert!(store.damaged().is_empty());
+            }
+            catch_up(&other, &store, 2).await;
+            assert_eq!(bytes_of(&other, 0).await, bytes_of(&store, 0).await, "seed {seed}");
+        });
+        assert!(paths(&one).iter().any(|path| path.contains("-damaged/")), "seed {seed}");
+        assert!(fatals.borrow().is_empty());
+    }
+}
+
+#[test]
+fn an_error_that_passes_costs_nothing() {
+    let (world, node) = world(1);
+    let fatals = Fatals::default();
+    world.block_on(async {
+        let store = cold(&node, &fatals, Role::Leader, None).await;
+        node.disk_faults(|f| f.fail_next(DiskOp::Read, ".log"));
+        assert!(!can_read(&store, 0).await);
+        assert!(store.look_into_failed_read(|_| true, |_, _| false).await, "it is too early");
+        assert!(!look(&node, &store, true).await);
+        assert!(store.damaged().is_empty());
+    });
+}
+
+/// The disk is good, and has sent wrong bytes once.
+#[test]
+fn what_looked_damaged_is_read_from_the_device_again() {
+    let (world, node) = world(7);
+    let fatals = Fatals::default();
+    world.block_on(async {
+        let store = cold(&node, &fatals, Role::Leader, None).await;
+        let good = node.file_contents(first_segment());
+        damage(&node, 200..201);
+        assert!(!can_read(&store, 0).await);
+        // Each call flips one bit of this byte, whichever.
+        while node.file_contents(first_segment()) != good {
+            damage(&node, 200..201);
+        }
+        assert!(can_read(&store, 0).await);
+    });
+}
+
+#[test]
+fn a_log_that_the_other_replicas_need_stays_in_use() {
+    let (world, node) = world(2);
+    let fatals = Fatals::default();
+    world.block_on(async {
+        let store = cold(&node, &fatals, Role::Leader, None).await;
+        damage(&node, MAGIC);
+        assert!(!can_read(&store, 0).await);
+        assert!(look(&node, &store, false).await, "they may come back");
+        assert!(store.damaged().is_empty());
+        assert!(!look(&node, &store, true).await);
+        assert_eq!(store.damaged(), [id(0)]);
+        // The controller knows better.
+        store.give_up_damaged(id(0), true);
+        store.give_up_damaged(id(0), false);
+        assert!(store.damaged().is_empty());
+        assert!(can_read(&store, 4).await);
+    });
+}
+
+/// Otherwise leaders could take turns although that helps nobody, or very often if both have damaged the same records.
+#[test]
+fn another_replica_should_lead_only_if_a_follower_is_stuck_for_long() {
+    let (world, node) = world(8);
+    let fatals = Fatals::default();
+    world.block_on(async {
+        let store = cold(&node, &fatals, Role::Leader, None).await;
+        damage(&node, VALUE);
+        store.read_has_failed(&store.partition(id(0)).expect("assigned"), 0, false);
+        let ten_minutes = Duration::from_secs(600);
+        node.runtime().sleep(ten_minutes).await;
+        assert_eq!(store.find_stuck_follower(|_| true).await, None, "no follower has asked");
+        for _ in 0..2 {
+            assert!(!can_read(&store, 0).await);
+            assert_eq!(store.find_stuck_follower(|_| true).await, None, "it may get the records soon");
+            node.runtime().sleep(ten_minutes).await;
+            assert_eq!(store.find_stuck_follower(|_| false).await, None);
+            assert_eq!(store.find_stuck_follower(|_| true).await, Some(id(0)));
+        }
+        assert!(store.damaged().is_empty(), "it stays in use");
+        assert!(!look(&node, &store, true).await);
+        assert_eq!(store.damaged(), [id(0)], "the others can spare it now");
+    });
+}
+
+/// Otherwise it would be looked for every few seconds, for ever.
+#[test]
+fn a_partition_that_is_deleted_during_a_look_is_forgotten() {
+    for has_stuck_follower in [true, false] {
+        let (world, node) = world(9);
+        let fatals = Fatals::default();
+        world.block_on(async {
+            let store = cold(&node, &fatals, Role::Leader, None).await;
+            damage(&node, MAGIC);
+            assert!(!can_read(&store, 0).await);
+            node.runtime().sleep(Duration::from_secs(600)).await;
+            // A task of its own reads the segment to its end, but its result is taken only after the deletion.
+            let runtime = node.runtime();
+            let read = || runtime.sleep(Duration::from_secs(1));
+            if has_stuck_follower {
+                let mut look = pin!(store.find_stuck_follower(|_| true));
+                assert_eq!(look.as_mut().now_or_never(), None);
+                read().await;
+                store.delete(id(0)).await.expect("deleted");
+                assert_eq!(look.await, None);
+            } else {
+                let mut look = pin!(store.look_into_failed_read(|_| true, |_, _| false));
+                assert_eq!(look.as_mut().now_or_never(), None);
+                read().await;
+                assert_eq!(look.as_mut().now_or_never(), None, "it looks for room");
+                store.delete(id(0)).await.expect("deleted");
+                look.await;
+            }
+            assert!(store.damaged().is_empty());
+            assert!(!store.look_into_failed_read(|_| false, |_, _| false).await, "nothing is left to look into");
+        });
+    }
+}
+
+#[test]
+fn a_log_without_other_replicas_serves_what_can_be_read() {
+    let (world, node) = world(3);
+    let fatals = Fatals::default();
+    world.block_on(async {
+        let store = cold(&node, &fatals, Role::Alone, None).await;
+        damage(&node, MAGIC);
+        assert!(!can_read(&store, 0).await);
+        assert!(!look(&node, &store, true).await);
+        assert!(store.damaged().is_empty());
+        assert!(can_read(&store, 4).await);
+    });
+}
+
+/// But not the batch in which the damage begins, although its header is good.
+#[test]
+fn consumers_get_the_good_records_before_a_damaged_header() {
+    for (is_first_good, expected) in [(true, &[(0, 0)][..]), (false, &[])] {
+        let (world, node) = world(6);
+        let fatals = Fatals::default();
+        world.block_on(async {
+            let store = cold(&node, &fatals, Role::Alone, None).await;
+            let second = batch_of(&[0], 4_000).len() as u64;
+            damage(&node, second + MAGIC.start..second + MAGIC.end);
+            if !is_first_good {
+                damage(&node, VALUE);
+            }
+            let both = store.read(id(0), request(0, 9_000)).await;
+            assert_eq!(both.map(|read| decode(&read)).unwrap_or_default(), expected);
+            store.read(id(0), request(1, 9_000)).await.expect_err("it is damaged");
+        });
+    }
+}
+
+#[test]
+fn a_disk_that_damages_the_next_copy_too_gets_no_other_one() {
+    let (world, node) = world(4);
+    let fatals = Fatals::default();
+    world.block_on(async {
+        let store = cold(&node, &fatals, Role::Leader, None).await;
+        damage(&node, MAGIC);
+        assert!(!can_read(&store, 0).await);
+        leads_no_more(&node, &store).await;
+        store.set_damaged_aside(id(0), |_, _| false).await.expect("set aside");
+        store.read_has_failed(&store.partition(id(0)).expect("assigned"), 0, false);
+        assert!(!store.look_into_failed_read(|_| true, |_, _| false).await, "nobody looks into it");
+    });
+}
+
+#[test]
+fn a_compaction_finds_damage() {
+    let (world, node) = world(5);
+    let fatals = Fatals::default();
+    world.block_on(async {
+        let partition = replica(Role::Leader, 1, ten_batches_a_segment());
+        let store = open_cleaning(&node, &fatals, [partition]).await;
+        for later_ms in 0..40 {
+            store.append(id(0), of_one_key(later_ms), LOCAL).await.expect("committed here");
+        }
+        flush(&store, id(0)).await;
+        damage(&node, VALUE);
+        // Until then, nothing is compacted.
+        store.set_high_watermark(id(0), LeaderEpoch(1), Offset(40));
+        store.compact_now(id(0)).await.expect("begins");
+        until(&node, || store.stats().uncleanable_partitions == 1).await;
+        look(&node, &store, true).await;
+        assert_eq!(store.damaged(), [id(0)]);
+    });
+}
+
+#[test]
+fn a_rebuild_of_an_index_finds_damage() {
+    let (world, node) = world(6);
+    let fatals = Fatals::default();
+    world.block_on(async {
+        let store = cold(&node, &fatals, Role::Leader, None).await;
+        let value = 200..300;
+        damage(&node, value);
+        let partition = store.partition(id(0)).expect("assigned");
+        let generation = partition.with(|log| log.segments.generation()).expect("loaded");
+        store.suspect_index(&partition, 0, generation, "a test");
+        until_rebuilt(&node, &store).await;
+        look(&node, &store, true).await;
+        assert_eq!(store.damaged(), [id(0)]);
+    });
+}
