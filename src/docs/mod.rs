@@ -1,4 +1,5 @@
 //! The pages of `src/docs`, as documentation of the crate: rustdoc fails on a link to a missing page or item.
+//! [`index`](crate::docs::index) is the table of contents.
 //!
 //! A page links to another page, or to one of its sections, by reference: `[steering][cores.md#connection-steering]`. It
 //! defines the reference at its end, `[cores.md#connection-steering]: cores.md#connection-steering`, so the link works
@@ -18,6 +19,7 @@ macro_rules! pages {
 }
 
 pages! {
+    index: "README.md",
     architecture: "architecture.md",
     cluster: "cluster.md",
     commands: "commands.md",
@@ -30,16 +32,22 @@ pages! {
     differences: "differences.md",
     durability: "durability.md",
     getting_started: "getting-started.md",
+    install: "install.md",
     log: "log.md",
     metadata: "metadata.md",
     metrics: "metrics.md",
+    migration: "migration.md",
+    monitoring: "monitoring.md",
     operations: "operations.md",
     performance: "performance.md",
     platforms: "platforms.md",
+    production: "production.md",
     replication: "replication.md",
     schemas: "schemas.md",
     security: "security.md",
     stalls: "stalls.md",
     testing: "testing.md",
+    troubleshooting: "troubleshooting.md",
     tuning: "tuning.md",
+    upgrades: "upgrades.md",
 }

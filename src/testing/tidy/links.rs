@@ -10,6 +10,9 @@ use std::path::{Path, PathBuf};
 /// Text in code style that begins with one of these is a path, which must exist.
 const PATHS: [&str; 5] = ["src/", "io/", "shards/", "bench/", "scripts/"];
 
+/// The table of contents of the manual. Repository browsers show a file of this name below the list of its directory.
+const INDEX: &str = "README.md";
+
 struct Page {
     path: PathBuf,
     /// The text of the page, without fenced blocks.
@@ -144,9 +147,23 @@ fn every_page_is_in_the_documentation_of_the_crate() {
     report(&problems);
 }
 
+#[test]
+fn every_page_is_in_the_table_of_contents() {
+    let index = Page::read(root().join("src/docs").join(INDEX));
+    let listed = between(&index.text, "][", ']');
+    let mut problems = Vec::new();
+    for page in pages().iter().filter(|p| p.is_in_manual()) {
+        let file = page.path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
+        if file != INDEX && !listed.contains(&file) {
+            problems.push(format!("{}: add it to {}", page.name(), index.name()));
+        }
+    }
+    report(&problems);
+}
+
 /// Returns the name of a page's module in rustdoc: `getting_started` for `getting-started.md`.
 fn module_of(file: &str) -> String {
-    file.trim_end_matches(".md").replace('-', "_")
+    if file == INDEX { "index".to_owned() } else { file.trim_end_matches(".md").replace('-', "_") }
 }
 
 /// Returns the definitions that point rustdoc to modules, for all references from these pages to pages of the manual.
