@@ -27,7 +27,7 @@ const main = async () => {
     const address = await consoleAddress(demo)
     await sleep(WARM_UP_MS)
     browser = await chromium.launch({ executablePath: browserPath })
-    const page = await browser.newPage({ viewport: { width: 1100, height: 600 }, colorScheme: 'light' })
+    const page = await browser.newPage({ viewport: { width: 1320, height: 600 }, colorScheme: 'light' })
     const response = await page.goto(`${address}/console/`)
     if (!response.ok()) throw new Error(`expected the overview page, received status ${response.status()}`)
     await page.screenshot({ path: join(__dirname, 'console.png'), fullPage: true })
