@@ -235,7 +235,7 @@ class Coreline(Cluster):
 class Kafka(Cluster):
     """By scripts/kafka, with Kafka's defaults."""
 
-    system, title = "kafka", "Kafka 4.2"
+    system, title = "kafka", f"Kafka {os.environ.get('KAFKA_VERSION', '')}"
     home = Path(os.environ["KAFKA_HOME_DIR"]) / "bench-cluster"
     pid_files = ("*/broker.pid", "*/node-*/broker.pid")
     ports = (0, 1, 2, 3, 4, 5)

@@ -2,7 +2,7 @@
 
     main.py FILE NAME=VALUE…       writes the figures to FILE as JSON; the names are those of `Options`
 
-Environment: BROKER_CPU, CORELINE_BIN, CORELINE_DATA, KAFKA_HOME_DIR.
+Environment: BROKER_CPU, CORELINE_BIN, CORELINE_DATA, KAFKA_HOME_DIR, KAFKA_VERSION.
 """
 from __future__ import annotations
 

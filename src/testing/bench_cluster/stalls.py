@@ -107,9 +107,10 @@ def measure(cluster: Cluster, options: Options) -> Iterator[tuple[str, Values]]:
             writers = {role: _start_writer(cluster, f"{name}-{role}", replicas) for role, replicas in REPLICAS.items()}
             time.sleep(options.warmup_of(cluster.system) if name == "pause" else 1)
             began = time.monotonic()
-            fault(cluster, data, max(length * options.seconds, SETTLED_S + 1))
+            seconds = max(length * options.seconds, SETTLED_S + 1)
+            fault(cluster, data, seconds)
             ended = time.monotonic()
-            values: Values = {}
+            values: Values = {"fault_s": seconds}
             for role, writer in writers.items():
                 writer.finish()
                 during = [one.received - one.due for one in writer.acknowledged if one.received >= began and one.due < ended]

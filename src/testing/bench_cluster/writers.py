@@ -1,6 +1,7 @@
 """Real clients, which go on while nodes are away."""
 from __future__ import annotations
 
+import math
 import random
 import threading
 import time
@@ -22,7 +23,7 @@ class Writer(threading.Thread):
         self.acknowledged: History = []
         self._topic, self._partitions, self._rate, self._value = topic, partitions, rate, bytes(record_size)
         self._producer = Producer({"bootstrap.servers": cluster.servers, "log_level": 0, "acks": "all", "linger.ms": linger_ms, **(settings or {})})
-        self._stopped = threading.Event()
+        self._stopped_at = math.inf
         self._problem: str | None = None
         self._receiver = threading.Thread(target=self._receive, daemon=True)
         self.start()
@@ -43,7 +44,8 @@ class Writer(threading.Thread):
         for number in count():
             due = began + number / self._rate
             time.sleep(max(due - time.monotonic(), 0))
-            if self._stopped.is_set():
+            # A sender that is late still sends what was due: these are the records with the highest latency.
+            if due >= self._stopped_at:
                 break
             self._send(number % self._partitions, due)
 
@@ -63,7 +65,7 @@ class Writer(threading.Thread):
 
     def finish(self) -> None:
         """Returns when all records are acknowledged. Fails if one was not."""
-        self._stopped.set()
+        self._stopped_at = time.monotonic()
         self.join()
         self._receiver.join()
         if self._problem is not None:
