@@ -1,0 +1,116 @@
+"""Runs a benchmark, and writes its results into the manual. See scripts/bench-report."""
+
+from __future__ import annotations
+
+import argparse
+import json
+import os
+import shutil
+import subprocess
+import sys
+import time
+from dataclasses import asdict
+from pathlib import Path
+from typing import Any
+
+import single_node
+import stalled_node
+from conditions import BUILDS, Conditions, CpuTimes, describe_machine, output_of
+from latency_figure import figure
+from markdown import has_block, with_block
+
+TOP = Path(__file__).resolve().parents[3]
+RESULTS = TOP / "target/bench"
+MANUAL, README, FIGURE = "src/docs/performance.md", "README.md", "src/docs/figures/latency.svg"
+# Enough for the workloads at full speed, at 1.3 GB/s.
+FREE_BYTES_MIN = 40 * 10**9
+
+
+def read_arguments() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(prog="scripts/bench-report")
+    parser.add_argument("part", choices=["single-node", "stalls"])
+    action = parser.add_mutually_exclusive_group(required=True)
+    action.add_argument("--build", choices=list(BUILDS), help="measure; states how CORELINE_BIN was built")
+    action.add_argument("--render", action="store_true", help="write the results of the last run again")
+    parser.add_argument("--quick", action="store_true", help="a short run that leaves the manual unchanged")
+    parser.add_argument("--with-kafka", action="store_true", help="stalls: also measure Kafka")
+    return parser.parse_args()
+
+
+def prepare_environment(with_kafka: bool) -> Path:
+    """Sets the variables for the benchmark scripts, and returns the directory for the data of all brokers."""
+    binary = shutil.which(os.environ.get("CORELINE_BIN", ""))
+    if binary is None:
+        raise ValueError("cannot find the binary to measure: set CORELINE_BIN to its path")
+    data = Path(os.environ.get("CORELINE_TEST_DIR", TOP / "target/test-data")).resolve()
+    data.mkdir(parents=True, exist_ok=True)
+    if with_kafka:
+        os.environ["KAFKA_JARS"] = str(Path(output_of(TOP / "scripts/kafka", "classpath")).parent.resolve())
+    # Both brokers must use the same disk, and Kafka must run with its own JVM options and heap size.
+    os.environ.update(CORELINE_BIN=os.path.abspath(binary), CORELINE_TEST_DIR=str(data), KAFKA_HOME_DIR=str(data / "bench-report-kafka"))
+    os.environ["SYSTEMS"] = "coreline kafka" if with_kafka else "coreline"
+    for name in ("KAFKA_QUICK", "KAFKA_HEAP", "RUN_WITH"):
+        os.environ.pop(name, None)
+    return data
+
+
+def measure(arguments: argparse.Namespace) -> dict[str, Any]:
+    """Returns everything that `render` needs. Whatever can fail early does so before the benchmark starts."""
+    is_single = arguments.part == "single-node"
+    with_kafka = is_single or arguments.with_kafka
+    if not has_block((TOP / MANUAL).read_text(), arguments.part):
+        raise ValueError(f"cannot find the markers of the block {arguments.part} in {MANUAL}")
+    data = prepare_environment(with_kafka)
+    free_bytes = shutil.disk_usage(data).free
+    if is_single and not arguments.quick and free_bytes < FREE_BYTES_MIN:
+        raise ValueError(f"not enough free space in {data}: {free_bytes // 10**9} GB, but {FREE_BYTES_MIN // 10**9} GB are needed")
+    version = output_of(os.environ["CORELINE_BIN"], "--version").split()[1]
+    kafka = output_of(TOP / "scripts/kafka", "version") if with_kafka else None
+    java = output_of("java", "--version").splitlines()[0] if with_kafka else None
+    machine, date, before = describe_machine(data), time.strftime("%Y-%m-%d"), CpuTimes.read()
+
+    script, part = ("bench-kafka", "headline") if is_single else ("bench-cluster", "stalls")
+    subprocess.run([str(TOP / "scripts" / script), *(["--quick"] if arguments.quick else []), "--only", part], check=True)
+
+    conditions = asdict(Conditions(date, version, arguments.build, kafka, java, machine, CpuTimes.read().steal_percent_since(before)))
+    if not is_single:
+        return {"conditions": conditions, "results": json.loads((RESULTS / "cluster.json").read_text())}
+    results = [json.loads(line) for line in (RESULTS / "results.json").read_text().splitlines()]
+    return {"conditions": conditions, "results": results, "notes": (RESULTS / "notes.md").read_text()}
+
+
+def render(part: str, run: dict[str, Any], top: Path) -> dict[str, str]:
+    """Returns the new text of each file by its path. Pages are read below `top` if they are there already."""
+
+    def page(path: str) -> str:
+        return (top / path if (top / path).exists() else TOP / path).read_text()
+
+    conditions = Conditions(**run["conditions"])
+    if part == "stalls":
+        return {MANUAL: with_block(page(MANUAL), part, stalled_node.section(conditions, run["results"]))}
+    results = single_node.Results(conditions, run["results"])
+    files = {MANUAL: with_block(page(MANUAL), part, results.section(run["notes"])), FIGURE: figure(results.panels(), conditions.caption())}
+    if has_block(page(README), "summary"):
+        files[README] = with_block(page(README), "summary", results.summary())
+    return files
+
+
+def main() -> None:
+    arguments = read_arguments()
+    top = RESULTS / "preview" if arguments.quick else TOP
+    saved = RESULTS / ("preview" if arguments.quick else "report") / f"{arguments.part}.json"
+    try:
+        if not arguments.render:
+            run = measure(arguments)
+            saved.parent.mkdir(parents=True, exist_ok=True)
+            saved.write_text(json.dumps(run))
+        for path, text in render(arguments.part, json.loads(saved.read_text()), top).items():
+            (top / path).parent.mkdir(parents=True, exist_ok=True)
+            (top / path).write_text(text)
+            print(f"wrote {top / path}")
+    except (OSError, ValueError, subprocess.CalledProcessError) as error:
+        sys.exit(f"scripts/bench-report: {error}")
+
+
+if __name__ == "__main__":
+    main()
