@@ -214,6 +214,10 @@ impl Host {
         self.node().crash_by(how);
     }
 
+    pub(crate) fn is_running(&self) -> bool {
+        self.process.is_some()
+    }
+
     pub(crate) fn is_ready(&self) -> bool {
         self.process.as_ref().is_some_and(|p| p.ready.load(Ordering::Relaxed))
     }
@@ -285,7 +289,7 @@ impl Host {
     }
 
     /// Returns the id of the cluster to which the data directory belongs.
-    fn cluster_id(&self) -> String {
+    pub(crate) fn cluster_id(&self) -> String {
         let file = self.node().file_contents(Path::new(DATA_DIR).join("meta.properties"));
         let properties = file.map(|file| MetaProperties::parse(&file));
         match properties {

@@ -230,7 +230,7 @@ impl ClusterPlan {
         }
     }
 
-    fn voters(&self) -> impl Iterator<Item = (ServerNumber, &ServerPlan)> {
+    pub(crate) fn voters(&self) -> impl Iterator<Item = (ServerNumber, &ServerPlan)> {
         self.servers.iter().enumerate().filter(|(_, server)| server.role.is_controller())
     }
 

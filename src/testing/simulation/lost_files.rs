@@ -3,15 +3,17 @@
 //!
 //! Some losses leave no proof on the disk: those of records that no checkpoint covers yet, of leader epochs, and of everything
 //! but the metadata at once. The replica cannot notice these, so the controller and the followers must.
+//!
+//! A server may refuse to start with a corrupt journal or corrupt metadata. An operator then discards that part of its disk.
 
 use crate::auditor::LATEST;
 use crate::broker::Hosts;
 use crate::client::Connection;
-use crate::cluster::{Beginning, ClusterPlan};
+use crate::cluster::{Beginning, ClusterPlan, later_directory};
 use crate::nemesis::ms;
 use crate::probe::{self, Probe};
 use crate::replicas::{self, Batches, Partition};
-use crate::scenario::{Scenario, pick};
+use crate::scenario::{Fault, Scenario, pick};
 use crate::short_replicas::NEITHER;
 use crate::small_cluster::{ALL, Cluster, lost, scenario, with_cluster_of};
 use crate::topics::ServerNumber;
@@ -45,6 +47,27 @@ enum Target {
     Directory,
     /// All logs and journals.
     Everything,
+    /// Any file of a journal, or the note about its laps.
+    JournalFile,
+    /// Any file of the metadata log, or `meta.properties`.
+    MetadataFile,
+}
+
+impl Target {
+    fn choose(rng: &SimRng, scenario: &Scenario) -> Self {
+        let mut targets = vec![Self::LastSegment, Self::AnyFile, Self::Directory, Self::Everything, Self::JournalFile];
+        // The other controllers must have a majority, and one with a new disk may not be a voter yet.
+        let loses_disk = scenario.faults.iter().any(|(_, fault)| *fault == Fault::EmptyDisk);
+        if !loses_disk && scenario.cluster.as_ref().is_some_and(|plan| plan.voters().count() >= 3) {
+            targets.push(Self::MetadataFile);
+        }
+        pick(rng, &targets)
+    }
+}
+
+/// Returns true for the files that make a server a member of its cluster.
+fn is_metadata(name: &str) -> bool {
+    name == "meta.properties" || name.starts_with("__cluster_metadata-0/")
 }
 
 pub(crate) async fn run(world: &Rc<World>, hosts: &mut Hosts) {
@@ -67,7 +90,8 @@ pub(crate) async fn run(world: &Rc<World>, hosts: &mut Hosts) {
         hosts.all[*server].crash_for(power, ms(if *server == at { 1 } else { rng.below(5_000) }));
     }
     let mut files = hosts.all[at].copy_directory();
-    let what = harm(&mut files, &rng, &partition.name(), &older);
+    let (target, cluster_id) = (Target::choose(&rng, &world.scenario), hosts.all[at].cluster_id());
+    let what = harm(&mut files, target, &rng, &partition.name(), &older);
     hosts.all[at].replace_directory(files);
     let forgets = rng.one_in(2);
     if forgets {
@@ -76,7 +100,19 @@ pub(crate) async fn run(world: &Rc<World>, hosts: &mut Hosts) {
     world.fault(&format!("servers {down:?} are killed. On {}, {what}; states lost: {forgets}", server_name(at)));
     // A log that was loaded from its state finds out when it writes.
     hosts.all[at].may_exit_with = vec![ExitReason::SegmentFailed];
-    let process = world.servers[at].processes.get() + 1;
+    if matches!(target, Target::JournalFile | Target::MetadataFile) && refuses_to_start(hosts, at).await {
+        let mut files = hosts.all[at].copy_directory();
+        if target == Target::JournalFile {
+            files.retain(|(name, _)| is_metadata(name));
+        } else {
+            files.retain(|(name, _)| !is_metadata(name));
+            files.extend(later_directory(at, &cluster_id, &rng));
+        }
+        world.fault(&format!("{} refuses to start, and an operator discards the corrupt part", server_name(at)));
+        hosts.all[at].replace_directory(files);
+        hosts.all[at].start_after(Duration::ZERO);
+    }
+    let process = world.servers[at].processes.get() + u64::from(!hosts.all[at].is_running());
     hosts.wait_until_ready().await;
 
     write(hosts, &mut probe, 30).await;
@@ -95,17 +131,32 @@ pub(crate) async fn run(world: &Rc<World>, hosts: &mut Hosts) {
     }
 }
 
+/// Starts one process of a server. Returns true if it exits instead of serving; the server then stays down.
+async fn refuses_to_start(hosts: &mut Hosts, at: ServerNumber) -> bool {
+    let allowed = vec![ExitReason::Damaged, ExitReason::DataDirectory];
+    let before = std::mem::replace(&mut hosts.all[at].may_not_start, allowed);
+    hosts.all[at].start();
+    hosts.all[at].stay_down();
+    hosts.wait_for(|host| host.server == at && host.is_running()).await;
+    let host = &mut hosts.all[at];
+    host.may_not_start = before;
+    if host.is_running() {
+        host.start_after(Duration::ZERO);
+    }
+    !host.is_running()
+}
+
 /// Harms some `files` of a data directory, and returns what it has done. `older` is an older copy of the directory.
-fn harm(files: &mut Vec<NewFile>, rng: &SimRng, partition: &str, older: &[NewFile]) -> String {
-    let targets = [Target::LastSegment, Target::AnyFile, Target::Directory, Target::Everything];
-    let target = pick(rng, &targets);
+fn harm(files: &mut Vec<NewFile>, target: Target, rng: &SimRng, partition: &str, older: &[NewFile]) -> String {
     let is_of_partition = |name: &str| name.starts_with(&format!("{partition}/"));
     let is_note = |name: &str| ["/states", "high-watermarks-", "segment-lists/"].iter().any(|note| name.contains(note));
     let is_hit = |name: &str| match target {
         Target::LastSegment => is_of_partition(name) && name.ends_with(".log"),
         Target::AnyFile => is_of_partition(name) || is_note(name),
         Target::Directory => is_of_partition(name),
-        Target::Everything => name.contains('/') && !name.starts_with("__cluster_metadata-0/"),
+        Target::Everything => name.contains('/') && !is_metadata(name),
+        Target::JournalFile => name.starts_with("journal"),
+        Target::MetadataFile => is_metadata(name),
     };
     if matches!(target, Target::Directory | Target::Everything) {
         let harm = if target == Target::Directory && rng.one_in(2) { Harm::Removed } else { Harm::OlderCopy };
@@ -116,7 +167,7 @@ fn harm(files: &mut Vec<NewFile>, rng: &SimRng, partition: &str, older: &[NewFil
     files.sort();
     let places: Vec<usize> = (0..files.len()).filter(|at| is_hit(&files[*at].0)).collect();
     let Some(last) = places.last() else { return format!("{partition} has no segment yet") };
-    let (name, contents) = files.remove(if target == Target::AnyFile { pick(rng, &places) } else { *last });
+    let (name, contents) = files.remove(if target == Target::LastSegment { *last } else { pick(rng, &places) });
     let harm = pick(rng, &[Harm::Shortened, Harm::Corrupted, Harm::Removed, Harm::OlderCopy]);
     let harmed = match harm {
         Harm::Shortened | Harm::Corrupted if contents.is_empty() => Some(contents),
