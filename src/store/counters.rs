@@ -1,6 +1,6 @@
-//! Counters for the metrics of a shard's log. [`partition_metrics`](super::partition_metrics) reads them.
+//! Counters for the metrics of a shard's log. `api/metrics.rs` reads them.
 
-use super::types::{StoreStats, TopicIntake};
+use crate::types::{StoreStats, TopicIntake};
 use coreline_pure::id_map::TopicMap;
 use coreline_pure::ids::TopicId;
 use coreline_pure::metrics::Times;
@@ -15,27 +15,27 @@ pub(super) struct Counters {
 }
 
 impl Counters {
-    pub(super) fn stats(&self) -> StoreStats {
+    pub(crate) fn stats(&self) -> StoreStats {
         self.stats.get()
     }
 
-    pub(super) fn count(&self, change: impl FnOnce(&mut StoreStats)) {
+    pub(crate) fn count(&self, change: impl FnOnce(&mut StoreStats)) {
         let mut stats = self.stats.get();
         change(&mut stats);
         self.stats.set(stats);
     }
 
     /// Counts a group commit that took `nanos` nanoseconds.
-    pub(super) fn count_commit(&self, nanos: u64) {
+    pub(crate) fn count_commit(&self, nanos: u64) {
         self.commit_times.borrow_mut().add(nanos, 1);
     }
 
     /// Returns the distribution of the times that group commits took.
-    pub(super) fn commit_times(&self) -> Times {
+    pub(crate) fn commit_times(&self) -> Times {
         self.commit_times.borrow().clone()
     }
 
-    pub(super) fn count_appended(&self, topic: TopicId, bytes: usize, records: i64) {
+    pub(crate) fn count_appended(&self, topic: TopicId, bytes: usize, records: i64) {
         let mut appended = self.appended.borrow_mut();
         let intake = appended.entry(topic).or_default();
         intake.bytes += bytes as u64;
@@ -45,20 +45,20 @@ impl Counters {
 
     /// Counts a batch that was refused.
     #[cold]
-    pub(super) fn count_refused(&self, topic: TopicId) {
+    pub(crate) fn count_refused(&self, topic: TopicId) {
         self.appended.borrow_mut().entry(topic).or_default().refused += 1;
     }
 
     /// Returns the topics that have received batches.
-    pub(super) fn topics(&self) -> Vec<TopicId> {
+    pub(crate) fn topics(&self) -> Vec<TopicId> {
         self.appended.borrow().keys().copied().collect()
     }
 
-    pub(super) fn appended_to(&self, topic: TopicId) -> Option<TopicIntake> {
+    pub(crate) fn appended_to(&self, topic: TopicId) -> Option<TopicIntake> {
         self.appended.borrow().get(&topic).copied()
     }
 
-    pub(super) fn forget_topic(&self, topic: TopicId) {
+    pub(crate) fn forget_topic(&self, topic: TopicId) {
         self.appended.borrow_mut().remove(&topic);
     }
 }

@@ -1,8 +1,22 @@
-//! The store's state (open, closing, stopped or dead), and a notification for tasks that wait for progress.
+//! The state of a store (open, closing, stopped or dead), and the handling of failed writes: on a full disk, appends are
+//! refused until there is free space again; any other failure ends the process.
+//!
+//! All parts of the store report failures here. This module calls none of them: their tasks subscribe to notifications.
 
-use coreline_io::Monotonic;
+use crate::types::{FatalReason, StoreOptions};
 use coreline_io::sync::{Notified, Notify};
-use std::cell::Cell;
+use coreline_io::{IoError, IoErrorKind, Monotonic, Runtime};
+use coreline_pure::error_code::ErrorCode;
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+use std::time::Duration;
+
+/// How long the disk counts as full after a write that found no space, whatever succeeds meanwhile.
+const FULL_AFTER_REFUSAL: Duration = Duration::from_secs(10);
+/// Error code for appends that find no disk space, as in Kafka.
+pub(crate) const DISK_FULL_CODE: ErrorCode = ErrorCode::KafkaStorageError;
+/// Delay before a write that failed, for example because the disk is full, is tried again.
+pub(crate) const RETRY_AFTER: Duration = Duration::from_millis(500);
 
 /// State of the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -15,8 +29,10 @@ pub(super) enum StoreState {
     Dead,
 }
 
-#[derive(Debug)]
-pub(super) struct Lifecycle {
+/// The state of a store, and what is known about free space on its disk.
+pub(crate) struct Lifecycle<R: Runtime> {
+    rt: R,
+    options: Rc<StoreOptions>,
     state: Cell<StoreState>,
     /// The last write found no disk space.
     disk_is_full: Cell<bool>,
@@ -25,59 +41,144 @@ pub(super) struct Lifecycle {
     /// Notified when a group commit, a flush or a direct write ends, when disk space runs out, when a log may commit
     /// again, and when a partition is deleted, leaves or comes back.
     progress: Notify,
+    /// The store was opened only to drain its journal. It does not have all partitions of the shard, so it must not
+    /// write the checkpoints that list them all.
+    is_draining: Cell<bool>,
+    /// Notified when the store stops or dies.
+    on_stop: RefCell<Vec<Rc<Notify>>>,
+    /// Notified when a write finds no free space.
+    on_disk_full: RefCell<Vec<Rc<Notify>>>,
 }
 
-impl Default for Lifecycle {
-    fn default() -> Self {
-        let (state, disk_is_full, disk_was_full) = (Cell::new(StoreState::Open), Cell::new(false), Cell::new(None));
-        Self { state, disk_is_full, disk_was_full, progress: Notify::default() }
+impl<R: Runtime> Lifecycle<R> {
+    pub(crate) fn new(rt: R, options: Rc<StoreOptions>) -> Self {
+        Self {
+            rt,
+            options,
+            state: Cell::new(StoreState::Open),
+            disk_is_full: Cell::default(),
+            disk_was_full: Cell::default(),
+            progress: Notify::default(),
+            is_draining: Cell::default(),
+            on_stop: RefCell::default(),
+            on_disk_full: RefCell::default(),
+        }
     }
-}
 
-impl Lifecycle {
-    pub(super) fn state(&self) -> StoreState {
+    pub(crate) fn state(&self) -> StoreState {
         self.state.get()
     }
 
-    pub(super) fn is_open(&self) -> bool {
+    pub(crate) fn is_open(&self) -> bool {
         self.state.get() == StoreState::Open
     }
 
     /// True until the store has stopped or died.
-    pub(super) fn is_running(&self) -> bool {
+    pub(crate) fn is_running(&self) -> bool {
         matches!(self.state.get(), StoreState::Open | StoreState::Closing)
     }
 
-    /// Enters a state and returns the previous one.
-    pub(super) fn enter(&self, state: StoreState) -> StoreState {
-        self.state.replace(state)
+    /// Refuses further appends. Earlier ones are still committed and flushed.
+    pub(crate) fn begin_closing(&self) {
+        assert_eq!(self.state.replace(StoreState::Closing), StoreState::Open, "only an open store is closed");
     }
 
-    pub(super) fn disk_is_full(&self) -> bool {
+    /// Stops the store, and wakes its tasks so that they end.
+    pub(crate) fn stop(&self) {
+        self.state.set(StoreState::Stopped);
+        notify(&self.on_stop);
+    }
+
+    /// Subscribes a notification to the end of the store, so that a task which waits for work notices it.
+    pub(crate) fn notify_on_stop(&self, wakeup: Rc<Notify>) {
+        self.on_stop.borrow_mut().push(wakeup);
+    }
+
+    /// Subscribes a notification to writes that find no free space.
+    pub(crate) fn notify_on_disk_full(&self, wakeup: Rc<Notify>) {
+        self.on_disk_full.borrow_mut().push(wakeup);
+    }
+
+    /// Marks the store as one that only drains its journal.
+    pub(crate) fn set_draining(&self) {
+        self.is_draining.set(true);
+    }
+
+    pub(crate) fn is_draining(&self) -> bool {
+        self.is_draining.get()
+    }
+
+    pub(crate) fn disk_is_full(&self) -> bool {
         self.disk_is_full.get()
     }
 
-    /// Returns the time at which a write last found no disk space.
-    pub(super) fn disk_was_full(&self) -> Option<Monotonic> {
-        self.disk_was_full.get()
-    }
-
-    /// Notes that a write found no disk space at `now`. Returns true if the disk was not known to be full.
-    pub(super) fn disk_became_full(&self, now: Monotonic) -> bool {
-        self.disk_was_full.set(Some(now));
-        !self.disk_is_full.replace(true)
-    }
-
-    pub(super) fn disk_has_room(&self) {
+    pub(crate) fn disk_has_space(&self) {
         self.disk_is_full.set(false);
     }
 
     /// Waits for the next [`Self::progressed`].
-    pub(super) fn next_progress(&self) -> Notified<'_> {
+    pub(crate) fn next_progress(&self) -> Notified<'_> {
         self.progress.notified()
     }
 
-    pub(super) fn progressed(&self) {
+    pub(crate) fn progressed(&self) {
         self.progress.notify_all();
     }
+
+    /// Stops the store because durability is in doubt, and calls the fatal hook. Only the first call has an effect.
+    pub(crate) fn die(&self, reason: FatalReason, error: &IoError) {
+        if self.state.replace(StoreState::Dead) == StoreState::Dead {
+            return;
+        }
+        tracing::error!(?reason, %error, "durability is in doubt, the process must stop");
+        (self.options.fatal)(reason, error.to_string());
+        notify(&self.on_stop);
+    }
+
+    /// Records that a write found no disk space. Appends are refused until a write succeeds again.
+    pub(crate) fn space_ran_out(&self, what: &str, error: &IoError) {
+        self.disk_was_full.set(Some(self.rt.now()));
+        if !self.disk_is_full.replace(true) {
+            tracing::warn!(shard = self.options.shard, %error, "no space for the {what}: appends are refused, reads go on");
+        }
+        self.progressed();
+        notify(&self.on_disk_full);
+    }
+
+    /// Returns true if the last write found no free space, or one within [`FULL_AFTER_REFUSAL`].
+    pub(crate) fn disk_was_full_recently(&self) -> bool {
+        let is_recent = |last| self.rt.now().since(last) < FULL_AFTER_REFUSAL;
+        self.disk_is_full() || self.disk_was_full.get().is_some_and(is_recent)
+    }
+
+    /// Stops the store after a failed write to a segment or index, unless the disk is full. Returns the error.
+    pub(crate) fn write_failed(&self, error: IoError) -> IoError {
+        if error.kind != IoErrorKind::StorageFull {
+            self.die(FatalReason::SegmentWrite, &error);
+        }
+        error
+    }
+
+    /// As [`Self::write_failed`], for a directory or a small file.
+    pub(crate) fn directory_failed(&self, error: IoError) -> IoError {
+        if error.kind != IoErrorKind::StorageFull {
+            self.die(FatalReason::Directory, &error);
+        }
+        error
+    }
+
+    /// Stops the store after a failed sync: any of the writes that it covered may be lost. Returns the error.
+    pub(crate) fn sync_failed(&self, error: IoError) -> IoError {
+        self.die(FatalReason::SegmentSync, &error);
+        error
+    }
+}
+
+/// Returns the error of a write that is refused because the disk is full.
+pub(crate) fn storage_full() -> IoError {
+    IoError::new("write", std::io::Error::from(std::io::ErrorKind::StorageFull))
+}
+
+fn notify(subscribers: &RefCell<Vec<Rc<Notify>>>) {
+    subscribers.borrow().iter().for_each(|wakeup| wakeup.notify_all());
 }

@@ -2,7 +2,7 @@
 //! cores. Each append and read is counted once, not each record, and only while counting is switched on. Idle
 //! partitions cost nothing.
 
-use super::types::ReadResult;
+use crate::types::ReadResult;
 use bytes::Bytes;
 use coreline_pure::controller::core_balancing::PartitionLoad;
 use coreline_pure::id_map::IdMap;
@@ -18,16 +18,16 @@ pub(super) struct Activity {
 
 impl Activity {
     /// Switches counting on or off.
-    pub(super) fn count(&self, counted: bool) {
+    pub(crate) fn count(&self, counted: bool) {
         self.counted.set(counted);
     }
 
     /// Returns the loads since the last call.
-    pub(super) fn take(&self) -> Vec<(PartitionId, PartitionLoad)> {
+    pub(crate) fn take(&self) -> Vec<(PartitionId, PartitionLoad)> {
         self.loads.take().into_entries().collect()
     }
 
-    pub(super) fn was_used(&self, id: PartitionId, bytes_in: usize, bytes_out: usize) {
+    pub(crate) fn was_used(&self, id: PartitionId, bytes_in: usize, bytes_out: usize) {
         if !self.counted.get() {
             return;
         }
@@ -35,7 +35,7 @@ impl Activity {
         self.loads.borrow_mut().get_or_default(id).add(PartitionLoad { bytes_in, bytes_out, requests: 1 });
     }
 
-    pub(super) fn was_read(&self, id: PartitionId, result: &ReadResult) {
+    pub(crate) fn was_read(&self, id: PartitionId, result: &ReadResult) {
         if self.counted.get() {
             self.was_used(id, 0, result.records.iter().map(Bytes::len).sum());
         }

@@ -1,7 +1,7 @@
-//! Types in the interface of a [`LogStore`](super::LogStore): options, requests, results, errors. No behaviour.
+//! Types in the interface of a [`LogStore`](super::LogStore): options, requests, results, errors.
 
-use crate::deletion::late_deletions::LateDeletions;
-use crate::replicas::checkpoint_numbers::CheckpointNumbers;
+use crate::shared::checkpoint_numbers::CheckpointNumbers;
+use crate::shared::late_deletions::LateDeletions;
 use bytes::Bytes;
 use coreline_io::Monotonic;
 use coreline_pure::error_code::ErrorCode;
@@ -54,8 +54,8 @@ pub struct StoreOptions {
     /// Size of one write of zeros. They fill a journal file at its first use, ahead of the writer. A group commit may have to
     /// wait for one. Whole blocks.
     pub journal_fill_bytes: u64,
-    /// Target for the duration of a start after a crash (`coreline.recovery.max.ms`). If it would take longer, records
-    /// move from the journal to segments early, even if the journal has room.
+    /// Target for the duration of a restart after a crash (`coreline.recovery.max.ms`). If it would take longer,
+    /// records move from the journal to segments early, even if the journal has space.
     pub recovery_max: Duration,
     /// The longest time that a group commit waits for more appends (`coreline.commit.pause.max.us`).
     pub commit_pause_max: Duration,
@@ -101,7 +101,7 @@ pub struct StoreOptions {
     pub markers_again: Option<Duration>,
     /// The registered schemas, for topics that accept no others.
     pub schemas: KnownSchemas,
-    /// The deletions that wait for room in a journal. All shards of a node have the same.
+    /// The deletions that wait for space in a journal. All shards of a node have the same.
     pub late_deletions: LateDeletions,
     /// The numbers of the checkpoints of high watermarks. All shards of a node have the same.
     pub checkpoint_numbers: CheckpointNumbers,
@@ -183,7 +183,7 @@ impl StoreOptions {
 
 impl StoreOptions {
     /// Returns an upper bound for the size of a frame, in bytes.
-    pub(super) fn frame_bytes_max(&self) -> u64 {
+    pub(crate) fn frame_bytes_max(&self) -> u64 {
         (self.group_bytes_max + self.direct_bytes_min) as u64 * 2 + 4 * coreline_io::BLOCK as u64
     }
 
@@ -426,8 +426,8 @@ pub struct ReadResult {
     /// Bytes that this reader may read from the segment: those in `records`, and at least the next batch if there is
     /// one that did not fit. They count towards `fetch.min.bytes`.
     pub available: usize,
-    /// More readable records follow in a later segment, or there was no room for any. The reader is behind, so the response
-    /// must not wait for new records.
+    /// More readable records follow in a later segment, or there was no space for any. The reader is behind, so the
+    /// response must not wait for new records.
     pub behind: bool,
 }
 
@@ -554,7 +554,7 @@ pub enum StoreError {
         #[source]
         source: coreline_io::IoError,
     },
-    /// The files do not hold what this program wrote: they are damaged or missing.
+    /// The files do not hold what the broker wrote: they are corrupt or missing.
     #[error("{0}")]
     Corrupt(String),
     /// The change was refused: it could not be journaled, or the partition is moving to another shard.
@@ -571,7 +571,7 @@ impl StoreError {
         move |source| Self::Io { context, source }
     }
 
-    /// Returns true if files are damaged or missing, or if the device cannot read them.
+    /// Returns true if files are corrupt or missing, or if the device cannot read them.
     pub(crate) fn is_damage(&self) -> bool {
         match self {
             Self::Corrupt(_) => true,
@@ -635,7 +635,7 @@ pub struct StoreStats {
     pub uncleanable_partitions: u64,
 }
 
-/// Bytes and records appended to a topic on this shard since the start.
+/// Bytes and records appended to a topic on this shard since startup.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TopicIntake {
     /// Bytes in batches.
@@ -646,4 +646,17 @@ pub struct TopicIntake {
     pub batches: u64,
     /// Batches that were refused, which the other numbers leave out.
     pub refused: u64,
+}
+
+/// The error for appends to a log that takes only what its leader sends.
+pub(crate) fn not_leader() -> AppendError {
+    AppendError::new(ErrorCode::NotLeaderOrFollower, "another broker leads the partition")
+}
+
+pub(crate) fn read_failed(error: coreline_io::IoError) -> ReadError {
+    ReadError::new(ErrorCode::KafkaStorageError, error.to_string())
+}
+
+pub(crate) fn store_failed(error: StoreError) -> ReadError {
+    ReadError::new(ErrorCode::KafkaStorageError, error.to_string())
 }

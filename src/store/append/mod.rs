@@ -10,32 +10,54 @@
 //!   Log::append          recognises duplicates, assigns offsets, adds to the memory of the log
 //! ```
 
-pub(super) mod registered_schemas;
-pub(super) mod validation;
+mod registered_schemas;
+mod transactions;
+mod validation;
 
-use crate::LogStore;
-use crate::partition::pending_appends::{AnswerSender, AppendResult, Outcome, Payload, QueuedAppend};
-use crate::partition::tail::OWNED_BYTES_MIN;
+use crate::append::registered_schemas::RegisteredSchemas;
+use crate::commit::Committer;
+use crate::common::Common;
+use crate::counters::Counters;
+use crate::lifecycle::Lifecycle;
+use crate::partition::map::Partitions;
+use crate::partition::pending_appends::{AnswerSender, AppendResult, Outcome, Payload};
 use crate::partition::{Partition, Phase};
-use crate::types::{Acks, AppendError, AppendOrigin, Role};
+use crate::recovery::Loader;
+use crate::types::{AppendError, AppendOrigin, StoreOptions};
 use bytes::BytesMut;
 use coreline_io::Runtime;
 use coreline_io::sync::{OneshotReceiver, oneshot};
-use coreline_pure::error_code::ErrorCode;
 use coreline_pure::ids::PartitionId;
 use std::rc::Rc;
 
-impl<R: Runtime> LogStore<R> {
-    /// Returns the error for a partition that this shard does not have.
-    pub(super) fn unknown_partition(&self, id: PartitionId) -> AppendError {
-        if self.replicas.has_moved_away(id) {
-            return AppendError::new(ErrorCode::NotLeaderOrFollower, format!("partition {id} has left this shard"));
-        }
-        AppendError::new(ErrorCode::UnknownTopicOrPartition, format!("partition {id} is not on this shard"))
+/// Validates appends, and passes them to their logs in order.
+pub(crate) struct Appender<R: Runtime> {
+    rt: R,
+    options: Rc<StoreOptions>,
+    lifecycle: Rc<Lifecycle<R>>,
+    partitions: Rc<Partitions>,
+    counters: Rc<Counters>,
+    commits: Rc<Committer<R>>,
+    loader: Rc<Loader<R>>,
+    schemas: RegisteredSchemas,
+}
+
+impl<R: Runtime> Appender<R> {
+    pub(crate) fn new(common: &Common<R>, commits: &Rc<Committer<R>>, loader: &Rc<Loader<R>>) -> Rc<Self> {
+        Rc::new(Self {
+            rt: common.rt.clone(),
+            options: Rc::clone(&common.options),
+            lifecycle: Rc::clone(&common.lifecycle),
+            partitions: Rc::clone(&common.partitions),
+            counters: Rc::clone(&common.counters),
+            commits: Rc::clone(commits),
+            loader: Rc::clone(loader),
+            schemas: RegisteredSchemas::new(common.options.schemas.clone()),
+        })
     }
 
-    /// See [`LogStore::append`].
-    pub(super) fn submit(
+    /// See [`crate::LogStore::append`].
+    fn submit(
         self: &Rc<Self>,
         id: PartitionId,
         payload: Payload<BytesMut>,
@@ -47,15 +69,15 @@ impl<R: Runtime> LogStore<R> {
     }
 
     /// As [`Self::submit`], but sends the result through `sender`.
-    pub(super) fn submit_with(
+    pub(crate) fn submit_with(
         self: &Rc<Self>,
         sender: AnswerSender,
         id: PartitionId,
         payload: Payload<BytesMut>,
         origin: AppendOrigin,
     ) {
-        let Some(partition) = self.partition(id) else {
-            sender.send(Err(self.unknown_partition(id)));
+        let Some(partition) = self.partitions.get_active(id) else {
+            sender.send(Err(self.partitions.unknown_partition(id)));
             return;
         };
         if !self.lifecycle.is_open() {
@@ -88,68 +110,16 @@ impl<R: Runtime> LogStore<R> {
             Phase::Ready(_) | Phase::Deleted => false,
         });
         if load {
-            self.spawn_load(partition.clone());
+            self.loader.spawn_load(partition.clone());
         } else if let Some(append) = append {
-            self.append_to_log(partition, append);
+            self.commits.append_to_log(partition, append);
         }
     }
 
-    /// Appends to the log of a loaded partition. Refuses the append if the partition was deleted meanwhile, or if
-    /// another broker leads it.
-    pub(super) fn append_to_log(self: &Rc<Self>, partition: &Rc<Partition>, append: QueuedAppend) {
-        let QueuedAppend { payload, origin, entered, sender } = append;
-        if !self.lifecycle.is_open() {
-            sender.send(Err(AppendError::stopping()));
-            return;
-        }
-        let mut sender = Some(sender);
-        let result = {
-            // Without a clone: shards share the topic's name, and all of them would write to its counter.
-            let spec = partition.spec.borrow();
-            partition.with(|log| {
-                if spec.role == Role::Follower {
-                    return Err(not_leader());
-                }
-                let done = match payload {
-                    Payload::Batch(accepted, txn) => log.append(&spec, accepted, &origin, txn)?,
-                    Payload::Marker(marker) => log.append_marker(&spec, &marker, &origin)?,
-                };
-                let sender = sender.take().expect("not answered yet");
-                log.wait_for(done.end, done.appended, entered, origin.acks == Acks::All, sender);
-                Ok(done)
-            })
-        };
-        match result {
-            None => answer_error(sender, self.unknown_partition(partition.id)),
-            Some(Err(error)) => {
-                self.counters.count_refused(partition.id.topic);
-                answer_error(sender, error);
-            }
-            Some(Ok(done)) => {
-                if let Some(bytes) = done.added {
-                    self.counters.count(|s| {
-                        s.batches += 1;
-                        s.bytes += bytes as u64;
-                        s.copied_bytes += if bytes < OWNED_BYTES_MIN { bytes as u64 } else { 0 };
-                    });
-                    let records = done.end - done.appended.base_offset.0;
-                    self.counters.count_appended(partition.id.topic, bytes, records);
-                    self.gathered(bytes);
-                }
-                self.activity.was_used(partition.id, done.added.unwrap_or(0), 0);
-                self.queue_commit(partition);
-            }
-        }
+    /// See [`crate::LogStore::takes_at_once`].
+    pub(crate) fn takes_at_once(&self, id: PartitionId, records: &[u8]) -> bool {
+        self.partitions
+            .get_active(id)
+            .is_some_and(|partition| partition.is_ready() && !Self::needs_helper(&partition, records))
     }
-}
-
-fn answer_error(sender: Option<AnswerSender>, error: AppendError) {
-    if let Some(sender) = sender {
-        sender.send(Err(error));
-    }
-}
-
-/// The error for appends to a log that takes only what its leader sends.
-pub(super) fn not_leader() -> AppendError {
-    AppendError::new(ErrorCode::NotLeaderOrFollower, "another broker leads the partition")
 }

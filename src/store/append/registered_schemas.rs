@@ -18,13 +18,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The longest wait for the registry.
-pub(crate) const WAIT_MAX: Duration = Duration::from_secs(1);
+pub(super) const WAIT_MAX: Duration = Duration::from_secs(1);
 /// How long batches of a topic do not wait after a wait that has found no new schema.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// How the registry of the node answers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Registry {
+pub(super) enum Registry {
     /// This core knows everything that was registered before the question.
     Answers,
     /// It does not answer in time: nobody knows whether an id is registered.
@@ -35,14 +35,14 @@ pub(crate) enum Registry {
 
 /// The last wait of a topic that has found no new schema.
 #[derive(Debug)]
-struct Vain {
+struct Miss {
     until: Monotonic,
     registry: Registry,
     /// What is not registered.
     ids: Vec<i32>,
 }
 
-impl Vain {
+impl Miss {
     /// Returns what the registry would say about ids, as far as is known from the last time.
     fn answer(&self, ids: &[i32]) -> Registry {
         let are_known = ids.iter().all(|id| self.ids.contains(id));
@@ -52,21 +52,21 @@ impl Vain {
 
 /// See the [module](self).
 #[derive(Debug)]
-pub(crate) struct RegisteredSchemas {
+pub(super) struct RegisteredSchemas {
     known: KnownSchemas,
     /// The ids, and their version in `known`.
     copy: RefCell<(u64, Arc<SchemaIds>)>,
-    vain: RefCell<TopicMap<Vain>>,
+    misses: RefCell<TopicMap<Miss>>,
 }
 
 impl RegisteredSchemas {
-    pub(crate) fn new(known: KnownSchemas) -> Self {
-        Self { known, copy: RefCell::default(), vain: RefCell::default() }
+    pub(super) fn new(known: KnownSchemas) -> Self {
+        Self { known, copy: RefCell::default(), misses: RefCell::default() }
     }
 
     /// Returns the registered schemas if the topic with these settings checks them. This touches no memory that other
     /// cores write to, unless a schema was registered since the last call.
-    pub(crate) fn for_topic(&self, config: &LogConfig) -> Option<Ref<'_, Arc<SchemaIds>>> {
+    pub(super) fn for_topic(&self, config: &LogConfig) -> Option<Ref<'_, Arc<SchemaIds>>> {
         if !config.validates_schemas() {
             return None;
         }
@@ -80,9 +80,10 @@ impl RegisteredSchemas {
     /// Waits until this core knows all schemas that were registered before the call, or until that takes too long. Does
     /// not wait if that has found no new schema for the topic a moment ago. `ids` are those that this core does not
     /// know.
-    pub(crate) async fn refresh(&self, clock: &impl Clock, topic: TopicId, ids: &[i32]) -> Registry {
+    pub(super) async fn refresh(&self, clock: &impl Clock, topic: TopicId, ids: &[i32]) -> Registry {
         let now = clock.now();
-        let known = self.vain.borrow().get(&topic).filter(|vain| now < vain.until).map(|vain| vain.answer(ids));
+        let known =
+            self.misses.borrow().get(&topic).filter(|misses| now < misses.until).map(|misses| misses.answer(ids));
         if let Some(registry) = known {
             return registry;
         }
@@ -92,14 +93,14 @@ impl RegisteredSchemas {
         }
     }
 
-    /// Notes that a wait has found no new schema: the topic has none with these ids.
-    pub(crate) fn was_vain(&self, clock: &impl Clock, topic: TopicId, registry: Registry, ids: &[i32]) {
-        let (now, mut vain) = (clock.now(), self.vain.borrow_mut());
-        vain.retain(|_, known| now < known.until);
-        let vain = vain.entry(topic).or_insert_with(|| Vain { until: now.plus(PAUSE), registry, ids: Vec::new() });
-        if vain.registry == registry {
-            let new: Vec<i32> = ids.iter().copied().filter(|id| !vain.ids.contains(id)).collect();
-            vain.ids.extend(new);
+    /// Records that a wait has found no new schema: the topic has none with these ids.
+    pub(super) fn record_miss(&self, clock: &impl Clock, topic: TopicId, registry: Registry, ids: &[i32]) {
+        let (now, mut misses) = (clock.now(), self.misses.borrow_mut());
+        misses.retain(|_, known| now < known.until);
+        let misses = misses.entry(topic).or_insert_with(|| Miss { until: now.plus(PAUSE), registry, ids: Vec::new() });
+        if misses.registry == registry {
+            let new: Vec<i32> = ids.iter().copied().filter(|id| !misses.ids.contains(id)).collect();
+            misses.ids.extend(new);
         }
     }
 }

@@ -12,8 +12,8 @@
 //! Back-pressure: the queue of the helper threads is bounded, and the records of unanswered requests count against the
 //! shard's memory for requests.
 
-use super::registered_schemas::{Registry, WAIT_MAX};
-use crate::LogStore;
+use crate::append::Appender;
+use crate::append::registered_schemas::{Registry, WAIT_MAX};
 use crate::partition::Partition;
 use crate::partition::pending_appends::{AnswerSender, Outcome, Payload, QueuedAppend};
 use crate::types::{AppendError, AppendOrigin, PartitionSpec, TxnAppend};
@@ -25,11 +25,6 @@ use coreline_pure::log::append_validation::{Accepted, Intake, Refused, Unregiste
 use coreline_pure::log::schema_ids::SchemaIds;
 use std::rc::Rc;
 use std::sync::Arc;
-
-/// Returns what decides about a batch for a partition, besides the registered schemas.
-fn intake_of(spec: &PartitionSpec, now_ms: i64, own: bool) -> Intake<'_> {
-    Intake { config: &spec.config, topic: &spec.topic, partition: spec.id.index.0, now_ms, own, schemas: None }
-}
 
 /// What decides about a batch that has to wait: a copy, because the partition's settings may change meanwhile.
 #[derive(Clone)]
@@ -45,10 +40,10 @@ impl Rules {
     }
 }
 
-impl<R: Runtime> LogStore<R> {
+impl<R: Runtime> Appender<R> {
     /// Validates an append and passes it to the log: within this call, unless this append needs a helper thread or a
     /// newer schema, or an earlier one still waits.
-    pub(crate) fn validate(
+    pub(super) fn validate(
         self: &Rc<Self>,
         partition: Rc<Partition>,
         payload: Payload<BytesMut>,
@@ -72,22 +67,22 @@ impl<R: Runtime> LogStore<R> {
         };
         let rules = Rules { spec: partition.spec.borrow().clone(), now_ms, own };
         let place = partition.pending_appends.push(None);
-        let store = self.clone();
+        let this = self.clone();
         let _detached = self.rt.spawn(TaskGroup::Requests, "validate an append", async move {
             let result = match checked {
                 Ok(result) => result,
-                Err(records) => store.check_on_helper(&rules, records).await,
+                Err(records) => this.check_on_helper(&rules, records).await,
             };
             let result = match result {
                 Err(Refused { unregistered: Some(unregistered), .. }) => {
-                    store.check_again(partition.id.topic, &rules, unregistered).await
+                    this.check_again(partition.id.topic, &rules, unregistered).await
                 }
                 result => result,
             };
             *place.borrow_mut() = Some(outcome(result, txn, origin, sender));
             while let Some(mut outcome) = partition.pending_appends.take_ready() {
-                outcome.iter_mut().for_each(|append| append.entered = store.rt.now());
-                store.append_when_loaded(&partition, outcome);
+                outcome.iter_mut().for_each(|append| append.entered = this.rt.now());
+                this.append_when_loaded(&partition, outcome);
             }
         });
     }
@@ -123,11 +118,11 @@ impl<R: Runtime> LogStore<R> {
         let Err(Refused { unregistered: Some(Unregistered { ids, .. }), .. }) = &result else { return result };
         let why = match registry {
             Registry::Answers => {
-                self.schemas.was_vain(&self.rt, topic, registry, ids);
+                self.schemas.record_miss(&self.rt, topic, registry, ids);
                 return result;
             }
             Registry::IsSilent => {
-                self.schemas.was_vain(&self.rt, topic, registry, ids);
+                self.schemas.record_miss(&self.rt, topic, registry, ids);
                 format!("has not answered within {} ms", WAIT_MAX.as_millis())
             }
             Registry::IsNotAsked => "was asked about others a moment ago".to_owned(),
@@ -141,7 +136,7 @@ impl<R: Runtime> LogStore<R> {
     }
 
     /// True if these records do not reach the log within the call: they need a helper thread, or earlier appends wait.
-    pub(crate) fn needs_helper(partition: &Partition, records: &[u8]) -> bool {
+    pub(super) fn needs_helper(partition: &Partition, records: &[u8]) -> bool {
         !partition.pending_appends.is_empty() || intake_of(&partition.spec.borrow(), 0, false).is_heavy(records)
     }
 
@@ -153,6 +148,11 @@ impl<R: Runtime> LogStore<R> {
             partition.pending_appends.push(Some(outcome));
         }
     }
+}
+
+/// Returns what decides about a batch for a partition, besides the registered schemas.
+fn intake_of(spec: &PartitionSpec, now_ms: i64, own: bool) -> Intake<'_> {
+    Intake { config: &spec.config, topic: &spec.topic, partition: spec.id.index.0, now_ms, own, schemas: None }
 }
 
 /// Returns true if a batch was refused only because of schemas that this core does not know.

@@ -3,14 +3,14 @@
 //!
 //! The task does not block the core: it can yield after each step, and a step processes about 64 KiB of records.
 
-use super::files::{BatchReader, SegmentWriter};
-use super::{CleanError, being_made, rules, sealed_segments};
-use crate::LogStore;
+use crate::compaction::files::{BatchReader, CleanedSegment};
+use crate::compaction::{CleanError, Compactor, check_not_rebuilding, rules, sealed_segments};
+use crate::files::PartitionPath;
 use crate::partition::{Partition, TxnFile};
 use bytes::Bytes;
 use coreline_io::{File, IoError, IoErrorKind, Runtime};
 use coreline_pure::ids::{Offset, ProducerId};
-use coreline_pure::log::batch::{self, RecordBatchHeader};
+use coreline_pure::log::batch::RecordBatchHeader;
 use coreline_pure::log::compaction::{
     Assessment, BatchCleaner, Cleaned, Counts, KeyReader, KeyStep, OffsetMap, Retention, SegmentView, Step, Swap,
     Transactions, group,
@@ -19,10 +19,10 @@ use coreline_pure::log::leader_epochs::LeaderEpochs;
 use coreline_pure::log::log_config::LogConfig;
 use coreline_pure::log::producer_state::ProducerEntry;
 use coreline_pure::log::segment::{FileKind, file_name};
-use coreline_pure::log::txn_index::{self, AbortedTxn, FileNote};
+use coreline_pure::log::txn_index::{AbortedTxn, FileNote};
+use coreline_pure::log::{batch, txn_index};
 use std::cell::Cell;
 use std::collections::HashMap;
-use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -60,7 +60,7 @@ pub(super) struct Built {
     counts: Counts,
 }
 
-impl<R: Runtime> LogStore<R> {
+impl<R: Runtime> Compactor<R> {
     /// Cleans a partition as far as the offset map reaches.
     pub(super) async fn clean(
         self: &Rc<Self>,
@@ -71,7 +71,7 @@ impl<R: Runtime> LogStore<R> {
         let job = self.begin(partition, found, generation).await?;
         match self.clean_segments(&job).await {
             // A file could not be read or written because the partition changed meanwhile.
-            Err(CleanError::Uncleanable(_)) if self.still_wanted(&job).is_err() => Err(CleanError::Changed),
+            Err(CleanError::Uncleanable(_)) if self.check_still_valid(&job).is_err() => Err(CleanError::Changed),
             other => other,
         }
     }
@@ -110,14 +110,14 @@ impl<R: Runtime> LogStore<R> {
                 self.remove_cleaned(job, segments[0].base).await;
             }
         }
-        if !self.take_segments(partition).await {
+        if !self.locks.lock(partition).await {
             return Err(CleanError::Changed);
         }
-        let noted = match self.still_wanted(job) {
+        let noted = match self.check_still_valid(job) {
             Ok(()) => self.write_checkpoint(partition, mapped_end).await,
             changed => changed,
         };
-        self.leave_segments(partition);
+        self.locks.unlock(partition);
         noted?;
         self.counters.count(|s| {
             s.compactions += 1;
@@ -150,11 +150,11 @@ impl<R: Runtime> LogStore<R> {
             (log.segments.generation() == generation).then(|| (last_records, log.epochs().clone()))
         });
         let (last_records, epochs) = state.flatten().ok_or(CleanError::Changed)?;
-        // An index may have been found wrong since the assessment. If a full disk has no room for a new one, the next call
-        // fails, and the partition would be set aside.
-        being_made(partition)?;
+        // An index may have been found wrong since the assessment. If a full disk has no space for a new one, the next
+        // call fails, and the partition would be set aside.
+        check_not_rebuilding(partition)?;
         let (from, to) = (segments.first().map_or(0, |s| s.base), found.first_uncleanable);
-        let aborted = self.aborted_between(partition, Offset(from), Offset(to)).await;
+        let aborted = self.indexes.aborted_between(partition, Offset(from), Offset(to)).await;
         let aborted = aborted.map_err(|e| CleanError::Uncleanable(e.message))?.ok_or(CleanError::Changed)?;
         Ok(Job {
             partition: partition.clone(),
@@ -163,7 +163,7 @@ impl<R: Runtime> LogStore<R> {
             segments,
             first_dirty: found.first_dirty,
             first_uncleanable: found.first_uncleanable,
-            piece: self.cleaner.options.borrow().io_buffer_bytes,
+            piece: self.settings.borrow().io_buffer_bytes,
             last_records,
             epochs,
             aborted,
@@ -175,7 +175,7 @@ impl<R: Runtime> LogStore<R> {
     /// Reads the keys of the dirty part into a map. Returns the map and the end offset of the part that it covers.
     async fn fill_map(&self, job: &Job) -> Result<(OffsetMap, i64), CleanError> {
         let (bytes, load_factor) = {
-            let options = self.cleaner.options.borrow();
+            let options = self.settings.borrow();
             (options.dedupe_buffer_bytes, options.load_factor)
         };
         let records = job.first_uncleanable.saturating_sub(job.first_dirty).max(1) as u64;
@@ -186,7 +186,7 @@ impl<R: Runtime> LogStore<R> {
         let first = job.segments.partition_point(|s| s.base <= job.first_dirty).saturating_sub(1);
         for segment in &job.segments[first..] {
             let position = if segment.base < job.first_dirty {
-                self.position_before(&job.partition, segment.base, job.first_dirty).await?
+                self.files.position_before(&job.partition, segment.base, job.first_dirty).await?
             } else {
                 0
             };
@@ -233,8 +233,9 @@ impl<R: Runtime> LogStore<R> {
         let base = segments[0].base;
         let path = self.cleaned_path(job, base, FileKind::Log);
         let interval = job.config.index_interval_bytes;
-        let writer = SegmentWriter::<R>::create(&self.rt, &path, base, job.piece, interval).await;
-        let mut writer = writer.map_err(|e| self.cleaned_write_failed(job, e))?;
+        let file =
+            self.files.side_files(&job.partition).create(&path).await.map_err(|e| self.cleaned_write_failed(job, e))?;
+        let mut writer = CleanedSegment::<R>::new(file, base, job.piece, interval);
         let mut changed = segments.len() > 1;
         let mut counts = Counts::default();
         for segment in segments {
@@ -284,7 +285,7 @@ impl<R: Runtime> LogStore<R> {
         }
         let path = self.cleaned_path(job, bases[0], FileKind::TxnIndex);
         let bytes = txn_index::encode(kept);
-        let written = self.rt.write_file_atomic(&path, &bytes).await;
+        let written = self.files.side_files(&job.partition).write_atomic(&path, &bytes).await;
         written.map_err(|e| self.cleaned_write_failed(job, e))?;
         Ok(Some(FileNote::of(&bytes)))
     }
@@ -307,18 +308,19 @@ impl<R: Runtime> LogStore<R> {
     }
 
     /// Completes the new segment and its indexes, and makes them and their names durable. Returns the segment's size.
-    async fn finish_files(&self, job: &Job, writer: SegmentWriter<R>, base: i64) -> Result<u64, CleanError> {
+    async fn finish_files(&self, job: &Job, writer: CleanedSegment<R>, base: i64) -> Result<u64, CleanError> {
         let finished = writer.finish().await.map_err(|e| self.cleaned_write_failed(job, e))?;
         let (file, size, index) = finished;
         file.sync_data().await.map_err(|e| self.cleaned_sync_failed(e))?;
         for (kind, bytes) in
             [(FileKind::TimeIndex, &index.times.pending), (FileKind::OffsetIndex, &index.offsets.pending)]
         {
-            let written = self.rt.write_file_atomic(&self.cleaned_path(job, base, kind), bytes).await;
+            let written =
+                self.files.side_files(&job.partition).write_atomic(&self.cleaned_path(job, base, kind), bytes).await;
             written.map_err(|e| self.cleaned_write_failed(job, e))?;
         }
-        self.still_wanted(job)?;
-        self.rt.sync_dir(&self.dir(&job.partition)).await.map_err(|e| {
+        self.check_still_valid(job)?;
+        self.files.sync_dir(&self.files.dir(&job.partition)).await.map_err(|e| {
             // A deleted partition has no directory to sync.
             if job.partition.is_ready() { self.cleaned_sync_failed(e) } else { CleanError::Changed }
         })?;
@@ -330,20 +332,20 @@ impl<R: Runtime> LogStore<R> {
     async fn keep_file_time(&self, job: &Job, segments: &[SegmentView]) {
         let newest = segments.last().expect("a group has a segment").base;
         let cleaned = self.cleaned_path(job, segments[0].base, FileKind::Log);
-        let kept = match self.rt.modified_ms(&self.segment_path(&job.partition, newest, FileKind::Log)).await {
-            Ok(modified_ms) => self.rt.set_modified_ms(&cleaned, modified_ms).await,
+        let kept = match self.files.modified_ms(&self.files.segment_path(&job.partition, newest, FileKind::Log)).await {
+            Ok(modified_ms) => self.files.side_files(&job.partition).set_modified_ms(&cleaned, modified_ms).await,
             Err(error) => Err(error),
         };
         if let Err(error) = kept
-            && self.still_wanted(job).is_ok()
+            && self.check_still_valid(job).is_ok()
         {
             tracing::warn!(%error, "a segment lost its age when it was compacted: its records without timestamps are kept longer");
         }
     }
 
     /// `<base>.log.cleaned`
-    pub(super) fn cleaned_path(&self, job: &Job, base: i64, kind: FileKind) -> PathBuf {
-        self.dir(&job.partition).join(format!("{}{}", file_name(base, kind), Swap::SUFFIX))
+    fn cleaned_path(&self, job: &Job, base: i64, kind: FileKind) -> PartitionPath {
+        self.files.dir(&job.partition).join(format!("{}{}", file_name(base, kind), Swap::SUFFIX))
     }
 
     async fn batch_reader(
@@ -352,10 +354,10 @@ impl<R: Runtime> LogStore<R> {
         segment: &SegmentView,
         position: u64,
     ) -> Result<BatchReader<R>, CleanError> {
-        self.still_wanted(job)?;
-        let path = self.segment_path(&job.partition, segment.base, FileKind::Log);
-        let file = self.files.get(&self.rt, &path, false).await.map_err(|e| self.read_failed(job, &e))?;
-        self.still_wanted(job)?;
+        self.check_still_valid(job)?;
+        let path = self.files.segment_path(&job.partition, segment.base, FileKind::Log);
+        let file = self.files.open(&path).await.map_err(|e| self.read_failed(job, &e))?;
+        self.check_still_valid(job)?;
         Ok(BatchReader::new(file, path, segment.base, position, segment.size, job.piece))
     }
 
@@ -370,16 +372,16 @@ impl<R: Runtime> LogStore<R> {
         self.throttle(read).await;
         self.rt.yield_if_due().await;
         // Not earlier: the throttle may take a minute, and the caller may create a file next.
-        self.still_wanted(job)?;
+        self.check_still_valid(job)?;
         if batch.is_err() {
-            self.read_has_failed(&job.partition, reader.expected, false);
+            self.damage.read_has_failed(&job.partition, reader.expected, false);
         }
         batch
     }
 
     /// Fails if the partition's segments changed, it is leaving this shard or not compacted any more, its records must stay
     /// for longer than when the cleaning began, or the store is closing.
-    pub(super) fn still_wanted(&self, job: &Job) -> Result<(), CleanError> {
+    pub(super) fn check_still_valid(&self, job: &Job) -> Result<(), CleanError> {
         let same = job.partition.with(|log| log.segments.generation()) == Some(job.generation.get());
         let (spec, begun) = (job.partition.spec.borrow(), &job.config);
         let may_remove = spec.config.compacted
@@ -395,16 +397,16 @@ impl<R: Runtime> LogStore<R> {
     pub(super) async fn remove_cleaned(&self, job: &Job, base: i64) {
         // The files of a deleted partition go with its directory. Until then, the list of a swap may name them. After that,
         // another core may be compacting a new topic of the same name: without its cleaned segment, it would lose records.
-        if self.resident(job.partition.id).is_none() {
+        if self.partitions.get(job.partition.id).is_none() {
             return;
         }
         for kind in FileKind::SEGMENT {
-            let _ = self.rt.remove_file(&self.cleaned_path(job, base, kind)).await;
+            let _ = self.files.side_files(&job.partition).remove(&self.cleaned_path(job, base, kind)).await;
         }
     }
 
     fn read_failed(&self, job: &Job, error: &IoError) -> CleanError {
-        match self.still_wanted(job) {
+        match self.check_still_valid(job) {
             Err(changed) => changed,
             Ok(()) => CleanError::Uncleanable(error.to_string()),
         }
@@ -412,15 +414,15 @@ impl<R: Runtime> LogStore<R> {
 
     /// Handles a failed write to one of the cleaner's own files. No record is lost, but any error except a full disk
     /// puts the device in doubt and stops the store.
-    pub(super) fn cleaned_write_failed(&self, job: &Job, error: IoError) -> CleanError {
-        if error.kind == IoErrorKind::NotFound && self.still_wanted(job).is_err() {
+    fn cleaned_write_failed(&self, job: &Job, error: IoError) -> CleanError {
+        if error.kind == IoErrorKind::NotFound && self.check_still_valid(job).is_err() {
             return CleanError::Changed;
         }
-        self.clean_failed(&self.write_failed(error))
+        self.clean_failed(&self.lifecycle.write_failed(error))
     }
 
     fn cleaned_sync_failed(&self, error: IoError) -> CleanError {
-        self.clean_failed(&self.sync_failed(error))
+        self.clean_failed(&self.lifecycle.sync_failed(error))
     }
 }
 

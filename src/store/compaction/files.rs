@@ -1,18 +1,18 @@
 //! Reads the batches of a segment and writes a cleaned segment, both in large pieces. Writes are aligned to blocks.
 //! Clients do not read the new files before the swap.
 
-use super::CleanError;
+use crate::compaction::CleanError;
+use crate::files::{PartitionPath, ReadOnlyFile};
 use crate::partition::index_builder::IndexBuilder;
 use bytes::{Bytes, BytesMut};
-use coreline_io::{BLOCK, File, IoResult, OpenOptions, Runtime};
-use coreline_pure::log::batch::{self, RecordBatchHeader};
-use std::path::{Path, PathBuf};
-use std::rc::Rc;
+use coreline_io::{BLOCK, File, IoResult, Runtime};
+use coreline_pure::log::batch;
+use coreline_pure::log::batch::RecordBatchHeader;
 
 /// Reads a sealed segment batch by batch, and checks each batch.
 pub(super) struct BatchReader<R: Runtime> {
-    file: Rc<R::File>,
-    path: PathBuf,
+    file: ReadOnlyFile<R>,
+    path: PartitionPath,
     /// Position of `buffer` in the file.
     position: u64,
     end: u64,
@@ -23,7 +23,14 @@ pub(super) struct BatchReader<R: Runtime> {
 }
 
 impl<R: Runtime> BatchReader<R> {
-    pub(super) fn new(file: Rc<R::File>, path: PathBuf, base: i64, position: u64, end: u64, piece: usize) -> Self {
+    pub(super) fn new(
+        file: ReadOnlyFile<R>,
+        path: PartitionPath,
+        base: i64,
+        position: u64,
+        end: u64,
+        piece: usize,
+    ) -> Self {
         Self { file, path, position, end, buffer: Bytes::new(), piece, expected: base }
     }
 
@@ -74,7 +81,7 @@ impl<R: Runtime> BatchReader<R> {
 }
 
 /// Writes a cleaned segment.
-pub(super) struct SegmentWriter<R: Runtime> {
+pub(super) struct CleanedSegment<R: Runtime> {
     file: R::File,
     /// Bytes written to the file, always whole blocks.
     written: u64,
@@ -84,12 +91,11 @@ pub(super) struct SegmentWriter<R: Runtime> {
     pub(super) index: IndexBuilder,
 }
 
-impl<R: Runtime> SegmentWriter<R> {
-    pub(super) async fn create(rt: &R, path: &Path, base: i64, piece: usize, interval: u64) -> IoResult<Self> {
-        let options = OpenOptions { create: true, truncate: true, ..OpenOptions::default() };
-        let file = rt.open(path, options).await?;
+impl<R: Runtime> CleanedSegment<R> {
+    /// Takes over an empty file.
+    pub(super) fn new(file: R::File, base: i64, piece: usize, interval: u64) -> Self {
         let piece = piece.next_multiple_of(BLOCK);
-        Ok(Self { file, written: 0, pending: BytesMut::new(), piece, interval, index: IndexBuilder::new(base) })
+        Self { file, written: 0, pending: BytesMut::new(), piece, interval, index: IndexBuilder::new(base) }
     }
 
     /// Returns the size of all batches so far.

@@ -3,38 +3,48 @@
 //! | file | content |
 //! | --- | --- |
 //! | `mod` | chooses the next partition and when to check it; sets aside partitions that cannot be cleaned |
-//! | `cleaner` | the cleaner's state: which partitions wait for a check, and until when |
 //! | `clean` | cleans one partition: fills the offset map, copies the segments |
 //! | `files` | reads the batches of a segment, writes a cleaned segment |
 //! | `on_demand` | compaction on request |
-//! | `swap` | replaces old segments with the cleaned one, also after a crash |
+//! | `swap` | replaces old segments with the cleaned one |
 //!
 //! [`coreline_pure::log::compaction`] makes the decisions: dirty ratio, ranges, which records stay.
 
 mod clean;
-pub(super) mod cleaner;
 mod files;
 mod on_demand;
 mod swap;
 
-use crate::LogStore;
+use crate::cache::BatchCache;
+use crate::cleaner_queue::CleanerQueue;
+use crate::common::Common;
+use crate::counters::Counters;
+use crate::damage::Damage;
+use crate::file_names::CHECKPOINT_FILE;
+use crate::files::PartitionFiles;
+use crate::indexes::Indexes;
+use crate::lifecycle::Lifecycle;
+use crate::partition::map::Partitions;
 use crate::partition::{Log, Partition, Segment};
-use crate::segments::file_names::CHECKPOINT_FILE;
-use crate::types::StoreError;
+use crate::recovery::Loader;
+use crate::retention::Retention;
+use crate::segment_locks::SegmentLocks;
+use crate::segments::SegmentWriter;
+use crate::types::{CleanerOptions, StoreError};
 use coreline_io::{IoErrorKind, Monotonic, Runtime};
-use coreline_pure::ids::{Offset, PartitionId};
 use coreline_pure::log::compaction::{Assessment, CleaningRules, LogView, SegmentView, assess, choose};
 use coreline_pure::log::index::{OFFSET_ENTRY_LEN, TIME_ENTRY_LEN};
 use coreline_pure::log::log_config::LogConfig;
 use futures_util::future::select;
+use std::cell::{Cell, RefCell};
 use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
 /// The longest sleep before the cleaner compares due times with the wall clock again: the clock may be set meanwhile.
-const LOOK_AFTER_MAX: Duration = Duration::from_secs(3600);
+const SLEEP_MAX: Duration = Duration::from_secs(3600);
 /// The shortest wait after a failed attempt, even if `log.cleaner.backoff.ms` is less.
-const AGAIN_AFTER_MIN: Duration = Duration::from_millis(100);
+const RETRY_AFTER_MIN: Duration = Duration::from_millis(100);
 
 /// Why a cleaning was given up.
 #[derive(Debug)]
@@ -43,7 +53,7 @@ enum CleanError {
     Changed,
     /// A temporary obstacle: the disk is full, the partition cannot be loaded, or its indexes are being rebuilt.
     Later(String),
-    /// An error that a retry does not fix, for example a damaged segment.
+    /// An error that a retry does not fix, for example a corrupt segment.
     Uncleanable(String),
 }
 
@@ -53,13 +63,65 @@ impl From<StoreError> for CleanError {
     }
 }
 
-impl<R: Runtime> LogStore<R> {
+/// The cleaner of a shard: compacts the partitions in its [`CleanerQueue`].
+pub(crate) struct Compactor<R: Runtime> {
+    rt: R,
+    lifecycle: Rc<Lifecycle<R>>,
+    partitions: Rc<Partitions>,
+    counters: Rc<Counters>,
+    damage: Rc<Damage<R>>,
+    cleaner_queue: Rc<CleanerQueue>,
+    cache: Rc<BatchCache<R>>,
+    files: Rc<PartitionFiles<R>>,
+    locks: Rc<SegmentLocks<R>>,
+    indexes: Rc<Indexes<R>>,
+    segments: Rc<SegmentWriter<R>>,
+    loader: Rc<Loader<R>>,
+    retention: Rc<Retention<R>>,
+    settings: RefCell<CleanerOptions>,
+    /// When the throttle allows the next read or write.
+    free_at: Cell<Monotonic>,
+}
+
+impl<R: Runtime> Compactor<R> {
+    #[expect(clippy::too_many_arguments, reason = "one for each part that this one calls")]
+    pub(crate) fn new(
+        common: &Common<R>,
+        damage: &Rc<Damage<R>>,
+        cleaner_queue: &Rc<CleanerQueue>,
+        cache: &Rc<BatchCache<R>>,
+        files: &Rc<PartitionFiles<R>>,
+        locks: &Rc<SegmentLocks<R>>,
+        indexes: &Rc<Indexes<R>>,
+        segments: &Rc<SegmentWriter<R>>,
+        loader: &Rc<Loader<R>>,
+        retention: &Rc<Retention<R>>,
+    ) -> Rc<Self> {
+        Rc::new(Self {
+            rt: common.rt.clone(),
+            lifecycle: Rc::clone(&common.lifecycle),
+            partitions: Rc::clone(&common.partitions),
+            counters: Rc::clone(&common.counters),
+            damage: Rc::clone(damage),
+            cleaner_queue: Rc::clone(cleaner_queue),
+            cache: Rc::clone(cache),
+            files: Rc::clone(files),
+            locks: Rc::clone(locks),
+            indexes: Rc::clone(indexes),
+            segments: Rc::clone(segments),
+            loader: Rc::clone(loader),
+            retention: Rc::clone(retention),
+            settings: RefCell::new(common.options.cleaner.clone()),
+            free_at: Cell::default(),
+        })
+    }
+
     /// Runs the cleaner's task until the store closes.
-    pub(super) async fn run_cleaner(self: Rc<Self>) {
+    pub(crate) async fn run(self: Rc<Self>) {
         let mut last_round = self.rt.now();
         while self.lifecycle.is_open() {
-            let woken = self.cleaner.wake.notified();
-            let Some(due) = self.cleaner.next_due() else {
+            let woken = self.cleaner_queue.wakeup().notified();
+            let Some(due) = self.cleaner_queue.next_due() else {
                 woken.await;
                 continue;
             };
@@ -74,44 +136,43 @@ impl<R: Runtime> LogStore<R> {
     }
 
     fn until_next_round(&self, last_round: Monotonic, due_ms: i64) -> Duration {
-        let backoff = self.cleaner.options.borrow().backoff;
+        let backoff = self.settings.borrow().backoff;
         let pause = last_round.plus(backoff).since(self.rt.now());
         let due = u64::try_from(due_ms.saturating_sub(self.rt.wall_ms())).unwrap_or(0);
-        let wait = Duration::from_millis(due).min(LOOK_AFTER_MAX).max(pause);
-        self.until_asked().map_or(wait, |asked| asked.min(wait))
+        let wait = Duration::from_millis(due).min(SLEEP_MAX).max(pause);
+        self.until_next_request().map_or(wait, |asked| asked.min(wait))
     }
 
     /// Cleans the partition with the highest dirty ratio among those that are due. Returns false if none needs a
     /// cleaning.
     async fn clean_dirtiest(self: &Rc<Self>) -> bool {
         let mut candidates = Vec::new();
-        for id in self.cleaner.take_due(self.rt.wall_ms()) {
-            let Some(partition) = self.partition(id).filter(|p| p.spec.borrow().config.compacted) else {
+        for id in self.cleaner_queue.take_due(self.rt.wall_ms()) {
+            let Some(partition) = self.partitions.get_active(id).filter(|p| p.spec.borrow().config.compacted) else {
                 // Deleted, leaving this shard, or not compacted any more: drop a request to compact it.
-                self.cleaner.asked.borrow_mut().remove(&id);
+                self.cleaner_queue.cancel_request(id);
                 continue;
             };
-            match self.assess_with_wish(&partition).await {
+            match self.assess_with_request(&partition).await {
                 Ok((found, generation)) if found.wanted => candidates.push(((partition, generation), found)),
-                Ok((found, _)) => found.look_again_ms.into_iter().for_each(|at| self.cleaner.mark_at(id, at)),
+                Ok((found, _)) => found.look_again_ms.into_iter().for_each(|at| self.cleaner_queue.mark_at(id, at)),
                 Err(error) => self.give_up(&partition, error),
             }
-            // After a start or a change of settings, thousands may be due. Most need no I/O.
+            // After a restart or a change of settings, thousands may be due. Most need no I/O.
             self.rt.yield_if_due().await;
         }
         for ((partition, _), _) in &candidates {
-            self.cleaner.mark(partition.id);
+            self.cleaner_queue.mark(partition.id);
         }
         let Some(((partition, generation), found)) = choose(candidates) else { return false };
-        self.cleaner.cleaning.set(Some(partition.id));
+        self.cleaner_queue.begin_cleaning(partition.id);
         let cleaned = self.clean(&partition, &found, generation).await;
         let stays = self.lifecycle.is_open() && !partition.leaving.get();
         if stays && partition.with(|log| log.has_dead_segments()) == Some(true) {
             // What moved the log start has left them. If this fails, the next check of retention deletes them.
-            let _ = self.delete_dead_segments(&partition).await;
+            let _ = self.retention.delete_dead_segments(&partition).await;
         }
-        self.cleaner.cleaning.set(None);
-        self.cleaner.cleaned.notify_all();
+        self.cleaner_queue.end_cleaning();
         if let Err(error) = cleaned {
             self.give_up(&partition, error);
         }
@@ -122,14 +183,14 @@ impl<R: Runtime> LogStore<R> {
     /// returns the log's generation: once the log has another one, the assessment is outdated.
     async fn assess_partition(self: &Rc<Self>, partition: &Rc<Partition>) -> Result<(Assessment, u64), CleanError> {
         if !partition.is_ready() {
-            self.load(partition).await.map_err(|e| CleanError::Later(e.message))?;
+            self.loader.load(partition).await.map_err(|e| CleanError::Later(e.message))?;
         }
         let unsealed = |log: &mut Log| log.segments.iter().filter(|s| !s.is_sealed()).count();
         if partition.with(unsealed).is_some_and(|count| count > 1) {
-            let flushed = self.complete_segments(partition).await;
+            let flushed = self.segments.complete_segments(partition).await;
             flushed.map_err(|e| self.clean_failed(&e))?;
         }
-        being_made(partition)?;
+        check_not_rebuilding(partition)?;
         let generation = partition.with(|log| log.segments.generation()).ok_or(CleanError::Changed)?;
         let found = self.assess_loaded(partition).await;
         if partition.with(|log| log.segments.generation()) != Some(generation) {
@@ -159,8 +220,8 @@ impl<R: Runtime> LogStore<R> {
     ) -> Result<(), CleanError> {
         for segment in sealed {
             if config.min_compaction_lag_ms > 0 {
-                let last = self.largest_timestamp(partition, segment.base).await;
-                let last = last.map_err(|e| CleanError::Uncleanable(e.message))?.ok_or_else(indexes_are_being_made)?;
+                let last = self.indexes.largest_timestamp(partition, segment.base).await;
+                let last = last.map_err(|e| CleanError::Uncleanable(e.message))?.ok_or_else(indexes_are_rebuilding)?;
                 segment.largest_timestamp = self.time_or_file_time(partition, segment, last).await?;
             }
             if config.max_compaction_lag_ms < i64::MAX && segment.size > 0 {
@@ -178,7 +239,7 @@ impl<R: Runtime> LogStore<R> {
         if let Some(known) = known {
             return Ok(known);
         }
-        let first = self.first_timestamp(partition, base).await?.unwrap_or(-1);
+        let first = self.files.first_timestamp(partition, base).await?.unwrap_or(-1);
         partition.with(|log| {
             let same = log.segments.generation() == generation;
             let segment = log.segments.at_mut(base).filter(|_| same);
@@ -197,7 +258,7 @@ impl<R: Runtime> LogStore<R> {
         if timestamp >= 0 {
             return Ok(timestamp);
         }
-        self.file_time(partition, segment.base).await?.ok_or(CleanError::Changed)
+        self.files.file_time(partition, segment.base).await?.ok_or(CleanError::Changed)
     }
 
     /// Returns the offset at which the last cleaning ended, or 0 if there was none.
@@ -207,7 +268,7 @@ impl<R: Runtime> LogStore<R> {
         if let Some(known) = known {
             return Ok(known);
         }
-        let end = match self.rt.read_file(&self.dir(partition).join(CHECKPOINT_FILE)).await {
+        let end = match self.files.read(&self.files.dir(partition).join(CHECKPOINT_FILE)).await {
             Ok(text) => decode_checkpoint(&String::from_utf8_lossy(&text)).unwrap_or(0),
             Err(error) if error.kind == IoErrorKind::NotFound => 0,
             Err(error) => return Err(CleanError::Uncleanable(error.to_string())),
@@ -223,16 +284,21 @@ impl<R: Runtime> LogStore<R> {
     }
 
     /// Records the end of a cleaning. If the disk is full, only in memory: the cleaning is then repeated after the next
-    /// start. The caller holds the segments lock. Otherwise the log could be truncated just before, and what is
+    /// startup. The caller holds the segments lock. Otherwise the log could be truncated just before, and what is
     /// appended next would count as compacted.
     async fn write_checkpoint(&self, partition: &Rc<Partition>, end: i64) -> Result<(), CleanError> {
         partition.with(|log| log.compacted_to(end));
         let spec = partition.spec.borrow().clone();
         let text = format!("0\n1\n{} {} {end}\n", spec.topic, spec.id.index);
-        match self.rt.write_file_atomic(&self.dir(partition).join(CHECKPOINT_FILE), text.as_bytes()).await {
+        match self
+            .files
+            .side_files(partition)
+            .write_atomic(&self.files.dir(partition).join(CHECKPOINT_FILE), text.as_bytes())
+            .await
+        {
             Err(error) if !partition.is_ready() && error.kind == IoErrorKind::NotFound => Err(CleanError::Changed),
             Err(error) if error.kind != IoErrorKind::StorageFull => {
-                Err(self.clean_failed(&self.directory_failed(error)))
+                Err(self.clean_failed(&self.lifecycle.directory_failed(error)))
             }
             _ => Ok(()),
         }
@@ -247,20 +313,20 @@ impl<R: Runtime> LogStore<R> {
 
     fn give_up(&self, partition: &Rc<Partition>, error: CleanError) {
         if matches!(error, CleanError::Uncleanable(_)) {
-            self.cleaner.asked.borrow_mut().remove(&partition.id);
+            self.cleaner_queue.cancel_request(partition.id);
         }
         // Without a minimum wait, a backoff of 0 would make the cleaner retry in a tight loop. Other tasks, such as the
         // index rebuild that it waits for, would not run.
-        let backoff = self.cleaner.options.borrow().backoff.max(AGAIN_AFTER_MIN);
+        let backoff = self.settings.borrow().backoff.max(RETRY_AFTER_MIN);
         let later = self.rt.wall_ms().saturating_add(backoff.as_millis() as i64);
         match error {
-            CleanError::Changed => self.cleaner.put_off(partition.id, later),
+            CleanError::Changed => self.cleaner_queue.postpone(partition.id, later),
             CleanError::Later(why) => {
                 tracing::warn!(partition = %partition.dir_name(), why, "partition is not compacted yet: trying again later");
-                self.cleaner.put_off(partition.id, later);
+                self.cleaner_queue.postpone(partition.id, later);
             }
             CleanError::Uncleanable(why) => {
-                let known = self.partition(partition.id).filter(|p| p.spec.borrow().config.compacted);
+                let known = self.partitions.get_active(partition.id).filter(|p| p.spec.borrow().config.compacted);
                 if !self.lifecycle.is_open() || known.is_none() {
                     return;
                 }
@@ -269,32 +335,37 @@ impl<R: Runtime> LogStore<R> {
                     why,
                     "partition cannot be compacted: it is left as it is until the next start or a change of its settings"
                 );
-                self.cleaner.due.borrow_mut().remove(&partition.id);
-                self.cleaner.aside.borrow_mut().insert(partition.id, why);
+                self.cleaner_queue.mark_uncleanable(partition.id, why);
             }
         }
     }
 
     /// Waits until `bytes` more may be read or written (`log.cleaner.io.max.bytes.per.second`).
     async fn throttle(&self, bytes: usize) {
-        let rate = self.cleaner.options.borrow().bytes_per_second;
+        let rate = self.settings.borrow().bytes_per_second;
         let now = self.rt.now();
-        let from = self.cleaner.free_at.get().max(now);
-        self.cleaner.free_at.set(from.plus(Duration::from_secs_f64((bytes as f64 / rate).clamp(0.0, 60.0))));
+        let from = self.free_at.get().max(now);
+        self.free_at.set(from.plus(Duration::from_secs_f64((bytes as f64 / rate).clamp(0.0, 60.0))));
         let wait = from.since(now);
         if !wait.is_zero() {
             self.rt.sleep(wait).await;
         }
     }
+
+    /// Changes the cleaner's options. Rate and backoff apply at once, buffer sizes from the next cleaning on.
+    pub(crate) fn configure(&self, options: CleanerOptions) {
+        self.settings.replace(options);
+        self.cleaner_queue.wake();
+    }
 }
 
 /// Fails while indexes of the partition are being rebuilt: until then, the age of such a segment is not known.
-fn being_made(partition: &Partition) -> Result<(), CleanError> {
+fn check_not_rebuilding(partition: &Partition) -> Result<(), CleanError> {
     let rebuilding = partition.with(|log| log.segments.iter().any(Segment::is_rebuilding));
-    if rebuilding == Some(true) { Err(indexes_are_being_made()) } else { Ok(()) }
+    if rebuilding == Some(true) { Err(indexes_are_rebuilding()) } else { Ok(()) }
 }
 
-fn indexes_are_being_made() -> CleanError {
+fn indexes_are_rebuilding() -> CleanError {
     CleanError::Later("indexes are being made".into())
 }
 
@@ -330,13 +401,4 @@ fn rules(config: &LogConfig) -> CleaningRules {
 
 fn decode_checkpoint(text: &str) -> Option<i64> {
     text.lines().nth(2)?.rsplit(' ').next()?.trim().parse().ok().filter(|end: &i64| *end >= 0)
-}
-
-/// The end of the last cleaning, for tests and diagnosis.
-impl<R: Runtime> LogStore<R> {
-    /// Returns the offset up to which a partition was compacted, if that is known in memory.
-    #[must_use]
-    pub fn compacted_end(&self, id: PartitionId) -> Option<Offset> {
-        self.partition(id)?.with(|log| log.compacted_end()).flatten().map(Offset)
-    }
 }

@@ -5,56 +5,48 @@
 //! every cleaning, records that are younger than `min.compaction.lag.ms` or belong to an open transaction stay
 //! unchanged.
 
-use super::{Assessment, CleanError};
+use crate::compaction::{CleanError, Compactor};
 use crate::partition::{Log, Partition, Segment};
-use crate::types::{CompactionState, EndOffsets};
-use crate::{LogStore, ReadError};
+use crate::types::{CompactionState, EndOffsets, ReadError};
 use coreline_io::Runtime;
 use coreline_pure::error_code::ErrorCode;
 use coreline_pure::ids::{Offset, PartitionId};
+use coreline_pure::log::compaction::Assessment;
 use std::rc::Rc;
 use std::time::Duration;
 
 /// If appends or other replicas keep the cleaner from taking the active segment: milliseconds until it checks the partition
 /// again.
-const LOOK_AGAIN_MS: i64 = 100;
+const RECHECK_MS: i64 = 100;
 
-impl<R: Runtime> LogStore<R> {
-    /// Requests the compaction of a partition. Returns before the compaction is done: [`LogStore::compaction_state`]
-    /// tells how far it is.
-    ///
-    /// # Errors
-    /// As [`LogStore::read`]; `POLICY_VIOLATION` if the topic is not compacted.
-    pub async fn compact_now(self: &Rc<Self>, id: PartitionId) -> Result<CompactionState, ReadError> {
-        let partition = self.loaded(id).await?;
+impl<R: Runtime> Compactor<R> {
+    /// See [`crate::LogStore::compact_now`].
+    pub(crate) async fn compact_now(self: &Rc<Self>, id: PartitionId) -> Result<CompactionState, ReadError> {
+        let partition = self.loader.loaded(id).await?;
         if !partition.spec.borrow().config.compacted {
             let message = format!("{}: cleanup.policy has no compact", partition.dir_name());
             return Err(ReadError::new(ErrorCode::PolicyViolation, message));
         }
         let _ = self.checkpoint(&partition).await;
-        let high_watermark = self.with_log(&partition, |log, _| log.ends().high_watermark.0)?;
-        self.cleaner.asked.borrow_mut().insert(id, high_watermark);
-        self.cleaner.try_again(id);
+        let high_watermark = self.partitions.with_log(&partition, |log, _| log.ends().high_watermark.0)?;
+        self.cleaner_queue.request(id, high_watermark);
         // There is no `await` since the request was stored. So the caller learns the end offset that the compaction
         // will reach, not a later one.
         self.compaction_state_now(&partition)
     }
 
-    /// Returns how far the compaction of a partition is.
-    ///
-    /// # Errors
-    /// As [`LogStore::read`].
-    pub async fn compaction_state(self: &Rc<Self>, id: PartitionId) -> Result<CompactionState, ReadError> {
-        let partition = self.loaded(id).await?;
+    /// See [`crate::LogStore::compaction_state`].
+    pub(crate) async fn compaction_state(self: &Rc<Self>, id: PartitionId) -> Result<CompactionState, ReadError> {
+        let partition = self.loader.loaded(id).await?;
         // Read the checkpoint file into memory, because `compaction_state_now` reads no files.
         let _ = self.checkpoint(&partition).await;
         self.compaction_state_now(&partition)
     }
 
     fn compaction_state_now(&self, partition: &Partition) -> Result<CompactionState, ReadError> {
-        let pending = self.cleaner.asked.borrow().contains_key(&partition.id);
-        let failure = self.cleaner.aside.borrow().get(&partition.id).cloned();
-        self.with_log(partition, |log, _| {
+        let pending = self.cleaner_queue.request_of(partition.id).is_some();
+        let failure = self.cleaner_queue.failure_of(partition.id);
+        self.partitions.with_log(partition, |log, _| {
             let EndOffsets { log_start, high_watermark, .. } = log.ends();
             let compacted_end = Offset(log.compacted_end().unwrap_or(0)).max(log_start);
             CompactionState { pending, log_start, compacted_end, high_watermark, failure }
@@ -62,22 +54,21 @@ impl<R: Runtime> LogStore<R> {
     }
 
     /// Returns the time until the first requested compaction is due.
-    pub(super) fn until_asked(&self) -> Option<Duration> {
-        let (asked, due) = (self.cleaner.asked.borrow(), self.cleaner.due.borrow());
-        let first = asked.keys().filter_map(|id| due.get(id)).min()?;
+    pub(super) fn until_next_request(&self) -> Option<Duration> {
+        let first = self.cleaner_queue.next_request_due()?;
         Some(Duration::from_millis(u64::try_from(first.saturating_sub(self.rt.wall_ms())).unwrap_or(0)))
     }
 
     /// Determines what can be cleaned in a partition. If a compaction was requested, any dirty bytes are enough for a
     /// cleaning.
-    pub(super) async fn assess_with_wish(
+    pub(super) async fn assess_with_request(
         self: &Rc<Self>,
         partition: &Rc<Partition>,
     ) -> Result<(Assessment, u64), CleanError> {
-        let asked = self.cleaner.asked.borrow().get(&partition.id).copied();
+        let asked = self.cleaner_queue.request_of(partition.id);
         let Some(target) = asked else { return self.assess_partition(partition).await };
         if !partition.is_ready() {
-            self.load(partition).await.map_err(|e| CleanError::Later(e.message))?;
+            self.loader.load(partition).await.map_err(|e| CleanError::Later(e.message))?;
         }
         let closed = self.close_before(partition, target).await?;
         let (mut found, generation) = self.assess_partition(partition).await?;
@@ -85,9 +76,9 @@ impl<R: Runtime> LogStore<R> {
         if !reached {
             found.wanted = true;
         } else if closed {
-            self.cleaner.forget_wish(partition.id, target);
+            self.cleaner_queue.complete_request(partition.id, target);
         } else {
-            let again = self.rt.wall_ms() + LOOK_AGAIN_MS;
+            let again = self.rt.wall_ms() + RECHECK_MS;
             found.look_again_ms = Some(found.look_again_ms.map_or(again, |at| at.min(again)));
         }
         Ok((found, generation))
@@ -98,7 +89,7 @@ impl<R: Runtime> LogStore<R> {
     async fn close_before(self: &Rc<Self>, partition: &Rc<Partition>, target: i64) -> Result<bool, CleanError> {
         let open = partition.with(|log| log.segments.close_before(target).then_some(log.end()));
         if let Some(end) = open.ok_or(CleanError::Changed)? {
-            self.roll_at(partition, end).await.map_err(|e| self.clean_failed(&e))?;
+            self.segments.roll_at(partition, end).await.map_err(|e| self.clean_failed(&e))?;
         }
         let is_closed = |log: &mut Log| {
             let EndOffsets { high_watermark, log_end, .. } = log.ends();

@@ -1,5 +1,5 @@
-//! A note about the newest lap of a journal, outside of the journal's directory. It shows a start that this directory,
-//! or the file of a lap that is needed, is missing.
+//! A note about the newest lap of a journal, outside of the journal's directory. It reveals at startup that this
+//! directory, or the file of a lap that is needed, is missing.
 //!
 //! `journal-laps/shard-0003` is one frame in the journal's format. The frame's lap is the newest lap, its sequence is
 //! the number of that lap's file, and its only entry is the first lap that is needed. It is overwritten in place before
@@ -18,7 +18,7 @@ const DIRECTORY: &str = "journal-laps";
 
 /// The newest lap.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Begun {
+pub(crate) struct NewestLap {
     pub(crate) lap: Lap,
     /// The number of the lap's file.
     pub(crate) file: usize,
@@ -26,7 +26,7 @@ pub(crate) struct Begun {
     pub(crate) live_from: Lap,
 }
 
-impl Begun {
+impl NewestLap {
     /// Returns the note of a clean shutdown.
     fn over(newest: Lap) -> Self {
         Self { live_from: newest, ..Self::default() }
@@ -50,7 +50,7 @@ fn path(dir: &Path) -> PathBuf {
 }
 
 /// Returns the note about the journal in `dir`. `None` if there is no readable one.
-pub(crate) async fn read<R: Runtime>(rt: &R, dir: &Path) -> IoResult<Option<Begun>> {
+pub(crate) async fn read<R: Runtime>(rt: &R, dir: &Path) -> IoResult<Option<NewestLap>> {
     let path = path(dir);
     let bytes = match rt.read_file(&path).await {
         Ok(bytes) => bytes,
@@ -59,7 +59,7 @@ pub(crate) async fn read<R: Runtime>(rt: &R, dir: &Path) -> IoResult<Option<Begu
     };
     let said = decode_frame(&bytes.into()).and_then(|(header, entries)| match entries[..] {
         [Entry::LiveFrom { lap: live_from, .. }] => {
-            Some(Begun { lap: header.lap, file: usize::try_from(header.sequence).ok()?, live_from })
+            Some(NewestLap { lap: header.lap, file: usize::try_from(header.sequence).ok()?, live_from })
         }
         _ => None,
     });
@@ -70,17 +70,17 @@ pub(crate) async fn read<R: Runtime>(rt: &R, dir: &Path) -> IoResult<Option<Begu
     Ok(said)
 }
 
-/// Notes that a lap begins. The note is durable when this returns. If there is no disk space to create it, the journal
-/// continues without one.
-pub(crate) async fn begin<R: Runtime>(rt: &R, dir: &Path, begun: Begun) -> IoResult<()> {
+/// Records that a lap begins. The note is durable when this returns. If there is no disk space to create it, the
+/// journal continues without one.
+pub(super) async fn begin<R: Runtime>(rt: &R, dir: &Path, begun: NewestLap) -> IoResult<()> {
     write(rt, &path(dir), begun).await
 }
 
-/// Notes that nothing of the journal is needed any more, up to its newest lap. Writes the note even if it says so
-/// already: a killed process may have left it unsynced, and a power loss would bring back the previous one. Without disk
-/// space to create it, there is none.
+/// Records that nothing of the journal is needed any more, up to its newest lap. Writes the note even if it says so
+/// already: a killed process may have left it unsynced, and a power loss would bring back the previous one. Without
+/// disk space to create it, there is none.
 pub(crate) async fn end<R: Runtime>(rt: &R, dir: &Path, newest: Lap) -> IoResult<()> {
-    write(rt, &path(dir), Begun::over(newest)).await
+    write(rt, &path(dir), NewestLap::over(newest)).await
 }
 
 /// Removes the notes about laps that are needed. Those of clean shutdowns stay.
@@ -99,7 +99,7 @@ pub(crate) async fn forget_needed<R: Runtime>(rt: &R, data_dir: &Path) -> IoResu
     rt.sync_dir(&notes).await
 }
 
-async fn write<R: Runtime>(rt: &R, path: &Path, begun: Begun) -> IoResult<()> {
+async fn write<R: Runtime>(rt: &R, path: &Path, begun: NewestLap) -> IoResult<()> {
     match rt.open(path, OpenOptions::default()).await {
         Ok(file) => overwrite::<R>(&file, begun).await,
         Err(error) if error.kind == IoErrorKind::NotFound => make(rt, path, note(begun).to_vec()).await,
@@ -107,14 +107,14 @@ async fn write<R: Runtime>(rt: &R, path: &Path, begun: Begun) -> IoResult<()> {
     }
 }
 
-fn note(begun: Begun) -> Bytes {
+fn note(begun: NewestLap) -> Bytes {
     let mut frame = FrameBuilder::default();
     frame.push(&Entry::LiveFrom { lap: begun.live_from, frames_before: None });
     frame.finish(begun.lap, begun.file as u64).bytes
 }
 
 /// The old and the new note differ in one sector only, so a crash leaves one of them whole.
-async fn overwrite<R: Runtime>(file: &R::File, begun: Begun) -> IoResult<()> {
+async fn overwrite<R: Runtime>(file: &R::File, begun: NewestLap) -> IoResult<()> {
     file.write_at(0, &[note(begun)]).await?;
     file.sync_data().await
 }
@@ -150,11 +150,11 @@ mod tests {
             let lap = Lap::default().next(7);
             world.block_on(async {
                 let rt = node.runtime();
-                let begun = Begun { lap, ..Begun::default() };
+                let begun = NewestLap { lap, ..NewestLap::default() };
                 begin(&rt, &dir, begun).await.expect("written");
                 assert_eq!(read(&rt, &dir).await.expect("read"), Some(begun));
                 let file = rt.open(&path(&dir), OpenOptions::default()).await.expect("the note");
-                file.write_at(0, &[note(Begun::over(lap))]).await.expect("written, not synced");
+                file.write_at(0, &[note(NewestLap::over(lap))]).await.expect("written, not synced");
             });
             node.crash_by(CrashKind::Kill);
             node.restart();
@@ -162,7 +162,7 @@ mod tests {
             node.crash_by(CrashKind::PowerLoss);
             node.restart();
             world.block_on(async {
-                assert_eq!(read(&node.runtime(), &dir).await.expect("read"), Some(Begun::over(lap)), "seed {seed}");
+                assert_eq!(read(&node.runtime(), &dir).await.expect("read"), Some(NewestLap::over(lap)), "seed {seed}");
             });
         }
     }

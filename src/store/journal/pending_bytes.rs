@@ -1,4 +1,4 @@
-//! Counts acknowledged bytes that are not durable in segments yet: how many a start after a crash would read from the
+//! Counts acknowledged bytes that are not durable in segments yet: how many a restart after a crash would read from the
 //! journal, and how many a power loss would destroy.
 
 use std::cell::Cell;

@@ -101,6 +101,7 @@ impl Log {
 
     /// Hands all waiting batches to a direct write. Returns the offset after them, and their bytes.
     pub(crate) fn submit_directly(&mut self) -> (i64, usize) {
+        assert_eq!(self.commit, Commit::IDLE, "a log has one commit at a time, and joined batches go to the journal");
         self.commit = Commit::Direct;
         self.submitted_end = self.log_end;
         (self.submitted_end, self.waiting_bytes)

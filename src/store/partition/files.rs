@@ -36,7 +36,7 @@ impl Files {
     }
 
     /// Notes that the partition's state tells of the files. They were durable with all their names.
-    pub(super) fn stated(&mut self) {
+    pub(super) fn loaded_from_checkpoint(&mut self) {
         (self.directory, self.is_unseen) = (Directory::Synced, true);
     }
 
@@ -51,7 +51,7 @@ impl Files {
         self.unseen_end
     }
 
-    /// Returns true once after [`Self::stated`]: the caller looks whether the files are there.
+    /// Returns true once after [`Self::loaded_from_checkpoint`]: the caller looks whether the files are there.
     pub(crate) fn take_unseen(&mut self) -> bool {
         std::mem::take(&mut self.is_unseen)
     }

@@ -1,8 +1,8 @@
 //! What a flush or a direct write moves next from a log's memory to its files, and how far they are.
 
-use super::Log;
 use super::segments_lock::SegmentsLock;
 use super::tail::{RunRef, TailBatch};
+use super::{Log, Segment};
 use bytes::Bytes;
 use coreline_io::BLOCK;
 use coreline_pure::log::partition_state::PRODUCERS_BYTES_MAX;
@@ -33,6 +33,17 @@ impl Piece {
     /// Returns the number of bytes of the block before `position`.
     pub(crate) fn prefix_len(&self) -> usize {
         (self.position % BLOCK as u64) as usize
+    }
+
+    /// Asserts the order of writes that recovery relies on, just before this piece is written to `log`.
+    pub(crate) fn assert_may_write(&self, log: &Log) {
+        log.assert_segments_locked();
+        assert!(log.files.has_directory(), "the directory and partition.metadata come before the first segment");
+        assert!(!log.files.has_surplus(), "what a failed write has left is truncated before the next write");
+        assert_eq!(self.batches[0].base, log.flushed_end, "segments have no gaps");
+        // So only the last segment can end with a torn batch.
+        let previous = log.segments.index_of(self.segment_base).checked_sub(1).map(|at| &log.segments[at]);
+        assert!(previous.is_none_or(Segment::is_sealed), "a segment is sealed before the next one is written");
     }
 }
 
@@ -155,6 +166,12 @@ impl Log {
         self.producers.states().snapshot_len_min() <= PRODUCERS_BYTES_MAX
     }
 
+    /// Asserts that the flushed batches of the segment at `base` are durable. Index entries must not point at others.
+    pub(crate) fn assert_synced(&self, base: i64) {
+        let end = self.flushed_end_of(base);
+        assert!(end <= self.synced_end, "segment {base} is written up to {end}, but synced up to {}", self.synced_end);
+    }
+
     /// Records that a piece was written to its segment, and adds its batches to the indexes.
     pub(crate) fn piece_written(&mut self, piece: &Piece, interval: u64) -> Freed {
         assert_eq!(piece.batches[0].base, self.flushed_end);
@@ -193,6 +210,7 @@ impl Log {
     /// Records that all batches below `end` are durable in segments. Returns the end of all such batches, and how many
     /// acknowledged bytes were not durable until now.
     pub(crate) fn synced_to(&mut self, end: i64) -> (i64, u64) {
+        assert!(end <= self.flushed_end, "synced up to {end}, but written up to {}", self.flushed_end);
         self.synced_end = self.synced_end.max(end);
         let is_whole = self.synced_end >= self.flushed_end;
         let acknowledged = if is_whole { self.unsynced.segments_synced() } else { 0 };

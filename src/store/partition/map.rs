@@ -1,11 +1,20 @@
 //! The partitions of a shard: those that it owns, and those that move from or to another shard.
 
-use super::carried_state::Handed;
-use super::{Partition, prefetch};
+use crate::partition::carried_state::Handed;
+use crate::partition::{Log, Partition, prefetch};
+use crate::types::{AppendError, ReadError};
+use coreline_io::Monotonic;
+use coreline_pure::error_code::ErrorCode;
 use coreline_pure::id_map::{IdMap, walk};
-use coreline_pure::ids::PartitionId;
+use coreline_pure::ids::{LeaderEpoch, Offset, PartitionId, PartitionIndex, TopicId};
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::time::Duration;
+
+/// How long a partition that has moved away is remembered. By then, all cores have the metadata without it, and requests
+/// that were under way are answered.
+pub(crate) const MOVED_KEPT: Duration = Duration::from_secs(600);
 
 #[derive(Debug, Default)]
 pub(crate) struct Partitions {
@@ -14,14 +23,12 @@ pub(crate) struct Partitions {
     departed: RefCell<IdMap<Rc<Partition>>>,
     /// State that was handed over with partitions, until they are loaded.
     arriving: RefCell<IdMap<Handed>>,
+    /// Partitions that were here, and that only other brokers have by now, with the time when they left.
+    moved_away: RefCell<BTreeMap<PartitionId, Monotonic>>,
     generation: Cell<u64>,
 }
 
 impl Partitions {
-    pub(crate) fn get(&self, id: PartitionId) -> Option<Rc<Partition>> {
-        self.here.borrow().get(&id).cloned()
-    }
-
     /// Prefetches the first of these partitions.
     pub(crate) fn prefetch(&self, ids: impl Iterator<Item = PartitionId>) {
         let here = self.here.borrow();
@@ -111,5 +118,85 @@ impl Partitions {
     pub(crate) fn next_generation(&self) -> u64 {
         self.generation.set(self.generation.get() + 1);
         self.generation.get()
+    }
+
+    /// Returns the error for a partition that this shard does not have.
+    pub(crate) fn unknown_partition(&self, id: PartitionId) -> AppendError {
+        if self.has_moved_away(id) {
+            return AppendError::new(ErrorCode::NotLeaderOrFollower, format!("partition {id} has left this shard"));
+        }
+        AppendError::new(ErrorCode::UnknownTopicOrPartition, format!("partition {id} is not on this shard"))
+    }
+
+    /// Returns a partition for requests: `None` while the partition moves to another shard.
+    pub(crate) fn get_active(&self, id: PartitionId) -> Option<Rc<Partition>> {
+        self.get(id).filter(|partition| !partition.leaving.get())
+    }
+
+    /// Returns a partition for the journal and for flushes: also while it moves to another shard, until it has left.
+    /// Without this, the move could wait for the journal, and the journal for a flush of the partition.
+    pub(crate) fn get(&self, id: PartitionId) -> Option<Rc<Partition>> {
+        self.here.borrow().get(&id).cloned()
+    }
+
+    /// Runs `f` on a loaded log, with the partition's current leader epoch.
+    pub(crate) fn with_log<T>(
+        &self,
+        partition: &Partition,
+        f: impl FnOnce(&mut Log, LeaderEpoch) -> T,
+    ) -> Result<T, ReadError> {
+        let epoch = partition.spec.borrow().leader_epoch;
+        partition.with(|log| f(log, epoch)).ok_or_else(|| self.unknown_partition(partition.id).into())
+    }
+
+    /// See [`crate::LogStore::bytes_from`].
+    pub(crate) fn bytes_from(&self, id: PartitionId, offset: Offset) -> u64 {
+        self.get_active(id).and_then(|partition| partition.with(|log| log.bytes_from(offset.0))).unwrap_or(0)
+    }
+
+    pub(crate) fn moves_away(&self, id: PartitionId, now: Monotonic) {
+        self.moved_away.borrow_mut().insert(id, now);
+    }
+
+    /// Forgets the partitions that moved away [long ago](MOVED_KEPT).
+    pub(crate) fn forget_moved(&self, now: Monotonic) {
+        self.moved_away.borrow_mut().retain(|_, left| now.since(*left) < MOVED_KEPT);
+    }
+
+    pub(crate) fn comes_back(&self, id: PartitionId) {
+        self.moved_away.borrow_mut().remove(&id);
+    }
+
+    pub(crate) fn has_moved_away(&self, id: PartitionId) -> bool {
+        self.moved_away.borrow().contains_key(&id)
+    }
+
+    /// Forgets the partitions of a deleted topic: no broker has them any more.
+    pub(crate) fn forget_topic(&self, topic: TopicId) {
+        let end = |index| PartitionId { topic, index: PartitionIndex(index) };
+        let mut all = self.moved_away.borrow_mut();
+        // Not a look at every partition: thousands of topics may be deleted at once.
+        while let Some(id) = all.range(end(0)..=end(i32::MAX)).next().map(|(id, _)| *id) {
+            all.remove(&id);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_deleted_topic_leaves_the_partitions_of_others() {
+        let partitions = Partitions::default();
+        let all = [1, 2, 3].map(|topic| [0, 7].map(|index| id(topic, index)));
+        all.iter().flatten().for_each(|id| partitions.moves_away(*id, Monotonic::default()));
+        partitions.forget_topic(all[1][0].topic);
+        let left = all.map(|ids| ids.map(|id| partitions.has_moved_away(id)));
+        assert_eq!(left, [[true; 2], [false; 2], [true; 2]]);
+    }
+
+    fn id(topic: u128, index: i32) -> PartitionId {
+        PartitionId { topic: TopicId(uuid::Uuid::from_u128(topic)), index: PartitionIndex(index) }
     }
 }

@@ -10,6 +10,7 @@
 //! | `truncating`, `cleanup` | removal of batches from the end, removal and replacement of old segments |
 //! | `segments`, `tail`, `producers`, `producer_snapshots`, `unsynced`, `replica` | parts of a log that keep their state to themselves |
 //! | `packed`, `only_if_empty`, `seldom` | an idle partition in a few bytes |
+//! | `turns` | one truncation of a log at a time |
 //! | `prefetch` | many logs into the processor's cache at once |
 //! | `map`, `pending_appends`, `carried_state` | the partitions of a shard; appends that wait for a load; moves between shards |
 
@@ -38,6 +39,7 @@ mod seldom;
 mod summaries;
 pub(super) mod tail;
 mod truncating;
+pub(super) mod turns;
 mod unsynced;
 
 use crate::types::{Appended, EndOffsets, PartitionSpec};
@@ -88,9 +90,9 @@ pub(super) struct Partition {
     pub(super) flush_queued: Cell<bool>,
     /// True while the partition is in the journal writer's queue.
     pub(super) commit_queued: Cell<bool>,
-    /// True if the file of [partition states](crate::recovery::partition_states) may have a state of
+    /// True if the file of [partition states](crate::checkpoints::states) may have a state of
     /// this partition.
-    pub(super) stated: Cell<bool>,
+    pub(super) has_checkpoint: Cell<bool>,
     /// True while the partition moves to another shard. Requests no longer find it, but flushes do until it has left.
     pub(super) leaving: Cell<bool>,
 }
@@ -121,7 +123,7 @@ impl Partition {
             retention_due_ms: Cell::new(i64::MIN),
             flush_queued: Cell::new(false),
             commit_queued: Cell::new(false),
-            stated: Cell::new(false),
+            has_checkpoint: Cell::new(false),
             leaving: Cell::new(false),
         }
     }
@@ -207,7 +209,7 @@ enum Commit {
         /// Batches are in the present group.
         in_group: bool,
         /// The next group takes the waiting batches below this offset, together with those of the logs that are
-        /// [joined](crate::journal::joint_commit) with this one.
+        /// [joined](crate::commit::joint_commit) with this one.
         joined_end: Option<NonZeroI64>,
     },
     /// The batches are being written directly to the segment, without the journal.

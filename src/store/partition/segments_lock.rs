@@ -25,6 +25,10 @@ impl Log {
         is_free
     }
 
+    pub(crate) fn assert_segments_locked(&self) {
+        assert_ne!(self.segments_lock, SegmentsLock::Free, "only the holder of the segments lock may change files");
+    }
+
     /// Releases the lock.
     pub(crate) fn free_segments(&mut self) {
         self.segments_lock = SegmentsLock::Free;

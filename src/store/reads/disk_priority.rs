@@ -1,7 +1,7 @@
 //! Gives the journal priority over reads of old records, because heavy reading makes the device slow to sync. While the
 //! journal is in use, one piece is read at a time, and a read waits for group commits that are queued or under way.
 
-use crate::LogStore;
+use crate::reads::Reader;
 use coreline_io::sync::Permit;
 use coreline_io::{Monotonic, Runtime};
 use futures_util::future::select;
@@ -11,22 +11,22 @@ use std::time::Duration;
 /// The journal counts as in use for this time after its last write.
 const JOURNAL_IN_USE: Duration = Duration::from_millis(20);
 /// Maximum time that a read waits for group commits. A journal that is always busy must not block readers.
-const GIVE_WAY_MAX: Duration = Duration::from_millis(2);
+const YIELD_MAX: Duration = Duration::from_millis(2);
 
-impl<R: Runtime> LogStore<R> {
+impl<R: Runtime> Reader<R> {
     /// Waits until a read does not delay a group commit, or has waited long enough. While the journal is in use,
     /// returns a permit that the caller holds until its read is done: there is only one.
-    pub(super) async fn give_way(&self) -> Option<Permit> {
+    pub(super) async fn yield_to_commits(&self) -> Option<Permit> {
         let in_use = |now: Monotonic| {
-            let used = self.shared_reads.journal_used.get();
-            self.commits.busy.get() || used.is_some_and(|used| now.since(used) < JOURNAL_IN_USE)
+            let used = self.commits.last_commit();
+            self.commits.is_busy() || used.is_some_and(|used| now.since(used) < JOURNAL_IN_USE)
         };
         if !in_use(self.rt.now()) {
             return None;
         }
         let turn = self.shared_reads.beside_journal.0.acquire(1).await;
-        let until = self.rt.now().plus(GIVE_WAY_MAX);
-        while self.commits.busy.get() || self.has_work() {
+        let until = self.rt.now().plus(YIELD_MAX);
+        while self.commits.is_busy() || self.commits.has_work() {
             let now = self.rt.now();
             if now >= until {
                 break;

@@ -12,20 +12,21 @@ use std::hash::{BuildHasherDefault, DefaultHasher};
 use std::rc::Rc;
 
 /// Pieces begin at multiples of this size, and none is longer.
-pub(crate) const PIECE_BYTES: u64 = 256 << 10;
+pub(super) const PIECE_BYTES: u64 = 256 << 10;
 /// Maximum bytes of pieces that are cached or being read. Pieces that readers still use may exceed it.
 const KEPT_BYTES_MAX: usize = 8 << 20;
 /// The part of [`KEPT_BYTES_MAX`] that may hold pieces which were read ahead and which no reader has requested yet.
 const AHEAD_BYTES_MAX: usize = KEPT_BYTES_MAX * 3 / 4;
+
 /// A piece of a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct Piece {
+pub(super) struct Piece {
     /// Generation of the log, unique in the store.
-    pub(crate) generation: u64,
+    pub(super) generation: u64,
     /// The segment's base offset.
-    pub(crate) segment: i64,
-    pub(crate) at: u64,
-    pub(crate) len: usize,
+    pub(super) segment: i64,
+    pub(super) at: u64,
+    pub(super) len: usize,
 }
 
 /// The read of a piece, under way or done.
@@ -39,7 +40,7 @@ pub(super) struct PieceRead {
 
 /// The cached pieces of a shard's store.
 #[derive(Debug, Default)]
-pub(crate) struct SharedReads {
+pub(super) struct SharedReads {
     pub(super) pieces: RefCell<HashMap<Piece, Rc<PieceRead>, BuildHasherDefault<DefaultHasher>>>,
     /// The same pieces in the order of their reads, oldest first.
     pub(super) order: RefCell<VecDeque<Piece>>,
@@ -48,15 +49,13 @@ pub(crate) struct SharedReads {
     pub(super) ahead_max: AheadMax,
     /// Lets one read at a time run while the journal is in use.
     pub(super) beside_journal: BesideJournal,
-    /// Time at which the last group commit ended.
-    pub(super) journal_used: Cell<Option<Monotonic>>,
     /// When the log last told of a partition that it cannot be read.
-    pub(super) failures_told: RefCell<IdMap<Monotonic>>,
+    pub(super) failures_logged: RefCell<IdMap<Monotonic>>,
 }
 
-/// How many bytes of pieces may be read ahead, and not requested yet. Where many readers take turns, pieces have to make
-/// room before their reader comes back, and are read twice. So each one that was read in vain halves the limit, and each
-/// one that was of use raises it.
+/// How many bytes of pieces may be read ahead, and not requested yet. Where many readers take turns, pieces have to
+/// free space before their reader comes back, and are read twice. So each one that was wasted halves the limit, and
+/// each one that was of use raises it.
 #[derive(Debug)]
 pub(super) struct AheadMax(Cell<usize>);
 
@@ -71,11 +70,11 @@ impl AheadMax {
         self.0.get()
     }
 
-    pub(super) fn was_of_use(&self, piece: &Piece) {
+    pub(super) fn was_used(&self, piece: &Piece) {
         self.0.set((self.0.get() + piece.len).min(AHEAD_BYTES_MAX));
     }
 
-    fn was_in_vain(&self) {
+    fn was_wasted(&self) {
         // One piece stays, to find out when readers need them again.
         self.0.set((self.0.get() / 2).max(PIECE_BYTES as usize));
     }
@@ -93,13 +92,8 @@ impl Default for BesideJournal {
 impl SharedReads {
     /// Returns true if no piece is being read.
     #[cfg(test)]
-    pub(crate) fn are_done(&self) -> bool {
+    pub(super) fn are_done(&self) -> bool {
         self.pieces.borrow().values().all(|read| read.result.get().is_some())
-    }
-
-    /// Notes that a group commit ended.
-    pub(crate) fn journal_used(&self, now: Monotonic) {
-        self.journal_used.set(Some(now));
     }
 
     pub(super) fn insert(&self, piece: Piece, read: Rc<PieceRead>) {
@@ -116,7 +110,7 @@ impl SharedReads {
         if let Some(read) = self.pieces.borrow_mut().remove(piece) {
             self.bytes.set(self.bytes.get() - piece.len);
             if self.wanted(piece, &read) {
-                self.ahead_max.was_in_vain();
+                self.ahead_max.was_wasted();
             }
         }
     }

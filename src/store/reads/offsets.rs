@@ -1,14 +1,15 @@
 //! Answers ListOffsets, OffsetForLeaderEpoch and DescribeProducers.
 
-use super::read::{check_epoch, epoch_of, with_ends};
-use crate::LogStore;
 use crate::partition::{Log, Partition, Segment};
+use crate::reads::Reader;
+use crate::reads::read::{check_epoch, epoch_of, with_ends};
 use crate::types::{EpochEnd, Isolation, OffsetFound, OffsetQuery, ProducerInfo, ReadError, ReadRequest};
 use bytes::Bytes;
 use coreline_io::Runtime;
 use coreline_pure::error_code::ErrorCode;
 use coreline_pure::ids::{LeaderEpoch, Offset, PartitionId};
-use coreline_pure::log::batch::{self, RecordBatchHeader};
+use coreline_pure::log::batch;
+use coreline_pure::log::batch::RecordBatchHeader;
 use coreline_pure::log::index::{TIME_ENTRY_LEN, TimeEntry};
 use coreline_pure::log::segment::FileKind;
 use std::rc::Rc;
@@ -18,22 +19,22 @@ const SEARCH_BYTES: usize = 512 << 10;
 /// What the log knows in memory of a segment's time index.
 struct Times {
     segment: i64,
-    /// The largest timestamp of the segment, if it is known without a look at the index.
+    /// The largest timestamp of the segment, if it is known without reading the index.
     largest: Option<i64>,
     /// For a growing segment: the valid bytes of its index file, the entries that are not in the file yet, and the
     /// entry with the largest timestamp. `None` for a sealed segment: its file has all entries.
     pending: Option<(u64, Vec<u8>, Option<TimeEntry>)>,
 }
 
-impl<R: Runtime> LogStore<R> {
-    pub(crate) async fn find_offset(
+impl<R: Runtime> Reader<R> {
+    pub(crate) async fn list_offset(
         self: &Rc<Self>,
         id: PartitionId,
         query: OffsetQuery,
         current_leader_epoch: Option<LeaderEpoch>,
     ) -> Result<Option<OffsetFound>, ReadError> {
-        let partition = self.loaded(id).await?;
-        let ends = self.with_log(&partition, |log, epoch| {
+        let partition = self.loader.loaded(id).await?;
+        let ends = self.partitions.with_log(&partition, |log, epoch| {
             check_epoch(current_leader_epoch, epoch, log)?;
             if matches!(query, OffsetQuery::Latest(Isolation::ReadUncommitted | Isolation::ReadCommitted)) {
                 check_end_is_known(log)?;
@@ -59,8 +60,8 @@ impl<R: Runtime> LogStore<R> {
             self.commits_what_is_written(&partition).await;
         }
         loop {
-            self.load(&partition).await?;
-            let before = self.with_log(&partition, |log, _| (log.segments.generation(), log.start()))?;
+            self.loader.load(&partition).await?;
+            let before = self.partitions.with_log(&partition, |log, _| (log.segments.generation(), log.start()))?;
             let found = match query {
                 OffsetQuery::MaxTimestamp => self.max_timestamp(&partition).await,
                 OffsetQuery::Timestamp(at) => self.first_at_or_after(&partition, at).await,
@@ -70,7 +71,7 @@ impl<R: Runtime> LogStore<R> {
             // search again.
             if partition.with(|log| (log.segments.generation(), log.start())) == Some(before) {
                 if found == Ok(None) {
-                    self.with_log(&partition, |log, _| check_end_is_known(log))??;
+                    self.partitions.with_log(&partition, |log, _| check_end_is_known(log))??;
                 }
                 return found;
             }
@@ -113,7 +114,7 @@ impl<R: Runtime> LogStore<R> {
         entry: Option<TimeEntry>,
         time: i64,
     ) -> Result<Option<OffsetFound>, ReadError> {
-        let generation = self.with_log(partition, |log, _| log.segments.generation())?;
+        let generation = self.partitions.with_log(partition, |log, _| log.segments.generation())?;
         let last = times.pending.is_some();
         let wanted = |h: &RecordBatchHeader| h.record_count > 0 && h.max_timestamp >= time;
         let mut wrong = false;
@@ -130,7 +131,7 @@ impl<R: Runtime> LogStore<R> {
         if !wrong {
             return Ok(found);
         }
-        self.suspect_index(partition, times.segment, generation, "an entry is not of its batch");
+        self.indexes.suspect_index(partition, times.segment, generation, "an entry is not of its batch");
         self.search(partition, times.segment, times.segment, last, |header, bytes| {
             wanted(header).then(|| self.record_at(partition, header, bytes, |t| t >= time)).flatten()
         })
@@ -141,7 +142,8 @@ impl<R: Runtime> LogStore<R> {
     async fn max_timestamp(self: &Rc<Self>, partition: &Rc<Partition>) -> Result<Option<OffsetFound>, ReadError> {
         let best = loop {
             let changed = partition.changed.notified();
-            let rebuilding = || self.with_log(partition, |log, _| log.segments.iter().any(Segment::is_rebuilding));
+            let rebuilding =
+                || self.partitions.with_log(partition, |log, _| log.segments.iter().any(Segment::is_rebuilding));
             if !rebuilding()? {
                 let best = self.largest_entry(partition).await?;
                 if !rebuilding()? {
@@ -149,7 +151,8 @@ impl<R: Runtime> LogStore<R> {
                 }
             }
             // While a segment has no index, its largest timestamp is unknown.
-            self.with_log(partition, |log, _| log.segments.iter().try_for_each(Segment::check_rebuild))??;
+            self.partitions
+                .with_log(partition, |log, _| log.segments.iter().try_for_each(Segment::check_rebuild))??;
             changed.await;
         };
         let Some(best) = best.filter(|b| b.timestamp >= 0) else { return Ok(None) };
@@ -170,12 +173,12 @@ impl<R: Runtime> LogStore<R> {
     async fn largest_entry(self: &Rc<Self>, partition: &Rc<Partition>) -> Result<Option<TimeEntry>, ReadError> {
         // Read the tail and the segments without an await in between: a flush moves batches from one to the other.
         let (mut best, high_watermark) =
-            self.with_log(partition, |log, _| (log.resident_max(), log.ends().high_watermark.0))?;
+            self.partitions.with_log(partition, |log, _| (log.resident_max(), log.ends().high_watermark.0))?;
         for times in self.segment_times(partition)? {
             let entry = match &times.pending {
                 Some((_, _, max)) => *max,
                 None => {
-                    let index = self.sealed_index(partition, times.segment, FileKind::TimeIndex).await?;
+                    let index = self.indexes.sealed_index(partition, times.segment, FileKind::TimeIndex).await?;
                     TimeEntry::last(&index, times.segment)
                 }
             };
@@ -238,7 +241,7 @@ impl<R: Runtime> LogStore<R> {
     }
 
     fn segment_times(&self, partition: &Rc<Partition>) -> Result<Vec<Times>, ReadError> {
-        self.with_log(partition, |log, _| {
+        self.partitions.with_log(partition, |log, _| {
             // That of a sealed segment may come from its index: a wrong one if it is being rebuilt, and an empty one
             // excludes nothing.
             let is_known = |s: &Segment, time: i64| s.index().is_some() || time >= 0 && !s.is_rebuilding();
@@ -274,11 +277,11 @@ impl<R: Runtime> LogStore<R> {
     async fn time_entries(self: &Rc<Self>, partition: &Rc<Partition>, times: &Times) -> Result<Bytes, ReadError> {
         let base = times.segment;
         let Some((written, pending, _)) = &times.pending else {
-            return self.sealed_index(partition, base, FileKind::TimeIndex).await;
+            return self.indexes.sealed_index(partition, base, FileKind::TimeIndex).await;
         };
         let file = match written {
             0 => Bytes::new(),
-            _ => self.growing_index(partition, base, FileKind::TimeIndex).await?,
+            _ => self.indexes.growing_index(partition, base, FileKind::TimeIndex).await?,
         };
         Ok([&file[..(*written as usize).min(file.len())], &pending[..]].concat().into())
     }
@@ -293,10 +296,10 @@ impl<R: Runtime> LogStore<R> {
         beyond: bool,
         mut pick: impl FnMut(&RecordBatchHeader, &[u8]) -> Option<OffsetFound>,
     ) -> Result<Option<OffsetFound>, ReadError> {
-        let next_segment = self.with_log(partition, |log, _| {
+        let next_segment = self.partitions.with_log(partition, |log, _| {
             log.segments.iter().map(|s| s.base).find(|b| *b > segment).filter(|_| !beyond).unwrap_or(i64::MAX)
         })?;
-        let ends = self.with_log(partition, |log, _| log.ends())?;
+        let ends = self.partitions.with_log(partition, |log, _| log.ends())?;
         let mut offset = from.max(ends.log_start.0);
         while offset < next_segment.min(ends.high_watermark.0) {
             let request = ReadRequest {
@@ -361,14 +364,14 @@ impl<R: Runtime> LogStore<R> {
         self.record_at(partition, header, bytes, |t| t == largest)
     }
 
-    pub(crate) async fn epoch_end(
+    pub(crate) async fn offset_for_leader_epoch(
         self: &Rc<Self>,
         id: PartitionId,
         epoch: LeaderEpoch,
         current_leader_epoch: Option<LeaderEpoch>,
     ) -> Result<EpochEnd, ReadError> {
-        let partition = self.loaded(id).await?;
-        self.with_log(&partition, |log, ours| {
+        let partition = self.loader.loaded(id).await?;
+        self.partitions.with_log(&partition, |log, ours| {
             check_epoch(current_leader_epoch, ours, log)?;
             let end = log.epochs().end_offset_for(epoch, ours, Offset(log.end()));
             let (leader_epoch, end_offset) = end.unwrap_or((LeaderEpoch(-1), Offset(-1)));
@@ -376,9 +379,9 @@ impl<R: Runtime> LogStore<R> {
         })?
     }
 
-    pub(crate) async fn active_producers(self: &Rc<Self>, id: PartitionId) -> Result<Vec<ProducerInfo>, ReadError> {
-        let partition = self.loaded(id).await?;
-        self.with_log(&partition, |log, _| {
+    pub(crate) async fn producers(self: &Rc<Self>, id: PartitionId) -> Result<Vec<ProducerInfo>, ReadError> {
+        let partition = self.loader.loaded(id).await?;
+        self.partitions.with_log(&partition, |log, _| {
             let mut found: Vec<_> = log
                 .producers
                 .states()

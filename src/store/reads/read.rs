@@ -1,22 +1,23 @@
 //! Reads whole batches up to the high watermark or the last stable offset: from the tail without a copy, or from
 //! segments by index and direct I/O.
 
-use super::disk_read_cache::{PIECE_BYTES, Piece};
-use crate::LogStore;
+use crate::files::scan::may_begin_at;
+use crate::files::{PartitionPath, ReadOnlyFile};
 use crate::partition::read_hints::Hint;
 use crate::partition::{ColdRead, Log, Partition, ReadPlan};
-use crate::segments::index_check::may_begin_at;
-use crate::types::{AbortedTransaction, Isolation, ReadError, ReadRequest, ReadResult};
+use crate::reads::Reader;
+use crate::reads::disk_read_cache::{PIECE_BYTES, Piece};
+use crate::types::{AbortedTransaction, Isolation, ReadError, ReadRequest, ReadResult, read_failed};
 use bytes::{Bytes, BytesMut};
-use coreline_io::{IoErrorKind, Runtime};
+use coreline_io::Runtime;
 use coreline_pure::error_code::ErrorCode;
 use coreline_pure::ids::{LeaderEpoch, Offset, PartitionId};
-use coreline_pure::log::batch::{self, BatchError, RecordBatchHeader};
+use coreline_pure::log::batch;
+use coreline_pure::log::batch::{BatchError, RecordBatchHeader};
 use coreline_pure::log::index::OffsetEntry;
 use coreline_pure::log::segment::FileKind;
 use coreline_pure::log::txn_index::AbortedTxn;
 use futures_util::{StreamExt, stream};
-use std::path::Path;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -27,355 +28,10 @@ const READS_IN_FLIGHT: usize = 4;
 const SLACK_BYTES: usize = 16 << 10;
 /// The pause between two lines in the log about a partition that cannot be read. Its clients try again at once, for as
 /// long as that lasts.
-const TOLD_AGAIN: Duration = Duration::from_secs(60);
-
-impl<R: Runtime> LogStore<R> {
-    /// See [`LogStore::read`].
-    ///
-    /// Compaction leaves batches without records, perhaps as the last ones of a segment, where a read ends. Some
-    /// consumers (kafkajs) ask for the same offset for ever if they get nothing else. So they get the next records
-    /// instead, if there are any.
-    pub(crate) async fn read_partition(
-        self: &Rc<Self>,
-        id: PartitionId,
-        request: &ReadRequest,
-    ) -> Result<ReadResult, ReadError> {
-        let (mut result, mut empty_to) = self.read_next(id, request).await?;
-        while let Some(offset) = empty_to.filter(|_| request.isolation != Isolation::Replica) {
-            // In a box: otherwise the future of each read would have room for it.
-            match Box::pin(self.read_next(id, &ReadRequest { offset, ..*request })).await {
-                Ok((next, to)) if !next.records.is_empty() => (result, empty_to) = (next, to),
-                _ => break,
-            }
-        }
-        Ok(result)
-    }
-
-    /// Reads from memory, or from one segment. If the batches from the segment have no records, also returns the offset
-    /// after them.
-    pub(super) async fn read_next(
-        self: &Rc<Self>,
-        id: PartitionId,
-        request: &ReadRequest,
-    ) -> Result<(ReadResult, Option<Offset>), ReadError> {
-        let partition = self.loaded(id).await?;
-        let mut after = None;
-        loop {
-            if !partition.is_ready() {
-                // It was truncated meanwhile, and is loaded again.
-                self.load(&partition).await?;
-            }
-            let changed = partition.changed.notified();
-            let plan = self.with_log(&partition, |log, epoch| {
-                check_epoch(request.current_leader_epoch, epoch, log)?;
-                let plan = log.plan_read(request, after);
-                if plan.is_ok() && request.isolation != Isolation::Replica {
-                    log.consumer_is_at(request.offset);
-                }
-                plan
-            })?;
-            match plan? {
-                ReadPlan::Done(result, end) => {
-                    if let Some(result) = self.with_aborted(&partition, request, result, end).await? {
-                        return Ok((result, None));
-                    }
-                    after = None;
-                }
-                ReadPlan::Wait => changed.await,
-                ReadPlan::Cold(cold) => {
-                    let (segment, generation) = (cold.segment, cold.generation);
-                    let read = self.read_cold(&partition, request, cold).await;
-                    if partition.with(|log| log.segments.generation()) != Some(generation) {
-                        // Segments were truncated, deleted or compacted meanwhile, so the result may mix old and new
-                        // bytes.
-                        after = None;
-                        continue;
-                    }
-                    match read {
-                        Ok(Some((result, end, has_records))) => {
-                            if let Some(result) = self.with_aborted(&partition, request, result, end).await? {
-                                let is_empty = !has_records && !result.records.is_empty();
-                                return Ok((result, is_empty.then_some(end)));
-                            }
-                            after = None;
-                        }
-                        // Compaction removed the rest of the segment: go on with the next one.
-                        Ok(None) => after = Some(segment),
-                        Err(error) => {
-                            if self.is_failure_news(id) {
-                                tracing::error!(partition = %partition.dir_name(), "{}", error.message);
-                                // The device may have sent other bytes than it has. Not each time: clients try again at
-                                // once.
-                                self.shared_reads.forget_segment(generation, segment);
-                            }
-                            self.read_has_failed(&partition, segment, request.isolation == Isolation::Replica);
-                            return Err(error);
-                        }
-                    }
-                }
-            }
-        }
-    }
-
-    /// Returns true if the log should tell that a partition cannot be read.
-    pub(crate) fn is_failure_news(&self, id: PartitionId) -> bool {
-        let (now, mut told) = (self.rt.now(), self.shared_reads.failures_told.borrow_mut());
-        let is_news = told.get(&id).is_none_or(|at| now.since(*at) >= TOLD_AGAIN);
-        if is_news {
-            told.insert(id, now);
-        }
-        is_news
-    }
-
-    /// Adds the aborted transactions between the requested offset and `end`, if the request is `read_committed`.
-    /// Returns `None` if the caller must read again, because segments changed or a transaction index was not available.
-    async fn with_aborted(
-        self: &Rc<Self>,
-        partition: &Rc<Partition>,
-        request: &ReadRequest,
-        mut result: ReadResult,
-        end: Offset,
-    ) -> Result<Option<ReadResult>, ReadError> {
-        if request.isolation != Isolation::ReadCommitted || result.records.is_empty() {
-            return Ok(Some(result));
-        }
-        let Some(found) = self.aborted_between(partition, request.offset, end).await? else { return Ok(None) };
-        let of = |txn: &AbortedTxn| AbortedTransaction { producer_id: txn.producer_id, first_offset: txn.first_offset };
-        result.aborted = found.iter().map(of).collect();
-        Ok(Some(result))
-    }
-
-    /// Returns the partition, and loads it if necessary.
-    pub(crate) async fn loaded(self: &Rc<Self>, id: PartitionId) -> Result<Rc<Partition>, ReadError> {
-        let partition = self.partition(id).ok_or_else(|| self.unknown_partition(id))?;
-        if !partition.unpack() {
-            self.load(&partition).await?;
-        }
-        Ok(partition)
-    }
-
-    /// Runs `f` on a loaded log, with the partition's current leader epoch.
-    pub(crate) fn with_log<T>(
-        &self,
-        partition: &Partition,
-        f: impl FnOnce(&mut Log, LeaderEpoch) -> T,
-    ) -> Result<T, ReadError> {
-        let epoch = partition.spec.borrow().leader_epoch;
-        partition.with(|log| f(log, epoch)).ok_or_else(|| self.unknown_partition(partition.id).into())
-    }
-
-    /// Reads from one segment. Returns the result, the offset after it, and whether one of its batches has records.
-    /// Returns `None` if the segment has no batches from the requested offset on.
-    async fn read_cold(
-        self: &Rc<Self>,
-        partition: &Rc<Partition>,
-        request: &ReadRequest,
-        cold: ColdRead,
-    ) -> Result<Option<(ReadResult, Offset, bool)>, ReadError> {
-        let offset = request.offset.0;
-        let (position, is_hint) = match cold.hint {
-            Some(position) => (position, true),
-            None => (self.lookup(partition, &cold, offset).await?, false),
-        };
-        let path = self.segment_path(partition, cold.segment, FileKind::Log);
-        let file = self.files.get(&self.rt, &path, false).await.map_err(read_failed)?;
-        // Consumers check batches themselves. So do followers, but only this broker can find out what its disk has damaged.
-        let mut checks_crc = request.isolation == Isolation::Replica;
-        let found = loop {
-            // Trust a position from the index only after a batch was found there.
-            let mut found = Found { is_proven: is_hint || position == 0, ..Found::at(position, offset) };
-            match self.find_batches(partition, request, &cold, (&path, &file), checks_crc, &mut found).await {
-                Err(error) if !found.has_batches() => return Err(error),
-                // The damage may begin in a batch before.
-                Err(_) if !checks_crc => checks_crc = true,
-                // After an error, the reader gets the good batches before it, and the error when it asks for more.
-                _ => break found,
-            }
-        };
-        let Some(start) = found.start else { return Ok(None) };
-        let end_position = found.position + found.end as u64;
-        let mut result = cold.result;
-        result.records = found.rope.slices(start, found.end);
-        result.available = found.end - start + found.left_out;
-        if found.end > start {
-            let hint = Hint { segment: cold.segment, offset: found.next_offset, position: end_position };
-            partition.with(|log| log.segments.read_stopped(hint, cold.generation));
-        }
-        if is_hint {
-            let wanted = request.max_bytes as u64;
-            self.read_ahead(&file, (cold.generation, cold.segment), end_position, wanted, cold.end_position);
-        }
-        self.counters.count(|s| s.cold_bytes += found.rope.len() as u64);
-        if self.flushed_batches.may_grow() {
-            let behind = partition.with(|log| log.segments.bytes_from(cold.segment, found.position));
-            self.flushed_batches.missed(found.end - start, behind.unwrap_or(u64::MAX));
-        }
-        Ok(Some((result, Offset(found.next_offset), found.has_records)))
-    }
-
-    /// Reads a segment from the position of `found` on, until the result is complete. After an error, `found` has the
-    /// batches before it.
-    async fn find_batches(
-        self: &Rc<Self>,
-        partition: &Rc<Partition>,
-        request: &ReadRequest,
-        cold: &ColdRead,
-        (path, file): (&Path, &Rc<R::File>),
-        checks_crc: bool,
-        found: &mut Found,
-    ) -> Result<(), ReadError> {
-        let offset = request.offset.0;
-        let mut want = request.max_bytes.saturating_add(SLACK_BYTES);
-        loop {
-            let at = found.position + found.end as u64;
-            if at >= cold.end_position {
-                found.left_out = cold.resident_bytes as usize;
-                return Ok(());
-            }
-            let Some(header) = found.rope.header(found.end) else {
-                self.read_more(file, &mut found.rope, found.position, want, cold).await?;
-                if found.rope.header(found.end).is_none() {
-                    if found.is_proven {
-                        return Err(damaged(path, at, "no batch header"));
-                    }
-                    self.suspect_index(partition, cold.segment, cold.generation, "an entry is behind the end");
-                    *found = Found::at(0, offset);
-                }
-                continue;
-            };
-            let is_named = header.as_ref().is_ok_and(|h| may_begin_at(h, cold.segment, offset));
-            if !std::mem::replace(&mut found.is_proven, true) && !is_named {
-                self.suspect_index(partition, cold.segment, cold.generation, "an entry names no batch");
-                *found = Found::at(0, offset);
-                continue;
-            }
-            let header = header.map_err(|e| damaged(path, at, &e.to_string()))?;
-            if header.last_offset().0 < offset {
-                found.skip(&header);
-                continue;
-            }
-            if !found.takes(&header, request, cold.limit) {
-                return Ok(());
-            }
-            let end = found.end + header.size_in_bytes();
-            if end > found.rope.len() {
-                want = want.max(end);
-                self.read_more(file, &mut found.rope, found.position, want, cold).await?;
-                if end > found.rope.len() {
-                    return Err(damaged(path, at, "the batch is longer than the segment"));
-                }
-            }
-            if checks_crc {
-                let covered = found.rope.slices(found.end + batch::CRC_START, end);
-                self.check_crc(&header, covered).await.map_err(|e| damaged(path, at, &e.to_string()))?;
-            }
-            (found.end, found.next_offset) = (end, header.next_offset().0);
-            found.has_records |= header.record_count > 0;
-        }
-    }
-
-    /// Checks the checksum of a batch, which covers these bytes. Gives way in between: they may be many.
-    async fn check_crc(&self, header: &RecordBatchHeader, covered: Vec<Bytes>) -> Result<(), BatchError> {
-        let (received, mut computed) = (header.crc, 0);
-        for part in covered {
-            computed = crc32c::crc32c_append(computed, &part);
-            self.rt.yield_if_due().await;
-        }
-        if computed == received { Ok(()) } else { Err(BatchError::Crc { received, computed }) }
-    }
-
-    /// Reads into `rope` until it holds `want` bytes or the segment ends. Reads several pieces at a time.
-    async fn read_more(
-        self: &Rc<Self>,
-        file: &Rc<R::File>,
-        rope: &mut Rope,
-        position: u64,
-        want: usize,
-        cold: &ColdRead,
-    ) -> Result<(), ReadError> {
-        let start = position + rope.len() as u64;
-        let missing = want.saturating_sub(rope.len()).max(SLACK_BYTES) as u64;
-        let end = (start + missing).min(cold.end_position);
-        let pieces = (start / PIECE_BYTES..end.div_ceil(PIECE_BYTES)).map(|n| {
-            let at = n * PIECE_BYTES;
-            let len = PIECE_BYTES.min(cold.end_position - at) as usize;
-            Piece { generation: cold.generation, segment: cold.segment, at, len }
-        });
-        let mut reads =
-            stream::iter(pieces).map(|piece| self.read_piece(file.clone(), piece)).buffered(READS_IN_FLIGHT);
-        let mut skip = (start % PIECE_BYTES) as usize;
-        while let Some(read) = reads.next().await {
-            let bytes = read?;
-            let short = bytes.len() < PIECE_BYTES as usize;
-            rope.push(bytes.slice(skip.min(bytes.len())..));
-            if short {
-                // The segment ends here, or its file is shorter than it should be: no piece may follow.
-                break;
-            }
-            skip = 0;
-        }
-        Ok(())
-    }
-
-    /// Returns the position at which a scan for `offset` begins, from the offset index.
-    async fn lookup(
-        self: &Rc<Self>,
-        partition: &Rc<Partition>,
-        cold: &ColdRead,
-        offset: i64,
-    ) -> Result<u64, ReadError> {
-        let base = cold.segment;
-        if let Some((valid, pending)) = &cold.growing {
-            if OffsetEntry::get(pending, base, 0).is_some_and(|e| e.offset <= offset) {
-                return Ok(u64::from(OffsetEntry::lookup(pending, base, offset)));
-            }
-            if *valid == 0 {
-                return Ok(0);
-            }
-        }
-        let Some((valid, _)) = &cold.growing else {
-            let index = self.sealed_index(partition, base, FileKind::OffsetIndex).await?;
-            return Ok(u64::from(OffsetEntry::lookup(&index, base, offset)));
-        };
-        let index = self.growing_index(partition, base, FileKind::OffsetIndex).await?;
-        Ok(u64::from(OffsetEntry::lookup(&index[..(*valid as usize).min(index.len())], base, offset)))
-    }
-
-    /// Returns the index file of a growing segment, as far as it is written.
-    pub(crate) async fn growing_index(
-        &self,
-        partition: &Partition,
-        base: i64,
-        kind: FileKind,
-    ) -> Result<Bytes, ReadError> {
-        match self.rt.read_file(&self.segment_path(partition, base, kind)).await {
-            Ok(bytes) => Ok(Bytes::from(bytes)),
-            // Without an index a scan begins at the segment's start.
-            Err(error) if error.kind == IoErrorKind::NotFound => Ok(Bytes::new()),
-            Err(error) => Err(read_failed(error)),
-        }
-    }
-}
-
-/// Returns an error if the leader epoch of a request is not the current one.
-pub(crate) fn check_epoch(theirs: Option<LeaderEpoch>, ours: LeaderEpoch, log: &Log) -> Result<(), ReadError> {
-    let Some(theirs) = theirs.filter(|e| e.0 >= 0 && *e != ours) else { return Ok(()) };
-    let code = if theirs < ours { ErrorCode::FencedLeaderEpoch } else { ErrorCode::UnknownLeaderEpoch };
-    let mut error = ReadError::new(code, format!("leader epoch {theirs} in the request, {ours} here"));
-    error.offsets = Some(log.ends());
-    Err(error)
-}
-
-pub(crate) fn read_failed(error: coreline_io::IoError) -> ReadError {
-    ReadError::new(ErrorCode::KafkaStorageError, error.to_string())
-}
-
-fn damaged(path: &Path, at: u64, what: &str) -> ReadError {
-    ReadError::new(ErrorCode::KafkaStorageError, format!("segment {} is damaged at byte {at}: {what}", path.display()))
-}
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 /// What a read from a segment has found so far.
-struct Found {
+struct SegmentScan {
     /// Bytes of the segment from `position` on.
     rope: Rope,
     position: u64,
@@ -392,7 +48,7 @@ struct Found {
     left_out: usize,
 }
 
-impl Found {
+impl SegmentScan {
     /// Begins at a position where a batch is known to begin.
     fn at(position: u64, offset: i64) -> Self {
         let (rope, next_offset) = (Rope::default(), offset);
@@ -477,6 +133,314 @@ impl Rope {
     }
 }
 
+impl<R: Runtime> Reader<R> {
+    /// See [`crate::LogStore::read`].
+    ///
+    /// Compaction leaves batches without records, perhaps as the last ones of a segment, where a read ends. Some
+    /// consumers (kafkajs) ask for the same offset for ever if they get nothing else. So they get the next records
+    /// instead, if there are any.
+    pub(crate) async fn read_partition(
+        self: &Rc<Self>,
+        id: PartitionId,
+        request: &ReadRequest,
+    ) -> Result<ReadResult, ReadError> {
+        let (mut result, mut empty_to) = self.read_next(id, request).await?;
+        while let Some(offset) = empty_to.filter(|_| request.isolation != Isolation::Replica) {
+            // In a box: otherwise the future of each read would have space for it.
+            match Box::pin(self.read_next(id, &ReadRequest { offset, ..*request })).await {
+                Ok((next, to)) if !next.records.is_empty() => (result, empty_to) = (next, to),
+                _ => break,
+            }
+        }
+        Ok(result)
+    }
+
+    /// Reads from memory, or from one segment. If the batches from the segment have no records, also returns the offset
+    /// after them.
+    pub(super) async fn read_next(
+        self: &Rc<Self>,
+        id: PartitionId,
+        request: &ReadRequest,
+    ) -> Result<(ReadResult, Option<Offset>), ReadError> {
+        let partition = self.loader.loaded(id).await?;
+        let mut after = None;
+        loop {
+            if !partition.is_ready() {
+                // It was truncated meanwhile, and is loaded again.
+                self.loader.load(&partition).await?;
+            }
+            let changed = partition.changed.notified();
+            let plan = self.partitions.with_log(&partition, |log, epoch| {
+                check_epoch(request.current_leader_epoch, epoch, log)?;
+                let plan = log.plan_read(request, after);
+                if plan.is_ok() && request.isolation != Isolation::Replica {
+                    log.consumer_is_at(request.offset);
+                }
+                plan
+            })?;
+            match plan? {
+                ReadPlan::Done(result, end) => {
+                    if let Some(result) = self.with_aborted(&partition, request, result, end).await? {
+                        return Ok((result, None));
+                    }
+                    after = None;
+                }
+                ReadPlan::Wait => changed.await,
+                ReadPlan::Cold(cold) => {
+                    let (segment, generation) = (cold.segment, cold.generation);
+                    let read = self.read_cold(&partition, request, cold).await;
+                    if partition.with(|log| log.segments.generation()) != Some(generation) {
+                        // Segments were truncated, deleted or compacted meanwhile, so the result may mix old and new
+                        // bytes.
+                        after = None;
+                        continue;
+                    }
+                    match read {
+                        Ok(Some((result, end, has_records))) => {
+                            if let Some(result) = self.with_aborted(&partition, request, result, end).await? {
+                                let is_empty = !has_records && !result.records.is_empty();
+                                return Ok((result, is_empty.then_some(end)));
+                            }
+                            after = None;
+                        }
+                        // Compaction removed the rest of the segment: continue with the next one.
+                        Ok(None) => after = Some(segment),
+                        Err(error) => {
+                            if self.should_log_failure(id) {
+                                tracing::error!(partition = %partition.dir_name(), "{}", error.message);
+                                // The device may have sent other bytes than it has. Not each time: clients try again at
+                                // once.
+                                self.shared_reads.forget_segment(generation, segment);
+                            }
+                            self.damage.read_has_failed(&partition, segment, request.isolation == Isolation::Replica);
+                            return Err(error);
+                        }
+                    }
+                }
+            }
+        }
+    }
+
+    /// Returns true if the log should tell that a partition cannot be read.
+    pub(crate) fn should_log_failure(&self, id: PartitionId) -> bool {
+        let (now, mut told) = (self.rt.now(), self.shared_reads.failures_logged.borrow_mut());
+        let is_news = told.get(&id).is_none_or(|at| now.since(*at) >= LOG_INTERVAL);
+        if is_news {
+            told.insert(id, now);
+        }
+        is_news
+    }
+
+    /// Adds the aborted transactions between the requested offset and `end`, if the request is `read_committed`.
+    /// Returns `None` if the caller must read again, because segments changed or a transaction index was not available.
+    async fn with_aborted(
+        self: &Rc<Self>,
+        partition: &Rc<Partition>,
+        request: &ReadRequest,
+        mut result: ReadResult,
+        end: Offset,
+    ) -> Result<Option<ReadResult>, ReadError> {
+        if request.isolation != Isolation::ReadCommitted || result.records.is_empty() {
+            return Ok(Some(result));
+        }
+        let Some(found) = self.indexes.aborted_between(partition, request.offset, end).await? else { return Ok(None) };
+        let of = |txn: &AbortedTxn| AbortedTransaction { producer_id: txn.producer_id, first_offset: txn.first_offset };
+        result.aborted = found.iter().map(of).collect();
+        Ok(Some(result))
+    }
+
+    /// Reads from one segment. Returns the result, the offset after it, and whether one of its batches has records.
+    /// Returns `None` if the segment has no batches from the requested offset on.
+    async fn read_cold(
+        self: &Rc<Self>,
+        partition: &Rc<Partition>,
+        request: &ReadRequest,
+        cold: ColdRead,
+    ) -> Result<Option<(ReadResult, Offset, bool)>, ReadError> {
+        let offset = request.offset.0;
+        let (position, is_hint) = match cold.hint {
+            Some(position) => (position, true),
+            None => (self.lookup(partition, &cold, offset).await?, false),
+        };
+        let path = self.files.segment_path(partition, cold.segment, FileKind::Log);
+        let file = self.files.open(&path).await.map_err(read_failed)?;
+        // Consumers check batches themselves. So do followers, but only this broker can find out what its disk has
+        // corrupted.
+        let mut checks_crc = request.isolation == Isolation::Replica;
+        let found = loop {
+            // Trust a position from the index only after a batch was found there.
+            let mut found = SegmentScan { is_proven: is_hint || position == 0, ..SegmentScan::at(position, offset) };
+            match self.find_batches(partition, request, &cold, (&path, &file), checks_crc, &mut found).await {
+                Err(error) if !found.has_batches() => return Err(error),
+                // The corruption may begin in a batch before.
+                Err(_) if !checks_crc => checks_crc = true,
+                // After an error, the reader gets the good batches before it, and the error when it asks for more.
+                _ => break found,
+            }
+        };
+        let Some(start) = found.start else { return Ok(None) };
+        let end_position = found.position + found.end as u64;
+        let mut result = cold.result;
+        result.records = found.rope.slices(start, found.end);
+        result.available = found.end - start + found.left_out;
+        if found.end > start {
+            let hint = Hint { segment: cold.segment, offset: found.next_offset, position: end_position };
+            partition.with(|log| log.segments.read_stopped(hint, cold.generation));
+        }
+        if is_hint {
+            let wanted = request.max_bytes as u64;
+            self.read_ahead(&file, (cold.generation, cold.segment), end_position, wanted, cold.end_position);
+        }
+        self.counters.count(|s| s.cold_bytes += found.rope.len() as u64);
+        if self.cache.batches().may_grow() {
+            let behind = partition.with(|log| log.segments.bytes_from(cold.segment, found.position));
+            self.cache.batches().missed(found.end - start, behind.unwrap_or(u64::MAX));
+        }
+        Ok(Some((result, Offset(found.next_offset), found.has_records)))
+    }
+
+    /// Reads a segment from the position of `found` on, until the result is complete. After an error, `found` has the
+    /// batches before it.
+    async fn find_batches(
+        self: &Rc<Self>,
+        partition: &Rc<Partition>,
+        request: &ReadRequest,
+        cold: &ColdRead,
+        (path, file): (&PartitionPath, &ReadOnlyFile<R>),
+        checks_crc: bool,
+        found: &mut SegmentScan,
+    ) -> Result<(), ReadError> {
+        let offset = request.offset.0;
+        let mut want = request.max_bytes.saturating_add(SLACK_BYTES);
+        loop {
+            let at = found.position + found.end as u64;
+            if at >= cold.end_position {
+                found.left_out = cold.resident_bytes as usize;
+                return Ok(());
+            }
+            let Some(header) = found.rope.header(found.end) else {
+                self.read_more(file, &mut found.rope, found.position, want, cold).await?;
+                if found.rope.header(found.end).is_none() {
+                    if found.is_proven {
+                        return Err(damaged(path, at, "no batch header"));
+                    }
+                    self.indexes.suspect_index(partition, cold.segment, cold.generation, "an entry is behind the end");
+                    *found = SegmentScan::at(0, offset);
+                }
+                continue;
+            };
+            let is_named = header.as_ref().is_ok_and(|h| may_begin_at(h, cold.segment, offset));
+            if !std::mem::replace(&mut found.is_proven, true) && !is_named {
+                self.indexes.suspect_index(partition, cold.segment, cold.generation, "an entry names no batch");
+                *found = SegmentScan::at(0, offset);
+                continue;
+            }
+            let header = header.map_err(|e| damaged(path, at, &e.to_string()))?;
+            if header.last_offset().0 < offset {
+                found.skip(&header);
+                continue;
+            }
+            if !found.takes(&header, request, cold.limit) {
+                return Ok(());
+            }
+            let end = found.end + header.size_in_bytes();
+            if end > found.rope.len() {
+                want = want.max(end);
+                self.read_more(file, &mut found.rope, found.position, want, cold).await?;
+                if end > found.rope.len() {
+                    return Err(damaged(path, at, "the batch is longer than the segment"));
+                }
+            }
+            if checks_crc {
+                let covered = found.rope.slices(found.end + batch::CRC_START, end);
+                self.check_crc(&header, covered).await.map_err(|e| damaged(path, at, &e.to_string()))?;
+            }
+            (found.end, found.next_offset) = (end, header.next_offset().0);
+            found.has_records |= header.record_count > 0;
+        }
+    }
+
+    /// Checks the checksum of a batch, which covers these bytes. Gives way in between: they may be many.
+    async fn check_crc(&self, header: &RecordBatchHeader, covered: Vec<Bytes>) -> Result<(), BatchError> {
+        let (received, mut computed) = (header.crc, 0);
+        for part in covered {
+            computed = crc32c::crc32c_append(computed, &part);
+            self.rt.yield_if_due().await;
+        }
+        if computed == received { Ok(()) } else { Err(BatchError::Crc { received, computed }) }
+    }
+
+    /// Reads into `rope` until it holds `want` bytes or the segment ends. Reads several pieces at a time.
+    async fn read_more(
+        self: &Rc<Self>,
+        file: &ReadOnlyFile<R>,
+        rope: &mut Rope,
+        position: u64,
+        want: usize,
+        cold: &ColdRead,
+    ) -> Result<(), ReadError> {
+        let start = position + rope.len() as u64;
+        let missing = want.saturating_sub(rope.len()).max(SLACK_BYTES) as u64;
+        let end = (start + missing).min(cold.end_position);
+        let pieces = (start / PIECE_BYTES..end.div_ceil(PIECE_BYTES)).map(|n| {
+            let at = n * PIECE_BYTES;
+            let len = PIECE_BYTES.min(cold.end_position - at) as usize;
+            Piece { generation: cold.generation, segment: cold.segment, at, len }
+        });
+        let mut reads =
+            stream::iter(pieces).map(|piece| self.read_piece(file.clone(), piece)).buffered(READS_IN_FLIGHT);
+        let mut skip = (start % PIECE_BYTES) as usize;
+        while let Some(read) = reads.next().await {
+            let bytes = read?;
+            let short = bytes.len() < PIECE_BYTES as usize;
+            rope.push(bytes.slice(skip.min(bytes.len())..));
+            if short {
+                // The segment ends here, or its file is shorter than it should be: no piece may follow.
+                break;
+            }
+            skip = 0;
+        }
+        Ok(())
+    }
+
+    /// Returns the position at which a scan for `offset` begins, from the offset index.
+    async fn lookup(
+        self: &Rc<Self>,
+        partition: &Rc<Partition>,
+        cold: &ColdRead,
+        offset: i64,
+    ) -> Result<u64, ReadError> {
+        let base = cold.segment;
+        if let Some((valid, pending)) = &cold.growing {
+            if OffsetEntry::get(pending, base, 0).is_some_and(|e| e.offset <= offset) {
+                return Ok(u64::from(OffsetEntry::lookup(pending, base, offset)));
+            }
+            if *valid == 0 {
+                return Ok(0);
+            }
+        }
+        let Some((valid, _)) = &cold.growing else {
+            let index = self.indexes.sealed_index(partition, base, FileKind::OffsetIndex).await?;
+            return Ok(u64::from(OffsetEntry::lookup(&index, base, offset)));
+        };
+        let index = self.indexes.growing_index(partition, base, FileKind::OffsetIndex).await?;
+        Ok(u64::from(OffsetEntry::lookup(&index[..(*valid as usize).min(index.len())], base, offset)))
+    }
+}
+
+/// Returns an error if the leader epoch of a request is not the current one.
+pub(crate) fn check_epoch(theirs: Option<LeaderEpoch>, ours: LeaderEpoch, log: &Log) -> Result<(), ReadError> {
+    let Some(theirs) = theirs.filter(|e| e.0 >= 0 && *e != ours) else { return Ok(()) };
+    let code = if theirs < ours { ErrorCode::FencedLeaderEpoch } else { ErrorCode::UnknownLeaderEpoch };
+    let mut error = ReadError::new(code, format!("leader epoch {theirs} in the request, {ours} here"));
+    error.offsets = Some(log.ends());
+    Err(error)
+}
+
+fn damaged(path: &PartitionPath, at: u64, what: &str) -> ReadError {
+    ReadError::new(ErrorCode::KafkaStorageError, format!("segment {} is damaged at byte {at}: {what}", path.display()))
+}
+
 /// Adds the log's offsets to an error, for the response.
 pub(crate) fn with_ends(mut error: ReadError, log: &Log) -> ReadError {
     error.offsets = Some(log.ends());
@@ -484,6 +448,6 @@ pub(crate) fn with_ends(mut error: ReadError, log: &Log) -> ReadError {
 }
 
 /// Returns the leader epoch in which `offset` was written, or -1.
-pub(crate) fn epoch_of(log: &Log, offset: Offset) -> LeaderEpoch {
+pub(super) fn epoch_of(log: &Log, offset: Offset) -> LeaderEpoch {
     log.epochs().epoch_of(offset).unwrap_or(LeaderEpoch(-1))
 }

@@ -16,12 +16,12 @@
 //! ([`super::disk_read_cache`]). Within a generation of a log, the bytes below its flushed end do not change, so a cached
 //! piece never becomes invalid: it is only evicted.
 
-use super::disk_read_cache::{PIECE_BYTES, Piece, PieceRead};
-use super::read::read_failed;
-use crate::LogStore;
-use crate::types::ReadError;
+use crate::files::ReadOnlyFile;
+use crate::reads::Reader;
+use crate::reads::disk_read_cache::{PIECE_BYTES, Piece, PieceRead};
+use crate::types::{ReadError, read_failed};
 use bytes::Bytes;
-use coreline_io::{File, Runtime, TaskGroup};
+use coreline_io::{Runtime, TaskGroup};
 use std::cell::Cell;
 use std::rc::Rc;
 
@@ -30,14 +30,14 @@ const AHEAD_REQUESTS: u64 = 3;
 /// Maximum bytes that are read ahead for one reader.
 const AHEAD_BYTES_EACH: u64 = 4 << 20;
 
-impl<R: Runtime> LogStore<R> {
+impl<R: Runtime> Reader<R> {
     /// Returns the bytes of a piece; fewer if the file ends within it.
-    pub(crate) async fn read_piece(self: &Rc<Self>, file: Rc<R::File>, piece: Piece) -> Result<Bytes, ReadError> {
+    pub(super) async fn read_piece(self: &Rc<Self>, file: ReadOnlyFile<R>, piece: Piece) -> Result<Bytes, ReadError> {
         let known = self.shared_reads.pieces.borrow().get(&piece).cloned();
         let read = match known {
             Some(read) => {
                 if self.shared_reads.wanted(&piece, &read) {
-                    self.shared_reads.ahead_max.was_of_use(&piece);
+                    self.shared_reads.ahead_max.was_used(&piece);
                 } else {
                     self.counters.count(|s| s.shared_read_bytes += piece.len as u64);
                 }
@@ -57,7 +57,14 @@ impl<R: Runtime> LogStore<R> {
     /// Begins to read what a reader will request next if it continues at byte `from`. `cold` is the generation of the
     /// log and the base offset of the segment, `want` the size of the last request, and `end` the end of the readable
     /// bytes on disk.
-    pub(crate) fn read_ahead(self: &Rc<Self>, file: &Rc<R::File>, cold: (u64, i64), from: u64, want: u64, end: u64) {
+    pub(super) fn read_ahead(
+        self: &Rc<Self>,
+        file: &ReadOnlyFile<R>,
+        cold: (u64, i64),
+        from: u64,
+        want: u64,
+        end: u64,
+    ) {
         let (generation, segment) = cold;
         let to = (from + (AHEAD_REQUESTS * want).min(AHEAD_BYTES_EACH)).min(end);
         for n in from / PIECE_BYTES..to.div_ceil(PIECE_BYTES) {
@@ -74,21 +81,27 @@ impl<R: Runtime> LogStore<R> {
         }
     }
 
-    fn begin_read(self: &Rc<Self>, file: Rc<R::File>, piece: Piece, ahead: bool) -> Rc<PieceRead> {
+    fn begin_read(self: &Rc<Self>, file: ReadOnlyFile<R>, piece: Piece, ahead: bool) -> Rc<PieceRead> {
         let read = Rc::new(PieceRead { ahead: Cell::new(ahead), ..PieceRead::default() });
         self.shared_reads.insert(piece, read.clone());
-        let (store, reading) = (self.clone(), read.clone());
+        let (this, reading) = (self.clone(), read.clone());
         drop(self.rt.spawn(TaskGroup::Background, "cold read", async move {
-            let turn = store.give_way().await;
+            let turn = this.yield_to_commits().await;
             let result = file.read_at(piece.at, piece.len).await.map_err(read_failed);
             drop(turn);
             match &result {
-                Ok(bytes) => store.counters.count(|s| s.device_read_bytes += bytes.len() as u64),
-                Err(_) => store.shared_reads.failed(&piece),
+                Ok(bytes) => this.counters.count(|s| s.device_read_bytes += bytes.len() as u64),
+                Err(_) => this.shared_reads.failed(&piece),
             }
             let _ = reading.result.set(result);
             reading.done.notify_all();
         }));
         read
+    }
+
+    /// Returns true if no piece is being read.
+    #[cfg(test)]
+    pub(crate) fn is_idle(&self) -> bool {
+        self.shared_reads.are_done()
     }
 }

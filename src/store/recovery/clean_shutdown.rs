@@ -1,5 +1,5 @@
-//! How a start knows whether the store was closed cleanly: by a file that is written last, and removed by the next start.
-//! Without it, the start reads the journal.
+//! How startup finds out whether the store was closed cleanly: by a file that is written last, and removed by the next
+//! startup. Without it, startup reads the journal.
 
 use crate::journal::last_lap;
 use crate::types::StoreError;
@@ -10,7 +10,9 @@ use std::path::Path;
 
 /// The name of the clean mark's file. The mark says that everything up to a lap is in segments; it is written when the
 /// store is closed.
-pub(crate) const CLEAN_FILE: &str = "clean";
+pub(super) const CLEAN_FILE: &str = "clean";
+/// The start of the mark's last line, which holds the checksum. No partition's directory has such a name.
+const CHECKSUM: &str = "crc32c=";
 
 /// The clean mark: everything up to `lap` was in segments when the store was closed.
 #[derive(Clone, Debug)]
@@ -54,9 +56,6 @@ pub(super) async fn take_clean_mark<R: Runtime>(
     Ok(mark)
 }
 
-/// The start of the mark's last line, which holds the checksum. No partition's directory has such a name.
-const CHECKSUM: &str = "crc32c=";
-
 impl CleanMark {
     fn encode(&self) -> String {
         let mut text = format!("{}\n", self.lap.0);
@@ -68,8 +67,8 @@ impl CleanMark {
         text + &format!("{CHECKSUM}{checksum:08x}\n")
     }
 
-    /// Decodes a mark; `None` if it is damaged. Marks of older versions have no checksum.
-    pub(super) fn decode(text: &[u8]) -> Option<Self> {
+    /// Decodes a mark; `None` if it is corrupt. Marks of older versions have no checksum.
+    pub(crate) fn decode(text: &[u8]) -> Option<Self> {
         let text = std::str::from_utf8(text).ok()?;
         let (said, checksum) = text.rsplit_once(CHECKSUM).map_or((text, None), |(said, sum)| (said, Some(sum.trim())));
         if checksum.is_some_and(|sum| u32::from_str_radix(sum, 16) != Ok(crc32c::crc32c(said.as_bytes()))) {
@@ -82,7 +81,7 @@ impl CleanMark {
 }
 
 /// Writes the clean mark: the journal holds nothing that is needed, and `mark` says which segments cannot be trusted
-/// yet. The note that outlives the mark comes first, because it has room also on a full disk.
+/// yet. The note that outlives the mark comes first, because it has space also on a full disk.
 pub(crate) async fn write_clean<R: Runtime>(rt: &R, dir: &Path, mark: CleanMark) -> Result<(), StoreError> {
     last_lap::end(rt, dir, mark.lap).await.map_err(StoreError::io("note that the journal is not needed"))?;
     let written = rt.write_file_atomic(&dir.join(CLEAN_FILE), mark.encode().as_bytes()).await;

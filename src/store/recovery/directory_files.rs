@@ -1,23 +1,20 @@
 //! Reads what a load needs from a partition's directory besides the batches: the list of files and the small files.
 
-use crate::LogStore;
-use crate::partition::Directory;
-use crate::partition::Partition;
+use crate::file_names::{EPOCHS_FILE, LOG_START_FILE, METADATA_FILE, REWRITTEN_FILE, TXN_INDEXES_FILE};
+use crate::files::PartitionPath;
 use crate::partition::index_builder::IndexBuilder;
-use crate::segments::file_names::{EPOCHS_FILE, LOG_START_FILE, METADATA_FILE, REWRITTEN_FILE, TXN_INDEXES_FILE};
+use crate::partition::{Directory, Partition};
+use crate::recovery::Loader;
 use crate::types::StoreError;
-use bytes::Bytes;
-use coreline_io::{DirContents, DirEntry, File, IoErrorKind, IoResult, Runtime};
+use coreline_io::{DirContents, DirEntry, IoErrorKind, Runtime};
 use coreline_pure::ids::TopicId;
-use coreline_pure::log::batch::{self};
 use coreline_pure::log::index::{OffsetEntry, TimeEntry, valid_offset_index, valid_time_index};
 use coreline_pure::log::leader_epochs::LeaderEpochs;
-use coreline_pure::log::partition_metadata;
 use coreline_pure::log::producer_state::ProducerStates;
 use coreline_pure::log::segment::{FileKind, file_name, parse_file_name};
 use coreline_pure::log::txn_index::FileNote;
+use coreline_pure::log::{batch, partition_metadata};
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
 use std::rc::Rc;
 
 /// Files up to this size are read together with their directory.
@@ -25,41 +22,32 @@ const SMALL_FILE_BYTES: u64 = 64 << 10;
 
 /// The files of a partition, from the entries of its directory.
 #[derive(Debug, Default)]
-pub(crate) struct Listing {
-    pub(crate) logs: BTreeMap<i64, u64>,
-    pub(crate) indexes: BTreeSet<(i64, FileKind)>,
-    pub(crate) snapshots: BTreeSet<i64>,
+pub(super) struct Listing {
+    pub(super) logs: BTreeMap<i64, u64>,
+    pub(super) indexes: BTreeSet<(i64, FileKind)>,
+    pub(super) snapshots: BTreeSet<i64>,
     /// Segments with a transaction index according to `transaction-index-checkpoint`, and what it says about the index
     /// file.
-    pub(crate) txn_indexes: BTreeMap<i64, Option<FileNote>>,
+    pub(super) txn_indexes: BTreeMap<i64, Option<FileNote>>,
     /// Sealed segments whose indexes are rebuilt after the load.
-    pub(crate) rebuild_later: BTreeSet<i64>,
-    pub(crate) metadata: bool,
-    pub(crate) epochs: bool,
-    pub(crate) log_start: bool,
+    pub(super) rebuild_later: BTreeSet<i64>,
+    pub(super) metadata: bool,
+    pub(super) epochs: bool,
+    pub(super) log_start: bool,
 }
 
 impl Listing {
     /// Returns the state of the directory after a load. If `durable` is false, the directory's name may not be durable:
     /// the directory then counts as missing, and the next flush makes it durable.
-    pub(crate) fn directory(&self, durable: bool) -> Directory {
+    pub(super) fn directory(&self, durable: bool) -> Directory {
         if self.metadata && durable { Directory::Synced } else { Directory::Missing }
     }
 }
 
-impl<R: Runtime> LogStore<R> {
-    /// Returns the contents of a file in a partition's directory. Reads the file only if it was not read together with
-    /// the directory.
-    pub(crate) async fn small_file(&self, dir: &Path, name: &str, contents: &DirContents) -> IoResult<Bytes> {
-        match contents.files.get(name) {
-            Some(bytes) => Ok(bytes.clone()),
-            None => self.rt.read_file(&dir.join(name)).await.map(Bytes::from),
-        }
-    }
-
+impl<R: Runtime> Loader<R> {
     /// Returns the topic that the directory belongs to, if it is not the partition's topic. This happens if an earlier
     /// topic had the same name.
-    pub(crate) async fn other_topic(
+    pub(super) async fn other_topic(
         &self,
         partition: &Partition,
         contents: &DirContents,
@@ -67,30 +55,19 @@ impl<R: Runtime> LogStore<R> {
         if !contents.entries.iter().any(|e| e.name == METADATA_FILE) {
             return Ok(None);
         }
-        let text = self.small_file(&self.dir(partition), METADATA_FILE, contents).await;
+        let text = self.files.small_file(&self.files.dir(partition), METADATA_FILE, contents).await;
         let text = text.map_err(StoreError::io("read the topic's id"))?;
         let id = std::str::from_utf8(&text).ok().and_then(partition_metadata::decode);
         Ok(id.filter(|id| *id != partition.id.topic))
     }
 
-    pub(crate) async fn read_log_start(&self, dir: &Path, contents: &DirContents) -> Result<Option<i64>, StoreError> {
-        match self.small_file(dir, LOG_START_FILE, contents).await {
-            Ok(text) => {
-                let text = String::from_utf8_lossy(&text);
-                Ok(text.lines().nth(2).and_then(|l| l.rsplit(' ').next()).and_then(|n| n.trim().parse().ok()))
-            }
-            Err(error) if error.kind == IoErrorKind::NotFound => Ok(None),
-            Err(error) => Err(StoreError::io("read the log's start")(error)),
-        }
-    }
-
-    /// Reads the leader epochs. `None` if the file is missing or damaged.
-    pub(crate) async fn read_epochs(
+    /// Reads the leader epochs. `None` if the file is missing or corrupt.
+    pub(super) async fn read_epochs(
         &self,
-        dir: &Path,
+        dir: &PartitionPath,
         contents: &DirContents,
     ) -> Result<Option<LeaderEpochs>, StoreError> {
-        match self.small_file(dir, EPOCHS_FILE, contents).await {
+        match self.files.small_file(dir, EPOCHS_FILE, contents).await {
             Ok(text) => Ok(std::str::from_utf8(&text).ok().and_then(LeaderEpochs::decode)),
             Err(error) if error.kind == IoErrorKind::NotFound => Ok(None),
             Err(error) => Err(StoreError::io("read the leader epochs")(error)),
@@ -98,8 +75,8 @@ impl<R: Runtime> LogStore<R> {
     }
 
     /// Reads the valid part of a segment's indexes and checks it against the batches. Also returns the entries of the
-    /// offset index. Both are empty if an index is missing or damaged, or does not match the segment.
-    pub(crate) async fn read_indexes(
+    /// offset index. Both are empty if an index is missing or corrupt, or does not match the segment.
+    pub(super) async fn read_indexes(
         &self,
         partition: &Rc<Partition>,
         base: i64,
@@ -107,14 +84,14 @@ impl<R: Runtime> LogStore<R> {
         contents: &DirContents,
     ) -> Result<(IndexBuilder, Vec<u8>), StoreError> {
         let none = || Ok((IndexBuilder::new(base), Vec::new()));
-        let dir = self.dir(partition);
+        let dir = self.files.dir(partition);
         let mut files = Vec::new();
         for kind in [FileKind::OffsetIndex, FileKind::TimeIndex] {
             let name = file_name(base, kind);
             if !contents.entries.iter().any(|e| e.name == name) {
                 return none();
             }
-            match self.small_file(&dir, &name, contents).await {
+            match self.files.small_file(&dir, &name, contents).await {
                 Ok(bytes) => files.push(bytes),
                 Err(error) if error.kind == IoErrorKind::NotFound => return none(),
                 Err(error) => return Err(StoreError::io("read an index")(error)),
@@ -129,7 +106,7 @@ impl<R: Runtime> LogStore<R> {
         let bytes = match contents.files.get(&file_name(base, FileKind::Log)) {
             Some(whole) => whole.slice((entry.position as usize).min(whole.len())..),
             None => {
-                let file = self.segment_file(partition, base).await.map_err(StoreError::io("open a segment"))?;
+                let file = self.files.open_segment(partition, base).await.map_err(StoreError::io("open a segment"))?;
                 let bytes = file.read_at(u64::from(entry.position), batch::HEADER_LEN).await;
                 bytes.map_err(StoreError::io("read a segment"))?
             }
@@ -146,17 +123,18 @@ impl<R: Runtime> LogStore<R> {
         Ok((IndexBuilder::from_files(base, offsets, times), offsets.to_vec()))
     }
 
-    /// Reads the newest undamaged snapshot. Returns the producer state and the snapshot's offset.
-    pub(crate) async fn read_snapshot(
+    /// Reads the newest valid snapshot. Returns the producer state and the snapshot's offset.
+    pub(super) async fn read_snapshot(
         &self,
         partition: &Rc<Partition>,
         listing: &Listing,
         contents: &DirContents,
     ) -> Result<(ProducerStates, Option<i64>), StoreError> {
-        let dir = self.dir(partition);
+        let dir = self.files.dir(partition);
         for offset in listing.snapshots.iter().rev() {
             let name = file_name(*offset, FileKind::Snapshot);
-            let bytes = self.small_file(&dir, &name, contents).await.map_err(StoreError::io("read a snapshot"))?;
+            let bytes =
+                self.files.small_file(&dir, &name, contents).await.map_err(StoreError::io("read a snapshot"))?;
             if let Some(states) = ProducerStates::decode_snapshot(&bytes) {
                 return Ok((states, Some(*offset)));
             }
@@ -167,7 +145,7 @@ impl<R: Runtime> LogStore<R> {
 }
 
 /// Chooses the files that are read together with a partition's directory: small ones that a load needs.
-pub(crate) fn small_files(entries: &[DirEntry]) -> Vec<usize> {
+pub(super) fn small_files(entries: &[DirEntry]) -> Vec<usize> {
     let newest = |kind| {
         let of_kind = entries.iter().enumerate().filter_map(move |(at, e)| {
             parse_file_name(&e.name).filter(|(_, k)| *k == kind).map(|(base, _)| (base, at))
@@ -180,7 +158,7 @@ pub(crate) fn small_files(entries: &[DirEntry]) -> Vec<usize> {
     files.filter(|at| entries[*at].len <= SMALL_FILE_BYTES).collect()
 }
 
-pub(crate) fn list(entries: &[DirEntry]) -> Listing {
+pub(super) fn list(entries: &[DirEntry]) -> Listing {
     let mut listing = Listing::default();
     for entry in entries {
         listing.metadata |= entry.name == METADATA_FILE;

@@ -30,7 +30,7 @@ pub(crate) struct FlushNote {
 }
 
 impl FlushNote {
-    pub(super) fn flushed(&mut self, to: i64, mark: Option<SegmentMark>) {
+    pub(crate) fn flushed(&mut self, to: i64, mark: Option<SegmentMark>) {
         self.flushed = self.flushed.max(to);
         // Without a new mark the older one stays valid.
         self.mark = mark.map(|mark| (to, mark)).or(self.mark.take());
@@ -38,7 +38,7 @@ impl FlushNote {
 
     /// Adapts the notes to a truncation of the log: notes about offsets after `to`, its new end, are not valid any
     /// more.
-    pub(super) fn cut(&mut self, to: i64) {
+    pub(crate) fn cut(&mut self, to: i64) {
         self.flushed = self.flushed.min(to);
         self.mark = self.mark.take().filter(|(end, _)| *end <= to);
     }
@@ -46,7 +46,7 @@ impl FlushNote {
 
 /// The contents of the frames that were read, by partition.
 #[derive(Debug, Default)]
-pub(super) struct FoundInFrames {
+pub(super) struct ReplayedEntries {
     pub(super) recovered: IdMap<Recovered>,
     pub(super) flushed: IdMap<FlushNote>,
 }
@@ -54,10 +54,10 @@ pub(super) struct FoundInFrames {
 impl Recovered {
     /// Adds batches at the end, and drops earlier batches with the same or later offsets. Returns the offset after the
     /// last added batch.
-    pub(super) fn add(&mut self, base_offset: i64, bytes: &Bytes) -> Result<Option<i64>, batch::BatchError> {
+    pub(crate) fn add(&mut self, base_offset: i64, bytes: &Bytes) -> Result<Option<i64>, batch::BatchError> {
         self.cut(base_offset);
         if self.batches.is_empty() {
-            // Of very many partitions, most have one batch. A vector would begin with room for four.
+            // Of very many partitions, most have one batch. A vector would begin with space for four.
             self.batches.reserve_exact(1);
         }
         let mut next = base_offset;
@@ -72,7 +72,7 @@ impl Recovered {
 
     /// Returns true if the batches continue a log that ends at `end`, without a gap, and reach the log start offset if
     /// that moved.
-    pub(super) fn goes_on_from(&self, end: i64) -> bool {
+    pub(super) fn continues_from(&self, end: i64) -> bool {
         let mut expected = end;
         for (base, last, _) in self.batches.iter().filter(|batch| batch.1 >= end) {
             if *base != expected {
@@ -108,7 +108,7 @@ impl Recovered {
     }
 
     /// Drops the batches whose last offset is `to` or later.
-    pub(super) fn cut(&mut self, to: i64) {
+    pub(crate) fn cut(&mut self, to: i64) {
         while self.batches.pop_if(|(_, last, _)| *last >= to).is_some() {}
     }
 }
@@ -144,8 +144,8 @@ pub(crate) struct JournalContents {
 }
 
 impl JournalContents {
-    pub(super) fn new(found: FoundInFrames, unsettled: Unsettled) -> Self {
-        let FoundInFrames { recovered, flushed } = found;
+    pub(super) fn new(found: ReplayedEntries, unsettled: Unsettled) -> Self {
+        let ReplayedEntries { recovered, flushed } = found;
         let is_empty = Cell::new(recovered.is_empty());
         Self { recovered: RefCell::new(recovered), flushed: RefCell::new(flushed), unsettled, is_empty }
     }
@@ -170,7 +170,7 @@ impl JournalContents {
     }
 
     /// Runs `f` on the partition's part. `f` must not call back into the store.
-    pub(crate) fn with<T>(&self, id: PartitionId, f: impl FnOnce(&Recovered) -> T) -> Option<T> {
+    pub(super) fn with<T>(&self, id: PartitionId, f: impl FnOnce(&Recovered) -> T) -> Option<T> {
         self.recovered.borrow().get(&id).map(f)
     }
 
@@ -183,12 +183,12 @@ impl JournalContents {
     }
 
     /// Gives the partition an empty part, unless it has one.
-    pub(crate) fn hold(&self, id: PartitionId) {
+    pub(super) fn hold(&self, id: PartitionId) {
         self.recovered.borrow_mut().get_or_default(id);
     }
 
     /// Adds what another file than the journal says: all records of the partition below `to` were synced in segments.
-    pub(crate) fn was_flushed(&self, id: PartitionId, to: i64) {
+    pub(super) fn was_flushed(&self, id: PartitionId, to: i64) {
         self.flushed.borrow_mut().get_or_default(id).flushed(to, None);
     }
 
@@ -203,12 +203,12 @@ impl JournalContents {
     }
 
     /// Returns the offset up to which the partition was flushed and synced, according to the journal.
-    pub(crate) fn flushed_to(&self, id: PartitionId) -> Option<i64> {
+    pub(super) fn flushed_to(&self, id: PartitionId) -> Option<i64> {
         self.flushed.borrow().get(&id).map(|note| note.flushed)
     }
 
     /// Returns the newest mark of a partition's flushed part, and the offset up to which it describes the log.
-    pub(crate) fn flush_mark(&self, id: PartitionId) -> Option<(i64, SegmentMark)> {
+    pub(super) fn flush_mark(&self, id: PartitionId) -> Option<(i64, SegmentMark)> {
         self.flushed.borrow().get(&id)?.mark.clone()
     }
 
@@ -229,7 +229,7 @@ impl JournalContents {
 
     /// Returns true once: when the partitions have taken all that the journal held. Never returns true if it held
     /// nothing when the store was opened.
-    pub(crate) fn became_empty(&self) -> bool {
+    pub(super) fn became_empty(&self) -> bool {
         self.recovered.borrow().is_empty() && !self.is_empty.replace(true)
     }
 }

@@ -1,20 +1,20 @@
-//! Distinguishes damage of the journal from what a crash leaves behind. If data is missing that was durable, the start
-//! is refused: otherwise acknowledged records would be lost silently. These rules hold for every crash:
+//! Distinguishes corruption of the journal from what a crash leaves behind. If data is missing that was durable, the
+//! start is refused: otherwise acknowledged records would be lost silently. These rules hold for every crash:
 //!
-//! | damage | no damage |
+//! | corruption | no corruption |
 //! | --- | --- |
 //! | a frame is invalid, although it was durable | the last frames of the newest lap are torn or were not synced |
 //! | a lap has fewer frames than the next lap says: it was synced before that one began | |
 //! | a needed lap is missing: before a file is reused, a note says which laps are needed | |
 //! | the newest lap's file is missing, or its first frame is invalid, although it was durable | the first frame is torn |
-//! | a shard's directory is missing, though a lap was begun in it after the last clean stop | |
+//! | a shard's directory is missing, though a lap was begun in it after the last clean shutdown | |
 //!
 //! A frame was durable if a later frame of its lap says so ([`FrameHeader::vouches_for`]). Laps of older versions lack
 //! this information: an invalid frame in them always counts as torn by the crash.
 
-use super::journal_replay::{End, Found};
-use crate::journal::files::{file_name, parse_file_name};
 use crate::journal::last_lap;
+use crate::journal::ring::{file_name, parse_file_name};
+use crate::recovery::journal_replay::{End, RingFile};
 use crate::types::{StoreError, StoreOptions};
 use coreline_io::{BLOCK, File, IoErrorKind, Runtime};
 use coreline_pure::controller::ClusterImage;
@@ -30,8 +30,8 @@ use std::path::Path;
 /// Bytes that the search for a later frame reads at a time.
 const SEARCH_BYTES: usize = 4 << 20;
 
-/// Checks that no shard's journal is missing completely. Checks all shards, because `LogStore::drain_journals` handles
-/// only the directories that exist.
+/// Checks that no shard's journal is missing completely. Checks all shards, because `crate::LogStore::drain_journals`
+/// handles only the directories that exist.
 pub(super) async fn check_directories<R: Runtime>(rt: &R, options: &StoreOptions) -> Result<(), StoreError> {
     let root = options.data_dir.join("journal");
     let noted = shards_in(rt, &last_lap::directory(&options.data_dir)).await?;
@@ -59,13 +59,13 @@ async fn shards_in<R: Runtime>(rt: &R, dir: &Path) -> Result<BTreeSet<String>, S
     Ok(entries.into_iter().map(|entry| entry.name).filter(is_shard).collect())
 }
 
-async fn begun<R: Runtime>(rt: &R, dir: &Path) -> Result<Option<last_lap::Begun>, StoreError> {
+async fn begun<R: Runtime>(rt: &R, dir: &Path) -> Result<Option<last_lap::NewestLap>, StoreError> {
     last_lap::read(rt, dir).await.map_err(StoreError::io("read which lap of the journal was begun last"))
 }
 
 /// Checks that all needed laps exist, each with a valid first frame. `found` must be sorted by lap. Returns the first
-/// needed lap according to the note, if there is one. The file of an older lap may be partly overwritten. After an
-/// orderly stop none is needed, until another one is begun.
+/// needed lap according to the note, if there is one. The file of an older lap may be partly overwritten. After a clean
+/// shutdown none is needed, until another one is begun.
 ///
 /// ```text
 /// note: the newest lap is 8, in file 0; laps are needed from 6 on
@@ -73,7 +73,7 @@ async fn begun<R: Runtime>(rt: &R, dir: &Path) -> Result<Option<last_lap::Begun>
 /// [ torn ][ 6 ][ 7 ]     the crash came while the first frame of 8 was written
 /// [ 8 ]     [ 7 ]        6 is missing
 /// ```
-pub(super) async fn check_ring<R: Runtime>(rt: &R, dir: &Path, found: &[Found]) -> Result<Lap, StoreError> {
+pub(super) async fn check_ring<R: Runtime>(rt: &R, dir: &Path, found: &[RingFile]) -> Result<Lap, StoreError> {
     let Some(begun) = begun(rt, dir).await? else { return Ok(Lap::default()) };
     if begun.is_over() {
         // An older version, which writes no note, may have begun other laps since.
@@ -102,8 +102,8 @@ pub(super) async fn check_ring<R: Runtime>(rt: &R, dir: &Path, found: &[Found]) 
     }
 }
 
-/// Describes a missing lap: the first frame in its file is damaged, or the file is missing.
-async fn gone<R: Runtime>(rt: &R, dir: &Path, found: &[Found], lap: u64) -> String {
+/// Describes a missing lap: the first frame in its file is corrupt, or the file is missing.
+async fn gone<R: Runtime>(rt: &R, dir: &Path, found: &[RingFile], lap: u64) -> String {
     for file in found.iter().filter(|file| file.lap.is_none()) {
         let path = dir.join(file_name(file.file));
         let part = rt.read_file(&path).await.ok().and_then(|bytes| LapPart::read(&bytes.into()));
@@ -117,12 +117,12 @@ async fn gone<R: Runtime>(rt: &R, dir: &Path, found: &[Found], lap: u64) -> Stri
     format!("{}: the file with lap {lap} is missing or damaged, though a later lap was begun", dir.display())
 }
 
-/// Describes the damage if the newest lap is missing. `None` if a crash may have torn its first frame.
+/// Describes the corruption if the newest lap is missing. `None` if a crash may have torn its first frame.
 async fn newest_gone<R: Runtime>(
     rt: &R,
     dir: &Path,
-    found: &[Found],
-    begun: last_lap::Begun,
+    found: &[RingFile],
+    begun: last_lap::NewestLap,
 ) -> Result<Option<String>, StoreError> {
     let path = dir.join(file_name(begun.file));
     if !found.iter().any(|file| file.file == begun.file) {
@@ -201,7 +201,7 @@ async fn read_image<R: Runtime>(rt: &R, data_dir: &Path) -> ClusterImage {
     readable_image(snapshot, &log.into())
 }
 
-/// Creates the error that refuses the start. It says what is damaged, which records are lost as far as known, and what
+/// Creates the error that refuses to start. It says what is corrupt, which records are lost as far as known, and what
 /// to do.
 async fn refused<R: Runtime>(rt: &R, dir: &Path, what: String) -> StoreError {
     let mut laps = Vec::new();

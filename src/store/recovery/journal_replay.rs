@@ -3,7 +3,7 @@
 //! ```text
 //! 1. Read the first frame of each file: it names the lap. The newest of them also names the first lap that is needed.
 //! 2. Unless the store was closed cleanly at the newest lap, read the needed laps in order, each up to its first
-//!    invalid frame. If no crash can have torn that frame (`journal_damage`), refuse the start before writing to any file
+//!    invalid frame. If no crash can have torn that frame (`journal_damage`), refuse to start before writing to any file
 //!    of the journal.
 //! 3. Sync what was read: after `kill -9` it may be only in the device's cache, and readers will see it. Before that,
 //!    write the newest lap again: if its last sync failed, a later sync does not cover the same data.
@@ -12,13 +12,11 @@
 //! The first frame of this process begins a new lap, so a torn frame stays where it is, and everything after it stays
 //! stale.
 
-use super::clean_shutdown::take_clean_mark;
-use super::frame_reader::{FrameReader, write_again};
-use super::journal_contents::{FoundInFrames, JournalContents, Recovered, Unsettled};
-use super::refused_partitions::list_refused;
-use super::states_file::{STATES_FILE, States};
-use crate::journal::files::{JournalFiles, LapState, Live, Ring, file_name, make_dir, parse_file_name};
-use crate::journal::size_limit;
+use crate::checkpoints::states::file::STATES_FILE;
+use crate::frame_reader::{FrameReader, write_again};
+use crate::journal::ring::{LapState, Live, Ring, file_name, make_dir, parse_file_name};
+use crate::recovery::clean_shutdown::take_clean_mark;
+use crate::recovery::journal_contents::{JournalContents, Recovered, ReplayedEntries, Unsettled};
 use crate::types::{StoreError, StoreOptions};
 use coreline_io::{File, OpenOptions, Runtime};
 use coreline_pure::id_map::IdMap;
@@ -28,17 +26,19 @@ use std::collections::VecDeque;
 use std::path::Path;
 
 /// The result of reading the journal.
-pub(crate) struct Replay<R: Runtime> {
-    pub(crate) files: JournalFiles<R>,
+pub(crate) struct Replay {
+    pub(crate) ring: Ring,
     pub(crate) contents: JournalContents,
-    /// The states of partitions, with which a load need not read the directory.
-    pub(crate) states: States<R>,
     /// The measured cost of reading the journal.
     pub(crate) costs: RecoveryCosts,
+    /// The journal's directory has a file of state checkpoints.
+    pub(crate) has_states: bool,
+    /// The store was closed cleanly.
+    pub(crate) is_clean: bool,
 }
 
 /// A file of the ring, and what its first frame says.
-pub(super) struct Found {
+pub(super) struct RingFile {
     pub(super) file: usize,
     /// The lap; `None` if the first frame is invalid.
     pub(super) lap: Option<Lap>,
@@ -49,7 +49,7 @@ pub(super) struct Found {
 }
 
 /// Reads the journal of `options.shard`.
-pub(crate) async fn replay<R: Runtime>(rt: &R, options: &StoreOptions) -> Result<Replay<R>, StoreError> {
+pub(crate) async fn replay<R: Runtime>(rt: &R, options: &StoreOptions) -> Result<Replay, StoreError> {
     super::journal_damage::check_directories(rt, options).await?;
     let dir = make_dir(rt, options).await?;
     let (mut found, mut has_states) = (Vec::new(), false);
@@ -68,7 +68,7 @@ pub(crate) async fn replay<R: Runtime>(rt: &R, options: &StoreOptions) -> Result
     let clean = mark.is_some();
     let noted = if clean { Lap::default() } else { super::journal_damage::check_ring(rt, &dir, &found).await? };
     let live_from = found.last().and_then(|f| f.live_from).unwrap_or_default().max(noted);
-    let mut in_frames = FoundInFrames::default();
+    let mut in_frames = ReplayedEntries::default();
     let (mut laps, mut free) = (VecDeque::new(), VecDeque::new());
     let (mut frames, began) = (None, rt.now());
     for (n, file) in found.iter().enumerate() {
@@ -83,32 +83,29 @@ pub(crate) async fn replay<R: Runtime>(rt: &R, options: &StoreOptions) -> Result
     }
     let costs = RecoveryCosts::measured(laps.iter().map(|l| l.bytes).sum(), rt.now().since(began));
     keep_live(&mut laps, &in_frames.recovered);
-    let (asked, least) = (options.journal_file_bytes, options.frame_bytes_max());
-    let file_bytes = size_limit::file_bytes(&costs, options.recovery_max, options.journal_files, asked, least);
     // `last` covers the lap of the clean mark, too: each new lap must be newer than the mark.
-    let files = JournalFiles::new(rt.clone(), options, file_bytes, Ring { laps, free, last, frames });
-    let states = States::open(rt, &dir, has_states, clean, list_refused(rt, &dir).await?).await?;
+    let ring = Ring { laps, free, last, frames };
     let unsettled = mark.map_or(Unsettled::All, |mark| Unsettled::Only(mark.unsettled));
-    Ok(Replay { files, contents: JournalContents::new(in_frames, unsettled), states, costs })
+    Ok(Replay { ring, contents: JournalContents::new(in_frames, unsettled), costs, has_states, is_clean: clean })
 }
 
 pub(super) async fn open<R: Runtime>(rt: &R, dir: &Path, file: usize) -> Result<R::File, StoreError> {
     rt.open(&dir.join(file_name(file)), OpenOptions::default()).await.map_err(StoreError::io("open the journal"))
 }
 
-async fn first_frame<R: Runtime>(rt: &R, dir: &Path, number: usize) -> Result<Found, StoreError> {
+async fn first_frame<R: Runtime>(rt: &R, dir: &Path, number: usize) -> Result<RingFile, StoreError> {
     let file = open(rt, dir, number).await?;
     let mut reader = FrameReader::<R>::new(&file);
     let first = reader.next(None).await?.filter(|(header, _)| header.sequence == 0);
     let Some((header, entries)) = first else {
-        return Ok(Found { file: number, lap: None, live_from: None, frames_before: None });
+        return Ok(RingFile { file: number, lap: None, live_from: None, frames_before: None });
     };
     let said = entries.iter().find_map(|entry| match entry {
         Entry::LiveFrom { lap, frames_before } => Some((*lap, *frames_before)),
         _ => None,
     });
     let (live_from, frames_before) = said.map_or((None, None), |(lap, frames)| (Some(lap), frames));
-    Ok(Found { file: number, lap: Some(header.lap), live_from, frames_before })
+    Ok(RingFile { file: number, lap: Some(header.lap), live_from, frames_before })
 }
 
 /// What is known about the end of a lap.
@@ -123,7 +120,7 @@ pub(super) enum End {
 
 impl End {
     /// Returns what is known about the end of `lap`. `next` is the file with the next lap.
-    fn of(lap: Lap, next: Option<&Found>) -> Self {
+    fn of(lap: Lap, next: Option<&RingFile>) -> Self {
         let Some(next) = next else { return Self::Newest };
         Self::Recorded(next.frames_before.filter(|_| next.lap.map(Lap::number) == Some(lap.number() + 1)))
     }
@@ -146,7 +143,7 @@ async fn read_lap<R: Runtime>(
     number: usize,
     lap: Lap,
     end: End,
-    found: &mut FoundInFrames,
+    found: &mut ReplayedEntries,
 ) -> Result<LapRead, StoreError> {
     let file = open(rt, dir, number).await?;
     let mut reader = FrameReader::<R>::new(&file);
@@ -176,7 +173,7 @@ async fn read_lap<R: Runtime>(
     Ok(LapRead { live, frames: sequence, bytes: reader.position() })
 }
 
-fn apply(entry: Entry, found: &mut FoundInFrames, live: &mut IdMap<Live>) -> Result<(), StoreError> {
+fn apply(entry: Entry, found: &mut ReplayedEntries, live: &mut IdMap<Live>) -> Result<(), StoreError> {
     let partitions = &mut found.recovered;
     match entry {
         Entry::Batches { partition, base_offset, bytes } => {
@@ -203,7 +200,7 @@ fn apply(entry: Entry, found: &mut FoundInFrames, live: &mut IdMap<Live>) -> Res
             partitions.remove(&partition);
             found.flushed.remove(&partition);
         }
-        // `State` and `Touched` entries are in a separate file (see `states_file`).
+        // `State` and `Touched` entries are in a separate file (see `checkpoints::states`).
         Entry::HighWatermark { .. } | Entry::LiveFrom { .. } | Entry::State { .. } | Entry::Touched { .. } => {}
     }
     Ok(())

@@ -1,48 +1,61 @@
 //! Loads a partition at its first use: its directory, the valid end of its last segment, producer state, then its part
 //! of the journal. Appends that arrive during the load are queued; reads wait until it ends.
 
-use super::directory_files::{list, small_files};
-use super::journal_contents::Recovered;
-use crate::disk_full::storage_full;
-use crate::lifecycle::StoreState;
+use crate::checkpoints::states::Invalidated;
+use crate::file_names::{DELETED_FILE_SUFFIX, TXN_INDEXES_FILE};
+use crate::files::guard::WriteGuard;
+use crate::flush_queue::queue::Limit;
+use crate::lifecycle::{RETRY_AFTER, StoreState, storage_full};
 use crate::partition::pending_appends::QueuedAppend;
 use crate::partition::tail::OWNED_BYTES_MIN;
 use crate::partition::{LoadedLog, Log, Partition, Phase, Segment};
-use crate::segments::file_names::{DELETED_FILE_SUFFIX, TXN_INDEXES_FILE};
+use crate::recovery::Loader;
+use crate::recovery::directory_files::{list, small_files};
+use crate::recovery::journal_contents::Recovered;
 use crate::types::{AppendError, ReadError, Role, StoreError};
-use crate::{LOADS_MAX, LogStore};
 use bytes::Bytes;
-use coreline_io::{DirContents, IoErrorKind, Runtime, TaskGroup};
+use coreline_io::{DirContents, IoError, IoErrorKind, IoResult, Runtime, TaskGroup};
 use coreline_pure::error_code::ErrorCode;
 use coreline_pure::ids::{Offset, PartitionId};
-use coreline_pure::log::batch::{self};
+use coreline_pure::log::batch;
 use coreline_pure::log::segment::FileKind;
 use coreline_pure::log::txn_index::decode_notes;
 use std::rc::Rc;
 use std::time::Duration;
 
+/// Maximum number of partitions that load at the same time.
+const LOADS_MAX: usize = 256;
 /// Memory is returned to the system three times, after these pauses: when all partitions are loaded, when most of the
 /// recovered data is flushed, and when the rest is flushed because of its age.
 const GIVE_BACK_AFTER: [Duration; 3] = [Duration::from_millis(10), Duration::from_secs(5), Duration::from_secs(30)];
 /// The least number of concurrent loads, however few files may be open.
-const LOADS_LEAST: usize = 8;
+const LOADS_MIN: usize = 8;
 
 /// A partition's log according to its files, without the journal's part.
-pub(crate) struct OnDisk {
-    pub(crate) log: Log,
+pub(super) struct OnDisk {
+    pub(super) log: Log,
     /// The log start offset according to its file. It may be after the end of the segments, in the journal's part.
-    pub(crate) start: i64,
+    pub(super) start: i64,
     /// True if the files may contain data that no sync covers.
-    pub(crate) settle: bool,
+    pub(super) settle: bool,
     /// How many bytes of the last segment are known to be synced.
-    pub(crate) synced: u64,
+    pub(super) synced: u64,
     /// The directory, as the load found it.
-    pub(crate) contents: DirContents,
+    pub(super) contents: DirContents,
     /// Producer state below this offset is known, from a snapshot. The journal may lack some of the batches below it.
-    pub(crate) producers_to: i64,
+    pub(super) producers_to: i64,
 }
 
-impl<R: Runtime> LogStore<R> {
+impl<R: Runtime> Loader<R> {
+    /// Returns the partition, and loads it if necessary.
+    pub(crate) async fn loaded(self: &Rc<Self>, id: PartitionId) -> Result<Rc<Partition>, ReadError> {
+        let partition = self.partitions.get_active(id).ok_or_else(|| self.partitions.unknown_partition(id))?;
+        if !partition.unpack() {
+            self.load(&partition).await?;
+        }
+        Ok(partition)
+    }
+
     /// Starts to load a partition, whose phase must be `Loading` already. A partition that waits for its turn is an
     /// entry in a queue, not a task, because thousands may arrive at once.
     pub(crate) fn spawn_load(self: &Rc<Self>, partition: Rc<Partition>) {
@@ -51,25 +64,25 @@ impl<R: Runtime> LogStore<R> {
             return;
         }
         self.loads.tasks.set(self.loads.tasks.get() + 1);
-        let store = self.clone();
+        let this = self.clone();
         drop(self.rt.spawn(TaskGroup::Requests, "load partition", async move {
-            while let Some(partition) = store.loads.next() {
-                store.load_now(&partition).await;
+            while let Some(partition) = this.loads.next() {
+                this.load_now(&partition).await;
                 // A partition with a known state is loaded without a wait.
-                store.rt.yield_if_due().await;
+                this.rt.yield_if_due().await;
             }
-            store.loads.tasks.set(store.loads.tasks.get() - 1);
+            this.loads.tasks.set(this.loads.tasks.get() - 1);
         }));
     }
 
     /// Returns the limit on concurrent loads. Each load opens some files in addition to those that stay open.
     fn loads_max(&self) -> usize {
-        (self.options.open_files_max / 4).clamp(LOADS_LEAST, LOADS_MAX)
+        (self.options.open_files_max / 4).clamp(LOADS_MIN, LOADS_MAX)
     }
 
-    /// Starts to load a partition that will be needed soon, unless it is loaded or loading.
-    pub fn start_load(self: &Rc<Self>, id: PartitionId) {
-        let Some(partition) = self.partition(id) else { return };
+    /// See [`crate::LogStore::start_load`].
+    pub(crate) fn start_load(self: &Rc<Self>, id: PartitionId) {
+        let Some(partition) = self.partitions.get_active(id) else { return };
         if partition.with_phase(|phase| {
             let unloaded = matches!(phase, Phase::Unloaded);
             if unloaded {
@@ -87,7 +100,7 @@ impl<R: Runtime> LogStore<R> {
             let changed = partition.changed.notified();
             let start = partition.with_phase(|phase| match phase {
                 Phase::Ready(_) => Some(Ok(())),
-                Phase::Deleted => Some(Err(self.unknown_partition(partition.id).into())),
+                Phase::Deleted => Some(Err(self.partitions.unknown_partition(partition.id).into())),
                 Phase::Loading(_) => None,
                 Phase::Unloaded => {
                     *phase = Phase::Loading(Vec::new());
@@ -126,41 +139,42 @@ impl<R: Runtime> LogStore<R> {
                 }
                 log.segments.loaded(self.partitions.next_generation());
                 log.segments.set_jitter_salt(partition.jitter_salt());
-                let (role, known) = (partition.spec.borrow().role, self.replicas.take(partition.id));
+                self.damage.forget(partition.id);
+                let (role, known) = (partition.spec.borrow().role, self.high_watermarks.take(partition.id));
                 if role != Role::Alone {
                     log.recall_high_watermark(known);
                     if known > Some(log.ends().high_watermark.0) {
                         // A power loss has taken unsynced records, and others will get their offsets.
-                        self.replicas.note_change();
+                        self.high_watermarks.note_change();
                     }
                 }
                 let begun = log.begin_epoch(role, self.rt.now());
-                self.pending.add_unflushed(log.journaled_bytes());
+                self.journal.pending().add_unflushed(log.journaled_bytes());
                 let synced = log.synced_end();
                 let flush = log.journaled_bytes() > 0 || !log.files.has_start();
                 let rebuild = log.segments.iter().any(Segment::is_rebuilding);
                 partition.with_phase(|phase| *phase = Phase::Ready(LoadedLog::new(log)));
                 partition.load_error.replace(None);
-                self.report(partition, &begun);
+                self.commits.report(partition, &begun);
                 let entered = self.rt.now();
                 for append in queued {
-                    self.append_to_log(partition, QueuedAppend { entered, ..append });
+                    self.commits.append_to_log(partition, QueuedAppend { entered, ..append });
                 }
                 self.journal.release(partition.id, synced, !flush);
                 if flush {
-                    self.queue_flush(partition);
+                    self.flush_queue.push(partition);
                 }
                 self.give_back_memory_once();
-                if self.is_refused(partition.id) {
+                if self.refused.contains(partition.id) {
                     self.remove_refused_later(partition);
                 }
                 if rebuild {
-                    self.rebuild_in_background(partition.clone());
+                    self.indexes.rebuild_in_background(partition.clone());
                 }
             }
             Err(error) => {
                 if error.is_damage() && partition.spec.borrow().role != Role::Alone {
-                    self.replicas.found_damage(partition.id);
+                    self.damage.found_damage(partition.id);
                 }
                 let before = partition.load_error.replace(Some(error.to_string()));
                 // Each request for the partition tries again, so only a new error is logged.
@@ -182,11 +196,11 @@ impl<R: Runtime> LogStore<R> {
         if !self.contents.became_empty() {
             return;
         }
-        let store = self.clone();
+        let this = self.clone();
         drop(self.rt.spawn(TaskGroup::Background, "give back memory", async move {
             for pause in GIVE_BACK_AFTER {
-                store.rt.sleep(pause).await;
-                if store.options.helpers.run(give_back).await.is_err() {
+                this.rt.sleep(pause).await;
+                if this.options.helpers.run(give_back).await.is_err() {
                     return;
                 }
             }
@@ -198,7 +212,7 @@ impl<R: Runtime> LogStore<R> {
         if self.lifecycle.state() == StoreState::Dead {
             return Err(StoreError::Stopped);
         }
-        if self.replicas.is_given_up(partition.id) {
+        if self.damage.is_given_up(partition.id) {
             let why = partition.load_error.get().unwrap_or_default();
             return Err(StoreError::Corrupt(why));
         }
@@ -208,31 +222,31 @@ impl<R: Runtime> LogStore<R> {
         if self.partitions.is_arriving(partition.id) {
             // The partition may have been on this shard before. Files that are still open from then may have been
             // replaced.
-            self.forget_files(&self.dir(partition));
+            self.files.forget_dir(&self.files.dir(partition));
         }
-        let is_kept = self.bring_back(partition.id).await?;
+        let is_kept = self.refused.restore(partition.id).await?;
         let loaded = self.load_files(partition).await;
         if loaded.as_ref().is_err_and(|error| !error.is_full()) && self.lifecycle.is_running() {
             // Until the partition can be loaded, these records must not keep the journal's files in use.
             if is_kept {
                 self.contents.take(partition.id);
             } else {
-                self.keep_refused(partition).await;
+                self.refused.save(partition).await;
             }
         }
         loaded
     }
 
     async fn load_files(self: &Rc<Self>, partition: &Rc<Partition>) -> Result<Log, StoreError> {
-        self.check_refused(partition.id)?;
-        let on_disk = match self.known_log(partition) {
+        self.refused.check(partition.id)?;
+        let on_disk = match self.log_from_checkpoint(partition) {
             Some(known) => known,
             None => {
-                // This ends the partition's state, because from here on the journal may free records that the state
-                // does not cover.
-                self.touch(partition).await.map_err(StoreError::io("void the partition's state"))?;
-                let found = self.load_segments(partition).await?;
-                self.states.not_noted(partition);
+                // This invalidates the partition's state, because from here on the journal may free records that the
+                // state does not cover.
+                let guard = self.write_guard(partition).await?;
+                let found = self.load_segments(&guard, partition).await?;
+                self.states.needs_checkpoint(partition);
                 found
             }
         };
@@ -247,6 +261,14 @@ impl<R: Runtime> LogStore<R> {
             self.contents.put(partition.id, recovered);
         }
         loaded
+    }
+
+    /// Invalidates the state checkpoint for a load that may change files. Only the first call of a load does I/O.
+    pub(super) async fn write_guard<'a>(
+        &'a self,
+        partition: &'a Rc<Partition>,
+    ) -> Result<WriteGuard<'a, R, Invalidated>, StoreError> {
+        self.files.invalidate(partition).await.map_err(StoreError::io("void the partition's state"))
     }
 
     /// Completes the log that was found on disk with the journal's part, and moves the log start.
@@ -266,9 +288,9 @@ impl<R: Runtime> LogStore<R> {
             journal = ?recovered.and_then(|r| Some((r.batches.first()?.0, r.batches.last()?.1))),
             "segments read"
         );
-        // A partition that still has its state was loaded without a look at its files. They may have all that the journal
+        // A partition that still has its state was loaded without reading its files. They may have all that the journal
         // has, from a flush that a crash interrupted.
-        let journaled = recovered.and_then(|r| r.batches.last()).filter(|_| partition.stated.get());
+        let journaled = recovered.and_then(|r| r.batches.last()).filter(|_| partition.has_checkpoint.get());
         let unseen_end = journaled.map_or(0, |batch| batch.1 + 1);
         log.files.may_reach(unseen_end);
         if partition.spec.borrow().role != Role::Alone {
@@ -282,10 +304,10 @@ impl<R: Runtime> LogStore<R> {
         if new_start > log.end() {
             log = self.start_over(partition, &log, new_start, producers_to).await?;
         }
-        // A start that came from the file need not be written to it again.
+        // A log start offset that came from the file need not be written to it again.
         log.load_start(new_start, journaled_start <= start);
         log.assert_invariants();
-        self.states.lists.is_loaded(partition.id);
+        self.lists.is_loaded(partition.id);
         Ok(log)
     }
 
@@ -309,7 +331,7 @@ impl<R: Runtime> LogStore<R> {
         if let Some(base) = anew {
             *log = self.start_over(partition, log, base, producers_to).await?;
         }
-        replay_into(log, partition, recovered, producers_to, self.committed_before(partition))
+        replay_into(log, partition, recovered, producers_to, self.high_watermarks.committed_before(partition))
     }
 
     /// Empties a log that ends before its start, and continues it at `start`. This happens to a follower that was away
@@ -337,10 +359,11 @@ impl<R: Runtime> LogStore<R> {
         if !keeps_producers {
             old.extend(log.snapshots.files().iter().map(|offset| (*offset, FileKind::Snapshot)));
         }
+        let guard = self.write_guard(partition).await?;
         for (base, kind) in old {
-            let path = self.segment_path(partition, base, kind);
+            let path = self.files.segment_path(partition, base, kind);
             self.files.forget(&path);
-            match self.rt.remove_file(&path).await {
+            match guard.remove(&path).await {
                 Err(error) if error.kind != IoErrorKind::NotFound => {
                     return Err(StoreError::io("remove a file from before the log's start")(error));
                 }
@@ -348,31 +371,35 @@ impl<R: Runtime> LogStore<R> {
             }
         }
         if !keeps_producers && !log.snapshots.files().is_empty() {
-            // A power loss must not bring them back once the log goes on.
-            let synced = self.rt.sync_dir(&self.dir(partition)).await;
-            synced.map_err(|e| StoreError::io("remove the snapshots of producers")(self.sync_failed(e)))?;
+            // A power loss must not bring them back once the log continues.
+            let synced = self.files.sync_dir(&self.files.dir(partition)).await;
+            synced.map_err(|e| StoreError::io("remove the snapshots of producers")(self.lifecycle.sync_failed(e)))?;
         }
         Ok(log.emptied(start, keeps_producers))
     }
 
-    async fn load_segments(self: &Rc<Self>, partition: &Rc<Partition>) -> Result<OnDisk, StoreError> {
-        let dir = self.dir(partition);
-        let mut contents = match self.read_dir_together(dir.clone(), small_files).await? {
+    async fn load_segments(
+        self: &Rc<Self>,
+        guard: &WriteGuard<'_, R, Invalidated>,
+        partition: &Rc<Partition>,
+    ) -> Result<OnDisk, StoreError> {
+        let dir = self.files.dir(partition);
+        let mut contents = match self.files.read_dir_together(dir.clone(), small_files).await? {
             Ok(contents) => contents,
             Err(error) if error.kind == IoErrorKind::NotFound => return self.without_directory(partition).await,
             Err(error) => return Err(StoreError::io("read the partition's directory")(error)),
         };
         if let Some(other) = self.other_topic(partition, &contents).await? {
-            self.set_aside(partition, other).await?;
+            self.directories.set_aside(partition, other, guard.proof()).await?;
             return self.without_directory(partition).await;
         }
-        if let Some(entries) = self.settle_compaction(&dir, &contents.entries).await? {
+        if let Some(entries) = self.files.settle_compaction(guard, &contents.entries).await? {
             contents = DirContents { entries, ..DirContents::default() };
         }
         let mut listing = list(&contents.entries);
-        let start = if listing.log_start { self.read_log_start(&dir, &contents).await?.unwrap_or(0) } else { 0 };
+        let start = if listing.log_start { self.files.read_log_start(&dir, &contents).await?.unwrap_or(0) } else { 0 };
         if contents.entries.iter().any(|e| e.name == TXN_INDEXES_FILE) {
-            let text = self.small_file(&dir, TXN_INDEXES_FILE, &contents).await;
+            let text = self.files.small_file(&dir, TXN_INDEXES_FILE, &contents).await;
             let text = text.map_err(StoreError::io("read which transaction indexes there are"))?;
             listing.txn_indexes = decode_notes(&String::from_utf8_lossy(&text));
         }
@@ -380,7 +407,7 @@ impl<R: Runtime> LogStore<R> {
         let bases: Vec<i64> = listing.logs.keys().copied().collect();
         let expected_end = self.check_segments(partition, Some(&contents), start.max(journaled_start), &bases).await?;
         let left = contents.entries.iter().filter(|e| e.name.ends_with(DELETED_FILE_SUFFIX));
-        self.remove_files_after(left.map(|e| dir.join(&e.name)).collect(), Duration::ZERO);
+        self.removals.schedule(left.map(|e| dir.join(&e.name)).collect(), Duration::ZERO);
         if listing.logs.is_empty() {
             let mut empty = self.empty(partition, start);
             empty.settle = self.contents.is_unsettled(&partition.dir_name());
@@ -417,6 +444,60 @@ impl<R: Runtime> LogStore<R> {
         let first = self.contents.with(partition.id, |r| r.batches.first().map(|b| b.0)).flatten().unwrap_or(start);
         let log = Log::new(first, first, vec![Segment::new(first)]);
         OnDisk { log, start, settle: false, synced: 0, contents: DirContents::default(), producers_to: 0 }
+    }
+
+    /// As [`Self::remove_refused`], in the background, and again while the disk is full. If the file stayed until all
+    /// records have expired, the next startup would find no segments, and the log would seem to have lost later
+    /// records.
+    fn remove_refused_later(self: &Rc<Self>, partition: &Rc<Partition>) {
+        let (this, partition) = (Rc::clone(self), Rc::clone(partition));
+        drop(self.rt.spawn(TaskGroup::Flush, "flush what was refused", async move {
+            while this.lifecycle.is_running() && !partition.is_gone() {
+                let turn = this.turns.turn(partition.id).await;
+                if this.remove_refused(&partition).await.is_ok() {
+                    return;
+                }
+                drop(turn);
+                this.rt.sleep(RETRY_AFTER).await;
+            }
+        }));
+    }
+
+    /// Flushes a loaded partition, then removes its file, if it has one. If it has other replicas, the caller has the
+    /// [turn](crate::partition::turns::Turn). Before a truncation this must be done: the next load would
+    /// add the removed records again, also in the place of newer ones.
+    pub(crate) async fn remove_refused(self: &Rc<Self>, partition: &Rc<Partition>) -> IoResult<()> {
+        if !self.refused.contains(partition.id) {
+            return Ok(());
+        }
+        self.flush_partition(partition).await?;
+        if partition.is_ready() {
+            self.refused.remove(partition.id).await;
+        }
+        Ok(())
+    }
+
+    /// Writes all committed batches of a partition to its segments, syncs them, and releases the journal's copy.
+    pub(crate) async fn flush_partition(self: &Rc<Self>, partition: &Rc<Partition>) -> IoResult<()> {
+        if !self.load_to_flush(partition).await? {
+            return Ok(());
+        }
+        self.segments.write_out(partition, Limit::Committed, true).await
+    }
+
+    /// Loads a partition that is to be flushed, unless it is loaded. Returns false if there is nothing to flush: the
+    /// load refused the partition, and the journal has nothing of it.
+    pub(crate) async fn load_to_flush(self: &Rc<Self>, partition: &Rc<Partition>) -> IoResult<bool> {
+        if partition.is_ready() || self.load(partition).await.is_ok() {
+            return Ok(true);
+        }
+        if !self.contents.holds(partition.id) {
+            return Ok(false);
+        }
+        Err(self
+            .files
+            .dir(partition)
+            .annotate(IoError::new("load the partition", std::io::Error::other("see the log"))))
     }
 }
 

@@ -11,7 +11,7 @@ const SCANS_MAX: usize = 16;
 
 /// Partitions that wait to be loaded, and the number of tasks that load them.
 #[derive(Debug)]
-pub(crate) struct Loads {
+pub(super) struct Loads {
     pub(super) waiting: RefCell<VecDeque<Rc<Partition>>>,
     pub(super) tasks: Cell<usize>,
     /// Limits concurrent scans. Loads acquire it for segments that are too long to be read with the directory.

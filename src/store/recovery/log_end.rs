@@ -1,26 +1,24 @@
 //! Finds the end of a log in its segments. Reads the last batches, and derives producer state, leader epochs and
 //! timestamps from them.
 
-use super::directory_files::Listing;
-use super::segment_marks::MARK_READ_BYTES;
-use crate::LogStore;
 use crate::partition::index_builder::IndexBuilder;
 use crate::partition::{Log, Partition, Segment, TxnFile};
+use crate::recovery::Loader;
+use crate::recovery::directory_files::Listing;
 use crate::types::StoreError;
-use bytes::{Buf, Bytes};
-use coreline_io::{DirContents, File, Runtime};
+use bytes::Bytes;
+use coreline_io::{DirContents, Runtime};
 use coreline_pure::ids::Offset;
-use coreline_pure::log::batch::{self, RecordBatchHeader};
+use coreline_pure::log::batch;
+use coreline_pure::log::batch::RecordBatchHeader;
 use coreline_pure::log::index::OffsetEntry;
 use coreline_pure::log::leader_epochs::LeaderEpochs;
 use coreline_pure::log::producer_state::ProducerStates;
-use coreline_pure::log::segment::{FileKind, ScanEnd, file_name, scan};
+use coreline_pure::log::segment::{FileKind, file_name, scan};
 use coreline_pure::log::segment_mark::SegmentMark;
 use coreline_pure::log::txn_index::{AbortedTxn, FileNote};
 use std::ops::ControlFlow;
 use std::rc::Rc;
-
-const SCAN_BYTES: usize = 1 << 20;
 
 /// What the files beside the last segment tell about its batches.
 struct LastSegment<'a> {
@@ -33,7 +31,7 @@ struct LastSegment<'a> {
 }
 
 /// What is known of the end of a log, and grows with each batch of a scan.
-struct Found {
+struct LogEndScan {
     /// `index.interval.bytes`
     interval: u64,
     /// The leader epochs before this offset are known.
@@ -58,7 +56,7 @@ struct Found {
     aborted: Vec<AbortedTxn>,
 }
 
-impl Found {
+impl LogEndScan {
     /// Takes over a mark of the last segment, which ends at `to`.
     fn resume(&mut self, mark: &SegmentMark, to: i64, snapshot: Option<i64>) {
         self.index.resume(mark);
@@ -107,50 +105,28 @@ impl Found {
     }
 }
 
-fn note_of(listing: &Listing, base: i64) -> Option<FileNote> {
-    listing.txn_indexes.get(&base).copied().flatten()
-}
-
-/// Returns the segments that a directory has. All count as sealed.
-fn segments_of(listing: &Listing) -> Vec<Segment> {
-    let segment = |(base, size): (&i64, &u64)| {
-        let mut segment = Segment::sealed(*base, *size);
-        let rebuild = listing.rebuild_later.contains(base);
-        if rebuild {
-            segment.rebuild();
-        }
-        segment.txn_file = match listing.indexes.contains(&(*base, FileKind::TxnIndex)) {
-            true => TxnFile::Stale(note_of(listing, *base)),
-            false if rebuild => TxnFile::Unknown,
-            false => TxnFile::Missing,
-        };
-        segment
-    };
-    listing.logs.iter().map(segment).collect()
-}
-
-impl<R: Runtime> LogStore<R> {
+impl<R: Runtime> Loader<R> {
     /// Finds the end of the log: scans from the newest snapshot or index entry, whichever is earlier. Returns the log,
     /// the number of bytes of the last segment that are known to be synced, and the offset of the snapshot that was
     /// used (0 without one).
     ///
     /// Batches are known to be synced if an index entry or a snapshot covers them, or if the journal shows it
     /// ([`Self::synced_by_journal`]): all of these are written after the sync.
-    pub(crate) async fn load_end(
+    pub(super) async fn load_end(
         &self,
         partition: &Rc<Partition>,
         listing: &Listing,
         contents: &DirContents,
         log_start: i64,
     ) -> Result<(Log, u64, i64), StoreError> {
-        let dir = self.dir(partition);
+        let dir = self.files.dir(partition);
         let mut segments = segments_of(listing);
         let (first, last) = (segments[0].base, segments[segments.len() - 1].base);
         let epochs = if listing.epochs { self.read_epochs(&dir, contents).await? } else { None };
         let has_txn_file = listing.indexes.contains(&(last, FileKind::TxnIndex));
         let has_txn_index = has_txn_file || listing.txn_indexes.contains_key(&last);
         let aborted = match has_txn_file {
-            true => self.read_txn_index(partition, last, note_of(listing, last)).await?,
+            true => self.indexes.read_txn_index(partition, last, note_of(listing, last)).await?,
             // The index is missing, but a note says that there was one.
             false if has_txn_index => None,
             false => Some(Vec::new()),
@@ -168,12 +144,12 @@ impl<R: Runtime> LogStore<R> {
         let marked = if unmarked { None } else { self.read_at_mark(partition, last, &index, whole).await? };
         // Without epochs or without a snapshot, all batches are read.
         let producers_from = snapshot.map_or(first, |offset| offset.max(first));
-        let mut found = Found {
+        let mut found = LogEndScan {
             interval: partition.spec.borrow().config.index_interval_bytes,
             from: if epochs.is_some() { producers_from } else { first },
             producers_from,
             synced_offset: snapshot.into_iter().chain(self.synced_by_journal(partition)).max().unwrap_or(0),
-            committed: self.committed_before(partition),
+            committed: self.high_watermarks.committed_before(partition),
             end: last,
             synced: index.last_position(),
             first_timestamp: None,
@@ -199,7 +175,7 @@ impl<R: Runtime> LogStore<R> {
                 found.producers_from
             )));
         }
-        // The index may name later batches: if one before them is damaged, and the journal still has all of them.
+        // The index may name later batches: if one before them is corrupt, and the journal still has all of them.
         let synced = found.synced.min(segments[segments.len() - 1].size);
         let mut log = found.into_log(segments);
         let snapshots = listing.snapshots.iter().copied().filter(|s| *s <= log.end().max(log_start)).collect();
@@ -214,7 +190,7 @@ impl<R: Runtime> LogStore<R> {
         partition: &Rc<Partition>,
         segments: &mut [Segment],
         known: &LastSegment<'_>,
-        found: &mut Found,
+        found: &mut LogEndScan,
     ) -> Result<u64, StoreError> {
         let LastSegment { entries, whole, marked } = known;
         let last = segments.len() - 1;
@@ -229,7 +205,7 @@ impl<R: Runtime> LogStore<R> {
             start = match (at == first, is_last) {
                 (true, true) if let Some((mark, ..)) = marked => u64::from(mark.last_batch),
                 (true, true) => u64::from(OffsetEntry::lookup(entries, segment.base, found.from)),
-                (true, false) => self.position_before(partition, segment.base, found.from).await?,
+                (true, false) => self.files.position_before(partition, segment.base, found.from).await?,
                 (false, _) => 0,
             };
             let size = match whole.filter(|_| is_last) {
@@ -240,11 +216,11 @@ impl<R: Runtime> LogStore<R> {
                 None => {
                     let _turn = self.loads.scans.acquire(1).await;
                     if is_last && start > 0 && marked.is_none() {
-                        segment.first_timestamp = self.first_timestamp(partition, segment.base).await?;
+                        segment.first_timestamp = self.files.first_timestamp(partition, segment.base).await?;
                     }
                     let read = marked.as_ref().map(|(_, _, bytes)| bytes.clone());
                     let add = |header: &RecordBatchHeader, bytes: &[u8], at| found.add(header, bytes, at, is_last);
-                    self.scan_on(partition, segment.base, start, read, add).await?
+                    self.files.scan_on(partition, segment.base, start, read, add).await?
                 }
             };
             if is_last {
@@ -253,7 +229,7 @@ impl<R: Runtime> LogStore<R> {
             } else if size < segment.size {
                 return Err(StoreError::Corrupt(format!(
                     "{}: batch at byte {size} of segment {} is damaged, {} bytes are expected",
-                    self.dir(partition).display(),
+                    self.files.dir(partition).display(),
                     segment.base,
                     segment.size
                 )));
@@ -265,68 +241,31 @@ impl<R: Runtime> LogStore<R> {
             None => size - start,
         })
     }
-
-    /// Reads the largest timestamp of a segment's first batch: `segment.ms` counts from it.
-    pub(crate) async fn first_timestamp(&self, partition: &Partition, base: i64) -> Result<Option<i64>, StoreError> {
-        let file = self.segment_file(partition, base).await.map_err(StoreError::io("open a segment"))?;
-        let bytes = file.read_at(0, batch::HEADER_LEN).await.map_err(StoreError::io("read a segment"))?;
-        Ok(batch::parse_header(&bytes).ok().map(|h| h.max_timestamp))
-    }
-
-    /// Calls `found(header, batch, position)` for each valid batch from `start` on. Returns the position after the last
-    /// one.
-    pub(crate) async fn scan_segment(
-        &self,
-        partition: &Rc<Partition>,
-        base: i64,
-        start: u64,
-        found: impl FnMut(&RecordBatchHeader, &[u8], u64),
-    ) -> Result<u64, StoreError> {
-        self.scan_on(partition, base, start, None, found).await
-    }
-
-    /// Scans like [`Self::scan_segment`]. `read` is what was already read at `start`: [`MARK_READ_BYTES`], or fewer at
-    /// the end of the file.
-    pub(crate) async fn scan_on(
-        &self,
-        partition: &Rc<Partition>,
-        base: i64,
-        start: u64,
-        mut read: Option<Bytes>,
-        mut found: impl FnMut(&RecordBatchHeader, &[u8], u64),
-    ) -> Result<u64, StoreError> {
-        let file = self.segment_file(partition, base).await.map_err(StoreError::io("open a segment"))?;
-        let (mut position, mut expected, mut want) = (start, base, SCAN_BYTES);
-        let mut buffer = Bytes::new();
-        loop {
-            let from = position + buffer.len() as u64;
-            let (more, at_end) = match read.take() {
-                Some(read) => (read.clone(), read.len() < MARK_READ_BYTES),
-                None => {
-                    let more = file.read_at(from, want).await.map_err(StoreError::io("read a segment"))?;
-                    let at_end = more.len() < want;
-                    (more, at_end)
-                }
-            };
-            buffer = if buffer.is_empty() { more } else { [&buffer[..], &more[..]].concat().into() };
-            let (used, end) = scan(&buffer, expected, |header, at| {
-                found(header, &buffer[at..at + header.size_in_bytes()], position + at as u64);
-                expected = header.next_offset().0;
-                ControlFlow::Continue(())
-            });
-            buffer.advance(used);
-            position += used as u64;
-            match end {
-                ScanEnd::Invalid => return Ok(position),
-                ScanEnd::More(_) if at_end => return Ok(position),
-                ScanEnd::More(needed) => want = needed.saturating_sub(buffer.len()).max(SCAN_BYTES),
-            }
-            self.rt.yield_if_due().await;
-        }
-    }
 }
 
-/// Scans like [`LogStore::scan_segment`], for a segment whose bytes are in memory.
+fn note_of(listing: &Listing, base: i64) -> Option<FileNote> {
+    listing.txn_indexes.get(&base).copied().flatten()
+}
+
+/// Returns the segments that a directory has. All count as sealed.
+fn segments_of(listing: &Listing) -> Vec<Segment> {
+    let segment = |(base, size): (&i64, &u64)| {
+        let mut segment = Segment::sealed(*base, *size);
+        let rebuild = listing.rebuild_later.contains(base);
+        if rebuild {
+            segment.rebuild();
+        }
+        segment.txn_file = match listing.indexes.contains(&(*base, FileKind::TxnIndex)) {
+            true => TxnFile::Stale(note_of(listing, *base)),
+            false if rebuild => TxnFile::Unknown,
+            false => TxnFile::Missing,
+        };
+        segment
+    };
+    listing.logs.iter().map(segment).collect()
+}
+
+/// Scans like [`crate::files::PartitionFiles::scan_segment`], for a segment whose bytes are in memory.
 fn scan_whole(bytes: &[u8], base: i64, start: u64, mut found: impl FnMut(&RecordBatchHeader, &[u8], u64)) -> u64 {
     let rest = bytes.get(start as usize..).unwrap_or_default();
     let (used, _) = scan(rest, base, |header, at| {

@@ -1,17 +1,17 @@
-//! Rebuilds missing and damaged indexes of sealed segments when a partition is loaded.
+//! Rebuilds missing and corrupt indexes of sealed segments when a partition is loaded.
 
-use super::directory_files::Listing;
-use crate::LogStore;
 use crate::partition::Partition;
+use crate::recovery::Loader;
+use crate::recovery::directory_files::Listing;
 use crate::types::StoreError;
 use coreline_io::Runtime;
 use coreline_pure::log::segment::FileKind;
 use std::rc::Rc;
 
-impl<R: Runtime> LogStore<R> {
-    /// Rebuilds missing offset and time indexes, and missing or damaged transaction indexes, of sealed segments. Leaves
+impl<R: Runtime> Loader<R> {
+    /// Rebuilds missing offset and time indexes, and missing or corrupt transaction indexes, of sealed segments. Leaves
     /// the offset and time indexes of large segments for after the load ([`Listing::rebuild_later`]).
-    pub(crate) async fn rebuild_indexes(
+    pub(super) async fn rebuild_indexes(
         &self,
         partition: &Rc<Partition>,
         listing: &mut Listing,
@@ -24,7 +24,7 @@ impl<R: Runtime> LogStore<R> {
             let mut txn_missing = match listing.indexes.contains(&(base, FileKind::TxnIndex)) {
                 true => {
                     let note = listing.txn_indexes.get(&base).copied().flatten();
-                    let sound = self.sound_txn_index(partition, base, next, note).await;
+                    let sound = self.indexes.sound_txn_index(partition, base, next, note).await;
                     listing.txn_indexes.insert(base, sound);
                     sound.is_none()
                 }
@@ -42,18 +42,18 @@ impl<R: Runtime> LogStore<R> {
                 listing.rebuild_later.insert(base);
                 continue;
             }
-            let (index, aborts) = self.scan_for_indexes(partition, base).await?;
-            self.write_rebuilt(partition, base, &index).await?;
+            let (index, aborts) = self.indexes.scan_for_indexes(partition, base).await?;
+            self.indexes.write_rebuilt(partition, base, &index).await?;
             txn_missing |= aborts;
             if txn_missing && txn_wanted.last() != Some(&base) {
                 txn_wanted.push(base);
             }
         }
         if !txn_wanted.is_empty() {
-            let made = self.rebuild_txn_indexes(partition, &bases, &txn_wanted).await?;
+            let made = self.indexes.rebuild_txn_indexes(partition, &bases, &txn_wanted).await?;
             listing.indexes.extend(made.iter().map(|(base, _)| (*base, FileKind::TxnIndex)));
             listing.txn_indexes.extend(made.into_iter().map(|(base, note)| (base, Some(note))));
-            let noted = self.write_txn_notes(partition, &listing.txn_indexes).await;
+            let noted = self.indexes.write_txn_notes(partition, &listing.txn_indexes).await;
             noted.map_err(StoreError::io("note which transaction indexes there are"))?;
         }
         Ok(())

@@ -1,37 +1,36 @@
 //! Looks for signs that a log lacks acknowledged records, before its load changes any of its files.
 //!
 //! After a crash, the first batch that is not whole counts as the end of the log, and what follows is cut off. Usually
-//! that is a write which the crash has interrupted, and nobody was answered. But the disk may also have damaged a batch
-//! before the end, or only have sent other bytes than it has. Then the partition is refused, and its files stay as they
-//! are: the next load may find everything.
+//! that is a write which the crash has interrupted, and nobody was answered. But the disk may also have corrupted a
+//! batch before the end, or only have sent other bytes than it has. Then the partition is refused, and its files stay
+//! as they are: the next load may find everything.
 //!
 //! | sign | why a crash does not cause it |
 //! | --- | --- |
-//! | the journal goes on after a gap | it lets go only of what is synced in segments |
+//! | the journal continues after a gap | it releases only what is synced in segments |
 //! | the offset index names a later batch | its entries are written after the sync of their batches |
 //! | the file with the log start names a later offset | it is written when all records before that are durable |
 //! | the journal, or the partition's state, records a later flush | both are written after the sync, and a truncation revokes them first |
 //! | a producer snapshot has a later offset | it is written after the sync, and a truncation removes it first |
 //! | the checkpoint has a later high watermark | it also says how much of that was synced, and a truncation lowers it first |
 //!
-//! If only the journal names such a start, that is no sign: with `durability=written`, a power loss may take records of
-//! which the first were deleted already.
+//! If only the journal names such a log start offset, that is no sign: with `durability=written`, a power loss may take
+//! records of which the first were deleted already.
 //!
 //! A refused replica tells no leader and no follower where its log ends, so nobody truncates because of it. It leaves
 //! the ISR and is fetched again (`replicas/damaged.rs`).
 
-use super::journal_contents::Recovered;
-use super::load::OnDisk;
-use crate::LogStore;
+use crate::file_names::LOG_START_FILE;
 use crate::partition::Partition;
-use crate::segments::file_names::LOG_START_FILE;
+use crate::recovery::Loader;
+use crate::recovery::journal_contents::Recovered;
+use crate::recovery::load::OnDisk;
 use crate::types::StoreError;
 use coreline_io::Runtime;
 use coreline_pure::log::segment::{FileKind, file_name};
 use std::ops::Range;
-use std::path::PathBuf;
 
-impl<R: Runtime> LogStore<R> {
+impl<R: Runtime> Loader<R> {
     /// Refuses a log that lacks acknowledged records. The journal's part is not added to it yet.
     pub(super) fn check_records(&self, partition: &Partition, on_disk: &OnDisk) -> Result<(), StoreError> {
         let (in_segments, start) = (on_disk.log.end(), on_disk.start);
@@ -46,20 +45,20 @@ impl<R: Runtime> LogStore<R> {
             Err(StoreError::Corrupt(format!(
                 "{}: batches end at offset {in_segments}, but {sign}: what is in between is damaged or missing. Put \
                  the directory back from a backup; or stop the broker and {way_out}",
-                self.dir(partition).display()
+                self.files.dir(partition).display()
             )))
         };
-        let without = |path: PathBuf| format!("remove {}, and the log ends there", path.display());
+        let without = |path: std::path::Display<'_>| format!("remove {path}, and the log ends there");
         if let Some(next) = gap {
             // The load that fails moves the journal's part to this file.
-            let part = self.refused_path(partition.id);
-            return refused(format!("the journal goes on at offset {next}"), without(part));
+            let part = self.refused.path(partition.id);
+            return refused(format!("the journal goes on at offset {next}"), without(part.display()));
         }
         let segment = on_disk.log.segments.active();
         let indexed = segment.index().and_then(|index| index.last_entries().0);
         if let Some(entry) = indexed.filter(|entry| entry.offset >= end) {
-            let index = self.segment_path(partition, segment.base, FileKind::OffsetIndex);
-            return refused(format!("the index names offset {}", entry.offset), without(index));
+            let index = self.files.segment_path(partition, segment.base, FileKind::OffsetIndex);
+            return refused(format!("the index names offset {}", entry.offset), without(index.display()));
         }
         // While the journal still has the start, a power loss may have undone a part of the deletion: then the last
         // segment that is there is a full one.
@@ -77,35 +76,35 @@ impl<R: Runtime> LogStore<R> {
             return Ok(());
         }
         let (id, end) = (partition.id, found.end.max(found.start));
-        let refused = |sign: String, proof: PathBuf| {
+        let refused = |sign: String, proof: std::path::Display<'_>| {
             Err(StoreError::Corrupt(format!(
                 "{}: {sign}: acknowledged records are corrupt or missing. Restore the directory from a backup; or, to \
                  accept the loss, stop the broker and remove {}",
-                self.dir(partition).display(),
-                proof.display()
+                self.files.dir(partition).display(),
+                proof
             )))
         };
         if let Some(flushed) = self.contents.flushed_to(id).filter(|flushed| *flushed > end) {
             // The journal forgets the flush at a shutdown, or with its next laps. The load that fails moves it to a file.
             self.contents.hold(id);
             let sign = format!("the log ends at offset {end}, but it was flushed up to offset {flushed}");
-            return refused(sign, self.refused_path(id));
+            return refused(sign, self.refused.path(id).display());
         }
         if on_disk.producers_to > end {
             let snapshot = on_disk.producers_to;
             let sign = format!("the log ends at offset {end}, but there is a producer snapshot at offset {snapshot}");
-            return refused(sign, self.segment_path(partition, snapshot, FileKind::Snapshot));
+            return refused(sign, self.files.segment_path(partition, snapshot, FileKind::Snapshot).display());
         }
-        let Some(committed) = self.synced_high_watermark(partition) else { return Ok(()) };
+        let Some(committed) = self.high_watermarks.synced_high_watermark(partition) else { return Ok(()) };
         if committed > end {
             let sign = format!("the log ends at offset {end}, but its high watermark had reached offset {committed}");
-            return refused(sign, self.checkpoints_dir());
+            return refused(sign, self.high_watermarks.dir().display());
         }
         // As a leader, it would have its followers delete everything before the first batch of the journal.
         let first = on_disk.log.segments[0].base;
         if !has_segments(on_disk) && first.min(committed) > found.start {
             let sign = format!("there are no segments with the offsets {} to {}", found.start, first - 1);
-            return refused(sign, self.checkpoints_dir());
+            return refused(sign, self.high_watermarks.dir().display());
         }
         Ok(())
     }

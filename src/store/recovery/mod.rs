@@ -1,25 +1,121 @@
-//! Recovery at a start: reads the journal, then loads each partition when it is first used.
+//! Recovery at startup: reads the journal, then loads each partition when it is first used.
+//!
+//! | module | purpose |
+//! | --- | --- |
+//! | `journal_replay`, `journal_damage`, `journal_contents` | reads the journal, tells corruption from a torn write, keeps the records until they are loaded |
+//! | `clean_shutdown`, `power_loss`, `older_version` | how the last process ended, and what that invalidates |
+//! | `load`, `load_queue` | loads a partition |
+//! | `from_state` | a load that does not read the directory |
+//! | `directory_files`, `log_end`, `segment_marks`, `missing_indexes` | a load that reads it |
+//! | `unsynced_files` | makes durable what a load has accepted |
+//! | `missing_records`, `missing_segments`, `refused_partitions` | refuses a log that has lost records, and keeps its part of the journal |
 
-pub(super) mod clean_shutdown;
+pub(crate) mod clean_shutdown;
 mod directory_files;
-pub(super) mod frame_reader;
-pub(super) mod journal_contents;
-pub(super) mod journal_damage;
-pub(super) mod journal_replay;
-pub(super) mod listed_segments;
-pub(super) mod load;
-pub(super) mod load_queue;
+mod from_state;
+pub(crate) mod journal_contents;
+mod journal_damage;
+pub(crate) mod journal_replay;
+mod load;
+mod load_queue;
 mod log_end;
 mod missing_indexes;
 mod missing_records;
-pub(super) mod older_version;
-pub(super) mod partition_states;
-pub(super) mod power_loss;
-pub(super) mod recovery_estimate;
-pub(super) mod refused_partitions;
-pub(super) mod request_line;
-pub(super) mod segment_lists;
-pub(super) mod segment_marks;
-pub(super) mod shared_io;
-pub(super) mod states_file;
-pub(super) mod unsynced_files;
+mod missing_segments;
+pub(crate) mod older_version;
+pub(crate) mod power_loss;
+pub(crate) mod refused_partitions;
+mod segment_marks;
+mod unsynced_files;
+
+use crate::checkpoints::high_watermarks::HighWatermarks;
+use crate::checkpoints::segment_lists::SegmentLists;
+use crate::checkpoints::states::StateCheckpoints;
+use crate::commit::Committer;
+use crate::common::Common;
+use crate::damage::Damage;
+use crate::files::PartitionFiles;
+use crate::files::directories::Directories;
+use crate::flush_queue::FlushScheduler;
+use crate::indexes::Indexes;
+use crate::journal::Journal;
+use crate::lifecycle::Lifecycle;
+use crate::partition::map::Partitions;
+use crate::partition::turns::Turns;
+use crate::recovery::journal_contents::JournalContents;
+use crate::recovery::load_queue::Loads;
+use crate::recovery::refused_partitions::RefusedRecords;
+use crate::removals::Removals;
+use crate::segments::SegmentWriter;
+use crate::types::StoreOptions;
+use coreline_io::Runtime;
+use std::rc::Rc;
+
+/// Loads partitions from their files and from the journal.
+pub(crate) struct Loader<R: Runtime> {
+    rt: R,
+    options: Rc<StoreOptions>,
+    lifecycle: Rc<Lifecycle<R>>,
+    partitions: Rc<Partitions>,
+    turns: Rc<Turns>,
+    damage: Rc<Damage<R>>,
+    journal: Rc<Journal<R>>,
+    high_watermarks: Rc<HighWatermarks<R>>,
+    lists: Rc<SegmentLists<R>>,
+    states: Rc<StateCheckpoints<R>>,
+    files: Rc<PartitionFiles<R>>,
+    directories: Rc<Directories<R>>,
+    flush_queue: Rc<FlushScheduler<R>>,
+    indexes: Rc<Indexes<R>>,
+    removals: Rc<Removals<R>>,
+    segments: Rc<SegmentWriter<R>>,
+    commits: Rc<Committer<R>>,
+    contents: Rc<JournalContents>,
+    refused: Rc<RefusedRecords<R>>,
+    loads: Loads,
+}
+
+impl<R: Runtime> Loader<R> {
+    #[expect(clippy::too_many_arguments, reason = "one for each part that this one calls")]
+    pub(crate) fn new(
+        common: &Common<R>,
+        turns: &Rc<Turns>,
+        damage: &Rc<Damage<R>>,
+        journal: &Rc<Journal<R>>,
+        high_watermarks: &Rc<HighWatermarks<R>>,
+        lists: &Rc<SegmentLists<R>>,
+        states: &Rc<StateCheckpoints<R>>,
+        files: &Rc<PartitionFiles<R>>,
+        directories: &Rc<Directories<R>>,
+        flush_queue: &Rc<FlushScheduler<R>>,
+        indexes: &Rc<Indexes<R>>,
+        removals: &Rc<Removals<R>>,
+        segments: &Rc<SegmentWriter<R>>,
+        commits: &Rc<Committer<R>>,
+        contents: &Rc<JournalContents>,
+        refused: &Rc<RefusedRecords<R>>,
+    ) -> Rc<Self> {
+        Rc::new(Self {
+            rt: common.rt.clone(),
+            options: Rc::clone(&common.options),
+            lifecycle: Rc::clone(&common.lifecycle),
+            partitions: Rc::clone(&common.partitions),
+            turns: Rc::clone(turns),
+            damage: Rc::clone(damage),
+            journal: Rc::clone(journal),
+            high_watermarks: Rc::clone(high_watermarks),
+            lists: Rc::clone(lists),
+            states: Rc::clone(states),
+            files: Rc::clone(files),
+            directories: Rc::clone(directories),
+            flush_queue: Rc::clone(flush_queue),
+            indexes: Rc::clone(indexes),
+            removals: Rc::clone(removals),
+            segments: Rc::clone(segments),
+            commits: Rc::clone(commits),
+            contents: Rc::clone(contents),
+            refused: Rc::clone(refused),
+            loads: Loads::default(),
+        })
+    }
+}

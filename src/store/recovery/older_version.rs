@@ -1,6 +1,6 @@
-//! What an older version of the program has outdated, because it does not know of it.
+//! What an older version of the broker has outdated, because it does not know of it.
 
-use super::segment_lists::remove_lists;
+use crate::checkpoints::segment_lists::remove_lists;
 use crate::journal::last_lap;
 use coreline_io::{IoResult, Runtime};
 use std::path::Path;

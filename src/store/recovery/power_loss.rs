@@ -1,12 +1,12 @@
-//! Tells at a start whether records may be gone that were acknowledged without a sync (`coreline.durability=written`):
-//! the machine has started anew since the last process, and that one has not synced them when it stopped.
+//! Tells at startup whether records may be gone that were acknowledged without a sync (`coreline.durability=written`):
+//! the machine has rebooted since the last process, and that one has not synced them when it stopped.
 //!
 //! ```text
 //! journal/boot-id               in which start of the machine a member of a cluster last began to use the journals
 //! journal/shard-0000/clean      the last process has closed this journal, and synced what is not named there
 //! ```
 
-use super::clean_shutdown::{CLEAN_FILE, CleanMark};
+use crate::recovery::clean_shutdown::{CLEAN_FILE, CleanMark};
 use coreline_io::{IoErrorKind, IoResult, Runtime};
 use std::path::Path;
 
@@ -31,7 +31,7 @@ pub async fn may_lack_unsynced<R: Runtime>(rt: &R, data_dir: &Path) -> IoResult<
     };
     for shard in shards.iter().filter(|entry| entry.name.starts_with("shard-")) {
         match rt.read_file(&journal.join(&shard.name).join(CLEAN_FILE)).await {
-            // A crash came before the last process, which has not looked at the partitions that the mark names.
+            // A crash came before the last process, which has not read the partitions that the mark names.
             Ok(text) if CleanMark::decode(&text).is_some_and(|mark| mark.unsettled.is_empty()) => {}
             Err(error) if error.kind != IoErrorKind::NotFound => return Err(error),
             _ => return Ok(true),
@@ -40,10 +40,10 @@ pub async fn may_lack_unsynced<R: Runtime>(rt: &R, data_dir: &Path) -> IoResult<
     Ok(false)
 }
 
-/// Notes that a process uses the journals in this start of the machine: only another one loses what is not synced.
+/// Records that a process uses the journals in this boot of the machine: only another one loses what is not synced.
 ///
 /// # Errors
-/// An I/O error. Then the next start may count as one after a power loss.
+/// An I/O error. Then the next startup may count as one after a power loss.
 pub async fn note_start_of_machine<R: Runtime>(rt: &R, data_dir: &Path) -> IoResult<()> {
     let journal = data_dir.join("journal");
     rt.create_dir_all(&journal).await?;

@@ -1,32 +1,31 @@
 //! Uses marks, which describe a segment up to its last flushed batch. The journal stores a mark when it notes a flush.
 //! With a mark, a load after a crash reads a segment from its last flushed batch on, not as a whole.
 //!
-//! After a crash, most partitions have a [state](super::partition_states) and need no mark. Marks are for the others:
-//! compacted partitions (`__consumer_offsets`, whose groups wait for the load), those with `durability=written`, with
-//! more than 64 full segments, or written past the journal just before, and those that an orderly stop was closing when
-//! its time was over. Without a mark, a load of these reads up to 64 MiB, as it does for partitions with idempotent
-//! producers, which have no marks. The test `marks_save_reads_of_partitions_without_a_state` counts what is read.
+//! After a crash, most partitions have a [state](crate::checkpoints::states) and need no mark. Marks are for the
+//! others: compacted partitions (`__consumer_offsets`, whose groups wait for the load), those with
+//! `durability=written`, with more than 64 full segments, or written directly just before, and those that a clean
+//! shutdown was closing when its time was over. Without a mark, a load of these reads up to 64 MiB, as it does for
+//! partitions with idempotent producers, which have no marks. The test `marks_save_reads_of_partitions_without_a_state`
+//! counts what is read.
 //!
 //! A mark is used only if the batch that it names begins and ends where the mark says. A segment that was truncated,
 //! compacted or copied there by hand is read as if there were no mark.
 
-use crate::LogStore;
+use crate::files::scan::MARK_READ_BYTES;
 use crate::partition::Partition;
 use crate::partition::index_builder::IndexBuilder;
+use crate::recovery::Loader;
 use crate::types::StoreError;
 use bytes::Bytes;
-use coreline_io::{File, Runtime};
+use coreline_io::Runtime;
 use coreline_pure::log::batch;
 use coreline_pure::log::segment_mark::SegmentMark;
 
-/// Bytes that are read at once at a mark: the last batch, and usually everything after it.
-pub(crate) const MARK_READ_BYTES: usize = 64 << 10;
-
-impl<R: Runtime> LogStore<R> {
+impl<R: Runtime> Loader<R> {
     /// Returns the mark of the last segment, which begins at `base`, with the offset where the mark ends, and the
     /// segment's bytes from the mark's last batch on. `None` if no mark can be used. `whole` is the whole segment, if
     /// it is in memory.
-    pub(crate) async fn read_at_mark(
+    pub(super) async fn read_at_mark(
         &self,
         partition: &Partition,
         base: i64,
@@ -38,7 +37,7 @@ impl<R: Runtime> LogStore<R> {
         let bytes = match whole {
             Some(whole) => whole.slice((mark.last_batch as usize).min(whole.len())..),
             None => {
-                let file = self.segment_file(partition, base).await.map_err(StoreError::io("open a segment"))?;
+                let file = self.files.open_segment(partition, base).await.map_err(StoreError::io("open a segment"))?;
                 let bytes = file.read_at(u64::from(mark.last_batch), MARK_READ_BYTES).await;
                 bytes.map_err(StoreError::io("read a segment"))?
             }

@@ -15,12 +15,14 @@
 //! ```
 //! A power loss in the middle does no harm: it leaves each sector old or new, and both are the same.
 
-use super::frame_reader::write_again;
-use super::journal_contents::Recovered;
-use super::request_line::Unsynced;
-use crate::LogStore;
+use crate::checkpoints::states::Invalidated;
+use crate::file_names::LOG_START_FILE;
+use crate::files::guard::WriteGuard;
+use crate::files::shared_io::Unsynced;
+use crate::frame_reader::write_again;
 use crate::partition::{Log, Partition, Segment};
-use crate::segments::file_names::LOG_START_FILE;
+use crate::recovery::Loader;
+use crate::recovery::journal_contents::Recovered;
 use crate::types::StoreError;
 use bytes::Bytes;
 use coreline_io::{BLOCK, DirContents, File, IoError, IoErrorKind, IoResult, Runtime};
@@ -30,32 +32,12 @@ use std::rc::Rc;
 static ZEROS: [u8; BLOCK] = [0; BLOCK];
 
 /// A file, the position from which it must be written again, and its end if that is known.
-type Part = (String, u64, Option<u64>);
+pub(crate) type Part = (String, u64, Option<u64>);
 
-/// Returns the parts of the last segment's files that may not be durable.
-fn parts_to_settle(segment: &Segment, synced: u64, contents: &DirContents) -> Vec<Part> {
-    let name = |kind| file_name(segment.base, kind);
-    let mut parts = Vec::new();
-    let found = contents.entries.iter().find(|e| e.name == name(FileKind::Log)).map_or(u64::MAX, |e| e.len);
-    // Other bytes in the last block do not matter, because the next write replaces the whole block. A file without any
-    // known batch is included, because its name may not be durable.
-    let known = 0 < segment.size && segment.size <= synced && found <= segment.size.next_multiple_of(BLOCK as u64);
-    if !known {
-        parts.push((name(FileKind::Log), synced, Some(segment.size)));
-    }
-    for kind in [FileKind::TimeIndex, FileKind::OffsetIndex] {
-        // An empty index need not be durable: if it is lost, it is created again.
-        if contents.entries.iter().any(|e| e.name == name(kind) && e.len > 0) {
-            parts.push((name(kind), 0, None));
-        }
-    }
-    parts
-}
-
-impl<R: Runtime> LogStore<R> {
+impl<R: Runtime> Loader<R> {
     /// Makes everything durable that the scan has accepted, names included. The first `synced` bytes of the last
     /// segment are durable already. `contents` is the directory as the load found it.
-    pub(crate) async fn settle(
+    pub(super) async fn settle(
         self: &Rc<Self>,
         partition: &Rc<Partition>,
         log: &Log,
@@ -72,27 +54,29 @@ impl<R: Runtime> LogStore<R> {
         }
         let last = log.segments.iter().rev().find(|s| s.is_on_disk());
         let there = last.map_or_else(|| LOG_START_FILE.to_owned(), |s| file_name(s.base, FileKind::Log));
-        let dir = self.dir(partition);
+        let dir = self.files.dir(partition);
         let mut unsynced = Unsynced { files: Vec::new(), there: dir.join(there), dir };
+        let guard = self.write_guard(partition).await?;
         for (name, from, to) in parts {
-            let written = self.settle_file(partition, &name, from, to, contents).await;
+            let written = self.settle_file(&guard, partition, &name, from, to, contents).await;
             unsynced.files.extend(written.map_err(StoreError::io("settle the last segment"))?);
         }
         // The directory's own name was durable before these files were created.
-        self.sync_settled(unsynced).await
+        self.files.sync_settled(unsynced).await
     }
 
     /// Writes the bytes `from..to` of a file again (`to` is its end), and truncates the file there, because old batches
     /// must never follow new ones. Returns the file, which the caller must sync.
     async fn settle_file(
         &self,
+        guard: &WriteGuard<'_, R, Invalidated>,
         partition: &Partition,
         name: &str,
         from: u64,
         to: Option<u64>,
         contents: &DirContents,
     ) -> IoResult<Option<Rc<R::File>>> {
-        let file = match self.files.get(&self.rt, &self.dir(partition).join(name), false).await {
+        let file = match guard.open(&guard.dir().join(name), false).await {
             Ok(file) => file,
             Err(error) if error.kind == IoErrorKind::NotFound && to.is_none() => return Ok(None),
             Err(error) => return Err(error),
@@ -100,7 +84,7 @@ impl<R: Runtime> LogStore<R> {
         let size = file.size().await?;
         let to = to.unwrap_or(size);
         let known = contents.files.get(name).filter(|bytes| bytes.len() as u64 >= to);
-        let failed = |e: IoError| self.write_failed(e);
+        let failed = |e: IoError| self.lifecycle.write_failed(e);
         match known {
             Some(bytes) => {
                 let at = from / BLOCK as u64 * BLOCK as u64;
@@ -131,8 +115,28 @@ impl<R: Runtime> LogStore<R> {
     /// Returns the offset up to which the journal shows that the segments of an unloaded partition were synced: the
     /// last flush that it notes, or the start of its batches after the last gap. If the records before that start were
     /// not synced, the journal would still hold them, and would not continue after a gap.
-    pub(crate) fn synced_by_journal(&self, partition: &Partition) -> Option<i64> {
+    pub(super) fn synced_by_journal(&self, partition: &Partition) -> Option<i64> {
         let behind = self.contents.with(partition.id, Recovered::last_run).flatten();
         self.contents.flushed_to(partition.id).max(behind)
     }
+}
+
+/// Returns the parts of the last segment's files that may not be durable.
+fn parts_to_settle(segment: &Segment, synced: u64, contents: &DirContents) -> Vec<Part> {
+    let name = |kind| file_name(segment.base, kind);
+    let mut parts = Vec::new();
+    let found = contents.entries.iter().find(|e| e.name == name(FileKind::Log)).map_or(u64::MAX, |e| e.len);
+    // Other bytes in the last block do not matter, because the next write replaces the whole block. A file without any
+    // known batch is included, because its name may not be durable.
+    let known = 0 < segment.size && segment.size <= synced && found <= segment.size.next_multiple_of(BLOCK as u64);
+    if !known {
+        parts.push((name(FileKind::Log), synced, Some(segment.size)));
+    }
+    for kind in [FileKind::TimeIndex, FileKind::OffsetIndex] {
+        // An empty index need not be durable: if it is lost, it is created again.
+        if contents.entries.iter().any(|e| e.name == name(kind) && e.len > 0) {
+            parts.push((name(kind), 0, None));
+        }
+    }
+    parts
 }

@@ -7,11 +7,9 @@
 //! ```
 //! The follower asks whenever its log looks like a new one, so a crash between these steps loses nothing.
 
-use super::check_follows;
-use crate::LogStore;
 use crate::partition::{Log, Partition};
-use crate::reads::read::read_failed;
-use crate::types::ReadError;
+use crate::replicas::{Replicas, check_follows};
+use crate::types::{ReadError, read_failed};
 use bytes::Bytes;
 use coreline_io::{Runtime, TaskGroup};
 use coreline_pure::error_code::ErrorCode;
@@ -20,38 +18,37 @@ use coreline_pure::log::producer_state::ProducerStates;
 use coreline_pure::log::segment::FileKind;
 use std::rc::Rc;
 
-impl<R: Runtime> LogStore<R> {
-    /// Returns true if a log has begun after offset 0, and has neither batches nor producers.
-    pub fn lacks_producers(&self, id: PartitionId) -> bool {
-        self.partition(id).and_then(|partition| partition.with(|log| lacks_producers(log))).unwrap_or(false)
+impl<R: Runtime> Replicas<R> {
+    /// See [`crate::LogStore::lacks_producers`].
+    pub(crate) fn lacks_producers(&self, id: PartitionId) -> bool {
+        self.partitions.get_active(id).and_then(|partition| partition.with(|log| lacks_producers(log))).unwrap_or(false)
     }
 
-    /// Returns a snapshot of the producers for a follower whose log begins at `start`; `None` if it needs none.
-    pub fn producers_before(&self, id: PartitionId, start: Offset) -> Option<Bytes> {
-        let states = self.partition(id)?.with(|log| log.producers.states_at(log.ends().high_watermark.0))?;
+    /// See [`crate::LogStore::producers_before`].
+    pub(crate) fn producers_before(&self, id: PartitionId, start: Offset) -> Option<Bytes> {
+        let states =
+            self.partitions.get_active(id)?.with(|log| log.producers.states_at(log.ends().high_watermark.0))?;
         let earlier = states.before(start);
         (!earlier.is_empty()).then(|| earlier.encode_snapshot().into())
     }
 
-    /// Takes over, durably, what the leader of `leader_epoch` has got from [`Self::producers_before`]. Does nothing unless
-    /// the log still begins at `start` and [lacks them](Self::lacks_producers).
-    ///
-    /// # Errors
-    /// As [`LogStore::read`]; `NOT_LEADER_OR_FOLLOWER` in another leader epoch; `CORRUPT_MESSAGE`.
-    pub async fn take_over_producers(
+    /// See [`crate::LogStore::take_over_producers`].
+    pub(crate) async fn take_over_producers(
         self: &Rc<Self>,
         id: PartitionId,
         leader_epoch: LeaderEpoch,
         start: Offset,
         snapshot: Bytes,
     ) -> Result<(), ReadError> {
-        let (store, partition) = (Rc::clone(self), self.loaded(id).await?);
+        let (this, partition) = (Rc::clone(self), self.loader.loaded(id).await?);
         // It must not end halfway, as in `truncate_to`.
         let taking = async move {
-            let _turn = store.replicas.turn(id).await;
-            store.load(&partition).await?;
+            let _turn = this.turns.turn(id).await;
+            this.loader.load(&partition).await?;
             check_follows(&partition, leader_epoch)?;
-            store.change_files(&partition, async || store.write_producers(&partition, start.0, &snapshot).await).await
+            this.truncation
+                .change_files(&partition, async || this.write_producers(&partition, start.0, &snapshot).await)
+                .await
         };
         self.rt.spawn(TaskGroup::Replication, "take over producers", taking).await
     }
@@ -63,9 +60,12 @@ impl<R: Runtime> LogStore<R> {
         if partition.with(|log| log.start() == start && lacks_producers(log)) != Some(true) {
             return Ok(());
         }
-        let written =
-            self.rt.write_file_atomic(&self.segment_path(partition, start, FileKind::Snapshot), snapshot).await;
-        written.map_err(|error| read_failed(self.directory_failed(error)))?;
+        let written = self
+            .files
+            .side_files(partition)
+            .write_atomic(&self.files.segment_path(partition, start, FileKind::Snapshot), snapshot)
+            .await;
+        written.map_err(|error| read_failed(self.lifecycle.directory_failed(error)))?;
         partition.with(|log| {
             // A late answer of the leader may have brought batches meanwhile.
             log.undo_uncommitted(ErrorCode::NotLeaderOrFollower, "the log takes over the producers of its leader");

@@ -1,16 +1,17 @@
 //! Appends the batches that a leader has sent, as they are: with their offsets, leader epochs and producers.
 
-use crate::LogStore;
 use crate::partition::pending_appends::{AnswerSender, AppendResult};
 use crate::partition::tail::OWNED_BYTES_MIN;
 use crate::partition::{Log, Partition};
+use crate::replicas::Replicas;
 use crate::types::{AppendError, Appended, PartitionSpec, Role};
 use bytes::Bytes;
 use coreline_io::sync::{OneshotReceiver, oneshot};
 use coreline_io::{Monotonic, Runtime};
 use coreline_pure::error_code::ErrorCode;
 use coreline_pure::ids::{LeaderEpoch, Offset, PartitionId};
-use coreline_pure::log::batch::{self, BatchError, RecordBatchHeader};
+use coreline_pure::log::batch;
+use coreline_pure::log::batch::{BatchError, RecordBatchHeader};
 use std::rc::Rc;
 
 /// The batches of one fetch in the log, on their way to be committed.
@@ -23,25 +24,22 @@ struct Fetched {
     start: Option<i64>,
 }
 
-impl<R: Runtime> LogStore<R> {
-    /// Appends whole batches that the leader of `leader_epoch` has sent, as they are. The first one may begin before
-    /// the log end, and there may be gaps where compaction has removed records. Once everything is committed, returns
-    /// the new end, and the leader epoch of the last record.
-    ///
-    /// After the load of a log, and after each truncation, [`LogStore::committed_end`] must tell where to fetch from.
-    /// Until then, all batches are refused: they may have been asked for before, and would leave a gap.
-    ///
-    /// # Errors
-    /// `FENCED_LEADER_EPOCH`, `OFFSET_OUT_OF_RANGE`, `CORRUPT_MESSAGE`, `KAFKA_STORAGE_ERROR`,
-    /// `UNKNOWN_TOPIC_OR_PARTITION`.
-    pub fn append_fetched(
+#[derive(Default)]
+struct Added {
+    batches: u64,
+    bytes: usize,
+}
+
+impl<R: Runtime> Replicas<R> {
+    /// See [`crate::LogStore::append_fetched`].
+    pub(crate) fn append_fetched(
         self: &Rc<Self>,
         id: PartitionId,
         leader_epoch: LeaderEpoch,
         records: Bytes,
     ) -> impl Future<Output = Result<(Offset, LeaderEpoch), AppendError>> + 'static {
-        let store = Rc::clone(self);
-        async move { store.take_fetched(id, leader_epoch, &records).await }
+        let this = Rc::clone(self);
+        async move { this.take_fetched(id, leader_epoch, &records).await }
     }
 
     async fn take_fetched(
@@ -52,7 +50,7 @@ impl<R: Runtime> LogStore<R> {
     ) -> Result<(Offset, LeaderEpoch), AppendError> {
         // An answer may have records of thousands of partitions.
         self.rt.yield_if_due().await;
-        let partition = self.loaded(id).await?;
+        let partition = self.loader.loaded(id).await?;
         let batches = whole_batches(records)?;
         let Fetched { committed, end, last_epoch, start } = self.add_fetched(&partition, leader_epoch, &batches)?;
         committed.await.unwrap_or_else(|| Err(AppendError::stopped()))?;
@@ -94,17 +92,11 @@ impl<R: Runtime> LogStore<R> {
         self.activity.was_used(partition.id, added.bytes, 0);
         // The leader has grouped these batches already, and sends no more before they are committed.
         if added.bytes > 0 {
-            self.hurry_commit();
+            self.commits.hurry_commit();
         }
-        self.queue_commit(partition);
+        self.commits.queue_commit(partition);
         Ok(fetched)
     }
-}
-
-#[derive(Default)]
-struct Added {
-    batches: u64,
-    bytes: usize,
 }
 
 /// Checks the length, format and checksum of each batch.

@@ -10,15 +10,13 @@
 //! Each record has the epoch of the leader that wrote it, and an epoch has one leader. So two logs with the same last
 //! epoch are the same up to the end of the shorter one.
 
-use super::fetched::last_epoch;
-use super::unreadable::UNREADABLE;
-use super::{Diverged, check_follows};
-use crate::LogStore;
-use crate::append::not_leader;
+use crate::lifecycle::RETRY_AFTER;
 use crate::partition::{Log, Partition};
-use crate::reads::read::{check_epoch, read_failed, with_ends};
-use crate::segments::flush::RETRY_AFTER;
-use crate::types::{EndOffsets, ReadError, Role};
+use crate::reads::read::{check_epoch, with_ends};
+use crate::replicas::fetched::last_epoch;
+use crate::replicas::unreadable::UNREADABLE;
+use crate::replicas::{Diverged, Replicas, check_follows};
+use crate::types::{EndOffsets, ReadError, Role, not_leader, read_failed};
 use coreline_io::{Runtime, TaskGroup};
 use coreline_pure::error_code::ErrorCode;
 use coreline_pure::ids::{LeaderEpoch, Offset, PartitionId};
@@ -40,28 +38,24 @@ enum Cut {
     All,
 }
 
-impl<R: Runtime> LogStore<R> {
-    /// Waits until nothing of a log is uncommitted. Returns its end, and the leader epoch of its last record, which is
-    /// -1 if there is none. Loads the partition if necessary.
-    ///
-    /// # Errors
-    /// As [`LogStore::read`].
-    pub async fn committed_end(self: &Rc<Self>, id: PartitionId) -> Result<(Offset, LeaderEpoch), ReadError> {
-        let partition = self.loaded(id).await?;
+impl<R: Runtime> Replicas<R> {
+    /// See [`crate::LogStore::committed_end`].
+    pub(crate) async fn committed_end(self: &Rc<Self>, id: PartitionId) -> Result<(Offset, LeaderEpoch), ReadError> {
+        let partition = self.loader.loaded(id).await?;
         // The replica may have been here before. Nothing is fetched until this is noted.
-        if !self.write_if_anew(id).await {
+        if !self.lists.write_if_reset(id).await {
             let message = "it could not be noted that the replica has begun anew";
             return Err(ReadError::new(ErrorCode::KafkaStorageError, message));
         }
         loop {
-            let turn = self.replicas.turn(id).await;
-            self.load(&partition).await?;
-            if self.replicas.is_given_up(id) {
-                // It is about to begin anew, and a leader that knows its end could take it for in sync.
+            let turn = self.turns.turn(id).await;
+            self.loader.load(&partition).await?;
+            if self.damage.is_given_up(id) {
+                // It is about to be reset, and a leader that knows its end could take it for in sync.
                 return Err(ReadError::new(ErrorCode::KafkaStorageError, UNREADABLE));
             }
             let changed = partition.changed.notified();
-            let end = self.with_log(&partition, |log, _| {
+            let end = self.partitions.with_log(&partition, |log, _| {
                 (!log.has_uncommitted()).then(|| {
                     log.tell_end();
                     (Offset(log.end()), last_epoch(log))
@@ -75,57 +69,46 @@ impl<R: Runtime> LogStore<R> {
         }
     }
 
-    /// Returns how far a log is committed here, and its high watermark. Loads the partition if necessary.
-    ///
-    /// # Errors
-    /// As [`LogStore::read`].
-    pub async fn extent(self: &Rc<Self>, id: PartitionId) -> Result<(LogEnd, Offset), ReadError> {
-        let partition = self.loaded(id).await?;
-        if self.replicas.is_given_up(id) {
+    /// See [`crate::LogStore::extent`].
+    pub(crate) async fn extent(self: &Rc<Self>, id: PartitionId) -> Result<(LogEnd, Offset), ReadError> {
+        let partition = self.loader.loaded(id).await?;
+        if self.damage.is_given_up(id) {
             return Err(ReadError::new(ErrorCode::KafkaStorageError, UNREADABLE));
         }
-        self.with_log(&partition, |log, _| {
+        self.partitions.with_log(&partition, |log, _| {
             let EndOffsets { committed, high_watermark, .. } = log.ends();
             (LogEnd { epoch: epoch_before(log, committed), offset: committed }, high_watermark)
         })
     }
 
-    /// Returns what [`Self::truncate_to`] would do. Loads the partition if necessary.
-    ///
-    /// # Errors
-    /// As [`LogStore::read`].
-    pub async fn plan_truncation(
+    /// See [`crate::LogStore::plan_truncation`].
+    pub(crate) async fn plan_truncation(
         self: &Rc<Self>,
         id: PartitionId,
         diverged: Diverged,
     ) -> Result<PlannedTruncation, ReadError> {
-        let partition = self.loaded(id).await?;
+        let partition = self.loader.loaded(id).await?;
         let is_compacted = partition.spec.borrow().config.compacted;
-        self.with_log(&partition, |log, _| {
+        self.partitions.with_log(&partition, |log, _| {
             let EndOffsets { log_start, high_watermark, .. } = log.ends();
             let (to, committed_epoch) = (Offset(common_end(log, diverged)), epoch_before(log, high_watermark));
             PlannedTruncation { to, log_start, high_watermark, committed_epoch, is_compacted }
         })
     }
 
-    /// Compares the end of a follower's log, and the leader epoch of its last record, with this log. Returns `None` if
-    /// this log begins with the same records; otherwise, where the two part. `may_lead`: the follower may lead next, so
-    /// it has all that was acknowledged.
-    ///
-    /// # Errors
-    /// As [`LogStore::read`]; `OFFSET_OUT_OF_RANGE` if the follower's log ends before this one begins.
-    pub async fn find_divergence(
+    /// See [`crate::LogStore::find_divergence`].
+    pub(crate) async fn find_divergence(
         self: &Rc<Self>,
         id: PartitionId,
         leader_epoch: LeaderEpoch,
         (end, last_epoch): (Offset, LeaderEpoch),
         may_lead: bool,
     ) -> Result<Option<Diverged>, ReadError> {
-        let partition = self.loaded(id).await?;
+        let partition = self.loader.loaded(id).await?;
         loop {
             let changed = partition.changed.notified();
             let is_follower = partition.spec.borrow().role == Role::Follower;
-            let found = self.with_log(&partition, |log, epoch| {
+            let found = self.partitions.with_log(&partition, |log, epoch| {
                 check_epoch(Some(leader_epoch), epoch, log)?;
                 if is_follower {
                     return Err(with_ends(not_leader().into(), log));
@@ -143,48 +126,41 @@ impl<R: Runtime> LogStore<R> {
         }
     }
 
-    /// Removes what a follower has beyond the common part of both logs, as the leader of `leader_epoch` has found it.
-    /// Returns the new end, and the leader epoch of the last record.
-    ///
-    /// # Errors
-    /// As [`LogStore::read`]; `NOT_LEADER_OR_FOLLOWER` in another leader epoch.
-    pub async fn truncate_to(
+    /// See [`crate::LogStore::truncate_to`].
+    pub(crate) async fn truncate_to(
         self: &Rc<Self>,
         id: PartitionId,
         leader_epoch: LeaderEpoch,
         diverged: Diverged,
     ) -> Result<(Offset, LeaderEpoch), ReadError> {
-        let partition = self.loaded(id).await?;
-        let store = Rc::clone(self);
-        // A node that stops drops whoever follows leaders. The truncation goes on, and the store closes after it: the next
-        // start trusts the files.
+        let partition = self.loader.loaded(id).await?;
+        let this = Rc::clone(self);
+        // A node that stops drops the tasks that follow leaders. The truncation continues, and the store closes after
+        // it: the next startup trusts the files.
         let truncating = async move {
-            let _turn = store.replicas.turn(id).await;
-            store.truncate_diverged(&partition, leader_epoch, diverged).await
+            let _turn = this.turns.turn(id).await;
+            this.truncate_diverged(&partition, leader_epoch, diverged).await
         };
         self.rt.spawn(TaskGroup::Replication, "truncate a log", truncating).await?;
         self.committed_end(id).await
     }
 
-    /// Truncates as [`Self::truncate_to`] does, after it has made a durable copy of the records from `from` on.
-    ///
-    /// # Errors
-    /// As [`Self::truncate_to`]; `KAFKA_STORAGE_ERROR` if the disk has no space for the copy. The log stays as it is then.
-    pub async fn set_aside_and_truncate(
+    /// See [`crate::LogStore::set_aside_and_truncate`].
+    pub(crate) async fn set_aside_and_truncate(
         self: &Rc<Self>,
         id: PartitionId,
         leader_epoch: LeaderEpoch,
         diverged: Diverged,
         from: Offset,
     ) -> Result<(), ReadError> {
-        let partition = self.loaded(id).await?;
-        let store = Rc::clone(self);
+        let partition = self.loader.loaded(id).await?;
+        let this = Rc::clone(self);
         // It must not end halfway, as in `truncate_to`.
         let truncating = async move {
-            let _turn = store.replicas.turn(id).await;
-            let aside = store.copy_aside(&partition, leader_epoch, from).await?;
-            store.truncate_diverged(&partition, leader_epoch, diverged).await?;
-            store.counters.count(|stats| stats.set_aside_records += aside.records);
+            let _turn = this.turns.turn(id).await;
+            let aside = this.copy_aside(&partition, leader_epoch, from).await?;
+            this.truncate_diverged(&partition, leader_epoch, diverged).await?;
+            this.counters.count(|stats| stats.set_aside_records += aside.records);
             tracing::warn!(
                 partition = %partition.dir_name(),
                 records = aside.records,
@@ -203,36 +179,36 @@ impl<R: Runtime> LogStore<R> {
         leader_epoch: LeaderEpoch,
         diverged: Diverged,
     ) -> Result<(), ReadError> {
-        self.load(partition).await?;
-        self.remove_refused(partition).await.map_err(read_failed)?;
-        self.hold(partition).await;
-        let before = self.with_log(partition, |log, _| log.ends());
-        let cut =
-            check_follows(partition, leader_epoch).and_then(|()| self.with_log(partition, |log, _| cut(log, diverged)));
-        self.leave_segments(partition);
+        self.loader.load(partition).await?;
+        self.loader.remove_refused(partition).await.map_err(read_failed)?;
+        self.commits.hold(partition).await;
+        let before = self.partitions.with_log(partition, |log, _| log.ends());
+        let cut = check_follows(partition, leader_epoch)
+            .and_then(|()| self.partitions.with_log(partition, |log, _| cut(log, diverged)));
+        self.locks.unlock(partition);
         let mut noted = Ok(());
         if let Ok((Cut::Done(end), journaled)) = cut {
-            self.pending.flushed(journaled);
+            self.journal.pending().flushed(journaled);
             self.lifecycle.progressed();
             noted = self.journal_truncation(partition, end).await;
         }
         // Also after an error: the store is closing, and waits for what is not committed.
-        self.let_commit(partition);
+        self.commits.resume_commits(partition);
         noted?;
         let is_whole = match cut?.0 {
             Cut::Nothing | Cut::Done(_) => true,
             Cut::Files(to) => {
                 let still_follows = || check_follows(partition, leader_epoch);
-                let is_cut = self.cut_segments(partition, Offset(to), still_follows).await?;
+                let is_cut = self.truncation.cut_segments(partition, Offset(to), still_follows).await?;
                 if is_cut {
-                    self.write_lists_after_cut().await;
+                    self.lists.write_after_truncation().await;
                 }
                 is_cut
             }
             Cut::All => false,
         };
         if !is_whole {
-            self.begin_from_scratch(partition).await?;
+            self.reset_log(partition).await?;
         }
         self.high_watermark_was(partition, before?).await;
         Ok(())
@@ -242,9 +218,9 @@ impl<R: Runtime> LogStore<R> {
     /// removed ones.
     async fn journal_truncation(self: &Rc<Self>, partition: &Partition, end: i64) -> Result<(), ReadError> {
         let entry = Entry::Truncate { partition: partition.id, to: Offset(end) };
-        while let Err(code) = self.journal_entry(entry.clone()).await {
+        while let Err(code) = self.commits.journal_entry(entry.clone()).await {
             // The deletion of the partition waits for this task, and a full disk perhaps for the deletion.
-            if !self.lifecycle.is_open() || self.resident(partition.id).is_none() {
+            if !self.lifecycle.is_open() || self.partitions.get(partition.id).is_none() {
                 return Err(ReadError::new(code, "the truncation could not be journaled"));
             }
             self.rt.sleep(RETRY_AFTER).await;
@@ -252,8 +228,8 @@ impl<R: Runtime> LogStore<R> {
         Ok(())
     }
 
-    /// Notes that a truncation has lowered the high watermark, if it has. Otherwise the next start could take records
-    /// for committed that were appended in their place.
+    /// Records that a truncation has lowered the high watermark, if it has. Otherwise the next startup could take
+    /// records for committed that were appended in their place.
     async fn high_watermark_was(&self, partition: &Partition, before: EndOffsets) {
         let after = partition.with(|log| log.ends().high_watermark).filter(|after| *after < before.high_watermark);
         let Some(after) = after else { return };
@@ -261,8 +237,8 @@ impl<R: Runtime> LogStore<R> {
             let (name, before) = (partition.dir_name(), before.high_watermark);
             tracing::warn!(partition = %name, %before, %after, "records that were committed are lost: the leader does not have them");
         }
-        self.replicas.note_change();
-        self.write_high_watermarks().await;
+        self.high_watermarks.note_change();
+        self.high_watermarks.write().await;
     }
 }
 
@@ -292,7 +268,7 @@ fn end_of_epoch(log: &Log, epoch: LeaderEpoch) -> (LeaderEpoch, i64) {
 /// where this one begins: this leader may have been elected without the records that were deleted there, and have others.
 /// ```text
 /// leader      epoch 4: 0..=199   epoch 6: 200..=349
-/// follower    [ 300 )            begins anew at 0
+/// follower    [ 300 )            is reset at 0
 /// ```
 fn parting(log: &Log, end: i64, epoch: LeaderEpoch, may_lead: bool) -> Option<Diverged> {
     let (known, own_end) = match epoch.0 < 0 && may_lead {

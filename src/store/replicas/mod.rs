@@ -3,37 +3,54 @@
 //!
 //! | file | purpose |
 //! | --- | --- |
-//! | `mod` | leader epochs of logs, the high watermark |
+//! | `mod` | the high watermark, refusal of waiting appends |
 //! | `fetched` | appends batches as a leader has sent them |
 //! | `follower_truncation` | finds where the log of a follower parts from that of its leader, and cuts it there |
 //! | `set_aside` | keeps a copy of the records that a follower removes after an unclean election |
-//! | `log_start` | moves the start of a follower's log; logs that begin anew |
+//! | `log_start` | moves the start of a follower's log; logs that are reset |
 //! | `earlier_producers` | producers whose batches were deleted before a replica began |
-//! | `damaged` | sets damaged files aside, so that a follower fetches everything again |
-//! | `unreadable` | finds damage of logs in use, after a read has failed |
-//! | `lag_in_bytes` | how much of a log a follower lacks |
-//! | `checkpoint`, `checkpoint_numbers` | notes high watermarks for the next start |
-//! | `state` | what the shard remembers of replicated partitions besides their logs |
+//! | `damaged` | sets corrupt files aside, so that a follower fetches everything again |
+//! | `unreadable` | finds corruption of logs in use, after a read has failed |
 
-mod checkpoint;
-pub(super) mod checkpoint_numbers;
 mod damaged;
 mod earlier_producers;
 mod fetched;
 mod follower_truncation;
-mod lag_in_bytes;
 mod log_start;
 mod set_aside;
-pub(super) mod state;
 mod unreadable;
 
-use super::LogStore;
-use super::partition::Partition;
-use super::types::{CommitHook, PartitionSpec, ReadError, Role};
-pub(super) use checkpoint::read_checkpoints;
+use crate::checkpoints::high_watermarks::HighWatermarks;
+use crate::checkpoints::segment_lists::SegmentLists;
+use crate::checkpoints::states::StateCheckpoints;
+use crate::cleaner_queue::CleanerQueue;
+use crate::commit::Committer;
+use crate::common::Common;
+use crate::counters::Counters;
+use crate::damage::Damage;
+use crate::files::PartitionFiles;
+use crate::files::directories::Directories;
+use crate::journal::Journal;
+use crate::lifecycle::Lifecycle;
+use crate::partition::Partition;
+use crate::partition::map::Partitions;
+use crate::partition::turns::Turns;
+use crate::partition_load::Activity;
+use crate::reads::Reader;
+use crate::recovery::Loader;
+use crate::recovery::journal_contents::JournalContents;
+use crate::recovery::refused_partitions::RefusedRecords;
+use crate::retention::Retention;
+use crate::segment_locks::SegmentLocks;
+use crate::segments::SegmentWriter;
+use crate::truncation::Truncation;
+use crate::types::{ReadError, Role, StoreOptions};
 use coreline_io::Runtime;
 use coreline_pure::error_code::ErrorCode;
+use coreline_pure::id_map::IdMap;
 use coreline_pure::ids::{LeaderEpoch, Offset, PartitionId};
+use std::cell::RefCell;
+use std::rc::Rc;
 
 /// Where the log of a follower parts from that of its leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,80 +61,112 @@ pub struct Diverged {
     pub end: Offset,
 }
 
-impl<R: Runtime> LogStore<R> {
-    /// Adds a hook that is called whenever a leader has committed more records on its own disk, and when a log is
-    /// loaded that leads or begins to lead. The hook must not call the store's `append`.
-    pub fn on_commit(&self, hook: CommitHook) {
-        self.hooks.add_for_commits(hook);
+/// What leaders and followers do with their logs besides appends and reads.
+pub(crate) struct Replicas<R: Runtime> {
+    rt: R,
+    options: Rc<StoreOptions>,
+    lifecycle: Rc<Lifecycle<R>>,
+    partitions: Rc<Partitions>,
+    counters: Rc<Counters>,
+    activity: Rc<Activity>,
+    turns: Rc<Turns>,
+    damage: Rc<Damage<R>>,
+    cleaner_queue: Rc<CleanerQueue>,
+    journal: Rc<Journal<R>>,
+    high_watermarks: Rc<HighWatermarks<R>>,
+    lists: Rc<SegmentLists<R>>,
+    states: Rc<StateCheckpoints<R>>,
+    files: Rc<PartitionFiles<R>>,
+    directories: Rc<Directories<R>>,
+    locks: Rc<SegmentLocks<R>>,
+    segments: Rc<SegmentWriter<R>>,
+    commits: Rc<Committer<R>>,
+    contents: Rc<JournalContents>,
+    refused: Rc<RefusedRecords<R>>,
+    loader: Rc<Loader<R>>,
+    reader: Rc<Reader<R>>,
+    retention: Rc<Retention<R>>,
+    truncation: Rc<Truncation<R>>,
+    /// Before which offsets all replicas that may lead next have deleted the records, and the leader epoch in which
+    /// that became known. Only of partitions that this broker leads.
+    low_watermarks: RefCell<IdMap<(LeaderEpoch, i64)>>,
+}
+
+impl<R: Runtime> Replicas<R> {
+    #[expect(clippy::too_many_arguments, reason = "one for each part that this one calls")]
+    pub(crate) fn new(
+        common: &Common<R>,
+        activity: &Rc<Activity>,
+        turns: &Rc<Turns>,
+        damage: &Rc<Damage<R>>,
+        cleaner_queue: &Rc<CleanerQueue>,
+        journal: &Rc<Journal<R>>,
+        high_watermarks: &Rc<HighWatermarks<R>>,
+        lists: &Rc<SegmentLists<R>>,
+        states: &Rc<StateCheckpoints<R>>,
+        files: &Rc<PartitionFiles<R>>,
+        directories: &Rc<Directories<R>>,
+        locks: &Rc<SegmentLocks<R>>,
+        segments: &Rc<SegmentWriter<R>>,
+        commits: &Rc<Committer<R>>,
+        contents: &Rc<JournalContents>,
+        refused: &Rc<RefusedRecords<R>>,
+        loader: &Rc<Loader<R>>,
+        reader: &Rc<Reader<R>>,
+        retention: &Rc<Retention<R>>,
+        truncation: &Rc<Truncation<R>>,
+    ) -> Rc<Self> {
+        Rc::new(Self {
+            rt: common.rt.clone(),
+            options: Rc::clone(&common.options),
+            lifecycle: Rc::clone(&common.lifecycle),
+            partitions: Rc::clone(&common.partitions),
+            counters: Rc::clone(&common.counters),
+            activity: Rc::clone(activity),
+            turns: Rc::clone(turns),
+            damage: Rc::clone(damage),
+            cleaner_queue: Rc::clone(cleaner_queue),
+            journal: Rc::clone(journal),
+            high_watermarks: Rc::clone(high_watermarks),
+            lists: Rc::clone(lists),
+            states: Rc::clone(states),
+            files: Rc::clone(files),
+            directories: Rc::clone(directories),
+            locks: Rc::clone(locks),
+            segments: Rc::clone(segments),
+            commits: Rc::clone(commits),
+            contents: Rc::clone(contents),
+            refused: Rc::clone(refused),
+            loader: Rc::clone(loader),
+            reader: Rc::clone(reader),
+            retention: Rc::clone(retention),
+            truncation: Rc::clone(truncation),
+            low_watermarks: RefCell::default(),
+        })
     }
 
-    /// Moves the high watermark of a partition to `to`, but not beyond what is committed here, and never back. Does
-    /// nothing unless `leader_epoch` is the current one, and the partition has other replicas.
-    pub fn set_high_watermark(&self, id: PartitionId, leader_epoch: LeaderEpoch, to: Offset) {
-        let Some(partition) = self.partition(id) else { return };
+    /// See [`crate::LogStore::set_high_watermark`].
+    pub(crate) fn set_high_watermark(&self, id: PartitionId, leader_epoch: LeaderEpoch, to: Offset) {
+        let Some(partition) = self.partitions.get_active(id) else { return };
         let (role, epoch) = {
             let spec = partition.spec.borrow();
             (spec.role, spec.leader_epoch)
         };
         if role != Role::Alone && epoch == leader_epoch {
-            self.replicated_to(&partition, to.0);
+            self.commits.replicated_to(&partition, to.0);
         }
     }
 
-    /// Refuses the waiting appends of a replicated partition with `NOT_LEADER_OR_FOLLOWER`. Their batches stay in the log.
-    pub fn refuse_waiting(&self, id: PartitionId, message: &str) {
-        if let Some(partition) = self.partition(id) {
+    /// See [`crate::LogStore::refuse_waiting`].
+    pub(crate) fn refuse_waiting(&self, id: PartitionId, message: &str) {
+        if let Some(partition) = self.partitions.get_active(id) {
             partition.with_unless_packed(|log| log.refuse_waiting(message));
         }
     }
-
-    /// Changes [`PartitionSpec::all_in_sync`].
-    pub fn set_all_in_sync(&self, id: PartitionId, all_in_sync: bool) {
-        if let Some(partition) = self.resident(id) {
-            partition.spec.borrow_mut().all_in_sync = all_in_sync;
-        }
-    }
-
-    /// Notes that the records below `to` are committed on all in-sync replicas.
-    fn replicated_to(&self, partition: &Partition, to: i64) {
-        let now = self.rt.now();
-        let progress = partition.with(|log| log.replicated_to(to, now)).unwrap_or_default();
-        if progress.high_watermark.is_some() {
-            self.replicas.note_change();
-            self.report(partition, &progress);
-        }
-    }
-
-    /// Replaces the spec of a partition. With another role or leader epoch, its log begins a new epoch.
-    pub(super) fn reassign(&self, partition: &Partition, spec: PartitionSpec) {
-        let (role, epoch) = (spec.role, spec.leader_epoch);
-        let before = partition.spec.replace(spec);
-        let is_alone = role == Role::Alone;
-        if (before.role, before.leader_epoch) == (role, epoch) || is_alone && before.role == Role::Alone {
-            return;
-        }
-        let now = self.rt.now();
-        let begun = partition.with(|log| log.begin_epoch(role, now));
-        if begun.is_none() && before.role == Role::Alone && self.replicas.known(partition.id).is_none() {
-            // What the log has committed alone counts as committed. It is read at the next load.
-            self.replicas.keep(partition.id, i64::MAX);
-        }
-        self.replicas.note_change();
-        partition.retention_due_ms.set(i64::MIN);
-        partition.changed.notify_all();
-        self.report(partition, &begun.unwrap_or_default());
-    }
-
-    /// Returns the offset below which the records of a partition that is being loaded are committed on all in-sync
-    /// replicas. A transaction counts as open until the high watermark has passed its marker.
-    pub(super) fn committed_before(&self, partition: &Partition) -> Offset {
-        let is_alone = partition.spec.borrow().role == Role::Alone;
-        Offset(if is_alone { i64::MAX } else { self.replicas.known(partition.id).unwrap_or(0) })
-    }
 }
 
-/// Fails unless the log still follows the leader of this epoch. Whoever changes a log for its leader checks it when it comes
-/// to its turn: meanwhile the log may have told its end to another leader.
+/// Fails unless the log still follows the leader of this epoch. A task that changes a log for its leader checks it when
+/// it comes to its turn: meanwhile the log may have told its end to another leader.
 fn check_follows(partition: &Partition, leader_epoch: LeaderEpoch) -> Result<(), ReadError> {
     let spec = partition.spec.borrow();
     if spec.role == Role::Follower && spec.leader_epoch == leader_epoch {

@@ -6,11 +6,9 @@
 //! The broker never reads or removes such a directory. Its name follows from the truncation, so an attempt that is repeated
 //! after a failure or a crash replaces the files of the earlier one.
 
-use super::check_follows;
-use crate::LogStore;
 use crate::partition::Partition;
-use crate::reads::read::read_failed;
-use crate::types::{Isolation, ReadError, ReadRequest};
+use crate::replicas::{Replicas, check_follows};
+use crate::types::{Isolation, ReadError, ReadRequest, read_failed};
 use bytes::Bytes;
 use coreline_io::Runtime;
 use coreline_pure::error_code::ErrorCode;
@@ -31,7 +29,7 @@ pub(super) struct SetAside {
     pub(super) records: u64,
 }
 
-impl<R: Runtime> LogStore<R> {
+impl<R: Runtime> Replicas<R> {
     /// Copies the batches from `from` on. The caller has the turn of the partition, which follows the leader of
     /// `leader_epoch`. Batches that cannot be read end the copy: the replica would never get in sync otherwise.
     pub(super) async fn copy_aside(
@@ -45,7 +43,8 @@ impl<R: Runtime> LogStore<R> {
         let topic = partition.spec.borrow().topic.clone();
         let name = directory_aside(&topic, id.index.0, id.topic.0.as_u128() ^ truncation, TRUNCATED_SUFFIX);
         let mut aside = SetAside { directory: data_dir.join(name), records: 0 };
-        let (bytes, free) = (self.bytes_from(id, from), self.rt.free_bytes(data_dir).await.map_err(read_failed)?);
+        let (bytes, free) =
+            (self.partitions.bytes_from(id, from), self.rt.free_bytes(data_dir).await.map_err(read_failed)?);
         // A part stays free: on a full disk, all partitions would refuse writes.
         if free / 5 * 4 < bytes {
             let message = format!(
@@ -67,7 +66,7 @@ impl<R: Runtime> LogStore<R> {
             let (isolation, current_leader_epoch) = (Isolation::Replica, None);
             let request =
                 ReadRequest { offset, max_bytes: FILE_BYTES, at_least_one: true, isolation, current_leader_epoch };
-            let file = match self.read_partition(id, &request).await {
+            let file = match self.reader.read_partition(id, &request).await {
                 Ok(read) => Bytes::from(read.records.concat()),
                 Err(error) if matches!(error.code, ErrorCode::KafkaStorageError | ErrorCode::CorruptMessage) => {
                     let name = partition.dir_name();

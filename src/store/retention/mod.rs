@@ -3,9 +3,9 @@
 //!
 //! For a loaded partition, a pass uses the data in memory, and reads one time index if the age of the oldest segment is
 //! not known yet. For a partition that is not loaded, the first pass reads the directory, the log start and a timestamp
-//! of the oldest segment, unless the [state](crate::recovery::partition_states) of the partition tells
-//! them. From these it computes the time before which nothing can be deleted. Until then, a pass only compares this time
-//! with the clock. After that, it loads the partition.
+//! of the oldest segment, unless the [state](crate::checkpoints::states) of the partition tells them. From these it
+//! computes the time before which nothing can be deleted. Until then, a pass only compares this time with the clock.
+//! After that, it loads the partition.
 //!
 //! ```text
 //! roll the active segment, if it is to be deleted, too ─▶ journal the new log start offset, durably
@@ -14,47 +14,133 @@
 //! ```
 //! A follower does not decide by itself: it moves its log start when its leader does.
 //!
-//! The same task packs idle logs, expires idle producers, see [`expiration`], and forgets partitions that moved away. For
+//! The same task packs idle logs, expires idle producers, see [`producer_expiration`], and forgets partitions that moved away. For
 //! records without timestamps, see [`untimed_segments`].
 //!
 //! If a segment is deleted while a client reads from it, the read is repeated and fails with `OFFSET_OUT_OF_RANGE`.
 //! After a crash during a deletion, the log start offset has its old or its new value. The next pass deletes segments
 //! before it, and the next load removes renamed files.
 
+mod producer_expiration;
 mod untimed_segments;
-pub(super) mod waiting;
 
-use crate::LogStore;
-use crate::deletion::shrink;
+use crate::checkpoints::states::{Invalidated, StateCheckpoints};
+use crate::cleaner_queue::CleanerQueue;
+use crate::commit::Committer;
+use crate::common::Common;
+use crate::counters::Counters;
+use crate::file_names::DELETED_FILE_SUFFIX;
+use crate::files::guard::WriteGuard;
+use crate::files::{PartitionFiles, PartitionPath};
+use crate::indexes::Indexes;
+use crate::lifecycle::Lifecycle;
+use crate::partition::map::Partitions;
 use crate::partition::{Log, Partition, Phase, Segment};
-use crate::producers::expiration;
-use crate::segments::file_names::DELETED_FILE_SUFFIX;
-use crate::segments::flush::Limit;
-use crate::types::{EndOffsets, PartitionSpec, Role, StoreError};
-use coreline_io::{DirContents, File, IoError, IoErrorKind, IoResult, Runtime, TaskGroup};
+use crate::reads::read::with_ends;
+use crate::recovery::Loader;
+use crate::removals::Removals;
+use crate::retention::untimed_segments::{FileTimes, UntimedSegments, has_no_times};
+use crate::segment_locks::SegmentLocks;
+use crate::segments::SegmentWriter;
+use crate::types::{EndOffsets, PartitionSpec, ReadError, Role, StoreError, StoreOptions, not_leader, store_failed};
+use coreline_io::{DirContents, IoError, IoErrorKind, IoResult, Runtime};
 use coreline_pure::error_code::ErrorCode;
-use coreline_pure::ids::Offset;
+use coreline_pure::ids::{Offset, PartitionId};
 use coreline_pure::log::batch;
 use coreline_pure::log::index::{TIME_ENTRY_LEN, TimeEntry};
 use coreline_pure::log::journal::Entry;
 use coreline_pure::log::retention::{LogFacts, Plan, Policy, SegmentFacts, plan};
 use coreline_pure::log::segment::{FileKind, parse_file_name};
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::Duration;
-use untimed_segments::{FileTimes, has_no_times};
 
-/// The first pass comes this long after the start, unless the interval is shorter.
+/// The first pass comes this long after startup, unless the interval is shorter.
 const FIRST_PASS_AFTER: Duration = Duration::from_secs(30);
 
-impl<R: Runtime> LogStore<R> {
+/// Deletes the old segments of a shard, and moves log start offsets.
+pub(crate) struct Retention<R: Runtime> {
+    rt: R,
+    options: Rc<StoreOptions>,
+    lifecycle: Rc<Lifecycle<R>>,
+    partitions: Rc<Partitions>,
+    counters: Rc<Counters>,
+    cleaner_queue: Rc<CleanerQueue>,
+    states: Rc<StateCheckpoints<R>>,
+    files: Rc<PartitionFiles<R>>,
+    locks: Rc<SegmentLocks<R>>,
+    indexes: Rc<Indexes<R>>,
+    removals: Rc<Removals<R>>,
+    segments: Rc<SegmentWriter<R>>,
+    commits: Rc<Committer<R>>,
+    loader: Rc<Loader<R>>,
+    untimed: UntimedSegments,
+}
+
+impl<R: Runtime> Retention<R> {
+    #[expect(clippy::too_many_arguments, reason = "one for each part that this one calls")]
+    pub(crate) fn new(
+        common: &Common<R>,
+        cleaner_queue: &Rc<CleanerQueue>,
+        states: &Rc<StateCheckpoints<R>>,
+        files: &Rc<PartitionFiles<R>>,
+        locks: &Rc<SegmentLocks<R>>,
+        indexes: &Rc<Indexes<R>>,
+        removals: &Rc<Removals<R>>,
+        segments: &Rc<SegmentWriter<R>>,
+        commits: &Rc<Committer<R>>,
+        loader: &Rc<Loader<R>>,
+    ) -> Rc<Self> {
+        Rc::new(Self {
+            rt: common.rt.clone(),
+            options: Rc::clone(&common.options),
+            lifecycle: Rc::clone(&common.lifecycle),
+            partitions: Rc::clone(&common.partitions),
+            counters: Rc::clone(&common.counters),
+            cleaner_queue: Rc::clone(cleaner_queue),
+            states: Rc::clone(states),
+            files: Rc::clone(files),
+            locks: Rc::clone(locks),
+            indexes: Rc::clone(indexes),
+            removals: Rc::clone(removals),
+            segments: Rc::clone(segments),
+            commits: Rc::clone(commits),
+            loader: Rc::clone(loader),
+            untimed: UntimedSegments::default(),
+        })
+    }
+
+    /// Moves the log start offset for DeleteRecords. As in Kafka, an offset before the log start offset is not an
+    /// error.
+    pub(crate) async fn delete_records(self: &Rc<Self>, id: PartitionId, to: Offset) -> Result<Offset, ReadError> {
+        let partition = self.loader.loaded(id).await?;
+        let PartitionSpec { config, role, .. } = partition.spec.borrow().clone();
+        if role == Role::Follower {
+            return Err(not_leader().into());
+        }
+        if config.compacted && !config.deletes {
+            let message = "records of a topic that is only compacted cannot be deleted";
+            return Err(ReadError::new(ErrorCode::PolicyViolation, message));
+        }
+        let start = self.partitions.with_log(&partition, |log, _| {
+            let EndOffsets { log_start, high_watermark, .. } = log.ends();
+            let to = if to.0 == -1 { high_watermark.0 } else { to.0 };
+            if to < 0 || to > high_watermark.0 {
+                let message = format!("offset {to} is not in {log_start}..={high_watermark}");
+                return Err(with_ends(ReadError::new(ErrorCode::OffsetOutOfRange, message), log));
+            }
+            Ok(to)
+        })??;
+        self.begin_at(&partition, start).await.map_err(store_failed)?;
+        self.partitions.with_log(&partition, |log, _| log.ends().log_start)
+    }
+
     /// Runs the retention task of this shard until the store has stopped.
-    pub(super) async fn run_retention(self: Rc<Self>) {
+    pub(crate) async fn run(self: Rc<Self>) {
         let interval = self.options.retention_check_interval;
         let began = self.rt.now();
         let mut segments_at = began.plus(interval.min(FIRST_PASS_AFTER));
-        let mut producers_at = began.plus(expiration::CHECK_INTERVAL);
+        let mut producers_at = began.plus(producer_expiration::CHECK_INTERVAL);
         loop {
             self.rt.sleep(segments_at.min(producers_at).since(self.rt.now())).await;
             if !self.lifecycle.is_running() {
@@ -66,19 +152,19 @@ impl<R: Runtime> LogStore<R> {
             }
             if self.rt.now() >= producers_at {
                 self.expire_producers().await;
-                self.replicas.forget_moved(self.rt.now());
-                producers_at = self.rt.now().plus(expiration::CHECK_INTERVAL);
+                self.partitions.forget_moved(self.rt.now());
+                producers_at = self.rt.now().plus(producer_expiration::CHECK_INTERVAL);
             }
         }
     }
 
     /// Makes one pass over all partitions.
-    pub(super) async fn retain_all(self: &Rc<Self>) {
+    pub(crate) async fn retain_all(self: &Rc<Self>) {
         for id in self.partitions.ids() {
             if !self.lifecycle.is_running() {
                 return;
             }
-            let Some(partition) = self.partition(id) else { continue };
+            let Some(partition) = self.partitions.get_active(id) else { continue };
             if let Err(error) = self.retain(&partition).await {
                 tracing::warn!(partition = %partition.dir_name(), %error, "retention is tried again at the next check");
             }
@@ -87,7 +173,7 @@ impl<R: Runtime> LogStore<R> {
             }
             self.rt.yield_if_due().await;
         }
-        self.untimed.forget_all_but(|id| self.resident(id).is_some());
+        self.untimed.forget_all_but(|id| self.partitions.get(id).is_some());
     }
 
     /// Deletes the segments of one partition that are due.
@@ -99,7 +185,7 @@ impl<R: Runtime> LogStore<R> {
             }
             // If somebody sets another time while the files are read, for new settings, for example, that one counts.
             partition.retention_due_ms.set(0);
-            let due_ms = self.look(partition).await?;
+            let due_ms = self.next_due_ms(partition).await?;
             if partition.retention_due_ms.get() != 0 {
                 return Ok(());
             }
@@ -107,7 +193,7 @@ impl<R: Runtime> LogStore<R> {
             if self.rt.wall_ms() < due_ms {
                 return Ok(());
             }
-            if self.load(partition).await.is_err() {
+            if self.loader.load(partition).await.is_err() {
                 // The load has logged the reason. The next check tries again: perhaps nobody else uses the log.
                 return Ok(());
             }
@@ -131,14 +217,17 @@ impl<R: Runtime> LogStore<R> {
                     }
                 }
                 Plan::Read { base } => {
-                    let read = self.largest_timestamp(partition, base).await;
+                    let read = self.indexes.largest_timestamp(partition, base).await;
                     if read.map_err(|e| StoreError::Corrupt(e.message))?.is_none() {
                         return Ok(());
                     }
                 }
                 Plan::Delete { start, segments, roll } => {
                     if roll {
-                        self.roll_if_possible(partition, start).await.map_err(io("close the active segment"))?;
+                        self.segments
+                            .roll_if_possible(partition, start)
+                            .await
+                            .map_err(io("close the active segment"))?;
                         // That may have taken long. Somebody may want to keep the records since.
                         if policy(&partition.spec.borrow()) != policy(&spec) {
                             continue;
@@ -151,58 +240,18 @@ impl<R: Runtime> LogStore<R> {
         }
     }
 
-    /// Rolls the active segment if the log ends at `end` and is synced up to there. Returns false if not.
-    pub(super) async fn roll_at(self: &Rc<Self>, partition: &Rc<Partition>, end: i64) -> IoResult<bool> {
-        self.write_out(partition, Limit::Committed, true).await?;
-        if !self.take_segments(partition).await {
-            return Ok(false);
-        }
-        let rolled = partition.with(|log| log.roll_at(end));
-        let sealed = self.seal_closed(partition).await;
-        self.leave_segments(partition);
-        sealed.map(|()| rolled == Some(true))
-    }
-
-    /// As [`Self::roll_at`], before all segments are deleted. The active one stays if a full disk has no room to close it,
-    /// or if the log has grown. The others can be deleted all the same.
-    pub(super) async fn roll_if_possible(self: &Rc<Self>, partition: &Rc<Partition>, end: i64) -> IoResult<()> {
-        match self.roll_at(partition, end).await {
-            Err(error) if error.kind != IoErrorKind::StorageFull => Err(error),
-            _ => Ok(()),
-        }
-    }
-
-    /// Seals the segments that are rolled and flushed. The caller holds the segments lock.
-    async fn seal_closed(self: &Rc<Self>, partition: &Rc<Partition>) -> IoResult<()> {
-        while let Some(base) = partition.with(|log| log.to_seal()).flatten() {
-            self.seal(partition, base).await?;
-        }
-        Ok(())
-    }
-
-    /// Seals segments that a full disk left unsealed, even if nothing more is appended.
-    pub(super) async fn complete_segments(self: &Rc<Self>, partition: &Rc<Partition>) -> IoResult<()> {
-        self.write_out(partition, Limit::Committed, true).await?;
-        if !self.take_segments(partition).await {
-            return Ok(());
-        }
-        let sealed = self.seal_closed(partition).await;
-        self.leave_segments(partition);
-        sealed
-    }
-
     /// Moves the log start offset, durably, and deletes the segments before it, unless the cleaner is at work on them.
-    pub(super) async fn begin_at(self: &Rc<Self>, partition: &Rc<Partition>, start: i64) -> Result<(), StoreError> {
+    pub(crate) async fn begin_at(self: &Rc<Self>, partition: &Rc<Partition>, start: i64) -> Result<(), StoreError> {
         if partition.with(|log| log.start() < start) == Some(true) {
             // The log may have been truncated since the caller chose the start.
             if partition.leaving.get() || partition.with(|log| log.ends().high_watermark.0 < start) == Some(true) {
                 return Err(StoreError::Refused(ErrorCode::NotLeaderOrFollower));
             }
             let entry = Entry::LogStart { partition: partition.id, start: Offset(start) };
-            self.journal_entry(entry).await.map_err(StoreError::Refused)?;
+            self.commits.journal_entry(entry).await.map_err(StoreError::Refused)?;
         }
-        if self.cleaner.is_cleaning(partition.id) && !self.disk_is_full() {
-            // Without these segments, the compaction would begin anew: with frequent deletions, it would never end. The
+        if self.cleaner_queue.is_cleaning(partition.id) && !self.lifecycle.disk_was_full_recently() {
+            // Without these segments, the compaction would start over: with frequent deletions, it would never end. The
             // cleaner deletes them when it is done.
             return Ok(());
         }
@@ -210,135 +259,91 @@ impl<R: Runtime> LogStore<R> {
     }
 
     /// Deletes the segments before the log start offset.
-    pub(super) async fn delete_dead_segments(self: &Rc<Self>, partition: &Rc<Partition>) -> Result<(), StoreError> {
+    pub(crate) async fn delete_dead_segments(self: &Rc<Self>, partition: &Rc<Partition>) -> Result<(), StoreError> {
         // If the segments are stuck, they are deleted at the next check. Other partitions may have some to delete now.
-        if !self.take_segments_unless_stuck(partition).await.unwrap_or(false) {
+        if !self.locks.lock_unless_stuck(partition).await.unwrap_or(false) {
             return Ok(());
         }
-        if partition.with(|log| log.has_dead_segments()) == Some(true)
-            && let Err(error) = self.touch(partition).await
-            && let Err(code) = self.states_end_without_room(&error).await
-        {
-            self.leave_segments(partition);
-            return Err(StoreError::Refused(code));
-        }
-        if let Err(error) = self.sweep(partition).await {
+        let guard = match partition.with(|log| log.has_dead_segments()) {
+            Some(true) => {
+                let guard = self.files.invalidate_to_free_space(partition).await;
+                Some(guard.inspect_err(|_| self.locks.unlock(partition)).map_err(StoreError::Refused)?)
+            }
+            _ => None,
+        };
+        if let Err(error) = self.removals.sweep(partition).await {
             tracing::warn!(partition = %partition.dir_name(), %error, "segments before the log start are deleted at the next check");
-            self.leave_segments(partition);
+            self.locks.unlock(partition);
             return Ok(());
         }
-        let dead = partition.with(|log| log.take_dead_segments(self.partitions.next_generation())).unwrap_or_default();
         let delay = partition.spec.borrow().config.file_delete_delay_ms;
+        // Without a guard, the log start offset may have moved during the sweep. The task that moved it calls this again.
+        let renamed = match &guard {
+            Some(guard) => self.rename_dead_segments(guard, partition).await,
+            None => Vec::new(),
+        };
+        self.remove_old_snapshots(partition).await;
+        self.locks.unlock(partition);
+        self.removals.schedule(renamed, Duration::from_millis(u64::try_from(delay).unwrap_or(0)));
+        Ok(())
+    }
+
+    /// Takes the segments before the log start offset out of the log, and renames their files. Returns the new names.
+    async fn rename_dead_segments(
+        &self,
+        guard: &WriteGuard<'_, R, Invalidated>,
+        partition: &Partition,
+    ) -> Vec<PartitionPath> {
+        let dead = partition.with(|log| log.take_dead_segments(self.partitions.next_generation())).unwrap_or_default();
         self.counters.count(|s| {
             s.retention_segments += dead.len() as u64;
             s.retention_bytes += dead.iter().map(|(_, size)| size).sum::<u64>();
         });
         if !dead.is_empty() && partition.spec.borrow().config.compacted {
             // The dirty share of what is left may be large enough now.
-            self.cleaner.mark(partition.id);
+            self.cleaner_queue.mark(partition.id);
         }
         let mut renamed = Vec::new();
         for (base, _) in dead {
             for kind in FileKind::SEGMENT {
-                renamed.extend(self.rename_deleted(&self.segment_path(partition, base, kind)).await);
+                renamed.extend(guard.rename_deleted(&self.files.segment_path(partition, base, kind)).await);
             }
         }
-        self.remove_old_snapshots(partition).await;
-        self.leave_segments(partition);
-        self.remove_files_after(renamed, Duration::from_millis(u64::try_from(delay).unwrap_or(0)));
-        Ok(())
-    }
-
-    /// Renames a file of a deleted segment; it keeps the new name until its removal. Returns `None` if the file does
-    /// not exist, or cannot be renamed: then it is removed at once.
-    pub(super) async fn rename_deleted(&self, path: &Path) -> Option<PathBuf> {
-        self.files.forget(path);
-        let target = deleted_name(path);
-        match self.rt.rename(path, &target).await {
-            Ok(()) => return Some(target),
-            Err(error) if error.kind == IoErrorKind::NotFound => {}
-            // A full disk may have no room for the longer name. Nobody would look for the file again, and once all later
-            // segments are deleted, too, a load would take it for the rest of the log.
-            Err(_) => {
-                if let Err(error) = self.rt.remove_file(path).await {
-                    tracing::warn!(%error, "a file of a deleted segment stays");
-                }
-            }
-        }
-        None
+        renamed
     }
 
     /// Removes producer snapshots from before the log's first segment. The newest snapshot always stays.
     async fn remove_old_snapshots(&self, partition: &Rc<Partition>) {
         let old = partition.with(|log| log.snapshots.remove_before(log.segments[0].base));
+        let guard = self.files.side_files(partition);
         for offset in old.unwrap_or_default() {
             // A snapshot that cannot be removed does no harm.
-            let _ = self.rt.remove_file(&self.segment_path(partition, offset, FileKind::Snapshot)).await;
-        }
-    }
-
-    /// Removes files in the background after `delay`.
-    pub(super) fn remove_files_after(self: &Rc<Self>, files: Vec<PathBuf>, delay: Duration) {
-        if files.is_empty() {
-            return;
-        }
-        let due = self.rt.now().plus(delay);
-        self.removals.due.borrow_mut().entry(due).or_default().extend(files);
-        if self.removals.armed.replace(true) {
-            return;
-        }
-        let store = self.clone();
-        drop(self.rt.spawn(TaskGroup::Background, "remove deleted segments", async move {
-            store.remove_due_files().await;
-            store.removals.armed.set(false);
-        }));
-    }
-
-    async fn remove_due_files(&self) {
-        loop {
-            let Some(due) = self.removals.due.borrow().keys().next().copied() else { return };
-            let now = self.rt.now();
-            if now < due {
-                // Sleep in short steps: files that are added later may be due earlier, and do not wake this task.
-                self.rt.sleep(due.since(now).min(Duration::from_secs(1))).await;
-                continue;
-            }
-            let files = self.removals.due.borrow_mut().remove(&due).unwrap_or_default();
-            for file in files {
-                shrink(&self.rt, &file).await;
-                match self.rt.remove_file(&file).await {
-                    Err(error) if error.kind != IoErrorKind::NotFound => {
-                        tracing::warn!(%error, "a deleted segment stays until its partition is loaded again");
-                    }
-                    _ => {}
-                }
-                self.rt.yield_now().await;
-            }
+            let _ = guard.remove(&self.files.segment_path(partition, offset, FileKind::Snapshot)).await;
         }
     }
 
     /// Returns the time (wall clock, milliseconds) before which nothing of a partition that is not loaded can be
     /// deleted.
-    async fn look(self: &Rc<Self>, partition: &Rc<Partition>) -> Result<i64, StoreError> {
+    async fn next_due_ms(self: &Rc<Self>, partition: &Rc<Partition>) -> Result<i64, StoreError> {
         let (config, deletes) = {
             let spec = partition.spec.borrow();
             (spec.config.clone(), policy(&spec).deletes)
         };
         let due_ms = |newest_ms: i64| newest_ms.saturating_add(config.retention_ms).saturating_add(1);
         if config.retention_bytes != 0
-            && let Some(first_ms) = self.known_first_timestamp(partition.id)
+            && let Some(first_ms) = self.states.known_first_timestamp(partition.id)
         {
             let may_expire = deletes && config.retention_ms >= 0;
             return Ok(if may_expire { due_ms(first_ms) } else { i64::MAX });
         }
-        let dir = self.dir(partition);
-        let entries = match self.rt.list_dir(&dir).await {
+        let dir = self.files.dir(partition);
+        let entries = match self.files.list(&dir).await {
             Ok(entries) => entries,
             Err(error) if error.kind == IoErrorKind::NotFound => return Ok(i64::MAX),
             Err(error) => return Err(io("list the partition")(error)),
         };
         let left = entries.iter().filter(|e| e.name.ends_with(DELETED_FILE_SUFFIX)).map(|e| dir.join(&e.name));
-        self.remove_files_after(left.collect(), Duration::ZERO);
+        self.removals.schedule(left.collect(), Duration::ZERO);
         let mut logs = BTreeMap::new();
         for entry in &entries {
             if let Some((base, FileKind::Log)) = parse_file_name(&entry.name) {
@@ -346,7 +351,7 @@ impl<R: Runtime> LogStore<R> {
             }
         }
         if let Some(second) = logs.keys().nth(1)
-            && self.read_log_start(&dir, &DirContents::default()).await?.is_some_and(|start| *second <= start)
+            && self.files.read_log_start(&dir, &DirContents::default()).await?.is_some_and(|start| *second <= start)
         {
             // The node stopped before it deleted these segments.
             return Ok(i64::MIN);
@@ -367,7 +372,7 @@ impl<R: Runtime> LogStore<R> {
             last => Ok(last),
         };
         let newest_ms = match timestamp.map_err(io("read the age of a segment"))? {
-            none if none < 0 => self.file_time(partition, *first).await?.unwrap_or(i64::MAX),
+            none if none < 0 => self.files.file_time(partition, *first).await?.unwrap_or(i64::MAX),
             timestamp => timestamp,
         };
         Ok(due_ms(newest_ms))
@@ -376,8 +381,8 @@ impl<R: Runtime> LogStore<R> {
     /// Returns the largest timestamp of a sealed segment: the last entry of its time index, which is not checked.
     /// Negative if there is none.
     async fn last_timestamp(&self, partition: &Partition, base: i64) -> IoResult<i64> {
-        let path = self.segment_path(partition, base, FileKind::TimeIndex);
-        let file = match self.files.get(&self.rt, &path, false).await {
+        let path = self.files.segment_path(partition, base, FileKind::TimeIndex);
+        let file = match self.files.open(&path).await {
             Ok(file) => file,
             Err(error) if error.kind == IoErrorKind::NotFound => return Ok(-1),
             Err(error) => return Err(error),
@@ -390,7 +395,7 @@ impl<R: Runtime> LogStore<R> {
 
     /// Returns the largest timestamp of a segment's first batch, negative if it has none.
     async fn first_timestamp_of(&self, partition: &Partition, base: i64) -> IoResult<i64> {
-        let file = self.segment_file(partition, base).await?;
+        let file = self.files.open_segment(partition, base).await?;
         let bytes = file.read_at(0, batch::HEADER_LEN).await?;
         Ok(batch::parse_header(&bytes).map_or(-1, |header| header.max_timestamp))
     }
@@ -402,13 +407,6 @@ fn is_rebuilding(partition: &Partition, base: i64) -> bool {
 
 fn io(context: &'static str) -> impl FnOnce(IoError) -> StoreError {
     StoreError::io(context)
-}
-
-/// `00000000000000000042.log.deleted`
-fn deleted_name(path: &Path) -> PathBuf {
-    let mut name = path.as_os_str().to_owned();
-    name.push(DELETED_FILE_SUFFIX);
-    PathBuf::from(name)
 }
 
 /// A follower deletes only what is before the log start of its leader.

@@ -2,22 +2,23 @@
 //! old as its file. `segment.ms` counts from the first retention pass that finds the segment after it was begun or its
 //! log was loaded.
 
-use crate::LogStore;
 use crate::partition::{Log, Partition, Segment};
+use crate::retention::Retention;
 use crate::types::StoreError;
-use coreline_io::{IoErrorKind, Runtime};
+use coreline_io::{Monotonic, Runtime};
+use coreline_pure::ids::PartitionId;
 use coreline_pure::log::retention::SegmentFacts;
-use coreline_pure::log::segment::FileKind;
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 
 /// Modification times of segment files without timestamps. Maps the base offset to the segment's end offset when the
 /// time was read, and the time in milliseconds.
 #[derive(Debug, Default)]
-pub(crate) struct FileTimes(BTreeMap<i64, (i64, i64)>);
+pub(super) struct FileTimes(BTreeMap<i64, (i64, i64)>);
 
 impl FileTimes {
     /// Returns the segments of a log as input for the retention plan.
-    pub(crate) fn segments(&self, log: &Log, now_ms: i64) -> Vec<SegmentFacts> {
+    pub(super) fn segments(&self, log: &Log, now_ms: i64) -> Vec<SegmentFacts> {
         let facts = |(at, segment): (usize, &Segment)| {
             let end = log.end_of_segment(at);
             let newest_ms = match segment.max_timestamp {
@@ -32,24 +33,20 @@ impl FileTimes {
     }
 }
 
-/// Returns true if it is known that no record of this segment has a timestamp.
-pub(crate) fn has_no_times(partition: &Partition, base: i64) -> bool {
-    let is_untimed = |s: &Segment| s.max_timestamp.is_some_and(|t| t < 0);
-    partition.with(|log| log.segments.at(base).is_some_and(is_untimed)) == Some(true)
+/// Active segments without timestamps: for each partition, the segment's base offset and when a retention pass first
+/// saw it.
+#[derive(Debug, Default)]
+pub(super) struct UntimedSegments(pub(super) RefCell<BTreeMap<PartitionId, (i64, Monotonic)>>);
+
+impl UntimedSegments {
+    pub(super) fn forget_all_but(&self, is_here: impl Fn(PartitionId) -> bool) {
+        self.0.borrow_mut().retain(|id, _| is_here(*id));
+    }
 }
 
-impl<R: Runtime> LogStore<R> {
-    /// Returns the modification time of a segment's file, or `None` if the file does not exist.
-    pub(crate) async fn file_time(&self, partition: &Partition, base: i64) -> Result<Option<i64>, StoreError> {
-        match self.rt.modified_ms(&self.segment_path(partition, base, FileKind::Log)).await {
-            Ok(modified_ms) => Ok(Some(modified_ms)),
-            Err(error) if error.kind == IoErrorKind::NotFound => Ok(None),
-            Err(error) => Err(StoreError::io("read the age of a segment")(error)),
-        }
-    }
-
+impl<R: Runtime> Retention<R> {
     /// Adds the modification time of a segment's file to `times`. Returns false if the segment is gone.
-    pub(crate) async fn read_file_time(
+    pub(super) async fn read_file_time(
         &self,
         partition: &Partition,
         base: i64,
@@ -60,14 +57,16 @@ impl<R: Runtime> LogStore<R> {
             let segment = log.segments.iter().position(|s| s.base == base);
             segment.map(|segment| log.end_of_segment(segment))
         });
-        let (Some(end), Some(time)) = (end.flatten(), self.file_time(partition, base).await?) else { return Ok(false) };
+        let (Some(end), Some(time)) = (end.flatten(), self.files.file_time(partition, base).await?) else {
+            return Ok(false);
+        };
         times.0.insert(base, (end, time));
         Ok(true)
     }
 
     /// Marks the active segment to be rolled before the next batch if it has no timestamps and is older than
     /// `segment.ms`. An append cannot detect this: it compares the timestamps of records.
-    pub(crate) fn close_untimed(&self, partition: &Partition) {
+    pub(super) fn close_untimed(&self, partition: &Partition) {
         let (config, now) = (partition.spec.borrow().config.clone(), self.rt.now());
         let mut known = self.untimed.0.borrow_mut();
         partition.with(|log| {
@@ -84,4 +83,10 @@ impl<R: Runtime> LogStore<R> {
             log.segments.close_after(waited_ms, &config);
         });
     }
+}
+
+/// Returns true if it is known that no record of this segment has a timestamp.
+pub(super) fn has_no_times(partition: &Partition, base: i64) -> bool {
+    let is_untimed = |s: &Segment| s.max_timestamp.is_some_and(|t| t < 0);
+    partition.with(|log| log.segments.at(base).is_some_and(is_untimed)) == Some(true)
 }

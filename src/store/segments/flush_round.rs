@@ -7,75 +7,28 @@
 //! The files of a partition are written in the order that [`super::flush`] describes. A shared sync covers the whole
 //! file system. Rounds of fewer than `shared_sync_partitions` partitions sync each partition on its own.
 
-use super::flush::Limit;
-use crate::LogStore;
+use crate::file_names::{EPOCHS_FILE, METADATA_FILE, NEXT_EPOCHS_FILE};
+use crate::files::guard::StagedFiles;
+use crate::flush_queue::queue::Limit;
 use crate::lifecycle::StoreState;
 use crate::partition::Partition;
-use crate::segments::file_names::{EPOCHS_FILE, METADATA_FILE, NEXT_EPOCHS_FILE};
-use crate::types::Role;
+use crate::segments::SegmentWriter;
 use coreline_io::{IoError, IoErrorKind, IoResult, Runtime};
 use coreline_pure::log::partition_metadata;
 use coreline_pure::log::segment::FileKind;
-use futures_util::StreamExt;
-use futures_util::stream;
+use futures_util::{StreamExt, stream};
 use std::io;
-use std::path::PathBuf;
 use std::rc::Rc;
 
-/// Maximum partitions of a round that are loaded, written or synced at the same time.
+/// Maximum partitions of a round that are written or synced at the same time.
 const WRITES_IN_FLIGHT: usize = 16;
 
-/// A partition that could not be flushed, and why.
-pub(crate) type FailedFlush = (Rc<Partition>, Rc<IoError>);
-
-impl<R: Runtime> LogStore<R> {
-    /// Flushes each partition of `due` as [`LogStore::flush_partition`] does. Returns those that failed.
-    pub(crate) async fn flush_round(self: &Rc<Self>, due: Vec<Rc<Partition>>) -> Vec<FailedFlush> {
-        let loads = stream::iter(due).map(|partition| async move {
-            let loaded =
-                partition.is_ready() || self.unless_set_aside(&partition, self.load(&partition)).await == Some(Ok(()));
-            (partition, loaded)
-        });
-        let loaded: Vec<_> = loads.buffered(WRITES_IN_FLIGHT).collect().await;
-        let (mut taken, mut alone, mut held) = (Vec::new(), Vec::new(), Vec::new());
-        for (partition, loaded) in loaded {
-            // Do not wait for a partition's segments while holding those of another: two rounds could deadlock.
-            match partition.with(|log| log.take_segments()) {
-                Some(true) => taken.push(partition),
-                // Do not wait for a truncation at all: it may wait for room in the journal, and the next flushes, which
-                // make room, for the end of this round.
-                Some(false) if is_being_cut(&partition) => held.push(partition),
-                Some(false) => alone.push(partition),
-                None if loaded || partition.is_gone() => {}
-                None => alone.push(partition),
-            }
-        }
-        let results = self.flush_taken(&taken).await;
-        for partition in &taken {
-            partition.with(|log| log.assert_invariants());
-            self.leave_segments(partition);
-        }
-        let mut failed: Vec<FailedFlush> =
-            taken.into_iter().zip(results).filter_map(|(p, r)| Some((p, r.err()?))).collect();
-        for partition in alone {
-            let flushed = match self.unless_set_aside(&partition, self.load_to_flush(&partition)).await {
-                Some(Ok(true)) => self.write_out(&partition, Limit::Committed, true).await,
-                Some(Ok(false)) | None => Ok(()),
-                Some(Err(error)) => Err(error),
-            };
-            if let Err(error) = flushed {
-                failed.push((partition, Rc::new(error)));
-            }
-        }
-        let is_held = || IoError::new("flush", io::Error::other("the partition is being truncated"));
-        failed.extend(held.into_iter().map(|partition| (partition, Rc::new(is_held()))));
-        failed
-    }
-
-    async fn flush_taken(self: &Rc<Self>, taken: &[Rc<Partition>]) -> Vec<Result<(), Rc<IoError>>> {
+impl<R: Runtime> SegmentWriter<R> {
+    /// Flushes partitions together, and returns the result of each. The caller must hold their segments locks.
+    pub(crate) async fn flush_locked(self: &Rc<Self>, taken: &[Rc<Partition>]) -> Vec<Result<(), Rc<IoError>>> {
         let all_failed = |error: IoError| vec![Err(Rc::new(error)); taken.len()];
         let shared = taken.len() >= self.options.shared_sync_partitions;
-        // If the disk is full, each partition tries alone: that needs room for one file at a time, and one that finds
+        // If the disk is full, each partition tries alone: that needs space for one file at a time, and one that finds
         // none does not hold up the others.
         if shared
             && let Err(error) = self.make_dirs(taken).await
@@ -84,7 +37,7 @@ impl<R: Runtime> LogStore<R> {
             return all_failed(error);
         }
         let writes = stream::iter(taken).map(|partition| async move {
-            self.may_go_on()?;
+            self.check_running()?;
             // Without a shared sync, the last write may come with one.
             self.write_pieces(partition, Limit::Committed, !shared).await
         });
@@ -93,7 +46,7 @@ impl<R: Runtime> LogStore<R> {
             return all_failed(error);
         }
         let syncs = stream::iter(taken.iter().zip(written)).map(|(partition, written)| async move {
-            self.may_go_on()?;
+            self.check_running()?;
             // If a write found no space, the pieces written before it are kept, so they must become durable.
             let synced = self.sync_segments(partition).await;
             written.and(synced).map_err(Rc::new)
@@ -101,7 +54,7 @@ impl<R: Runtime> LogStore<R> {
         let mut results: Vec<_> = syncs.buffered(WRITES_IN_FLIGHT).collect().await;
         let synced = taken.iter().zip(&results).filter_map(|(partition, result)| {
             let failed = result.as_ref().err().map(|error| error.kind);
-            self.may_let_go(partition, failed).then_some(partition)
+            self.journal.may_release(partition, failed).then_some(partition)
         });
         let synced: Vec<_> = synced.collect();
         if let Err(error) = self.release_synced(&synced, true).await {
@@ -113,7 +66,7 @@ impl<R: Runtime> LogStore<R> {
 
     /// Returns an error once the store has stopped. A round of many partitions must not delay the end of the process:
     /// the journal still has all their batches.
-    fn may_go_on(&self) -> IoResult<()> {
+    fn check_running(&self) -> IoResult<()> {
         match self.lifecycle.state() {
             StoreState::Stopped => Err(IoError::new("flush", io::Error::other("the node stops"))),
             _ => Ok(()),
@@ -121,10 +74,10 @@ impl<R: Runtime> LogStore<R> {
     }
 
     /// Creates the missing directories of all partitions, each with `partition.metadata`, and writes the epochs files
-    /// that have changed: after a start of the node, that of every partition. One sync makes all of them durable. For a
-    /// single partition, [`LogStore::make_dir`] and [`LogStore::write_epochs`] do the same.
+    /// that have changed: after a restart of the node, that of every partition. One sync makes all of them durable. For
+    /// a single partition, [`SegmentWriter::make_dir`] and [`Self::write_epochs`] do the same.
     async fn make_dirs(self: &Rc<Self>, partitions: &[Rc<Partition>]) -> IoResult<()> {
-        let mut files: Vec<(PathBuf, Vec<u8>)> = Vec::new();
+        let mut files = StagedFiles::default();
         // Each partition with files, whether it is new, and whether its epochs are among the files.
         let mut written = Vec::new();
         for partition in partitions {
@@ -135,9 +88,13 @@ impl<R: Runtime> LogStore<R> {
             let Some((is_new, epochs)) = due.flatten().filter(|(is_new, epochs)| *is_new || epochs.is_some()) else {
                 continue;
             };
-            let dir = self.dir(partition);
+            let (guard, dir) = (self.files.side_files(partition), self.files.dir(partition));
             if is_new {
-                files.push((dir.join(METADATA_FILE), partition_metadata::encode(partition.id.topic).into_bytes()));
+                guard.stage(
+                    &mut files,
+                    dir.join(METADATA_FILE),
+                    partition_metadata::encode(partition.id.topic).into_bytes(),
+                );
             } else {
                 // Otherwise, a directory that is lost would be created again, without the topic's id.
                 self.find_files(partition).await?;
@@ -145,20 +102,23 @@ impl<R: Runtime> LogStore<R> {
             written.push((partition, is_new, epochs.is_some()));
             // An existing file is replaced by a rename, so that a crash leaves either the old or the new one.
             let name = if is_new { EPOCHS_FILE } else { NEXT_EPOCHS_FILE };
-            files.extend(epochs.map(|text| (dir.join(name), text.into_bytes())));
+            if let Some(text) = epochs {
+                guard.stage(&mut files, dir.join(name), text.into_bytes());
+            }
         }
-        let Some((first, _)) = files.first().cloned() else { return Ok(()) };
+        if files.is_empty() {
+            return Ok(());
+        }
         let result: IoResult<()> = async {
-            self.rt.write_new_files(files).await?;
-            self.rt.sync_file_system(&first).await?;
+            self.files.write_staged(files).await?;
             for (partition, ..) in written.iter().filter(|(_, is_new, _)| !is_new) {
-                let dir = self.dir(partition);
-                self.rt.rename(&dir.join(NEXT_EPOCHS_FILE), &dir.join(EPOCHS_FILE)).await?;
+                let dir = self.files.dir(partition);
+                self.files.side_files(partition).rename(&dir.join(NEXT_EPOCHS_FILE), &dir.join(EPOCHS_FILE)).await?;
             }
             Ok(())
         }
         .await;
-        let result = result.map_err(|e| self.directory_failed(e));
+        let result = result.map_err(|e| self.lifecycle.directory_failed(e));
         for (partition, is_new, has_epochs) in written {
             partition.with(|log| match &result {
                 Ok(()) if is_new => log.files.names_synced(),
@@ -184,17 +144,12 @@ impl<R: Runtime> LogStore<R> {
             return Ok(());
         }
         let (partition, flushed) = dirty[0];
-        let path = self.segment_path(partition, flushed.segment, FileKind::Log);
-        self.rt.sync_file_system(&path).await.map_err(|e| self.sync_failed(e))?;
+        let path = self.files.segment_path(partition, flushed.segment, FileKind::Log);
+        self.files.sync_file_system(&path).await.map_err(|e| self.lifecycle.sync_failed(e))?;
         for (partition, flushed) in dirty {
             partition.with(|log| log.files.names_synced());
             self.segments_synced(partition, flushed.end);
         }
         Ok(())
     }
-}
-
-/// Returns true if the log of a replica is held to be truncated or emptied.
-fn is_being_cut(partition: &Partition) -> bool {
-    partition.spec.borrow().role != Role::Alone && partition.with(|log| log.is_held()) == Some(true)
 }

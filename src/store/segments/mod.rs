@@ -1,12 +1,85 @@
-//! Segment files: how flushes fill them, their indexes, and the caches of open files and indexes.
+//! Writes batches from memory to segments, for flushes and direct writes.
+//!
+//! | module | purpose |
+//! | --- | --- |
+//! | `flush` | the writes of one partition, and their order |
+//! | `flush_round` | many partitions with shared syncs |
+//! | `roll` | ends a segment and completes its files |
+//! | `release` | lets the journal free what is durable in segments |
 
-pub(super) mod file_names;
-pub(super) mod flush;
-pub(super) mod flush_pace;
-pub(super) mod flush_queue;
-pub(super) mod flush_round;
-pub(super) mod index_cache;
-pub(super) mod index_check;
-pub(super) mod index_rebuild;
-pub(super) mod open_files;
-pub(super) mod segment_files;
+mod flush;
+mod flush_round;
+mod release;
+mod roll;
+
+use crate::cache::BatchCache;
+use crate::checkpoints::segment_lists::SegmentLists;
+use crate::checkpoints::states::StateCheckpoints;
+use crate::cleaner_queue::CleanerQueue;
+use crate::common::Common;
+use crate::counters::Counters;
+use crate::disk_reserve::Reserve;
+use crate::files::PartitionFiles;
+use crate::flush_queue::FlushScheduler;
+use crate::indexes::Indexes;
+use crate::journal::Journal;
+use crate::lifecycle::Lifecycle;
+use crate::partition::map::Partitions;
+use crate::segment_locks::SegmentLocks;
+use crate::types::StoreOptions;
+use coreline_io::Runtime;
+use std::rc::Rc;
+
+/// Writes the segments of loaded partitions, with their indexes, producer snapshots and small files.
+pub(crate) struct SegmentWriter<R: Runtime> {
+    rt: R,
+    options: Rc<StoreOptions>,
+    lifecycle: Rc<Lifecycle<R>>,
+    partitions: Rc<Partitions>,
+    counters: Rc<Counters>,
+    reserve: Rc<Reserve>,
+    cleaner_queue: Rc<CleanerQueue>,
+    cache: Rc<BatchCache<R>>,
+    journal: Rc<Journal<R>>,
+    lists: Rc<SegmentLists<R>>,
+    states: Rc<StateCheckpoints<R>>,
+    files: Rc<PartitionFiles<R>>,
+    flush_queue: Rc<FlushScheduler<R>>,
+    locks: Rc<SegmentLocks<R>>,
+    indexes: Rc<Indexes<R>>,
+}
+
+impl<R: Runtime> SegmentWriter<R> {
+    #[expect(clippy::too_many_arguments, reason = "one for each part that this one calls")]
+    pub(crate) fn new(
+        common: &Common<R>,
+        reserve: &Rc<Reserve>,
+        cleaner_queue: &Rc<CleanerQueue>,
+        cache: &Rc<BatchCache<R>>,
+        journal: &Rc<Journal<R>>,
+        lists: &Rc<SegmentLists<R>>,
+        states: &Rc<StateCheckpoints<R>>,
+        files: &Rc<PartitionFiles<R>>,
+        flush_queue: &Rc<FlushScheduler<R>>,
+        locks: &Rc<SegmentLocks<R>>,
+        indexes: &Rc<Indexes<R>>,
+    ) -> Rc<Self> {
+        Rc::new(Self {
+            rt: common.rt.clone(),
+            options: Rc::clone(&common.options),
+            lifecycle: Rc::clone(&common.lifecycle),
+            partitions: Rc::clone(&common.partitions),
+            counters: Rc::clone(&common.counters),
+            reserve: Rc::clone(reserve),
+            cleaner_queue: Rc::clone(cleaner_queue),
+            cache: Rc::clone(cache),
+            journal: Rc::clone(journal),
+            lists: Rc::clone(lists),
+            states: Rc::clone(states),
+            files: Rc::clone(files),
+            flush_queue: Rc::clone(flush_queue),
+            locks: Rc::clone(locks),
+            indexes: Rc::clone(indexes),
+        })
+    }
+}

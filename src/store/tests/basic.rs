@@ -533,12 +533,12 @@ fn a_partition_is_listed_once_however_often_it_is_flushed() {
         let store = loaded(&node, &fatals).await;
         let written = LogConfig { durability: Durability::Written, ..small_config() };
         store.reconfigure(id(0), Arc::new(written));
-        let partition = store.partition(id(0)).expect("assigned");
+        let partition = store.partitions.get_active(id(0)).expect("assigned");
         for number in 0..5 {
             store.append(id(0), batch_of(&[number], 100), LOCAL).await.expect("acked");
-            store.flush_partition(&partition).await.expect("flushed");
+            store.loader.flush_partition(&partition).await.expect("flushed");
         }
-        assert_eq!(store.commits.unsynced.borrow().len(), 1);
+        assert_eq!(store.commits.unsynced_partitions(), 1);
     });
 }
 

@@ -32,7 +32,7 @@ fn longest_journal(recovery_max: Duration) -> u64 {
         for n in 0..900 {
             store.append(id(n as u32 % 2), batch_of(&[n], 100), LOCAL).await.expect("acked");
             node.runtime().sleep(Duration::from_millis(1)).await;
-            longest = longest.max(store.remains().journal_bytes);
+            longest = longest.max(store.journal.remains().journal_bytes);
         }
         for n in 0..2 {
             let found = read_all(&store, id(n), 0, 100_000).await;
@@ -58,8 +58,8 @@ fn the_estimate_counts_thousands_of_partitions_nearly_right() {
     let (world, node) = world(1);
     world.block_on(async {
         let store = open(&node, &Fatals::default(), 5000, 1).await;
-        (0..1000).for_each(|n| store.resident(id(n)).expect("assigned").stated.set(true));
-        let remains = store.remains();
+        (0..1000).for_each(|n| store.partitions.get(id(n)).expect("assigned").has_checkpoint.set(true));
+        let remains = store.journal.remains();
         assert!(remains.unknown.abs_diff(4000) < 5 && remains.known + remains.unknown == 5000, "{remains:?}");
     });
 }

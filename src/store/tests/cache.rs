@@ -1,7 +1,7 @@
 //! Tests of the memory for flushed batches: how it follows the machine's free memory, and how it is freed.
 
 use super::harness::*;
-use crate::reads::flushed_batches::CACHE_SMALL;
+use crate::cache::flushed_batches::CACHE_SMALL;
 use crate::*;
 use bytes::Bytes;
 use coreline_io::Clock;
@@ -164,7 +164,7 @@ fn the_cache_stays_small_if_nobody_needs_more_or_memory_is_short() {
                 store.append(id(0), one_record(NOW, Some(b"key"), &[0; 10_000]), LOCAL).await.expect("acked");
                 flush(&store, id(0)).await;
             }
-            let (cached, limit) = (store.stats().cache_bytes, store.flushed_batches.most());
+            let (cached, limit) = (store.stats().cache_bytes, store.cache.batches().most());
             assert!(cached <= CACHE_SMALL as u64 && limit < 2 * CACHE_SMALL, "{why}: {cached} of {limit} bytes");
         });
     }
@@ -196,11 +196,11 @@ fn a_small_cache_keeps_its_limit_and_its_memory() {
     let (world, node) = world(4);
     world.block_on(async {
         let store = open_with(&node, CACHE_SMALL, &Arc::default()).await;
-        let partition = store.partition(id(0)).expect("assigned");
+        let partition = store.partitions.get_active(id(0)).expect("assigned");
         let small = [1_500; 40];
         for size in small.into_iter().chain([50_000]).chain(small) {
             store.append(id(0), batch_of(&[0], size), LOCAL).await.expect("acked");
-            store.flush_partition(&partition).await.expect("flushed");
+            store.loader.flush_partition(&partition).await.expect("flushed");
             let cached = store.stats().cache_bytes;
             assert!(cached <= CACHE_SMALL as u64, "{cached} bytes after a batch of {size}");
         }
@@ -248,7 +248,7 @@ fn what_bypasses_the_journal_leaves_memory_when_it_is_committed() {
             append.await.expect("acked");
         }
         assert_eq!(store.stats().direct_writes, 1);
-        let resident = store.partition(id(0)).expect("assigned").with(|log| log.resident_batches());
+        let resident = store.partitions.get_active(id(0)).expect("assigned").with(|log| log.resident_batches());
         assert_eq!((resident, store.stats().cache_bytes), (Some(0), 0));
         assert_eq!(read_all(&store, id(0), 0, 50_000).await, [(0, 0), (1, 1), (2, 2)]);
     });

@@ -502,7 +502,7 @@ fn what_cannot_be_cleaned_is_set_aside_and_the_rest_goes_on() {
                 store.append(id(n), of_one_key(i), LOCAL).await.expect("acked");
             }
         }
-        store.flush_partition(&store.partition(id(0)).expect("assigned")).await.expect("flushed");
+        store.loader.flush_partition(&store.partitions.get_active(id(0)).expect("assigned")).await.expect("flushed");
         let first = format!("{}/topic0-0/00000000000000000000.log", SimNode::DATA_DIR);
         assert!(node.flip_bit(&first, 200..300), "the first segment is there");
         let is_set_aside = || store.stats().uncleanable_partitions == 1;
@@ -700,7 +700,7 @@ fn a_compaction_of_a_deleted_partition_leaves_the_next_one_alone() {
             store.delete(id(0)).await.expect("deleted");
             let cleaned = format!("{}/topic0-0/00000000000000000000.log{}", SimNode::DATA_DIR, Swap::SUFFIX);
             node.put_file(&cleaned, b"of another core");
-            store.cleaner.has_left(id(0)).await;
+            store.cleaner_queue.has_left(id(0)).await;
             let left = node.file_contents(&cleaned);
             assert_eq!(left.as_deref(), Some(&b"of another core"[..]), "deleted after {after_ms} ms");
         });
@@ -780,7 +780,7 @@ fn a_compaction_that_has_begun_removes_nothing_that_new_settings_keep() {
         world.block_on(async {
             let store = in_a_compaction(&node, &fatals).await;
             store.reconfigure(id(0), std::sync::Arc::new(config));
-            store.cleaner.has_left(id(0)).await;
+            store.cleaner_queue.has_left(id(0)).await;
             assert_eq!(survivors(&store, 0, 0, 100_000).await.len(), 12);
         });
         assert!(fatals.borrow().is_empty());

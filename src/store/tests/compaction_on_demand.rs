@@ -136,7 +136,7 @@ fn a_search_during_a_swap_leaves_no_old_index_behind() {
             f.slow(DiskOp::Meta, ".log.cleaned", Duration::from_secs(10));
         });
         store.compact_now(id(0)).await.expect("begun");
-        let partition = store.partition(id(0)).expect("assigned");
+        let partition = store.partitions.get_active(id(0)).expect("assigned");
         until(&node, || partition.with(|log| log.is_renaming()) == Some(true)).await;
         for when in ["during", "after"] {
             let found = store.list_offset(id(0), OffsetQuery::Timestamp(NOW + 10), None).await.expect("an answer");

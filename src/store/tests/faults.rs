@@ -293,7 +293,7 @@ fn an_unreadable_block_ends_the_process_only_once() {
     for _ in 0..3 {
         world.block_on(async {
             let store = open(&node, &fatals, 2, 0).await;
-            let partition = store.partition(id(0)).expect("assigned");
+            let partition = store.partitions.get_active(id(0)).expect("assigned");
             // Its flush ends the process, or the load before that refuses it.
             until(&node, || node.exited().is_some() || partition.load_error.is_some()).await;
         });
@@ -397,11 +397,12 @@ fn a_deletion_that_comes_after_the_newer_topic_has_its_files_finds_nothing_to_do
     world.block_on(async {
         let store = open(&node, &fatals, 1, 0).await;
         append(&store, &[0], 30_000).await.expect("acked");
-        let old = store.partition(id(0)).expect("assigned");
+        let old = store.partitions.get_active(id(0)).expect("assigned");
         store.delete(id(0)).await.expect("deleted");
         store.assign(PartitionSpec { id: id(50), ..spec(0, 0, small_config()) });
         store.append(id(50), batch_of(&[1], 30_000), LOCAL).await.expect("acked");
-        store.remove_dir_of(&old).await.expect("no error");
+        let invalidated = store.states.invalidate_removed(old.id).await.expect("no error");
+        store.directories.remove_dir_of(&old, &invalidated).await.expect("no error");
         assert!(paths(&node).iter().any(|p| p.ends_with("topic0-0/00000000000000000000.log")), "{:?}", paths(&node));
     });
     assert!(fatals.borrow().is_empty());
@@ -582,7 +583,7 @@ fn a_refused_deletion_leaves_no_file_open_for_a_topic_of_the_same_name() {
             assert!(n < 10_000, "the disk never filled up");
         }
         node.disk_faults(|f| f.no_room(DiskOp::Write, "journal"));
-        first.delete_partition(id(0)).await.expect_err("refused");
+        first.delete(id(0)).await.expect_err("refused");
         node.disk_faults(|f| f.clear());
         node.set_disk_capacity(None);
         // A topic of the same name is created and deleted on another shard, then created again on this one.
@@ -590,7 +591,7 @@ fn a_refused_deletion_leaves_no_file_open_for_a_topic_of_the_same_name() {
         second.assign(same_name(50));
         second.assignments_complete();
         second.append(id(50), batch_of(&[1], 30_000), LOCAL).await.expect("acked");
-        second.delete_partition(id(50)).await.expect("deleted");
+        second.delete(id(50)).await.expect("deleted");
         first.assign(same_name(51));
         first.append(id(51), batch_of(&[2], 30_000), LOCAL).await.expect("acked");
     });

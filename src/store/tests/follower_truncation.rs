@@ -3,7 +3,7 @@
 use super::guards::block;
 use super::harness::*;
 use super::replicas::{append, bytes_of, catch_up, crash_all, ends, open_as, replica, stored, two_nodes};
-use crate::segments::flush::Limit;
+use crate::flush_queue::queue::Limit;
 use crate::*;
 use coreline_io::sim::{CrashKind, DiskOp, SimNode, SimWorld};
 use coreline_io::{Clock, TaskGroup, Tasks};
@@ -210,8 +210,8 @@ fn an_epoch_without_records_does_not_come_back() {
             leader.assign(replica(Role::Leader, 3, small_config()));
             let follower = open_as(&two, &fatals, Role::Follower, 3).await;
             assert_eq!(follower.committed_end(id(0)).await, Ok((Offset(5), LeaderEpoch(1))));
-            let partition = follower.partition(id(0)).expect("assigned");
-            assert_eq!(partition.stated.get(), is_known, "whether its directory was not looked at");
+            let partition = follower.partitions.get_active(id(0)).expect("assigned");
+            assert_eq!(partition.has_checkpoint.get(), is_known, "whether its directory was not looked at");
             catch_up(&leader, &follower, 3).await;
             follower.shutdown().await.expect("closes");
         });
@@ -243,13 +243,13 @@ fn what_an_interrupted_flush_left_does_not_survive_a_truncation() {
                 append(number).await;
             }
             flush(&store, id(0)).await;
-            let partition = store.partition(id(0)).expect("assigned");
+            let partition = store.partitions.get_active(id(0)).expect("assigned");
             assert_eq!(partition.with(|log| log.take_segments()), Some(true));
             for number in 2..6 {
                 append(number).await;
             }
             partition.with(|log| log.free_segments());
-            node.disk_faults(|f| f.stuck(DiskOp::Write, recovery::states_file::STATES_FILE));
+            node.disk_faults(|f| f.stuck(DiskOp::Write, checkpoints::states::file::STATES_FILE));
             drop(node.runtime().spawn(TaskGroup::Flush, "flush", async move { flush(&store, id(0)).await }));
             until_hit(&node).await;
         });
@@ -258,7 +258,10 @@ fn what_an_interrupted_flush_left_does_not_survive_a_truncation() {
         world.block_on(async {
             let store = open_as(&node, &fatals, Role::Follower, 2).await;
             assert_eq!(store.committed_end(id(0)).await, Ok((Offset(6), LeaderEpoch(1))));
-            assert!(store.partition(id(0)).expect("assigned").stated.get(), "its directory was not looked at");
+            assert!(
+                store.partitions.get_active(id(0)).expect("assigned").has_checkpoint.get(),
+                "its directory was not looked at"
+            );
             let diverged = Diverged { epoch: LeaderEpoch(1), end: Offset(2) };
             assert_eq!(store.truncate_to(id(0), LeaderEpoch(2), diverged).await, Ok((Offset(2), LeaderEpoch(1))));
             let mut records = block(9);
@@ -433,8 +436,8 @@ fn a_truncation_reaches_what_an_interrupted_flush_has_written() {
             take(&store, 1, (n, n as u64, 1)).await;
         }
         store.append(id(1), batch_of(&[0], 100), LOCAL).await.expect("acked");
-        let partition = store.partition(id(0)).expect("assigned");
-        store.write_out(&partition, Limit::Committed, false).await.expect("written");
+        let partition = store.partitions.get_active(id(0)).expect("assigned");
+        store.segments.write_out(&partition, Limit::Committed, false).await.expect("written");
     });
     restart(&node);
     world.block_on(async {
@@ -478,7 +481,7 @@ fn a_failed_flush_leaves_no_producers_behind() {
         batch::assign(&mut records, Offset(1), LeaderEpoch(1), None);
         take(records.to_vec()).await;
         let alone = store.reserve.use_alone().await;
-        let failed = store.flush_round(vec![store.partition(id(0)).expect("assigned")]).await;
+        let failed = store.flusher.flush_round(vec![store.partitions.get_active(id(0)).expect("assigned")]).await;
         assert_eq!(failed.len(), 1, "the room is for a deletion");
         drop(alone);
         let diverged = Diverged { epoch: LeaderEpoch(1), end: Offset(1) };
@@ -503,8 +506,8 @@ fn a_truncated_log_whose_records_are_all_deleted_is_not_damaged() {
     world.block_on(async {
         let store = open_as(&node, &fatals, Role::Leader, 1).await;
         append(&store, 0..10).await;
-        store.flush_partition(&store.partition(id(0)).expect("assigned")).await.expect("flushed");
-        store.write_segment_lists().await;
+        store.loader.flush_partition(&store.partitions.get_active(id(0)).expect("assigned")).await.expect("flushed");
+        store.lists.write().await;
         store.assign(replica(Role::Follower, 2, small_config()));
         let diverged = Diverged { epoch: LeaderEpoch(1), end: Offset(4) };
         store.truncate_to(id(0), LeaderEpoch(2), diverged).await.expect("truncated");

@@ -154,9 +154,9 @@ fn a_journal_file_that_cannot_grow_makes_way_for_a_free_one() {
     }
 }
 
-/// A flush ends with the first segment, because there is no room for the snapshot of the producers at its end. The journal
-/// need not keep what this segment has, and the next load finds the producers there. To see it fail, let `may_let_go` return
-/// false after any error.
+/// A flush ends with the first segment, because there is no room for the snapshot of the producers at its end. The
+/// journal need not keep what this segment has, and the next load finds the producers there. To see it fail, let
+/// `Journal::may_release` return false after any error.
 #[test]
 fn what_is_flushed_leaves_the_journal_although_there_is_no_room_for_a_snapshot() {
     let (world, node) = world(13);
@@ -169,7 +169,7 @@ fn what_is_flushed_leaves_the_journal_although_there_is_no_room_for_a_snapshot()
         }
         let held = store.journal.held_bytes();
         node.disk_faults(|f| f.no_room(DiskOp::Write, ".snapshot"));
-        let failed = store.flush_round(vec![store.partition(id(0)).expect("assigned")]).await;
+        let failed = store.flusher.flush_round(vec![store.partitions.get_active(id(0)).expect("assigned")]).await;
         assert_eq!(failed.len(), 1, "there is no room for the snapshot");
         assert!(store.journal.held_bytes() < held / 2, "{} of {held}", store.journal.held_bytes());
     });
@@ -199,8 +199,8 @@ fn states_without_room_end_once_the_journal_needs_a_file() {
         flush(&store, id(0)).await;
         append(1).await.expect("acked");
         node.disk_faults(|f| f.no_room(DiskOp::Write, "journal/shard-0000"));
-        let partition = store.partition(id(0)).expect("assigned");
-        store.flush_partition(&partition).await.expect_err("there is no room for the state");
+        let partition = store.partitions.get_active(id(0)).expect("assigned");
+        store.loader.flush_partition(&partition).await.expect_err("there is no room for the state");
         assert!(has_states() && store.journal.all_live().count() > 0);
         append(2).await.expect_err("there is no room in the journal");
         flush(&store, id(0)).await;

@@ -2,8 +2,8 @@
 
 use super::harness::*;
 use super::replicas::{append, ends, open_as, replica, stored};
+use crate::flush_queue::queue::Limit;
 use crate::partition::Partition;
-use crate::segments::flush::Limit;
 use crate::{Diverged, Role};
 use coreline_io::sim::{CrashKind, DiskOp, SimNode};
 use coreline_io::{BLOCK, Clock, Disk};
@@ -85,8 +85,8 @@ fn what_a_full_disk_left_is_cut_off_even_if_that_fails_at_first() {
         world.block_on(async {
             let store = open_cleaning(&node, &fatals, [spec(0, 0, config)]).await;
             store.append(id(0), block(0), LOCAL).await.expect("acked");
-            let partition = store.partition(id(0)).expect("assigned");
-            store.flush_partition(&partition).await.expect("flushed");
+            let partition = store.partitions.get_active(id(0)).expect("assigned");
+            store.loader.flush_partition(&partition).await.expect("flushed");
             node.disk_faults(|f| f.no_room_for_metadata(".log"));
             // Together they are enough for a write to the segment without the journal.
             let refused: Vec<_> = (10..18).map(|n| store.append(id(0), block(n), LOCAL)).collect();
@@ -101,7 +101,7 @@ fn what_a_full_disk_left_is_cut_off_even_if_that_fails_at_first() {
             node.disk_faults(|f| f.clear());
             store.append(id(0), block(20), LOCAL).await.expect("acked");
             if is_flushed {
-                store.flush_partition(&partition).await.expect("flushed");
+                store.loader.flush_partition(&partition).await.expect("flushed");
             }
         });
         restart(&node);
@@ -188,8 +188,8 @@ async fn three_flushed(node: &SimNode, fatals: &Fatals) -> (Store, Rc<Partition>
     for number in 0..3 {
         store.append(id(0), batch_of(&[number], 100), LOCAL).await.expect("acked");
     }
-    let partition = store.partition(id(0)).expect("assigned");
-    store.flush_partition(&partition).await.expect("flushed");
+    let partition = store.partitions.get_active(id(0)).expect("assigned");
+    store.loader.flush_partition(&partition).await.expect("flushed");
     (store, partition)
 }
 
@@ -228,7 +228,7 @@ fn what_was_flushed_before_a_cut_says_nothing_of_what_came_after() {
         for number in 3..5 {
             store.append(id(0), batch_of(&[number], 100), LOCAL).await.expect("acked");
         }
-        store.write_out(&partition, Limit::Committed, false).await.expect("written");
+        store.segments.write_out(&partition, Limit::Committed, false).await.expect("written");
     });
     restart(&node);
     assert!(writes_of_a_load(&world, &node, 3) > 0, "batches that no sync covers are taken for durable");
@@ -246,7 +246,7 @@ fn the_start_of_a_log_that_was_read_is_durable() {
             store.delete_records(id(0), Offset(3)).await.expect("in the journal");
             node.disk_faults(|f| f.fail_after(DiskOp::Sync, "topic0-0", passing));
             // The failed sync may end the process.
-            run_task(&node, async move { store.flush_partition(&partition).await }).await;
+            run_task(&node, async move { store.loader.flush_partition(&partition).await }).await;
         });
         node.disk_faults(|f| f.clear());
         restart(&node);
@@ -334,9 +334,10 @@ fn a_lower_high_watermark_is_noted_once_there_is_room() {
     assert!(fatals.borrow().is_empty());
 }
 
-/// When a log cannot be loaded, its records from the journal go to a file. The sync of the file's name fails, so they stay in
-/// the journal, too. Later the same process loads the log, and truncates it. To see it fail, let `keep_refused` remember only
-/// the files that it has written without an error: the next start adds the removed records again, in the place of the new one.
+/// When a log cannot be loaded, its records from the journal go to a file. The sync of the file's name fails, so they
+/// stay in the journal, too. Later the same process loads the log, and truncates it. To see it fail, let
+/// `RefusedRecords::save` remember only the files that it has written without an error: the next start adds the removed
+/// records again, in the place of the new one.
 #[test]
 fn what_was_kept_of_a_refused_log_in_spite_of_an_error_does_not_come_back() {
     let (world, node) = world(15);

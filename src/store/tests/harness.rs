@@ -140,8 +140,8 @@ pub(super) fn with_store<T>(world: &SimWorld, node: &SimNode, work: impl AsyncFn
 
 /// Flushes the records of a partition to its segments.
 pub(super) async fn flush(store: &Store, partition: PartitionId) {
-    let partition = store.partition(partition).expect("assigned");
-    store.flush_partition(&partition).await.expect("flushed");
+    let partition = store.partitions.get_active(partition).expect("assigned");
+    store.loader.flush_partition(&partition).await.expect("flushed");
 }
 
 /// Waits until a fault of the disk has met its first operation.
@@ -160,7 +160,7 @@ pub(super) async fn until_taken(node: &SimNode, store: &Store, partition: Partit
 
 /// Waits until no index of partition 0 is being rebuilt.
 pub(super) async fn until_rebuilt(node: &SimNode, store: &Store) {
-    let partition = store.partition(id(0)).expect("assigned");
+    let partition = store.partitions.get_active(id(0)).expect("assigned");
     let is_rebuilding = || partition.with(|log| log.segments.iter().any(|segment| segment.is_rebuilding()));
     until(node, || is_rebuilding() == Some(false)).await;
 }
@@ -189,7 +189,7 @@ pub(super) fn remove_some_indexes(node: &SimNode, rng: &SimRng) {
 
 /// Removes the file with the partition states, so that loads read the partitions' directories.
 pub(super) fn remove_states(node: &SimNode) {
-    for (path, _) in node.files().into_iter().filter(|f| f.0.ends_with(recovery::states_file::STATES_FILE)) {
+    for (path, _) in node.files().into_iter().filter(|f| f.0.ends_with(checkpoints::states::file::STATES_FILE)) {
         node.remove_path(path);
     }
 }

@@ -126,7 +126,11 @@ fn a_transaction_index_that_cannot_be_read_or_is_damaged_is_made_again() {
         world.block_on(async {
             let store = open(&node, &fatals, 1, 0).await;
             one_aborted(&store).await;
-            store.flush_partition(&store.partition(id(0)).expect("assigned")).await.expect("flushed");
+            store
+                .loader
+                .flush_partition(&store.partitions.get_active(id(0)).expect("assigned"))
+                .await
+                .expect("flushed");
             let (path, before) = files(&node, ".txnindex").pop().expect("of the first segment, which is complete");
             match damage {
                 0 => assert!(node.remove_path(&path)),
@@ -190,8 +194,8 @@ fn nobody_waits_for_an_index_that_cannot_be_made() {
             let read = ReadRequest { isolation: Isolation::ReadCommitted, ..request(0, 50_000) };
             assert_eq!(store.read(id(0), read).await.expect("readable").aborted.len(), 1);
             // The records are still in memory after that, and the indexes are not.
-            let partition = store.partition(id(0)).expect("assigned");
-            store.files.forget_dir(&store.dir(&partition));
+            let partition = store.partitions.get_active(id(0)).expect("assigned");
+            store.files.forget_dir(&store.files.dir(&partition));
             let first = "00000000000000000000.";
             let indexes = files(&node, lost).into_iter().filter(|(path, _)| path.to_string_lossy().contains(first));
             indexes.for_each(|(path, _)| assert!(node.remove_path(path)));
@@ -203,7 +207,7 @@ fn nobody_waits_for_an_index_that_cannot_be_made() {
 
             // Nor does the index of another segment.
             let next = partition.with(|log| (log.segments[1].base, log.segments.generation())).expect("loaded");
-            store.suspect_index(&partition, next.0, next.1, "a test");
+            store.indexes.suspect_index(&partition, next.0, next.1, "a test");
             let is_rebuilding = || partition.with(|log| log.segments[1].is_rebuilding()).expect("loaded");
             assert!(is_rebuilding());
             until(&node, || !is_rebuilding()).await;

@@ -2,7 +2,7 @@
 //! the mark on.
 
 use super::harness::*;
-use crate::segments::flush::Limit;
+use crate::flush_queue::queue::Limit;
 use crate::*;
 use bytes::BytesMut;
 use coreline_io::sim::{CrashKind, SimNode};
@@ -47,8 +47,8 @@ fn what_a_mark_knows_is_not_read_again() {
             for number in BATCHES..BATCHES + 2 {
                 store.append(id(0), batch_of(&[number], size), LOCAL).await.expect("acked");
             }
-            let partition = store.partition(id(0)).expect("assigned");
-            store.write_out(&partition, Limit::Committed, true).await.expect("written");
+            let partition = store.partitions.get_active(id(0)).expect("assigned");
+            store.segments.write_out(&partition, Limit::Committed, true).await.expect("written");
         });
         die(&node);
         let mut bytes = node.file_contents(segment()).expect("a segment");
@@ -81,8 +81,8 @@ fn a_mark_of_what_was_cut_is_not_believed() {
         for number in [9, 4] {
             store.append(id(0), batch_of(&[number], 100), LOCAL).await.expect("acked");
         }
-        let partition = store.partition(id(0)).expect("assigned");
-        store.write_out(&partition, Limit::Committed, true).await.expect("written");
+        let partition = store.partitions.get_active(id(0)).expect("assigned");
+        store.segments.write_out(&partition, Limit::Committed, true).await.expect("written");
     });
     die(&node);
     with_store(&world, &node, async |store| {
@@ -170,7 +170,7 @@ fn read_by_loads(compacted: bool, end: End, idempotent: bool) -> u64 {
         // Its group commit writes the last marks.
         store.append(id(PARTITIONS), with_key(0, false), LOCAL).await.expect("acked");
         if end == End::OutOfTime {
-            store.close(Some(Duration::ZERO)).await.expect("stops");
+            store.closer.close(Some(Duration::ZERO)).await.expect("stops");
         }
     });
     restart(&node);

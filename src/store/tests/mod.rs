@@ -27,6 +27,7 @@
 //! | `short_logs` | logs that come back with less than they had acknowledged; topics that become `durable` |
 //! | `unreadable` | logs in use whose old records cannot be read, while other replicas have them |
 //! | `untimed_segments` | records without timestamps |
+//! | `write_guard` | changes of files that the guard or an assertion refuses |
 //! | `simulation` | all acknowledged records, over many seeds |
 //! | `compaction` | the same for compacted topics |
 //! | `compaction_rounds` | what compaction may remove, compared with a model |
@@ -73,3 +74,4 @@ mod txn_compaction;
 mod txn_simulation;
 mod unreadable;
 mod untimed_segments;
+mod write_guard;

@@ -16,11 +16,11 @@ async fn open_packing_above(node: &SimNode, pack_above_partitions: usize) -> Sto
 }
 
 fn packed_bytes(store: &Store) -> Option<usize> {
-    store.partition(id(0)).expect("assigned").packed_bytes()
+    store.partitions.get_active(id(0)).expect("assigned").packed_bytes()
 }
 
 fn described(store: &Store) -> String {
-    store.partition(id(0)).expect("assigned").with(|log| format!("{log:?}")).expect("loaded")
+    store.partitions.get_active(id(0)).expect("assigned").with(|log| format!("{log:?}")).expect("loaded")
 }
 
 /// Appends the record `number` of an idempotent producer, and returns its offset.
@@ -35,10 +35,10 @@ fn a_log_is_packed_once_its_batches_have_left_the_memory() {
     world.block_on(async {
         let store = open_packing_above(&node, 1).await;
         append(&store, 0).await;
-        store.retain_all().await;
+        store.retention.retain_all().await;
         assert_eq!(packed_bytes(&store), None, "only the journal has its batch");
         flush(&store, id(0)).await;
-        store.retain_all().await;
+        store.retention.retain_all().await;
         assert!(packed_bytes(&store).is_some_and(|bytes| bytes <= 128), "{:?}", packed_bytes(&store));
 
         let survey = store.survey(0, |_| true, &async || {}).await;
@@ -56,7 +56,7 @@ fn a_shard_with_few_partitions_packs_none() {
         let store = open_packing_above(&node, 2).await;
         append(&store, 0).await;
         flush(&store, id(0)).await;
-        store.retain_all().await;
+        store.retention.retain_all().await;
         assert_eq!(packed_bytes(&store), None);
     });
 }
@@ -75,7 +75,7 @@ fn a_packed_log_knows_all_that_it_knew() {
         store.txn_state(id(0), asked, NOW).await.expect("a state");
         flush(&store, id(0)).await;
         let before = described(&store);
-        store.retain_all().await;
+        store.retention.retain_all().await;
         assert!(packed_bytes(&store).is_some());
         assert_eq!(described(&store), before);
         // A snapshot of the producers would have only the last batch.
@@ -94,7 +94,7 @@ fn a_log_with_many_producers_is_not_packed() {
             store.append(id(0), with_producer(&[1], 8, Some((producer, 0, 0))), LOCAL).await.expect("acked");
         }
         flush(&store, id(0)).await;
-        store.retain_all().await;
+        store.retention.retain_all().await;
         assert_eq!(packed_bytes(&store), None);
         assert_eq!(store.producers(id(0)).await.expect("loaded").len(), 100);
     });
@@ -109,7 +109,7 @@ fn an_append_that_waits_for_other_replicas_keeps_its_log_unpacked() {
         let waiting = store.append(id(0), batch_of(&[0], 100), AppendOrigin { acks: Acks::All, now_ms: NOW });
         until(&node, || store.end_offsets(id(0)).is_some_and(|ends| ends.committed == Offset(1))).await;
         flush(&store, id(0)).await;
-        store.retain_all().await;
+        store.retention.retain_all().await;
         assert_eq!(packed_bytes(&store), None);
         store.assign(spec(0, 2, small_config()));
         assert_eq!(waiting.await.expect("acked").base_offset, Offset(0));

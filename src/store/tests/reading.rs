@@ -159,7 +159,7 @@ fn a_search_by_time_reads_the_index_of_an_earlier_segment_once() {
         let search = async || store.list_offset(id(0), OffsetQuery::Timestamp(i64::MAX), None).await;
         assert_eq!(search().await, Ok(None));
         // Others need the room in the cache.
-        store.files.forget_dir(&store.dir(&store.partition(id(0)).expect("assigned")));
+        store.files.forget_dir(&store.files.dir(&store.partitions.get_active(id(0)).expect("assigned")));
         node.disk_faults(|f| f.slow(DiskOp::Read, "index", Duration::from_millis(1)));
         assert_eq!(search().await, Ok(None));
         assert_eq!(node.disk_faults(|f| f.hits()), 0, "an index was read again");
@@ -211,7 +211,7 @@ fn the_log_tells_once_a_minute_of_a_partition_that_cannot_be_read() {
     world.block_on(async {
         let store = open(&node, &fatals, 2, 0).await;
         for _ in 0..2 {
-            assert_eq!([0, 0, 1].map(|partition| store.is_failure_news(id(partition))), [true, false, true]);
+            assert_eq!([0, 0, 1].map(|partition| store.reader.should_log_failure(id(partition))), [true, false, true]);
             node.runtime().sleep(Duration::from_secs(60)).await;
         }
     });
@@ -253,11 +253,11 @@ fn who_goes_on_where_he_stopped_finds_the_next_pieces_read() {
         for first in [0, 6] {
             assert_eq!(numbers(store.read(id(0), request(first, 310_000)).await)[0], first as u64);
         }
-        until(&node, || store.shared_reads.are_done()).await;
+        until(&node, || store.reader.is_idle()).await;
         let read = store.stats().device_read_bytes;
         assert_eq!(numbers(store.read(id(0), request(12, 310_000)).await), [12, 13, 14, 15, 16, 17]);
         assert_eq!(store.stats().device_read_bytes, read, "it was there");
-        until(&node, || store.shared_reads.are_done()).await;
+        until(&node, || store.reader.is_idle()).await;
         let ahead = store.stats().device_read_bytes;
         assert!(ahead < 60 * 50_000, "not all of it is read for one reader: {ahead}");
     });

@@ -527,13 +527,13 @@ fn a_flush_does_not_wait_for_files_that_are_being_set_aside() {
         let store = open_as(&node, &fatals, Role::Follower, 2).await;
         store.committed_end(id(0)).await.expect_err("damaged");
         store.give_up_damaged(id(0), true);
-        let partition = store.partition(id(0)).expect("assigned");
+        let partition = store.partitions.get_active(id(0)).expect("assigned");
         let mut setting_aside = pin!(store.set_damaged_aside(id(0), |_, _| false));
         while !partition.with_phase(|phase| matches!(phase, Phase::Loading(_))) {
             assert_eq!(setting_aside.as_mut().now_or_never(), None);
             node.runtime().yield_now().await;
         }
-        assert!(store.flush_round(vec![partition]).now_or_never().is_some(), "the flush waits");
+        assert!(store.flusher.flush_round(vec![partition]).now_or_never().is_some(), "the flush waits");
         setting_aside.await.expect("set aside");
     });
 }

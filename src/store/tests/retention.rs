@@ -41,7 +41,7 @@ fn by_size_the_oldest_go_and_their_files_later() {
         let fatals = Fatals::default();
         let config = LogConfig { retention_bytes: 200 << 10, file_delete_delay_ms: 1000, ..small_config() };
         let store = filled(node, &fatals, 11, config).await;
-        store.retain_all().await;
+        store.retention.retain_all().await;
         // There are 11 batches of 40 KiB, two in each segment. Without the first three segments, 5 × 40 KiB are left.
         assert_eq!(start(&store), 6);
         assert_eq!((files(node, ".log"), files(node, ".log.deleted")), (vec![6, 8, 10], vec![0, 2, 4]));
@@ -51,7 +51,7 @@ fn by_size_the_oldest_go_and_their_files_later() {
         assert_eq!(read_all(&store, id(0), 6, 100_000).await.len(), 5);
         until(node, || [".log.deleted", ".timeindex.deleted"].iter().all(|suffix| files(node, suffix).is_empty()))
             .await;
-        store.retain_all().await;
+        store.retention.retain_all().await;
         assert_eq!(start(&store), 6, "nothing more is due");
     });
 }
@@ -63,17 +63,17 @@ fn by_age_all_goes_and_offsets_go_on() {
         let age = node.runtime().wall_ms() - NOW;
         let config = LogConfig { retention_ms: age + 1_000_000_000, ..small_config() };
         let store = filled(node, &fatals, 5, config).await;
-        store.retain_all().await;
+        store.retention.retain_all().await;
         assert_eq!(start(&store), 0, "nothing is old enough");
         // The records with timestamps NOW to NOW + 3 are older than that. The one at NOW + 4 is not, so its segment
         // stays.
         let elapsed = node.runtime().wall_ms() - NOW;
         store.reconfigure(id(0), Arc::new(LogConfig { retention_ms: elapsed - 4, ..small_config() }));
-        store.retain_all().await;
+        store.retention.retain_all().await;
         assert_eq!(start(&store), 4);
         store.reconfigure(id(0), Arc::new(LogConfig { retention_ms: 0, ..small_config() }));
         node.set_clock_offset_ms(1_000_000);
-        store.retain_all().await;
+        store.retention.retain_all().await;
         assert_eq!(start(&store), 5, "the active segment goes, too");
         assert!(files(node, ".log").is_empty());
         let appended = store.append(id(0), batch_of(&[50], 10), LOCAL).await.expect("acked");
@@ -97,11 +97,11 @@ fn the_age_of_a_log_that_is_not_loaded_is_known() {
     node.put_file(&left, b"left by a deletion");
     world.block_on(async {
         let store = open(&node, &Fatals::default(), 1, 1).await;
-        let partition = store.partition(id(0)).expect("assigned");
+        let partition = store.partitions.get_active(id(0)).expect("assigned");
         assert!(!partition.is_ready());
         let retention_ms = node.runtime().wall_ms() - NOW + 1_000_000_000;
         store.reconfigure(id(0), Arc::new(LogConfig { retention_ms, ..small_config() }));
-        store.retain_all().await;
+        store.retention.retain_all().await;
         assert_eq!(partition.retention_due_ms.get(), NOW + 7 + retention_ms + 1);
         node.runtime().sleep(Duration::from_secs(1)).await;
         assert!(node.file_contents(&left).is_some(), "the directory was not looked at");
@@ -123,7 +123,7 @@ fn segments_before_the_log_start_go_after_a_restart() {
     node.put_file(log_start, b"0\n1\ntopic0 0 3\n");
     world.block_on(async {
         let store = open(&node, &fatals, 1, 1).await;
-        store.retain_all().await;
+        store.retention.retain_all().await;
         assert_eq!((start(&store), files(&node, ".log")), (3, vec![2, 4]));
     });
 }
@@ -139,7 +139,7 @@ fn producers_are_known_when_all_they_sent_is_gone() {
         store.append(id(0), batch(1), LOCAL).await.expect("acked");
         store.reconfigure(id(0), Arc::new(LogConfig { retention_ms: 0, ..small_config() }));
         node.set_clock_offset_ms(1_000_000);
-        store.retain_all().await;
+        store.retention.retain_all().await;
         assert_eq!((start(&store), files(&node, ".snapshot")), (2, vec![2]));
     });
     node.crash();
@@ -164,7 +164,7 @@ fn producers_do_not_go_back_to_what_the_journal_has() {
         store.append(id(0), batch(1), LOCAL).await.expect("acked");
         store.reconfigure(id(0), Arc::new(LogConfig { retention_ms: 0, ..small_config() }));
         node.set_clock_offset_ms(1_000_000);
-        store.retain_all().await;
+        store.retention.retain_all().await;
         assert_eq!((start(&store), files(&node, ".snapshot")), (2, vec![2]));
     });
     node.crash();
@@ -188,11 +188,11 @@ fn a_deleted_segment_that_a_power_loss_brings_back_is_before_the_start() {
             store.append(id(0), batch(sequence), LOCAL).await.expect("acked");
         }
         let partition = store.partitions.get(id(0)).expect("a partition");
-        store.flush_partition(&partition).await.expect("written");
+        store.loader.flush_partition(&partition).await.expect("written");
         let old = node.file_contents(at(0)).expect("the first segment");
         store.reconfigure(id(0), Arc::new(LogConfig { retention_ms: 0, ..small_config() }));
         node.set_clock_offset_ms(1_000_000);
-        store.retain_all().await;
+        store.retention.retain_all().await;
         assert_eq!((start(&store), files(&node, ".snapshot")), (3, vec![3]));
         old
     });
@@ -224,11 +224,11 @@ fn what_is_not_loaded_is_looked_at_and_an_empty_log_keeps_its_place() {
     world.block_on(async {
         let store = open(&node, &fatals, 1, 1).await;
         store.reconfigure(id(0), Arc::new(config()));
-        store.retain_all().await;
+        store.retention.retain_all().await;
         assert_eq!(store.end_offsets(id(0)), None, "it was not loaded to see that nothing is due");
         store.reconfigure(id(0), Arc::new(LogConfig { retention_ms: 0, ..small_config() }));
         node.set_clock_offset_ms(1_000_000);
-        store.retain_all().await;
+        store.retention.retain_all().await;
         assert_eq!(start(&store), 5);
     });
     node.crash();
@@ -262,9 +262,9 @@ fn new_settings_count_for_a_log_that_is_being_looked_at() {
             until_hit(&node).await;
             store.reconfigure(id(0), Arc::new(LogConfig { retention_ms: 0, ..small_config() }));
         };
-        futures_util::join!(store.retain_all(), change);
+        futures_util::join!(store.retention.retain_all(), change);
         node.disk_faults(|f| f.clear());
-        store.retain_all().await;
+        store.retention.retain_all().await;
         assert_eq!(store.end_offsets(id(0)).map(|ends| ends.log_start), Some(Offset(5)));
     });
 }
@@ -289,7 +289,7 @@ fn a_full_disk_does_not_keep_what_has_expired() {
         append(8).await;
         node.set_clock_offset_ms(1_000_000);
         store.reconfigure(id(0), Arc::new(LogConfig { retention_ms: 0, ..config }));
-        store.retain_all().await;
+        store.retention.retain_all().await;
         assert_eq!(start(&store), 9);
         assert!(files(node, ".log").len() < before.len(), "{before:?}");
         assert!(fatals.borrow().is_empty());
@@ -322,7 +322,7 @@ fn new_records_do_not_keep_what_has_expired() {
             until_hit(node).await;
             store.append(id(0), batch_of(&[9], 100), LOCAL).await.expect("acked");
         };
-        futures_util::join!(store.retain_all(), next);
+        futures_util::join!(store.retention.retain_all(), next);
         assert_eq!((start(&store), files(node, ".log")), (9, vec![6]));
         assert_eq!(read_all(&store, id(0), 9, 1000).await, [(9, 9)]);
     });
@@ -338,7 +338,7 @@ fn records_stay_that_new_settings_keep() {
             let longer = LogConfig { segment_bytes: 10_000, retention_ms: -1, ..small_config() };
             store.reconfigure(id(0), Arc::new(longer));
         };
-        futures_util::join!(store.retain_all(), change);
+        futures_util::join!(store.retention.retain_all(), change);
         assert_eq!((start(&store), read_all(&store, id(0), 0, 100_000).await.len()), (0, 9));
     });
 }
@@ -353,7 +353,7 @@ fn a_deleted_segment_that_cannot_be_renamed_goes_at_once() {
         let store = filled(&node, &fatals, 5, LogConfig { retention_ms: 0, ..small_config() }).await;
         node.set_clock_offset_ms(1_000_000);
         node.disk_faults(|f| f.fail_next(DiskOp::Meta, "00000000000000000000.log"));
-        store.retain_all().await;
+        store.retention.retain_all().await;
         assert_eq!((start(&store), node.disk_faults(|f| f.hits())), (5, 1));
         assert!(files(&node, ".log").is_empty(), "{:?}", node.files());
         store.shutdown().await.expect("closes");
@@ -386,10 +386,10 @@ fn retention_loads_a_log_again_that_could_not_be_loaded() {
                 true => f.no_room(DiskOp::Write, ".log"),
                 false => f.fail_every(DiskOp::Read, "topic0-0"),
             });
-            store.retain_all().await;
+            store.retention.retain_all().await;
             store.load_end_offsets(id(0)).await.expect_err("it cannot be loaded");
             node.disk_faults(|f| f.clear());
-            store.retain_all().await;
+            store.retention.retain_all().await;
             assert_eq!(start(&store), 5);
         });
     }
@@ -452,7 +452,7 @@ fn a_batch_that_is_refused_does_not_open_what_is_closed() {
         let fatals = Fatals::default();
         let store = open(node, &fatals, 1, 0).await;
         store.append(id(0), batch_of(&[1], 1000), LOCAL).await.expect("acked");
-        let partition = store.partition(id(0)).expect("it is here");
+        let partition = store.partitions.get_active(id(0)).expect("it is here");
         node.disk_faults(|f| f.slow(DiskOp::Sync, ".index", Duration::from_millis(500)));
         let refused = async {
             until(node, || partition.with(|log| log.segments.len()) != Some(1)).await;
@@ -461,10 +461,10 @@ fn a_batch_that_is_refused_does_not_open_what_is_closed() {
             assert_eq!(partition.with(|log| !log.segments[0].is_sealed()), Some(true), "it is being completed");
             node.disk_faults(|f| f.clear());
         };
-        let (rolled, ()) = futures_util::join!(store.roll_at(&partition, 1), refused);
+        let (rolled, ()) = futures_util::join!(store.segments.roll_at(&partition, 1), refused);
         assert!(rolled.expect("is closed"));
         store.append(id(0), batch_of(&[3], 1000), LOCAL).await.expect("acked");
-        store.flush_partition(&partition).await.expect("is flushed");
+        store.loader.flush_partition(&partition).await.expect("is flushed");
         assert_eq!(files(node, ".log"), [0, 1]);
         assert_eq!(read_all(&store, id(0), 0, 100_000).await, [(0, 1), (1, 3)]);
         store.shutdown().await.expect("closes");
@@ -512,7 +512,7 @@ fn a_segment_is_not_as_old_as_the_one_in_whose_place_it_is() {
             assert_eq!(files(&node, ".log"), [0], "all segments are one");
             assert!(node.runtime().now().since(began) < Duration::from_secs(5), "retention still waits");
         };
-        futures_util::join!(store.retain_all(), compaction);
+        futures_util::join!(store.retention.retain_all(), compaction);
         assert_eq!(start(&store), 0);
     });
     assert!(fatals.borrow().is_empty());

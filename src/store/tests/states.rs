@@ -9,7 +9,7 @@ mod strays;
 
 use super::guards::block;
 use super::harness::*;
-use crate::segments::flush::Limit;
+use crate::flush_queue::queue::Limit;
 use crate::*;
 use coreline_io::sim::{CrashKind, DiskOp, SimNode, SimOptions, SimWorld};
 use coreline_io::{BLOCK, Clock, IoErrorKind, TaskGroup, Tasks};
@@ -87,15 +87,16 @@ fn others_run_while_many_partitions_with_states_are_loaded() {
         let store = open(&node, &Fatals::default(), PARTITIONS, 0).await;
         let appends = join_all((0..PARTITIONS).map(|n| store.append(id(n), batch_of(&[0], 100), LOCAL))).await;
         assert!(appends.iter().all(Result::is_ok));
-        let all = (0..PARTITIONS).map(|n| store.partition(id(n)).expect("assigned")).collect();
-        assert!(store.flush_round(all).await.is_empty(), "all are flushed");
+        let all = (0..PARTITIONS).map(|n| store.partitions.get_active(id(n)).expect("assigned")).collect();
+        assert!(store.flusher.flush_round(all).await.is_empty(), "all are flushed");
     });
     die(&node, CrashKind::Kill);
     world.block_on(async {
         let store = open(&node, &Fatals::default(), PARTITIONS, 0).await;
-        assert_eq!(store.states.found.borrow().len(), PARTITIONS as usize);
+        assert_eq!(store.states.recovered_ends().len(), PARTITIONS as usize);
         (0..PARTITIONS).for_each(|n| store.start_load(id(n)));
-        let loaded = || (0..PARTITIONS).filter(|n| store.partition(id(*n)).expect("assigned").is_ready()).count();
+        let loaded =
+            || (0..PARTITIONS).filter(|n| store.partitions.get_active(id(*n)).expect("assigned").is_ready()).count();
         while loaded() == 0 {
             node.runtime().yield_now().await;
         }
@@ -118,7 +119,10 @@ fn many_leader_epochs_do_not_end_the_state() {
     die(&node, CrashKind::PowerLoss);
     with_store(&world, &node, async |store| {
         assert_eq!(numbers(&store, 0).await, (0..count).collect::<Vec<_>>());
-        assert!(store.partition(id(0)).expect("assigned").stated.get(), "its directory was not looked at");
+        assert!(
+            store.partitions.get_active(id(0)).expect("assigned").has_checkpoint.get(),
+            "its directory was not looked at"
+        );
     });
 }
 
@@ -131,8 +135,8 @@ fn a_round_of_flushes_writes_changed_epochs_files() {
             for n in 0..3 {
                 store.append(id(n), batch_of(&[number], 100), LOCAL).await.expect("acked");
             }
-            let all = (0..3).map(|n| store.partition(id(n)).expect("assigned")).collect();
-            assert!(store.flush_round(all).await.is_empty(), "all are flushed");
+            let all = (0..3).map(|n| store.partitions.get_active(id(n)).expect("assigned")).collect();
+            assert!(store.flusher.flush_round(all).await.is_empty(), "all are flushed");
         });
         die(&node, CrashKind::PowerLoss);
     }
@@ -150,7 +154,7 @@ fn a_partition_without_room_does_not_hold_up_its_round() {
     let (world, node) = world(35);
     world.block_on(async {
         let store = open(&node, &Fatals::default(), 5, 0).await;
-        let all = || (0..5).map(|n| store.partition(id(n)).expect("assigned")).collect();
+        let all = || (0..5).map(|n| store.partitions.get_active(id(n)).expect("assigned")).collect();
         for (epoch, number) in (0..2).zip(0..) {
             for n in 0..5 {
                 store.assign(spec(n, epoch, small_config()));
@@ -158,12 +162,12 @@ fn a_partition_without_room_does_not_hold_up_its_round() {
             }
             if epoch == 1 {
                 node.disk_faults(|f| f.no_room(DiskOp::Write, "topic3-0/leader-epoch-checkpoint"));
-                let failed = store.flush_round(all()).await;
+                let failed = store.flusher.flush_round(all()).await;
                 let failed: Vec<_> = failed.iter().map(|(partition, error)| (partition.id, error.kind)).collect();
                 assert_eq!(failed, [(id(3), IoErrorKind::StorageFull)]);
                 node.disk_faults(|f| f.clear());
             }
-            assert!(store.flush_round(all()).await.is_empty(), "all are flushed");
+            assert!(store.flusher.flush_round(all()).await.is_empty(), "all are flushed");
         }
     });
     die(&node, CrashKind::PowerLoss);
@@ -183,7 +187,7 @@ fn what_was_touched_since_is_looked_at() {
             let expected: Vec<u64> = with_store(&world, &node, async |store| {
                 append(&store, (0..5).map(|n| batch_of(&[n], 4_000))).await;
                 flush(&store, id(0)).await;
-                assert!(store.partition(id(0)).expect("assigned").stated.get());
+                assert!(store.partitions.get_active(id(0)).expect("assigned").has_checkpoint.get());
                 match case {
                     0 => append(&store, [batch_of(&[5], 30_000)].into_iter()).await,
                     1 => {
@@ -228,7 +232,7 @@ fn what_producers_sent_is_known() {
         // Neither batch is committed when the flush begins.
         let later = [batch(3), batch(4)].map(|b| store.append(id(0), b, LOCAL));
         flush(&store, id(0)).await;
-        assert!(store.partition(id(0)).expect("assigned").stated.get());
+        assert!(store.partitions.get_active(id(0)).expect("assigned").has_checkpoint.get());
         for append in later {
             append.await.expect("acked");
         }
@@ -252,11 +256,11 @@ fn what_was_not_committed_is_no_part_of_the_state() {
     let batch = |n: u64| with_producer(&[n], 100, Some((7, 0, n as i32)));
     with_store(&world, &node, async |store| {
         append(&store, (0..3).map(batch)).await;
-        let partition = store.partition(id(0)).expect("assigned");
+        let partition = store.partitions.get_active(id(0)).expect("assigned");
         partition.with(|log| log.hold());
         let lost = store.append(id(0), batch(3), LOCAL);
-        store.write_out(&partition, Limit::Committed, true).await.expect("flushed");
-        assert!(partition.stated.get());
+        store.segments.write_out(&partition, Limit::Committed, true).await.expect("flushed");
+        assert!(partition.has_checkpoint.get());
         drop(lost);
     });
     die(&node, CrashKind::PowerLoss);
@@ -273,7 +277,7 @@ fn what_was_not_committed_is_no_part_of_the_state() {
 fn the_file_is_written_anew() {
     let (world, node) = world(35);
     let rounds = 60;
-    let path = PathBuf::from(SimNode::DATA_DIR).join("journal/shard-0000").join(recovery::states_file::STATES_FILE);
+    let path = PathBuf::from(SimNode::DATA_DIR).join("journal/shard-0000").join(checkpoints::states::file::STATES_FILE);
     with_store(&world, &node, async |store| {
         store.append(id(1), batch_of(&[0], 100), LOCAL).await.expect("acked");
         flush(&store, id(1)).await;
@@ -291,9 +295,12 @@ fn the_file_is_written_anew() {
     }
     with_store(&world, &node, async |store| {
         assert_eq!(numbers(&store, 0).await, (0..rounds).collect::<Vec<_>>());
-        assert!([0, 1].into_iter().all(|n| store.partition(id(n)).expect("assigned").stated.get()));
+        assert!([0, 1].into_iter().all(|n| store.partitions.get_active(id(n)).expect("assigned").has_checkpoint.get()));
         store.load_end_offsets(id(1)).await.expect("loads");
-        assert!(store.partition(id(1)).expect("assigned").stated.get(), "its directory was not looked at");
+        assert!(
+            store.partitions.get_active(id(1)).expect("assigned").has_checkpoint.get(),
+            "its directory was not looked at"
+        );
         store.shutdown().await.expect("closes");
     });
     assert!(node.file_contents(&path).is_none(), "a store that is closed says nothing");
@@ -305,19 +312,19 @@ fn what_is_idle_is_noted() {
     let (world, node) = world(36);
     let noted = async |store: &Store| {
         node.runtime().sleep(Duration::from_secs(61)).await;
-        store.partition(id(0)).expect("assigned").stated.get()
+        store.partitions.get_active(id(0)).expect("assigned").has_checkpoint.get()
     };
     with_store(&world, &node, async |store| {
         append(&store, [batch_of(&[0], 30_000)].into_iter()).await;
-        assert!(!store.partition(id(0)).expect("assigned").stated.get());
+        assert!(!store.partitions.get_active(id(0)).expect("assigned").has_checkpoint.get());
         assert!(noted(&store).await, "written straight to its segment");
         append(&store, [batch_of(&[1], 30_000)].into_iter()).await;
-        assert!(!store.partition(id(0)).expect("assigned").stated.get());
+        assert!(!store.partitions.get_active(id(0)).expect("assigned").has_checkpoint.get());
     });
     die(&node, CrashKind::Kill);
     with_store(&world, &node, async |store| {
         assert_eq!(numbers(&store, 0).await, [0, 1]);
-        assert!(!store.partition(id(0)).expect("assigned").stated.get());
+        assert!(!store.partitions.get_active(id(0)).expect("assigned").has_checkpoint.get());
         store.append(id(1), batch_of(&[0], 100), LOCAL).await.expect("acked");
         assert!(noted(&store).await, "looked at by a load");
     });
@@ -332,18 +339,18 @@ fn what_has_left_is_not_known() {
     with_store(&world, &node, async |store| {
         append(&store, (0..3).map(|n| batch_of(&[n], 100))).await;
         flush(&store, id(0)).await;
-        store.journal_entry(Entry::Deleted { partition: id(0) }).await.expect("journaled");
+        store.commits.journal_deletion(id(0)).await.expect("journaled");
     });
     die(&node, CrashKind::PowerLoss);
     with_store(&world, &node, async |store| {
-        assert!(!store.partition(id(0)).expect("assigned").stated.get());
+        assert!(!store.partitions.get_active(id(0)).expect("assigned").has_checkpoint.get());
         assert_eq!(numbers(&store, 0).await, [0, 1, 2], "its files are still there");
     });
 }
 
 /// While the node was down, the partition got another core, which goes on with it. When its first core gets it back,
 /// that one must not go by what it knew. A full disk has no room for a note about that. To see it fail, take away the
-/// call of `end_states_of_strangers`, or let that ignore errors: nothing ends the state.
+/// call of `StateCheckpoints::invalidate_unassigned_checkpoints`, or let that ignore errors: nothing ends the state.
 #[test]
 fn what_another_shard_has_had_is_not_known() {
     const STATES: &str = "shard-0000/states";
@@ -357,7 +364,7 @@ fn what_another_shard_has_had_is_not_known() {
         world.block_on(async {
             let options = dying_options(0, &Fatals::default());
             let store = LogStore::open(node.runtime(), options).await.expect("the store opens");
-            let frames = store.states.sequence.get();
+            let frames = store.states.frames();
             if is_full {
                 node.disk_faults(|f| f.no_room(DiskOp::Write, STATES));
             }
@@ -368,7 +375,7 @@ fn what_another_shard_has_had_is_not_known() {
             append(&other, [batch_of(&[2], 100)].into_iter()).await;
             other.shutdown().await.expect("closes");
             let is_removed = || !paths(&node).iter().any(|path| path.ends_with(STATES));
-            until(&node, || if is_full { is_removed() } else { store.states.sequence.get() > frames }).await;
+            until(&node, || if is_full { is_removed() } else { store.states.frames() > frames }).await;
         });
         node.disk_faults(|f| f.clear());
         die(&node, CrashKind::Kill);
@@ -391,24 +398,24 @@ fn a_state_ends_before_another_shard_may_write() {
     world.block_on(async {
         let store = open().await;
         store.assign(spec(1, 0, small_config()));
-        assert!(store.states.names(id(0)) && !store.contents.holds(id(0)));
+        assert!(store.states.contains(id(0)) && !store.contents.holds(id(0)));
         let others = store.assignments_complete();
         store.disown(others).await.expect("journaled");
     });
     die(&node, CrashKind::Kill);
-    world.block_on(async { assert!(!open().await.states.names(id(0))) });
+    world.block_on(async { assert!(!open().await.states.contains(id(0))) });
 }
 
-/// The first frame of the file may be there although a full disk has refused it. To see it fail, let `state_ends` look only at
-/// the position of the next frame.
+/// The first frame of the file may be there although a full disk has refused it. To see it fail, let
+/// `StateCheckpoints::invalidate_removed` look only at the position of the next frame.
 #[test]
 fn a_state_that_was_refused_ends_with_its_partition() {
     let (world, node) = world(56);
     with_store(&world, &node, async |store| {
         append(&store, (0..3).map(|n| batch_of(&[n], 100))).await;
-        node.disk_faults(|f| f.no_room_for_metadata(recovery::states_file::STATES_FILE));
-        let partition = store.partition(id(0)).expect("assigned");
-        store.flush_partition(&partition).await.expect_err("there is no room for the state");
+        node.disk_faults(|f| f.no_room_for_metadata(checkpoints::states::file::STATES_FILE));
+        let partition = store.partitions.get_active(id(0)).expect("assigned");
+        store.loader.flush_partition(&partition).await.expect_err("there is no room for the state");
         node.disk_faults(|f| f.clear());
         store.delete(id(0)).await.expect("deleted");
         // The node gets another replica of the partition.
@@ -429,13 +436,13 @@ fn what_follows_a_torn_frame_is_found() {
     let sequence = with_store(&world, &node, async |store| {
         append(&store, (0..2).map(|n| batch_of(&[n], 100))).await;
         flush(&store, id(0)).await;
-        store.states.sequence.get()
+        store.states.frames()
     });
     die(&node, CrashKind::Kill);
     let (path, _) = node
         .files()
         .into_iter()
-        .find(|f| f.0.ends_with(recovery::states_file::STATES_FILE))
+        .find(|f| f.0.ends_with(checkpoints::states::file::STATES_FILE))
         .expect("a flush has noted");
     let mut bytes = node.file_contents(&path).expect("it is there");
     let mut frame = FrameBuilder::default();
@@ -452,7 +459,7 @@ fn what_follows_a_torn_frame_is_found() {
     });
     die(&node, CrashKind::PowerLoss);
     with_store(&world, &node, async |store| {
-        let known = store.states.found.borrow().get(&id(0)).map(|(to, _)| *to);
+        let known = store.states.recovered_ends().get(&id(0)).copied();
         assert_eq!(known, Some(4), "the journal may have let go of all before it");
         assert_eq!(numbers(&store, 0).await, [0, 1, 2, 3]);
     });
@@ -521,7 +528,7 @@ fn what_is_not_noted_stays_in_the_journal() {
         flush(&store, id(0)).await;
         append(&store, (2..4).map(|n| batch_of(&[n], 100))).await;
         store.assign(spec(2, 0, LogConfig { durability: Durability::Written, ..small_config() }));
-        node.disk_faults(|f| f.stuck(DiskOp::Write, recovery::states_file::STATES_FILE));
+        node.disk_faults(|f| f.stuck(DiskOp::Write, checkpoints::states::file::STATES_FILE));
         let flushing = store.clone();
         drop(node.runtime().spawn(TaskGroup::Flush, "flush", async move { flush(&flushing, id(0)).await }));
         assert!((1..WRAPS).contains(&wrap_journal(&world, &store, id(2)).await), "what is not noted has its place");
@@ -541,7 +548,7 @@ fn where_the_log_begins_is_known() {
             flush(&store, id(0)).await;
             store.delete_records(id(0), Offset(2)).await.expect("deleted");
             flush(&store, id(0)).await;
-            assert!(store.partition(id(0)).expect("assigned").stated.get());
+            assert!(store.partitions.get_active(id(0)).expect("assigned").has_checkpoint.get());
             assert_eq!(wrap_journal(&world, &store, id(1)).await, WRAPS);
         });
         die(&node, how);
@@ -549,7 +556,10 @@ fn where_the_log_begins_is_known() {
             assert!(!store.contents.holds(id(0)), "the journal knows nothing of it");
             let ends = store.load_end_offsets(id(0)).await.expect("loads");
             assert_eq!((ends.log_start, ends.log_end), (Offset(2), Offset(4)));
-            assert!(store.partition(id(0)).expect("assigned").stated.get(), "its directory was not looked at");
+            assert!(
+                store.partitions.get_active(id(0)).expect("assigned").has_checkpoint.get(),
+                "its directory was not looked at"
+            );
         });
     }
 }
@@ -563,19 +573,19 @@ fn a_flush_of_what_is_not_durable_ends_the_state() {
         append(&store, [batch_of(&[0], 100)].into_iter()).await;
         flush(&store, id(0)).await;
         append(&store, [batch_of(&[1], 100)].into_iter()).await;
-        let partition = store.partition(id(0)).expect("assigned");
-        assert!(partition.stated.get());
+        let partition = store.partitions.get_active(id(0)).expect("assigned");
+        assert!(partition.has_checkpoint.get());
         node.disk_faults(|f| f.slow(DiskOp::Write, ".log", Duration::from_secs(1)));
         let (flushing, flushed) = (store.clone(), partition.clone());
         drop(node.runtime().spawn(TaskGroup::Flush, "flush", async move {
-            flushing.write_out(&flushed, Limit::Committed, false).await.expect("written");
+            flushing.segments.write_out(&flushed, Limit::Committed, false).await.expect("written");
         }));
         until_hit(&node).await;
         store.reconfigure(id(0), Arc::new(LogConfig { durability: Durability::Written, ..small_config() }));
         append(&store, [batch_of(&[2], 100)].into_iter()).await;
         // The same flush writes it.
         until(&node, || partition.with(|log| log.flushed_end()) == Some(3)).await;
-        assert!(!partition.stated.get());
+        assert!(!partition.has_checkpoint.get());
     });
 }
 
@@ -590,11 +600,11 @@ fn a_segment_that_was_begun_and_not_noted_is_not_forgotten() {
     with_store(&world, &node, async |store| {
         append(&store, (0..2).map(|n| batch_of(&[n], 4_000))).await;
         flush(&store, id(0)).await;
-        let partition = store.partition(id(0)).expect("assigned");
+        let partition = store.partitions.get_active(id(0)).expect("assigned");
         assert_eq!(partition.with(|log| log.take_segments()), Some(true));
         append(&store, (2..30).map(|n| batch_of(&[n], 4_000))).await;
         partition.with(|log| log.free_segments());
-        node.disk_faults(|f| f.stuck(DiskOp::Write, recovery::states_file::STATES_FILE));
+        node.disk_faults(|f| f.stuck(DiskOp::Write, checkpoints::states::file::STATES_FILE));
         drop(node.runtime().spawn(TaskGroup::Flush, "flush", async move { flush(&store, id(0)).await }));
         until_hit(&node).await;
     });
@@ -633,7 +643,10 @@ fn a_cut_takes_snapshots_that_are_not_known() {
     node.put_file(&snapshot, &coreline_pure::log::producer_state::ProducerStates::default().encode_snapshot());
     with_store(&world, &node, async |store| {
         store.load_end_offsets(id(0)).await.expect("loads");
-        assert!(store.partition(id(0)).expect("assigned").stated.get(), "its directory was not looked at");
+        assert!(
+            store.partitions.get_active(id(0)).expect("assigned").has_checkpoint.get(),
+            "its directory was not looked at"
+        );
         store.truncate(id(0), Offset(2)).await.expect("cut");
     });
     die(&node, CrashKind::Kill);
@@ -714,7 +727,7 @@ fn a_note_that_fails_ends_the_process() {
                 append(&store, (0..2).map(|n| batch_of(&[n], 100))).await;
                 flush(&store, id(0)).await;
                 append(&store, (2..4).map(|n| batch_of(&[n], 100))).await;
-                node.disk_faults(|f| f.fail_next(op, recovery::states_file::STATES_FILE));
+                node.disk_faults(|f| f.fail_next(op, checkpoints::states::file::STATES_FILE));
                 let flushed = run_task(&node, async move { flush(&store, id(0)).await }).await;
                 assert_eq!(flushed, None, "{op:?}: the process goes on");
             });
@@ -749,11 +762,11 @@ fn a_half_deleted_segment_is_not_taken_for_the_rest_of_a_log() {
     node.put_file(segment(0), &old);
     with_store(&world, &node, async |store| {
         store.load_end_offsets(id(0)).await.expect("loads");
-        let partition = store.partition(id(0)).expect("assigned");
+        let partition = store.partitions.get_active(id(0)).expect("assigned");
         assert!(partition.with(|log| log.segments[0].base > 0) == Some(true), "the directory was not looked at");
         store.reconfigure(id(0), Arc::new(LogConfig { retention_ms: 0, ..small_config() }));
         node.set_clock_offset_ms(1_000_000);
-        store.retain_all().await;
+        store.retention.retain_all().await;
         store.shutdown().await.expect("closes");
     });
     die(&node, CrashKind::Kill);
@@ -778,7 +791,9 @@ fn a_closed_store_deletes_no_segments_any_more() {
     die(&node, CrashKind::PowerLoss);
     with_store(&world, &node, async |store| {
         store.load_end_offsets(id(0)).await.expect("loads");
-        assert!(store.partition(id(0)).expect("assigned").with(|log| log.segments[0].base > 0) == Some(true));
+        assert!(
+            store.partitions.get_active(id(0)).expect("assigned").with(|log| log.segments[0].base > 0) == Some(true)
+        );
         store.shutdown().await.expect("closes");
         node.put_file(segment(0), b"of a new topic");
         node.runtime().sleep(Duration::from_secs(60)).await;

@@ -175,7 +175,7 @@ fn another_replica_should_lead_only_if_a_follower_is_stuck_for_long() {
     world.block_on(async {
         let store = cold(&node, &fatals, Role::Leader, None).await;
         damage(&node, VALUE);
-        store.read_has_failed(&store.partition(id(0)).expect("assigned"), 0, false);
+        store.damage.read_has_failed(&store.partitions.get_active(id(0)).expect("assigned"), 0, false);
         let ten_minutes = Duration::from_secs(600);
         node.runtime().sleep(ten_minutes).await;
         assert_eq!(store.find_stuck_follower(|_| true).await, None, "no follower has asked");
@@ -270,7 +270,7 @@ fn a_disk_that_damages_the_next_copy_too_gets_no_other_one() {
         assert!(!can_read(&store, 0).await);
         leads_no_more(&node, &store).await;
         store.set_damaged_aside(id(0), |_, _| false).await.expect("set aside");
-        store.read_has_failed(&store.partition(id(0)).expect("assigned"), 0, false);
+        store.damage.read_has_failed(&store.partitions.get_active(id(0)).expect("assigned"), 0, false);
         assert!(!store.look_into_failed_read(|_| true, |_, _| false).await, "nobody looks into it");
     });
 }
@@ -304,9 +304,9 @@ fn a_rebuild_of_an_index_finds_damage() {
         let store = cold(&node, &fatals, Role::Leader, None).await;
         let value = 200..300;
         damage(&node, value);
-        let partition = store.partition(id(0)).expect("assigned");
+        let partition = store.partitions.get_active(id(0)).expect("assigned");
         let generation = partition.with(|log| log.segments.generation()).expect("loaded");
-        store.suspect_index(&partition, 0, generation, "a test");
+        store.indexes.suspect_index(&partition, 0, generation, "a test");
         until_rebuilt(&node, &store).await;
         look(&node, &store, true).await;
         assert_eq!(store.damaged(), [id(0)]);

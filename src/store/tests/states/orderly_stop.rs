@@ -41,7 +41,9 @@ fn a_stop_without_time_leaves_the_states_of_other_partitions() {
     die(&node, CrashKind::Kill);
     world.block_on(async {
         let store = open(&node, &Fatals::default(), PARTITIONS, 0).await;
-        let known = (0..PARTITIONS).filter(|n| store.partition(id(*n)).expect("assigned").stated.get()).count() as u32;
+        let known = (0..PARTITIONS)
+            .filter(|n| store.partitions.get_active(id(*n)).expect("assigned").has_checkpoint.get())
+            .count() as u32;
         let before = node.read_bytes();
         for n in 0..PARTITIONS {
             assert_eq!(store.load_end_offsets(id(n)).await.expect("loads").log_end, Offset(BATCHES as i64));
@@ -69,10 +71,10 @@ fn crash_during_stop(after: Duration, how: CrashKind) -> bool {
         flush(&store, id(1)).await;
         append(&store, (0..2).map(|n| batch_of(&[n], 4_000))).await;
         flush(&store, id(0)).await;
-        let partition = store.partition(id(0)).expect("assigned");
-        assert!(store.take_segments(&partition).await, "no flush comes before the stop");
+        let partition = store.partitions.get_active(id(0)).expect("assigned");
+        assert!(store.locks.lock(&partition).await, "no flush comes before the stop");
         append(&store, (2..COUNT).map(|n| batch_of(&[n], 4_000))).await;
-        assert!(partition.stated.get());
+        assert!(partition.has_checkpoint.get());
         partition.with(|log| log.free_segments());
         let stop = store.shutdown_within(Duration::from_secs(1));
         match select(pin!(stop), pin!(world.handle().sleep(after))).await {
@@ -105,7 +107,7 @@ fn crash_during_stop(after: Duration, how: CrashKind) -> bool {
     has_stopped
 }
 
-/// To see it fail, let `touch` return at once while the store closes.
+/// To see it fail, let `StateCheckpoints::invalidate` return at once while the store closes.
 #[test]
 fn a_crash_at_any_moment_of_a_stop_loses_nothing() {
     for how in [CrashKind::Kill, CrashKind::PowerLoss] {
@@ -117,20 +119,21 @@ fn a_crash_at_any_moment_of_a_stop_loses_nothing() {
     }
 }
 
-/// A flush may ask for a note at the same moment, and there is no room for it. To see it fail, let `serve_states` write the
-/// notes before it removes the file.
+/// A flush may ask for a note at the same moment, and there is no room for it. To see it fail, let
+/// `StateCheckpoints::serve` write the notes before it removes the file.
 #[test]
 fn a_full_disk_does_not_keep_the_states() {
     let (world, node) = world(53);
     with_store(&world, &node, async |store| {
         append(&store, [batch_of(&[0], 100)].into_iter()).await;
         flush(&store, id(0)).await;
-        let partition = store.partition(id(0)).expect("assigned");
-        assert!(partition.stated.get());
-        node.disk_faults(|f| f.no_room(DiskOp::Write, recovery::states_file::STATES_FILE));
-        let (ended, removed) = join(store.touch(&partition), store.remove_states()).await;
+        let partition = store.partitions.get_active(id(0)).expect("assigned");
+        assert!(partition.has_checkpoint.get());
+        node.disk_faults(|f| f.no_room(DiskOp::Write, checkpoints::states::file::STATES_FILE));
+        let (ended, removed) = join(store.files.invalidate(&partition), store.states.remove_all()).await;
+        let ended = ended.map(drop);
         assert!(ended.is_ok() && removed.is_ok(), "{ended:?} {removed:?}");
-        assert!(!paths(&node).iter().any(|path| path.ends_with(recovery::states_file::STATES_FILE)));
+        assert!(!paths(&node).iter().any(|path| path.ends_with(checkpoints::states::file::STATES_FILE)));
     });
 }
 
@@ -167,10 +170,10 @@ fn a_stop_waits_for_a_log_that_is_cut_after_it_has_begun() {
             append(&store, (0..5).map(|n| batch_of(&[n], 100))).await;
             flush(&store, id(0)).await;
             node.disk_faults(|f| f.slow(DiskOp::Write, ".journal", Duration::from_millis(5)));
-            let (partition, cutting) = (store.partition(id(0)).expect("assigned"), store.clone());
+            let (partition, cutting) = (store.partitions.get_active(id(0)).expect("assigned"), store.clone());
             let cut = async move { cutting.truncate(id(0), Offset(3)).await };
             drop(node.runtime().spawn(TaskGroup::Requests, "cut", cut));
-            until(&node, || store.commits.busy.get()).await;
+            until(&node, || store.commits.is_busy()).await;
             store.shutdown_within(Duration::from_secs(10)).await.expect("closes");
             assert!(partition.is_ready(), "seed {seed}: its files change after the stop");
         });

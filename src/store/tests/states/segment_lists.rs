@@ -138,7 +138,7 @@ fn a_replica_that_came_back_may_have_fewer_segments() {
         let store = open(&node, &Fatals::default(), 2, 0).await;
         store.delete(id(0)).await.expect("deleted");
         // As for each new replica.
-        store.write_segment_lists().await;
+        store.lists.write().await;
         store.assign(spec(0, 0, small_config()));
         for n in 0..5 {
             store.append(id(0), batch_of(&[n], 30_000), LOCAL).await.expect("acked");
@@ -149,7 +149,7 @@ fn a_replica_that_came_back_may_have_fewer_segments() {
 }
 
 /// After a crash, the first partitions are loaded while the start is still assigning others. To see it fail, let
-/// `read_segment_lists` take over only the lists of assigned partitions.
+/// `SegmentLists::read_locked` take over only the lists of assigned partitions.
 #[test]
 fn partitions_that_are_assigned_after_the_first_load_are_checked_too() {
     let (world, node) = filled(74);
@@ -162,7 +162,7 @@ fn partitions_that_are_assigned_after_the_first_load_are_checked_too() {
             store.assign(spec(0, 0, small_config()));
             store.assignments_complete();
             // The next start must find the list, too.
-            store.write_segment_lists().await;
+            store.lists.write().await;
             store.load_end_offsets(id(0)).await.expect_err("a segment is lost");
         });
         restart(&node);
@@ -209,7 +209,10 @@ fn a_lost_directory_ends_the_process_only_once() {
                     for n in 0..2 {
                         taken.push(store.append(id(n), batch_of(&[1], 100), LOCAL).await.is_ok());
                     }
-                    store.flush_round((0..2).map(|n| store.partition(id(n)).expect("assigned")).collect()).await;
+                    store
+                        .flusher
+                        .flush_round((0..2).map(|n| store.partitions.get_active(id(n)).expect("assigned")).collect())
+                        .await;
                     taken
                 })
                 .await
@@ -395,7 +398,7 @@ fn the_list_of_a_log_that_was_cut_stays_complete() {
     world.block_on(async {
         let store = open(&node, &Fatals::default(), 2, 0).await;
         store.truncate(id(0), Offset(50)).await.expect("cut");
-        store.write_segment_lists().await;
+        store.lists.write().await;
         store.append(id(0), batch_of(&[50], 100), LOCAL).await.expect("acked");
         flush(&store, id(0)).await;
     });
@@ -403,7 +406,10 @@ fn the_list_of_a_log_that_was_cut_stays_complete() {
     world.block_on(async {
         let store = open(&node, &Fatals::default(), 2, 0).await;
         store.load_end_offsets(id(0)).await.expect("loads");
-        assert!(store.partition(id(0)).expect("assigned").stated.get(), "its directory was not looked at");
+        assert!(
+            store.partitions.get_active(id(0)).expect("assigned").has_checkpoint.get(),
+            "its directory was not looked at"
+        );
         store.shutdown().await.expect("closes");
     });
     restart(&node);

@@ -12,7 +12,7 @@ fn file_of_states(node: &SimNode) -> (PathBuf, Vec<u8>) {
     let (path, _) = node
         .files()
         .into_iter()
-        .find(|f| f.0.ends_with(recovery::states_file::STATES_FILE))
+        .find(|f| f.0.ends_with(checkpoints::states::file::STATES_FILE))
         .expect("a flush has noted");
     let bytes = node.file_contents(&path).expect("it is there");
     (path, bytes)
@@ -45,7 +45,7 @@ fn a_frame_that_is_damaged_in_the_middle_says_that_nothing_is_known() {
     for is_damaged in [true, false] {
         with_store(&world, &node, async |store| {
             // The first start must not use any state. Its flushes may write new ones, which the second start finds.
-            assert!(!is_damaged || store.states.found.borrow().is_empty());
+            assert!(!is_damaged || store.states.recovered_ends().is_empty());
             assert_eq!(numbers(&store, 0).await, [0, 1, 2]);
             store.load_end_offsets(id(1)).await.expect("loads");
             assert_eq!(read_all(&store, id(1), 0, 10_000).await, [(0, 0)]);
@@ -57,7 +57,7 @@ fn a_frame_that_is_damaged_in_the_middle_says_that_nothing_is_known() {
 /// ```text
 /// file of states   [ state of partition 0 ][ end of that state: damaged ]
 /// ```
-/// As above, but no frame follows. A crash cannot tear one that is within a sector. To see it fail, let `was_whole`
+/// As above, but no frame follows. A crash cannot tear one that is within a sector. To see it fail, let `is_corrupt_frame`
 /// return false.
 #[test]
 fn the_last_frame_may_be_damaged_too() {
@@ -86,7 +86,7 @@ fn a_file_that_the_device_cannot_read_is_removed() {
     });
     die(&node, CrashKind::Kill);
     let (path, _) = file_of_states(&node);
-    node.disk_faults(|f| f.fail_every(DiskOp::Read, recovery::states_file::STATES_FILE));
+    node.disk_faults(|f| f.fail_every(DiskOp::Read, checkpoints::states::file::STATES_FILE));
     with_store(&world, &node, async |store| {
         assert!(node.file_contents(&path).is_none());
         assert_eq!(numbers(&store, 0).await, [0, 1]);
@@ -94,7 +94,7 @@ fn a_file_that_the_device_cannot_read_is_removed() {
 }
 
 /// The store finds the damage when it writes the file anew. Only the damaged frame says that the state of partition 0
-/// has ended. To see it fail, let `compact_states` accept a file that lacks the last frame.
+/// has ended. To see it fail, let `StateCheckpoints::compact` accept a file that lacks the last frame.
 #[test]
 fn a_file_that_is_damaged_while_the_store_runs_is_removed() {
     // The length from which on the next note comes after a compaction.
@@ -140,7 +140,7 @@ fn what_follows_a_frame_without_its_padding_is_found() {
     let (path, bytes) = file_of_states(&node);
     node.put_file(&path, &bytes[..bytes.len() - 512]);
     with_store(&world, &node, async |store| {
-        assert_eq!(store.states.found.borrow().len(), 1);
+        assert_eq!(store.states.recovered_ends().len(), 1);
         append(&store, [batch_of(&[2], 30_000)].into_iter()).await;
     });
     die(&node, CrashKind::PowerLoss);
@@ -154,7 +154,7 @@ fn what_follows_a_frame_without_its_padding_is_found() {
 fn what_follows_a_rename_that_found_no_room_is_found() {
     let (world, node) = world(42);
     let last = with_store(&world, &node, async |store| {
-        let partition = store.partition(id(0)).expect("assigned");
+        let partition = store.partitions.get_active(id(0)).expect("assigned");
         // The first state creates the file, which also takes a sync of the directory.
         append(&store, [batch_of(&[0], 100)].into_iter()).await;
         flush(&store, id(0)).await;
@@ -166,7 +166,7 @@ fn what_follows_a_rename_that_found_no_room_is_found() {
             append(&store, [batch_of(&[next], 100)].into_iter()).await;
             // To write a state takes one sync in that directory. To rewrite the file first takes two more.
             node.disk_faults(|f| f.no_room_after(DiskOp::Sync, "shard-0000", 1));
-            let flushed = store.flush_partition(&partition).await;
+            let flushed = store.loader.flush_partition(&partition).await;
             node.disk_faults(|f| f.clear());
             next += 1;
             if file_of_states(&node).1.len() < len {
@@ -182,7 +182,7 @@ fn what_follows_a_rename_that_found_no_room_is_found() {
     });
     die(&node, CrashKind::Kill);
     with_store(&world, &node, async |store| {
-        assert!(store.states.found.borrow().contains_key(&id(1)), "the file is whole");
+        assert!(store.states.recovered_ends().contains_key(&id(1)), "the file is whole");
         assert_eq!(numbers(&store, 0).await, (0..=last).collect::<Vec<_>>());
     });
 }

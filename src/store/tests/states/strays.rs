@@ -88,7 +88,7 @@ fn records_of_an_unknown_topic_are_kept_beside_its_segments() {
         for (number, size) in [(0, 100), (1, 30_000), (2, 100)] {
             store.append(id(0), batch_of(&[number], size), LOCAL).await.expect("acked");
         }
-        store.write_segment_lists().await;
+        store.lists.write().await;
     });
     restart(&node);
     world.block_on(async {
@@ -98,7 +98,7 @@ fn records_of_an_unknown_topic_are_kept_beside_its_segments() {
         store.load_end_offsets(id(0)).await.expect("loads");
         // The topic may have kept its records for ever.
         node.set_clock_offset_ms(30 * 24 * 3_600_000);
-        store.retain_all().await;
+        store.retention.retain_all().await;
         assert_eq!(read_all(&store, id(0), 2, 1000).await, [(2, 2)]);
         store.shutdown().await.expect("closes");
     });
@@ -125,7 +125,7 @@ fn a_partition_that_comes_back_has_its_segments() {
         store.load_end_offsets(id(0)).await.expect("loads");
         // As for each new replica.
         store.delete(id(0)).await.expect("deleted");
-        store.write_segment_lists().await;
+        store.lists.write().await;
         store.assign(spec(0, 1, small_config()));
         assert_eq!(read_all(&store, id(0), 0, 1000).await, [(0, 0), (1, 1)]);
         store.shutdown().await.expect("closes");
@@ -205,7 +205,7 @@ fn the_next_checkpoint_is_without_a_deleted_partition() {
             // Checkpoints are written some seconds after a change.
             node.runtime().sleep(Duration::from_secs(10)).await;
             let (data_dir, numbers) = (Path::new(SimNode::DATA_DIR), CheckpointNumbers::default());
-            replicas::read_checkpoints(&node.runtime(), data_dir, &numbers).await.take(id(0))
+            checkpoints::high_watermarks::read_checkpoints(&node.runtime(), data_dir, &numbers).await.of(id(0))
         };
         assert_eq!(noted().await, Some(5));
         store.delete(id(0)).await.expect("deleted");
@@ -256,7 +256,7 @@ fn a_partition_that_comes_back_has_not_its_old_high_watermark() {
 }
 
 /// As above, but the node was down when it lost the partition, so nothing was deleted here, and the checkpoint still names
-/// it. To see it fail, let `write_lists` write no high watermarks.
+/// it. To see it fail, let `SegmentLists::write_locked` write no high watermarks.
 #[test]
 fn a_partition_that_was_lost_during_a_stop_has_not_its_old_high_watermark() {
     let (world, node) = world(80);
@@ -365,8 +365,8 @@ fn a_replica_that_comes_back_has_a_directory_of_its_own() {
         let store = LogStore::open(node.runtime(), dying_options(0, &Fatals::default())).await.expect("opens");
         store.keep_unknown(|_| false);
         store.assignments_complete();
-        let kept = store.partition(id(0)).expect("its records are kept");
-        store.flush_partition(&kept).await.expect("flushed");
+        let kept = store.partitions.get_active(id(0)).expect("its records are kept");
+        store.loader.flush_partition(&kept).await.expect("flushed");
         store.remove_kept_aside(|_| true).await;
         store.assign(spec(0, 1, small_config()));
         store.append(id(0), batch_of(&[8], 30_000), LOCAL).await.expect("acked");

@@ -1,0 +1,11 @@
+//! The public methods of [`LogStore`](crate::LogStore), by subject. Each passes the call to the parts that it concerns.
+
+mod append;
+mod cleanup;
+pub(crate) mod metrics;
+mod moves;
+mod open;
+mod partitions;
+mod read;
+mod replicas;
+mod shutdown;

@@ -1,0 +1,41 @@
+//! Keeps flushed batches in memory for readers near the end of a log.
+//!
+//! | module | purpose |
+//! | --- | --- |
+//! | `flushed_batches` | which batches stay, and which are evicted |
+//! | `limit` | adapts the size to the machine's free memory |
+//! | `freed_memory` | frees batches in the background, and returns memory to the operating system |
+
+pub(crate) mod flushed_batches;
+mod freed_memory;
+mod limit;
+
+use crate::cache::flushed_batches::FlushedBatches;
+use crate::common::Common;
+use crate::lifecycle::Lifecycle;
+use crate::types::StoreOptions;
+use coreline_io::Runtime;
+use std::rc::Rc;
+
+/// The cache of flushed batches of a shard, with the tasks that adapt its size and free its memory.
+pub(crate) struct BatchCache<R: Runtime> {
+    rt: R,
+    options: Rc<StoreOptions>,
+    lifecycle: Rc<Lifecycle<R>>,
+    batches: FlushedBatches,
+}
+
+impl<R: Runtime> BatchCache<R> {
+    pub(crate) fn new(common: &Common<R>) -> Rc<Self> {
+        Rc::new(Self {
+            rt: common.rt.clone(),
+            options: Rc::clone(&common.options),
+            lifecycle: Rc::clone(&common.lifecycle),
+            batches: FlushedBatches::new(common.options.cache_bytes_max, common.options.cache_bytes_grown),
+        })
+    }
+
+    pub(crate) fn batches(&self) -> &FlushedBatches {
+        &self.batches
+    }
+}

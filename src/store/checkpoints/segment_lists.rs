@@ -1,0 +1,323 @@
+//! Writes and checks lists of each partition's segments, which are stored outside the partitions' directories. If a
+//! load finds fewer segments, it refuses the partition instead of serving a log with a gap. For the format, and why an
+//! old list stays valid, see [`coreline_pure::log::partition_state::segment_list`].
+//!
+//! Each shard writes a file with the lists of all its partitions when the store is closed, and every few minutes while
+//! it is in use. Each shard reads the files of all shards at its first load that reads a directory, because its
+//! partitions may have been on another shard. A partition that was not loaded keeps its old list. A partition without a
+//! list is accepted as it is.
+//!
+//! A replica may leave the node and come back on another shard, while the file of the first one still has its old list.
+//! So a shard that gets a replica from other brokers first writes an empty list of it into its own file. On any shard,
+//! that one counts then, because it has a higher leader epoch.
+
+use crate::checkpoints::high_watermarks::HighWatermarks;
+use crate::common::Common;
+use crate::lifecycle::Lifecycle;
+use crate::partition::Partition;
+use crate::partition::map::Partitions;
+use crate::types::{StoreError, StoreOptions};
+use coreline_io::sync::Semaphore;
+use coreline_io::{IoErrorKind, IoResult, Monotonic, Runtime};
+use coreline_pure::id_map::{IdMap, walk};
+use coreline_pure::ids::PartitionId;
+use coreline_pure::log::partition_state::segment_list::{Encoder, SegmentList, decode};
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+use std::time::Duration;
+
+const DIRECTORY: &str = "segment-lists";
+/// The least time between two writes, while partitions are in use.
+const WRITTEN_EVERY: Duration = Duration::from_secs(300);
+
+/// The segment lists of a shard: those from the last write for partitions that are not loaded yet, and their file.
+pub(crate) struct SegmentLists<R: Runtime> {
+    rt: R,
+    options: Rc<StoreOptions>,
+    lifecycle: Rc<Lifecycle<R>>,
+    partitions: Rc<Partitions>,
+    high_watermarks: Rc<HighWatermarks<R>>,
+    /// The lists of partitions that are not loaded yet.
+    lists: RefCell<IdMap<SegmentList>>,
+    is_read: Cell<bool>,
+    /// True once all partitions of the shard are assigned. Until then, any list may be needed.
+    is_complete: Cell<bool>,
+    /// Held by the task that reads or writes the files.
+    turn: Rc<Semaphore>,
+    written: Cell<Monotonic>,
+    /// The last write has failed, which is in the log.
+    has_failed: Cell<bool>,
+    /// The rewrite numbers of loaded partitions that have one, as far as they are known.
+    rewrites: RefCell<IdMap<u64>>,
+    /// Partitions that were reset, while this shard's file does not say so yet. Each has another number every time
+    /// that it begins.
+    reset: RefCell<BTreeMap<PartitionId, u64>>,
+    reset_count: Cell<u64>,
+}
+
+impl<R: Runtime> SegmentLists<R> {
+    pub(crate) fn new(common: &Common<R>, high_watermarks: &Rc<HighWatermarks<R>>) -> Rc<Self> {
+        Rc::new(Self {
+            rt: common.rt.clone(),
+            options: Rc::clone(&common.options),
+            lifecycle: Rc::clone(&common.lifecycle),
+            partitions: Rc::clone(&common.partitions),
+            high_watermarks: Rc::clone(high_watermarks),
+            lists: RefCell::default(),
+            is_read: Cell::default(),
+            is_complete: Cell::default(),
+            turn: Semaphore::new(1),
+            written: Cell::default(),
+            has_failed: Cell::default(),
+            rewrites: RefCell::default(),
+            reset: RefCell::default(),
+            reset_count: Cell::default(),
+        })
+    }
+
+    /// Adds a list, unless the known list of the partition has the same rank or a higher one.
+    fn add(&self, id: PartitionId, list: SegmentList) {
+        let mut lists = self.lists.borrow_mut();
+        if lists.get(&id).is_none_or(|known| known.rank() < list.rank()) {
+            lists.insert(id, list);
+        }
+    }
+
+    /// Returns the first partition after `last` that has a list.
+    fn after(&self, last: Option<PartitionId>) -> Option<PartitionId> {
+        self.lists.borrow().after(last)
+    }
+
+    /// Drops the lists of partitions that this shard does not have, now that it knows its own.
+    pub(crate) fn keep_only(&self, is_here: impl Fn(PartitionId) -> bool) {
+        self.lists.borrow_mut().retain(|id, _| is_here(id));
+        self.is_complete.set(true);
+    }
+
+    /// Drops the list of a partition that was loaded: its log in memory is newer.
+    pub(crate) fn is_loaded(&self, id: PartitionId) {
+        self.lists.borrow_mut().remove(&id);
+    }
+
+    /// Remembers the rewrite number of a listed log that is loaded without reading its directory. Its next list would
+    /// not fit the directory otherwise, and a load could check only the first segment.
+    pub(crate) fn keep_rewrite(&self, id: PartitionId) {
+        if let Some(list) = self.lists.borrow().get(&id).filter(|list| list.rewrite != 0) {
+            self.rewrites.borrow_mut().get_or_insert_with(id, || list.rewrite);
+        }
+    }
+
+    /// Drops what is known of a replica whose files are gone: if there is another one, it is reset.
+    pub(crate) fn forget(&self, id: PartitionId) {
+        self.lists.borrow_mut().remove(&id);
+        self.rewrites.borrow_mut().remove(&id);
+        self.reset_count.set(self.reset_count.get() + 1);
+        self.reset.borrow_mut().insert(id, self.reset_count.get());
+    }
+
+    /// True if the partition was reset, and this shard's file does not say so yet. It must before the new replica
+    /// writes anything: otherwise a load after a crash would miss the segments of an earlier one.
+    fn is_reset(&self, id: PartitionId) -> bool {
+        self.reset.borrow().contains_key(&id)
+    }
+
+    pub(crate) fn dir(&self) -> PathBuf {
+        self.options.data_dir.join(DIRECTORY)
+    }
+
+    /// Returns the name of this shard's file.
+    fn file_name(&self) -> String {
+        format!("shard-{:04}", self.options.shard)
+    }
+
+    /// Reads the lists of this shard's partitions, once. Ignores files that it cannot read: their partitions are
+    /// accepted as they are.
+    async fn read_locked(&self) {
+        if self.is_read.get() {
+            return;
+        }
+        let dir = self.dir();
+        let mut entries = self.rt.list_dir(&dir).await.unwrap_or_else(|error| {
+            if error.kind != IoErrorKind::NotFound {
+                tracing::warn!(%error, "partitions are not checked for missing segments");
+            }
+            Vec::new()
+        });
+        // This shard's file comes first: of two lists with the same rank, its own is newer.
+        let own = self.file_name();
+        entries.sort_by_key(|entry| entry.name != own);
+        // Ignores an unfinished file that a crash left behind.
+        let is_list = |name: &str| name.strip_prefix("shard-").is_some_and(|n| n.bytes().all(|b| b.is_ascii_digit()));
+        for entry in entries.iter().filter(|e| is_list(&e.name)) {
+            let path = dir.join(&entry.name);
+            let file = self.rt.read_file(&path).await;
+            let Some(lists) = file.as_ref().ok().and_then(|file| decode(file)) else {
+                let why = file.err().map_or_else(|| "its checksum is wrong".to_owned(), |error| error.to_string());
+                tracing::warn!(path = %path.display(), why, "the partitions in this list are not checked for missing segments");
+                continue;
+            };
+            for (id, list) in lists {
+                // The first partitions are loaded while others are still being assigned.
+                let is_needed = self.partitions.contains(id) || !self.is_complete.get();
+                if is_needed && !self.is_reset(id) {
+                    self.add(id, list);
+                }
+                self.rt.yield_if_due().await;
+            }
+        }
+        for id in self.partitions.ids() {
+            // A log in memory is newer than its list.
+            if self.partitions.get(id).is_some_and(|partition| partition.is_ready()) {
+                self.keep_rewrite(id);
+                self.is_loaded(id);
+            }
+            self.rt.yield_if_due().await;
+        }
+        self.is_read.set(true);
+    }
+
+    /// Returns the list of a partition's segments, if it is loaded and has any.
+    pub(crate) fn current_list(&self, partition: &Partition) -> Option<SegmentList> {
+        let rewrite = self.rewrites.borrow().get(&partition.id).copied().unwrap_or(0);
+        let epoch = partition.spec.borrow().leader_epoch;
+        partition.with(|log| log.segment_list(epoch, rewrite))?
+    }
+
+    /// Adds the list of a partition that came from another shard.
+    pub(crate) fn insert(&self, id: PartitionId, list: Option<SegmentList>) {
+        if let Some(list) = list {
+            self.lists.borrow_mut().insert(id, list);
+        }
+    }
+
+    /// Writes the lists if the last write is long enough ago.
+    pub(crate) async fn write_if_due(&self) {
+        if self.rt.now().since(self.written.get()) >= WRITTEN_EVERY {
+            self.write().await;
+        }
+    }
+
+    /// Writes the lists of all partitions of this shard. An error is only logged, because the previous file stays
+    /// valid.
+    pub(crate) async fn write(&self) {
+        let _turn = self.turn.acquire(1).await;
+        self.write_locked().await;
+    }
+
+    /// Writes the lists after segments were cut: the old list may end later than the log ever will. Once retention has
+    /// deleted all segments, a load would miss the rest. One write is enough for all partitions that were cut together.
+    pub(crate) async fn write_after_truncation(&self) {
+        self.write_shared(|| true).await;
+    }
+
+    /// Writes the lists if a partition was reset, and this shard's file does not say so yet. One write is enough
+    /// for all partitions that came together. Returns false if it failed: a full disk has no space for it, although the
+    /// journal may still have some for records.
+    pub(crate) async fn write_if_reset(&self, id: PartitionId) -> bool {
+        if self.is_reset(id) {
+            self.write_shared(|| self.is_reset(id)).await;
+        }
+        !self.is_reset(id)
+    }
+
+    /// Waits for the turn, and writes the lists if that `is_needed` still. A write that began after the call was for
+    /// this caller, too. If it has failed, there is still no space.
+    async fn write_shared(&self, is_needed: impl Fn() -> bool) {
+        let asked = self.rt.now();
+        let _turn = self.turn.acquire(1).await;
+        if is_needed() && self.written.get() <= asked {
+            self.write_locked().await;
+        }
+    }
+
+    /// Returns what the file is to say about a partition.
+    fn list_to_write(&self, id: PartitionId) -> Option<SegmentList> {
+        let older = || self.saved(id);
+        let Some(partition) = self.partitions.get(id) else {
+            // Partitions that are not assigned yet keep their lists.
+            return older().filter(|_| !self.is_complete.get());
+        };
+        // If the log is held, it may be about to be truncated. Its older list is used. So is that of a topic that was
+        // unknown at startup: its newest segments are in another directory.
+        let is_current = partition.with(|log| !log.is_held()) == Some(true) && !partition.is_kept_aside();
+        let now = if is_current { self.current_list(&partition) } else { None };
+        // Without a list, another shard's of an earlier replica would count.
+        let epoch = Some(partition.spec.borrow().leader_epoch);
+        Some(now.or_else(older).unwrap_or_else(|| SegmentList { epoch, ..SegmentList::default() }))
+    }
+
+    /// See [`Self::write`]. The caller has the turn.
+    async fn write_locked(&self) {
+        if self.lifecycle.is_draining() || !self.lifecycle.is_running() {
+            return;
+        }
+        self.written.set(self.rt.now());
+        let reset = self.reset.borrow().clone();
+        // Nor may a load after a crash take the high watermark of an earlier replica for that of the new one.
+        if !reset.is_empty() && !self.high_watermarks.write().await {
+            return;
+        }
+        let written = async {
+            self.read_locked().await;
+            let mut lists = Encoder::with_capacity(self.partitions.len());
+            // One walk through both, because partitions may be assigned during its pauses.
+            let after = |last| self.partitions.after(last).into_iter().chain(self.after(last)).min();
+            for id in walk(after) {
+                if let Some(list) = self.list_to_write(id) {
+                    lists.push(id, &list);
+                }
+                self.rt.yield_if_due().await;
+            }
+            let bytes = lists.finish();
+            let dir = self.dir();
+            self.rt.create_dir_all(&dir).await.map_err(StoreError::io("write the segment lists"))?;
+            self.rt.sync_dir(&self.options.data_dir).await.map_err(StoreError::io("write the segment lists"))?;
+            let path = dir.join(self.file_name());
+            self.rt
+                .write_large_file_atomic(&path, bytes.into())
+                .await
+                .map_err(StoreError::io("write the segment lists"))
+        };
+        match written.await {
+            Ok(()) => {
+                self.has_failed.set(false);
+                // Some may have been reset once more in the meantime.
+                self.reset.borrow_mut().retain(|id, number| reset.get(id).copied() != Some(*number));
+            }
+            Err(error) => {
+                // Only the first time: while a replica waits for it, the write is tried again every second.
+                if !self.has_failed.replace(true) {
+                    tracing::warn!(%error, "the list of segments could not be written: the older one stays");
+                }
+            }
+        }
+    }
+
+    /// Reads the files of all shards, unless that has been done.
+    pub(crate) async fn read_once(&self) {
+        if !self.is_read.get() {
+            let _turn = self.turn.acquire(1).await;
+            self.read_locked().await;
+        }
+    }
+
+    /// Returns the saved list of a partition that is not loaded.
+    pub(crate) fn saved(&self, id: PartitionId) -> Option<SegmentList> {
+        self.lists.borrow().get(&id).cloned()
+    }
+
+    /// Records the rewrite number that a partition's directory has.
+    pub(crate) fn set_rewrite(&self, id: PartitionId, number: u64) {
+        self.rewrites.borrow_mut().insert(id, number);
+    }
+}
+
+/// Removes the lists of all shards. Each partition is taken as it is found, until there are new ones.
+pub(crate) async fn remove_lists<R: Runtime>(rt: &R, data_dir: &Path) -> IoResult<()> {
+    match rt.remove_dir_all(&data_dir.join(DIRECTORY)).await {
+        Err(error) if error.kind == IoErrorKind::NotFound => Ok(()),
+        removed => removed,
+    }
+}

@@ -1,0 +1,174 @@
+//! The cleaner's queue: which partitions it must check and when, which it cannot clean, and for which a compaction was
+//! requested. Commits and flushes add to it; [`crate::compaction`] serves it.
+
+use coreline_io::sync::Notify;
+use coreline_pure::ids::PartitionId;
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+/// The work of a shard's cleaner.
+#[derive(Debug, Default)]
+pub(crate) struct CleanerQueue {
+    /// Partitions to check, with the earliest time of the check: wall clock, milliseconds.
+    due: RefCell<BTreeMap<PartitionId, i64>>,
+    /// Partitions that cannot be cleaned, and why.
+    uncleanable: RefCell<BTreeMap<PartitionId, String>>,
+    /// Partitions for which a compaction was requested, with the offset that it must reach.
+    requested: RefCell<BTreeMap<PartitionId, i64>>,
+    wake: Rc<Notify>,
+    /// The partition that is being cleaned.
+    cleaning: Cell<Option<PartitionId>>,
+    cleaned: Notify,
+    /// The swap of a cleaned segment waits for free space on the disk, possibly forever.
+    waits_for_space: Cell<bool>,
+}
+
+impl CleanerQueue {
+    /// Schedules a check of a partition for the next round.
+    pub(crate) fn mark(&self, id: PartitionId) {
+        self.mark_at(id, i64::MIN);
+    }
+
+    pub(crate) fn mark_at(&self, id: PartitionId, not_before_ms: i64) {
+        if self.uncleanable.borrow().contains_key(&id) {
+            return;
+        }
+        let mut due = self.due.borrow_mut();
+        let at = due.entry(id).or_insert(i64::MAX);
+        *at = not_before_ms.min(*at);
+        drop(due);
+        self.wake.notify_all();
+    }
+
+    /// Schedules the next check of a partition for this time, even if an earlier one was scheduled.
+    pub(crate) fn postpone(&self, id: PartitionId, not_before_ms: i64) {
+        self.due.borrow_mut().remove(&id);
+        self.mark_at(id, not_before_ms);
+    }
+
+    /// Forgets that a partition could not be cleaned, and schedules a check for the next round.
+    pub(crate) fn try_again(&self, id: PartitionId) {
+        self.uncleanable.borrow_mut().remove(&id);
+        self.mark(id);
+    }
+
+    /// Removes a compaction request that is fulfilled up to `target`. A newer request with a higher target stays.
+    pub(crate) fn complete_request(&self, id: PartitionId, target: i64) {
+        let mut requested = self.requested.borrow_mut();
+        if requested.get(&id).is_some_and(|wanted| *wanted <= target) {
+            requested.remove(&id);
+        }
+    }
+
+    /// Returns true while a partition is being cleaned.
+    pub(crate) fn is_cleaning(&self, id: PartitionId) -> bool {
+        self.cleaning.get() == Some(id)
+    }
+
+    /// Waits until the cleaner writes no more files of a partition that left this shard, then forgets the partition.
+    pub(crate) async fn has_left(&self, id: PartitionId) {
+        while self.is_cleaning(id) {
+            self.cleaned.notified().await;
+        }
+        self.forget(id);
+    }
+
+    /// Forgets a partition that is deleted, has left this shard, or is not compacted any more.
+    pub(crate) fn forget(&self, id: PartitionId) {
+        self.due.borrow_mut().remove(&id);
+        self.uncleanable.borrow_mut().remove(&id);
+        self.requested.borrow_mut().remove(&id);
+    }
+
+    /// Schedules a check of a partition with new settings. It may have been set aside under the old ones.
+    pub(crate) fn configured(&self, id: PartitionId, compacted: bool) {
+        if compacted { self.try_again(id) } else { self.forget(id) }
+    }
+
+    pub(crate) fn uncleanable_len(&self) -> usize {
+        self.uncleanable.borrow().len()
+    }
+
+    /// Returns at most `most` of the partitions that cannot be cleaned.
+    pub(crate) fn uncleanable_ids(&self, most: usize) -> Vec<PartitionId> {
+        self.uncleanable.borrow().keys().take(most).copied().collect()
+    }
+
+    /// Returns the number of partitions that are scheduled for a check.
+    pub(crate) fn waiting_len(&self) -> usize {
+        self.due.borrow().len()
+    }
+
+    /// Removes the partitions that are due from the schedule and returns them.
+    pub(crate) fn take_due(&self, now_ms: i64) -> Vec<PartitionId> {
+        let mut due = self.due.borrow_mut();
+        let ids: Vec<PartitionId> = due.iter().filter(|(_, at)| **at <= now_ms).map(|(id, _)| *id).collect();
+        due.retain(|_, at| *at > now_ms);
+        ids
+    }
+
+    pub(crate) fn next_due(&self) -> Option<i64> {
+        self.due.borrow().values().copied().min()
+    }
+
+    /// Wakes the cleaner, so that it checks what is due and whether the store is closing.
+    pub(crate) fn wake(&self) {
+        self.wake.notify_all();
+    }
+
+    /// Returns the notification that the cleaner waits for.
+    pub(crate) fn wakeup(&self) -> &Rc<Notify> {
+        &self.wake
+    }
+
+    /// Requests a compaction that reaches `target`.
+    pub(crate) fn request(&self, id: PartitionId, target: i64) {
+        self.requested.borrow_mut().insert(id, target);
+        self.try_again(id);
+    }
+
+    /// Returns the offset that a requested compaction must reach.
+    pub(crate) fn request_of(&self, id: PartitionId) -> Option<i64> {
+        self.requested.borrow().get(&id).copied()
+    }
+
+    pub(crate) fn cancel_request(&self, id: PartitionId) {
+        self.requested.borrow_mut().remove(&id);
+    }
+
+    /// Returns when the first requested compaction is due: wall clock, milliseconds.
+    pub(crate) fn next_request_due(&self) -> Option<i64> {
+        let due = self.due.borrow();
+        self.requested.borrow().keys().filter_map(|id| due.get(id)).min().copied()
+    }
+
+    /// Takes a partition off the schedule until [`Self::try_again`].
+    pub(crate) fn mark_uncleanable(&self, id: PartitionId, why: String) {
+        self.due.borrow_mut().remove(&id);
+        self.uncleanable.borrow_mut().insert(id, why);
+    }
+
+    /// Returns why a partition cannot be cleaned.
+    pub(crate) fn failure_of(&self, id: PartitionId) -> Option<String> {
+        self.uncleanable.borrow().get(&id).cloned()
+    }
+
+    pub(crate) fn begin_cleaning(&self, id: PartitionId) {
+        assert_eq!(self.cleaning.replace(Some(id)), None, "one partition is cleaned at a time");
+    }
+
+    pub(crate) fn end_cleaning(&self) {
+        self.cleaning.set(None);
+        self.cleaned.notify_all();
+    }
+
+    /// Returns true while the swap of a cleaned segment waits for free space.
+    pub(crate) fn is_stuck(&self) -> bool {
+        self.waits_for_space.get()
+    }
+
+    pub(crate) fn set_stuck(&self, is_stuck: bool) {
+        self.waits_for_space.set(is_stuck);
+    }
+}

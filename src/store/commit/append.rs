@@ -1,0 +1,65 @@
+//! Adds a validated batch or a transaction marker to a loaded log, and queues the log for a commit.
+
+use crate::commit::Committer;
+use crate::partition::Partition;
+use crate::partition::pending_appends::{AnswerSender, Payload, QueuedAppend};
+use crate::partition::tail::OWNED_BYTES_MIN;
+use crate::types::{Acks, AppendError, Role, not_leader};
+use coreline_io::Runtime;
+use std::rc::Rc;
+
+impl<R: Runtime> Committer<R> {
+    /// Appends to the log of a loaded partition. Refuses the append if the partition was deleted meanwhile, or if
+    /// another broker leads it.
+    pub(crate) fn append_to_log(self: &Rc<Self>, partition: &Rc<Partition>, append: QueuedAppend) {
+        let QueuedAppend { payload, origin, entered, sender } = append;
+        if !self.lifecycle.is_open() {
+            sender.send(Err(AppendError::stopping()));
+            return;
+        }
+        let mut sender = Some(sender);
+        let result = {
+            // Without a clone: shards share the topic's name, and all of them would write to its counter.
+            let spec = partition.spec.borrow();
+            partition.with(|log| {
+                if spec.role == Role::Follower {
+                    return Err(not_leader());
+                }
+                let done = match payload {
+                    Payload::Batch(accepted, txn) => log.append(&spec, accepted, &origin, txn)?,
+                    Payload::Marker(marker) => log.append_marker(&spec, &marker, &origin)?,
+                };
+                let sender = sender.take().expect("not answered yet");
+                log.wait_for(done.end, done.appended, entered, origin.acks == Acks::All, sender);
+                Ok(done)
+            })
+        };
+        match result {
+            None => answer_error(sender, self.partitions.unknown_partition(partition.id)),
+            Some(Err(error)) => {
+                self.counters.count_refused(partition.id.topic);
+                answer_error(sender, error);
+            }
+            Some(Ok(done)) => {
+                if let Some(bytes) = done.added {
+                    self.counters.count(|s| {
+                        s.batches += 1;
+                        s.bytes += bytes as u64;
+                        s.copied_bytes += if bytes < OWNED_BYTES_MIN { bytes as u64 } else { 0 };
+                    });
+                    let records = done.end - done.appended.base_offset.0;
+                    self.counters.count_appended(partition.id.topic, bytes, records);
+                    self.gathered(bytes);
+                }
+                self.activity.was_used(partition.id, done.added.unwrap_or(0), 0);
+                self.queue_commit(partition);
+            }
+        }
+    }
+}
+
+fn answer_error(sender: Option<AnswerSender>, error: AppendError) {
+    if let Some(sender) = sender {
+        sender.send(Err(error));
+    }
+}

@@ -1,0 +1,79 @@
+//! Direct writes: large amounts of one partition are committed in its segment, without the journal.
+//!
+//! They are written once instead of twice, and no flush of them holds up later commits. But each needs a sync of its own,
+//! and that of a growing file also writes the file system's metadata.
+
+use crate::commit::Committer;
+use crate::flush_queue::queue::Limit;
+use crate::lifecycle::DISK_FULL_CODE;
+use crate::partition::{Log, Partition};
+use crate::types::CommitTimes;
+use coreline_io::{IoErrorKind, Runtime, TaskGroup};
+use coreline_pure::log::log_config::Durability;
+use std::rc::Rc;
+
+impl<R: Runtime> Committer<R> {
+    /// Returns true if the `waiting` bytes of a partition should be written directly. Half of the usual amount is enough
+    /// if a group commit would have nothing else (`is_alone`), and the append need not wait for more than its own write.
+    pub(super) fn is_better_direct(
+        &self,
+        partition: &Partition,
+        waiting: usize,
+        is_alone: impl FnOnce() -> bool,
+    ) -> bool {
+        let least = self.options.direct_bytes_min;
+        // Invalidating a partition's state takes another sync, which pays only if more appends follow.
+        let is_in_use = |log: &Log| log.journaled_bytes() > 0 || !partition.has_checkpoint.get();
+        waiting >= least
+            || waiting >= least / 2
+                && is_alone()
+                && !self.flush_queue.has_direct_write()
+                && partition.spec.borrow().config.durability == Durability::Durable
+                && partition.with(|log| is_in_use(log) && log.lacks_only_batches()) == Some(true)
+    }
+
+    /// Commits the waiting batches of a partition in its segment.
+    pub(super) fn start_direct(self: &Rc<Self>, partition: Rc<Partition>) {
+        let Some((end, bytes)) = partition.with(|log| log.submit_directly()) else { return };
+        self.counters.count(|s| s.direct_writes += 1);
+        self.states.needs_checkpoint(&partition);
+        let this = self.clone();
+        drop(self.rt.spawn(TaskGroup::Replication, "direct write", async move {
+            this.direct(&partition, end, bytes).await;
+        }));
+    }
+
+    /// Writes a partition's batches below `end` directly to its segment, then answers the appends.
+    async fn direct(self: &Rc<Self>, partition: &Rc<Partition>, end: i64, bytes: usize) {
+        let (sync, committed) = {
+            let spec = partition.spec.borrow().clone();
+            partition.with(|log| (log.needs_sync(&spec, end), log.ends().committed.0)).unwrap_or((true, end))
+        };
+        let (began, _timed) = (self.rt.now(), self.write_times.begin(|| self.rt.now().since_start()));
+        let result = self.segments.write_out(partition, Limit::To(end), sync).await;
+        let (done, partitions, bytes_written) = (self.rt.now(), 1, bytes as u64);
+        let times = CommitTimes { began, done, partitions, bytes: bytes_written, ..CommitTimes::default() };
+        let progress = match result {
+            Ok(()) => {
+                if !sync {
+                    self.note_direct_unsynced(partition, end, bytes);
+                }
+                partition.with(|log| log.direct_done(end, bytes, times))
+            }
+            Err(error) if error.kind == IoErrorKind::StorageFull => {
+                self.lifecycle.space_ran_out("segment", &error);
+                partition.with(|log| log.direct_failed(end, times, (DISK_FULL_CODE, &error.to_string())))
+            }
+            Err(_) => None,
+        };
+        let runs = partition.with(|log| log.newly_cached(committed)).unwrap_or_default();
+        self.cache.keep_in_memory(partition, runs);
+        if let Some(progress) = progress {
+            self.report(partition, &progress);
+        }
+        self.arm_age_flush();
+        partition.changed.notify_all();
+        self.lifecycle.progressed();
+        self.queue_commit(partition);
+    }
+}

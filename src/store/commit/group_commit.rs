@@ -1,0 +1,454 @@
+//! Group commit: one task per shard writes everything that waits as one frame, then answers the appends.
+//!
+//! An idle writer writes a batch at once; while a write is in progress, the next group gathers. A writer that would
+//! never be idle [pauses](super::pause). If much data of one partition waits, it is written directly to the segment, in
+//! parallel with the journal (see [`super::direct_write`]).
+
+use crate::checkpoints::states::Invalidated;
+use crate::commit::Committer;
+use crate::commit::queue::{Control, FLUSHED_PART};
+use crate::journal::ring::Live;
+use crate::lifecycle::{DISK_FULL_CODE, storage_full};
+use crate::partition::{Partition, Progress, Submitted, prefetch};
+use crate::types::{CommitTimes, FatalReason, Role};
+use coreline_io::sync::oneshot;
+use coreline_io::{IoErrorKind, Runtime, WriteSyncError};
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::ids::{Offset, PartitionId};
+use coreline_pure::log::journal::{Entry, FrameBuilder};
+use futures_util::future::{Either, select};
+use std::pin::pin;
+use std::rc::Rc;
+
+/// A group commit.
+#[derive(Default)]
+pub(crate) struct Group {
+    frame: FrameBuilder,
+    members: Vec<Member>,
+    control: Vec<Control>,
+    sync: bool,
+    /// Times, number and size of its write.
+    times: CommitTimes,
+}
+
+struct Member {
+    partition: Rc<Partition>,
+    bytes: usize,
+    end: i64,
+}
+
+impl Group {
+    /// Returns the size of the frame with space for the entry that begins a lap.
+    fn frame_len(&self) -> usize {
+        self.frame.encoded_len() + coreline_io::BLOCK
+    }
+}
+
+impl<R: Runtime> Committer<R> {
+    /// Handles a failure to fill the journal with zeros. If the disk has no space for them, the journal does without:
+    /// its file then grows with each frame. Any other error is fatal, and so is any error of the sync, which covers
+    /// frames, too.
+    fn fill_failed(&self, error: &WriteSyncError) {
+        match error {
+            WriteSyncError::Write(error) if error.kind == IoErrorKind::StorageFull => {
+                tracing::warn!(%error, "no space to fill the journal ahead");
+            }
+            WriteSyncError::Write(error) => self.lifecycle.die(FatalReason::JournalWrite, error),
+            WriteSyncError::Sync(error) => self.lifecycle.die(FatalReason::JournalSync, error),
+        }
+    }
+
+    /// Queues a partition for the journal's writer if it has uncommitted batches.
+    pub(crate) fn queue_commit(&self, partition: &Rc<Partition>) {
+        let ready = partition.with(|log| log.bytes_to_submit() > 0);
+        if ready == Some(true) && !partition.commit_queued.replace(true) {
+            self.queue.partitions.borrow_mut().push_back(partition.clone());
+            self.queue.wake.notify_all();
+        }
+    }
+
+    /// Journals a truncation or a new log start offset, and returns once the entry is durable.
+    pub(crate) async fn journal_entry(self: &Rc<Self>, entry: Entry) -> Result<(), ErrorCode> {
+        match entry {
+            Entry::Truncate { .. } => self.try_journal_entry(entry).await,
+            Entry::LogStart { .. } => self.with_reserve(async || self.try_journal_entry(entry.clone()).await).await,
+            _ => unreachable!("{entry:?} is neither a truncation nor a log start offset"),
+        }
+    }
+
+    /// Journals that the earlier entries of a partition no longer count, and returns once that is durable. Invalidates
+    /// its state checkpoint first: if the partition comes back, its files are different.
+    pub(crate) async fn journal_deletion(self: &Rc<Self>, partition: PartitionId) -> Result<Invalidated, ErrorCode> {
+        self.with_reserve(async || {
+            if !self.lifecycle.is_open() {
+                return Err(ErrorCode::KafkaStorageError);
+            }
+            let invalidated = match self.states.invalidate_removed(partition).await {
+                Ok(invalidated) => invalidated,
+                Err(error) => self.states.remove_if_disk_full(&error).await?,
+            };
+            self.try_journal_entry(Entry::Deleted { partition }).await?;
+            Ok(invalidated)
+        })
+        .await
+    }
+
+    /// Runs a write that will free disk space. If the disk is full, spends the reserve and tries once more.
+    async fn with_reserve<T>(&self, write: impl AsyncFn() -> Result<T, ErrorCode>) -> Result<T, ErrorCode> {
+        let times_spent = self.reserve.times_spent();
+        let written = write().await;
+        if written.is_ok() || !self.lifecycle.disk_is_full() {
+            return written;
+        }
+        let _alone = self.reserve.use_alone().await;
+        // Another entry may have spent the reserve meanwhile, and left some of it.
+        let has_room =
+            self.reserve.times_spent() > times_spent || self.reserve.spend_and_renew(&self.rt, &self.lifecycle).await;
+        if has_room { write().await } else { written }
+    }
+
+    async fn try_journal_entry(self: &Rc<Self>, entry: Entry) -> Result<(), ErrorCode> {
+        if !self.lifecycle.is_open() {
+            return Err(ErrorCode::KafkaStorageError);
+        }
+        if let Entry::LogStart { partition, .. } = entry {
+            self.queue.starts.borrow_mut().push(partition);
+        }
+        let (done, receiver) = oneshot();
+        self.queue.control.borrow_mut().push_back(Control { entry, done });
+        self.hurry_commit();
+        self.queue.wake.notify_all();
+        // The writer may wait for space that only this entry makes: see `truncates`.
+        self.journal.changed().notify_all();
+        receiver.await.unwrap_or(Err(ErrorCode::KafkaStorageError))
+    }
+
+    /// Runs the journal's writer until the store has stopped.
+    pub(crate) async fn run(self: Rc<Self>) {
+        loop {
+            self.wait_for_work().await;
+            if !self.lifecycle.is_running() {
+                return;
+            }
+            // Waiting for space in the journal counts, too: that is how a hung flush stalls producers.
+            let _timed = self.write_times.begin(|| self.rt.now().since_start());
+            self.sync_if_due().await;
+            if !self.has_work() {
+                continue;
+            }
+            self.queue.busy.set(true);
+            self.pause_before_commit().await;
+            self.wait_for_flush_room().await;
+            let group = self.take_group();
+            if !group.frame.is_empty() {
+                self.commit(group).await;
+            }
+            self.queue.busy.set(false);
+            self.last_commit.set(Some(self.rt.now()));
+            self.lifecycle.progressed();
+        }
+    }
+
+    pub(crate) fn has_work(&self) -> bool {
+        let writer = &self.queue;
+        !writer.partitions.borrow().is_empty() || !writer.control.borrow().is_empty() || !writer.joined.is_empty()
+    }
+
+    async fn wait_for_work(&self) {
+        while !self.has_work() && self.lifecycle.is_running() {
+            let woken = self.queue.wake.notified();
+            let Some(due) = self.queue.sync_due.get() else {
+                woken.await;
+                continue;
+            };
+            let now = self.rt.now();
+            if due <= now {
+                return;
+            }
+            let timer = self.rt.sleep(due.since(now));
+            if let Either::Right(_) = select(pin!(woken), pin!(timer)).await {
+                return;
+            }
+        }
+    }
+
+    /// Back-pressure: waits while too many acknowledged bytes are not in segments.
+    async fn wait_for_flush_room(&self) {
+        let max = self.options.unflushed_bytes_max;
+        while self.journal.pending().unflushed() > max && self.lifecycle.is_running() && !self.lifecycle.disk_is_full()
+        {
+            let progress = self.lifecycle.next_progress();
+            self.flush_queue.start_pass(|last| self.journal.live_after(last));
+            progress.await;
+        }
+    }
+
+    /// Takes what waits: small amounts of a partition go into the group's frame, large ones directly to the segment.
+    fn take_group(self: &Rc<Self>) -> Group {
+        let frame = FrameBuilder::reusing(self.queue.frame_memory.take());
+        let frame = frame.after_unsynced(self.journal.unsynced_frames());
+        let mut group = Group { frame, ..Group::default() };
+        // On a full disk, entries that may free space get a frame of their own, because a small frame may still find
+        // space.
+        let alone = self.lifecycle.disk_is_full() && !self.queue.control.borrow().is_empty();
+        if !alone {
+            self.take_joined(&mut group);
+        }
+        let mut taken = 0;
+        while !alone && group.frame.bytes() < self.options.group_bytes_max {
+            let Some(partition) = self.next_to_commit(taken) else { break };
+            taken += 1;
+            partition.commit_queued.set(false);
+            let waiting = partition.with(|log| (log.bytes_to_submit(), log.needs_direct_write()));
+            let Some((waiting, direct)) = waiting.filter(|w| w.0 > 0) else { continue };
+            let is_alone = || taken == 1 && group.frame.is_empty() && !self.has_work();
+            if direct || self.is_better_direct(&partition, waiting, is_alone) {
+                self.start_direct(partition);
+            } else {
+                self.add_member(&mut group, partition, i64::MAX);
+            }
+        }
+        if self.queue.partitions.borrow().is_empty() {
+            self.queue.pace.borrow_mut().all_taken();
+        }
+        let mut control = self.queue.control.borrow_mut();
+        if !group.frame.is_empty() || !control.is_empty() {
+            let now = |id| self.partitions.get(id)?.with(|log| (log.synced_end(), log.mark()));
+            self.journal.encode_flushed(&mut group.frame, self.options.group_bytes_max / FLUSHED_PART, now);
+        }
+        for control in control.drain(..) {
+            if let Entry::Truncate { partition, .. } | Entry::Deleted { partition } = &control.entry {
+                // The offset is from before the truncation or deletion.
+                self.journal.forget_flushed(*partition);
+            }
+            group.frame.push(&control.entry);
+            group.control.push(control);
+            group.sync = true;
+        }
+        group
+    }
+
+    /// Takes the next partition from the queue, after `taken` others for the same group.
+    fn next_to_commit(&self, taken: usize) -> Option<Rc<Partition>> {
+        let mut queue = self.queue.partitions.borrow_mut();
+        if prefetch::is_due(taken, queue.len()) {
+            prefetch::first_of(queue.iter().map(Rc::as_ref));
+        }
+        queue.pop_front()
+    }
+
+    /// Adds a partition's waiting batches below `limit` to a group.
+    pub(super) fn add_member(&self, group: &mut Group, partition: Rc<Partition>, limit: i64) {
+        let taken = partition.with(|log| {
+            let Submitted { base, end, range, bytes } = log.submit_to_journal(limit);
+            group.frame.batches(partition.id, Offset(base), bytes, |pieces| {
+                log.bytes_of(range, |piece| pieces.put(piece));
+            });
+            group.sync |= log.needs_sync(&partition.spec.borrow(), end);
+            (bytes, end)
+        });
+        let Some((bytes, end)) = taken else { return };
+        group.members.push(Member { partition, bytes, end });
+    }
+
+    async fn commit(self: &Rc<Self>, group: Group) {
+        if let Err(error) = self.make_room(&group).await {
+            return self.group_failed(group, error);
+        }
+        let Group { mut frame, members, control, sync, .. } = group;
+        if self.journal.at_start() {
+            frame.push(&self.journal.start_of_lap());
+            self.journal.plan_recovery();
+        }
+        let (lap, sequence) = self.journal.next_frame();
+        let frame = frame.finish(lap, sequence);
+        let (began, len) = (self.rt.now(), frame.bytes.len() as u64);
+        let written = self.flush_queue.write_frame(&frame.bytes, sync).await;
+        self.queue.keep(frame);
+        let times = CommitTimes {
+            began,
+            done: self.rt.now(),
+            group: Some(self.counters.stats().groups + 1),
+            partitions: members.len() as u32,
+            bytes: len,
+            ..CommitTimes::default()
+        };
+        let group = Group { frame: FrameBuilder::default(), members, control, sync, times };
+        if let Err(error) = written {
+            return self.group_failed(group, error);
+        }
+        self.counters.count(|s| {
+            s.groups += 1;
+            s.journal_bytes += len;
+        });
+        self.counters.count_commit(times.done.nanos.saturating_sub(times.began.nanos));
+        self.note_commit_time(times.began, times.done);
+        self.lifecycle.disk_has_space();
+        self.group_done(group);
+        let this = self.clone();
+        self.journal.fill_ahead(move |error| this.fill_failed(&error));
+    }
+
+    /// Waits until the ring has space for a group. On a full disk, the ring grows for a group without records, because
+    /// such a group may free space. Otherwise it grows while the flush of many partitions gets on, unless a restart
+    /// would take too long then. It always grows for a truncation.
+    async fn make_room(self: &Rc<Self>, group: &Group) -> Result<(), WriteSyncError> {
+        loop {
+            let changed = self.journal.changed().notified();
+            let may_grow = if self.lifecycle.disk_is_full() {
+                group.members.is_empty()
+            } else {
+                self.journal.has_earned_file() && !self.journal.is_too_long()
+            };
+            if self.journal.make_room(group.frame_len(), may_grow || self.truncates(group)).await? {
+                return Ok(());
+            }
+            if self.lifecycle.disk_is_full() {
+                // Segments cannot grow, so no lap can be freed. Refuse the group instead of waiting until somebody
+                // frees space.
+                return Err(WriteSyncError::Write(storage_full()));
+            }
+            if !self.lifecycle.is_running() {
+                std::future::pending::<()>().await;
+            }
+            self.flush_queue.start_pass(|last| self.journal.oldest_live_after(last));
+            let progress = self.lifecycle.next_progress();
+            select(pin!(changed), pin!(progress)).await;
+        }
+    }
+
+    /// Returns true if a truncation is in the group, or waits for the next one. Until it is journaled, the removed
+    /// batches keep their laps in use. No flush can free these, so the writer must not wait for them.
+    fn truncates(&self, group: &Group) -> bool {
+        let is_truncation = |control: &Control| matches!(control.entry, Entry::Truncate { .. });
+        group.control.iter().any(is_truncation) || self.queue.control.borrow().iter().any(is_truncation)
+    }
+
+    /// Refuses a group for which the disk has no space. Any other failure ends the process, and so does any failed
+    /// sync: earlier groups may be lost, too.
+    fn group_failed(self: &Rc<Self>, group: Group, error: WriteSyncError) {
+        let error = match error {
+            WriteSyncError::Write(error) if error.kind == IoErrorKind::StorageFull => error,
+            WriteSyncError::Write(error) => return self.lifecycle.die(FatalReason::JournalWrite, &error),
+            WriteSyncError::Sync(error) => return self.lifecycle.die(FatalReason::JournalSync, &error),
+        };
+        self.lifecycle.space_ran_out("journal", &error);
+        for member in group.members {
+            member.partition.with(|log| log.undo_uncommitted(DISK_FULL_CODE, &error.to_string()));
+            member.partition.changed.notify_all();
+        }
+        self.refuse_joined(&error);
+        for control in group.control {
+            self.start_is_settled(&control.entry);
+            control.done.send(Err(ErrorCode::KafkaStorageError));
+        }
+    }
+
+    fn group_done(self: &Rc<Self>, group: Group) {
+        assert!(group.sync || group.control.is_empty(), "a truncation or deletion is durable before it is answered");
+        let now = group.times.done;
+        for (done, &Member { ref partition, bytes, end }) in group.members.iter().enumerate() {
+            if prefetch::is_due(done, group.members.len() - done) {
+                prefetch::first_of(group.members[done..].iter().map(|member| &*member.partition));
+            }
+            self.journal.note(partition.id, Live { end, log_start: false });
+            self.journal.pending().add_unflushed(bytes);
+            let progress = partition.with(|log| {
+                let progress = log.journal_done(bytes, group.sync, group.times);
+                (progress, log.journaled_bytes() >= partition.flush_share(self.options.flush_bytes))
+            });
+            let Some((progress, flush)) = progress else { continue };
+            if flush {
+                self.flush_queue.push(partition);
+            }
+            if !group.sync {
+                self.note_journal_unsynced(partition, bytes, now);
+            }
+            self.report(partition, &progress);
+            partition.changed.notify_all();
+            self.queue_commit(partition);
+        }
+        if group.sync {
+            self.all_synced();
+        }
+        for control in group.control {
+            self.note_control(&control.entry);
+            self.start_is_settled(&control.entry);
+            control.done.send(Ok(()));
+        }
+        self.arm_age_flush();
+        if self.journal.pending().unflushed() > self.options.unflushed_bytes_max / 2
+            || self.journal.is_short()
+            || self.journal.is_long()
+        {
+            self.flush_queue.start_pass(|last| self.journal.oldest_live_after(last));
+        }
+    }
+
+    fn note_control(&self, entry: &Entry) {
+        match entry {
+            Entry::LogStart { partition, start } => {
+                // Skip partitions that have left: nobody would flush them, and the lap would never be freed.
+                let Some(found) = self.partitions.get(*partition) else { return };
+                self.journal.note(*partition, Live { end: 0, log_start: true });
+                // Move the start in the same call: otherwise a flush that ends now could release the lap before the new
+                // start is in its file.
+                let ends = found.with(|log| {
+                    log.move_start(start.0);
+                    log.ends()
+                });
+                let is_leader = found.spec.borrow().role == Role::Leader;
+                if let Some(ends) = ends.filter(|_| is_leader) {
+                    // The followers move their starts, too.
+                    self.hooks.high_watermark_moved(*partition, ends);
+                }
+            }
+            Entry::Truncate { partition, to } => self.journal.cut(*partition, to.0),
+            _ => {}
+        }
+    }
+
+    /// Records that a move of a log start was journaled or refused. A hand-over of the partition waits for this.
+    fn start_is_settled(&self, entry: &Entry) {
+        let Entry::LogStart { partition, .. } = entry else { return };
+        let mut starts = self.queue.starts.borrow_mut();
+        if let Some(at) = starts.iter().position(|id| id == partition) {
+            starts.swap_remove(at);
+        }
+        drop(starts);
+        if let Some(partition) = self.partitions.get(*partition) {
+            partition.changed.notify_all();
+        }
+    }
+
+    /// Calls the hooks for a new committed end of a leader, a new high watermark, and committed markers. Tells the
+    /// cleaner about new work.
+    pub(crate) fn report(&self, partition: &Partition, progress: &Progress) {
+        if let Some(end) = progress.committed {
+            // This hook may move the high watermark, so it comes first: the others then see the newest offsets.
+            self.hooks.leader_committed(partition.id, Offset(end));
+        }
+        if progress.high_watermark.is_some()
+            && let Some(ends) = partition.with(|log| log.ends())
+        {
+            self.hooks.high_watermark_moved(partition.id, ends);
+        }
+        if progress.is_compactable && partition.spec.borrow().config.compacted {
+            // The cleaner need not wait until a full segment is flushed.
+            self.cleaner_queue.mark(partition.id);
+        }
+        for marker in &progress.markers {
+            self.hooks.marker_committed(marker);
+        }
+    }
+
+    /// Records that the records below `to` are committed on all in-sync replicas.
+    pub(crate) fn replicated_to(&self, partition: &Partition, to: i64) {
+        let now = self.rt.now();
+        let progress = partition.with(|log| log.replicated_to(to, now)).unwrap_or_default();
+        if progress.high_watermark.is_some() {
+            self.high_watermarks.note_change();
+            self.report(partition, &progress);
+        }
+    }
+}

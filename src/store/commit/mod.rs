@@ -1,0 +1,141 @@
+//! Makes appended batches durable and answers their producers: by group commits to the journal, or by direct writes.
+//!
+//! | module | purpose |
+//! | --- | --- |
+//! | `append` | adds a validated batch to a loaded log |
+//! | `queue`, `group_commit`, `pause` | the task that writes the journal, its work, and its pace |
+//! | `direct_write` | large writes that bypass the journal |
+//! | `joint_commit` | appends to several partitions that are committed together |
+//! | `unsynced_records` | timers for records that are not synced or not flushed yet |
+//! | `hold` | blocks the commits of a partition |
+//! | `hooks` | callbacks for new records and transaction markers |
+
+mod append;
+mod direct_write;
+mod group_commit;
+mod hold;
+mod hooks;
+mod joint_commit;
+mod pause;
+mod queue;
+mod unsynced_records;
+
+use crate::cache::BatchCache;
+use crate::checkpoints::high_watermarks::HighWatermarks;
+use crate::checkpoints::states::StateCheckpoints;
+use crate::cleaner_queue::CleanerQueue;
+use crate::commit::hooks::CommitHooks;
+use crate::commit::queue::CommitQueue;
+use crate::common::Common;
+use crate::counters::Counters;
+use crate::disk_reserve::Reserve;
+use crate::flush_queue::FlushScheduler;
+use crate::journal::Journal;
+use crate::lifecycle::Lifecycle;
+use crate::partition::map::Partitions;
+use crate::partition_load::Activity;
+use crate::segments::SegmentWriter;
+use crate::types::StoreOptions;
+use coreline_io::sync::Notify;
+use coreline_io::{Monotonic, Runtime};
+use coreline_pure::ids::PartitionId;
+use coreline_pure::stalls::write_times::WriteTimes;
+use std::cell::Cell;
+use std::rc::Rc;
+
+/// Commits the appends of a shard. It is the only writer of the journal.
+pub(crate) struct Committer<R: Runtime> {
+    rt: R,
+    options: Rc<StoreOptions>,
+    lifecycle: Rc<Lifecycle<R>>,
+    partitions: Rc<Partitions>,
+    counters: Rc<Counters>,
+    activity: Rc<Activity>,
+    reserve: Rc<Reserve>,
+    cleaner_queue: Rc<CleanerQueue>,
+    cache: Rc<BatchCache<R>>,
+    journal: Rc<Journal<R>>,
+    high_watermarks: Rc<HighWatermarks<R>>,
+    states: Rc<StateCheckpoints<R>>,
+    flush_queue: Rc<FlushScheduler<R>>,
+    segments: Rc<SegmentWriter<R>>,
+    queue: CommitQueue,
+    hooks: CommitHooks,
+    write_times: WriteTimes,
+    /// When the last group commit ended.
+    last_commit: Cell<Option<Monotonic>>,
+    /// A timer for the flush of quiet partitions is running.
+    age_armed: Cell<bool>,
+}
+
+impl<R: Runtime> Committer<R> {
+    #[expect(clippy::too_many_arguments, reason = "one for each part that this one calls")]
+    pub(crate) fn new(
+        common: &Common<R>,
+        activity: &Rc<Activity>,
+        reserve: &Rc<Reserve>,
+        cleaner_queue: &Rc<CleanerQueue>,
+        cache: &Rc<BatchCache<R>>,
+        journal: &Rc<Journal<R>>,
+        high_watermarks: &Rc<HighWatermarks<R>>,
+        states: &Rc<StateCheckpoints<R>>,
+        flush_queue: &Rc<FlushScheduler<R>>,
+        segments: &Rc<SegmentWriter<R>>,
+    ) -> Rc<Self> {
+        Rc::new(Self {
+            rt: common.rt.clone(),
+            options: Rc::clone(&common.options),
+            lifecycle: Rc::clone(&common.lifecycle),
+            partitions: Rc::clone(&common.partitions),
+            counters: Rc::clone(&common.counters),
+            activity: Rc::clone(activity),
+            reserve: Rc::clone(reserve),
+            cleaner_queue: Rc::clone(cleaner_queue),
+            cache: Rc::clone(cache),
+            journal: Rc::clone(journal),
+            high_watermarks: Rc::clone(high_watermarks),
+            states: Rc::clone(states),
+            flush_queue: Rc::clone(flush_queue),
+            segments: Rc::clone(segments),
+            queue: CommitQueue::new(common.options.commit_pause_max),
+            hooks: CommitHooks::default(),
+            write_times: WriteTimes::default(),
+            last_commit: Cell::default(),
+            age_armed: Cell::default(),
+        })
+    }
+
+    pub(crate) fn hooks(&self) -> &CommitHooks {
+        &self.hooks
+    }
+
+    pub(crate) fn write_times(&self) -> &WriteTimes {
+        &self.write_times
+    }
+
+    /// Returns the notification that [`Self::run`] waits for.
+    pub(crate) fn wakeup(&self) -> Rc<Notify> {
+        Rc::clone(&self.queue.wake)
+    }
+
+    /// Returns true while a group commit is in progress.
+    pub(crate) fn is_busy(&self) -> bool {
+        self.queue.busy.get()
+    }
+
+    /// Returns when the last group commit ended.
+    pub(crate) fn last_commit(&self) -> Option<Monotonic> {
+        self.last_commit.get()
+    }
+
+    /// Returns true while a new log start offset of the partition waits for its commit.
+    pub(crate) fn moves_log_start(&self, id: PartitionId) -> bool {
+        self.queue.starts.borrow().contains(&id)
+    }
+
+    /// Returns the number of partitions with acknowledged records that may not be synced.
+    #[cfg(test)]
+    pub(crate) fn unsynced_partitions(&self) -> usize {
+        self.queue.unsynced.borrow().len()
+    }
+}

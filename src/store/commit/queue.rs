@@ -1,0 +1,85 @@
+//! Work for the next group commit, and acknowledged records that wait for a sync.
+
+use crate::partition::Partition;
+use bytes::BytesMut;
+use coreline_io::Monotonic;
+use coreline_io::sync::{Notify, OneshotSender};
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::id_map::IdMap;
+use coreline_pure::ids::PartitionId;
+use coreline_pure::log::commit_pace::CommitPace;
+use coreline_pure::log::journal::{EncodedFrame, Entry};
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeSet, VecDeque};
+use std::rc::Rc;
+use std::time::Duration;
+
+/// The memory of a frame is kept for the next one if it is not larger than this.
+const FRAME_MEMORY_MAX: usize = 4 << 20;
+/// Entries about flushes take at most this fraction (an eighth) of a group.
+pub(super) const FLUSHED_PART: usize = 8;
+
+/// Work for the journal's writer.
+#[derive(Debug, Default)]
+pub(super) struct CommitQueue {
+    pub(super) partitions: RefCell<VecDeque<Rc<Partition>>>,
+    pub(super) control: RefCell<VecDeque<Control>>,
+    /// Partitions whose log start is being moved: the entry waits or is in the current group.
+    pub(super) starts: RefCell<Vec<PartitionId>>,
+    /// Partitions that must go into the next group together.
+    pub(super) joined: Joined,
+    pub(super) wake: Rc<Notify>,
+    pub(super) pace: RefCell<CommitPace>,
+    /// Notified when the next group is full, or must not wait.
+    pub(super) pause_ends: Notify,
+    /// When the oldest acknowledged but unsynced record in the journal must be synced (`flush.ms`).
+    pub(super) sync_due: Cell<Option<Monotonic>>,
+    /// Partitions with a task that syncs their segments in time (`flush.ms`).
+    pub(super) timed: RefCell<BTreeSet<PartitionId>>,
+    /// Partitions with acknowledged, unsynced records, in the journal or in segments. Also those whose records a flush
+    /// has synced since: only a sync of the journal removes them.
+    pub(super) unsynced: RefCell<IdMap<Rc<Partition>>>,
+    /// A group commit is in progress.
+    pub(super) busy: Cell<bool>,
+    /// Memory of the last frame, for the next one.
+    pub(super) frame_memory: RefCell<BytesMut>,
+}
+
+impl CommitQueue {
+    /// Creates a queue whose commits wait for more appends for `pause_max` at most.
+    pub(super) fn new(pause_max: Duration) -> Self {
+        Self { pace: RefCell::new(CommitPace::new(pause_max)), ..Self::default() }
+    }
+
+    /// Keeps the memory of a frame for the next one.
+    pub(super) fn keep(&self, frame: EncodedFrame) {
+        if let Some(memory) = frame.into_memory().filter(|memory| memory.capacity() <= FRAME_MEMORY_MAX) {
+            self.frame_memory.replace(memory);
+        }
+    }
+}
+
+/// An entry that is not a batch. It must be durable before it is answered.
+#[derive(Debug)]
+pub(super) struct Control {
+    pub(super) entry: Entry,
+    pub(super) done: OneshotSender<Result<(), ErrorCode>>,
+}
+
+/// Partitions that must go into the next group together.
+#[derive(Debug, Default)]
+pub(super) struct Joined {
+    pub(super) partitions: RefCell<Vec<Rc<Partition>>>,
+    /// Approximate size of their waiting batches.
+    pub(super) bytes: Cell<usize>,
+}
+
+impl Joined {
+    pub(super) fn is_empty(&self) -> bool {
+        self.partitions.borrow().is_empty()
+    }
+
+    pub(super) fn take(&self) -> (Vec<Rc<Partition>>, usize) {
+        (self.partitions.take(), self.bytes.take())
+    }
+}

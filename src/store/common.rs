@@ -1,0 +1,25 @@
+//! What nearly every part of a store needs.
+
+use crate::counters::Counters;
+use crate::lifecycle::Lifecycle;
+use crate::partition::map::Partitions;
+use crate::types::StoreOptions;
+use coreline_io::Runtime;
+use std::rc::Rc;
+
+/// The first argument of each part's constructor. A part keeps only those handles that it uses.
+pub(crate) struct Common<R: Runtime> {
+    pub(crate) rt: R,
+    pub(crate) options: Rc<StoreOptions>,
+    pub(crate) lifecycle: Rc<Lifecycle<R>>,
+    pub(crate) partitions: Rc<Partitions>,
+    pub(crate) counters: Rc<Counters>,
+}
+
+impl<R: Runtime> Common<R> {
+    pub(crate) fn new(rt: R, options: StoreOptions) -> Self {
+        let options = Rc::new(options);
+        let lifecycle = Rc::new(Lifecycle::new(rt.clone(), Rc::clone(&options)));
+        Self { rt, options, lifecycle, partitions: Rc::default(), counters: Rc::default() }
+    }
+}

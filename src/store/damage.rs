@@ -1,0 +1,131 @@
+//! Tracks replicas with corrupt files, and failed reads that may point to one. Loads, reads, index rebuilds and the cleaner
+//! report here; [`crate::replicas`] acts on the reports.
+
+use crate::common::Common;
+use crate::partition::Partition;
+use crate::types::Role;
+use coreline_io::sync::{Notified, Notify};
+use coreline_io::{Monotonic, Runtime};
+use coreline_pure::ids::PartitionId;
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::time::Duration;
+
+/// Time from a failed read to the check of its segment. A device that fails for a moment must not cost a whole copy.
+const CHECK_AFTER: Duration = Duration::from_secs(60);
+
+/// A failed read of a log in use.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct FailedRead {
+    /// An offset in the segment.
+    pub(crate) offset: i64,
+    pub(crate) at: Monotonic,
+    /// Since when a follower has been stuck here.
+    pub(crate) stuck_since: Option<Monotonic>,
+}
+
+/// The replicas of a shard that are known or suspected to be corrupt.
+pub(crate) struct Damage<R: Runtime> {
+    rt: R,
+    /// Partitions whose files are corrupt. True if nothing may load them until the files are set aside, and no leader may
+    /// count on those that are in use.
+    damaged: RefCell<BTreeMap<PartitionId, bool>>,
+    /// Notified when there is a new one, or a read of another partition has failed.
+    found: Notify,
+    /// Loaded partitions of which a read has failed.
+    failed_reads: RefCell<BTreeMap<PartitionId, FailedRead>>,
+    /// Partitions whose files were set aside since startup.
+    replaced: RefCell<BTreeSet<PartitionId>>,
+}
+
+impl<R: Runtime> Damage<R> {
+    pub(crate) fn new(common: &Common<R>) -> Rc<Self> {
+        Rc::new(Self {
+            rt: common.rt.clone(),
+            damaged: RefCell::default(),
+            found: Notify::default(),
+            failed_reads: RefCell::default(),
+            replaced: RefCell::default(),
+        })
+    }
+
+    /// Records that the files of a partition are corrupt.
+    pub(crate) fn found_damage(&self, id: PartitionId) {
+        let is_new = !self.damaged.borrow().contains_key(&id);
+        if is_new {
+            self.damaged.borrow_mut().insert(id, false);
+            self.found.notify_all();
+        }
+    }
+
+    pub(crate) fn forget_damage(&self, id: PartitionId) {
+        self.damaged.borrow_mut().remove(&id);
+    }
+
+    pub(crate) fn damaged(&self) -> Vec<PartitionId> {
+        self.damaged.borrow().keys().copied().collect()
+    }
+
+    pub(crate) fn give_up(&self, id: PartitionId, is_given_up: bool) {
+        if let Some(known) = self.damaged.borrow_mut().get_mut(&id) {
+            *known = is_given_up;
+        }
+    }
+
+    /// Returns true if a corrupt partition must not be loaded.
+    pub(crate) fn is_given_up(&self, id: PartitionId) -> bool {
+        self.damaged.borrow().get(&id) == Some(&true)
+    }
+
+    /// Records that a read of a loaded log has failed in the segment that holds `offset`.
+    pub(crate) fn read_has_failed(&self, partition: &Partition, offset: i64, by_follower: bool) {
+        let (id, at) = (partition.id, self.rt.now());
+        // A disk that has corrupted a second copy would corrupt one after the other.
+        let may_help = partition.spec.borrow().role != Role::Alone && !self.replaced.borrow().contains(&id);
+        if may_help && !self.failed_reads.borrow().contains_key(&id) {
+            let read = FailedRead { offset, at, stuck_since: None };
+            self.failed_reads.borrow_mut().insert(id, read);
+            self.found.notify_all();
+        }
+        if by_follower && let Some(read) = self.failed_reads.borrow_mut().get_mut(&id) {
+            read.stuck_since = read.stuck_since.or(Some(at));
+        }
+    }
+
+    /// Removes and returns a failed read that is a minute old and `is_wanted`.
+    pub(crate) fn next_failed_read(
+        &self,
+        is_wanted: impl Fn(PartitionId, &FailedRead) -> bool,
+    ) -> Option<(PartitionId, FailedRead)> {
+        let (now, mut failed) = (self.rt.now(), self.failed_reads.borrow_mut());
+        let is_due = |id: &PartitionId, read: &FailedRead| now.since(read.at) >= CHECK_AFTER && is_wanted(*id, read);
+        let id = failed.iter().find(|(id, read)| is_due(id, read)).map(|(id, _)| *id)?;
+        failed.remove_entry(&id)
+    }
+
+    /// Forgets all reports about a partition that was loaded, replaced or deleted.
+    pub(crate) fn forget(&self, id: PartitionId) {
+        self.forget_damage(id);
+        self.failed_reads.borrow_mut().remove(&id);
+    }
+
+    /// Waits for the next report.
+    pub(crate) fn notified(&self) -> Notified<'_> {
+        self.found.notified()
+    }
+
+    /// Records that the files of a partition were set aside.
+    pub(crate) fn was_replaced(&self, id: PartitionId) {
+        self.replaced.borrow_mut().insert(id);
+    }
+
+    pub(crate) fn has_failed_reads(&self) -> bool {
+        !self.failed_reads.borrow().is_empty()
+    }
+
+    /// Puts back a result of [`Self::next_failed_read`].
+    pub(crate) fn put_back(&self, id: PartitionId, read: FailedRead) {
+        self.failed_reads.borrow_mut().insert(id, read);
+    }
+}

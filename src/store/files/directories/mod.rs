@@ -1,0 +1,228 @@
+//! Directories that leave their place: the queue of directories to remove, deleted topics, and locks for renames.
+
+mod stray;
+
+use crate::checkpoints::states::Invalidated;
+use crate::common::Common;
+use crate::disk_reserve::Reserve;
+use crate::files::{PartitionFiles, PartitionPath, SHRINK_BYTES, shrink};
+use crate::lifecycle::Lifecycle;
+use crate::partition::Partition;
+use crate::types::{ReadError, StoreError, StoreOptions, read_failed};
+use coreline_io::sync::{Notify, Permit, Semaphore};
+use coreline_io::{Runtime, TaskGroup};
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::ids::{PartitionId, TopicId};
+use coreline_pure::protocol::topic_name::{DAMAGED_SUFFIX, DELETED_SUFFIX, parse_directory_aside};
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeSet, VecDeque};
+use std::path::PathBuf;
+use std::rc::Rc;
+
+/// The largest number of deleted topics that are remembered. Directories of older ones are set aside instead of
+/// removed.
+const DELETED_MAX: usize = 1 << 16;
+/// The largest number of concurrent directory renames. Only partitions with different indexes are renamed concurrently.
+const RENAMES_MAX: usize = 64;
+
+/// The largest number of directories with corrupt files that a node keeps.
+const KEPT_MAX: usize = 16;
+
+/// Returns true if a topic of this name has a partition with this index, and the partition is on this node.
+pub(crate) type IsKnown = Box<dyn Fn(&str, i32) -> bool>;
+
+/// Renames and removes the directories of partitions, and tracks the topics that they belonged to.
+pub(crate) struct Directories<R: Runtime> {
+    rt: R,
+    options: Rc<StoreOptions>,
+    lifecycle: Rc<Lifecycle<R>>,
+    reserve: Rc<Reserve>,
+    files: Rc<PartitionFiles<R>>,
+    waiting: RefCell<VecDeque<PathBuf>>,
+    /// A task that removes the `waiting` directories is running.
+    is_removing: Cell<bool>,
+    /// Topics that were deleted since the process started, newest last.
+    deleted: RefCell<VecDeque<TopicId>>,
+    /// Tells which partitions this node has. Set once the metadata is known.
+    is_known: RefCell<Option<IsKnown>>,
+    known: Notify,
+    /// Partitions of which this shard keeps records though the node does not have them.
+    kept_aside: RefCell<BTreeSet<PartitionId>>,
+    /// Locks that serialise directory renames, by partition index.
+    renames: Vec<Rc<Semaphore>>,
+}
+
+impl<R: Runtime> Directories<R> {
+    pub(crate) fn new(common: &Common<R>, reserve: &Rc<Reserve>, files: &Rc<PartitionFiles<R>>) -> Rc<Self> {
+        Rc::new(Self {
+            rt: common.rt.clone(),
+            options: Rc::clone(&common.options),
+            lifecycle: Rc::clone(&common.lifecycle),
+            reserve: Rc::clone(reserve),
+            files: Rc::clone(files),
+            waiting: RefCell::default(),
+            is_removing: Cell::default(),
+            deleted: RefCell::default(),
+            is_known: RefCell::default(),
+            known: Notify::default(),
+            kept_aside: RefCell::default(),
+            renames: (0..RENAMES_MAX).map(|_| Semaphore::new(1)).collect(),
+        })
+    }
+
+    /// Adds a directory to the removal queue. Returns true if no task works on the queue yet.
+    fn enqueue(&self, dir: PathBuf) -> bool {
+        self.waiting.borrow_mut().push_back(dir);
+        !self.is_removing.replace(true)
+    }
+
+    /// Returns the next directory to remove. If there is none, the removal task must end.
+    fn next(&self) -> Option<PathBuf> {
+        let next = self.waiting.borrow_mut().pop_front();
+        self.is_removing.set(next.is_some());
+        next
+    }
+
+    pub(crate) fn topics_deleted(&self, topics: impl IntoIterator<Item = TopicId>) {
+        let mut deleted = self.deleted.borrow_mut();
+        deleted.extend(topics);
+        let surplus = deleted.len().saturating_sub(DELETED_MAX);
+        deleted.drain(..surplus);
+    }
+
+    fn was_deleted(&self, topic: TopicId) -> bool {
+        self.deleted.borrow().contains(&topic)
+    }
+
+    /// Locks directory renames for this partition index: no other task of this shard renames such a directory
+    /// meanwhile.
+    async fn lock(&self, partition: i32) -> Permit {
+        self.renames[partition.unsigned_abs() as usize % self.renames.len()].acquire(1).await
+    }
+
+    /// Renames the directory of a deleted partition, and removes it in the background.
+    pub(crate) async fn remove_dir_of(
+        self: &Rc<Self>,
+        partition: &Partition,
+        invalidated: &Invalidated,
+    ) -> Result<(), StoreError> {
+        let dir = self.files.dir(partition);
+        let mut renamed = self.rename_away(partition, partition.id.topic, DELETED_SUFFIX, invalidated).await;
+        if renamed.as_ref().is_err_and(StoreError::is_full) {
+            // The new name is longer, and may need another block of the data directory. If the reserve was spent already, some
+            // of it may be left.
+            let _alone = self.reserve.use_alone().await;
+            self.reserve.spend_and_renew(&self.rt, &self.lifecycle).await;
+            renamed = self.rename_away(partition, partition.id.topic, DELETED_SUFFIX, invalidated).await;
+        }
+        // Reads in progress may have opened a file in the meantime.
+        self.files.forget_dir(&dir);
+        let Some(target) = renamed? else { return Ok(()) };
+        self.files.sync_names().await?;
+        self.remove_later(target);
+        Ok(())
+    }
+
+    /// Removes a directory in the background, one directory at a time. The file-system calls of a shard run one after
+    /// the other on one thread: thousands of queued removals would delay all others.
+    fn remove_later(self: &Rc<Self>, dir: PathBuf) {
+        if !self.enqueue(dir) {
+            return;
+        }
+        let this = self.clone();
+        drop(self.rt.spawn(TaskGroup::Background, "remove deleted partitions", async move {
+            while let Some(dir) = this.next() {
+                for entry in this.rt.list_dir(&dir).await.unwrap_or_default().iter().filter(|e| e.len > SHRINK_BYTES) {
+                    shrink(&this.rt, &dir.join(&entry.name)).await;
+                }
+                if let Err(error) = this.rt.remove_dir_all(&dir).await {
+                    tracing::warn!(%error, "a deleted partition stays on disk until the next start");
+                }
+            }
+        }));
+    }
+
+    /// Removes directories that deletions left behind when the process died, and logs directories that belong to no
+    /// topic.
+    pub(crate) async fn remove_leftovers(self: Rc<Self>) {
+        let Ok(mut entries) = self.rt.list_dir(&self.options.data_dir).await else { return };
+        entries.retain(|e| e.is_dir);
+        for entry in &entries {
+            // Remove only directories with a name that a deletion gives. The broker does not own any others.
+            if parse_directory_aside(&entry.name, DELETED_SUFFIX).is_some() {
+                // Ignore errors: another deletion may be removing the same directory.
+                let _ = self.rt.remove_dir_all(&self.options.data_dir.join(&entry.name)).await;
+            }
+            self.rt.yield_if_due().await;
+        }
+        self.log_strays(entries).await;
+    }
+
+    /// Fails unless there is space for the corrupt files in `dir` beside the log that takes their place. Removes older
+    /// corrupt files that are not needed, if there are too many.
+    pub(crate) async fn make_room_for_damaged(
+        self: &Rc<Self>,
+        dir: &PartitionPath,
+        is_in_sync: impl Fn(&str, i32) -> bool,
+    ) -> Result<(), ReadError> {
+        let files = self.files.list(dir).await.unwrap_or_default();
+        if files.is_empty() {
+            return Ok(());
+        }
+        let data_dir = &self.options.data_dir;
+        let bytes: u64 = files.iter().map(|file| file.len).sum();
+        let free = self.rt.free_bytes(data_dir).await.map_err(read_failed)?;
+        // A part stays free: on a full disk, all partitions would refuse writes.
+        if free / 5 * 4 < bytes {
+            return Err(ReadError::new(
+                ErrorCode::KafkaStorageError,
+                format!(
+                    "there is no room to fetch the partition again beside the damaged files in {}: make room, or move them \
+                 away",
+                    dir.display()
+                ),
+            ));
+        }
+        let entries = self.rt.list_dir(data_dir).await.map_err(read_failed)?;
+        let kept: Vec<(&str, (&str, i32))> =
+            entries.iter().filter_map(|e| Some((&*e.name, parse_directory_aside(&e.name, DAMAGED_SUFFIX)?))).collect();
+        if kept.len() < KEPT_MAX {
+            return Ok(());
+        }
+        let Some((name, _)) = kept.iter().find(|(_, (topic, index))| is_in_sync(topic, *index)) else {
+            return Err(ReadError::new(
+                ErrorCode::KafkaStorageError,
+                format!(
+                    "{} directories in {} have damaged files, and their names end with {DAMAGED_SUFFIX}: remove those that \
+                 you do not need",
+                    kept.len(),
+                    data_dir.display()
+                ),
+            ));
+        };
+        let renamed = format!("{}{DELETED_SUFFIX}", name.trim_end_matches(DAMAGED_SUFFIX));
+        let target = data_dir.join(renamed);
+        self.rt.rename(&data_dir.join(name), &target).await.map_err(read_failed)?;
+        self.remove_later(target);
+        Ok(())
+    }
+
+    /// Tells which partitions this node has, so that the directories of others can be logged.
+    pub(crate) fn set_known(&self, is_known: IsKnown) {
+        self.is_known.replace(Some(is_known));
+        self.known.notify_all();
+    }
+
+    /// Records that the records of an unknown partition are kept in a directory of their own.
+    pub(crate) fn keep_aside(&self, id: PartitionId) {
+        self.kept_aside.borrow_mut().insert(id);
+    }
+
+    pub(crate) fn kept_aside(&self) -> BTreeSet<PartitionId> {
+        self.kept_aside.borrow().clone()
+    }
+
+    pub(crate) fn forget_kept_aside(&self, id: PartitionId) {
+        self.kept_aside.borrow_mut().remove(&id);
+    }
+}

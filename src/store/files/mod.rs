@@ -1,0 +1,244 @@
+//! The files in the directories of partitions.
+//!
+//! | module | purpose |
+//! | --- | --- |
+//! | `guard` | the only way to change a file of a partition |
+//! | `scan` | reads the batches of a segment |
+//! | `swap` | the steps that replace segments with a compacted one |
+//! | `shared_io` | reads of directories and syncs that many loads share |
+//! | `directories` | renames and removes whole directories |
+//! | `open_files`, `index_cache` | caches of open files and of the indexes of sealed segments |
+
+pub(crate) mod directories;
+pub(crate) mod guard;
+mod index_cache;
+mod open_files;
+pub(crate) mod scan;
+pub(crate) mod shared_io;
+pub(crate) mod swap;
+
+use crate::checkpoints::segment_lists::SegmentLists;
+use crate::checkpoints::states::StateCheckpoints;
+use crate::common::Common;
+use crate::file_names::{DELETED_FILE_SUFFIX, LOG_START_FILE};
+use crate::files::index_cache::IndexCache;
+use crate::files::open_files::FileCache;
+use crate::files::shared_io::SharedIo;
+use crate::lifecycle::Lifecycle;
+use crate::partition::Partition;
+use crate::types::{StoreError, StoreOptions};
+use bytes::Bytes;
+use coreline_io::{DirContents, DirEntry, File, IoError, IoErrorKind, IoResult, OpenOptions, Runtime};
+use coreline_pure::log::segment::{FileKind, file_name};
+use std::cell::RefCell;
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+use std::time::Duration;
+
+/// Maximum bytes of cached indexes.
+const INDEX_CACHE_BYTES: usize = 16 << 20;
+
+/// Bytes by which a deleted file shrinks in one step. Less in tests, because simulated files are small.
+const SHRINK_BYTES: u64 = if cfg!(test) { 16 << 10 } else { 64 << 20 };
+/// The pause between two steps. It limits the rate to 1.3 GB/s.
+const SHRINK_PAUSE: Duration = Duration::from_millis(50);
+
+/// The path of a partition's directory, or of a file in it. It cannot be passed to the runtime: [`PartitionFiles`] reads
+/// from it, and only a [`WriteGuard`](guard::WriteGuard) changes what is there.
+#[derive(Clone, Debug)]
+pub(crate) struct PartitionPath(PathBuf);
+
+impl PartitionPath {
+    pub(crate) fn join(&self, name: impl AsRef<Path>) -> Self {
+        Self(self.0.join(name))
+    }
+
+    pub(crate) fn display(&self) -> std::path::Display<'_> {
+        self.0.display()
+    }
+
+    /// Adds this path to an error.
+    pub(crate) fn annotate(&self, error: IoError) -> IoError {
+        error.on(&self.0)
+    }
+}
+
+/// An open file of a partition that cannot be changed through this handle. The methods are those of [`File`].
+pub(crate) struct ReadOnlyFile<R: Runtime>(Rc<R::File>);
+
+impl<R: Runtime> Clone for ReadOnlyFile<R> {
+    fn clone(&self) -> Self {
+        Self(Rc::clone(&self.0))
+    }
+}
+
+impl<R: Runtime> ReadOnlyFile<R> {
+    pub(crate) fn read_at(&self, offset: u64, len: usize) -> impl Future<Output = IoResult<Bytes>> {
+        self.0.read_at(offset, len)
+    }
+
+    pub(crate) fn size(&self) -> impl Future<Output = IoResult<u64>> {
+        self.0.size()
+    }
+
+    pub(crate) fn sync_data(&self) -> impl Future<Output = IoResult<()>> {
+        self.0.sync_data()
+    }
+}
+
+/// Access to the files of all partitions of a shard, with caches of open files and of indexes.
+pub(crate) struct PartitionFiles<R: Runtime> {
+    rt: R,
+    options: Rc<StoreOptions>,
+    lifecycle: Rc<Lifecycle<R>>,
+    lists: Rc<SegmentLists<R>>,
+    states: Rc<StateCheckpoints<R>>,
+    open: FileCache<R>,
+    index_cache: RefCell<IndexCache>,
+    shared_io: SharedIo<R>,
+}
+
+impl<R: Runtime> PartitionFiles<R> {
+    pub(crate) fn new(common: &Common<R>, lists: &Rc<SegmentLists<R>>, states: &Rc<StateCheckpoints<R>>) -> Rc<Self> {
+        Rc::new(Self {
+            rt: common.rt.clone(),
+            options: Rc::clone(&common.options),
+            lifecycle: Rc::clone(&common.lifecycle),
+            lists: Rc::clone(lists),
+            states: Rc::clone(states),
+            open: FileCache::new(common.options.open_files_max),
+            index_cache: RefCell::new(IndexCache::new(INDEX_CACHE_BYTES)),
+            shared_io: SharedIo::default(),
+        })
+    }
+
+    /// Returns the file at `path`, and opens it if necessary.
+    pub(crate) async fn open(&self, path: &PartitionPath) -> IoResult<ReadOnlyFile<R>> {
+        self.open.get(&self.rt, &path.0, false).await.map(ReadOnlyFile)
+    }
+
+    /// Reads a whole file.
+    pub(crate) async fn read(&self, path: &PartitionPath) -> IoResult<Vec<u8>> {
+        self.rt.read_file(&path.0).await
+    }
+
+    pub(crate) async fn list(&self, dir: &PartitionPath) -> IoResult<Vec<DirEntry>> {
+        self.rt.list_dir(&dir.0).await
+    }
+
+    pub(crate) async fn modified_ms(&self, path: &PartitionPath) -> IoResult<i64> {
+        self.rt.modified_ms(&path.0).await
+    }
+
+    pub(crate) async fn sync_dir(&self, dir: &PartitionPath) -> IoResult<()> {
+        self.rt.sync_dir(&dir.0).await
+    }
+
+    /// Syncs the file system that has the file at `path`.
+    pub(crate) async fn sync_file_system(&self, path: &PartitionPath) -> IoResult<()> {
+        self.rt.sync_file_system(&path.0).await
+    }
+
+    /// Removes a file that no longer belongs to its partition: a guard has renamed it for its deletion.
+    pub(crate) async fn remove_deleted(&self, PartitionPath(path): &PartitionPath) -> IoResult<()> {
+        assert!(path.to_string_lossy().ends_with(DELETED_FILE_SUFFIX), "{} is in use", path.display());
+        shrink(&self.rt, path).await;
+        self.rt.remove_file(path).await
+    }
+
+    pub(crate) fn index(&self, PartitionPath(path): &PartitionPath) -> Option<Bytes> {
+        self.index_cache.borrow_mut().get(path)
+    }
+
+    pub(crate) fn keep_index(&self, PartitionPath(path): PartitionPath, index: Bytes) {
+        self.index_cache.borrow_mut().put(path, index);
+    }
+
+    /// Removes a file from both caches. Call this before and after the file is renamed, removed or replaced.
+    pub(crate) fn forget(&self, PartitionPath(path): &PartitionPath) {
+        self.open.forget(path);
+        self.index_cache.borrow_mut().forget(path);
+    }
+
+    /// Removes all files below `dir` from both caches: a new topic must not write to the files of a deleted one with
+    /// the same name.
+    pub(crate) fn forget_dir(&self, PartitionPath(dir): &PartitionPath) {
+        self.open.forget_dir(dir);
+        self.index_cache.borrow_mut().forget_dir(dir);
+    }
+
+    /// Returns the number of open files in the cache.
+    pub(crate) fn open_len(&self) -> usize {
+        self.open.len()
+    }
+
+    /// Returns the contents of a file in a partition's directory. Reads the file only if it was not read together with
+    /// the directory.
+    pub(crate) async fn small_file(&self, dir: &PartitionPath, name: &str, contents: &DirContents) -> IoResult<Bytes> {
+        match contents.files.get(name) {
+            Some(bytes) => Ok(bytes.clone()),
+            None => self.read(&dir.join(name)).await.map(Bytes::from),
+        }
+    }
+
+    pub(crate) async fn read_log_start(
+        &self,
+        dir: &PartitionPath,
+        contents: &DirContents,
+    ) -> Result<Option<i64>, StoreError> {
+        match self.small_file(dir, LOG_START_FILE, contents).await {
+            Ok(text) => {
+                let text = String::from_utf8_lossy(&text);
+                Ok(text.lines().nth(2).and_then(|l| l.rsplit(' ').next()).and_then(|n| n.trim().parse().ok()))
+            }
+            Err(error) if error.kind == IoErrorKind::NotFound => Ok(None),
+            Err(error) => Err(StoreError::io("read the log's start")(error)),
+        }
+    }
+
+    /// Returns the modification time of a segment's file, or `None` if the file does not exist.
+    pub(crate) async fn file_time(&self, partition: &Partition, base: i64) -> Result<Option<i64>, StoreError> {
+        match self.modified_ms(&self.segment_path(partition, base, FileKind::Log)).await {
+            Ok(modified_ms) => Ok(Some(modified_ms)),
+            Err(error) if error.kind == IoErrorKind::NotFound => Ok(None),
+            Err(error) => Err(StoreError::io("read the age of a segment")(error)),
+        }
+    }
+
+    pub(crate) fn dir(&self, partition: &Partition) -> PartitionPath {
+        PartitionPath(self.options.data_dir.join(partition.dir_name()))
+    }
+
+    pub(crate) fn segment_path(&self, partition: &Partition, base: i64, kind: FileKind) -> PartitionPath {
+        self.dir(partition).join(file_name(base, kind))
+    }
+
+    /// Returns the file with the batches of a segment, and opens it if necessary.
+    pub(crate) async fn open_segment(&self, partition: &Partition, base: i64) -> IoResult<ReadOnlyFile<R>> {
+        self.open(&self.segment_path(partition, base, FileKind::Log)).await
+    }
+}
+
+/// Shrinks a file step by step before its removal: while a file system frees all blocks of a large file at once, all
+/// syncs wait. Ignores errors: they occur again at the removal, which reports them.
+///
+/// Syncs the directory first, so that the file's new name is durable. If a power loss restored the old name, the
+/// shortened file would look like a corrupt segment.
+async fn shrink<R: Runtime>(rt: &R, path: &Path) {
+    let Ok(file) = rt.open(path, OpenOptions::default()).await else { return };
+    let Ok(mut len) = file.size().await else { return };
+    if len <= SHRINK_BYTES {
+        return;
+    }
+    let Some(dir) = path.parent() else { return };
+    if rt.sync_dir(dir).await.is_err() {
+        return;
+    }
+    while len > SHRINK_BYTES {
+        len -= SHRINK_BYTES;
+        if file.truncate(len).await.is_err() {
+            return;
+        }
+        rt.sleep(SHRINK_PAUSE).await;
+    }
+}

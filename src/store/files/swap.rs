@@ -1,0 +1,84 @@
+//! The file operations that replace segments with a compacted one. The cleaner runs them, and a load repeats them after a
+//! crash. `compaction/swap.rs` describes their order.
+
+use crate::checkpoints::states::Invalidated;
+use crate::files::PartitionFiles;
+use crate::files::guard::WriteGuard;
+use crate::types::StoreError;
+use coreline_io::{DirEntry, IoError, IoErrorKind, IoResult, Runtime};
+use coreline_pure::log::compaction::Swap;
+use coreline_pure::log::segment::{FileKind, file_name};
+
+impl<R: Runtime> PartitionFiles<R> {
+    pub(crate) async fn rename_cleaned(&self, guard: &WriteGuard<'_, R, Invalidated>, swap: &Swap) -> IoResult<()> {
+        let dir = &guard.dir();
+        for kind in FileKind::SEGMENT {
+            let path = dir.join(file_name(swap.target(), kind));
+            let cleaned = dir.join(format!("{}{}", file_name(swap.target(), kind), Swap::SUFFIX));
+            let renamed = guard.rename(&cleaned, &path).await;
+            self.forget(&path);
+            ignore_missing(renamed)?;
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn remove_replaced(&self, guard: &WriteGuard<'_, R, Invalidated>, swap: &Swap) -> IoResult<()> {
+        let dir = &guard.dir();
+        for base in &swap.replaced[1..] {
+            for kind in FileKind::SEGMENT {
+                let path = dir.join(file_name(*base, kind));
+                self.forget(&path);
+                ignore_missing(guard.remove(&path).await)?;
+            }
+        }
+        self.sync_dir(dir).await
+    }
+
+    pub(crate) async fn end_swap(&self, guard: &WriteGuard<'_, R, Invalidated>) -> IoResult<()> {
+        let dir = &guard.dir();
+        ignore_missing(guard.remove(&dir.join(Swap::FILE)).await)?;
+        self.sync_dir(dir).await
+    }
+
+    /// Called at a load: finishes a swap that had begun, and removes files that a cleaning left. Returns the
+    /// directory's new entries if it changed any.
+    pub(crate) async fn settle_compaction(
+        &self,
+        guard: &WriteGuard<'_, R, Invalidated>,
+        entries: &[DirEntry],
+    ) -> Result<Option<Vec<DirEntry>>, StoreError> {
+        let dir = &guard.dir();
+        let begun = entries.iter().any(|e| e.name == Swap::FILE);
+        let is_cleaned = |e: &&DirEntry| e.name.ends_with(Swap::SUFFIX);
+        if !begun && !entries.iter().any(|e| is_cleaned(&e)) {
+            return Ok(None);
+        }
+        if begun {
+            let list = dir.join(Swap::FILE);
+            let text = self.read(&list).await.map_err(StoreError::io("read the list of a swap"))?;
+            let swap = std::str::from_utf8(&text).ok().and_then(Swap::decode).ok_or_else(|| {
+                StoreError::Corrupt(format!("{}: expected a version, a count and base offsets", list.display()))
+            })?;
+            tracing::info!(dir = %dir.display(), segment = swap.target(), "a compacted segment takes its place");
+            self.rename_cleaned(guard, &swap).await.map_err(StoreError::io("finish a swap"))?;
+            self.remove_replaced(guard, &swap).await.map_err(|e| self.settle_failed(e))?;
+            self.end_swap(guard).await.map_err(|e| self.settle_failed(e))?;
+        }
+        for entry in entries.iter().filter(is_cleaned) {
+            let removed = ignore_missing(guard.remove(&dir.join(&entry.name)).await);
+            removed.map_err(StoreError::io("remove what a compaction left"))?;
+        }
+        self.list(dir).await.map(Some).map_err(StoreError::io("list the partition"))
+    }
+
+    fn settle_failed(&self, error: IoError) -> StoreError {
+        StoreError::io("finish a swap")(self.lifecycle.directory_failed(error))
+    }
+}
+
+pub(crate) fn ignore_missing(result: IoResult<()>) -> IoResult<()> {
+    match result {
+        Err(error) if error.kind == IoErrorKind::NotFound => Ok(()),
+        other => other,
+    }
+}

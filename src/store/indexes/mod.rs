@@ -1,0 +1,48 @@
+//! The indexes of segments, as readers and loads need them. Flushes write the offset and time index of the active segment.
+//!
+//! | module | purpose |
+//! | --- | --- |
+//! | `check` | reads the offset and time indexes of sealed segments, and verifies them at their first use |
+//! | `rebuild` | rebuilds missing and corrupt ones |
+//! | `transactions` | reads, writes and rebuilds the indexes of aborted transactions |
+
+mod check;
+mod rebuild;
+mod transactions;
+
+use crate::common::Common;
+use crate::damage::Damage;
+use crate::files::PartitionFiles;
+use crate::lifecycle::Lifecycle;
+use crate::partition::map::Partitions;
+use crate::segment_locks::SegmentLocks;
+use coreline_io::Runtime;
+use std::rc::Rc;
+
+/// Reads, verifies and rebuilds the indexes of segments.
+pub(crate) struct Indexes<R: Runtime> {
+    rt: R,
+    lifecycle: Rc<Lifecycle<R>>,
+    partitions: Rc<Partitions>,
+    damage: Rc<Damage<R>>,
+    files: Rc<PartitionFiles<R>>,
+    locks: Rc<SegmentLocks<R>>,
+}
+
+impl<R: Runtime> Indexes<R> {
+    pub(crate) fn new(
+        common: &Common<R>,
+        damage: &Rc<Damage<R>>,
+        files: &Rc<PartitionFiles<R>>,
+        locks: &Rc<SegmentLocks<R>>,
+    ) -> Rc<Self> {
+        Rc::new(Self {
+            rt: common.rt.clone(),
+            lifecycle: Rc::clone(&common.lifecycle),
+            partitions: Rc::clone(&common.partitions),
+            damage: Rc::clone(damage),
+            files: Rc::clone(files),
+            locks: Rc::clone(locks),
+        })
+    }
+}

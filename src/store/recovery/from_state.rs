@@ -1,0 +1,45 @@
+//! Loads a log from its [state checkpoint](crate::checkpoints::states), without reading its directory.
+
+use crate::partition::{Log, Partition};
+use crate::recovery::Loader;
+use crate::recovery::load::OnDisk;
+use crate::types::Role;
+use bytes::Bytes;
+use coreline_io::{DirContents, Runtime};
+use coreline_pure::log::partition_state::PartitionState;
+use std::rc::Rc;
+
+impl<R: Runtime> Loader<R> {
+    /// Returns the log according to its state. `None` if there is no state, or if the journal does not continue where
+    /// the state ends. A state can be used only once.
+    pub(super) fn log_from_checkpoint(self: &Rc<Self>, partition: &Partition) -> Option<OnDisk> {
+        let (to, bytes) = self.states.take(partition.id)?;
+        let known = self.log_of_state(partition, to, &bytes);
+        if known.is_none() {
+            // The state still proves how far the segments must reach.
+            self.contents.was_flushed(partition.id, to);
+        }
+        known
+    }
+
+    /// See [`Self::log_from_checkpoint`]. The encoded state describes the log up to offset `to`.
+    fn log_of_state(self: &Rc<Self>, partition: &Partition, to: i64, bytes: &Bytes) -> Option<OnDisk> {
+        let config = partition.spec.borrow().config.clone();
+        let state = PartitionState::decode(bytes).filter(|_| !config.compacted)?;
+        let start = state.log_start;
+        if self.contents.with(partition.id, |recovered| recovered.continues_from(to)) == Some(false) {
+            return None;
+        }
+        let mut log = Log::from_state(state, to).filter(|log| start <= log.end())?;
+        if partition.spec.borrow().role != Role::Alone {
+            // The file may have later epochs, from a flush that a crash has interrupted, and their records may be gone.
+            // So the next flush writes it again.
+            log.files.epochs_outdated();
+        }
+        self.lists.keep_rewrite(partition.id);
+        if start > 0 {
+            self.removals.sweep_later(partition.id);
+        }
+        Some(OnDisk { log, start, settle: false, synced: 0, contents: DirContents::default(), producers_to: to })
+    }
+}

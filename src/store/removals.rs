@@ -1,0 +1,159 @@
+//! Removes the files of deleted segments in the background, also those that a crash has left behind.
+
+use crate::common::Common;
+use crate::file_names::DELETED_FILE_SUFFIX;
+use crate::files::{PartitionFiles, PartitionPath};
+use crate::lifecycle::Lifecycle;
+use crate::partition::Partition;
+use crate::partition::map::Partitions;
+use crate::segment_locks::SegmentLocks;
+use coreline_io::{IoErrorKind, IoResult, Monotonic, Runtime, TaskGroup};
+use coreline_pure::ids::PartitionId;
+use coreline_pure::log::segment::{FileKind, parse_file_name};
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::time::Duration;
+
+/// Time from a load that did not read the directory to the removal of files that retention had renamed before a crash.
+const SWEEP_AFTER: Duration = Duration::from_secs(10);
+
+/// Renamed files that wait for their removal, and partitions that may have some from before a crash.
+pub(crate) struct Removals<R: Runtime> {
+    rt: R,
+    lifecycle: Rc<Lifecycle<R>>,
+    partitions: Rc<Partitions>,
+    files: Rc<PartitionFiles<R>>,
+    locks: Rc<SegmentLocks<R>>,
+    due: RefCell<BTreeMap<Monotonic, Vec<PartitionPath>>>,
+    /// A task that removes the `due` files is running.
+    armed: Cell<bool>,
+    /// Partitions that were loaded from a state checkpoint. Their directories may contain files of segments that were
+    /// deleted before a crash.
+    unswept: RefCell<BTreeSet<PartitionId>>,
+    /// A task that looks for such files is running.
+    is_sweeping: Cell<bool>,
+}
+
+impl<R: Runtime> Removals<R> {
+    pub(crate) fn new(common: &Common<R>, files: &Rc<PartitionFiles<R>>, locks: &Rc<SegmentLocks<R>>) -> Rc<Self> {
+        Rc::new(Self {
+            rt: common.rt.clone(),
+            lifecycle: Rc::clone(&common.lifecycle),
+            partitions: Rc::clone(&common.partitions),
+            files: Rc::clone(files),
+            locks: Rc::clone(locks),
+            due: RefCell::default(),
+            armed: Cell::default(),
+            unswept: RefCell::default(),
+            is_sweeping: Cell::default(),
+        })
+    }
+
+    /// Schedules the removal of deleted segments' files. A load that reads the directory removes them itself; a load
+    /// from a state does not.
+    pub(crate) fn sweep_later(self: &Rc<Self>, id: PartitionId) {
+        self.unswept.borrow_mut().insert(id);
+        if self.is_sweeping.replace(true) {
+            return;
+        }
+        let this = self.clone();
+        drop(self.rt.spawn(TaskGroup::Background, "sweep", async move {
+            while !this.unswept.borrow().is_empty() {
+                this.rt.sleep(SWEEP_AFTER).await;
+                // Once the store has stopped, the directories may belong to new topics.
+                if !this.lifecycle.is_running() {
+                    return;
+                }
+                this.sweep_all().await;
+            }
+            this.is_sweeping.set(false);
+        }));
+    }
+
+    /// Sweeps the scheduled partitions. Those that are loading or leaving, or whose directories cannot be read, stay
+    /// for the next round.
+    async fn sweep_all(self: &Rc<Self>) {
+        let ids: Vec<PartitionId> = self.unswept.borrow().iter().copied().collect();
+        for id in ids {
+            match self.partitions.get(id) {
+                None => drop(self.unswept.borrow_mut().remove(&id)),
+                Some(partition) if !partition.leaving.get() && self.locks.lock(&partition).await => {
+                    if let Err(error) = self.sweep(&partition).await {
+                        tracing::warn!(%error, "files of deleted segments stay until the next check");
+                    }
+                    self.locks.unlock(&partition);
+                }
+                Some(_) => {}
+            }
+            self.rt.sleep(Duration::from_millis(1)).await;
+        }
+    }
+
+    /// Removes files of segments that were deleted before a crash, or were about to be, unless a load has read the
+    /// directory since. The caller must hold the segments lock. Must be called before other segments are deleted: if
+    /// the log had no segments left, such a file would look like its only one.
+    pub(crate) async fn sweep(self: &Rc<Self>, partition: &Rc<Partition>) -> IoResult<()> {
+        if !self.unswept.borrow().contains(&partition.id) {
+            return Ok(());
+        }
+        let Some(first) = partition.with(|log| log.segments[0].base) else { return Ok(()) };
+        let dir = self.files.dir(partition);
+        let entries = self.files.list(&dir).await?;
+        let mut deleted = Vec::new();
+        for name in entries.into_iter().map(|entry| entry.name) {
+            if !self.lifecycle.is_running() {
+                return Ok(());
+            }
+            if name.ends_with(DELETED_FILE_SUFFIX) {
+                deleted.push(dir.join(name));
+            } else if parse_file_name(&name)
+                .is_some_and(|(base, kind)| base < first && FileKind::SEGMENT.contains(&kind))
+            {
+                deleted.extend(self.files.side_files(partition).rename_deleted(&dir.join(name)).await);
+            }
+        }
+        self.unswept.borrow_mut().remove(&partition.id);
+        self.schedule(deleted, Duration::ZERO);
+        Ok(())
+    }
+
+    /// Removes files in the background after `delay`.
+    pub(crate) fn schedule(self: &Rc<Self>, files: Vec<PartitionPath>, delay: Duration) {
+        if files.is_empty() {
+            return;
+        }
+        let due = self.rt.now().plus(delay);
+        self.due.borrow_mut().entry(due).or_default().extend(files);
+        if self.armed.replace(true) {
+            return;
+        }
+        let this = self.clone();
+        drop(self.rt.spawn(TaskGroup::Background, "remove deleted segments", async move {
+            this.remove_due_files().await;
+            this.armed.set(false);
+        }));
+    }
+
+    async fn remove_due_files(&self) {
+        loop {
+            let Some(due) = self.due.borrow().keys().next().copied() else { return };
+            let now = self.rt.now();
+            if now < due {
+                // Sleep in short steps: files that are added later may be due earlier, and do not wake this task.
+                self.rt.sleep(due.since(now).min(Duration::from_secs(1))).await;
+                continue;
+            }
+            let files = self.due.borrow_mut().remove(&due).unwrap_or_default();
+            for file in files {
+                match self.files.remove_deleted(&file).await {
+                    Err(error) if error.kind != IoErrorKind::NotFound => {
+                        tracing::warn!(%error, "a deleted segment stays until its partition is loaded again");
+                    }
+                    _ => {}
+                }
+                self.rt.yield_now().await;
+            }
+        }
+    }
+}

@@ -1,0 +1,115 @@
+//! Rolls and seals segments. A sealed segment is durable, has its exact length and complete indexes.
+
+use crate::flush_queue::queue::Limit;
+use crate::frame_reader::write_again;
+use crate::partition::Partition;
+use crate::segments::SegmentWriter;
+use bytes::Bytes;
+use coreline_io::{File, IoErrorKind, IoResult, Runtime};
+use coreline_pure::log::segment::FileKind;
+use std::rc::Rc;
+
+impl<R: Runtime> SegmentWriter<R> {
+    /// Rolls the active segment if the log ends at `end` and is synced up to there. Returns false if not.
+    pub(crate) async fn roll_at(self: &Rc<Self>, partition: &Rc<Partition>, end: i64) -> IoResult<bool> {
+        self.write_out(partition, Limit::Committed, true).await?;
+        if !self.locks.lock(partition).await {
+            return Ok(false);
+        }
+        let rolled = partition.with(|log| log.roll_at(end));
+        let sealed = self.seal_closed(partition).await;
+        self.locks.unlock(partition);
+        sealed.map(|()| rolled == Some(true))
+    }
+
+    /// As [`Self::roll_at`], before all segments are deleted. The active one stays if a full disk has no space to close
+    /// it, or if the log has grown. The others can be deleted all the same.
+    pub(crate) async fn roll_if_possible(self: &Rc<Self>, partition: &Rc<Partition>, end: i64) -> IoResult<()> {
+        match self.roll_at(partition, end).await {
+            Err(error) if error.kind != IoErrorKind::StorageFull => Err(error),
+            _ => Ok(()),
+        }
+    }
+
+    /// Seals the segments that are rolled and flushed. The caller holds the segments lock.
+    async fn seal_closed(self: &Rc<Self>, partition: &Rc<Partition>) -> IoResult<()> {
+        while let Some(base) = partition.with(|log| log.to_seal()).flatten() {
+            self.seal(partition, base).await?;
+        }
+        Ok(())
+    }
+
+    /// Seals segments that a full disk left unsealed, even if nothing more is appended.
+    pub(crate) async fn complete_segments(self: &Rc<Self>, partition: &Rc<Partition>) -> IoResult<()> {
+        self.write_out(partition, Limit::Committed, true).await?;
+        if !self.locks.lock(partition).await {
+            return Ok(());
+        }
+        let sealed = self.seal_closed(partition).await;
+        self.locks.unlock(partition);
+        sealed
+    }
+
+    /// Seals a segment: makes its data and indexes durable, at their exact length. The next segment's file may be
+    /// created only afterwards.
+    pub(super) async fn seal(self: &Rc<Self>, partition: &Rc<Partition>, base: i64) -> IoResult<()> {
+        self.complete_files(partition, base).await?;
+        let end = partition.with(|log| log.flushed_end_of(base));
+        self.segments_synced(partition, end.unwrap_or(0));
+        // Retention may delete a sealed segment, so a snapshot must hold the producer state of its batches.
+        self.write_snapshots(partition).await?;
+        partition.with(|log| {
+            log.assert_segments_locked();
+            log.assert_synced(base);
+            let segment = log.segments.at_mut(base).expect("the segment that is sealed");
+            segment.seal();
+        });
+        if partition.spec.borrow().config.compacted {
+            self.cleaner_queue.mark(partition.id);
+        }
+        Ok(())
+    }
+
+    /// Syncs the segment at `base`, truncates its padding, and completes its indexes. Invalidates the state checkpoint first.
+    pub(crate) async fn complete_files(&self, partition: &Rc<Partition>, base: i64) -> IoResult<()> {
+        let guard = self.files.invalidate(partition).await?;
+        let state = partition.with(|log| {
+            let size = log.flushed_size_of(base)?;
+            let segment = log.segments.at_mut(base)?;
+            let unsettled = segment.has_unsettled_indexes();
+            let index = segment.is_on_disk().then(|| segment.index_mut())??;
+            index.push_time();
+            let (offsets, times) = (&index.offsets, &index.times);
+            let parts = [(FileKind::TimeIndex, times), (FileKind::OffsetIndex, offsets)];
+            let parts = parts.map(|(kind, index)| (kind, index.written, index.rest(), index.len()));
+            Some((size, parts, unsettled))
+        });
+        let Some((size, indexes, unsettled)) = state.flatten() else { return Ok(()) };
+        let file = guard.open(&self.files.segment_path(partition, base, FileKind::Log), false).await;
+        let file = file.map_err(|e| self.lifecycle.write_failed(e))?;
+        file.sync_data().await.map_err(|e| self.lifecycle.sync_failed(e))?;
+        file.truncate(size).await.map_err(|e| self.lifecycle.write_failed(e))?;
+        file.sync_data().await.map_err(|e| self.lifecycle.sync_failed(e))?;
+        partition.with(|log| log.files.truncated(base));
+        for (kind, written, rest, len) in indexes {
+            let path = self.files.segment_path(partition, base, kind);
+            let file = guard.open(&path, true).await.map_err(|e| self.lifecycle.write_failed(e))?;
+            if unsettled {
+                write_again(&self.rt, &*file, 0, written).await.map_err(|e| self.lifecycle.write_failed(e))?;
+            }
+            if let Some((at, bytes)) = rest {
+                file.write_at(at, &[Bytes::from(bytes)]).await.map_err(|e| self.lifecycle.write_failed(e))?;
+            }
+            file.truncate(len).await.map_err(|e| self.lifecycle.write_failed(e))?;
+            file.sync_data().await.map_err(|e| self.lifecycle.sync_failed(e))?;
+        }
+        let flushed_end = partition.with(|log| {
+            let segment = log.segments.at_mut(base);
+            segment.into_iter().for_each(|s| s.indexes_settled());
+            log.flushed_end()
+        });
+        let flushed_end = flushed_end.unwrap_or(0);
+        self.indexes.write_txn_index(partition, base, flushed_end).await?;
+        self.files.sync_dir(&self.files.dir(partition)).await.map_err(|e| self.lifecycle.sync_failed(e))
+    }
+}

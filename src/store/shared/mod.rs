@@ -1,0 +1,4 @@
+//! State that the stores of all shards of a node share.
+
+pub(crate) mod checkpoint_numbers;
+pub(crate) mod late_deletions;
