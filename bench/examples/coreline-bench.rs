@@ -7,22 +7,22 @@ use coreline_bench::load::{self, Workload};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-/// Load any Kafka-protocol broker and report latency and throughput.
+/// Benchmark any Kafka-compatible broker, and print latency and throughput.
 #[derive(Debug, Parser)]
 #[command(version)]
 enum Arguments {
     /// Run one workload.
     Run(Box<Workload>),
-    /// Load group coordinators with heartbeats, one large rebalance, or offset commits.
+    /// Benchmark group coordinators with heartbeats, one large rebalance, or offset commits.
     Groups(Box<load::GroupsWorkload>),
     /// Print a Markdown table of results from run --json.
     Table {
-        /// Files that run --json wrote.
+        /// Files written by run --json.
         files: Vec<PathBuf>,
     },
     /// Print one HTML page of results from run --json.
     Page {
-        /// Files that run --json wrote.
+        /// Files written by run --json.
         files: Vec<PathBuf>,
     },
 }

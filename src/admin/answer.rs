@@ -101,7 +101,9 @@ impl Answer {
     pub fn json(status: StatusCode, content_type: &'static str, value: &impl Serialize) -> Self {
         match serde_json::to_vec(value) {
             Ok(text) => Self::new(status, content_type, text),
-            Err(error) => Self::text(StatusCode::INTERNAL_SERVER_ERROR, format!("the answer is no JSON: {error}")),
+            Err(error) => {
+                Self::text(StatusCode::INTERNAL_SERVER_ERROR, format!("the response is not valid JSON: {error}"))
+            }
         }
     }
 
@@ -169,7 +171,7 @@ impl Refusal {
     /// Refuses a page that does not exist, or that the user may not see.
     #[must_use]
     pub fn not_found(what: impl std::fmt::Display) -> Self {
-        Self::new(StatusCode::NOT_FOUND, format!("{what}: there is no such thing here"))
+        Self::new(StatusCode::NOT_FOUND, format!("{what}: not found"))
     }
 
     /// Passes on what went wrong at a broker. The text begins with the name of Kafka's error, if there is one.

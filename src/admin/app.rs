@@ -64,7 +64,7 @@ impl Work {
     /// # Errors
     /// The work has taken too long.
     pub fn check(&self) -> Result<(), String> {
-        let late = "the cluster has too many partitions and groups to ask for all of them in time";
+        let late = "timed out: the cluster has too many partitions and groups to query";
         if self.may_go_on() { Ok(()) } else { Err(late.to_owned()) }
     }
 }
@@ -127,7 +127,7 @@ impl App {
         work: impl FnOnce(&Work) -> Result<T, String> + Send + 'static,
     ) -> Result<T, Refusal> {
         let Ok(Ok(place)) = timeout(WAIT_MAX, Arc::clone(&self.work).acquire_owned()).await else {
-            let why = "too many pages wait for brokers: try again in a moment";
+            let why = "too many page requests are waiting for brokers: try again shortly";
             return Err(Refusal::new(StatusCode::SERVICE_UNAVAILABLE, why));
         };
         let (waiting, access) = (Arc::new(()), to_cores::access(&self.link, asker));
@@ -136,7 +136,7 @@ impl App {
             let _place = place;
             work(&given)
         });
-        let done = done.await.unwrap_or_else(|_| Err("the node is stopping".to_owned()));
+        let done = done.await.unwrap_or_else(|_| Err("the node is shutting down".to_owned()));
         drop(waiting);
         done.map_err(Refusal::of_broker)
     }
@@ -147,7 +147,7 @@ impl App {
     /// All are taken.
     pub(super) fn live_place(&self) -> Result<OwnedSemaphorePermit, Refusal> {
         let place = Arc::clone(&self.live).try_acquire_owned();
-        let why = "too many open pages are kept up to date: close some, or load this one again to see what is new";
+        let why = "too many pages with live updates are open: close some, or reload this page to refresh it";
         place.map_err(|_| Refusal::new(StatusCode::SERVICE_UNAVAILABLE, why))
     }
 

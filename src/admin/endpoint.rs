@@ -39,7 +39,7 @@ pub(super) fn resource_of(head: &Head) -> Option<Resource> {
 /// Responds to a scrape or a health check, within a time limit.
 ///
 /// # Errors
-/// Status 503: the node is stopping, or does not respond.
+/// Status 503: the node is shutting down, or does not respond.
 pub(super) async fn respond(link: &HttpLink, resource: Resource) -> Result<Answer, Refusal> {
     let failure = async {
         match resource {
@@ -168,6 +168,6 @@ mod tests {
         let (link, to_cores) = http_link();
         drop(to_cores.questions());
         let refusal = run(respond(&link, Resource::Ready)).expect_err("nothing responds");
-        assert_eq!(refusal, Refusal::new(StatusCode::SERVICE_UNAVAILABLE, "the node is stopping"));
+        assert_eq!(refusal, Refusal::new(StatusCode::SERVICE_UNAVAILABLE, "the node is shutting down"));
     }
 }

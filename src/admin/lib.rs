@@ -148,6 +148,6 @@ fn serve_on_thread(
     };
     let thread = std::thread::Builder::new().name(name.to_owned());
     thread.spawn(serve).map_err(|cause| failed(with_thread_advice(cause).to_string()))?;
-    when_started.recv().unwrap_or_else(|_| Err(failed("its thread has ended".to_owned())))?;
+    when_started.recv().unwrap_or_else(|_| Err(failed("its thread has exited".to_owned())))?;
     Ok(address)
 }

@@ -163,7 +163,7 @@ impl Logins {
             key: hmac::Key::generate(hmac::HMAC_SHA256, &SystemRandom::new()).ok(),
             remembered: Mutex::default(),
             checks: Arc::new(Semaphore::new(CHECKS_MAX)),
-            failures: LimitedLog::of("login to the console failed"),
+            failures: LimitedLog::of("console authentication failed"),
         }
     }
 
@@ -179,7 +179,8 @@ impl Logins {
     /// Finds out who has sent a request with a user name and a password.
     pub(super) async fn log_in(&self, head: &Head, known: &SecurityImage) -> Result<User, Refusal> {
         let refused = |why: &str| Refusal::new(StatusCode::UNAUTHORIZED, why);
-        let (name, password) = credentials(head).ok_or_else(|| refused("log in as a user of the broker"))?;
+        let (name, password) = credentials(head)
+            .ok_or_else(|| refused("authentication required: log in with the credentials of a SASL user"))?;
         let is_right = self.is_plain_user(&name, &password)
             || self.is_remembered(&name, &password, known)
             || self.is_scram_user(&name, &password, known).await;
@@ -194,7 +195,7 @@ impl Logins {
             });
         }
         sleep(FAILURE_DELAY).await;
-        Err(refused("the user name or the password is wrong"))
+        Err(refused("invalid user name or password"))
     }
 
     fn user(&self, name: String, known: &SecurityImage, address: SocketAddr) -> User {
@@ -242,7 +243,7 @@ impl Logins {
 /// Returns what the log says of a wrong user name or password. Anybody can send a name with thousands of characters.
 fn wrong_login(name: &str) -> String {
     let beginning: String = name.chars().take(LOGGED_CHARS).collect();
-    format!("{beginning:?} or the password is wrong")
+    format!("unknown user {beginning:?} or invalid password")
 }
 
 /// Returns the hash functions whose credentials count: those with which clients can log in. A credential for another one may
@@ -368,7 +369,7 @@ mod tests {
 
     #[test]
     fn the_log_has_only_the_beginning_of_a_long_name() {
-        assert_eq!(wrong_login("bob"), "\"bob\" or the password is wrong");
+        assert_eq!(wrong_login("bob"), "unknown user \"bob\" or invalid password");
         assert!(wrong_login(&"é".repeat(10_000)).chars().count() < 200);
     }
 

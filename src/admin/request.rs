@@ -119,7 +119,7 @@ impl Params {
 pub fn parts_of(path: &str) -> Result<Vec<String>, Refusal> {
     let decode = |part: &str| percent_decode_str(part).decode_utf8().map(|text| text.into_owned());
     let parts = path.split('/').filter(|part| !part.is_empty()).map(decode);
-    parts.collect::<Result<_, _>>().map_err(|_| Refusal::wrong("the path is no text in UTF-8"))
+    parts.collect::<Result<_, _>>().map_err(|_| Refusal::wrong("the path is not valid UTF-8"))
 }
 
 impl Head {
@@ -159,7 +159,7 @@ impl Head {
             }
             (None, None) => true,
         };
-        let why = "the request comes from another site: open the console, and do it there";
+        let why = "cross-site request rejected: perform this action from the console itself";
         if is_own { Ok(()) } else { Err(Refusal::new(StatusCode::FORBIDDEN, why)) }
     }
 
@@ -193,8 +193,8 @@ impl Head {
     pub fn check_own_name(&self, is_own: impl Fn(&str) -> bool) -> Result<(), Refusal> {
         let Some(name) = self.foreign_name(is_own) else { return Ok(()) };
         let why = format!(
-            "{name} is not known as a name of this node: use its address, or add the name to advertised.listeners. Where users \
-             log in, or with https, any name will do"
+            "{name} is not a known host name of this node: use its IP address, or add the name to \
+             advertised.listeners. With authentication or HTTPS, any host name is accepted"
         );
         Err(Refusal::new(StatusCode::MISDIRECTED_REQUEST, why))
     }
@@ -241,8 +241,7 @@ impl Asked {
     /// # Errors
     /// It is none, or has not the expected fields.
     pub fn json<T: DeserializeOwned>(&self) -> Result<T, Refusal> {
-        serde_json::from_slice(&self.body)
-            .map_err(|error| Refusal::wrong(format!("the body is not as expected: {error}")))
+        serde_json::from_slice(&self.body).map_err(|error| Refusal::wrong(format!("invalid request body: {error}")))
     }
 }
 

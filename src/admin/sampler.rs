@@ -43,7 +43,7 @@ async fn repeat(measure: impl AsyncFn() -> Result<(), Refusal>) {
         let began = Instant::now();
         if let Err(refusal) = measure().await {
             // The charts have a gap there.
-            tracing::debug!("the console cannot measure the cluster: {refusal}");
+            tracing::debug!("the console failed to sample the cluster's metrics: {refusal}");
         }
         sleep(pause_after(began.elapsed())).await;
     }

@@ -169,8 +169,8 @@ impl Server {
                 slot.wait_for_client(IDLE_GRACE);
                 self.serve_stream(stream, (peer, slot), end).await;
             }
-            Ok(Err(error)) => tracing::debug!(%peer, "the TLS handshake of a browser has failed: {error}"),
-            Err(_) => tracing::debug!(%peer, "the TLS handshake of a browser takes too long"),
+            Ok(Err(error)) => tracing::debug!(%peer, "TLS handshake with an HTTP client failed: {error}"),
+            Err(_) => tracing::debug!(%peer, "TLS handshake with an HTTP client timed out"),
         }
     }
 
@@ -197,7 +197,7 @@ impl Server {
             }
         };
         if let Err(error) = served {
-            tracing::debug!(%peer, "a connection to the HTTP side ended early: {error}");
+            tracing::debug!(%peer, "an HTTP connection closed unexpectedly: {error}");
         }
     }
 
@@ -266,8 +266,8 @@ impl Server {
         match timeout(BODY_MAX, read).await {
             Ok((Ok(body), room)) => Ok((body.to_bytes(), room)),
             Ok((Err(error), _)) if error.is::<http_body_util::LengthLimitError>() => Err(too_large()),
-            Ok((Err(error), _)) => Err(Refusal::wrong(format!("the body cannot be read: {error}"))),
-            Err(_) => Err(Refusal::new(StatusCode::REQUEST_TIMEOUT, "the body has not come in time")),
+            Ok((Err(error), _)) => Err(Refusal::wrong(format!("failed to read the request body: {error}"))),
+            Err(_) => Err(Refusal::new(StatusCode::REQUEST_TIMEOUT, "timed out reading the request body")),
         }
     }
 }
@@ -381,7 +381,7 @@ mod tests {
                 "POST /d HTTP/1.1\r\nhost: a\r\nconnection: close\r\ncontent-length: 99999999\r\n\r\n",
             ],
         );
-        let ends = ["GET [\"a b\"] \n", "POST [\"d\"] hi\n", "do it there\n", "no\n", "at most 8 MiB\n"];
+        let ends = ["GET [\"a b\"] \n", "POST [\"d\"] hi\n", "from the console itself\n", "no\n", "at most 8 MiB\n"];
         for (answer, (status, end)) in answers.iter().zip([200, 200, 403, 400, 413].into_iter().zip(ends)) {
             assert!(answer.starts_with(&format!("HTTP/1.1 {status} ")) && answer.ends_with(end), "{answer}");
             assert!(answer.contains("content-security-policy: default-src 'none'"), "{answer}");

@@ -65,8 +65,8 @@ impl NodeSite {
             return endpoint::respond(app.link(), resource).await;
         }
         if !app.config.quorum.is_broker {
-            let why =
-                "this node is only a controller, and has metrics and health checks: ask a broker for everything else";
+            let why = "this node is a dedicated controller and serves only metrics and health checks: send other requests \
+                 to a broker";
             return Err(Refusal::new(StatusCode::NOT_FOUND, why));
         }
         match asked.parts()[..] {

@@ -22,7 +22,7 @@ const DEFAULT_MECHANISM: &str = "GSSAPI";
 /// The flag of all commands that connect to a cluster.
 #[derive(Clone, Debug, Default, clap::Args)]
 pub(super) struct ConfigArgs {
-    /// A properties file with settings of Kafka's clients: security.protocol, ssl.truststore.location, sasl.mechanism,
+    /// A properties file with Kafka client settings: security.protocol, ssl.truststore.location, sasl.mechanism,
     /// sasl.jaas.config, …
     #[arg(long, global = true, env = "CORELINE_COMMAND_CONFIG", value_name = "FILE")]
     command_config: Option<PathBuf>,
@@ -93,7 +93,8 @@ fn read_stores(settings: &TlsSettings) -> Result<StoreFiles, String> {
 
 fn read_system_authorities(places: &[&Path]) -> Result<Vec<u8>, String> {
     places.iter().find_map(|path| std::fs::read(path).ok()).ok_or_else(|| {
-        "ssl.truststore.location: expected a file with the authorities to trust, because this system has none"
+        "ssl.truststore.location: expected a file with trusted CA certificates, because the system trust store is \
+         empty"
             .to_owned()
     })
 }
@@ -109,9 +110,9 @@ impl Login for UserLogin {
 
     fn advice(&self) -> &str {
         match self.0.settings().mechanism {
-            Mechanism::Oauthbearer => "the server's log says why the access token is not accepted",
-            Mechanism::Gssapi => "the server's log says why the Kerberos ticket is not accepted",
-            Mechanism::Plain | Mechanism::Scram(_) => "see username and password in sasl.jaas.config",
+            Mechanism::Oauthbearer => "check the broker's log for why the OAuth token was rejected",
+            Mechanism::Gssapi => "check the broker's log for why the Kerberos ticket was rejected",
+            Mechanism::Plain | Mechanism::Scram(_) => "check username and password in sasl.jaas.config",
         }
     }
 
@@ -124,7 +125,7 @@ impl Login for UserLogin {
 }
 
 fn fill_randomly(bytes: &mut [u8]) -> Result<(), String> {
-    SystemRandom::new().fill(bytes).map_err(|_| "the system has no random numbers".to_owned())
+    SystemRandom::new().fill(bytes).map_err(|_| "the system's random number generator failed".to_owned())
 }
 
 /// Returns random bytes that make equal passwords look different.

@@ -21,9 +21,9 @@ pub struct ConfigArgs {
 
 #[derive(Debug, clap::Subcommand)]
 enum Action {
-    /// Print what is wrong with the settings, which of them have no effect, and the node's part in its cluster. The
-    /// exit code is 0 if they are valid, otherwise 2. Only a start shows whether the certificates, directories, ports and
-    /// cores that they name can be used.
+    /// Validate the configuration: print errors, settings that have no effect, and the node's role in its cluster. The
+    /// exit code is 0 if it is valid, otherwise 2. Certificates, directories, ports and cores are checked only at
+    /// startup.
     Check(SettingsArgs),
     /// Print the effective value of each key, and where it comes from.
     Show(SettingsArgs),
@@ -31,9 +31,9 @@ enum Action {
 
 #[derive(Debug, clap::Args)]
 struct SettingsArgs {
-    /// A configuration file in the format of Kafka's server.properties. Without it, only overrides and defaults count.
+    /// A configuration file in the format of Kafka's server.properties. Without it, only overrides and defaults apply.
     file: Option<PathBuf>,
-    /// Take settings from environment variables, too, as `coreline start` does with this flag.
+    /// Also read settings from environment variables, as `coreline start` does with this flag.
     #[arg(long)]
     kafka_variables: bool,
     /// A setting that takes precedence over the file; may be repeated.
@@ -110,7 +110,7 @@ impl<'a> Findings<'a> {
                 };
             }
         };
-        let advice = "before its first start, format the data directory with coreline storage format";
+        let advice = "format the data directory with coreline storage format before the first startup";
         let format = (config.quorum.needs_others() && !is_formatted(&config.data_dir)).then(|| advice.to_owned());
         Self {
             errors: Vec::new(),
@@ -142,12 +142,12 @@ impl<'a> Findings<'a> {
         }
         if !self.other_variables.is_empty() {
             let names = self.other_variables.join(", ");
-            let _ = writeln!(text, "no effect: {names}: these environment variables are no settings");
+            let _ = writeln!(text, "no effect: {names}: these environment variables do not match any setting");
         }
         match self.errors.len() {
             0 => text.push_str("The settings are valid.\n"),
-            1 => text.push_str("A node cannot start: 1 error.\n"),
-            count => text.push_str(&format!("A node cannot start: {count} errors.\n")),
+            1 => text.push_str("The configuration is invalid: 1 error.\n"),
+            count => text.push_str(&format!("The configuration is invalid: {count} errors.\n")),
         }
         text
     }
@@ -257,7 +257,7 @@ mod tests {
         assert!(lines[1].starts_with("error: invalid value a,b for configuration log.dirs"), "{said}");
         assert!(lines[2].starts_with("no effect: num.io.threads, num.network.threads: each core"), "{said}");
         assert!(lines[3].starts_with("no effect: socket.send.buffer.bytes: "), "{said}");
-        assert_eq!(lines[4..], ["A node cannot start: 2 errors."]);
+        assert_eq!(lines[4..], ["The configuration is invalid: 2 errors."]);
         let alone = "cluster: node 1 is broker and controller, a cluster of its own\n";
         assert_eq!(checked(&loaded(&[])), format!("{alone}The settings are valid.\n"));
         let controller = [("listeners", "A://127.0.0.1:1,C://:2"), ("controller.listener.names", "C")];
@@ -277,7 +277,7 @@ mod tests {
         let variables =
             ["KAFKA_OPTS", "KAFKA_NUM_PARTITIONS", "KAFKA_HOME"].map(|name| (name.to_owned(), "1".to_owned()));
         let said = checked(&load(None, &variables, &[]).expect("there is no file"));
-        let unused = "no effect: KAFKA_HOME, KAFKA_OPTS: these environment variables are no settings\n";
+        let unused = "no effect: KAFKA_HOME, KAFKA_OPTS: these environment variables do not match any setting\n";
         assert!(said.ends_with(&format!("{unused}The settings are valid.\n")), "{said}");
     }
 

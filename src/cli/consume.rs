@@ -42,7 +42,7 @@ pub enum OutputFormat {
 pub struct ConsumeArgs {
     /// The topic.
     pub topic: String,
-    /// The broker.
+    /// The broker to connect to.
     #[arg(long, env = "CORELINE_BOOTSTRAP_SERVER", default_value = "127.0.0.1:9092", value_name = "HOST:PORT")]
     pub bootstrap_server: String,
     #[command(flatten)]
@@ -50,22 +50,22 @@ pub struct ConsumeArgs {
     /// A partition to read; may be repeated. By default all partitions.
     #[arg(long, short)]
     pub partition: Vec<i32>,
-    /// Read as a member of this group: share the partitions with its other members, begin at the committed offsets, and
-    /// commit what is printed.
+    /// Consume as a member of this consumer group: share the partitions with its other members, start at the committed
+    /// offsets, and commit the offsets of printed records.
     #[arg(long, short, conflicts_with = "partition")]
     pub group: Option<String>,
-    /// Where to begin: beginning, end, an offset, -N for the last N offsets of each partition, or @TIME, such as "@2026-01-31
-    /// 12:00" in UTC, or in milliseconds since the epoch. With --group, this is for partitions without a committed offset:
-    /// beginning, end or @TIME.
+    /// Where to start: beginning, end, an offset, -N for the last N offsets of each partition, or @TIME, such as
+    /// "@2026-01-31 12:00" in UTC, or in milliseconds since the epoch. With --group, this is for partitions without a
+    /// committed offset: beginning, end or @TIME.
     #[arg(long, short, default_value = "beginning", allow_hyphen_values = true)]
     pub offset: String,
     /// Stop after this number of records.
     #[arg(long, short = 'n')]
     pub max_messages: Option<u64>,
-    /// Stop at the end of the partitions, instead of waiting for more records.
+    /// Exit at the end of the partitions instead of waiting for more records.
     #[arg(long, short)]
     pub exit: bool,
-    /// Which records of transactions to read.
+    /// The isolation level for transactional records.
     #[arg(long, value_enum, default_value = "read_uncommitted")]
     pub isolation_level: IsolationLevel,
     /// How to print each record, on a line of its own.
@@ -74,10 +74,11 @@ pub struct ConsumeArgs {
     /// Short for --format json.
     #[arg(long, conflicts_with = "format")]
     pub json: bool,
-    /// Print headers, too. JSON always has them.
+    /// Also print headers. JSON output always includes them.
     #[arg(long)]
     pub headers: bool,
-    /// Print keys and values that begin with the id of a registered schema as JSON. Others stay as they are.
+    /// Decode keys and values that start with the id of a registered schema, and print them as JSON. Others are printed
+    /// unchanged.
     #[arg(long)]
     pub decode: bool,
 }
@@ -105,7 +106,7 @@ impl Decoder {
         let decoded = self.registry.as_ref()?.decode(bytes?)?;
         let report = |why: &String| {
             if self.reported.insert(decoded.schema) {
-                tracing::warn!("some keys or values are not decoded: schema {}: {why}", decoded.schema.0);
+                tracing::warn!("failed to decode some keys or values: schema {}: {why}", decoded.schema.0);
             }
         };
         decoded.value.inspect_err(report).ok()

@@ -62,7 +62,7 @@ pub(super) fn parse_line(line: &str) -> Result<Parsed, String> {
     }
     let number = |name: &str| match object.get(name) {
         None | Some(Value::Null) => Ok(None),
-        Some(value) => value.as_i64().map(Some).ok_or_else(|| format!("{name} must be a whole number, not {value}")),
+        Some(value) => value.as_i64().map(Some).ok_or_else(|| format!("{name} must be an integer, not {value}")),
     };
     let in_range =
         |partition: i64| i32::try_from(partition).map_err(|_| format!("partition {partition} is out of range"));
@@ -134,7 +134,7 @@ mod tests {
         for (line, expected) in [
             (r#"{"val":1}"#, "unknown field \"val\""),
             (r#"{"partition":3000000000}"#, "partition 3000000000 is out of range"),
-            (r#"{"timestamp":1.5}"#, "timestamp must be a whole number, not 1.5"),
+            (r#"{"timestamp":1.5}"#, "timestamp must be an integer, not 1.5"),
             (r#"{"headers":["h"]}"#, "headers must be an object, not [\"h\"]"),
             (r#"{"value":"\udc00"}"#, "hex escape"),
             (r#"{"value":1"#, "EOF while parsing an object at column "),

@@ -56,8 +56,8 @@ fn check(wanted: Vec<KerberosVariable>, find: impl Fn(&str) -> Option<String>) -
         return Ok(());
     }
     Err(format!(
-        "sasl.jaas.config: the Kerberos library finds keyTab and ticketCache by the environment only, which has one of \
-         each: set {}, in the shell or with Environment= in the systemd unit",
+        "sasl.jaas.config: the Kerberos library reads keyTab and ticketCache only from the environment, which holds \
+         one of each: set {}, in the shell or with Environment= in the systemd unit",
         missing.join(" ")
     ))
 }

@@ -3,7 +3,7 @@
 
 use super::CommonArgs;
 use coreline_client::call_coreline;
-use coreline_client::in_words::time;
+use coreline_client::in_words::{counted, time};
 use coreline_client::slow_requests::{Bar, api_name, reasons, stage_name, title, total, waterfall};
 use coreline_connection::Client;
 use coreline_pure::protocol::describe_latency::{
@@ -25,11 +25,11 @@ const CLEAR: &str = "\x1b[2J\x1b[H";
 pub struct LatencyArgs {
     #[command(flatten)]
     common: CommonArgs,
-    /// Also print the N slowest requests of the last seconds: the time of each stage, and the flush or stall that they
+    /// Also print the N slowest recent requests: the time spent in each stage, and the disk write or stall that they
     /// waited for.
     #[arg(long, default_value_t = 0, value_name = "N")]
     slowest: u16,
-    /// Measure all requests since the broker's start, instead of those of the last 10 to 20 seconds.
+    /// Report all requests since broker startup instead of those of the last 10 to 20 seconds.
     #[arg(long)]
     since_start: bool,
     /// Also print the latency of each shard, and with --slowest its slowest request.
@@ -38,7 +38,7 @@ pub struct LatencyArgs {
     /// Print once, as --json does. By default, the output on a terminal is updated until you interrupt it.
     #[arg(long)]
     once: bool,
-    /// The time between two updates.
+    /// The refresh interval.
     #[arg(long, default_value_t = 1, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..))]
     every: u64,
 }
@@ -71,9 +71,10 @@ fn fetch_latencies(client: &mut Client, args: &LatencyArgs) -> Result<DescribeLa
     let LatencyArgs { since_start, by_shard, slowest, .. } = *args;
     let request = DescribeLatencyRequest { since_start, by_shard, slowest: i32::from(slowest) };
     match call_coreline(client, &request)? {
-        DescribeLatencyResponse { shards: 0, .. } => {
-            Err(format!("{}: cluster authorization failed: expected the right to describe it", client.address()))
-        }
+        DescribeLatencyResponse { shards: 0, .. } => Err(format!(
+            "{}: cluster authorization failed: the Describe permission on the cluster is required",
+            client.address()
+        )),
         found => Ok(found),
     }
 }
@@ -106,8 +107,8 @@ fn to_json(found: &DescribeLatencyResponse) -> Value {
 }
 
 fn to_text(found: &DescribeLatencyResponse, since_start: bool) -> String {
-    let span = if since_start { "since the start" } else { "the last 10 to 20 seconds" };
-    let mut out = format!("Requests of {span}, on {} shards\n\n", found.shards);
+    let span = if since_start { "since startup" } else { "in the last 10 to 20 seconds" };
+    let mut out = format!("Requests {span}, on {}\n\n", counted(found.shards, "shard"));
     let headers = ["mean", "p50", "p90", "p99", "p99.9", "max"];
     let _ = write!(out, "{:<24} {:<8} {:>10}", "API", "stage", "requests");
     headers.iter().for_each(|header| _ = write!(out, " {header:>9}"));
@@ -165,7 +166,7 @@ mod tests {
         assert_eq!(lines[2], format!("  journal    4.00 ms |{}", "#".repeat(24)));
         assert_eq!(lines[3], format!("  device     6.00 ms |{}{}", " ".repeat(24), "#".repeat(36)));
         assert_eq!(lines[4], format!("  send       1.00 µs |{}#", " ".repeat(59)));
-        let waited = "  waited on group commit 7, shard 1: 4096 bytes of 3 partitions, written and flushed in 6.00 ms";
-        assert_eq!(lines[5..], [waited, "  meanwhile the task \"hog\" held the core for 12.0 ms"]);
+        let waited = "  waited on group commit 7, shard 1: 4096 bytes of 3 partitions, written and synced in 6.00 ms";
+        assert_eq!(lines[5..], [waited, "  meanwhile the task \"hog\" blocked the core for 12.0 ms"]);
     }
 }

@@ -44,7 +44,7 @@ use coreline_connection::{ConnectOptions, Security};
 use std::process::ExitCode;
 use std::time::Duration;
 
-/// A broker that speaks Kafka's protocol: thread-per-core, durable on every acknowledgement.
+/// A Kafka-compatible broker: thread-per-core, with every acknowledged write on disk.
 #[derive(Debug, Parser)]
 #[command(name = "coreline", version, propagate_version = true)]
 struct Arguments {
@@ -55,7 +55,7 @@ struct Arguments {
 /// Flags of most subcommands that connect to a cluster.
 #[derive(Debug, clap::Args)]
 struct CommonArgs {
-    /// The broker.
+    /// The broker to connect to.
     #[arg(
         long,
         global = true,
@@ -106,9 +106,9 @@ enum Command {
     /// Check and explain the settings of a node without starting it.
     Config(config::ConfigArgs),
     Status(status::StatusArgs),
-    /// Print the controllers, change who of them votes, and bring a cluster back that has lost most of them.
+    /// Describe the controller quorum, add or remove voters, recover from quorum loss.
     Quorum(quorum::QuorumArgs),
-    /// Print what a data directory belongs to, and format one for a cluster of several nodes.
+    /// Describe or format a data directory. The nodes of a multi-node cluster need formatted directories.
     #[cfg(feature = "uring")]
     Storage(kafka::storage::Args),
     /// Create, list, describe, alter and delete topics.
@@ -125,27 +125,27 @@ enum Command {
     /// List, print, register, check and delete schemas.
     Schema(schema::SchemaArgs),
     Registry(registry::RegistryArgs),
-    /// Print the latency of requests by stage, and what the slowest ones waited for.
+    /// Print request latency by stage, and what the slowest requests waited for.
     Latency(latency::LatencyArgs),
     Import(import::ImportArgs),
-    /// Print, check and repair the files of a data directory, and compact topics.
+    /// Dump, verify and repair the files of a data directory, and compact topics.
     Log(log::LogArgs),
-    /// Make the certificates for encrypted connections.
+    /// Generate a CA and certificates for TLS and mTLS.
     Tls(tls::TlsArgs),
     Manual(manual::ManualArgs),
-    /// Load any Kafka-protocol broker, and print latency and throughput.
+    /// Benchmark any Kafka-compatible broker, and print latency and throughput.
     Bench(Box<Load<Workload>>),
-    /// Load group coordinators with heartbeats, one large rebalance, or offset commits.
+    /// Benchmark group coordinators with heartbeats, one large rebalance, or offset commits.
     BenchGroups(Box<Load<load::GroupsWorkload>>),
     /// Print a Markdown table of results from bench --json.
     BenchTable {
-        /// Files that bench --json wrote.
+        /// Files written by bench --json.
         #[arg(required = true)]
         files: Vec<std::path::PathBuf>,
     },
     /// Print one HTML page of results from bench --json: latency by percentile and over time, throughput, CPU and memory.
     BenchPage {
-        /// Files that bench --json wrote.
+        /// Files written by bench --json.
         #[arg(required = true)]
         files: Vec<std::path::PathBuf>,
         /// A line about the runs, for the top of the page; may be repeated.
@@ -158,8 +158,8 @@ enum Command {
 /// a topic with the name `--topic`.
 fn with_tip(mut error: clap::Error) -> clap::Error {
     let tip = match error.get(ContextKind::InvalidArg).map(ToString::to_string).as_deref() {
-        Some("--topic" | "--group") => "commands about topics or groups take the names without a flag",
-        Some("--from-beginning") => "leave it out: 'coreline consume' reads from the beginning without --offset",
+        Some("--topic" | "--group") => "topic and group names are positional arguments, without a flag",
+        Some("--from-beginning") => "omit it: 'coreline consume' reads from the beginning unless --offset is given",
         _ => return error,
     };
     // Commands that take no names have no tip.
@@ -274,7 +274,7 @@ mod tests {
         }
         let import =
             all.find_subcommand("import").and_then(|command| command.get_long_about()).map(ToString::to_string);
-        assert!(import.is_some_and(|about| about.contains("it goes on where it was")));
+        assert!(import.is_some_and(|about| about.contains("run it again to resume")));
     }
 
     #[test]
@@ -299,7 +299,7 @@ mod tests {
             |line: &str| with_tip(Arguments::try_parse_from(line.split(' ')).expect_err("no such flag")).to_string();
         for (line, tip) in [
             ("coreline topic create --topic t", "without a flag"),
-            ("coreline consume t --from-beginning", "leave it out"),
+            ("coreline consume t --from-beginning", "omit it"),
             ("coreline group describe --group=g", "without a flag"),
         ] {
             let said = said(line);

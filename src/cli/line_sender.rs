@@ -2,6 +2,7 @@
 
 use crate::terminal::{Progress, note};
 use crate::text_input::{Lines, LoneCr};
+use coreline_client::in_words::counted;
 use coreline_client::record_sender::{LineError, Sender};
 use coreline_connection::NewRecord;
 use coreline_shards::signals;
@@ -54,7 +55,7 @@ pub(super) fn send_lines(
     prompt: impl Fn(),
 ) -> Result<(), String> {
     // `send_all` looks for the first signal. The second one ends the process at once.
-    signals::on_terminate(|| {}).map_err(|cause| format!("cannot wait for signals: {cause}"))?;
+    signals::on_terminate(|| {}).map_err(|cause| format!("failed to install signal handlers: {cause}"))?;
     let mut done = send_all(sender, linger, lone_cr, &mut parse, prompt);
     while let Err(LineError { line, is_disconnected: false, .. }) = done {
         match sender.flush_before(line) {
@@ -76,12 +77,17 @@ pub(super) fn send_lines(
 /// Says which line was not sent and why, and what became of the others. `sent` records were, up to `last_line`.
 fn describe(error: &LineError, sent: u64, last_line: u64) -> String {
     let LineError { line, why, is_disconnected } = error;
+    let sent = counted(sent, "record");
     if *is_disconnected {
-        return format!("line {line} of standard input was not sent: {why}; {sent} records were sent before");
+        return format!("line {line} of standard input was not sent: {why}; {sent} sent before it");
     }
     // Whoever repeats the rest of the input must know.
-    let later = if last_line > *line { format!(", and some after it, up to line {last_line}") } else { String::new() };
-    format!("line {line} of standard input: {why}; all lines before it were sent{later}, {sent} records in all")
+    let later = if last_line > *line {
+        format!(", as well as some later lines, up to line {last_line}")
+    } else {
+        String::new()
+    };
+    format!("line {line} of standard input: {why}; all lines before it were sent{later}, {sent} in total")
 }
 
 fn send_all(
@@ -99,14 +105,14 @@ fn send_all(
     prompt();
     loop {
         if signals::is_stop_asked() {
-            return Err(at(number + 1, "a signal has stopped the command".to_owned()));
+            return Err(at(number + 1, "interrupted by a signal".to_owned()));
         }
         let wait = due.map_or(Duration::MAX, |due| due.saturating_duration_since(Instant::now()));
         let longest = if sender.is_sending() { LOOK_FOR_ANSWERS } else { LOOK_FOR_SIGNALS };
         match received.recv_timeout(wait.min(longest)) {
             Ok(line) => {
                 number += 1;
-                let line = line.map_err(|cause| at(number, format!("it cannot be read: {cause}")))?;
+                let line = line.map_err(|cause| at(number, format!("read failed: {cause}")))?;
                 if let Some((partition, record)) = parse(number, &line).map_err(|why| at(number, why))? {
                     sender.add(number, partition, record)?;
                 }
@@ -126,7 +132,7 @@ fn send_all(
             due = None;
         }
         if let Some(progress) = &mut progress {
-            progress.show(|| format!("{} records sent", sender.sent));
+            progress.show(|| format!("{} sent", counted(sender.sent, "record")));
         }
     }
     sender.flush_all()
@@ -147,7 +153,10 @@ mod tests {
     fn an_error_tells_what_was_sent() {
         let refused = LineError { line: 4, why: "no key".to_owned(), is_disconnected: false };
         let text = "line 4 of standard input: no key; all lines before it were sent";
-        assert_eq!(describe(&refused, 3, 3), format!("{text}, 3 records in all"));
-        assert_eq!(describe(&refused, 5, 7), format!("{text}, and some after it, up to line 7, 5 records in all"));
+        assert_eq!(describe(&refused, 3, 3), format!("{text}, 3 records in total"));
+        assert_eq!(
+            describe(&refused, 5, 7),
+            format!("{text}, as well as some later lines, up to line 7, 5 records in total")
+        );
     }
 }

@@ -60,8 +60,9 @@ fn filter(set: Option<&OsStr>) -> (EnvFilter, Option<String>) {
     match EnvFilter::try_new(with_crate_names(&set.to_string_lossy())) {
         Ok(filter) => (filter, None),
         Err(error) => {
-            let expected = format!("expected a level or levels of modules, such as info or coreline=debug: {error}");
-            (default(), Some(format!("{FILTER}={set:?} is not used, {FILTER_DEFAULT} is: {expected}")))
+            let expected =
+                format!("expected a log level or per-module levels, such as info or coreline=debug: {error}");
+            (default(), Some(format!("ignoring {FILTER}={set:?} and using {FILTER_DEFAULT}: {expected}")))
         }
     }
 }
@@ -71,7 +72,7 @@ fn is_json(set: Option<&OsStr>) -> (bool, Option<String>) {
     match set.map(OsStr::to_string_lossy).as_deref() {
         None | Some("" | "text") => (false, None),
         Some("json") => (true, None),
-        Some(other) => (false, Some(format!("{FORMAT}={other:?} is not used, text is: expected text or json"))),
+        Some(other) => (false, Some(format!("ignoring {FORMAT}={other:?} and using text: expected text or json"))),
     }
 }
 

@@ -15,12 +15,13 @@ const COMPLETIONS: [(Shell, &str); 3] = [
     (Shell::Fish, "fish/vendor_completions.d/coreline.fish"),
 ];
 
-/// Write manual pages, and completions for shells.
+/// Write man pages and shell completions.
 ///
-/// `man` and the shells (bash, zsh and fish) look for them below ~/.local/share for one user, and below /usr/local/share for all.
+/// `man` and the shells (bash, zsh and fish) look for them under ~/.local/share for one user, and under
+/// /usr/local/share for all users.
 #[derive(Debug, clap::Args)]
 pub struct ManualArgs {
-    /// The directory. What is missing below it is created.
+    /// The target directory. Missing subdirectories are created.
     #[arg(value_name = "DIR")]
     directory: PathBuf,
 }
@@ -34,7 +35,7 @@ pub fn run(args: &ManualArgs) -> Result<String, String> {
     for (shell, name) in COMPLETIONS {
         write_completion(shell, &args.directory.join(name))?;
     }
-    Ok(format!("manual pages and completions are in {}\n", args.directory.display()))
+    Ok(format!("wrote man pages and shell completions to {}\n", args.directory.display()))
 }
 
 /// Writes a page for each command, and for each of Kafka's tools.

@@ -21,7 +21,7 @@ pub struct PartitionArgs {
 
 #[derive(Debug, clap::Subcommand)]
 enum Action {
-    /// Print the core of each partition. Cores are counted from 0 among those that the broker runs on.
+    /// Print the core of each partition. Cores are numbered from 0 among those that the broker runs on.
     Describe {
         /// Only partitions of this topic.
         #[arg(long)]
@@ -30,7 +30,8 @@ enum Action {
         #[arg(long, requires = "topic", value_parser = clap::value_parser!(i32).range(0..))]
         partition: Option<i32>,
     },
-    /// Move a partition to another core of the same broker. Its clients wait for some milliseconds, and get no errors.
+    /// Move a partition to another core of the same broker. Its requests are delayed by a few milliseconds, but do not
+    /// fail.
     Move {
         /// The topic.
         #[arg(long)]
@@ -38,7 +39,7 @@ enum Action {
         /// The partition.
         #[arg(long, value_parser = clap::value_parser!(i32).range(0..))]
         partition: i32,
-        /// The new core, counted from 0 among the cores that the broker runs on.
+        /// The target core, numbered from 0 among the cores that the broker runs on.
         #[arg(long, value_name = "CORE")]
         to_core: u16,
     },

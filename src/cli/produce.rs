@@ -6,6 +6,7 @@ use super::line_sender::{Parsed, send_lines, split_once};
 use super::text_input::LoneCr;
 use bytes::Bytes;
 use clap::ValueEnum;
+use coreline_client::in_words::counted;
 use coreline_client::now_ms;
 use coreline_client::record_sender::{BUFFER_BYTES, SendOptions, Sender};
 use coreline_connection::{Compression, NewRecord};
@@ -27,8 +28,8 @@ const RETRIES: u32 = 100;
 pub enum InputFormat {
     /// The line is the value (or key and value, with --key-separator).
     Text,
-    /// A JSON object, as `coreline consume --json` prints it: {"key": …, "value": …, "headers": {…}, "partition": N, "timestamp":
-    /// MS}. The value null makes a tombstone. {"hex": "…"} stands for any bytes. An offset is ignored.
+    /// A JSON object, as `coreline consume --json` prints it: {"key": …, "value": …, "headers": {…}, "partition": N,
+    /// "timestamp": MS}. A null value is a tombstone. {"hex": "…"} represents binary data. An offset is ignored.
     Json,
 }
 
@@ -49,15 +50,15 @@ pub enum Codec {
 
 /// Send each line of standard input to a topic.
 ///
-/// Blank lines are skipped, except that they are records with an empty value if each line is a value.
+/// If each line is just a value, a blank line is a record with an empty value. Otherwise, blank lines are skipped.
 #[derive(Debug, clap::Args)]
 pub struct ProduceArgs {
     /// The topic. The broker creates a missing topic if auto.create.topics.enable is set.
     pub topic: String,
     #[command(flatten)]
     common: CommonArgs,
-    /// Send all records to this partition. By default, a record's key decides, as in Kafka's clients; records without a key go to
-    /// the partitions in turn.
+    /// Send all records to this partition. By default, records are partitioned by key, as in Kafka's clients; records
+    /// without a key are distributed round-robin.
     #[arg(long, short)]
     pub partition: Option<i32>,
     /// The text between key and value on each line.
@@ -75,7 +76,7 @@ pub struct ProduceArgs {
     /// Acknowledgements to wait for.
     #[arg(long, default_value = "all", value_parser = ["0", "1", "all", "-1"], allow_hyphen_values = true)]
     pub acks: String,
-    /// How long to go on trying while the broker does not answer, in seconds.
+    /// How long to retry while the broker does not respond, in seconds.
     #[arg(long, default_value_t = 120, value_name = "SECONDS")]
     pub timeout: u64,
 }
@@ -102,7 +103,7 @@ pub fn run(args: &ProduceArgs) -> Result<String, String> {
     Ok(if args.common.json {
         format!("{}\n", json!({ "topic": args.topic, "records": sender.sent }))
     } else {
-        format!("{} records sent to {}\n", sender.sent, args.topic)
+        format!("{} sent to {}\n", counted(sender.sent, "record"), args.topic)
     })
 }
 

@@ -21,7 +21,7 @@ use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(65);
 
-/// Print the controllers, and change who of them votes.
+/// Describe the controller quorum, add or remove voters, recover from quorum loss.
 #[derive(Debug, clap::Args)]
 pub struct QuorumArgs {
     #[command(flatten)]
@@ -32,20 +32,21 @@ pub struct QuorumArgs {
 
 #[derive(Debug, clap::Subcommand)]
 enum Action {
-    /// Print which controller leads, which ones vote, and how far each node has followed the metadata.
+    /// Print the active controller, the voters and observers, and the metadata lag of each node.
     Describe,
-    /// Give a vote to the controller of this machine, which has started.
+    /// Add the controller that is running on this machine to the quorum as a voter.
     Add {
         /// The configuration file of the controller.
         config: PathBuf,
     },
-    /// Take the vote from a controller. It should be stopped: one that the settings name as a voter gets its vote back.
+    /// Remove a voter from the quorum. Stop it first: a running controller that is configured as a voter is added
+    /// again.
     Remove {
         /// The node id of the controller.
         node: i32,
     },
-    /// When most controllers are gone for good: make the data directory of a stopped node the only voter, from the
-    /// metadata that it has. Without --yes, only print what would be lost.
+    /// Recover from the permanent loss of a majority of controllers: make a stopped node the only voter, using the
+    /// metadata in its data directory. Without --yes, only print what would be lost.
     Recover(recover::RecoverArgs),
 }
 
@@ -71,9 +72,9 @@ pub fn run(args: &QuorumArgs) -> Result<String, String> {
             let mut client = connect()?;
             let quorum = Quorum::describe(&mut client)?;
             let voter = quorum.voters.iter().find(|voter| voter.id == *node);
-            let voter = voter.ok_or_else(|| format!("node {node} has no vote: {}", voters_in_words(&quorum)))?;
+            let voter = voter.ok_or_else(|| format!("node {node} is not a voter: {}", voters_in_words(&quorum)))?;
             if quorum.voters.len() == 1 {
-                return Err(format!("node {node} is the only voter: give another controller a vote first"));
+                return Err(format!("node {node} is the only voter: add another voter first"));
             }
             remove_voter(&mut client, *node, voter.directory)?;
             Ok(changed(*node, false, None, as_json))
@@ -87,7 +88,7 @@ fn changed(node: i32, votes: bool, note: Option<&str>, as_json: bool) -> String 
         return format!("{}\n", json!({ "node": node, "votes": votes, "note": note }));
     }
     let note = note.map(|note| format!("{note}\n")).unwrap_or_default();
-    format!("node {node} {}\n{note}", if votes { "votes" } else { "does not vote any more" })
+    format!("node {node} {}\n{note}", if votes { "is now a voter" } else { "is no longer a voter" })
 }
 
 fn voters_in_words(quorum: &Quorum) -> String {
@@ -97,20 +98,20 @@ fn voters_in_words(quorum: &Quorum) -> String {
 
 fn to_text(quorum: &Quorum) -> String {
     let mut out = match quorum.leading() {
-        Some(leader) => format!("node {} leads since election {}\n", leader.id, quorum.epoch),
-        None => "no controller leads: topics and settings cannot change\n".to_owned(),
+        Some(leader) => format!("node {} is the active controller in epoch {}\n", leader.id, quorum.epoch),
+        None => "no active controller: topics and settings cannot be changed\n".to_owned(),
     };
     let mut line = |replica: &Replica, kind: &str| {
         let address = quorum.address_of(replica.id).map(|address| format!(" at {address}")).unwrap_or_default();
-        let _ = writeln!(out, "{kind} {}{address} {}", replica.id, progress_in_words(quorum, replica));
+        let _ = writeln!(out, "{kind} {}{address}: {}", replica.id, progress_in_words(quorum, replica));
     };
     quorum.voters.iter().for_each(|voter| line(voter, "voter"));
-    quorum.observers.iter().for_each(|observer| line(observer, "follower"));
+    quorum.observers.iter().for_each(|observer| line(observer, "observer"));
     let spare = quorum.voters.len().saturating_sub(1) / 2;
     let silent = quorum.voters.iter().filter(|voter| quorum.is_silent(voter)).count();
     match spare.checked_sub(silent) {
-        None => out + "too few voters answer: topics and settings cannot change\n",
-        Some(more) => out + &format!("voters that may fail: {more}\n"),
+        None => out + "too few voters are reachable: topics and settings cannot be changed\n",
+        Some(more) => out + &format!("tolerated voter failures: {more}\n"),
     }
 }
 
@@ -144,12 +145,12 @@ mod tests {
     #[test]
     fn the_quorum_is_described_in_words() {
         let expected = [
-            "node 1 leads since election 7",
-            "voter 1 at [::1]:9093 has everything",
-            "voter 2 is 3 changes and 0.5 s behind",
-            "voter 3 does not answer",
-            "follower 4 has everything",
-            "voters that may fail: 0",
+            "node 1 is the active controller in epoch 7",
+            "voter 1 at [::1]:9093: up to date",
+            "voter 2: 3 changes and 0.5 s behind",
+            "voter 3: unreachable",
+            "observer 4: up to date",
+            "tolerated voter failures: 0",
         ];
         let mut quorum = three();
         assert_eq!(to_text(&quorum).lines().collect::<Vec<_>>(), expected);
@@ -158,17 +159,17 @@ mod tests {
         assert_eq!(json["voters"][1]["behind_ms"], 500);
         assert_eq!((&json["voters"][2]["answers"], &json["voters"][0]["answers"]), (&false.into(), &true.into()));
         quorum.voters[2].heard_ms = Some(50_000);
-        assert!(to_text(&quorum).ends_with("\nvoters that may fail: 1\n"));
+        assert!(to_text(&quorum).ends_with("\ntolerated voter failures: 1\n"));
         quorum.voters.pop();
-        assert!(to_text(&quorum).ends_with("\nvoters that may fail: 0\n"), "two survive no loss");
+        assert!(to_text(&quorum).ends_with("\ntolerated voter failures: 0\n"), "two survive no loss");
         quorum.leader = -1;
-        assert!(to_text(&quorum).starts_with("no controller leads") && to_json(&quorum)["leader"].is_null());
+        assert!(to_text(&quorum).starts_with("no active controller") && to_json(&quorum)["leader"].is_null());
     }
 
     #[test]
     fn changes_are_text_or_json() {
-        assert_eq!(changed(4, true, Some("One more, please."), false), "node 4 votes\nOne more, please.\n");
-        assert_eq!(changed(4, false, None, false), "node 4 does not vote any more\n");
+        assert_eq!(changed(4, true, Some("One more, please."), false), "node 4 is now a voter\nOne more, please.\n");
+        assert_eq!(changed(4, false, None, false), "node 4 is no longer a voter\n");
         assert_eq!(changed(4, false, None, true), "{\"node\":4,\"note\":null,\"votes\":false}\n");
     }
 }

@@ -88,7 +88,7 @@ impl Stop {
         let stop = Self::on_closed_output();
         let signal = Arc::clone(&stop.0);
         coreline_shards::signals::on_terminate(move || signal.store(true, Ordering::Relaxed))
-            .map_err(|e| format!("cannot wait for signals: {e}"))?;
+            .map_err(|e| format!("failed to install signal handlers: {e}"))?;
         Ok(stop)
     }
 
@@ -133,7 +133,7 @@ fn print_until_stopped(
         }
         let parts = source.poll(WAIT.min(left.unwrap_or(WAIT)))?;
         if limits.outage.is_some_and(|longest| source.outage() > longest) {
-            return Err(format!("a broker has not answered for {} seconds", source.outage().as_secs()));
+            return Err(format!("a broker has not responded for {} seconds", source.outage().as_secs()));
         }
         let before = *count;
         let written = write_parts(&parts, max, out, write, count).and_then(|printed| out.flush().map(|()| printed));
@@ -141,7 +141,7 @@ fn print_until_stopped(
             Ok(printed) => parts.iter().zip(printed).for_each(|(part, count)| source.processed(part, count)),
             Err(e) if e.kind() == ErrorKind::BrokenPipe => return Ok(()),
             Err(e) if e.kind() == ErrorKind::InvalidData => return Err(e.to_string()),
-            Err(e) => return Err(format!("standard output cannot be written: {e}")),
+            Err(e) => return Err(format!("failed to write to standard output: {e}")),
         }
         if *count > before {
             last = Instant::now();

@@ -18,17 +18,17 @@ use tokio::task::LocalSet;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Run a schema registry beside any broker of Kafka's protocol.
+/// Run a standalone schema registry for any Kafka-compatible cluster.
 ///
-/// Coreline's own brokers have one already, at coreline.http.listener.
+/// Coreline brokers have one built in, at coreline.http.listener.
 #[derive(Debug, clap::Args)]
 pub struct RegistryArgs {
-    /// The brokers that keep the schemas, in the topic _schemas.
+    /// The brokers that store the schemas, in the topic _schemas.
     #[arg(long, env = "CORELINE_BOOTSTRAP_SERVER", default_value = "127.0.0.1:9092", value_name = "HOST:PORT")]
     bootstrap_server: String,
     #[command(flatten)]
     config: ConfigArgs,
-    /// Where clients connect. They need no password: whoever reaches the address may change schemas.
+    /// The address to listen on. There is no authentication: any client that can reach it can change schemas.
     #[arg(long, default_value = "http://127.0.0.1:8081", value_name = "http://HOST:PORT", value_parser = parse_listener)]
     listener: String,
 }
@@ -36,7 +36,7 @@ pub struct RegistryArgs {
 /// Returns the host and the port.
 fn parse_listener(text: &str) -> Result<String, String> {
     if text.starts_with("https://") {
-        return Err("expected http://HOST:PORT; for https, put a proxy with a certificate before it".to_owned());
+        return Err("expected http://HOST:PORT; for HTTPS, use a reverse proxy that terminates TLS".to_owned());
     }
     let address = text.strip_prefix("http://").unwrap_or(text);
     let address = address.strip_suffix('/').unwrap_or(address);
@@ -60,7 +60,9 @@ pub fn run(args: &RegistryArgs) -> Result<String, String> {
     let address = listener.local_addr().map_err(refused)?;
     let is_local = address.ip().is_loopback();
     if !is_local {
-        tracing::warn!("whoever reaches {address} may read, change and delete all schemas, without a password");
+        tracing::warn!(
+            "authentication is off: any client that can reach {address} can read, change and delete all schemas"
+        );
     }
     let registry = SharedRegistry::new(access, KnownSchemas::default());
     registry.catch_up()?;
@@ -68,7 +70,7 @@ pub fn run(args: &RegistryArgs) -> Result<String, String> {
     signals::on_terminate(move || {
         let _ = stop.send(());
     })
-    .map_err(|cause| format!("cannot wait for signals: {cause}"))?;
+    .map_err(|cause| format!("failed to install signal handlers: {cause}"))?;
     let runtime = admin::runtime().map_err(|cause| format!("cannot start a thread: {cause}"))?;
     LocalSet::new().block_on(&runtime, async {
         let listener = tokio::net::TcpListener::from_std(listener).map_err(refused)?;

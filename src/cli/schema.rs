@@ -47,12 +47,12 @@ enum Action {
         #[arg(long, value_name = "N")]
         version: Option<i32>,
     },
-    /// Register a schema as the next version of its subject. If the subject has it already, nothing changes.
+    /// Register a schema as the next version of its subject. If it is already registered there, nothing changes.
     Register(NewSchema),
-    /// Print why a schema could not be registered: what is wrong with it, or with which versions it does not work. The exit
-    /// code is 1 then.
+    /// Check whether a schema is valid and compatible with the versions of its subject. If not, print the reasons and
+    /// exit with code 1.
     Check(NewSchema),
-    /// Delete a subject, or one of its versions. Records that have such a schema can still be read.
+    /// Soft-delete a subject or one of its versions. Records that use a soft-deleted schema can still be decoded.
     #[command(disable_version_flag = true)]
     Delete {
         /// The subject.
@@ -60,12 +60,11 @@ enum Action {
         /// The version; all by default.
         #[arg(long, value_name = "N")]
         version: Option<i32>,
-        /// Forget a schema that is deleted already. Records that have it can then no longer be read.
+        /// Permanently delete a schema that is already soft-deleted. Records that use it can no longer be decoded.
         #[arg(long)]
         permanent: bool,
     },
-    /// Print or set which versions of a subject must be able to read each other's records. Without a subject, that is the
-    /// level of all subjects without one of their own.
+    /// Print or set the compatibility level of a subject. Without a subject, print or set the global default.
     Level {
         /// The subject.
         subject: Option<String>,
@@ -85,7 +84,8 @@ struct NewSchema {
     /// AVRO, JSON or PROTOBUF. By default PROTOBUF for files that end with .proto, and AVRO for all others.
     #[arg(long = "type", value_name = "TYPE", value_parser = parse_type)]
     kind: Option<SchemaType>,
-    /// A registered schema that this one uses, by the name that it has there; may be repeated.
+    /// A schema reference: the name used in this schema, and the subject and version that it refers to; may be
+    /// repeated.
     #[arg(long = "reference", value_name = "NAME=SUBJECT:VERSION", value_parser = parse_reference)]
     references: Vec<Reference>,
 }
@@ -227,7 +227,8 @@ fn execute(args: &SchemaArgs) -> Result<(String, bool), String> {
         }
         Action::Register(schema) => {
             let found = registry.register(&schema.subject, &schema.body()?)?;
-            let text = format!("{} has it as version {}, with id {}\n", schema.subject, found["version"], found["id"]);
+            let text =
+                format!("registered in {} as version {}, with id {}\n", schema.subject, found["version"], found["id"]);
             Ok(show(&found, text))
         }
         Action::Check(schema) => {
@@ -280,11 +281,11 @@ fn list(found: &Value) -> String {
 /// Returns why a schema does not fit, one reason a line.
 fn problems(found: &Value) -> String {
     if found["is_compatible"] == true {
-        return "it fits\n".to_owned();
+        return "compatible\n".to_owned();
     }
     let messages: Vec<&str> = found["messages"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
     if messages.is_empty() {
-        return "it does not fit\n".to_owned();
+        return "not compatible\n".to_owned();
     }
     messages.iter().map(|message| message.replace('\n', " ") + "\n").collect()
 }
@@ -328,9 +329,9 @@ mod tests {
 
     #[test]
     fn each_problem_has_a_line() {
-        assert_eq!(problems(&json!({ "is_compatible": true, "messages": [] })), "it fits\n");
+        assert_eq!(problems(&json!({ "is_compatible": true, "messages": [] })), "compatible\n");
         assert_eq!(problems(&json!({ "is_compatible": false, "messages": ["a\nb", "c"] })), "a b\nc\n");
-        assert_eq!(problems(&json!({ "is_compatible": false })), "it does not fit\n");
+        assert_eq!(problems(&json!({ "is_compatible": false })), "not compatible\n");
     }
 
     #[test]

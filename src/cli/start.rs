@@ -31,14 +31,14 @@ use std::time::Duration;
 
 /// What the long help of `coreline start` ends with.
 const HEALTH_HELP: &str = "\
-Health checks: with --override coreline.metrics.listener=0.0.0.0:9644 the node answers
-  GET /health/live     200 while the process works, otherwise 503 and the reason
+Health checks: with --override coreline.metrics.listener=0.0.0.0:9644 the node serves
+  GET /health/live     200 while the process is responsive, otherwise 503 and the reason
   GET /health/serving  200 while it serves clients, otherwise 503 and the reason
   GET /health/ready    the same, and all replicas of its partitions are in sync: the next node may be restarted
-for example to load balancers and the probes of Kubernetes, and GET /metrics to Prometheus.
+for load balancers and Kubernetes probes, and GET /metrics for Prometheus.
 
-Console and schema registry: with --override coreline.http.listener=127.0.0.1:8081 a browser shows the cluster at
-http://127.0.0.1:8081, and clients find their schemas there.";
+Console and schema registry: with --override coreline.http.listener=127.0.0.1:8081 the node serves the web console at
+http://127.0.0.1:8081, and the schema registry API on the same address.";
 
 /// Run a node.
 ///
@@ -47,14 +47,14 @@ http://127.0.0.1:8081, and clients find their schemas there.";
 #[command(override_usage = "coreline start [--config FILE] [--override KEY=VALUE]...")]
 #[command(after_long_help = HEALTH_HELP)]
 pub struct StartArgs {
-    /// A configuration file in the format of Kafka's server.properties. SIGHUP makes the node read it again.
+    /// A configuration file in the format of Kafka's server.properties. The node reloads it on SIGHUP.
     #[arg(long, value_name = "FILE")]
     pub config: Option<PathBuf>,
-    /// Take settings from environment variables, too, as Kafka's container images do: KAFKA_NUM_PARTITIONS is
-    /// num.partitions. They take precedence over the file. CLUSTER_ID is the cluster of a new data directory.
+    /// Also read settings from environment variables, as Kafka's container images do: KAFKA_NUM_PARTITIONS sets
+    /// num.partitions. They take precedence over the file. CLUSTER_ID is the cluster id for a new data directory.
     #[arg(long)]
     pub kafka_variables: bool,
-    /// A setting that takes precedence over the file and over variables; may be repeated.
+    /// A setting that takes precedence over the file and over environment variables; may be repeated.
     #[arg(long = "override", value_name = "KEY=VALUE", value_parser = parse_override)]
     pub overrides: Vec<(String, String)>,
 }
@@ -107,8 +107,8 @@ pub fn run(args: &StartArgs) -> ExitCode {
     }
     if let Err(problem) = &direct {
         tracing::warn!(
-            "{problem}. Without it, files go through the page cache: they are synced all the same, but writes take more CPU, \
-             and the cache takes memory"
+            "{problem}. Falling back to buffered I/O: writes are still synced, but take more CPU, and the page cache \
+             takes memory"
         );
     }
     if args.kafka_variables
@@ -135,10 +135,10 @@ pub fn run(args: &StartArgs) -> ExitCode {
     if config.huge_code
         && let Err(reason) = put_code_on_huge_pages()
     {
-        tracing::info!("the program's code stays on small pages: {reason}");
+        tracing::info!("not using huge pages for the binary's code: {reason}");
     }
     if let Err(cause) = super::config::reload::on_hang_up(args, &config) {
-        return fail(ExitReason::Host, &format!("cannot wait for signals: {cause}"));
+        return fail(ExitReason::Host, &format!("failed to install signal handlers: {cause}"));
     }
     install_panic_hook();
     serve(&Arc::new(config), (cores, fixed_shards), (shards, usable_bytes), (backend, direct.is_err()))
@@ -172,12 +172,13 @@ fn plan_memory(config: &mut BrokerConfig, shards: usize) -> u64 {
         cache_mib_a_shard = mib(config.cache_bytes as u64),
         cache_may_grow_to_mib = mib(config.cache_bytes_grown.max(config.cache_bytes) as u64),
         unflushed_mib_a_shard = mib(config.unflushed_bytes as u64),
-        "memory is planned"
+        "memory budget"
     );
     if planned > usable_bytes / 2 {
         tracing::warn!(
-            "requests, cached and unflushed records may take {} MiB of the {} MiB that this process may use; lower \
-             coreline.cores, queued.max.request.bytes, coreline.cache.bytes or coreline.unflushed.bytes, or give it more memory",
+            "memory may run out: requests, cached and unflushed records may take {} MiB of the {} MiB available to \
+             this process; lower coreline.cores, queued.max.request.bytes, coreline.cache.bytes or \
+             coreline.unflushed.bytes, or add memory",
             mib(planned),
             mib(usable_bytes)
         );
@@ -219,7 +220,7 @@ fn share_descriptors(config: &mut BrokerConfig, limit: u64, shards: usize) {
             limit,
             files_a_shard = files,
             connections,
-            "few descriptors: raise the limit (`ulimit -Hn` in a shell, LimitNOFILE= in a systemd unit)"
+            "the file descriptor limit is low: raise it (`ulimit -Hn` in a shell, LimitNOFILE= in a systemd unit)"
         );
     }
     config.open_files = usize::try_from(files).unwrap_or(usize::MAX);
@@ -247,7 +248,7 @@ fn serve(
     let shutdown = ShutdownHandle::new();
     let requested = shutdown.clone();
     if let Err(cause) = signals::on_terminate(move || requested.request()) {
-        return fail(ExitReason::Host, &format!("cannot wait for signals: {cause}"));
+        return fail(ExitReason::Host, &format!("failed to install signal handlers: {cause}"));
     }
     let polling = match config.poll {
         PollChoice::Never => Polling::Never,
@@ -276,7 +277,7 @@ fn serve(
     node.metrics_address = admin::start_metrics(config, link);
     if !config.quorum.is_alone() {
         // It may serve only when others run, too: who starts them one after the other must not wait for that.
-        service_manager::tell_ready("joins its cluster");
+        service_manager::tell_ready("joining the cluster");
     }
     // Only the end of the process releases the lock on the data directory: a thread may still be in a write until then.
     std::mem::forget(Arc::clone(&node.lock));
@@ -407,11 +408,11 @@ pub(super) fn read_config(args: &StartArgs) -> Result<BrokerConfig, String> {
         lines.join("\ncoreline: ")
     })?;
     if let Some(notice) = config.unused_notice() {
-        tracing::warn!("{notice} (`coreline config check FILE` tells why)");
+        tracing::warn!("{notice} (`coreline config check FILE` explains why)");
     }
     if !loaded.other_variables.is_empty() {
         tracing::warn!(
-            "environment variables that are no settings, and have no effect: {}",
+            "ignoring environment variables that do not match any setting: {}",
             loaded.other_variables.join(", ")
         );
     }

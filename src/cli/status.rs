@@ -5,6 +5,7 @@ use super::terminal::{Colour, Progress, has_colours, paint};
 use super::{CommonArgs, print_error, print_output};
 use coreline_client::advice::FOR_SINGLE_REPLICA;
 use coreline_client::groups::TopicPartition;
+use coreline_client::in_words::counted;
 use coreline_client::missing_replicas::MissingReplicas;
 use coreline_client::quorum::progress_in_words;
 use coreline_client::status::{Broker, Directory, LaggingGroup, Status, Unavailable};
@@ -17,10 +18,10 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// The text names this number of partitions and groups; JSON has all.
 const NAMED_MAX: usize = 10;
 
-/// Print whether the cluster works: brokers, partitions without a leader, groups that lag, and the use of the disks.
+/// Print cluster health: controllers, brokers, offline and under-replicated partitions, consumer lag and disk usage.
 ///
-/// The exit code is 1 if a broker or a controller does not answer, if a broker is fenced, if a partition is not available, or
-/// if a replica is not in sync.
+/// The exit code is 1 if a broker or controller is unreachable, a broker is fenced, or a partition is offline or
+/// under-replicated.
 #[derive(Debug, clap::Args)]
 pub struct StatusArgs {
     #[command(flatten)]
@@ -101,18 +102,18 @@ fn to_text(status: &Status, colours: bool) -> String {
         None => {}
         Some(Err(why)) => drop(writeln!(out, "controllers {}", bad(why))),
         Some(Ok(quorum)) => {
-            let leader = quorum.leading().map(|leader| good(&format!("node {} leads", leader.id)));
-            let _ = writeln!(out, "controllers {}", leader.unwrap_or_else(|| bad("none leads")));
+            let leader = quorum.leading().map(|leader| good(&format!("node {} is active", leader.id)));
+            let _ = writeln!(out, "controllers {}", leader.unwrap_or_else(|| bad("no active controller")));
             for voter in quorum.voters.iter().filter(|voter| voter.id != quorum.leader) {
                 let progress = progress_in_words(quorum, voter);
                 let progress = if quorum.is_silent(voter) { bad(&progress) } else { progress };
-                let _ = writeln!(out, "            node {} {progress}", voter.id);
+                let _ = writeln!(out, "            node {}: {progress}", voter.id);
             }
         }
     }
     for broker in &status.brokers {
         let version = broker.version.as_ref().map(|version| format!(", version {version}")).unwrap_or_default();
-        let io = broker.io_backend.as_ref().map(|backend| format!(", files by {backend}")).unwrap_or_default();
+        let io = broker.io_backend.as_ref().map(|backend| format!(", I/O backend {backend}")).unwrap_or_default();
         let label = format!("broker {}", broker.id);
         let _ = writeln!(out, "{label:<11} {}{version}{io}", broker.address);
         for directory in &broker.directories {
@@ -128,8 +129,8 @@ fn to_text(status: &Status, colours: bool) -> String {
         }
     }
     let offline = status.unavailable.len();
-    let state = if offline == 0 { good("all are available") } else { bad(&format!("{offline} are not available")) };
-    let _ = writeln!(out, "partitions  {} in {} topics; {state}", status.partitions, status.topics);
+    let state = if offline == 0 { good("all are available") } else { bad(&format!("{offline} offline")) };
+    let _ = writeln!(out, "partitions  {} in {}; {state}", status.partitions, counted(status.topics, "topic"));
     print_unavailable(&mut out, &status.unavailable);
     print_missing(&mut out, &status.missing, colours);
     if let Some(partitions) = status.reassigning_in_words() {
@@ -140,12 +141,18 @@ fn to_text(status: &Status, colours: bool) -> String {
         Err(why) => drop(writeln!(out, "groups      unknown: {why}")),
         Ok((count, lagging)) => {
             let state = match lagging.len() {
-                0 => good("none lags"),
-                some => paint(&format!("{some} lag"), Colour::Yellow, colours),
+                0 => good("none lagging"),
+                some => paint(&format!("{some} lagging"), Colour::Yellow, colours),
             };
             let _ = writeln!(out, "groups      {count}; {state}");
             for group in lagging.iter().take(NAMED_MAX) {
-                let _ = writeln!(out, "            {}: {} records behind ({})", group.name, group.lag, group.state);
+                let _ = writeln!(
+                    out,
+                    "            {}: {} behind ({})",
+                    group.name,
+                    counted(group.lag, "record"),
+                    group.state
+                );
             }
             print_rest(&mut out, lagging.len());
         }
@@ -182,11 +189,11 @@ fn print_missing(out: &mut String, missing: &MissingReplicas, colours: bool) {
     if missing.is_empty() {
         return;
     }
-    let state = format!("partitions with some that are not in sync: {}", missing.len());
+    let state = format!("under-replicated partitions: {}", missing.len());
     let _ = writeln!(out, "replicas    {}", paint(&state, Colour::Yellow, colours));
     for ((topic, partition), replicas) in missing.iter().take(NAMED_MAX) {
         let brokers: Vec<String> = replicas.iter().map(i32::to_string).collect();
-        let _ = writeln!(out, "            {topic}-{partition}: on broker {}", brokers.join(", "));
+        let _ = writeln!(out, "            {topic}-{partition}: out of sync on broker {}", brokers.join(", "));
     }
     print_rest(out, missing.len());
 }
@@ -207,17 +214,17 @@ mod tests {
     fn a_healthy_cluster_has_a_short_status() {
         let expected = [
             "cluster     id",
-            "controllers node 1 leads",
-            "            node 2 is 3 changes and 0.5 s behind",
-            "broker 1    b:1, version 1.2, files by io_uring",
+            "controllers node 1 is active",
+            "            node 2: 3 changes and 0.5 s behind",
+            "broker 1    b:1, version 1.2, I/O backend io_uring",
             "            /data: 3.0 of 4.0 GiB free",
             "partitions  12 in 2 topics; all are available",
-            "groups      5; none lags",
+            "groups      5; none lagging",
         ];
         assert_eq!(to_text(&healthy(), false).lines().collect::<Vec<_>>(), expected);
         assert!(healthy().is_healthy() && to_json(&healthy())["healthy"] == true);
         assert_eq!(to_json(&healthy())["brokers"][0]["io_backend"], "io_uring");
-        assert!(to_text(&healthy(), true).contains("\x1b[32mnone lags"));
+        assert!(to_text(&healthy(), true).contains("\x1b[32mnone lagging"));
     }
 
     #[test]
@@ -226,12 +233,12 @@ mod tests {
         sick.unavailable = (0..12).map(|n| unavailable("t", n)).collect();
         sick.groups = Ok((5, vec![LaggingGroup { name: "g".into(), state: "Empty".into(), lag: 7 }]));
         let text = to_text(&sick, false);
-        assert!(text.contains("12 in 2 topics; 12 are not available\n            t-0: WHY\n"), "{text}");
+        assert!(text.contains("12 in 2 topics; 12 offline\n            t-0: WHY\n"), "{text}");
         assert!(
             text.contains("t-9: WHY\n              DO THIS\n            and 2 more\n") && !text.contains("t-10"),
             "{text}"
         );
-        assert!(text.ends_with("groups      5; 1 lag\n            g: 7 records behind (Empty)\n"), "{text}");
+        assert!(text.ends_with("groups      5; 1 lagging\n            g: 7 records behind (Empty)\n"), "{text}");
         let json = to_json(&sick);
         assert_eq!((&json["healthy"], &json["lagging_groups"][0]["lag"]), (&false.into(), &7.into()));
         assert_eq!(json["offline_partitions"].as_array().map(Vec::len), Some(12));
@@ -245,9 +252,12 @@ mod tests {
         let mut late = healthy();
         late.missing = (0..11).map(|n| (("t".to_owned(), n), vec![2, 3])).collect();
         let text = to_text(&late, false);
-        let found = "all are available\nreplicas    partitions with some that are not in sync: 11\n            t-0: on \
-                     broker 2, 3\n";
-        assert!(text.contains(found) && text.contains("t-9: on broker 2, 3\n            and 1 more\ngroups"), "{text}");
+        let found = "all are available\nreplicas    under-replicated partitions: 11\n            t-0: out of \
+                     sync on broker 2, 3\n";
+        assert!(
+            text.contains(found) && text.contains("t-9: out of sync on broker 2, 3\n            and 1 more\ngroups"),
+            "{text}"
+        );
         let json = to_json(&late);
         let first = json!({ "topic": "t", "partition": 0, "not_in_sync": [2, 3] });
         assert_eq!((&json["healthy"], &json["under_replicated_partitions"][0]), (&false.into(), &first));
@@ -268,12 +278,12 @@ mod tests {
     fn a_missing_controller_is_a_problem() {
         let mut status = healthy();
         status.controllers = Some(Ok(three()));
-        assert!(!status.is_healthy() && to_text(&status, false).contains("            node 3 does not answer\n"));
+        assert!(!status.is_healthy() && to_text(&status, false).contains("            node 3: unreachable\n"));
         assert_eq!(to_json(&status)["controllers"]["voters"][2]["answers"], false);
         let mut leaderless = three();
         leaderless.leader = -1;
         status.controllers = Some(Ok(leaderless));
-        assert!(!status.is_healthy() && to_text(&status, false).contains("controllers none leads\n"));
+        assert!(!status.is_healthy() && to_text(&status, false).contains("controllers no active controller\n"));
         status.controllers = Some(Err("no answer".into()));
         assert!(!status.is_healthy() && to_text(&status, false).contains("controllers no answer\n"));
         assert_eq!(to_json(&status)["controllers_error"], "no answer");

@@ -21,7 +21,7 @@ pub(super) fn print(text: &str) -> Result<(), String> {
     let mut out = std::io::stdout();
     match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {
         Err(cause) if cause.kind() != ErrorKind::BrokenPipe => {
-            Err(format!("standard output cannot be written: {cause}"))
+            Err(format!("failed to write to standard output: {cause}"))
         }
         _ => Ok(()),
     }

@@ -21,7 +21,7 @@ const CERTIFICATE_MODE: u32 = 0o644;
 /// The port in the printed settings.
 const PORT: u16 = 9092;
 
-/// Make certificates for encrypted connections.
+/// Generate a CA and certificates for TLS and mTLS.
 #[derive(Debug, clap::Args)]
 pub struct TlsArgs {
     #[command(subcommand)]
@@ -30,8 +30,8 @@ pub struct TlsArgs {
 
 #[derive(Debug, Subcommand)]
 enum TlsCommand {
-    /// Make a private authority and a certificate for each node, and print the settings that use them. With an
-    /// authority that is there already, make only what is missing.
+    /// Create a private CA and a certificate for each node, and print the settings that use them. If the CA already
+    /// exists, create only the missing certificates.
     Init(InitArgs),
 }
 
@@ -44,10 +44,10 @@ struct InitArgs {
     /// A node: all host names and addresses that clients and other nodes use for it, separated by commas.
     #[arg(long = "host", value_name = "NAME[,NAME]", num_args = 1.., required_unless_present = "clients")]
     hosts: Vec<String>,
-    /// A client that authenticates with a certificate (ssl.client.auth): its principal is User:CN=NAME.
+    /// A client that authenticates with a certificate (mTLS, ssl.client.auth): its principal is User:CN=NAME.
     #[arg(long = "client", value_name = "NAME", num_args = 1..)]
     clients: Vec<String>,
-    /// How many days the certificates are valid.
+    /// The validity period of the certificates, in days.
     #[arg(long, default_value_t = 730, value_parser = clap::value_parser!(u32).range(1..=i64::from(AUTHORITY_DAYS)))]
     days: u32,
     /// Print the paths of the files as JSON, instead of the settings.
@@ -79,7 +79,10 @@ fn init(args: &InitArgs, now: SystemTime) -> Result<String, String> {
     let owners = || nodes.iter().chain(&clients);
     // Before anything is written.
     if let Some(Owner { name, file, .. }) = owners().find(|owner| owner.file.exists()) {
-        return Err(format!("{}: {name} has a certificate; to make a new one, remove the file", file.display()));
+        return Err(format!(
+            "{}: {name} already has a certificate; to create a new one, remove the file",
+            file.display()
+        ));
     }
     fs::create_dir_all(&directory).map_err(|cause| format!("{}: {cause}", directory.display()))?;
     let authority = authority(&directory, now)?;
@@ -101,7 +104,7 @@ fn owner<'a>(directory: &Path, text: &'a str, is_node: bool) -> Result<Owner<'a>
     let name = names[0];
     let is_impossible = |name: &&str| name.is_empty() || name.starts_with('.') || name.contains(['/', '\0']);
     if names.iter().any(is_impossible) || ["ca", "ca-key"].contains(&name) {
-        return Err(format!("{text:?}: expected the name of a host or a client, which is also the name of its file"));
+        return Err(format!("{text:?}: expected a host name or client name that is also valid as a file name"));
     }
     let hosts = if is_node { names.iter().map(|name| (*name).to_owned()).collect() } else { Vec::new() };
     Ok(Owner { name, hosts, file: directory.join(format!("{}.pem", name.replace('*', "_"))) })
@@ -126,7 +129,7 @@ fn authority(directory: &Path, now: SystemTime) -> Result<Authority, String> {
                 Ok(_) => (key_file, key.err()),
             };
             let cause = cause.expect("one of the files cannot be read");
-            Err(format!("{}: {cause}; expected both files of an authority, or neither", file.display()))
+            Err(format!("{}: {cause}; expected both the certificate and the key of the CA, or neither", file.display()))
         }
     }
 }
@@ -169,7 +172,7 @@ fn settings(authority: &Path, nodes: &[Owner<'_>], clients: &[Owner<'_>]) -> Str
     if clients.is_empty() {
         text += &format!("# clients\nsecurity.protocol=SSL\n{trusted}\n");
     }
-    text + &format!("# clients with librdkafka need ssl.ca.location={} instead\n", authority.display())
+    text + &format!("# librdkafka clients need ssl.ca.location={} instead\n", authority.display())
 }
 
 #[cfg(test)]
@@ -246,7 +249,10 @@ mod tests {
         assert!(before == after);
         fs::remove_file(directory.join("ca-key.pem")).expect("removed");
         let refused = run_init(directory, "--host c").expect_err("half an authority");
-        assert!(refused.contains("ca-key.pem: ") && refused.contains("expected both files"), "{refused}");
+        assert!(
+            refused.contains("ca-key.pem: ") && refused.contains("expected both the certificate and the key"),
+            "{refused}"
+        );
     }
 
     #[test]

@@ -74,15 +74,14 @@ enum Action {
         /// The names of the topics; by default all.
         names: Vec<String>,
     },
-    /// Add partitions to a topic, and change its number of replicas and its settings.
+    /// Add partitions to a topic, or change its replication factor or settings.
     Alter {
         /// The name of the topic.
         name: String,
         /// The new number of partitions.
         #[arg(long)]
         partitions: Option<i32>,
-        /// The new number of replicas of each partition. Brokers copy them in the background: `describe` shows how far
-        /// that is.
+        /// The new replication factor. The partitions are reassigned in the background: `describe` shows the progress.
         #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
         replication_factor: Option<u16>,
         /// A setting to change; may be repeated.
@@ -125,7 +124,7 @@ pub fn run(args: &TopicArgs) -> Result<String, String> {
         Action::Create { names, partitions, replication_factor, config, if_not_exists } => {
             let shape = (partitions.unwrap_or(-1), replication_factor.unwrap_or(-1));
             create(&mut client, names, shape, config, *if_not_exists)
-                .map(|found| changes(&found, "created", "is there", args.common.json))
+                .map(|found| changes(&found, "created", "already exists", args.common.json))
         }
         Action::List => list(&mut client, args.common.json),
         Action::Describe { names } => describe(&mut client, names, args.common.json),
@@ -138,7 +137,7 @@ pub fn run(args: &TopicArgs) -> Result<String, String> {
             delete_records(&mut leaders, name, *before, partitions, args.common.json)
         }
         Action::Delete { names, if_exists } => delete(&mut client, names, *if_exists)
-            .map(|found| changes(&found, "deleted", "is not there", args.common.json)),
+            .map(|found| changes(&found, "deleted", "does not exist", args.common.json)),
     }
 }
 
@@ -429,7 +428,7 @@ fn delete_records(
         if p.error_code != 0 {
             return Err(refusal(&format!("{name}-{}", p.partition_index), p.error_code, None));
         }
-        let _ = writeln!(out, "{name}-{} begins at offset {}", p.partition_index, p.low_watermark);
+        let _ = writeln!(out, "{name}-{} starts at offset {}", p.partition_index, p.low_watermark);
         rows.push(json!({ "partition": p.partition_index, "low_watermark": p.low_watermark }));
     }
     Ok(if as_json { format!("{}\n", json!(rows)) } else { out })
@@ -464,9 +463,9 @@ mod tests {
     #[test]
     fn changes_are_text_or_json() {
         let found = [("a".to_owned(), true), ("b".to_owned(), false)];
-        assert_eq!(changes(&found, "created", "is there", false), "created a\nb is there\n");
+        assert_eq!(changes(&found, "created", "already exists", false), "created a\nb already exists\n");
         let expected = "[{\"created\":true,\"name\":\"a\"},{\"created\":false,\"name\":\"b\"}]\n";
-        assert_eq!(changes(&found, "created", "is there", true), expected);
+        assert_eq!(changes(&found, "created", "already exists", true), expected);
     }
 
     #[test]

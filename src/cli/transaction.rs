@@ -48,7 +48,7 @@ enum Action {
         #[arg(long)]
         partition: i32,
     },
-    /// Abort a transaction: everywhere by its transactional id, or in the one partition where it hangs.
+    /// Abort a transaction, either in all partitions by its transactional id, or in the one partition where it hangs.
     Abort {
         /// The transactional id. Its open transaction is aborted in all partitions, and its producer is fenced.
         #[arg(required_unless_present = "topic", conflicts_with_all = ["topic", "partition", "start_offset"])]
@@ -63,7 +63,8 @@ enum Action {
         #[arg(long, requires = "topic")]
         start_offset: Option<i64>,
     },
-    /// Find open transactions that no coordinator will end. Consumers with read_committed stop at them.
+    /// Find hanging transactions: open transactions that no coordinator will complete. They block read_committed
+    /// consumers.
     FindHanging {
         /// Only this topic.
         #[arg(long)]
@@ -205,7 +206,7 @@ pub fn run(args: &TransactionArgs) -> Result<String, String> {
             let mut rows = Vec::new();
             for id in ids {
                 let found = cluster.describe(id).map_err(|e| format!("{id}: {e}"))?;
-                let found = found.ok_or_else(|| format!("{id}: no coordinator knows this transactional id"))?;
+                let found = found.ok_or_else(|| format!("{id}: transactional id not found"))?;
                 rows.push(description_row(&found, now_ms()));
             }
             Ok(show(args.common.json, &DESCRIBE, &rows))
@@ -217,9 +218,9 @@ pub fn run(args: &TransactionArgs) -> Result<String, String> {
         }
         Action::Abort { id: Some(id), .. } => {
             let known = cluster.describe(id).map_err(|e| format!("{id}: {e}"))?;
-            known.ok_or_else(|| format!("{id}: no coordinator knows this transactional id"))?;
+            known.ok_or_else(|| format!("{id}: transactional id not found"))?;
             cluster.abort_and_fence(id).map_err(|e| format!("{id}: {e}"))?;
-            let text = format!("aborted what {id} had open; its producer is fenced");
+            let text = format!("aborted the open transaction of {id}, if any; its producer is fenced");
             Ok(aborted(args.common.json, &json!({ "TransactionalId": id, "Aborted": true }), &text))
         }
         Action::Abort { topic, partition, start_offset, .. } => {
@@ -228,7 +229,7 @@ pub fn run(args: &TransactionArgs) -> Result<String, String> {
             };
             let at = format!("{topic}-{partition}");
             let open = cluster.open_at(&(topic.clone(), *partition), *offset).map_err(|e| format!("{at}: {e}"))?;
-            let open = open.ok_or_else(|| format!("{at}: no open transaction begins at offset {offset}"))?;
+            let open = open.ok_or_else(|| format!("{at}: no open transaction starts at offset {offset}"))?;
             cluster.abort(&open).map_err(|e| format!("{at}: {e}"))?;
             let text = format!("aborted the transaction of producer {} in {at}", open.producer_id);
             let row =

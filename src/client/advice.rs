@@ -8,8 +8,13 @@ use std::collections::BTreeSet;
 const CORE_ID_STEP: i32 = 1000;
 
 /// Returns what brings back a partition that is not available. `is_active` tells whether a broker is registered and not
-/// fenced.
-pub(crate) fn for_offline((name, index): &TopicPartition, topic: &Topic, is_active: impl Fn(i32) -> bool) -> String {
+/// fenced. `eligible` has the eligible leader replicas, if they are known; it only matters while the ISR is empty.
+pub(crate) fn for_offline(
+    (name, index): &TopicPartition,
+    topic: &Topic,
+    eligible: Option<&[i32]>,
+    is_active: impl Fn(i32) -> bool,
+) -> String {
     let at = usize::try_from(*index).unwrap_or(usize::MAX);
     if let Some(leader) = topic.leaders.get(at).filter(|leader| **leader >= 0) {
         return format!("Broker {leader} is the leader, but does not serve the partition. Check its log.");
@@ -19,7 +24,14 @@ pub(crate) fn for_offline((name, index): &TopicPartition, topic: &Topic, is_acti
     let elect = format!(
         "kafka-leader-election --election-type unclean --topic {name} --partition {index} --bootstrap-server HOST:PORT"
     );
-    match (in_sync.is_empty(), running.is_empty()) {
+    // The replicas that have all committed records.
+    let complete = if in_sync.is_empty() { eligible.unwrap_or_default() } else { in_sync };
+    match (complete.is_empty(), running.is_empty()) {
+        (true, _) if down.is_empty() && eligible.is_none() => format!(
+            "No replica is in sync. If `kafka-topics --describe` lists eligible leader replicas, wait for the \
+             controller to elect one. Otherwise, elect {} and lose the records that it lacks: {elect}",
+            any_of(&running)
+        ),
         (true, _) if down.is_empty() => format!(
             "No replica is known to have all records, as after a restore, so waiting does not help. To elect {} and \
              lose the records that it lacks: {elect}",
@@ -30,15 +42,21 @@ pub(crate) fn for_offline((name, index): &TopicPartition, topic: &Topic, is_acti
              elect a running replica and lose the records that it lacks: {elect}",
             any_of(&down)
         ),
+        (false, _) if in_sync.is_empty() && complete.iter().any(|id| running.contains(id)) => {
+            "The controller is comparing the logs of the eligible leader replicas and will elect one automatically. \
+             This usually takes seconds, but up to 5 minutes while a broker loads its logs. Start any replica that is \
+             down. If the partition stays offline, check the active controller's log."
+                .to_owned()
+        }
         (false, _) if in_sync.iter().any(|id| running.contains(id)) => {
             "An in-sync replica is running, so the active controller should elect it. If not, check that controller's log."
                 .to_owned()
         }
-        (false, true) => format!("It waits for {}, which has all records but is down or fenced.", any_of(in_sync)),
+        (false, true) => format!("It waits for {}, which has all records but is down or fenced.", any_of(complete)),
         (false, false) => format!(
             "It waits for {}, which has all records but is down or fenced. If that is permanent, elect {} and lose the \
              records that it lacks: {elect}",
-            any_of(in_sync),
+            any_of(complete),
             any_of(&running)
         ),
     }
@@ -65,20 +83,25 @@ mod tests {
 
     #[test]
     fn the_advice_fits_the_state_of_the_partition() {
-        // Leader, replicas, ISR; the beginning of the advice, and whether it has the command. Brokers 1 and 2 are active.
+        // Leader, replicas, ISR, ELR; the beginning of the advice, and whether it has the command. Brokers 1 and 2 are active.
         type Ids = &'static [i32];
-        let table: [(i32, Ids, Ids, &str, bool); 6] = [
-            (1, &[1], &[1], "Broker 1 is the leader, but", false),
-            (-1, &[2], &[], "No replica is known to have all records, as after a restore", true),
-            (-1, &[3, 1, 4], &[], "No replica is in sync. First start broker 3 or 4,", true),
-            (-1, &[3], &[3], "It waits for broker 3,", false),
-            (-1, &[3, 1], &[3], "It waits for broker 3,", true),
-            (-1, &[3, 1], &[1], "An in-sync replica is running", false),
+        let table: [(i32, Ids, Ids, Option<Ids>, &str, bool); 11] = [
+            (1, &[1], &[1], None, "Broker 1 is the leader, but", false),
+            (-1, &[2], &[], Some(&[]), "No replica is known to have all records, as after a restore", true),
+            (-1, &[1, 2], &[], Some(&[1, 2]), "The controller is comparing the logs", false),
+            (-1, &[1, 3], &[], Some(&[1, 3]), "The controller is comparing the logs", false),
+            (-1, &[3, 4], &[], Some(&[3, 4]), "It waits for broker 3 or 4,", false),
+            (-1, &[3, 4, 1], &[], Some(&[3, 4]), "It waits for broker 3 or 4,", true),
+            (-1, &[1, 2], &[], None, "No replica is in sync. If `kafka-topics --describe` lists", true),
+            (-1, &[3, 1, 4], &[], Some(&[]), "No replica is in sync. First start broker 3 or 4,", true),
+            (-1, &[3], &[3], None, "It waits for broker 3,", false),
+            (-1, &[3, 1], &[3], None, "It waits for broker 3,", true),
+            (-1, &[3, 1], &[1], None, "An in-sync replica is running", false),
         ];
-        for (leader, replicas, isr, beginning, elects) in table {
+        for (leader, replicas, isr, eligible, beginning, elects) in table {
             let (leaders, replicas, in_sync) = (vec![leader], vec![replicas.to_vec()], vec![isr.to_vec()]);
             let topic = Topic { leaders, replicas, in_sync, ..Topic::default() };
-            let advice = for_offline(&("t".to_owned(), 0), &topic, |id| id <= 2);
+            let advice = for_offline(&("t".to_owned(), 0), &topic, eligible, |id| id <= 2);
             assert!(advice.starts_with(beginning), "{topic:?}: {advice}");
             assert_eq!(advice.contains("--election-type unclean --topic t --partition 0"), elects, "{advice}");
         }

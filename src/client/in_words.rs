@@ -3,6 +3,7 @@
 use jiff::Timestamp;
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
+use std::fmt::Display;
 
 /// Formats a duration with three digits and a unit.
 pub fn time(nanos: i64) -> String {
@@ -26,6 +27,13 @@ pub fn bytes(count: u64) -> String {
         (value, unit) = (value / 1024.0, unit + 1);
     }
     format!("{} {}", three_digits(value), UNITS[unit])
+}
+
+/// Formats a count with a noun whose plural ends in "s": `1 topic`, `2 topics`.
+pub fn counted(count: impl Display, noun: &str) -> String {
+    let count = count.to_string();
+    let ending = if count == "1" { "" } else { "s" };
+    format!("{count} {noun}{ending}")
 }
 
 fn three_digits(value: f64) -> String {
@@ -55,6 +63,11 @@ pub fn parse_date_time(text: &str) -> Option<i64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_count_of_one_takes_the_singular() {
+        assert_eq!([0, 1, 11].map(|count| counted(count, "topic")), ["0 topics", "1 topic", "11 topics"]);
+    }
 
     #[test]
     fn times_have_three_digits() {

@@ -178,7 +178,7 @@ impl Leaders {
         if !self.clients.contains_key(&node) {
             let unknown = || ClientError::Connect {
                 address: format!("node {node}"),
-                cause: io::Error::new(io::ErrorKind::NotFound, "the metadata has no address of it"),
+                cause: io::Error::new(io::ErrorKind::NotFound, "the cluster metadata has no address for it"),
             };
             let address = self.cluster.address_of(node).ok_or_else(unknown)?;
             let client = Client::connect(address, &self.options)?;

@@ -117,7 +117,7 @@ impl Outage {
     pub fn note(&mut self, why: &str) {
         let since = *self.since.get_or_insert_with(Instant::now);
         if !self.is_reported && since.elapsed() >= OUTAGE_MIN {
-            tracing::warn!("{why}; trying again");
+            tracing::warn!("{why}; retrying");
             self.is_reported = true;
         }
     }
@@ -126,7 +126,7 @@ impl Outage {
     pub fn end(&mut self) {
         self.since = None;
         if std::mem::take(&mut self.is_reported) {
-            tracing::info!("the requests succeed again");
+            tracing::info!("requests are succeeding again");
         }
     }
 

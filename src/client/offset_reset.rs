@@ -46,13 +46,13 @@ impl fmt::Display for Limit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::OfLog { partition: (topic, index), wanted, given } if given > wanted => {
-                write!(f, "{topic}-{index} has no offset {wanted} any more: the first one is {given}")
+                write!(f, "offset {wanted} of {topic}-{index} is below the log start offset, {given}")
             }
             Self::OfLog { partition: (topic, index), wanted, given } => {
-                write!(f, "{topic}-{index} has no offset {wanted} yet: it ends at {given}")
+                write!(f, "offset {wanted} of {topic}-{index} is beyond the log end offset, {given}")
             }
             Self::NoLaterRecord((topic, index)) => {
-                write!(f, "{topic}-{index} has no record from that time on: the group begins at its end")
+                write!(f, "{topic}-{index} has no record at or after that time: using the log end offset")
             }
         }
     }
@@ -102,9 +102,9 @@ pub fn plan(
 fn with_all(partitions: &[TopicPartition], plan: Plan) -> Result<Plan, String> {
     match partitions.iter().find(|partition| !plan.offsets.contains_key(*partition)) {
         None => Ok(plan),
-        Some((topic, index)) => {
-            Err(format!("the offsets of {topic}-{index} are unknown: it has no leader now, or refuses to tell them"))
-        }
+        Some((topic, index)) => Err(format!(
+            "failed to list the offsets of {topic}-{index}: it has no leader, or the leader returned an error"
+        )),
     }
 }
 
@@ -170,7 +170,7 @@ mod tests {
         let said: Vec<String> = plan.limits.iter().map(ToString::to_string).collect();
         assert_eq!(
             said,
-            ["t-0 has no offset 5 any more: the first one is 10", "t-2 has no offset 25 yet: it ends at 20"]
+            ["offset 5 of t-0 is below the log start offset, 10", "offset 25 of t-2 is beyond the log end offset, 20"]
         );
         assert!(limited(&offsets(&[(3, 1)]), &first, &last).is_err());
     }

@@ -155,7 +155,7 @@ impl Survey {
         for (leader, partitions) in by_leader {
             let mut problem = (leader < 0).then(|| error_reason(ErrorCode::LeaderNotAvailable.code(), None));
             for asked in partitions.chunks(PARTITIONS_MAX) {
-                tell(format_args!("{} partitions asked", self.ends.len()))?;
+                tell(format_args!("partitions checked: {}", self.ends.len()))?;
                 let mut by_topic = BTreeMap::<&str, Vec<i32>>::new();
                 asked.iter().for_each(|(topic, partition)| by_topic.entry(topic).or_default().push(*partition));
                 let answer = problem.map_or_else(|| brokers.end_offsets(leader, &by_topic), Err);
@@ -168,7 +168,7 @@ impl Survey {
                             retriable.extend(matches!(trouble("", *code), Trouble::Passing(_)).then(|| at.clone()));
                             Err(error_reason(*code, None))
                         }
-                        Ok(None) => Err("the ListOffsets response does not have it".to_owned()),
+                        Ok(None) => Err("the partition is missing from the ListOffsets response".to_owned()),
                         Err(why) => Err(why.clone()),
                     };
                     self.ends.insert(at.clone(), end);

@@ -159,10 +159,10 @@ pub fn listener_in_words(listener: &NamedAddress) -> String {
 pub fn progress_in_words(quorum: &Quorum, replica: &Replica) -> String {
     let time = quorum.lag_ms(replica).map(|ms| format!(" and {:.1} s", ms as f64 / 1000.0)).unwrap_or_default();
     match quorum.lag(replica) {
-        _ if quorum.is_silent(replica) => "does not answer".to_owned(),
-        ..=0 => "has everything".to_owned(),
-        1 => format!("is 1 change{time} behind"),
-        lag => format!("is {lag} changes{time} behind"),
+        _ if quorum.is_silent(replica) => "unreachable".to_owned(),
+        ..=0 => "up to date".to_owned(),
+        1 => format!("1 change{time} behind"),
+        lag => format!("{lag} changes{time} behind"),
     }
 }
 

@@ -31,7 +31,7 @@ pub enum Start {
     Last(i64),
 }
 
-/// Which records of transactions to read.
+/// The isolation level for transactional records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 #[value(rename_all = "snake_case")]
 pub enum IsolationLevel {
@@ -252,7 +252,7 @@ impl Reader {
         if self.positions.is_empty() {
             return Err(why);
         }
-        tracing::warn!("{why}; reading goes on with the other topics");
+        tracing::warn!("{why}; continuing with the other topics");
         Ok(())
     }
 
@@ -344,7 +344,7 @@ impl Reader {
                     found => found,
                 };
                 let next = next.ok_or_else(error)?;
-                tracing::warn!("{name}: offset {at} is not in the log; reading goes on at offset {next}");
+                tracing::warn!("{name}: offset {at} is out of range; resuming at offset {next}");
                 self.positions.insert(key, next);
                 Ok(None)
             }

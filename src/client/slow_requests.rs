@@ -1,6 +1,6 @@
 //! Slow requests in words: what they were, and what they waited for. `coreline latency` and the console say the same.
 
-use super::in_words::time;
+use super::in_words::{counted, time};
 use coreline_pure::latency::Stage;
 use coreline_pure::protocol::Api;
 use coreline_pure::protocol::describe_latency::{FlushRow, SlowRow};
@@ -64,12 +64,11 @@ pub fn reasons(slow: &SlowRow) -> Vec<String> {
     let flush = slow.flush.as_ref().map(|FlushRow { shard, group, partitions, bytes, nanos }| {
         let what = if *group < 0 { "a write to its segment".into() } else { format!("group commit {group}") };
         let took = time(*nanos);
-        format!(
-            "waited on {what}, shard {shard}: {bytes} bytes of {partitions} partitions, written and flushed in {took}"
-        )
+        let partitions = counted(partitions, "partition");
+        format!("waited on {what}, shard {shard}: {bytes} bytes of {partitions}, written and synced in {took}")
     });
     let stall = slow.stall.as_ref();
-    let stall = stall.map(|(task, nanos)| format!("meanwhile the task {task:?} held the core for {}", time(*nanos)));
+    let stall = stall.map(|(task, nanos)| format!("meanwhile the task {task:?} blocked the core for {}", time(*nanos)));
     flush.into_iter().chain(stall).collect()
 }
 

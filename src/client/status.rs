@@ -10,6 +10,7 @@ use super::partition_survey::{Connections, Ends, Survey, Topics};
 use super::quorum::{Quorum, progress_in_words};
 use super::reassignments::Reassignments;
 use super::removed_brokers::RemovedBrokers;
+use super::topic_partitions::{PARTITIONS_MAX, describe_topics};
 use coreline_connection::{Client, ConnectOptions, Node};
 use coreline_pure::config::Endpoint;
 use coreline_pure::protocol::describe_health::{DescribeHealthRequest, ProblemRow, SLOW_DISK};
@@ -17,6 +18,7 @@ use coreline_pure::protocol::describe_node::DescribeNodeRequest;
 use kafka_protocol::messages::{
     DescribeClusterRequest, DescribeClusterResponse, DescribeLogDirsRequest, DescribeQuorumRequest,
 };
+use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
@@ -113,7 +115,7 @@ impl Status {
         let quorum = self.controllers.as_ref()?.as_ref().ok()?;
         let follower = quorum.observers.iter().find(|node| node.id == broker && !quorum.is_silent(node))?;
         let is_behind = quorum.lag_ms(follower).is_some_and(|ms| ms >= BEHIND_MS);
-        is_behind.then(|| format!("its metadata {}", progress_in_words(quorum, follower)))
+        is_behind.then(|| format!("its metadata is {}", progress_in_words(quorum, follower)))
     }
 
     /// Returns what a broker has said about itself; `None` if it is unknown, or the user may not see it.
@@ -159,6 +161,7 @@ impl Status {
             brokers.sort_by_key(|broker| broker.id);
         }
         let groups = lagging_groups((servers, options), &ends, sees_group, tell);
+        let eligible = eligible_replicas(&mut client, &topics);
         let is_any_missing = ends.values().any(Result::is_err);
         let removed = if is_any_missing { RemovedBrokers::ask(&mut client) } else { RemovedBrokers::default() };
         let is_active = |id: i32| described.brokers.iter().any(|broker| broker.broker_id.0 == id && !broker.is_fenced);
@@ -167,7 +170,7 @@ impl Status {
             let replicas = usize::try_from(at.1).ok().and_then(|index| topic.replicas.get(index));
             let (why, advice) = match replicas.and_then(|replicas| removed.explain(replicas)) {
                 Some(why) => (why, String::new()),
-                None => (error, advice::for_offline(at, topic, is_active)),
+                None => (error, advice::for_offline(at, topic, eligible.get(at).map(Vec::as_slice), is_active)),
             };
             Some(Unavailable { partition: at.clone(), why, advice })
         });
@@ -218,12 +221,12 @@ fn fenced_brokers(
         });
         let why = match (responds, reaches_controller) {
             (false, _) => format!(
-                "fenced: it is stopped, starting or unreachable. Start it, or check its log; if it is gone for good: \
-                 kafka-cluster unregister --id {id} --bootstrap-server HOST:PORT"
+                "fenced: it is stopped, starting or unreachable. Start it, or check its log; if it is permanently \
+                 lost: kafka-cluster unregister --id {id} --bootstrap-server HOST:PORT"
             ),
             (true, Some(false)) => {
-                "fenced, although its process responds: the active controller does not hear from it. \
-                Check its log, the network to the controller listeners, and its disk"
+                "fenced, although its process responds: the active controller receives no heartbeats from it. Check \
+                 its log, the network to the controller listeners, and its disk"
                     .to_owned()
             }
             (true, _) => {
@@ -273,6 +276,29 @@ fn broker(node: &Node, options: &ConnectOptions, missing: &MissingReplicas) -> B
     }
 }
 
+/// Returns the eligible leader replicas of partitions whose ISR is empty. A partition is missing if they are unknown.
+fn eligible_replicas(client: &mut Client, topics: &Topics) -> BTreeMap<TopicPartition, Vec<i32>> {
+    // After a power loss, every topic may be affected, and the brokers are busy enough.
+    const TOPICS_MAX: usize = 100;
+    let affected = topics.iter().filter(|(_, topic)| topic.in_sync.iter().any(Vec::is_empty));
+    let names: Vec<String> = affected.map(|(name, _)| name.clone()).take(TOPICS_MAX).collect();
+    let mut found = BTreeMap::new();
+    // An empty list would ask for all topics.
+    if names.is_empty() {
+        return found;
+    }
+    for topic in describe_topics(client, &names, PARTITIONS_MAX).unwrap_or_default() {
+        let Some(name) = topic.name else { continue };
+        // A partition that has had an election in the meantime says nothing about the state before it.
+        for partition in topic.partitions.into_iter().filter(|partition| partition.isr_nodes.is_empty()) {
+            if let Some(eligible) = partition.eligible_leader_replicas {
+                found.insert((name.to_string(), partition.partition_index), eligible.iter().map(|id| id.0).collect());
+            }
+        }
+    }
+    found
+}
+
 /// Returns the number of groups, and those with records after their committed offsets, largest lag first.
 fn lagging_groups(
     (servers, options): (&str, &ConnectOptions),
@@ -287,13 +313,14 @@ fn lagging_groups(
     // Whoever may describe the cluster gets the names of all groups.
     all.retain(|listed| is_seen(&listed.group));
     let known = ends.iter().filter_map(|(partition, end)| Some((partition, *end.as_ref().ok()?)));
-    let mut tell = |asked: usize| tell(format_args!("{asked} of {} groups asked", all.len()));
+    let mut tell = |asked: usize| tell(format_args!("groups checked: {asked} of {}", all.len()));
     let lags = groups.lags_behind(known, &all, &mut tell)?;
     let mut lagging = Vec::new();
     // Share groups have no committed offsets.
     for Listed { group, state, .. } in all.iter().filter(|group| group.kind != "Share") {
-        let topics =
-            lags.get(group).ok_or_else(|| format!("{group}: its coordinator does not return its offsets now"))?;
+        let topics = lags
+            .get(group)
+            .ok_or_else(|| format!("{group}: failed to fetch the committed offsets from the coordinator"))?;
         let lag: i64 = topics.values().sum();
         if lag > 0 {
             lagging.push(LaggingGroup { name: group.clone(), state: state.clone(), lag });
@@ -370,7 +397,7 @@ mod tests {
         for (id, responds, expected) in [
             (2, false, "kafka-cluster unregister --id 2"),
             (2, true, "although its process responds: it is shutting down, its disk or a core is stalled"),
-            (3, true, "although its process responds: the active controller does not hear from it"),
+            (3, true, "although its process responds: the active controller receives no heartbeats from it"),
         ] {
             let described = DescribeClusterResponse::default().with_brokers(vec![broker(1, false), broker(id, true)]);
             let fenced = fenced_brokers(&described, Some(&three()), |_| responds);

@@ -298,7 +298,7 @@ impl Transactions {
         let found = self.producers_of_all(std::slice::from_ref(partition), broker)?.into_iter().next();
         found
             .map(|(_, producers)| producers)
-            .ok_or_else(|| "the DescribeProducers response does not have it".to_owned())
+            .ok_or_else(|| "the partition is missing from the DescribeProducers response".to_owned())
     }
 
     /// Does the same for many partitions, with one request to each broker for many of them.

@@ -186,17 +186,19 @@ impl Client {
         // Brokers tell the reason in their logs only. They also close connections at APIs that they do not know.
         let expected = match (self.correlation_id, api) {
             (1, _) if self.socket.is_plain() => Some("use TLS"),
-            (2, api) if self.options.security.login.is_none() && api != ApiKey::ApiVersions => Some("log in by SASL"),
+            (2, api) if self.options.security.login.is_none() && api != ApiKey::ApiVersions => {
+                Some("authenticate with SASL")
+            }
             _ => None,
         };
         let why = match expected.filter(|_| is_closed) {
             Some(what) => Some(format!(
-                "the connection was closed: see the broker's log; if clients must {what}, set security.protocol in the \
-                 file of --command-config"
+                "the connection was closed: check the broker's log; if clients must {what}, set security.protocol in \
+                 the --command-config file"
             )),
             // The system would say that a resource is not available.
             None if cause.raw_os_error().is_some() && kind == ErrorKind::WouldBlock => {
-                Some(format!("none came within {:?}", self.options.response_timeout))
+                Some(format!("timed out after {:?}", self.options.response_timeout))
             }
             None => None,
         };
@@ -231,7 +233,7 @@ mod tests {
         let address = mute.local_addr().expect("bound").to_string();
         let options = ConnectOptions { response_timeout: Duration::from_millis(1), ..Duration::from_secs(60).into() };
         let error = Client::connect(&address, options).expect_err("nobody answers").to_string();
-        assert_eq!(error, format!("no response from {address} to ApiVersions: none came within 1ms"));
+        assert_eq!(error, format!("no response from {address} to ApiVersions: timed out after 1ms"));
     }
 
     #[test]
@@ -244,7 +246,7 @@ mod tests {
         });
         let error = Client::connect(&address, Duration::from_secs(60)).expect_err("it hangs up").to_string();
         broker.join().expect("the broker has read");
-        for part in ["see the broker's log", "must use TLS", "--command-config"] {
+        for part in ["check the broker's log", "must use TLS", "--command-config"] {
             assert!(error.contains(part), "{error}");
         }
     }

@@ -8,7 +8,7 @@ use std::io;
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
     /// The connection cannot be opened.
-    #[error("cannot connect to {address}: {cause}; check the address, and that the broker runs")]
+    #[error("cannot connect to {address}: {cause}; check the address, and that the broker is running")]
     Connect {
         /// The broker's address, as the caller gave it.
         address: String,
@@ -95,7 +95,7 @@ fn supported(api: ApiKey, theirs: Option<(i16, i16)>, ours: (i16, i16)) -> Strin
             ours.0, ours.1
         ),
         // Most often, somebody has mixed up the two ports of a node.
-        None => format!("does not support {api:?}; if this is a listener for controllers, connect to one for clients"),
+        None => format!("does not support {api:?}; if this is a controller listener, connect to a broker listener"),
     }
 }
 
@@ -110,7 +110,7 @@ mod tests {
             ClientError::Version { address, api, theirs, ours: (4, 17) }.to_string()
         };
         assert_eq!(text(Some((0, 3))), "b:1 supports Fetch in versions 0 to 3, this client supports versions 4 to 17");
-        let expected = "b:1 does not support Fetch; if this is a listener for controllers, connect to one for clients";
+        let expected = "b:1 does not support Fetch; if this is a controller listener, connect to a broker listener";
         assert_eq!(text(None), expected);
     }
 }

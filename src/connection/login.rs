@@ -51,8 +51,8 @@ impl Dialog<'_> {
 fn explain(cause: io::Error, api: ApiKey, is_plain: bool) -> io::Error {
     match cause.kind() {
         kind @ (ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset) if api == ApiKey::SaslAuthenticate => {
-            let why =
-                "the broker closed the connection without accepting or rejecting the credentials; its log says why";
+            let why = "the broker closed the connection without accepting or rejecting the credentials; check its log for \
+                 the reason";
             io::Error::new(kind, why)
         }
         kind @ (ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset) if is_plain => {
@@ -81,7 +81,7 @@ impl Socket {
         if answer.error_code != 0 {
             let allowed: Vec<&str> = answer.mechanisms.iter().map(|name| name.as_str()).collect();
             if allowed.is_empty() {
-                return Err(refused("the listener has no logins: see security.protocol".to_owned()));
+                return Err(refused("the listener does not use SASL: check security.protocol".to_owned()));
             }
             let (wanted, allowed) = (login.mechanism(), allowed.join(", "));
             return Err(refused(format!("the listener does not allow {wanted}, only {allowed}: see sasl.mechanism")));
@@ -90,8 +90,9 @@ impl Socket {
             let request = SaslAuthenticateRequest::default().with_auth_bytes(token.into());
             let answer = dialog.ask(ApiKey::SaslAuthenticate, &request)?;
             if answer.error_code != 0 {
-                let why = answer.error_message.as_ref().map_or("it is refused", |message| message.as_str());
-                return Err(refused(format!("the login has failed: {why}; {}", login.advice())));
+                let why =
+                    answer.error_message.as_ref().map_or("the credentials were rejected", |message| message.as_str());
+                return Err(refused(format!("authentication failed: {why}; {}", login.advice())));
             }
             match next(&answer.auth_bytes).map_err(refused)? {
                 Some(next) => token = next,
@@ -101,7 +102,7 @@ impl Socket {
                 }
             }
         }
-        Err(refused(format!("the login by {} does not end", login.mechanism())))
+        Err(refused(format!("{} authentication did not complete", login.mechanism())))
     }
 }
 
@@ -215,10 +216,13 @@ mod tests {
         let handshake = body(&handshake, VERSION);
         for (answers, expected) in [
             (vec![other], "does not allow TEST, only PLAIN: see sasl.mechanism"),
-            (vec![none], "the listener has no logins: see security.protocol"),
-            (vec![handshake.clone(), body(&refused, VERSION)], "who are you?; see username and password in sasl.jaas"),
+            (vec![none], "the listener does not use SASL: check security.protocol"),
+            (
+                vec![handshake.clone(), body(&refused, VERSION)],
+                "who are you?; check username and password in sasl.jaas",
+            ),
             (vec![handshake.clone(), token(b"?", 0)], "this is another server"),
-            ([vec![handshake], vec![token(b"more", 0); 9]].concat(), "the login by TEST does not end"),
+            ([vec![handshake], vec![token(b"more", 0); 9]].concat(), "TEST authentication did not complete"),
         ] {
             let (address, _requests) = broker(answers);
             let error = Client::connect(&address, options()).expect_err(expected);

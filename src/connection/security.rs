@@ -38,7 +38,7 @@ pub trait Login: fmt::Debug + Send + Sync {
 
     /// Returns what to look at if the server refuses the login.
     fn advice(&self) -> &str {
-        "see username and password in sasl.jaas.config"
+        "check username and password in sasl.jaas.config"
     }
 
     /// Begins a login at the broker on `host`. Returns the first token, and what makes the others.

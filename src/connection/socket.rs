@@ -41,7 +41,7 @@ impl Socket {
         let failed = |cause| ClientError::Connect { address: address.to_owned(), cause };
         let host = address.rsplit_once(':').filter(|(_, port)| port.parse::<u16>().is_ok()).map(|(host, _)| host);
         let host = host.filter(|_| !address.contains('/')).ok_or_else(|| failed(no_address()))?;
-        let mut last = io::Error::new(ErrorKind::NotFound, "the host name has no address");
+        let mut last = io::Error::new(ErrorKind::NotFound, "the host name does not resolve to an address");
         let mut connected = None;
         for socket in address.to_socket_addrs().map_err(failed)? {
             match TcpStream::connect_timeout(&socket, options.connect_timeout) {
@@ -164,7 +164,7 @@ impl TlsSocket {
     fn connect(tls: &Tls, mut stream: TcpStream, host: &str) -> io::Result<Self> {
         let explain = tls.explain;
         let host = host.trim_start_matches('[').trim_end_matches(']').to_owned();
-        let no_name = |_| io::Error::new(ErrorKind::InvalidInput, "no certificate can be for this host name");
+        let no_name = |_| io::Error::new(ErrorKind::InvalidInput, "the host name is not a valid TLS server name");
         let name = ServerName::try_from(host).map_err(no_name)?;
         let session = ClientConnection::new(Arc::clone(&tls.config), name);
         let mut session = session.map_err(|error| distrust(explain(&error)))?;
@@ -231,7 +231,7 @@ fn in_words(explain: fn(&rustls::Error) -> String, error: io::Error) -> io::Erro
     }
     match error.kind() {
         kind @ (ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset | ErrorKind::BrokenPipe) => {
-            let why = "the connection was closed during the TLS handshake, as listeners without TLS do; see \
+            let why = "the connection was closed during the TLS handshake, so the listener may not use TLS; check \
                        security.protocol";
             io::Error::new(kind, why)
         }
@@ -319,6 +319,6 @@ mod tests {
         let plain = listener.local_addr().expect("bound").to_string();
         thread::spawn(move || listener.accept().expect("the client connects").0.read(&mut [0; 5]));
         let error = Socket::open(&plain, &trusting(certificate)).expect_err("it has no certificate").to_string();
-        assert!(error.contains("as listeners without TLS do; see security.protocol"), "{error}");
+        assert!(error.contains("may not use TLS; check security.protocol"), "{error}");
     }
 }

@@ -90,11 +90,10 @@ struct KeyFields<'a> {
 impl Key {
     /// Reads a key. The error says what is not understood.
     pub(super) fn parse(bytes: &[u8]) -> Result<Self, String> {
-        let fields: KeyFields<'_> =
-            serde_json::from_slice(bytes).map_err(|error| format!("the key is not as expected: {error}"))?;
+        let fields: KeyFields<'_> = serde_json::from_slice(bytes).map_err(|error| format!("invalid key: {error}"))?;
         let name = subject::plain(fields.subject.as_deref().unwrap_or(subject::ALL));
         if subject::is_in_context(name) {
-            return Err(format!("the subject {} is in a context, which this registry does not have", shown(name)));
+            return Err(format!("the subject {} is in a context, which this registry does not support", shown(name)));
         }
         let subject: Arc<str> = name.into();
         match (&*fields.keytype, fields.version, fields.magic) {
@@ -212,7 +211,7 @@ pub(super) struct HighestId {
 
 /// Reads a value.
 pub(super) fn parse_value<T: DeserializeOwned>(value: &[u8]) -> Result<T, String> {
-    serde_json::from_slice(value).map_err(|error| format!("the value is not as expected: {error}"))
+    serde_json::from_slice(value).map_err(|error| format!("invalid value: {error}"))
 }
 
 /// Returns a record with a value.

@@ -58,10 +58,10 @@ impl RestRequest {
         // A list would fill the fields of a type in their order. The check of rights reads the body as another type,
         // with fewer fields, and would look at the wrong values.
         if self.body.trim_ascii_start().starts_with(b"[") {
-            return Err(RestError::new(400, "the body is not as expected: it is a list, and must be an object"));
+            return Err(RestError::new(400, "invalid request body: expected an object, got an array"));
         }
         serde_json::from_slice(&self.body)
-            .map_err(|error| RestError::new(400, format!("the body is not as expected: {error}")))
+            .map_err(|error| RestError::new(400, format!("invalid request body: {error}")))
     }
 
     /// Returns a parameter that is a number; `None` if it is missing, empty or negative.

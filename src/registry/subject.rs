@@ -24,11 +24,11 @@ pub(super) fn is_in_context(name: &str) -> bool {
 /// Checks a name that may be new.
 pub(super) fn check(name: &str) -> Result<(), RestError> {
     let why = if is_in_context(name) {
-        "this registry has no contexts".to_owned()
+        "this registry does not support contexts".to_owned()
     } else if name.is_empty() || RESERVED.contains(&name) {
         "the name is reserved".to_owned()
     } else if name.len() > LENGTH_MAX {
-        format!("it has {} bytes, and may have {LENGTH_MAX}", name.len())
+        format!("it has {} bytes; the limit is {LENGTH_MAX}", name.len())
     } else if name.chars().any(char::is_control) {
         "it has control characters".to_owned()
     } else {

@@ -107,8 +107,8 @@ impl Costs {
     #[must_use]
     pub fn text(&self) -> String {
         format!(
-            "  broker, by its counters: {} requests; a request: {:.1} allocations, {:.2} system calls; copied in user space: \
-             {:.3} bytes a byte received, {:.3} a byte sent\n",
+            "  broker counters: {} requests; per request: {:.1} allocations, {:.2} system calls; copied in user \
+             space: {:.3} bytes per byte received, {:.3} per byte sent\n",
             self.requests,
             self.allocations_per_request,
             self.system_calls_per_request,

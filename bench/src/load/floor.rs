@@ -44,7 +44,7 @@ pub(super) fn run(workload: &Workload, shares: &[Share]) -> Result<RunResult, Lo
     let flusher = Flusher::start(open("broker-core")?, core);
     let mut disk = open("load-core")?;
     let write_failed = |cause: io::Error| LoadError::Workload(format!("{}: {cause}", dir.display()));
-    let echo_failed = |cause| LoadError::Connection { address: "the echo of this program".to_owned(), cause };
+    let echo_failed = |cause| LoadError::Connection { address: "the local echo server".to_owned(), cause };
     let mut echo = Echo::start(workload.record_size, core).map_err(echo_failed)?;
     let mut producer = Producer::open(workload, &shares[0])?;
     let phases = Phases::new(workload);
@@ -90,7 +90,7 @@ pub(super) fn run(workload: &Workload, shares: &[Share]) -> Result<RunResult, Lo
             "one write + fdatasync"
         }),
         echo: echoed.report("one echo"),
-        flush_from_load: Some(flushed_on_load_core.report("the flush from the load's core")),
+        flush_from_load: Some(flushed_on_load_core.report("one write + fdatasync, on the load generator's core")),
     };
     Ok(RunResult { floor: Some(floor), ..RunResult::new(workload, measured) })
 }
@@ -198,7 +198,7 @@ impl Flusher {
 
     /// Flushes [`TURN`] times; returns the nanoseconds that each flush took.
     fn turn(&self) -> io::Result<Vec<u64>> {
-        let gone = |_| io::Error::other("the thread that flushes has ended");
+        let gone = |_| io::Error::other("the fdatasync thread has exited");
         self.turns.send(()).map_err(|_| gone(()))?;
         self.found.recv().map_err(|_| gone(()))?
     }

@@ -64,13 +64,13 @@ pub struct GroupsWorkload {
     /// Number of groups that are created at a time; each of their members needs a connection.
     #[arg(long, default_value_t = 100)]
     pub lanes: usize,
-    /// Heartbeats per second over all members.
+    /// Heartbeats per second across all members.
     #[arg(long, default_value_t = 3000)]
     pub rate: u64,
     /// Number of connections that commit offsets.
     #[arg(long, default_value_t = 64)]
     pub connections: usize,
-    /// Number of unanswered commits per connection.
+    /// Number of in-flight commits per connection.
     #[arg(long, default_value_t = 4)]
     pub in_flight: usize,
     /// Number of partitions in each commit.
@@ -169,7 +169,7 @@ fn histogram() -> Histogram<u64> {
 fn percentiles(text: &mut String, histogram: &Histogram<u64>) -> Value {
     let [p50, p99, p999] = [50.0, 99.0, 99.9].map(|percent| histogram.value_at_percentile(percent) / 1000);
     let max = histogram.max() / 1000;
-    let _ = writeln!(text, "latency µs: p50 {p50}, p99 {p99}, p99.9 {p999}, longest {max}");
+    let _ = writeln!(text, "latency µs: p50 {p50}, p99 {p99}, p99.9 {p999}, max {max}");
     json!({ "p50_us": p50, "p99_us": p99, "p999_us": p999, "max_us": max })
 }
 
@@ -194,7 +194,7 @@ fn heartbeats(workload: &GroupsWorkload) -> Result<Report, LoadError> {
     let seconds = began.elapsed().as_secs_f64();
     let after = cpu_sample(workload);
     let mut text = format!(
-        "{all} members in {} groups ({:?} protocol), made in {made:.1} s; {:.0} heartbeats/s for {seconds:.1} s\n",
+        "{all} members in {} groups ({:?} protocol), created in {made:.1} s; {:.0} heartbeats/s for {seconds:.1} s\n",
         workload.groups,
         workload.protocol,
         sent as f64 / seconds
@@ -203,18 +203,18 @@ fn heartbeats(workload: &GroupsWorkload) -> Result<Report, LoadError> {
     if let Some(cpu) = cpu(before, after) {
         let share = cpu / seconds * 100.0;
         let each = share / (sent as f64 / seconds / 1000.0);
-        let _ = writeln!(text, "broker: {share:.2} % of a core, {each:.2} % for each 1,000 heartbeats/s");
+        let _ = writeln!(text, "broker: {share:.2} % of a core, {each:.2} % per 1,000 heartbeats/s");
     }
     if let (Some(start), Some(before)) = (start, before) {
         let grown = before.rss_bytes.saturating_sub(start.rss_bytes);
         let _ = writeln!(
             text,
-            "broker: {} MiB resident, {} bytes more for each member made",
+            "broker: {} MiB resident, {} additional bytes per member",
             before.rss_bytes >> 20,
             grown / all as u64
         );
     }
-    let _ = writeln!(text, "members that were told to join again: {}", members.rebalanced());
+    let _ = writeln!(text, "members that had to rejoin: {}", members.rebalanced());
     let values = json!({
         "mode": "heartbeats", "groups": workload.groups, "members": all, "made_seconds": made, "seconds": seconds,
         "heartbeats_per_second": sent as f64 / seconds, "latency": latency, "cpu_seconds": cpu(before, after),
@@ -304,7 +304,8 @@ fn commits(workload: &GroupsWorkload) -> Result<Report, LoadError> {
     let rate = count as f64 / seconds;
     let offsets = f64::from(workload.offsets);
     let mut text = format!(
-        "{} groups, {} connections with {} commits under way each: {rate:.0} commits/s, {:.0} offsets/s, for {seconds:.1} s\n",
+        "{} groups, {} connections with {} commits in flight each: {rate:.0} commits/s, {:.0} offsets/s, for \
+         {seconds:.1} s\n",
         workload.groups,
         workload.connections,
         workload.in_flight,
@@ -313,7 +314,7 @@ fn commits(workload: &GroupsWorkload) -> Result<Report, LoadError> {
     let latency = percentiles(&mut text, &histogram);
     if let Some(cpu) = cpu(before, after) {
         let each = cpu * 1e6 / count as f64;
-        let _ = writeln!(text, "broker: {:.0} % of a core, {each:.1} CPU µs for each commit", cpu / seconds * 100.0);
+        let _ = writeln!(text, "broker: {:.0} % of a core, {each:.1} CPU µs per commit", cpu / seconds * 100.0);
     }
     let values = json!({
         "mode": "commits", "groups": workload.groups, "connections": workload.connections, "seconds": seconds,

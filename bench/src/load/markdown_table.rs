@@ -29,9 +29,9 @@ const LOAD_COLUMNS: &[Column] = &[
 ];
 
 const PROBE_COLUMNS: &[Column] = &[
-    ("first answer, s", 3, |r| r.first_answer_seconds),
+    ("first response, s", 3, |r| r.first_answer_seconds),
     ("partitions", 0, |r| Some(r.records as f64)),
-    ("all of them acknowledge, s", 3, |r| (r.records > 0).then_some(r.seconds)),
+    ("all acknowledged, s", 3, |r| (r.records > 0).then_some(r.seconds)),
     ("CPU s", 2, |r| r.broker_cpu_seconds),
     ("RSS MiB", 0, |r| r.broker_rss_bytes.map(|b| b as f64 / f64::from(1 << 20))),
 ];
@@ -109,7 +109,7 @@ mod tests {
     fn probes_have_their_own_table() {
         let probe = RunResult { first_answer_seconds: Some(0.25), ..RunResult::example("start", 0) };
         let text = markdown_table(&[RunResult::example("a", 1), probe]);
-        assert!(text.contains("\n\n| probe | first answer, s |"), "{text}");
+        assert!(text.contains("\n\n| probe | first response, s |"), "{text}");
         assert!(text.contains("| start | 0.250 | 0 | – |"), "{text}");
     }
 }

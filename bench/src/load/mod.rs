@@ -64,7 +64,7 @@ pub enum Mode {
     Both,
     /// One record at a time, from send to receipt.
     One,
-    /// One record at a time, from send to acknowledgement, compared with one disk flush and one network round trip.
+    /// One record at a time, from send to acknowledgement, compared with one fdatasync and one network round trip.
     Floor,
     /// Wait until the broker responds, and until each partition of an existing topic has acknowledged a record.
     Probe,
@@ -76,7 +76,7 @@ pub struct Workload {
     /// The kind of load.
     #[arg(value_enum)]
     pub mode: Mode,
-    /// The broker.
+    /// The broker to connect to.
     #[arg(long, env = "CORELINE_BOOTSTRAP_SERVER", default_value = "127.0.0.1:9092", value_name = "HOST:PORT")]
     pub bootstrap_server: String,
     /// Name of the topic; created if it does not exist.
@@ -88,22 +88,22 @@ pub struct Workload {
     /// Use only the first N partitions; 0 uses all. With mode probe, -1 uses none.
     #[arg(long, default_value_t = 0, allow_hyphen_values = true)]
     pub active: i32,
-    /// Bytes of a record's value.
+    /// Size of a record's value in bytes.
     #[arg(long, default_value_t = 1024)]
     pub record_size: usize,
-    /// Records per second over all connections; 0 sends as fast as possible.
+    /// Records per second across all connections; 0 sends as fast as possible.
     #[arg(long, default_value_t = 0)]
     pub rate: u64,
-    /// Bytes of a batch, if --rate is 0.
+    /// Size of a batch in bytes, if --rate is 0.
     #[arg(long, default_value_t = 128 << 10)]
     pub batch_bytes: usize,
-    /// Bytes of a Produce request over all its partitions, if --rate is 0.
+    /// Size of a Produce request across all its partitions in bytes, if --rate is 0.
     #[arg(long, default_value_t = 1 << 20)]
     pub request_bytes: usize,
     /// Number of connections that produce, and of those that consume.
     #[arg(long, default_value_t = 1)]
     pub connections: usize,
-    /// Number of unanswered requests per connection.
+    /// Number of in-flight requests per connection.
     #[arg(long, default_value_t = 5)]
     pub in_flight: usize,
     /// Acknowledgements to wait for: 0, 1 or all (-1).
@@ -118,14 +118,14 @@ pub struct Workload {
     /// Stop after this number of bytes in values, instead of --seconds; 0 stops by time.
     #[arg(long, default_value_t = 0)]
     pub bytes: u64,
-    /// Where mode floor writes and flushes: a directory on the file system of the broker's data.
+    /// Where mode floor writes and syncs: a directory on the file system of the broker's data.
     #[arg(long, value_name = "DIR")]
     #[serde(skip)]
     pub floor_dir: Option<PathBuf>,
-    /// The time from which mode probe counts, in milliseconds since 1970; 0 is now.
+    /// The time from which mode probe counts, in milliseconds since the epoch; 0 is now.
     #[arg(long, default_value_t = 0)]
     pub since_ms: u64,
-    /// Seconds after which mode probe gives up.
+    /// Timeout of mode probe in seconds.
     #[arg(long, default_value_t = 600)]
     pub probe_timeout: u64,
     /// Process id of the broker, to measure its CPU and memory.

@@ -186,7 +186,7 @@ impl RunResult {
         let rate = self.records as f64 / self.seconds.max(1e-9);
         let name = if self.label.is_empty() { &self.mode } else { &self.label };
         if let Some(first) = self.first_answer_seconds {
-            let _ = write!(text, "{name}: first answer after {first:.3} s");
+            let _ = write!(text, "{name}: first response after {first:.3} s");
             if self.records > 0 {
                 let _ = write!(text, ", all {} partitions have acknowledged after {:.3} s", self.records, self.seconds);
             }

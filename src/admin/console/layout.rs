@@ -10,10 +10,10 @@ const ICON: &str = "data:image/svg+xml,%3Csvg xmlns='http://www.w3.org/2000/svg'
 
 /// What can be done without a mouse.
 const KEYS: [(&str, &str); 6] = [
-    ("1 … 7", "open a part of the console"),
+    ("1 … 7", "open a section of the console"),
     ("/", "go to the filter"),
     ("j, k", "go to the next or previous row"),
-    ("Enter", "open it"),
+    ("Enter", "open the selected row"),
     ("Esc", "leave a field"),
     ("?", "show this list"),
 ];
@@ -71,7 +71,7 @@ pub(super) fn whole(page: &Page, user: Option<&str>) -> Markup {
                     div #content data-live=[seconds] { (page.content) }
                 }
                 dialog #keys {
-                    h2 { "Keys" }
+                    h2 { "Keyboard shortcuts" }
                     dl.facts {
                         @for (key, action) in KEYS {
                             div { dt { kbd { (key) } } dd { (action) } }

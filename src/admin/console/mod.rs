@@ -86,7 +86,7 @@ pub(super) async fn serve(app: &Arc<App>, asked: &Asked) -> Result<Answer, Refus
         (&Method::POST, ["groups", rest @ ..]) => groups::act(app, asked, rest).await,
         (&Method::POST, ["transactions", rest @ ..]) => transactions::act(app, asked, rest).await,
         (&Method::POST, ["schemas", "check"]) => Ok(show(&schemas::check(app, asked).await?, asked)),
-        _ => Err(Refusal::new(StatusCode::METHOD_NOT_ALLOWED, "nothing can be changed here")),
+        _ => Err(Refusal::new(StatusCode::METHOD_NOT_ALLOWED, "this page does not support the request method")),
     }
 }
 
@@ -110,7 +110,7 @@ async fn page(app: &Arc<App>, asked: &Asked) -> Result<Page, Refusal> {
 
 /// Shows a refusal as a page.
 pub(super) fn refused(refusal: &Refusal) -> Answer {
-    let title = refusal.status.canonical_reason().unwrap_or("It does not work").to_owned();
+    let title = refusal.status.canonical_reason().unwrap_or("Error").to_owned();
     let content = html! { (page_elements::notice(page_elements::Mood::Bad, &refusal.why)) };
     let page = Page { title, tab: Tab::Overview, above: None, content, refresh: None };
     refusal.with_login(Answer::html(refusal.status, layout::whole(&page, None)))

@@ -121,7 +121,7 @@ impl Clients {
             leaders.wait_for(TOPIC)?;
         }
         check_policy(access)?;
-        let topic = find_topic(&mut leaders)?.ok_or_else(|| format!("{TOPIC} was deleted a moment ago"))?;
+        let topic = find_topic(&mut leaders)?.ok_or_else(|| format!("{TOPIC} was just deleted"))?;
         let coordinator = Transactions::connect(&access.servers, &access.options)?;
         Ok((Self { coordinator, leaders }, topic))
     }

@@ -134,7 +134,7 @@ pub(super) async fn change(topic: &impl Topic) -> Result<RestAnswer, RestError> 
             Err(Failure::Passing(why)) => why,
         };
         if change.until.is_some_and(|until| until <= topic.now()) {
-            let unsure = if change.unsure.is_some() { "It may be stored all the same. " } else { "" };
+            let unsure = if change.unsure.is_some() { "It may still have been stored. " } else { "" };
             let why = format!("the change was not stored in time: {why}. {unsure}Try again");
             return Err(RestError::new(50002, why));
         }
@@ -199,11 +199,13 @@ impl<T: Topic> Change<'_, T> {
         (epoch, sequence): (Epoch, i32),
         until: Duration,
     ) -> Result<i64, Failure> {
-        let mut why = "it took too long".to_owned();
+        let mut why = "timed out".to_owned();
         while self.topic.now() < until {
             match self.topic.append(records, epoch, sequence).await {
                 Appended::At(offset) => return Ok(offset),
-                Appended::ShutOut => return Err(Failure::Passing("others change schemas at the same time".to_owned())),
+                Appended::ShutOut => {
+                    return Err(Failure::Passing("conflict with concurrent schema changes".to_owned()));
+                }
                 Appended::Refused(why) => return Err(not_stored(why)),
                 Appended::Unknown(cause) => why = cause,
             }

@@ -104,7 +104,7 @@ fn may_be_newer(decided: &Decided, about: &About) -> bool {
 }
 
 fn stopping() -> RestError {
-    RestError::new(503, "the node is stopping")
+    RestError::new(503, "the node is shutting down")
 }
 
 /// Runs work that takes its time, on a thread for that.
@@ -185,7 +185,7 @@ impl SharedRegistry {
     /// Makes the change that a request asks for.
     async fn change(&self, request: Arc<RestRequest>) -> Result<RestAnswer, RestError> {
         let Ok(Ok(_place)) = timeout(CHANGE_WITHIN, self.changes.acquire()).await else {
-            return Err(RestError::new(503, "too many schemas change at the same time: try again in a moment"));
+            return Err(RestError::new(503, "too many concurrent schema changes: try again shortly"));
         };
         change::change(&Brokers::open(&self.replica, request).await?).await
     }
@@ -247,7 +247,9 @@ impl SharedRegistry {
             self.check(user, Access::Read, &About::Schema(schema)).map_err(|missing| missing.in_words(user))?;
             if data.len() > SHOWN_BYTES_MAX {
                 let most = SHOWN_BYTES_MAX >> 20;
-                return Err(format!("only up to {most} MiB are decoded here; coreline consume --decode shows all"));
+                return Err(format!(
+                    "the console decodes at most {most} MiB; use coreline consume --decode for larger records"
+                ));
             }
             parsed.decode(data)
         };
@@ -335,8 +337,9 @@ impl Site for RegistrySite {
             let Some(name) = head.foreign_name(|name| name.eq_ignore_ascii_case(&self.host)) else {
                 return Ok(User::anybody(head.peer));
             };
-            let why =
-                format!("{name} is not known as a name of this registry: use its address, or the name in --listener");
+            let why = format!(
+                "{name} is not a known host name of this registry: use its IP address, or the name in --listener"
+            );
             Err(Refusal::new(StatusCode::MISDIRECTED_REQUEST, why))
         })
     }

@@ -136,7 +136,7 @@ impl Progress {
     /// Says why there are no answers yet.
     pub(super) fn why_not_yet(&self) -> String {
         let why = self.lock().trouble.clone();
-        why.unwrap_or_else(|| "the schemas are still being read: try again in a moment".to_owned())
+        why.unwrap_or_else(|| "the schemas are still loading: try again shortly".to_owned())
     }
 }
 
@@ -176,7 +176,7 @@ mod tests {
     #[test]
     fn the_reason_is_told_until_it_has_passed() {
         let progress = Progress::default();
-        assert!(progress.why_not_yet().contains("still being read"));
+        assert!(progress.why_not_yet().contains("still loading"));
         assert!(!progress.has_trouble(), "that only takes its time");
         progress.note_trouble("no broker answers".to_owned());
         assert!(progress.has_trouble());

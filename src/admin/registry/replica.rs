@@ -86,7 +86,7 @@ impl Cursor {
     fn refuse(&mut self, offset: i64, why: &str) {
         self.refused += 1;
         if self.refused <= REFUSED_NAMED_MAX {
-            tracing::warn!("{TOPIC}: the record at offset {offset} is left out: {why}");
+            tracing::warn!("{TOPIC}: skipping the record at offset {offset}: {why}");
         }
     }
 }
@@ -111,7 +111,7 @@ fn spawn(name: &str, work: impl FnOnce() + Send + 'static) -> bool {
         give_way();
         work();
     });
-    spawned.inspect_err(|cause| tracing::error!("cannot start a thread for schemas: {cause}")).is_ok()
+    spawned.inspect_err(|cause| tracing::error!("failed to start the schema registry thread: {cause}")).is_ok()
 }
 
 impl Replica {
@@ -170,7 +170,7 @@ impl Replica {
         let mut looked = self.looked.lock().unwrap_or_else(PoisonError::into_inner);
         if looked.is_none_or(|at| at.elapsed() >= UNKNOWN_AGAIN) {
             if let Err(why) = self.catch_up() {
-                tracing::debug!("the newest schemas are unknown: {why}");
+                tracing::debug!("failed to read the latest schemas: {why}");
             }
             *looked = Some(Instant::now());
         }
@@ -194,7 +194,7 @@ impl Replica {
                     }
                 }
                 // Dropping the channels tells them.
-                Err(why) => tracing::debug!("the newest schemas are unknown: {why}"),
+                Err(why) => tracing::debug!("failed to read the latest schemas: {why}"),
             }
         }
     }
@@ -204,7 +204,7 @@ impl Replica {
         let mut outage = Outage::default();
         loop {
             if let Err(why) = self.read(&mut outage) {
-                let why = format!("the schemas cannot be read: {why}");
+                let why = format!("failed to read the schemas: {why}");
                 outage.note(&why);
                 self.progress.note_trouble(why);
             }
@@ -240,7 +240,7 @@ impl Replica {
                         cursor.at.next = end.next;
                     }
                 }
-                None if reader.outage() > OUTAGE_MAX => return Err("no broker answers".to_owned()),
+                None if reader.outage() > OUTAGE_MAX => return Err("no broker is reachable".to_owned()),
                 None => {}
             }
         }

@@ -73,7 +73,7 @@ pub(crate) fn load(
     let mistyped: Vec<_> = settings.iter().filter_map(|s| Mistyped::find(&s.key, &s.value, home.as_deref())).collect();
     let config = config.and_then(|config| check_data_dir(&config, &mistyped).map(|()| config));
     let of_kerberos = config.as_ref().map(files_of_node).unwrap_or_default();
-    open_secrets.extend(of_kerberos.iter().filter_map(|file| warn_if_open(file, "keys or tickets of Kerberos")));
+    open_secrets.extend(of_kerberos.iter().filter_map(|file| warn_if_open(file, "Kerberos keys or tickets")));
     Ok(Loaded { settings, config, other_variables, open_secrets, mistyped })
 }
 
@@ -91,8 +91,8 @@ fn check_data_dir(config: &BrokerConfig, mistyped: &[Mistyped]) -> Result<(), Ve
             if is_formatted(Path::new(meant)) && !is_formatted(&config.data_dir) =>
         {
             Err(vec![ConfigError::Conflict(format!(
-                "with {key}={value} the node would begin with an empty data directory, although {meant} has the data of a \
-                 node: correct the value"
+                "with {key}={value} the node would start with an empty data directory, although {meant} contains a \
+                 node's data: correct the value"
             ))])
         }
         _ => Ok(()),
@@ -133,7 +133,7 @@ fn read_small_file(path: &Path) -> Result<Vec<u8>, String> {
     let file = File::open(path).map_err(|e| fail(&e.to_string()))?;
     file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes).map_err(|e| fail(&e.to_string()))?;
     if bytes.len() as u64 > FILE_BYTES_MAX {
-        return Err(fail("expected a configuration file, which has at most 16 MiB"));
+        return Err(fail("too large for a configuration file: expected at most 16 MiB"));
     }
     Ok(bytes)
 }

@@ -16,9 +16,9 @@ pub(crate) fn on_hang_up(args: &StartArgs, config: &BrokerConfig) -> io::Result<
     signals::on_hang_up(move || {
         // Once: shell and kernel both send the signal, and a second SIGTERM would end the process at once.
         if !stderr().is_terminal() && take(&mut logs_to_terminal) {
-            tracing::info!("the terminal was closed");
+            tracing::info!("shutting down: the terminal was closed");
             if let Err(error) = kill_process(getpid(), Signal::TERM) {
-                tracing::error!("the node cannot stop: {error}");
+                tracing::error!("failed to initiate shutdown: {error}");
             }
         } else {
             reload(&args, &config);
@@ -29,7 +29,7 @@ pub(crate) fn on_hang_up(args: &StartArgs, config: &BrokerConfig) -> io::Result<
 /// Reads the file again. One that is not valid changes nothing.
 fn reload(args: &StartArgs, config: &BrokerConfig) {
     let Some(path) = &args.config else {
-        tracing::warn!("SIGHUP changes nothing: this node was started without --config, so it has no file");
+        tracing::warn!("ignoring SIGHUP: this node was started without --config, so there is no file to reload");
         return;
     };
     let loaded = args.load().and_then(|loaded| {
@@ -39,7 +39,7 @@ fn reload(args: &StartArgs, config: &BrokerConfig) {
     let later = match loaded {
         Ok(later) => later,
         Err(why) => {
-            tracing::error!("no setting has changed, because {} is not valid: {why}", path.display());
+            tracing::error!("failed to reload {}; no setting has changed: {why}", path.display());
             return;
         }
     };
@@ -49,7 +49,7 @@ fn reload(args: &StartArgs, config: &BrokerConfig) {
     }
     let Reloaded { applied, need_restart } = config.reload(&later);
     let changed = if applied.is_empty() { "nothing".to_owned() } else { applied.join(", ") };
-    tracing::info!("{} was read again, and changes {changed}", path.display());
+    tracing::info!("reloaded {}; changed: {changed}", path.display());
     if !need_restart.is_empty() {
         tracing::warn!("restart to apply the new values of {}", need_restart.join(", "));
     }

@@ -24,12 +24,12 @@ const SIGNAL_MAX: Duration = Duration::from_secs(1);
 /// The lines of the broker's log that are shown if it fails.
 const LOG_LINES: usize = 5;
 
-/// Start a broker with a small shop in it, to look around.
+/// Start a broker with a sample workload.
 ///
-/// The shop has orders with a schema, groups that read them, and transactions. Ctrl-C ends it.
+/// The workload is a small shop: orders with a schema, consumer groups and transactions. Press Ctrl-C to stop it.
 #[derive(Debug, clap::Args)]
 pub struct DemoArgs {
-    /// Keep the data of the broker. At the end, its directory is printed.
+    /// Keep the broker's data directory, and print its path on exit.
     #[arg(long)]
     keep: bool,
 }
@@ -58,14 +58,14 @@ pub fn run(args: &DemoArgs) -> Result<String, String> {
     let stopping = signals::on_terminate(move || {
         let _ = stop.send(Event::Stop);
     });
-    stopping.map_err(|cause| format!("cannot wait for signals: {cause}"))?;
+    stopping.map_err(|cause| format!("failed to install signal handlers: {cause}"))?;
     let home = std::env::temp_dir().join(format!("coreline-demo-{}", std::process::id()));
     let failed = |cause: std::io::Error| format!("{}: {cause}", home.display());
     std::fs::DirBuilder::new().mode(0o700).create(&home).map_err(failed)?;
     // When this returns, the broker has ended.
     let done = run_in(&home, &events, &received);
     if args.keep {
-        return done.map(|()| format!("\nthe data are in {}\n", home.join("data").display()));
+        return done.map(|()| format!("\nthe data is in {}\n", home.join("data").display()));
     }
     let removed = std::fs::remove_dir_all(&home).map_err(failed);
     done.and(removed).map(|()| "\n".to_owned())
@@ -80,7 +80,7 @@ fn run_in(home: &Path, events: &Sender<Event>, received: &Receiver<Event>) -> Re
     };
     let after = |name: &str| ready.split_once(name).and_then(|(_, rest)| rest.split(' ').next());
     let (Some(address), Some(console)) = (after(" ready on "), after(" http=")) else {
-        return Err(format!("the broker says something unexpected: {ready}"));
+        return Err(format!("unexpected output from the broker: {ready}"));
     };
     let (broker_address, told) = (address.to_owned(), events.clone());
     // On a thread of its own, because the shop would try for a minute to reach a broker that Ctrl-C has ended.
@@ -118,13 +118,13 @@ fn guide(address: &str, console: &str) -> String {
     let is_default = address == format!("{}:{CLIENTS_PORT}", Ipv4Addr::LOCALHOST);
     let server = if is_default { String::new() } else { format!(" --bootstrap-server {address}") };
     format!(
-        "A broker with a small shop in it runs on {address}. Look at it in a browser:\n\n  \
+        "A broker with a sample workload is running on {address}. Open the console in a browser:\n\n  \
          http://{console}\n\n\
          Or try in another terminal:\n\n  \
          {program} consume orders --decode --offset -5 --exit{server}\n  \
          {program} group describe billing reports{server}\n  \
          echo 'not an order' | {program} produce orders{server}\n\n\
-         Ctrl-C ends it.\n"
+         Press Ctrl-C to stop it.\n"
     )
 }
 
@@ -160,7 +160,7 @@ impl Broker {
         let log = std::fs::read_to_string(&self.log).unwrap_or_default();
         let lines: Vec<&str> = log.lines().collect();
         let last = lines[lines.len().saturating_sub(LOG_LINES)..].join("\n");
-        format!("the broker has ended:\n{last}")
+        format!("the broker has exited:\n{last}")
     }
 }
 

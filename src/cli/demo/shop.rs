@@ -73,7 +73,7 @@ pub(super) fn open(address: &str, events: &Sender<Event>) -> Result<(), String> 
     let register = |topic: &str, kind: &str, text: &str| {
         let found = registry.register(&format!("{topic}-value"), &json!({ "schemaType": kind, "schema": text }))?;
         let id = found["id"].as_i64().and_then(|id| i32::try_from(id).ok());
-        id.ok_or_else(|| format!("the registry has given no id to the schema of {topic}"))
+        id.ok_or_else(|| format!("the schema registry returned no id for the schema of {topic}"))
     };
     let ids = (register(ORDERS, "AVRO", ORDER)?, register(PAYMENTS, "JSON", PAYMENT)?);
     let spawn = |work: fn(&str, (i32, i32)) -> Result<(), String>| {

@@ -59,9 +59,9 @@ enum Action {
         #[arg(required = true)]
         groups: Vec<String>,
     },
-    /// Change the committed offsets of a group without members. Without --execute, only print the new offsets.
+    /// Change the committed offsets of an inactive group. Without --execute, only print the new offsets.
     Reset(reset::ResetArgs),
-    /// Delete groups without members, with their offsets.
+    /// Delete inactive groups and their committed offsets.
     Delete {
         /// The ids of the groups.
         #[arg(required = true)]

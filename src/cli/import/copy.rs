@@ -56,7 +56,7 @@ struct Whole {
 pub(super) fn copy(job: &Job<'_>, accepts_loss: bool, done: &AtomicU64) -> io::Result<Option<String>> {
     let files = names(&job.files.path)?;
     if let Some(name) = files.iter().find(|name| name.ends_with(".swap")) {
-        let what = format!("{name}: Kafka has not finished a compaction: start it, and stop it with SIGTERM");
+        let what = format!("{name}: Kafka was stopped during a compaction: start it, and shut it down with SIGTERM");
         return Err(io::Error::other(what));
     }
     let bases = bases_of(&files, FileKind::Log);
@@ -74,10 +74,10 @@ pub(super) fn copy(job: &Job<'_>, accepts_loss: bool, done: &AtomicU64) -> io::R
         // The end of the last one must be known.
         if is_last || !is_same(&from, &to)? {
             let whole = check(&from, *base, is_last, done)?;
-            damage = whole.damage.map(|what| format!("{}: damaged at byte {}: {what}", from.display(), whole.bytes));
+            damage = whole.damage.map(|what| format!("{}: corrupt at byte {}: {what}", from.display(), whole.bytes));
             if damage.is_none() && is_last && whole.end < job.files.noted_end {
                 let (shown, end, noted) = (job.files.path.display(), whole.end, job.files.noted_end);
-                damage = Some(format!("{shown}: ends at offset {end}, Kafka's log ended at {noted}"));
+                damage = Some(format!("{shown}: ends at offset {end}, but Kafka's log end offset was {noted}"));
             }
             if damage.is_some() && !accepts_loss {
                 return Ok(damage);
@@ -161,7 +161,7 @@ fn check(path: &Path, base: i64, is_last: bool, done: &AtomicU64) -> io::Result<
                 if let Err(e) = batch::check_crc(&header, &bytes) {
                     Some(e.to_string())
                 } else if begin < whole.end {
-                    Some(format!("a batch begins at offset {begin}, expected at least {}", whole.end))
+                    Some(format!("a batch starts at offset {begin}, expected at least {}", whole.end))
                 } else {
                     whole.bytes += bytes.len() as u64;
                     whole.end = header.next_offset().0;
@@ -185,7 +185,10 @@ fn copy_segment(from: &Path, to: &Path, bytes: u64) -> io::Result<()> {
     let modified: SystemTime = original.metadata()?.modified()?;
     let copied = io::copy(&mut original.take(bytes), &mut copy)?;
     if copied != bytes {
-        let what = format!("{}: {copied} of {bytes} bytes could be read: did Kafka start?", from.display());
+        let what = format!(
+            "{}: only {copied} of {bytes} bytes could be read: was Kafka restarted during the import?",
+            from.display()
+        );
         return Err(io::Error::new(io::ErrorKind::UnexpectedEof, what));
     }
     copy.set_modified(modified)?;

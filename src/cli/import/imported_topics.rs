@@ -100,7 +100,7 @@ impl Plan {
     fn note_others(&mut self, replicas: &Replicas<'_>, taken: &BTreeSet<(&str, i32)>) {
         let found: BTreeSet<&str> = replicas.keys().map(|(topic, _)| *topic).collect();
         for topic in LEFT_OUT.into_iter().filter(|topic| found.contains(topic)) {
-            self.notes.push(format!("{topic}, which belongs to a feature of Kafka that Coreline does not have"));
+            self.notes.push(format!("{topic}, which belongs to a Kafka feature that Coreline does not support"));
         }
         let is_gone = |(topic, _): &&(&str, i32)| !LEFT_OUT.contains(topic);
         let gone: Vec<String> = replicas
@@ -111,9 +111,9 @@ impl Plan {
             .collect();
         if !gone.is_empty() {
             let more =
-                if gone.len() > NAMED_MAX { format!(" and {} others", gone.len() - NAMED_MAX) } else { String::new() };
+                if gone.len() > NAMED_MAX { format!(" and {} more", gone.len() - NAMED_MAX) } else { String::new() };
             let named = gone.iter().take(NAMED_MAX).map(String::as_str).collect::<Vec<_>>().join(", ");
-            self.notes.push(format!("{named}{more}: no topic has these partitions any more"));
+            self.notes.push(format!("{named}{more}: these partitions no longer belong to any topic"));
         }
     }
 }
@@ -185,9 +185,7 @@ fn plan_partition(
         let others = other_directories(others);
         losses.extend(missing(files, is_compacted).map(|Gap { first, last, .. }| {
             let path = files.path.display();
-            format!(
-                "{partition}: the files with offsets {first} to {last} are missing in {path}: put them back{others}"
-            )
+            format!("{partition}: the files with offsets {first} to {last} are missing in {path}: restore them{others}")
         }));
     }
     let latest = best.and_then(|(_, files)| files.latest_epoch).unwrap_or_default();
@@ -211,7 +209,7 @@ fn other_directories(brokers: Option<Vec<i32>>) -> String {
     match brokers {
         Some(brokers) if !brokers.is_empty() => {
             let brokers: Vec<String> = brokers.iter().map(i32::to_string).collect();
-            format!("; name also the directories in log.dirs of a broker that has it: {}", brokers.join(", "))
+            format!("; also specify the log.dirs of a broker that has a replica: {}", brokers.join(", "))
         }
         _ => String::new(),
     }
@@ -324,7 +322,7 @@ mod tests {
         let one = directory(1, &[("orders", 0, ORDERS, 0, 1)]);
         let (plan, found) = planned(&[one], Some(&known));
         assert_eq!(found, [("/kafka-1/orders-0".to_owned(), 4), ("nowhere".to_owned(), 4)]);
-        let also = "name also the directories in log.dirs of a broker that has it";
+        let also = "also specify the log.dirs of a broker that has a replica";
         assert_eq!(
             plan.losses,
             [
@@ -351,8 +349,8 @@ mod tests {
         let (plan, found) = planned(&[one], Some(&known));
         assert_eq!(found, [("/kafka-1/orders-0".to_owned(), 4)]);
         assert_eq!(plan.losses, [""; 0]);
-        let feature = "__share_group_state, which belongs to a feature of Kafka that Coreline does not have";
-        assert_eq!(plan.notes, [feature, "gone-0, orders-7: no topic has these partitions any more"]);
+        let feature = "__share_group_state, which belongs to a Kafka feature that Coreline does not support";
+        assert_eq!(plan.notes, [feature, "gone-0, orders-7: these partitions no longer belong to any topic"]);
     }
 
     #[test]
@@ -369,6 +367,6 @@ mod tests {
         let expected = [("/kafka-1/orders-0", skipped + 2), ("nowhere", skipped), ("/kafka-1/orders-2", skipped)];
         assert_eq!(found, expected.map(|(path, epoch)| (path.to_owned(), epoch)));
         assert_eq!(plan.losses, ["orders-1: its directory is missing"]);
-        assert_eq!(plan.notes, ["backup-20260101: no topic has these partitions any more"]);
+        assert_eq!(plan.notes, ["backup-20260101: these partitions no longer belong to any topic"]);
     }
 }

@@ -73,7 +73,7 @@ impl KafkaDirectory {
         let failed = |e: io::Error| format!("{shown}: {e}");
         let metadata = names(&path.join(METADATA)).map_err(failed)?;
         if has_log(&metadata) {
-            return Err(format!("{shown} is a data directory of Coreline, not of Kafka: start a node on it"));
+            return Err(format!("{shown} is a Coreline data directory, not a Kafka one: start a node on it directly"));
         }
         let (node, cluster_id) = owner(path).map_err(failed)?;
         let offsets = |name: &str| checkpoint(&path.join(name)).map_err(failed);
@@ -93,7 +93,7 @@ impl KafkaDirectory {
         }
         // One of several log.dirs may have no partitions yet, only the id of its node.
         if partitions.is_empty() && metadata.is_empty() && node.is_none() {
-            return Err(format!("{shown}: expected a data directory of Kafka, as log.dirs in its settings names it"));
+            return Err(format!("{shown}: expected a Kafka data directory, as listed in its log.dirs"));
         }
         // A directory of metadata alone never has the file.
         let is_clean = partitions.is_empty() || path.join(CLEAN).exists();
@@ -172,9 +172,10 @@ fn end_of(segment: &Path, base: i64) -> io::Result<Option<i64>> {
 pub(super) fn keep_kafka_out(directory: &Path) -> Result<Option<File>, String> {
     let Ok(file) = File::open(directory.join(".lock")) else { return Ok(None) };
     match fcntl_lock(&file, FlockOperation::NonBlockingLockShared) {
-        Err(Errno::AGAIN | Errno::ACCESS) => {
-            Err(format!("{}: Kafka runs on it. Stop it first, with kafka-server-stop or SIGTERM", directory.display()))
-        }
+        Err(Errno::AGAIN | Errno::ACCESS) => Err(format!(
+            "{}: Kafka is running on this directory. Shut it down first, with kafka-server-stop or SIGTERM",
+            directory.display()
+        )),
         // Not all file systems have locks.
         _ => Ok(Some(file)),
     }

@@ -138,8 +138,8 @@ impl KafkaMetadata {
             _ => match version_max(kind) {
                 Some(max) if version > max => {
                     return Err(format!(
-                        "a metadata record of type {kind} has version {version}, {max} is the highest known one: a \
-                         newer Kafka has written it"
+                        "a metadata record of type {kind} has version {version}, but the highest supported version \
+                         is {max}: it was written by a newer Kafka release"
                     ));
                 }
                 Some(_) => self.change(kind, version, &mut reader, record).map_err(wrong)?,

@@ -62,7 +62,7 @@ fn apply_file(metadata: &mut KafkaMetadata, path: &Path, mut next: i64, is_last:
             Next::End | Next::Padding { .. } => return Ok(next),
             Next::Invalid { position, why, .. } => (position, why),
         };
-        let damage = wrong(&format!("damaged at byte {position}: {what}"));
+        let damage = wrong(&format!("corrupt at byte {position}: {what}"));
         if !is_last {
             return Err(damage);
         }

@@ -33,6 +33,7 @@ use crate::client_security::random_salt;
 use crate::log::data_dir::{METADATA, random_bytes};
 use crate::parallel::in_parallel;
 use copy::Job;
+use coreline_client::in_words::counted;
 use coreline_pure::controller::MetadataRecord;
 use coreline_pure::controller::meta_properties::{MetaProperties, new_id};
 use coreline_pure::controller::security::SecurityChange;
@@ -51,14 +52,14 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::{fs, io};
 use uuid::Builder;
 
-/// Copy the topics of a stopped Kafka into a new data directory.
+/// Migrate from Kafka: copy the topics of a stopped Kafka cluster into a new data directory.
 ///
-/// Offsets, groups, settings, users and ACLs come along. Nothing in Kafka's directories is changed. If the command is
-/// interrupted, repeat it: it goes on where it was.
+/// Offsets, groups, settings, users and ACLs are included. Kafka's directories are not modified. If the command is
+/// interrupted, run it again to resume.
 #[derive(Debug, clap::Args)]
 pub struct ImportArgs {
-    /// Kafka's data directories: all in log.dirs and metadata.log.dir. If no broker has all partitions, name those of
-    /// several brokers.
+    /// Kafka's data directories: all of log.dirs and metadata.log.dir. If no single broker has all partitions, specify
+    /// those of several brokers.
     #[arg(required = true, value_name = "DIR")]
     directories: Vec<PathBuf>,
     /// The new data directory.
@@ -67,11 +68,11 @@ pub struct ImportArgs {
     /// The node.id of the new node. By default that of the first directory.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i32).range(0..))]
     node_id: Option<i32>,
-    /// A setting of a topic or, without TOPIC, of all topics; may be repeated. It takes precedence over Kafka's. Needed
-    /// where no directory has Kafka's metadata log, as before KRaft.
+    /// A setting of a topic or, without TOPIC, of all topics; may be repeated. It takes precedence over Kafka's.
+    /// Required if no directory has a KRaft metadata log, as with ZooKeeper clusters.
     #[arg(long = "topic-config", value_name = "[TOPIC:]KEY=VALUE", value_parser = TopicSetting::parse)]
     topic_settings: Vec<TopicSetting>,
-    /// Go on without records that are damaged or missing. The command names them all first if this flag is not given.
+    /// Continue without records that are corrupt or missing. Without this flag, the command lists them and fails.
     #[arg(long)]
     accept_loss: bool,
     /// Print JSON.
@@ -91,14 +92,14 @@ pub fn run(args: &ImportArgs) -> Result<String, String> {
     check_apart(&args.to, &args.directories)?;
     let kafka = newest_metadata(&args.directories)?;
     if kafka.is_none() && directories.iter().all(|found| found.partitions.is_empty()) {
-        return Err("none of the directories has a topic: name all in log.dirs of Kafka's settings".to_owned());
+        return Err("none of the directories contains a topic: specify all directories in Kafka's log.dirs".to_owned());
     }
     if kafka.is_none() && args.topic_settings.is_empty() {
         return Err(format!(
-            "none of the directories has Kafka's metadata log, {METADATA}, so the settings of topics are not known, \
-             and the node would delete records that are older than a week. Name the directory in metadata.log.dir, \
-             too. Before KRaft there is none: set what matters, such as --topic-config retention.ms=-1 and \
-             --topic-config TOPIC:cleanup.policy=compact"
+            "none of the directories contains Kafka's metadata log, {METADATA}, so the topic settings are unknown, \
+             and the node would delete records that are older than 7 days. Also specify the directory in \
+             metadata.log.dir. ZooKeeper clusters have none: pass the settings that matter, such as --topic-config \
+             retention.ms=-1 and --topic-config TOPIC:cleanup.policy=compact"
         ));
     }
     let cluster_id = cluster_id(&directories)?;
@@ -145,7 +146,7 @@ fn check_apart(to: &Path, directories: &[PathBuf]) -> Result<(), String> {
     let real = to.ancestors().find_map(|path| fs::canonicalize(path).ok()).unwrap_or_else(|| to.clone());
     for directory in directories {
         if real.starts_with(fs::canonicalize(directory).map_err(|e| failed(directory, e))?) {
-            return Err(format!("--to {}: it is in the directory {} of Kafka", to.display(), directory.display()));
+            return Err(format!("--to {}: the path is inside Kafka's directory {}", to.display(), directory.display()));
         }
     }
     Ok(())
@@ -171,7 +172,7 @@ fn cluster_id(directories: &[KafkaDirectory]) -> Result<Option<String>, String> 
     match known.find(|(_, other)| *other != id) {
         None => Ok(Some(id.clone())),
         Some((other, _)) => Err(format!(
-            "{} and {} belong to different clusters: import them one after the other, each into a directory of its own",
+            "{} and {} belong to different clusters: import each into a separate directory",
             first.path.display(),
             other.path.display()
         )),
@@ -189,10 +190,13 @@ fn check_accepted(args: &ImportArgs, losses: &[String], directories: &[KafkaDire
     }
     for directory in directories.iter().filter(|directory| !directory.is_clean) {
         let shown = directory.path.display();
-        let _ =
-            writeln!(text, "Kafka did not stop in good order on {shown}: start it, stop it with SIGTERM, and repeat.");
+        let _ = writeln!(
+            text,
+            "Kafka was not shut down cleanly on {shown}: start it, shut it down with SIGTERM, and retry."
+        );
     }
-    text += "To go on without them, add --accept-loss: a damaged partition then ends before the damage";
+    text += "To continue without them, add --accept-loss: a corrupt partition is then truncated before the first corrupt \
+         batch";
     Err(text)
 }
 
@@ -249,12 +253,13 @@ impl Report {
             });
             return format!("{report}\n");
         }
-        let mut text = format!("{topics} topics with {partitions} partitions and {} MiB are in {to}\n", bytes >> 20);
+        let (topics, partitions) = (counted(topics, "topic"), counted(partitions, "partition"));
+        let mut text = format!("imported {topics} with {partitions} and {} MiB into {to}\n", bytes >> 20);
         for loss in lost {
             let _ = writeln!(text, "lost: {loss}");
         }
         for note in notes {
-            let _ = writeln!(text, "left out: {note}");
+            let _ = writeln!(text, "not imported: {note}");
         }
         let _ = writeln!(
             text,

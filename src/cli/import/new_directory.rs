@@ -38,7 +38,7 @@ impl NewDirectory {
         let properties = read_if_there(&path.join(META_PROPERTIES)).map_err(failed)?;
         let begun = match properties.map(|file| cluster_of_unfinished_import(&file)) {
             Some(Some(begun)) => Some(begun),
-            Some(None) => return Err(format!("{shown} is the data directory of a node: choose a new one")),
+            Some(None) => return Err(format!("{shown} is already the data directory of a node: choose a new one")),
             None => {
                 let found = names(path).map_err(failed)?;
                 if let Some(name) = found.iter().find(|name| !OF_NOBODY.contains(&name.as_str())) {
@@ -51,7 +51,7 @@ impl NewDirectory {
             && begun != cluster_id
         {
             return Err(format!(
-                "{shown}: an import of another cluster, {begun}, into it has not finished: finish that one, or remove \
+                "{shown}: contains an unfinished import of another cluster, {begun}: finish that import, or remove \
                  the directory"
             ));
         }

@@ -2,6 +2,7 @@
 
 use super::imported_topics::Plan;
 use super::kafka_metadata::{KafkaMetadata, OF_BROKER, OF_GROUP, OF_TOPIC, Settings};
+use coreline_client::in_words::counted;
 use coreline_pure::config::{AlterOperation, Scope, alter};
 use coreline_pure::controller::{ClusterImage, ConfigResource, MetadataRecord, PartitionImage};
 use coreline_pure::ids::{BrokerId, PartitionIndex};
@@ -77,10 +78,11 @@ pub(super) fn new_metadata(
         records.extend(settings_of_brokers_and_groups(kafka, owner.node, notes));
         records.extend(kafka.security.to_changes().into_iter().map(MetadataRecord::Security));
         if !kafka.tokens.is_empty() {
-            notes.push(format!("{} delegation tokens: their users have to ask for new ones", kafka.tokens.len()));
+            notes.push(format!("{}: the owners must create new ones", counted(kafka.tokens.len(), "delegation token")));
         }
     } else {
-        let what = "users, ACLs, quotas and settings of brokers, which only ZooKeeper or Kafka's metadata log has";
+        let what =
+            "users, ACLs, quotas and broker settings, which are stored only in ZooKeeper or in Kafka's metadata log";
         notes.push(what.to_owned());
     }
     for topic in &plan.topics {
@@ -163,7 +165,7 @@ fn settings_of_brokers_and_groups(
                 continue;
             }
             _ => {
-                notes.push(format!("{name}: settings of a kind that Coreline does not have"));
+                notes.push(format!("{name}: settings of a resource type that Coreline does not support"));
                 continue;
             }
         };

@@ -121,7 +121,7 @@ fn topics_are_taken_over_with_offsets_ids_and_settings() {
     let before = kafka.files();
     let said = kafka.import(&[]).expect("imports");
     assert!(kafka.files() == before, "Kafka's directory was changed");
-    assert!(said.starts_with("2 topics with 2 partitions and 0 MiB are in "), "{said}");
+    assert!(said.starts_with("imported 2 topics with 2 partitions and 0 MiB into "), "{said}");
     assert!(said.contains("left out: message.format.version of topic orders: "), "{said}");
     assert!(said.contains("start node 3 ") && !said.contains("lost: "), "{said}");
 
@@ -153,7 +153,7 @@ fn topics_are_taken_over_with_offsets_ids_and_settings() {
     let id = fs::read_to_string(new.join("payments-0/partition.metadata")).expect("a file");
     assert_eq!(partition_metadata::decode(&id), Some(PAYMENTS));
     assert!(new.join("payments-0/00000000000000000000.txnindex").exists());
-    assert!(kafka.import(&[]).is_err_and(|e| e.contains("is the data directory of a node")));
+    assert!(kafka.import(&[]).is_err_and(|e| e.contains("is already the data directory of a node")));
 }
 
 /// Kafka before 2.8 notes them, and a node would take the index for damaged: it would read all records of the partition
@@ -192,9 +192,9 @@ fn damage_is_named_and_a_repeated_import_goes_on() {
     let kafka = Kafka::new();
     kafka.damage();
     let refused = kafka.import(&[]).expect_err("a batch is damaged");
-    assert!(refused.contains("orders-0/00000000000000000000.log: damaged at byte 387: "), "{refused}");
-    assert!(refused.contains("--accept-loss") && !refused.contains("good order"), "{refused}");
-    assert!(properties(&kafka.new_path()).is_err_and(|e| e.contains("has not finished")));
+    assert!(refused.contains("orders-0/00000000000000000000.log: corrupt at byte 387: "), "{refused}");
+    assert!(refused.contains("--accept-loss") && !refused.contains("shut down cleanly"), "{refused}");
+    assert!(properties(&kafka.new_path()).is_err_and(|e| e.contains("unfinished import")));
     // What is complete is not copied again.
     let copy = kafka.new_path().join("payments-0").join(LOG);
     let original = fs::metadata(kafka.path().join("payments-0").join(LOG)).expect("a file");
@@ -228,7 +228,7 @@ fn records_that_are_missing_at_the_end_are_noticed() {
     kafka.write("recovery-point-offset-checkpoint", b"0\n2\norders 0 31\npayments 0 20\n");
     kafka.write("replication-offset-checkpoint", b"0\n2\norders 0 30\npayments 0 18\n");
     let refused = kafka.import(&[]).expect_err("orders ends at 30");
-    assert!(refused.contains("orders-0: ends at offset 30, Kafka's log ended at 31"), "{refused}");
+    assert!(refused.contains("orders-0: ends at offset 30, but Kafka's log end offset was 31"), "{refused}");
     assert!(!refused.contains("payments"), "{refused}");
     let said = kafka.import(&["--accept-loss"]).expect("imports");
     assert!(said.contains("lost: ") && said.contains("orders-0: ends at offset 30"), "{said}");
@@ -288,10 +288,10 @@ fn damaged_metadata_are_named_before_anything_is_copied() {
     file.extend([1; 100]);
     fs::write(&path, file).expect("written");
     let refused = kafka.import(&[]).expect_err("who knows what was there");
-    assert!(refused.contains(&format!("{METADATA}/{LOG}: damaged at byte {end}: ")), "{refused}");
+    assert!(refused.contains(&format!("{METADATA}/{LOG}: corrupt at byte {end}: ")), "{refused}");
     assert!(!kafka.new_path().exists());
     let said = kafka.import(&["--accept-loss"]).expect("imports");
-    assert!(said.starts_with("2 topics with 2 partitions ") && said.contains("lost: "), "{said}");
+    assert!(said.starts_with("imported 2 topics with 2 partitions ") && said.contains("lost: "), "{said}");
 }
 
 #[test]
@@ -309,7 +309,7 @@ fn without_kafkas_metadata_the_settings_must_be_given() {
     let settings = ["retention.ms=-1", "payments:retention.ms=5", "payments:cleanup.policy=compact"];
     let flags: Vec<&str> = settings.into_iter().flat_map(|setting| ["--topic-config", setting]).collect();
     let said = kafka.import(&flags).expect("imports");
-    assert!(said.contains("left out: users, ACLs, "), "{said}");
+    assert!(said.contains("not imported: users, ACLs, "), "{said}");
     let image = topics(&kafka.new_path());
     let of = |topic: &str| image.topic(topic).expect("there").configs.values().cloned().collect::<Vec<_>>();
     assert_eq!((of("orders"), of("payments")), (vec!["-1".to_owned()], vec!["compact".to_owned(), "5".to_owned()]));
@@ -331,11 +331,11 @@ fn one_of_several_directories_may_be_empty() {
         let words = flags.into_iter().chain([kafka.new_path()]).chain(directories.iter().cloned());
         run(&Line::try_parse_from(words).expect("valid flags").args)
     };
-    assert!(import(&both).is_err_and(|e| e.contains("second: expected a data directory of Kafka")));
+    assert!(import(&both).is_err_and(|e| e.contains("second: expected a Kafka data directory")));
     // Old versions of Kafka do not write the id of the cluster.
     fs::write(both[1].join(META_PROPERTIES), "version=0\nbroker.id=3\n").expect("written");
-    assert!(import(&both[1..]).is_err_and(|e| e.contains("none of the directories has a topic")));
-    assert!(import(&both).expect("imports").starts_with("2 topics with 2 partitions "));
+    assert!(import(&both[1..]).is_err_and(|e| e.contains("none of the directories contains a topic")));
+    assert!(import(&both).expect("imports").starts_with("imported 2 topics with 2 partitions "));
 }
 
 #[test]
@@ -347,7 +347,7 @@ fn only_a_new_directory_outside_of_kafkas_is_taken() {
         run(&Line::try_parse_from(words).expect("valid flags").args)
     };
     for inside in [kafka.path(), kafka.path().join("new")] {
-        assert!(import(&inside).is_err_and(|e| e.contains("it is in the directory")), "{}", inside.display());
+        assert!(import(&inside).is_err_and(|e| e.contains("is inside Kafka's directory")), "{}", inside.display());
     }
     fs::create_dir(kafka.new_path()).expect("a directory");
     fs::write(kafka.new_path().join("notes.txt"), "mine").expect("written");
@@ -357,5 +357,5 @@ fn only_a_new_directory_outside_of_kafkas_is_taken() {
     import(&kafka.new_path()).expect("an empty directory is as good as a new one");
     let words = ["import".into(), kafka.new_path().into_os_string(), "--to".into(), kafka.path().into_os_string()];
     let refused = run(&Line::try_parse_from(words).expect("valid flags").args).expect_err("not one of Kafka");
-    assert!(refused.contains("is a data directory of Coreline"), "{refused}");
+    assert!(refused.contains("is a Coreline data directory"), "{refused}");
 }

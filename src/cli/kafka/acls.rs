@@ -22,7 +22,7 @@ use std::path::PathBuf;
 /// Stands for any kind, pattern, operation or permission in a filter.
 const ANY: i8 = 1;
 
-/// Create, delete and print ACLs: who may do what.
+/// Create, delete and list ACLs for authorization.
 #[derive(Debug, Parser)]
 #[command(name = "kafka-acls", version)]
 pub(super) struct Args {
@@ -38,10 +38,10 @@ pub(super) struct Args {
     /// Create ACLs.
     #[arg(long)]
     add: bool,
-    /// Delete ACLs; all of the resources if no principal is named.
+    /// Delete ACLs; without a principal, all ACLs of the given resources.
     #[arg(long)]
     remove: bool,
-    /// Print ACLs; all of the cluster if no resource is named.
+    /// List ACLs; without a resource, all ACLs of the cluster.
     #[arg(long)]
     list: bool,
     /// A topic, or * for all; may be repeated.
@@ -59,43 +59,47 @@ pub(super) struct Args {
     /// A delegation token, or * for all; may be repeated.
     #[arg(long, value_name = "ID")]
     delegation_token: Vec<String>,
-    /// A user whose delegation tokens others may create or describe; may be repeated.
+    /// A user principal as the resource, to control who may create or describe delegation tokens for it; may be
+    /// repeated.
     #[arg(long, value_name = "PRINCIPAL")]
     user_principal: Vec<String>,
-    /// How names stand for resources. literal: the one with this name. prefixed: all whose names begin with it. To list
-    /// or remove, also any: both, with exactly this name; and match: all that affect the resource.
+    /// The resource pattern type. literal matches the exact name, and prefixed matches all names that start with it.
+    /// With --list or --remove, also: any selects patterns of both types with exactly this name, and match selects all
+    /// patterns that apply to the resource.
     #[arg(long, value_enum, ignore_case = true, default_value = "literal", value_name = "TYPE")]
     resource_pattern_type: Pattern,
-    /// What is allowed or denied: All, Read, Write, Create, Delete, Alter, Describe, ClusterAction, DescribeConfigs,
-    /// AlterConfigs, IdempotentWrite, CreateTokens, DescribeTokens or TwoPhaseCommit; All by default. May be repeated.
+    /// The operation to allow or deny: All, Read, Write, Create, Delete, Alter, Describe, ClusterAction,
+    /// DescribeConfigs, AlterConfigs, IdempotentWrite, CreateTokens, DescribeTokens or TwoPhaseCommit; All by default.
+    /// May be repeated.
     #[arg(long)]
     operation: Vec<String>,
-    /// Who may, such as User:alice, or User:* for everybody; may be repeated.
+    /// The principal to allow, such as User:alice, or User:* for all users; may be repeated.
     #[arg(long, value_name = "PRINCIPAL")]
     allow_principal: Vec<String>,
-    /// Who may not. It takes precedence. May be repeated.
+    /// The principal to deny. Deny takes precedence over allow. May be repeated.
     #[arg(long, value_name = "PRINCIPAL")]
     deny_principal: Vec<String>,
-    /// The address from which --allow-principal may connect, or a range such as 10.0.0.0/8 (brokers of Kafka have no
-    /// ranges); by default * for any. May be repeated.
+    /// The address from which --allow-principal may connect, or a CIDR range such as 10.0.0.0/8 (not supported by Kafka
+    /// brokers); by default * for any. May be repeated.
     #[arg(long, value_name = "HOST")]
     allow_host: Vec<String>,
-    /// The address from which --deny-principal may not connect, or a range; by default * for any. May be repeated.
+    /// The address from which --deny-principal may not connect, or a CIDR range; by default * for any. May be repeated.
     #[arg(long, value_name = "HOST")]
     deny_host: Vec<String>,
     /// With --list: only the ACLs of this principal; may be repeated.
     #[arg(long, value_name = "PRINCIPAL")]
     principal: Vec<String>,
-    /// What a producer needs: Write, Describe and Create on --topic, Write and Describe on --transactional-id.
+    /// The permissions that a producer needs: Write, Describe and Create on --topic, Write and Describe on
+    /// --transactional-id.
     #[arg(long)]
     producer: bool,
-    /// What a consumer needs: Read and Describe on --topic, Read on --group.
+    /// The permissions that a consumer needs: Read and Describe on --topic, Read on --group.
     #[arg(long)]
     consumer: bool,
-    /// With --producer: also IdempotentWrite on the cluster, which producers of older versions need.
+    /// With --producer: also IdempotentWrite on the cluster, which older producers need.
     #[arg(long)]
     idempotent: bool,
-    /// Remove without a question.
+    /// Remove without asking for confirmation.
     #[arg(long)]
     force: bool,
 }
@@ -284,9 +288,12 @@ fn confirm(question: &str, input: &mut impl BufRead) -> Result<bool, String> {
     print(question);
     let mut answer = String::new();
     match input.read_line(&mut answer) {
-        Ok(0) => Err("there is no answer, so these ACLs stay; --force removes ACLs without a question".to_owned()),
+        Ok(0) => {
+            Err("no confirmation was received, so these ACLs are kept; use --force to remove ACLs without confirmation"
+                .to_owned())
+        }
         Ok(_) => Ok(answer.trim().eq_ignore_ascii_case("y")),
-        Err(cause) => Err(format!("standard input cannot be read: {cause}")),
+        Err(cause) => Err(format!("failed to read standard input: {cause}")),
     }
 }
 

@@ -15,7 +15,7 @@ use std::path::PathBuf;
 const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;
 
-/// Print the id of a cluster and the addresses of its nodes, and unregister brokers.
+/// Print the cluster id and the endpoints of the nodes, and unregister brokers.
 #[derive(Debug, Parser)]
 #[command(name = "kafka-cluster", version, propagate_version = true)]
 pub(super) struct Args {
@@ -30,7 +30,7 @@ enum Command {
         #[command(flatten)]
         nodes: Nodes,
     },
-    /// Remove a broker that is stopped from the cluster.
+    /// Unregister a stopped broker from the cluster.
     Unregister {
         #[command(flatten)]
         nodes: Nodes,
@@ -42,7 +42,7 @@ enum Command {
     ListEndpoints {
         #[command(flatten)]
         nodes: Nodes,
-        /// Also print brokers that are registered but do not answer the controller.
+        /// Also print fenced brokers, which are registered but not active.
         #[arg(long)]
         include_fenced_brokers: bool,
     },

@@ -36,7 +36,8 @@ const SOURCES: [&str; 8] = [
     "DYNAMIC_GROUP_CONFIG",
 ];
 
-/// Print and change settings of topics, brokers, groups and client metrics, quotas, and credentials of SCRAM.
+/// Describe and alter the settings of topics, brokers, groups and client metrics, as well as quotas and SCRAM
+/// credentials.
 #[derive(Debug, Parser)]
 #[command(name = "kafka-configs", version)]
 #[command(group(ArgGroup::new("action").required(true).args(["describe", "alter"])))]
@@ -57,7 +58,7 @@ pub(super) struct Args {
     /// Also print settings that have their default values.
     #[arg(long, requires = "describe")]
     all: bool,
-    /// Settings to change: k1=v1,k2=[v1,v2]. For users, clients and addresses, these are quotas: producer_byte_rate,
+    /// Settings to change: k1=v1,k2=[v1,v2]. For users, clients and IP addresses, these are quotas: producer_byte_rate,
     /// consumer_byte_rate, request_percentage, controller_mutation_rate, connection_creation_rate. For a user, also
     /// SCRAM-SHA-256=[iterations=8192,password=secret] or SCRAM-SHA-512=[…].
     #[arg(long, conflicts_with = "describe", value_name = "LIST")]

@@ -32,23 +32,24 @@ pub(super) struct Args {
     /// Read only this partition.
     #[arg(long)]
     partition: Option<i32>,
-    /// Where to begin: earliest, latest, or an offset.
+    /// Where to start: earliest, latest, or an offset.
     #[arg(long, requires = "partition", conflicts_with = "from_beginning")]
     offset: Option<String>,
-    /// Read as a member of this group: share the partitions with its other members, and begin at the committed offsets.
+    /// Consume as a member of this consumer group: share the partitions with its other members, and start at the
+    /// committed offsets.
     #[arg(long, conflicts_with_all = ["partition", "offset"])]
     group: Option<String>,
-    /// Begin with the first record, not with the next new one. With --group, this applies to partitions without a
+    /// Start with the earliest record instead of the latest. With --group, this applies to partitions without a
     /// committed offset.
     #[arg(long)]
     from_beginning: bool,
-    /// Stop after this number of records; -1 does not stop.
+    /// Stop after this number of records; -1 means no limit.
     #[arg(long, allow_hyphen_values = true)]
     max_messages: Option<i64>,
-    /// Stop if no record arrives for this time; -1 does not stop.
+    /// Stop if no record arrives for this time; -1 means no timeout.
     #[arg(long, allow_hyphen_values = true)]
     timeout_ms: Option<i64>,
-    /// Which records of transactions to read; by default read_uncommitted.
+    /// The isolation level; by default read_uncommitted.
     #[arg(long, value_enum)]
     isolation_level: Option<IsolationLevel>,
     /// Kafka's class name of the formatter: DefaultMessageFormatter, LoggingMessageFormatter, NoOpMessageFormatter to
@@ -70,7 +71,7 @@ pub(super) struct Args {
     /// Kafka's class name of the deserializer for values.
     #[arg(long, value_name = "CLASS")]
     value_deserializer: Option<String>,
-    /// Go on after a record that the formatter or a deserializer refuses.
+    /// Skip records that the formatter or a deserializer cannot process, instead of stopping.
     #[arg(long)]
     skip_message_on_error: bool,
     /// Settings of the consumer, as name=value: auto.commit.interval.ms, auto.offset.reset, client.id,

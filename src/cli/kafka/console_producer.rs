@@ -50,13 +50,13 @@ pub(super) struct Args {
     /// Size in bytes at which a batch is sent; 16384 by default.
     #[arg(long, visible_alias = "max-partition-memory-bytes", value_name = "BYTES")]
     batch_size: Option<usize>,
-    /// The memory for lines that are not stored yet; 33554432 by default. Reading waits while there are more.
+    /// The memory for buffering unacknowledged records; 33554432 by default. Reading blocks while the buffer is full.
     #[arg(long, value_name = "BYTES")]
     max_memory_bytes: Option<usize>,
-    /// How often a batch is sent again that the broker has refused for a reason that passes; 3 by default.
+    /// Number of retries after a retriable error; 3 by default.
     #[arg(long, value_name = "N")]
     message_send_max_retries: Option<u32>,
-    /// Pause before a batch is sent again; 100 by default.
+    /// Backoff before a batch is retried; 100 by default.
     #[arg(long, value_name = "MS")]
     retry_backoff_ms: Option<u64>,
     /// Acknowledgements to wait for: 0, 1 or all (-1); all by default.
@@ -65,7 +65,7 @@ pub(super) struct Args {
     /// Timeout of requests.
     #[arg(long, value_name = "MS")]
     request_timeout_ms: Option<u64>,
-    /// The longest time that a line waits for its batch to fill; 1000 by default.
+    /// The maximum time that a record waits for its batch to fill (linger.ms); 1000 by default.
     #[arg(long, value_name = "MS")]
     timeout: Option<u64>,
     /// Kafka's class name of the line reader: LineMessageReader.
@@ -147,7 +147,9 @@ pub(super) fn codec(name: &str) -> Result<Compression, String> {
         "snappy" => Compression::Snappy,
         "lz4" => Compression::Lz4,
         "zstd" => Compression::Zstd,
-        other => return Err(format!("Unknown compression name: {other}; these are: none, gzip, snappy, lz4, zstd")),
+        other => {
+            return Err(format!("Unknown compression name: {other}; expected one of: none, gzip, snappy, lz4, zstd"));
+        }
     })
 }
 
@@ -216,7 +218,7 @@ impl LineReader {
     fn new(given: &BTreeMap<String, String>) -> Result<Self, String> {
         if let Some(name) = given.keys().find(|name| !READER_PROPERTIES.contains(&name.as_str())) {
             let known = READER_PROPERTIES.join(", ");
-            return Err(format!("--reader-property: {name} is not supported; these are: {known}"));
+            return Err(format!("--reader-property: {name} is not supported; expected one of: {known}"));
         }
         let flag = |name: &str| given.get(name).is_some_and(|v| v.trim().eq_ignore_ascii_case("true"));
         let text = |name: &str, default: &str| given.get(name).map_or(default, String::as_str).to_owned();

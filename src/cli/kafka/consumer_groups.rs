@@ -35,14 +35,14 @@ pub(super) struct Args {
     /// A properties file with settings of the client: client.id, request.timeout.ms, …
     #[arg(long, env = "CORELINE_COMMAND_CONFIG", value_name = "FILE")]
     command_config: Option<PathBuf>,
-    /// List groups of consumers. With --state or --type, also print their states or types, and list only groups with the
+    /// List consumer groups. With --state or --type, also print their states or types, and list only groups with the
     /// given ones.
     #[arg(long)]
     list: bool,
     /// Print offsets and lag of groups; with --members or --state, their members or states.
     #[arg(long)]
     describe: bool,
-    /// Change the committed offsets of groups without members.
+    /// Change the committed offsets of inactive groups.
     #[arg(long, requires = "target")]
     reset_offsets: bool,
     /// Delete groups and their offsets of all topics.
@@ -54,7 +54,7 @@ pub(super) struct Args {
     /// A group; may be repeated.
     #[arg(long, conflicts_with = "list")]
     group: Vec<String>,
-    /// All groups of consumers.
+    /// All consumer groups.
     #[arg(long, conflicts_with_all = ["group", "delete_offsets"])]
     all_groups: bool,
     /// A topic, or some of its partitions as TOPIC:0,1; may be repeated.

@@ -39,10 +39,10 @@ pub(super) struct Args {
     /// The group to join; by default a new one.
     #[arg(long)]
     group: Option<String>,
-    /// Bytes of each partition in one response.
+    /// Maximum number of bytes to fetch per partition in one request.
     #[arg(long, default_value_t = 1 << 20, value_name = "BYTES")]
     fetch_size: i32,
-    /// Begin with the next new record in partitions without a committed offset, not with the first one.
+    /// Start at the latest offset instead of the earliest in partitions without a committed offset.
     #[arg(long)]
     from_latest: bool,
     /// Stop if no record arrives for this time.
@@ -54,7 +54,7 @@ pub(super) struct Args {
     /// Time between two lines of --show-detailed-stats.
     #[arg(long, default_value_t = 5000, value_name = "MS")]
     reporting_interval: u64,
-    /// Format of times, as Java's SimpleDateFormat has them.
+    /// Date format, as a Java SimpleDateFormat pattern.
     #[arg(long, default_value = "yyyy-MM-dd HH:mm:ss:SSS", value_name = "PATTERN")]
     date_format: String,
     /// Do not print the names of the columns.

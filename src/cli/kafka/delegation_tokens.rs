@@ -20,7 +20,7 @@ use kafka_protocol::messages::{
 };
 use std::fmt::Write as _;
 
-/// Create, renew, end and print delegation tokens.
+/// Create, renew, expire and describe delegation tokens.
 #[derive(Debug, Parser)]
 #[command(name = "kafka-delegation-tokens", version)]
 pub(super) struct Args {
@@ -29,31 +29,31 @@ pub(super) struct Args {
     /// Create a token.
     #[arg(long)]
     create: bool,
-    /// Let a token live longer.
+    /// Renew a token.
     #[arg(long)]
     renew: bool,
-    /// End a token.
+    /// Expire a token.
     #[arg(long)]
     expire: bool,
     /// Print the tokens of --owner-principal.
     #[arg(long)]
     describe: bool,
-    /// Whose token it is, such as User:alice; you by default. With --describe, may be repeated.
+    /// The owner of the token, such as User:alice; by default the authenticated user. With --describe, may be repeated.
     #[arg(long, value_name = "PRINCIPAL")]
     owner_principal: Vec<String>,
-    /// Who may renew the token, too; may be repeated.
+    /// A principal that may also renew the token; may be repeated.
     #[arg(long, value_name = "PRINCIPAL")]
     renewer_principal: Vec<String>,
-    /// When the token ends at the latest, from now; -1 for the longest time that the broker allows.
+    /// The maximum lifetime of the token; -1 for the broker's maximum.
     #[arg(long, allow_negative_numbers = true, value_name = "MS")]
     max_life_time_period: Option<i64>,
-    /// How long the token lives from now on; -1 for the broker's default.
+    /// The renewal period, from now; -1 for the broker's default.
     #[arg(long, allow_negative_numbers = true, value_name = "MS")]
     renew_time_period: Option<i64>,
-    /// When the token ends, from now; -1 for now.
+    /// The time until the token expires; -1 expires it immediately.
     #[arg(long, allow_negative_numbers = true, value_name = "MS")]
     expiry_time_period: Option<i64>,
-    /// The HMAC of the token, as --create has printed it.
+    /// The HMAC of the token, as printed by --create.
     #[arg(long)]
     hmac: Option<SecretText>,
 }
@@ -79,7 +79,7 @@ pub(super) fn run(args: &Args) -> ToolResult {
         return describe(&mut args.connection.connect()?, &owners);
     }
     let text = args.hmac.as_ref().map_or("", |hmac| hmac.0.as_str());
-    let hmac: Bytes = base64::decode(text).ok_or("--hmac: expected base64, as --create has printed it")?.into();
+    let hmac: Bytes = base64::decode(text).ok_or("--hmac: expected base64, as printed by --create")?.into();
     let mut client = args.connection.connect()?;
     let (done, code, until_ms) = if args.renew {
         let period = args.renew_time_period.unwrap_or(-1);

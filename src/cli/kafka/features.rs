@@ -19,7 +19,7 @@ const UPGRADE: i8 = 1;
 const SAFE_DOWNGRADE: i8 = 2;
 const UNSAFE_DOWNGRADE: i8 = 3;
 
-/// Print and change the levels of a cluster's features.
+/// Describe, upgrade and downgrade the feature levels of a cluster.
 #[derive(Debug, Parser)]
 #[command(name = "kafka-features", version)]
 pub(super) struct Args {
@@ -34,23 +34,23 @@ pub(super) struct Args {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Print the levels that a node supports, and those that the cluster uses.
+    /// Print the feature levels that a node supports, and the finalized levels of the cluster.
     Describe {
         /// The broker to ask, or with --bootstrap-controller the controller; by default any.
         #[arg(long, value_name = "ID")]
         node_id: Option<i32>,
     },
-    /// Raise the levels of features.
+    /// Upgrade feature levels.
     Upgrade(Levels),
-    /// Lower the levels of features.
+    /// Downgrade feature levels.
     Downgrade {
         #[command(flatten)]
         levels: Levels,
-        /// Lower the levels even if metadata is lost.
+        /// Downgrade even if metadata is lost.
         #[arg(long = "unsafe")]
         is_unsafe: bool,
     },
-    /// Lower the levels of features to 0.
+    /// Disable features by downgrading them to level 0.
     Disable {
         /// A feature; may be repeated.
         #[arg(long = "feature", value_name = "NAME")]

@@ -15,7 +15,7 @@ pub(super) struct Args {
     /// List the groups.
     #[arg(long, required = true)]
     list: bool,
-    /// Only groups of consumers: those of type consumer, and classic groups with the protocol consumer.
+    /// Only consumer groups: those of type consumer, and classic groups with the protocol consumer.
     #[arg(long, conflicts_with_all = ["group_type", "protocol"])]
     consumer: bool,
     /// Only share groups.

@@ -19,7 +19,7 @@ use std::path::PathBuf;
 /// How long the cluster may take.
 const ELECTED_WITHIN_MS: i32 = 30_000;
 
-/// Elect other leaders for partitions.
+/// Trigger leader elections for partitions.
 #[derive(Debug, Parser)]
 #[command(name = "kafka-leader-election", version)]
 pub(super) struct Args {
@@ -41,8 +41,8 @@ pub(super) struct Args {
     /// All partitions that need an election.
     #[arg(long)]
     all_topic_partitions: bool,
-    /// preferred: the first replica leads, if it is in sync. unclean: any replica leads where nobody does, also one
-    /// that lacks records.
+    /// preferred: elect the preferred leader, if it is in sync. unclean: elect any replica for a partition without a
+    /// leader, even an out-of-sync one, which may lose records.
     #[arg(long, ignore_case = true)]
     election_type: ElectionType,
 }

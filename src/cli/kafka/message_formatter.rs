@@ -56,9 +56,9 @@ impl Formatter {
             "TransactionLogMessageFormatter" => Self::Internal(InternalTopic::Transactions, TRANSACTIONS),
             _ => {
                 return Err(format!(
-                    "formatter {class} is not supported; these are, in org.apache.kafka.tools.consumer: \
-                     DefaultMessageFormatter, LoggingMessageFormatter, NoOpMessageFormatter, OffsetsMessageFormatter, \
-                     GroupMetadataMessageFormatter, TransactionLogMessageFormatter"
+                    "formatter {class} is not supported; expected one of these, in org.apache.kafka.tools.consumer: \
+                     DefaultMessageFormatter, LoggingMessageFormatter, NoOpMessageFormatter, \
+                     OffsetsMessageFormatter, GroupMetadataMessageFormatter, TransactionLogMessageFormatter"
                 ));
             }
         })
@@ -118,7 +118,7 @@ impl Deserializer {
                 .iter()
                 .filter_map(|v| Some(v.to_possible_value()?.get_name().to_owned()))
                 .collect();
-            format!("deserializer {class} is not supported; these are: {}", known.join(", "))
+            format!("deserializer {class} is not supported; expected one of: {}", known.join(", "))
         })
     }
 
@@ -191,7 +191,10 @@ pub(super) struct MessageFormatter {
 impl MessageFormatter {
     fn new(given: &BTreeMap<String, String>) -> Result<Self, String> {
         if let Some(name) = given.keys().find(|name| !PROPERTIES.contains(&name.as_str())) {
-            return Err(format!("--formatter-property: {name} is not supported; these are: {}", PROPERTIES.join(", ")));
+            return Err(format!(
+                "--formatter-property: {name} is not supported; expected one of: {}",
+                PROPERTIES.join(", ")
+            ));
         }
         let flag = |name: &str, default| given.get(name).map_or(default, |v| v.trim().eq_ignore_ascii_case("true"));
         let text = |name: &str, default: &str| given.get(name).cloned().unwrap_or_else(|| default.to_owned());

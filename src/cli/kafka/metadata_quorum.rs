@@ -19,7 +19,7 @@ use uuid::Uuid;
 const HEADERS: [&str; 7] =
     ["NodeId", "DirectoryId", "LogEndOffset", "Lag", "LastFetchTimestamp", "LastCaughtUpTimestamp", "Status"];
 
-/// Print the state of the metadata quorum, and change its voters.
+/// Describe the KRaft metadata quorum, and add or remove voters.
 #[derive(Debug, Parser)]
 #[command(name = "kafka-metadata-quorum", version)]
 pub(super) struct Args {
@@ -37,23 +37,23 @@ pub(super) struct Args {
 enum Command {
     /// Print the state of the quorum.
     Describe {
-        /// A summary: the leader, the voters, and how far the last of them is behind.
+        /// Print a summary: the leader, the voters and the maximum follower lag.
         #[arg(long)]
         status: bool,
-        /// How far each node has followed the metadata.
+        /// Print the replication status of each node.
         #[arg(long)]
         replication: bool,
-        /// With --replication: print how long ago something was, instead of timestamps.
+        /// With --replication: print relative times instead of timestamps.
         #[arg(long)]
         human_readable: bool,
     },
-    /// Give a vote to the controller of this machine, which has started. --command-config names its configuration file.
+    /// Add the controller that is running on this machine as a voter. --command-config names its configuration file.
     AddController {
         /// Only print what would be done.
         #[arg(long)]
         dry_run: bool,
     },
-    /// Take the vote from a controller.
+    /// Remove a voter from the quorum.
     RemoveController {
         /// The node id of the controller.
         #[arg(long, short = 'i', value_name = "ID", allow_negative_numbers = true)]
@@ -176,7 +176,7 @@ fn id_in_words(directory: Uuid) -> String {
 
 /// Returns the leader of the quorum.
 fn leader(quorum: &Quorum) -> Result<&Replica, String> {
-    quorum.leading().ok_or_else(|| "There is no active controller: an election is under way. Try again".to_owned())
+    quorum.leading().ok_or_else(|| "There is no active controller: an election is in progress. Try again".to_owned())
 }
 
 /// Returns the output of `describe --status`.

@@ -38,10 +38,10 @@ pub(super) struct Args {
     /// Bytes of each record, which consists of random letters.
     #[arg(long, allow_hyphen_values = true, value_name = "BYTES")]
     record_size: Option<i64>,
-    /// A text file with records, of which each one that is sent is chosen at random.
+    /// A text file with payloads, one of which is chosen at random for each record.
     #[arg(long, value_name = "FILE")]
     payload_file: Option<PathBuf>,
-    /// Send the numbers from 0 on.
+    /// Send increasing numbers as payloads, starting at 0.
     #[arg(long)]
     payload_monotonic: bool,
     /// A regular expression for the text between the records of --payload-file.
@@ -57,10 +57,10 @@ pub(super) struct Args {
     /// A properties file with settings of the producer. --command-property takes precedence.
     #[arg(long, visible_alias = "producer.config", env = "CORELINE_COMMAND_CONFIG", value_name = "FILE")]
     command_config: Option<PathBuf>,
-    /// Number of records for the warm-up. A second summary leaves them out.
+    /// Number of records for the warm-up. A second summary excludes them.
     #[arg(long, default_value_t = 0, allow_hyphen_values = true, value_name = "N")]
     warmup_records: i64,
-    /// Time between two lines about the progress.
+    /// The interval between progress reports.
     #[arg(long, default_value_t = 5000, allow_hyphen_values = true, value_name = "MS")]
     reporting_interval: i64,
     /// Not supported: this producer has no metrics besides those in the summary.

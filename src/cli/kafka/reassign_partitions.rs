@@ -37,7 +37,7 @@ const RUN_VERIFY: &str = "Warning: You must run --verify periodically, until the
     throttle is removed.";
 const UNKNOWN: &str = "org.apache.kafka.common.errors.UnknownTopicOrPartitionException";
 
-/// Move partitions to other brokers, and change their number of replicas.
+/// Reassign partitions to other brokers, and change their replication factor.
 #[derive(Debug, Parser)]
 #[command(name = "kafka-reassign-partitions", version)]
 #[command(group(ArgGroup::new("action").required(true).args(["generate", "execute", "verify", "cancel", "list"])))]
@@ -55,47 +55,47 @@ pub(super) struct Args {
     /// nothing.
     #[arg(long, requires_all = ["topics_to_move_json_file", "broker_list"])]
     generate: bool,
-    /// Begin to give partitions the replicas of --reassignment-json-file.
+    /// Start the reassignment in --reassignment-json-file.
     #[arg(long, requires = "reassignment_json_file")]
     execute: bool,
-    /// Print how far that is. Removes the throttles once nothing is going on.
+    /// Print the status of the reassignment, and remove the throttles once it has completed.
     #[arg(long, requires = "reassignment_json_file")]
     verify: bool,
-    /// Give partitions back the replicas that they had before.
+    /// Cancel an active reassignment, which restores the previous replicas.
     #[arg(long, requires = "reassignment_json_file")]
     cancel: bool,
-    /// Print all partitions that are getting other replicas.
+    /// List all active reassignments.
     #[arg(long)]
     list: bool,
     /// The partitions with their new replicas: {"partitions": [{"topic": "foo", "partition": 1, "replicas": [1,2,3]}],
-    /// "version": 1}, each perhaps with "log_dirs": ["any", "/data", "any"].
+    /// "version": 1}, each optionally with "log_dirs": ["any", "/data", "any"].
     #[arg(long, value_name = "FILE", conflicts_with_all = ["generate", "list"])]
     reassignment_json_file: Option<PathBuf>,
     /// The topics to move: {"topics": [{"topic": "foo"}], "version": 1}.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["execute", "verify", "cancel", "list"])]
     topics_to_move_json_file: Option<PathBuf>,
-    /// The brokers that are to have the partitions, separated by commas. One that is left out gets none.
+    /// The target brokers, separated by commas. Brokers that are not listed get no replicas.
     #[arg(long, value_name = "IDS", conflicts_with_all = ["execute", "verify", "cancel", "list"])]
     broker_list: Option<String>,
-    /// Do not spread the replicas of a partition over racks.
+    /// Disable rack-aware replica assignment.
     #[arg(long, conflicts_with_all = ["execute", "verify", "cancel", "list"])]
     disable_rack_aware: bool,
-    /// The largest number of bytes per second that a broker sends and receives for new replicas.
+    /// The replication throttle: the maximum bytes per second that a broker sends and receives for new replicas.
     #[arg(long, value_name = "BYTES", conflicts_with_all = ["generate", "verify", "cancel", "list"], allow_negative_numbers = true)]
     throttle: Option<i64>,
-    /// The same for moves between the data directories of a broker.
+    /// The throttle for moves between the data directories of a broker.
     #[arg(long, value_name = "BYTES", conflicts_with_all = ["generate", "verify", "cancel", "list"], allow_negative_numbers = true)]
     replica_alter_log_dirs_throttle: Option<i64>,
-    /// How long to wait until moves between data directories have begun, in milliseconds.
+    /// How long to wait until moves between data directories have started, in milliseconds.
     #[arg(long, value_name = "MS", default_value_t = 10_000, conflicts_with_all = ["generate", "verify", "list"])]
     timeout: u64,
-    /// Begin although other partitions are getting other replicas. Also changes the throttle of what is going on.
+    /// Start even if other reassignments are active. Also changes the throttle of active reassignments.
     #[arg(long, conflicts_with_all = ["generate", "verify", "cancel", "list"])]
     additional: bool,
-    /// Leave the throttles as they are.
+    /// Do not modify the throttles.
     #[arg(long, conflicts_with_all = ["generate", "execute", "list"])]
     preserve_throttles: bool,
-    /// Refuse to change the number of replicas.
+    /// Reject a reassignment that changes the replication factor.
     #[arg(long, conflicts_with_all = ["generate", "verify", "cancel", "list"])]
     disallow_replication_factor_change: bool,
 }
@@ -296,7 +296,7 @@ fn warn_of_one_directory(wanted: &Replicas, brokers: &Brokers) {
     let answer = brokers.connect(*broker).ok().flatten().map(|mut client| client.call_version(&DescribeNodeRequest, 0));
     if matches!(answer, Some(Ok(_))) {
         note(
-            "WARNING: --replica-alter-log-dirs-throttle has no effect, because each broker of Coreline has one data \
+            "WARNING: --replica-alter-log-dirs-throttle has no effect, because each Coreline broker has one data \
              directory.",
         );
     }

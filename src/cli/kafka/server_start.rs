@@ -59,7 +59,7 @@ pub(super) fn main(args: &mut dyn Iterator<Item = OsString>) -> ExitCode {
 
 /// Starts this program again in the background, with the arguments of a node.
 fn start_daemon(arguments: &[OsString]) -> ToolResult {
-    let program = std::env::current_exe().map_err(|e| format!("cannot find this program: {e}"))?;
+    let program = std::env::current_exe().map_err(|e| format!("cannot find the coreline binary: {e}"))?;
     let directory = std::env::var_os("LOG_DIR").map_or_else(|| "logs".into(), PathBuf::from);
     std::fs::create_dir_all(&directory).map_err(|e| format!("{}: {e}", directory.display()))?;
     let output = directory.join(OUTPUT);
@@ -80,7 +80,7 @@ fn start_in_background(mut command: Command, output: &Path, patience: Duration) 
     command.stdin(Stdio::null());
     command.stdout(file.try_clone().map_err(failed)?).stderr(file.try_clone().map_err(failed)?);
     // In a group of its own, the process gets no signals from the terminal.
-    let mut child = command.process_group(0).spawn().map_err(|e| format!("the node cannot be started: {e}"))?;
+    let mut child = command.process_group(0).spawn().map_err(|e| format!("failed to start the node: {e}"))?;
     let deadline = Instant::now() + patience;
     loop {
         let exit = child.try_wait().map_err(failed)?;
@@ -89,7 +89,7 @@ fn start_in_background(mut command: Command, output: &Path, patience: Duration) 
             return Ok((child, true));
         }
         if let Some(status) = exit {
-            return Err(format!("{}the node has ended with {status}; its output is in {}", text, output.display()));
+            return Err(format!("{}the node has exited with {status}; its output is in {}", text, output.display()));
         }
         if Instant::now() >= deadline {
             return Ok((child, false));

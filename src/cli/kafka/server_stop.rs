@@ -14,8 +14,8 @@ const PATIENCE: Duration = Duration::from_secs(120);
 /// The time between two checks whether a process has ended.
 const LOOK_AGAIN: Duration = Duration::from_millis(50);
 
-/// Stop the nodes of the current user on this machine; those of all users for root. The environment variable SIGNAL
-/// names another signal than TERM.
+/// Shut down the current user's nodes on this machine, or those of all users if run as root. The environment variable
+/// SIGNAL selects a signal other than TERM.
 #[derive(Debug, Parser)]
 #[command(name = "kafka-server-stop", version)]
 pub(super) struct Args {
@@ -92,7 +92,7 @@ fn stop(processes: &Path, user: u32, args: &Args, kill: &dyn Fn(i32) -> std::io:
         while read_node(processes, *process).is_some() {
             if Instant::now() > deadline {
                 let seconds = PATIENCE.as_secs();
-                return Err(format!("process {process} of node {} has not ended after {seconds} seconds", node.id()));
+                return Err(format!("process {process} of node {} has not exited after {seconds} seconds", node.id()));
             }
             std::thread::sleep(LOOK_AGAIN);
         }

@@ -24,7 +24,7 @@ use coreline_pure::controller::meta_properties::new_id;
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 
-/// Print what a data directory belongs to, and format one.
+/// Describe or format a data directory.
 #[derive(Debug, Parser)]
 #[command(name = "kafka-storage", version)]
 pub(crate) struct Args {
@@ -43,7 +43,7 @@ enum Command {
         #[arg(short, long, value_name = "FILE")]
         config: PathBuf,
     },
-    /// Prepare a new data directory for a node of this cluster.
+    /// Format a new data directory for a node of this cluster.
     Format(format::Format),
     /// Print the levels of all features that belong to a release of Kafka.
     VersionMapping {
@@ -57,7 +57,7 @@ enum Command {
         #[arg(short, long = "feature", value_name = "NAME=LEVEL", required = true)]
         features: Vec<String>,
     },
-    /// Print a new id for a cluster or a directory.
+    /// Print a random UUID, for use as a cluster id or directory id.
     RandomUuid,
 }
 

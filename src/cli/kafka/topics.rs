@@ -87,7 +87,7 @@ pub(super) struct Args {
     /// Only topics with settings that differ from the defaults.
     #[arg(long, conflicts_with_all = ["create", "list", "alter", "delete"])]
     topics_with_overrides: bool,
-    /// Only partitions with replicas that are not in sync.
+    /// Only under-replicated partitions.
     #[arg(long, conflicts_with_all = ["create", "list", "alter", "delete"])]
     under_replicated_partitions: bool,
     /// Only partitions without a leader.
@@ -99,7 +99,7 @@ pub(super) struct Args {
     /// Only partitions with as many in-sync replicas as min.insync.replicas.
     #[arg(long, conflicts_with_all = ["create", "list", "alter", "delete"])]
     at_min_isr_partitions: bool,
-    /// The largest number of partitions in one response of the broker.
+    /// The maximum number of partitions in one response.
     #[arg(long, requires = "describe", value_parser = clap::value_parser!(i32).range(1..), default_value_t = PARTITIONS_MAX)]
     partition_size_limit_per_response: i32,
 }
@@ -190,7 +190,7 @@ fn create(client: &mut Client, args: &Args) -> ToolResult {
         .with_replication_factor(args.replication_factor.unwrap_or(-1));
     if let Some(list) = &args.replica_assignment {
         if args.partitions.is_some() {
-            return Err("--replica-assignment tells how many partitions there are: remove --partitions".to_owned());
+            return Err("--replica-assignment determines the number of partitions: remove --partitions".to_owned());
         }
         let partition = |(index, brokers): (usize, Vec<BrokerId>)| {
             CreatableReplicaAssignment::default().with_partition_index(index as i32).with_broker_ids(brokers)

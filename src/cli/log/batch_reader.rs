@@ -54,7 +54,7 @@ impl<R: Read> BatchReader<R> {
         };
         let size = header.size_in_bytes();
         if size as u64 > left || size > BATCH_BYTES_MAX {
-            let why = format!("the batch claims {size} bytes, {left} are left");
+            let why = format!("the batch length is {size} bytes, but only {left} remain");
             return self.end(position, left, &bytes, why);
         }
         bytes.resize(size.max(LENGTH_END), 0);

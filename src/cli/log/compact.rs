@@ -58,8 +58,8 @@ fn to_text(topic: &str, found: &[CompactedPartition], ends: &[i64]) -> String {
             }
             (0, _) => writeln!(
                 out,
-                "{topic}-{index} is compacted up to offset {compacted_end} of {end}: what follows is younger than \
-                 min.compaction.lag.ms, or of an open transaction"
+                "{topic}-{index} is compacted up to offset {compacted_end} of {end}: the remaining records are newer \
+                 than min.compaction.lag.ms or belong to an open transaction"
             ),
             (code, message) => writeln!(out, "{topic}-{index}: {}", error_reason(*code, message.as_deref())),
         };

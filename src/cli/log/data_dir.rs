@@ -107,7 +107,7 @@ pub(crate) fn lock(data_dir: &Path) -> Result<File, String> {
     let lock = lock.map_err(|e| format!("{}: {e}", path.display()))?;
     match lock.try_lock() {
         Ok(()) => Ok(lock),
-        Err(_) => Err(format!("{}: a node runs on it; stop it first", data_dir.display())),
+        Err(_) => Err(format!("{}: a node is running on this directory; stop it first", data_dir.display())),
     }
 }
 

@@ -26,7 +26,7 @@ use coreline_pure::log::segment::{FileKind, parse_file_name};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-/// Print, check and repair the files of a data directory, and compact topics.
+/// Dump, verify and repair the files of a data directory, and compact topics.
 #[derive(Debug, clap::Args)]
 pub struct LogArgs {
     #[command(subcommand)]
@@ -35,17 +35,18 @@ pub struct LogArgs {
 
 #[derive(Debug, clap::Subcommand)]
 enum Action {
-    /// Print the content of files: segments, indexes and producer snapshots like Kafka's dump-log, and also journals,
+    /// Print the content of files: segments, indexes and producer snapshots as kafka-dump-log does, and also journals,
     /// metadata and checkpoints.
     Dump(DumpArgs),
-    /// Make a running broker compact a topic now, whatever its dirty ratio, and wait until that is done.
+    /// Compact a topic on a running broker now, regardless of its dirty ratio, and wait for completion.
     Compact(CompactArgs),
-    /// Check every file of a data directory, or of one partition's directory. The exit code is 1 if anything is damaged.
+    /// Check every file of a data directory, or of one partition's directory. The exit code is 1 if corruption is
+    /// found.
     Verify(VerifyArgs),
-    /// Drop the damaged parts of a journal or of the metadata log. Keeps everything that can be read, and a copy of the
-    /// old files.
+    /// Drop the corrupt parts of a journal (write-ahead log) or of the metadata log. Keeps all readable data and a copy
+    /// of the original files.
     Salvage(salvage::SalvageArgs),
-    /// List partition directories without a topic, and adopt their records.
+    /// List stray partition directories, which belong to no topic, and recover their records.
     Stray(stray::StrayArgs),
 }
 

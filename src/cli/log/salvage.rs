@@ -16,6 +16,7 @@ use super::data_dir::{
 };
 use crate::terminal::{self, with_clock};
 use bytes::Bytes;
+use coreline_client::in_words::counted;
 use coreline_pure::controller::DecodeError;
 use coreline_pure::controller::meta_properties::MetaProperties;
 use coreline_pure::controller::raft_log::{decode_snapshot, group_after, log_name, replay};
@@ -34,10 +35,10 @@ use std::hash::BuildHasher;
 use std::io::{self, BufReader, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 
-/// Drop the damaged parts of a journal or of the metadata log.
+/// Drop the corrupt parts of a journal or of the metadata log.
 #[derive(Debug, clap::Args)]
 pub(super) struct SalvageArgs {
-    /// The damaged directory, which the node names when it refuses to start: DIR/journal/shard-NNNN or
+    /// The corrupt directory, as reported by the node when it fails to start: DIR/journal/shard-NNNN or
     /// DIR/__cluster_metadata-0, where DIR is the data directory.
     pub(super) path: PathBuf,
     /// Print JSON.
@@ -145,7 +146,7 @@ fn read_laps(files: &[(PathBuf, u32)]) -> io::Result<(Vec<LapPart>, Lap)> {
 
 fn journal(data_dir: &Path, dir: &Path) -> io::Result<Report> {
     if dir.join("clean").exists() {
-        return Ok(Report::nothing_to_do(dir, "the node stopped cleanly, so it does not need its journal"));
+        return Ok(Report::nothing_to_do(dir, "the node was shut down cleanly, so its journal is not needed"));
     }
     fs::create_dir_all(dir)?;
     let files = journal_files(dir)?;
@@ -207,11 +208,11 @@ fn journal(data_dir: &Path, dir: &Path) -> io::Result<Report> {
     sync_dir(dir)?;
     let missing = left.missing_in_words(|id| names.partition_name(id)).unwrap_or_else(|| match left_to_others {
         0 => "unknown: the content of these frames cannot be read".to_owned(),
-        _ => "as far as known, only what other brokers have: this one fetches it again".to_owned(),
+        _ => "as far as is known, only records that other replicas have: this broker will fetch them again".to_owned(),
     });
     Ok(Report {
         path: dir.to_owned(),
-        result: format!("kept {} frames, at least {} could not be read", left.whole, left.lost),
+        result: format!("kept {}, at least {} could not be read", counted(left.whole, "frame"), left.lost),
         salvaged: Some((missing, aside)),
     })
 }
@@ -293,7 +294,7 @@ fn metadata(data_dir: &Path, dir: &Path) -> io::Result<Report> {
         // The first group of a log is written before the snapshot.
         let is_lost = snapshot.is_some() && found.end == 0;
         if !is_lost && group_after(log, &found).is_none() {
-            return Ok(Report::nothing_to_do(&path, "the log is not damaged"));
+            return Ok(Report::nothing_to_do(&path, "the log is not corrupt"));
         }
     }
     let left = Metadata::read(snapshot.as_ref(), log.as_ref()).map_err(refused)?;
@@ -309,8 +310,9 @@ fn metadata(data_dir: &Path, dir: &Path) -> io::Result<Report> {
     if left.has_lost_changes() && !followers.is_empty() {
         let followers: Vec<String> = followers.iter().map(ToString::to_string).collect();
         return Err(io::Error::other(format!(
-            "other brokers have followed the metadata (node.id {}), and may know what is lost, so nothing was changed \
-             here. Run `coreline quorum recover DIR` on the data directories of all nodes: it says how to go on",
+            "other brokers have replicated the metadata (node.id {}) and may still have the lost part, so nothing \
+             was changed here. Run `coreline quorum recover DIR` on the data directories of all nodes: it prints the \
+             next steps",
             followers.join(", ")
         )));
     }
@@ -327,7 +329,7 @@ fn metadata(data_dir: &Path, dir: &Path) -> io::Result<Report> {
     sync_dir(dir)?;
     Ok(Report {
         path,
-        result: format!("kept {} topics", image.topic_count()),
+        result: format!("kept {}", counted(image.topic_count(), "topic")),
         salvaged: Some((left.lost_in_words(), aside)),
     })
 }
@@ -431,7 +433,7 @@ mod tests {
     #[test]
     fn records_that_other_brokers_have_are_left_to_them() {
         for (in_sync, expected, ends) in
-            [(1, "t-0 offsets 1 to 1", None), (2, "only what other brokers have", Some(vec![1, 3]))]
+            [(1, "t-0 offsets 1 to 1", None), (2, "only records that other replicas have", Some(vec![1, 3]))]
         {
             let node = broker(in_sync, [true, false]);
             let report = journal(node.path(), &journal_of(&node, 0)).expect("the rest is whole");

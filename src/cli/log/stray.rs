@@ -5,6 +5,7 @@ use super::batch_reader::{BatchReader, Next};
 use super::data_dir::{lock, properties, sync_dir, topics};
 use super::verify::{ended_cleanly, missing_segments};
 use crate::terminal;
+use coreline_client::in_words::counted;
 use coreline_pure::controller::{ClusterImage, PartitionImage};
 use coreline_pure::ids::{BrokerId, TopicId};
 use coreline_pure::log::partition_metadata;
@@ -34,14 +35,14 @@ enum Action {
         #[arg(long)]
         json: bool,
     },
-    /// Give the records of a stray directory to a partition without records. The topic must exist, and the broker must
-    /// be stopped.
+    /// Move the records of a stray directory into an empty partition. The topic must exist, and the broker must be
+    /// stopped.
     Adopt {
         /// The data directory.
         directory: PathBuf,
-        /// The name of the stray directory, as the list prints it.
+        /// The name of the stray directory, as printed by `list`.
         stray: String,
-        /// The partition that gets the records. By default the one that the directory belonged to.
+        /// The target partition. By default the one that the directory belonged to.
         #[arg(long, value_name = "TOPIC-N")]
         partition: Option<String>,
         /// Print JSON.
@@ -87,8 +88,8 @@ impl Adopted {
         let index = parse_directory(partition).map_or(0, |(_, index)| index);
         format!(
             "partition {index} ({partition}) will have the records of offsets {first} to {last} when the broker \
-             starts; the retention of its topic applies to them. If the topic was created again, groups have no \
-             offsets there: `coreline group reset` sets them\n"
+             starts; the retention of its topic applies to them. If the topic was recreated, consumer groups have no \
+             committed offsets for it: set them with `coreline group reset`\n"
         )
     }
 
@@ -171,18 +172,19 @@ fn list(directory: &Path, as_json: bool) -> Result<String, String> {
         return Ok(format!("{}\n", json!(stray_directories.iter().map(one).collect::<Vec<_>>())));
     }
     if stray_directories.is_empty() {
-        return Ok("every partition's directory belongs to a topic\n".to_owned());
+        return Ok("no stray partition directories found\n".to_owned());
     }
     let mut text = String::new();
     for Stray { name, of: (topic, index), segments, bytes } in &stray_directories {
-        text += &format!("{name}: partition {index} of {topic}, {segments} segments, {} KiB\n", bytes.div_ceil(1024));
+        let segments = counted(segments, "segment");
+        text += &format!("{name}: partition {index} of {topic}, {segments}, {} KiB\n", bytes.div_ceil(1024));
     }
     let directory = directory.display();
     Ok(text
         + &format!(
-            "No topic has these records. To get them back, create the topic if it does not exist, stop the broker, run \
-             `coreline log stray adopt {directory} NAME`, and start the broker. You can delete directories that you do not need \
-             while the broker is stopped.\n"
+            "These records belong to no topic. To recover them, create the topic if it does not exist, stop the \
+             broker, run `coreline log stray adopt {directory} NAME`, and start the broker. You can delete \
+             directories that you do not need while the broker is stopped.\n"
         ))
 }
 
@@ -191,8 +193,8 @@ fn adopt(directory: &Path, stray: &str, partition: Option<&str>) -> Result<Adopt
     let _lock = lock(directory)?;
     if !ended_cleanly(directory) {
         return Err(format!(
-            "{}: the node did not stop cleanly, so its journal may have records of that partition; start it, stop it with SIGTERM, \
-             and try again",
+            "{}: the node was not shut down cleanly, so its journal may contain records of that partition; start it, \
+             shut it down with SIGTERM, and try again",
             directory.display()
         ));
     }
@@ -219,8 +221,8 @@ fn topic_of_partition(known: &Known, target: &str) -> Result<TopicId, String> {
     let found = known.image.topic(topic).and_then(|topic| Some((topic.id, topic.partition(index)?)));
     let (id, partition) = found.ok_or_else(|| {
         format!(
-            "partition {index} of topic {topic} does not exist; start the broker, run `coreline topic create {topic} --partitions {}`, \
-             stop the broker, and try again, or name another partition with --partition TOPIC-N",
+            "partition {index} of topic {topic} does not exist; start the broker, run `coreline topic create {topic} \
+             --partitions {}`, stop the broker, and try again, or specify another partition with --partition TOPIC-N",
             index + 1
         )
     })?;
@@ -228,8 +230,8 @@ fn topic_of_partition(known: &Known, target: &str) -> Result<TopicId, String> {
         return Ok(id);
     }
     Err(format!(
-        "partition {index} of topic {topic} is on node {}, and these records are on another one: name a partition of \
-         this node with --partition TOPIC-N",
+        "partition {index} of topic {topic} is on node {}, and these records are on another node: specify a \
+         partition of this node with --partition TOPIC-N",
         partition.leader
     ))
 }
@@ -270,7 +272,8 @@ fn check_has_no_records(place: &Path) -> io::Result<()> {
     if logs(place)?.iter().any(|log| log.1 > 0) || deleted {
         let name = place.file_name().unwrap_or_default().to_string_lossy().into_owned();
         return Err(io::Error::other(format!(
-            "{name} has, or had, records of its own; create another topic, and name its partition with --partition TOPIC-N"
+            "{name} is not empty, or has had records before; create another topic, and specify its partition with \
+             --partition TOPIC-N"
         )));
     }
     Ok(())
@@ -296,7 +299,7 @@ fn cut_torn_end(segment: &Path) -> io::Result<i64> {
         };
         if let Some(later) = super::verify::segment::batch_after(segment, position, end)? {
             let what =
-                format!("{} is damaged at byte {position}, and has an intact batch at byte {later}", segment.display());
+                format!("{} is corrupt at byte {position}, but has an intact batch at byte {later}", segment.display());
             return Err(io::Error::other(what));
         }
         File::options().write(true).open(segment)?.set_len(position)?;

@@ -243,7 +243,7 @@ fn verify_reports_the_byte_of_the_damage() {
     change(&log, |b| b[387 + 8] = 0xff);
     let report = checked(dir.path());
     assert!(findings(&report).iter().all(|f| *f == in_log(387)[0]) && !report.is_whole());
-    assert!(report.findings[1].what.contains("whole at byte 516"), "{:?}", report.findings);
+    assert!(report.findings[1].what.contains("valid batch follows at byte 516"), "{:?}", report.findings);
 }
 
 #[test]
@@ -396,7 +396,7 @@ fn salvage_keeps_intact_entries_and_the_old_files() {
         assert!(run(path).expect_err("not what a node names").contains("expected DIR/journal/shard-NNNN"));
     }
     let lock = data_dir::lock(node.path()).expect("nobody has it");
-    assert!(run(directory(0)).expect_err("in use").contains("a node runs on it"));
+    assert!(run(directory(0)).expect_err("in use").contains("a node is running on this directory"));
     drop(lock);
     for (n, path) in paths.iter().enumerate() {
         let before = fs::read(path).expect("the file");

@@ -7,6 +7,7 @@
 use crate::log::data_dir::{META_PROPERTIES, METADATA, lock, names, properties, random_bytes, sync_dir, write_file};
 use crate::log::salvage::{copy_journals, set_aside};
 use bytes::Bytes;
+use coreline_client::in_words::counted;
 use coreline_pure::controller::meta_properties::{MetaProperties, new_id};
 use coreline_pure::controller::quorum_recovery::Remains;
 use coreline_pure::controller::raft_log::{decode_snapshot, encode_group, encode_snapshot, has_log, log_name};
@@ -23,7 +24,7 @@ use std::{fs, io};
 pub(super) struct RecoverArgs {
     /// The data directory.
     directory: PathBuf,
-    /// Do it. What only other nodes know is lost.
+    /// Perform the recovery. Metadata that only other nodes have is lost.
     #[arg(long)]
     yes: bool,
 }
@@ -47,7 +48,7 @@ pub(super) fn run(args: &RecoverArgs, as_json: bool) -> Result<String, String> {
     // Where other brokers may know what is lost, `coreline log salvage` leaves it to this command.
     let has_followers = !followers(&remains.image, Some(BrokerId(found.node_id))).is_empty();
     if is_only_voter && !(has_followers && remains.damage.is_some()) {
-        return Err(format!("node {} is the only voter already: start it", found.node_id));
+        return Err(format!("node {} is already the only voter: start it", found.node_id));
     }
     if !args.yes {
         return Err(plan(&data_dir, &found, &remains));
@@ -61,9 +62,11 @@ pub(super) fn run(args: &RecoverArgs, as_json: bool) -> Result<String, String> {
         ));
     }
     Ok(format!(
-        "node {node} is the only voter of cluster {}, with {topics} topics\nold files: {}\n\
-         Start it, then the brokers, and then new controllers.\n",
+        "node {node} is the only voter of cluster {}, with {}\n\
+         old files: {}\n\
+         Start this node first, then the brokers, then new controllers.\n",
         found.cluster_id,
+        counted(topics, "topic"),
         aside.display()
     ))
 }
@@ -74,7 +77,7 @@ fn read(metadata: &Path) -> Result<Remains, String> {
     let path = metadata.join("snapshot");
     let snapshot = match fs::read(&path) {
         Ok(bytes) => Some(decode_snapshot(bytes.into()).map_err(|e| {
-            let advice = if e.newer { "" } else { ". Start the node once: it replaces the file by its copy" };
+            let advice = if e.newer { "" } else { ". Start the node once: it restores the file from its backup copy" };
             format!("{}: {e}{advice}", path.display())
         })?),
         Err(e) if e.kind() == io::ErrorKind::NotFound => None,
@@ -96,40 +99,41 @@ fn plan(data_dir: &Path, found: &MetaProperties, remains: &Remains) -> String {
     let others: BTreeSet<i32> = image.voters.values().map(|voter| voter.node.0).filter(|id| *id != node).collect();
     let others: Vec<String> = others.iter().map(ToString::to_string).collect();
     let has_others = !others.is_empty() || image.voters.is_empty();
-    let others = if others.is_empty() { "the others".to_owned() } else { format!("nodes {}", others.join(", ")) };
+    let others =
+        if others.is_empty() { "the other nodes".to_owned() } else { format!("node {}", others.join(" and node ")) };
     let shown = data_dir.display();
     let mut text = format!(
         "nothing was changed yet.\n\
-         {shown} is that of node {node} and has the metadata up to change {last}: {} topics, {} brokers.\n\
-         - Later changes of topics and settings are lost, if there were any. Run this command on all nodes that are \
-         left, and go on with the one that has the highest number.\n",
-        image.topic_count(),
-        image.brokers.len(),
+         {shown} belongs to node {node} and has the metadata up to change {last}: {}, {}.\n\
+         - Any later changes to topics and settings will be lost. Run this command on all surviving nodes, and \
+         continue with the one that has the highest number.\n",
+        counted(image.topic_count(), "topic"),
+        counted(image.brokers.len(), "broker"),
     );
     if has_others {
         text += &format!(
-            "- The votes of {others} are lost. Never start them again with the metadata that they have, or there are two \
-             clusters: move meta.properties and {METADATA} out of their data directories, and run `coreline storage \
-             format`. The records of their partitions stay.\n"
+            "- The quorum will no longer include {others}. Never restart a former voter with its old metadata, or \
+             there will be two clusters (split brain): move meta.properties and {METADATA} out of its data \
+             directory, and run `coreline storage format`. The records of its partitions are kept.\n"
         );
     }
     text += &format!(
-        "- Stop all brokers before you start node {node}. Topics that it does not know stay on their disks as stray \
-         directories.\n"
+        "- Stop all brokers before you start node {node}. Topics that are missing from its metadata remain on their \
+         disks as stray directories.\n"
     );
     if !image.voters.values().any(|voter| voter.node.0 == node) {
         text += &format!(
-            "- Node {node} had no vote: before you start it, give it process.roles=broker,controller and a controller \
-             listener, and name it as a controller in the files of all nodes.\n"
+            "- Node {node} was not a voter: before you start it, set process.roles=broker,controller, add a \
+             controller listener, and list it as a controller in the configuration of all nodes.\n"
         );
     }
     if let Some(lost) = damage {
         text += &format!(
-            "- The metadata is damaged. Lost for this reason: {lost}. If this command does not say so on another node \
-             with the same number, go on with that one.\n"
+            "- The metadata is corrupt. Lost as a result: {lost}. If another node has the same number and no \
+             corruption, continue with that one.\n"
         );
     }
-    text + "To do this, add --yes"
+    text + "To proceed, add --yes"
 }
 
 /// Writes the metadata with its only voter. Returns the directory with the old files.
@@ -197,7 +201,9 @@ mod tests {
         let before = properties(data).expect("whole").expect("there");
 
         let plan = recover(data, false).expect_err("it asks first");
-        for words in ["node 2 and has the metadata up to change 1: 0 topics", "votes of nodes 1, 3 are lost", "--yes"] {
+        for words in
+            ["node 2 and has the metadata up to change 1: 0 topics", "no longer include node 1 and node 3", "--yes"]
+        {
             assert!(plan.contains(words), "{words}: {plan}");
         }
         assert_eq!(properties(data), Ok(Some(before.clone())), "nothing was changed");
@@ -208,7 +214,7 @@ mod tests {
         assert_ne!((after.voter_id, &after.directory_id), (before.voter_id, &before.directory_id));
         let image = topics(data);
         assert_eq!(image.voters.keys().copied().collect::<Vec<_>>(), [after.voter_id.expect("a number")]);
-        assert!(recover(data, true).is_err_and(|why| why.contains("the only voter already")));
+        assert!(recover(data, true).is_err_and(|why| why.contains("already the only voter")));
 
         // The old files come back as they were.
         let old = data.join("set-aside/1");
@@ -234,10 +240,10 @@ mod tests {
         let log = root.path().join(METADATA).join(log_name(1));
         let whole = [fs::read(&log).expect("there"), encode_group(2, &[entry], None).to_vec()].concat();
         fs::write(&log, &whole).expect("written");
-        assert!(recover(root.path(), true).is_err_and(|why| why.contains("the only voter already")));
+        assert!(recover(root.path(), true).is_err_and(|why| why.contains("already the only voter")));
         fs::write(&log, [whole, vec![7; 4096], encode_group(4, &[], None).to_vec()].concat()).expect("written");
         let plan = recover(root.path(), false).expect_err("it asks first");
-        assert!(plan.contains("The metadata is damaged") && !plan.contains("votes of"), "{plan}");
+        assert!(plan.contains("The metadata is corrupt") && !plan.contains("no longer include"), "{plan}");
         // The node notes there in which start of the machine it runs.
         let (boot, journal) = ("journal/boot-id", "journal/shard-0000/000000.journal");
         fs::create_dir_all(root.path().join("journal/shard-0000")).expect("a directory");
@@ -247,7 +253,7 @@ mod tests {
         recover(root.path(), true).expect("recovers");
         let old = root.path().join("set-aside/1").join(METADATA);
         assert_eq!([boot, journal].map(|file| old.join(file).exists()), [false, true]);
-        assert!(recover(root.path(), true).is_err_and(|why| why.contains("the only voter already")));
+        assert!(recover(root.path(), true).is_err_and(|why| why.contains("already the only voter")));
     }
 
     /// After an interruption before the last file, the directory has no vote: the command goes on.
@@ -265,6 +271,6 @@ mod tests {
         recover(root.path(), true).expect("recovers");
         fs::write(&properties, before).expect("written");
         recover(root.path(), true).expect("recovers again");
-        assert!(recover(root.path(), true).is_err_and(|why| why.contains("the only voter already")));
+        assert!(recover(root.path(), true).is_err_and(|why| why.contains("already the only voter")));
     }
 }

@@ -4,9 +4,8 @@ use coreline_io::linux::{Backend, check_io_uring};
 use coreline_pure::config::IoChoice;
 
 /// What follows after the reason why io_uring is not used.
-pub(super) const WITHOUT_IO_URING: &str = "The node runs without io_uring: threads read and write its files. That takes \
-     more CPU, and consumers that are far behind are slower; records are as durable as with it. Set \
-     coreline.io.backend=epoll if that is intended";
+pub(super) const WITHOUT_IO_URING: &str = "Running without io_uring: file I/O uses a thread pool. This takes more CPU, and consumers that are far behind \
+     are slower; durability is not affected. Set coreline.io.backend=epoll if this is intended";
 
 /// Returns the backend to use. Logs it, with a warning if it is not the usual one.
 ///
@@ -16,7 +15,7 @@ pub(super) fn choose(choice: IoChoice) -> Result<Backend, String> {
     let (backend, problem) = decide(choice, || check_io_uring().map_err(|problem| problem.to_string()))?;
     match problem {
         Some(problem) => tracing::warn!(backend = backend.name(), "{problem}. {WITHOUT_IO_URING}"),
-        None => tracing::info!(backend = backend.name(), "the backend for files"),
+        None => tracing::info!(backend = backend.name(), "selected the I/O backend"),
     }
     Ok(backend)
 }
@@ -26,7 +25,7 @@ fn decide(choice: IoChoice, check: impl FnOnce() -> Result<(), String>) -> Resul
     match choice {
         IoChoice::Epoll => Ok((Backend::Epoll, None)),
         IoChoice::IoUring => check().map(|()| (Backend::Uring, None)).map_err(|problem| {
-            format!("{problem}. Or let the node run without io_uring: remove coreline.io.backend=io_uring")
+            format!("{problem}. To run without io_uring instead, remove coreline.io.backend=io_uring")
         }),
         IoChoice::Auto => {
             Ok(check().map_or_else(|problem| (Backend::Epoll, Some(problem)), |()| (Backend::Uring, None)))

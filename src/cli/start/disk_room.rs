@@ -56,7 +56,8 @@ pub(super) fn shards_to_keep(data_dir: &Path, wanted: usize) -> Option<usize> {
         wanted,
         free_mib = free >> 20,
         needed_mib = (journals.bytes + journals.bytes / 8) >> 20,
-        "the disk has no room to change the number of shards: starting with as many as before; make room, then restart the node"
+        "not enough free disk space to change the number of shards; starting with the previous number. Free some \
+         space, then restart the node"
     );
     Some(journals.shards)
 }

@@ -20,8 +20,8 @@ pub(super) fn warn_of(config: &BrokerConfig) {
     let names = of_settings(environment().into_iter().map(|(name, _)| name));
     if !names.is_empty() {
         tracing::warn!(
-            "Kafka's container image makes settings of environment variables; here they have no effect: {}. Start with \
-             --kafka-variables to use them, or put these settings into the file of --config",
+            "ignoring environment variables that Kafka's container image would use as settings: {}. Start with \
+             --kafka-variables to apply them, or put these settings into the --config file",
             names.join(", ")
         );
     }
@@ -63,8 +63,8 @@ fn format_for(config: &BrokerConfig, cluster_id: &str, flags: &str) -> Result<()
     }
     if config.quorum.needs_others() {
         return Err(format!(
-            "the data directory {directory} is not formatted, and the node belongs to a cluster of several: set the \
-             variable {CLUSTER_ID} to the same id on all of them (`coreline storage random-uuid` prints a new one)"
+            "the data directory {directory} is not formatted, and the node belongs to a multi-node cluster: set the \
+             variable {CLUSTER_ID} to the same id on all nodes (`coreline storage random-uuid` prints a new one)"
         ));
     }
     Ok(())

@@ -11,7 +11,7 @@ use std::os::unix::net::{SocketAddr, UnixDatagram};
 pub(super) fn tell_ready(status: &str) {
     let Some(socket) = std::env::var_os("NOTIFY_SOCKET").filter(|socket| !socket.is_empty()) else { return };
     if let Err(cause) = send(&socket, status) {
-        tracing::warn!("systemd cannot be told that the node is ready: NOTIFY_SOCKET={}: {cause}", socket.display());
+        tracing::warn!("failed to notify systemd of readiness: NOTIFY_SOCKET={}: {cause}", socket.display());
     }
 }
 

@@ -145,7 +145,7 @@ impl Parsed {
             _ => vec![Incompatibility {
                 kind: "SCHEMA_TYPE_CHANGED",
                 path: "/".to_owned(),
-                message: "the schemas of a subject must have one type".to_owned(),
+                message: "the schemas of a subject must have the same type".to_owned(),
             }],
         }
     }

@@ -51,7 +51,8 @@ pub(super) fn check_length(length: usize) -> Result<(), RestError> {
     if length <= SCHEMA_BYTES_MAX {
         return Ok(());
     }
-    let why = format!("the schema has {length} bytes with all that belongs to it, and may have {SCHEMA_BYTES_MAX}");
+    let why =
+        format!("the schema has {length} bytes, including references and metadata; the limit is {SCHEMA_BYTES_MAX}");
     Err(RestError::new(42209, why))
 }
 

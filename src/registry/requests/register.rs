@@ -38,7 +38,8 @@ pub(super) fn register(registry: &Registry, request: &RestRequest, subject: &str
     }
     registry.check_references(&candidate.definition.references)?;
     if registry.bytes() >= BYTES_MAX {
-        let why = "all schemas take 1 GiB, which is the most: delete some for ever, with permanent=true";
+        let why =
+            "the schemas have reached the total size limit of 1 GiB: delete some permanently, with permanent=true";
         return Err(RestError::new(507, why));
     }
     let next = next_version(registry, subject)?;
@@ -56,7 +57,7 @@ pub(super) fn register(registry: &Registry, request: &RestRequest, subject: &str
 
 fn next_version(registry: &Registry, subject: &str) -> Result<i32, RestError> {
     let last = registry.versions(subject, Which::All).next_back().map_or(0, |(number, _)| number);
-    last.checked_add(1).ok_or_else(|| RestError::new(42202, format!("no number is left for a version after {last}")))
+    last.checked_add(1).ok_or_else(|| RestError::new(42202, format!("no version number is available after {last}")))
 }
 
 fn add(registry: &Registry, subject: &str, candidate: &Candidate, definition: &Definition, next: i32) -> Decided {
@@ -75,7 +76,7 @@ fn add(registry: &Registry, subject: &str, candidate: &Candidate, definition: &D
     let SchemaId(highest) = registry.schemas.highest_id();
     let known = candidate.known_id(registry, definition);
     let id = known.or_else(|| highest.checked_add(1).map(SchemaId));
-    let id = id.ok_or_else(|| RestError::new(507, format!("no id is left for a schema after {highest}")))?;
+    let id = id.ok_or_else(|| RestError::new(507, format!("no schema id is available after {highest}")))?;
     // One id stands for one text, even if another registry has written it differently.
     let known = known.and_then(|id| registry.schemas.get(id)).map(|known| &*known.definition);
     let (mut change, of) = (Change::new(registry), SubjectVersion::new(subject, next));
@@ -113,7 +114,7 @@ fn import(
     for old in &in_the_way {
         let is_active = registry.version(old).is_some_and(|version| !version.is_deleted);
         if is_active || !registry.users_of(old, Which::All, subject::ALL).is_empty() {
-            let why = format!("{of} cannot have the id {}: {old} stands for another schema", id.0);
+            let why = format!("{of} cannot have the id {}: {old} uses it for another schema", id.0);
             return Err(not_permitted(why));
         }
         change.remove_version(old);

@@ -92,7 +92,7 @@ pub(super) fn list(registry: &Registry, request: &RestRequest) -> Decided {
     let schemas = versions.iter().filter_map(|(.., version)| registry.schemas.get(version.id));
     let bytes: usize = schemas.map(|schema| schema.definition.text.len()).sum();
     if bytes > LIST_BYTES_MAX {
-        let why = format!("these schemas have {} MiB: ask for fewer at a time, with limit and offset", bytes >> 20);
+        let why = format!("these schemas total {} MiB: request fewer at a time, with limit and offset", bytes >> 20);
         return Err(RestError::new(400, why));
     }
     let all = versions.into_iter().map(|(subject, number, version)| describe(registry, subject, number, version));

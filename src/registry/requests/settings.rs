@@ -94,7 +94,10 @@ fn set(config: &mut Config, name: &str, value: &Value) -> Result<(), RestError> 
             let known = format!(
                 "compatibility, compatibilityGroup (up to {PROPERTY_BYTES_MAX} bytes), and normalize: true or false"
             );
-            return Err(RestError::new(422, format!("{name}={value}: this registry has the settings {known}")));
+            return Err(RestError::new(
+                422,
+                format!("{name}={value}: this registry supports only the settings {known}"),
+            ));
         }
     }
     Ok(())
@@ -145,8 +148,9 @@ fn put_mode(registry: &Registry, request: &RestRequest, subject: &str) -> Decide
         let mut subjects = registry.subjects_with(subject).filter(|name| [subject::ALL, &***name].contains(&subject));
         let used = subjects.find(|name| registry.has_versions(name, Which::Active));
         if let Some(used) = used {
-            let why =
-                format!("Cannot import since found existing subjects, {used} for example: set force=true if it may be");
+            let why = format!(
+                "Cannot import since found existing subjects, {used} for example: set force=true to import anyway"
+            );
             return Err(not_permitted(why));
         }
     }

@@ -54,7 +54,7 @@ impl Registry {
             |reference: &&Reference| self.referenced(reference).is_none_or(|(_, version)| version.is_deleted);
         match references.iter().find(is_deleted) {
             Some(Reference { name, subject, version }) => Err(invalid_schema(format!(
-                "the reference {name} leads to version {version} of subject {subject}, which is deleted"
+                "the reference {name} points to version {version} of subject {subject}, which is deleted"
             ))),
             None => Ok(()),
         }
@@ -84,13 +84,13 @@ impl Registry {
             let Reference { name, subject, version } = reference;
             let wrong = |why: &str| format!("the reference {name} to version {version} of subject {subject} {why}");
             if path.contains(&reference) {
-                return Err(wrong("leads back to itself"));
+                return Err(wrong("is circular"));
             }
             if path.len() >= DEPTH_MAX || found.len() >= REFERENCES_MAX {
-                return Err(wrong("is one too many"));
+                return Err(wrong("exceeds the limit on the number or depth of references"));
             }
             let target = self.referenced(reference).and_then(|(_, version)| self.schemas.get(version.id));
-            let definition = &target.ok_or_else(|| wrong("leads to nothing"))?.definition;
+            let definition = &target.ok_or_else(|| wrong("does not exist"))?.definition;
             path.push(reference);
             self.collect(&definition.references, path, found)?;
             path.pop();

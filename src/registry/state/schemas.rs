@@ -217,7 +217,7 @@ impl Schemas {
     pub(super) fn check(&self, of: &SubjectVersion, id: SchemaId, text: &str) -> Result<(), String> {
         let other = self.get(id).filter(|known| *known.definition.text != *text);
         match other.and_then(|known| known.versions.iter().find(|other| *other != of)) {
-            Some(other) => Err(format!("the id {} stands for another schema, that of {other}", id.0)),
+            Some(other) => Err(format!("the id {} belongs to another schema, that of {other}", id.0)),
             None => Ok(()),
         }
     }

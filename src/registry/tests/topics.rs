@@ -167,12 +167,12 @@ fn records_that_nobody_understands_change_nothing() {
         (r#"{"keytype":"SCHEMA","subject":"a","version":1,"magic":1}"#, r#"{"id":1,"schema":"\"int\""}"#);
     assert_eq!(apply(&mut registry, key, value), Ok(()));
     for (key, value, why) in [
-        ("", "{}", "the key"),
+        ("", "{}", "invalid key"),
         (r#"{"keytype":"ASSOC","magic":0}"#, "{}", "ASSOC"),
         (r#"{"keytype":"SCHEMA","subject":"a","version":1,"magic":2}"#, value, "SCHEMA"),
         (r#"{"keytype":"SCHEMA","subject":"a","version":0,"magic":1}"#, value, "SCHEMA"),
         (r#"{"keytype":"SCHEMA","subject":":.b:a","version":1,"magic":1}"#, value, "context"),
-        (key, "{", "the value"),
+        (key, "{", "invalid value"),
         (key, r#"{"id":-1,"schema":"\"int\""}"#, "the id -1"),
         (key, r#"{"id":1,"schema":"\"int\"","schemaType":"XML"}"#, "AVRO, JSON, PROTOBUF"),
         (
@@ -203,7 +203,7 @@ fn circles_and_long_chains_of_references_end() {
     for version in 3..1000 {
         add(version, version + 1);
     }
-    for (id, why) in [(1, "leads back to itself"), (3, "is one too many"), (999, "leads to nothing")] {
+    for (id, why) in [(1, "is circular"), (3, "exceeds the limit"), (999, "does not exist")] {
         let refused = registry.parsed(SchemaId(id)).expect_err("no schema").message;
         assert!(refused.contains(why), "{refused}");
     }

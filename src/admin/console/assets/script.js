@@ -58,8 +58,8 @@ function follow() {
   events.addEventListener("trouble", (event) => { connected(); tell(JSON.parse(event.data)); });
   events.addEventListener("open", connected);
   events.addEventListener("error", () => {
-    if (events?.readyState === EventSource.CLOSED) return tell("This page is not kept up to date any more: load it again.");
-    lost ??= setTimeout(() => tell("No connection to the node: what you see may be old."), 5000);
+    if (events?.readyState === EventSource.CLOSED) return tell("Live updates have stopped: reload the page.");
+    lost ??= setTimeout(() => tell("Lost the connection to the node: the data shown may be stale."), 5000);
   });
 }
 

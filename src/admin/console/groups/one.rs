@@ -125,7 +125,7 @@ fn topics_by_lag(
                 }
             }
         }
-        @if sorted.len() > CHARTS_MAX { p.muted { "and " (sorted.len() - CHARTS_MAX) " that lag less" } }
+        @if sorted.len() > CHARTS_MAX { p.muted { "and " (sorted.len() - CHARTS_MAX) " more with less lag" } }
     }
 }
 
@@ -164,7 +164,7 @@ fn idle_members(members: &[Member]) -> Markup {
     html! {
         @if !idle.is_empty() {
             p {
-                "Members without a partition: " (idle.len()) ". A group needs no more members than there are partitions."
+                "Members without assigned partitions: " (idle.len()) ". Members in excess of the partition count stay idle."
             }
             ul {
                 @for member in idle.iter().take(IDLE_MAX) { li.wrap { (member.client_id) " at " (member.host) } }
@@ -202,7 +202,7 @@ mod tests {
         };
         let plain = page("group=g");
         assert!(plain.contains("<td class=\"number\">2,001</td>") && plain.contains("not assigned"), "{plain}");
-        assert!(plain.contains("&lt;busy&gt;") && plain.contains("without a partition: 1."), "{plain}");
+        assert!(plain.contains("&lt;busy&gt;") && plain.contains("without assigned partitions: 1."), "{plain}");
         // A partition by its lag and its committed offset.
         let place = |page: &str, lag: &str, offset: i64| {
             let found = page.find(&format!("<td class=\"number\">{lag}</td><td class=\"number\">{offset}</td>"));

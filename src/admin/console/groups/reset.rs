@@ -107,7 +107,7 @@ fn show(found: &Preview, group: &str, query: &Params) -> Markup {
 
 fn members_to_stop(members: &[Member]) -> Markup {
     html! {
-        (notice(Mood::Doubtful, "The group has members. Stop them first: they would commit their own offsets again."))
+        (notice(Mood::Doubtful, "The group has active members. Stop them first, or they will overwrite the new offsets."))
         ul {
             @for member in members.iter().take(NAMED_MAX) { li.wrap { (member.client_id) " at " (member.host) } }
             @if members.len() > NAMED_MAX { li.muted { "and " (members.len() - NAMED_MAX) " more" } }
@@ -148,7 +148,7 @@ fn changes(plan: &Plan, committed: &Offsets, query: &Params) -> Markup {
         h2 { "Preview" }
         p { (effect_in_all(plan, committed)) }
         @for limit in plan.limits.iter().take(NAMED_MAX) { p.muted.wrap { (maud::display(limit)) } }
-        @if plan.limits.len() > NAMED_MAX { p.muted { "and " (plan.limits.len() - NAMED_MAX) " more such partitions" } }
+        @if plan.limits.len() > NAMED_MAX { p.muted { "and " (plan.limits.len() - NAMED_MAX) " more" } }
         div.scroll {
             table {
                 tr { th { "Topic" } th.number { "Partition" } th.number { "Committed offset" } th.number { "New offset" } th { "Effect" } }
@@ -169,10 +169,10 @@ fn changes(plan: &Plan, committed: &Offsets, query: &Params) -> Markup {
 
 fn effect(old: Option<i64>, new: i64) -> String {
     match old.map(|old| new.saturating_sub(old)) {
-        None => "no committed offset so far".to_owned(),
+        None => "no committed offset".to_owned(),
         Some(0) => "no change".to_owned(),
         Some(skipped) if skipped > 0 => format!("{} skipped", number(skipped)),
-        Some(again) => format!("{} read again", number(again.saturating_neg())),
+        Some(again) => format!("{} reprocessed", number(again.saturating_neg())),
     }
 }
 
@@ -184,7 +184,7 @@ fn effect_in_all(plan: &Plan, committed: &Offsets) -> String {
         again = again.saturating_add(by.min(0).saturating_neg());
     }
     // Offsets count more than records: transactions and compaction leave gaps.
-    format!("Records at most: {} read again, {} skipped.", number(again), number(skipped))
+    format!("Records affected, at most: {} reprocessed, {} skipped.", number(again), number(skipped))
 }
 
 /// Writes `topic:partition:offset,…`. Names of topics have neither of these characters.
@@ -221,7 +221,7 @@ pub(super) async fn act(app: &App, asked: &Asked) -> Result<Answer, Refusal> {
     match app.on_thread(asked.user.asker(), commit).await? {
         None => Ok(Answer::see(&address_of(&name))),
         Some(state) => {
-            let why = format!("{name} has members, its state is {state}: stop them, and try again");
+            let why = format!("{name} has active members (state {state}): stop them and try again");
             Err(Refusal::new(StatusCode::CONFLICT, why))
         }
     }
@@ -263,12 +263,12 @@ mod tests {
         let page = |found: &Preview| show(found, "\"g\"", &Params::default()).into_string();
         let free = page(&found);
         for expected in [
-            "5,000 read again, 7 skipped",
-            "<td>5,000 read again</td>",
+            "5,000 reprocessed, 7 skipped",
+            "<td>5,000 reprocessed</td>",
             "<td>7 skipped</td>",
             "<td>no change</td>",
-            "no committed offset so far",
-            "t-1 has no record from that time on",
+            ">no committed offset<",
+            "t-1 has no record at or after that time",
             "value=\"t:0:0,t:1:9,t:2:3,t:3:1\"",
             "value=\"&quot;g&quot;\"",
         ] {

@@ -65,7 +65,7 @@ pub(super) fn draw(timeline: &Timeline<(i32, i32)>, broker: Option<i32>, query: 
     let minute = |column: usize| first_ms.saturating_add(column as i64 * MINUTE_MS);
     html! {
         @if rows.is_empty() {
-            p.muted { "No data yet: the first minute is here soon." }
+            p.muted { "No data yet: the first measurement takes about a minute." }
         } @else {
             (legend())
             div.scroll.map {

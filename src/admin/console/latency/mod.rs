@@ -46,8 +46,8 @@ pub(super) fn page(app: &App, asked: &Asked, rest: &[&str]) -> Result<Page, Refu
     let content = html! {
         (over_time(&history.latencies, node, stage, query))
         section {
-            h2 { "Stages of requests" }
-            @if newest.is_none() { (notice(Mood::Plain, "No data yet, or this broker did not answer last time.")) }
+            h2 { "Request stages" }
+            @if newest.is_none() { (notice(Mood::Plain, "No data yet, or this broker did not respond to the last query.")) }
             (table(newest.map(Vec::as_slice).unwrap_or_default(), node, query))
         }
     };
@@ -81,10 +81,10 @@ fn over_time(latencies: &Latencies, node: Option<i32>, stage: Option<Stage>, que
             @else if by_p99 { "The 99th percentile (p99)" }
             @else { "The slowest request" }
             " of each minute, by core" @if let Some(node) = node { " of broker " (node) }
-            ". Choose a cell to see what its requests waited for."
+            ". Select a cell to see what its requests waited for."
         }
         p.links {
-            @if stage.is_some() { a href=(link(&query.with("stage", ""))) { "Show whole requests" } }
+            @if stage.is_some() { a href=(link(&query.with("stage", ""))) { "Show total latency" } }
             @else { a href=(link(&query.with("show", other))) { @if by_p99 { "Show the slowest" } @else { "Show p99" } } }
             @if node.is_some() { " " a href=(link(&query.with("node", ""))) { "Show all brokers" } }
         }
@@ -126,8 +126,8 @@ fn table(rows: &[LatencyRow], node: Option<i32>, query: &Params) -> Markup {
     html! {
         p.muted {
             "Requests to " @if let Some(node) = node { "broker " (node) } @else { "this node" }
-            " in the 10 to 20 seconds before the last measurement. There is one every " (EVERY.as_secs()) " seconds. "
-            "Choose a stage to see it in the map."
+            " in the 10 to 20 seconds before the last sample. A sample is taken every " (EVERY.as_secs()) " seconds. "
+            "Select a stage to show it in the heat map."
         }
         div.scroll {
             table {
@@ -173,7 +173,7 @@ mod tests {
         let (whole, journal) = (page("node=1"), page("node=1&stage=journal"));
         assert!(whole.contains("5.00 ms\"") && whole.contains("?node=1&amp;stage=journal\">journal</a>"), "{whole}");
         assert!(journal.contains("2.00 ms\"") && !journal.contains("5.00 ms\""), "{journal}");
-        assert!(journal.contains("?node=1\">total</a>") && journal.contains("Show whole requests"), "{journal}");
+        assert!(journal.contains("?node=1\">total</a>") && journal.contains("Show total latency"), "{journal}");
         assert!(stage(&Params::parse(b"stage=x")).is_err_and(|refusal| refusal.why.contains("expected one of queue")));
     }
 }

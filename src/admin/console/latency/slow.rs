@@ -12,8 +12,8 @@ use std::cmp::Reverse;
 const BEFORE_MS: i64 = 20_000;
 /// The width of a waterfall, in units of its own: it takes all the room that there is.
 const WIDTH: f64 = 600.0;
-const NONE_KEPT: &str = "None of these requests was kept: of every 15 seconds, the slowest one of each core is, and 20 \
-                         others of the cluster, for an hour.";
+const NONE_KEPT: &str = "No request from this minute was retained. For every 15 seconds, the slowest request of each \
+                         core and 20 others across the cluster are retained for 1 hour.";
 /// Slow requests that one page shows.
 const SHOWN_MAX: usize = 50;
 
@@ -85,18 +85,18 @@ pub(super) fn meanings() -> Markup {
 
 const fn meaning(stage: Stage) -> &'static str {
     match stage {
-        Stage::Queue => "earlier requests of the same connection come first",
-        Stage::Parse => "the request is decoded",
-        Stage::Hop => "it goes to the core that has the partition, and back",
-        Stage::Intake => "its records are checked",
-        Stage::Journal => "the disk still writes what came before",
-        Stage::Device => "the disk writes the records",
-        Stage::Replicas => "other brokers write them, too",
-        Stage::Handle => "the broker works on it",
-        Stage::Read => "records are read from memory or the disk",
-        Stage::Wait => "it waits on purpose: for new records, or for other members of its group",
-        Stage::Ready => "the answer is encoded, and waits for those before it",
-        Stage::Send => "the network takes the answer",
+        Stage::Queue => "waiting for earlier requests on the same connection",
+        Stage::Parse => "decoding the request",
+        Stage::Hop => "forwarding to the core that owns the partition, and back",
+        Stage::Intake => "validating the records",
+        Stage::Journal => "waiting for the previous disk write",
+        Stage::Device => "writing the records to disk",
+        Stage::Replicas => "waiting for replication to the followers",
+        Stage::Handle => "processing the request",
+        Stage::Read => "reading records from memory or disk",
+        Stage::Wait => "intentional delay: waiting for new records or for other group members",
+        Stage::Ready => "encoding the response and waiting for earlier responses",
+        Stage::Send => "sending the response",
     }
 }
 
@@ -129,7 +129,7 @@ mod tests {
         assert!(one.contains("x=\"240.0\"") && one.contains("width=\"360.0\""), "{one}");
         assert_eq!((one.matches("<section").count(), page((Some(2), None), 5).matches("<section").count()), (1, 2));
         for (of, minute) in [((Some(1), None), 5), ((None, Some(2)), 5), ((None, None), 4), ((None, None), 7)] {
-            assert!(page(of, minute).contains("None of these requests was kept"), "{of:?} {minute}");
+            assert!(page(of, minute).contains("No request from this minute was retained"), "{of:?} {minute}");
         }
     }
 }

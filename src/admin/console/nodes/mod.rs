@@ -29,7 +29,7 @@ pub(super) async fn page(app: &Arc<App>, asked: &Asked, rest: &[&str]) -> Result
     let nodes = Nodes { image: &image, status, history: &history };
     let content = html! {
         @if let Some(Err(refusal)) = &answered {
-            (notice(Mood::Bad, format!("Not everything is known: {refusal}")))
+            (notice(Mood::Bad, format!("Some information is unavailable: {refusal}")))
         }
         @match rest {
             [] => (list(&nodes, asked)),
@@ -102,7 +102,7 @@ impl Node<'_> {
         html! {
             @match (self.registered, problem) {
                 (Some(_), _) if !self.is_active => (badge(Mood::Bad, "fenced")),
-                (_, Some(_)) => (badge(Mood::Bad, "has a problem")),
+                (_, Some(_)) => (badge(Mood::Bad, "unhealthy")),
                 (Some(_), None) => (badge(Mood::Good, "active")),
                 (None, None) => (self.metadata()),
             }
@@ -172,9 +172,9 @@ fn list(nodes: &Nodes<'_>, asked: &Asked) -> Markup {
         }
         (pager(asked.query(), &shown, ids.len()))
         p.muted {
-            "Each core has a cell, whose colour says how busy it is. "
-            "A stall is a task that has held a core for more than 10 ms. "
-            "Clients are not sent to a fenced broker: it starts, has stopped, or is not heard of."
+            "Each cell is one core; its colour shows the utilization. "
+            "A stall is a task that blocked a core for more than 10 ms. "
+            "A fenced broker is not advertised to clients: it is starting, stopped, or missing heartbeats."
         }
     }
 }
@@ -205,12 +205,12 @@ fn row(node: &Node<'_>) -> Markup {
 fn strip(cores: &[CoreRates]) -> Markup {
     let width = 10 * cores.len();
     html! {
-        svg.strip width=(width) height="16" viewBox={ "0 0 " (width) " 16" } role="img" aria-label="load of the cores" {
+        svg.strip width=(width) height="16" viewBox={ "0 0 " (width) " 16" } role="img" aria-label="core utilization" {
             @for (at, core) in cores.iter().enumerate() {
                 rect.(heat(core.busy.unwrap_or(0.0))) x=(10 * at) width="9" height="16" {
                     title {
                         "core " (core.totals.core) ": "
-                        @if let Some(busy) = core.busy { (format!("{:.0} %", busy * 100.0)) } @else { "polls all the time" }
+                        @if let Some(busy) = core.busy { (format!("{:.0} %", busy * 100.0)) } @else { "busy-polling" }
                     }
                 }
             }
@@ -244,7 +244,7 @@ mod tests {
         assert_eq!(nodes.ids(), BTreeSet::from([1, 2, 4]));
         let row = |id| row(&nodes.node(id)).into_string();
         let first = row(1);
-        for expected in [">active<", "broker, active controller", "1.2", "3.00 GiB", "has everything"] {
+        for expected in [">active<", "broker, active controller", "1.2", "3.00 GiB", "up to date"] {
             assert!(first.contains(expected), "{expected}: {first}");
         }
         assert!(row(2).contains("<td>controller</td>") && row(2).contains("3 changes"), "{}", row(2));
@@ -265,6 +265,6 @@ mod tests {
         };
         let strip = strip(&[core(0, Some(0.02)), core(1, Some(1.0)), core(2, None)]).into_string();
         assert!(strip.contains("heat-0") && strip.contains("heat-9") && strip.contains("core 1: 100 %"), "{strip}");
-        assert!(strip.contains("width=\"30\"") && strip.contains("core 2: polls all the time"), "{strip}");
+        assert!(strip.contains("width=\"30\"") && strip.contains("core 2: busy-polling"), "{strip}");
     }
 }

@@ -42,7 +42,7 @@ fn about(node: &Node<'_>) -> Markup {
         known.extend(told.io_backend.as_ref().map(|backend| ("I/O backend", html! { (backend) })));
         known.extend(told.directories.iter().map(|directory| {
             let size = |count: i64| bytes(u64::try_from(count).unwrap_or(0));
-            let room = directory.bytes.map(|(free, total)| format!(": {} of {} are free", size(free), size(total)));
+            let room = directory.bytes.map(|(free, total)| format!(": {} of {} free", size(free), size(total)));
             ("Log directory", html! { span.mono { (directory.path) } (room.unwrap_or_default()) })
         }));
     }
@@ -55,7 +55,7 @@ fn about(node: &Node<'_>) -> Markup {
 fn cores(node: &Node<'_>, history: &History, query: &Params) -> Markup {
     let rate = |bytes_in_a_second: f64| bytes(bytes_in_a_second as u64);
     html! {
-        @if node.cores.is_empty() { p.muted { "No data yet: the load is known half a minute after the start." } } @else {
+        @if node.cores.is_empty() { p.muted { "No data yet: utilization is available 30 seconds after startup." } } @else {
             div.scroll {
                 table {
                     tr {
@@ -87,9 +87,9 @@ fn load(core: &CoreRates, last_hour: &[Option<f64>]) -> Markup {
     html! {
         @if let Some(busy) = core.busy {
             td { (meter(busy)) }
-            td { (chart_up_to(1.0, last_hour, "part of the time during which the core is busy")) }
+            td { (chart_up_to(1.0, last_hour, "core utilization")) }
         } @else {
-            td colspan="2" { span.muted { "polls all the time" } }
+            td colspan="2" { span.muted { "busy-polling" } }
         }
     }
 }
@@ -136,7 +136,7 @@ fn partitions(image: &ClusterImage, node: i32, core: Option<u16>, asked: &Asked)
                         td { @if partition.leader == broker { "leader" } @else { "follower" } }
                         td {
                             @if partition.isr.contains(&broker) { "in sync" }
-                            @else if partition.adding.contains(&broker) { "being copied" }
+                            @else if partition.adding.contains(&broker) { "catching up" }
                             @else { (badge(Mood::Doubtful, "not in sync")) }
                         }
                     }

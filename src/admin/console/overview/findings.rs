@@ -2,6 +2,7 @@
 
 use crate::console::page_elements::{Mood, address, bytes};
 use coreline_client::advice::FOR_SINGLE_REPLICA;
+use coreline_client::in_words;
 use coreline_client::status::{Broker, Status, Unavailable};
 use std::collections::BTreeMap;
 
@@ -37,15 +38,15 @@ pub(super) fn findings(status: &Status, sees_nodes: bool) -> Vec<Finding> {
         found.extend(about_controllers(status));
         found.extend(limited(
             status.brokers.iter().flat_map(|broker| about_broker(status, broker)),
-            "of brokers",
+            "with brokers",
             &nodes(),
         ));
     }
     let troubled = address(&["console", "topics"], &[("only", "troubled")]);
-    found.extend(limited(about_partitions(status), "of topics", &troubled));
-    found.extend(limited(about_replicas(status, sees_nodes), "of replicas", &troubled));
+    found.extend(limited(about_partitions(status), "with topics", &troubled));
+    found.extend(limited(about_replicas(status, sees_nodes), "with replicas", &troubled));
     if let Err(why) = &status.groups {
-        let what = format!("It is not known which groups lag: {why}");
+        let what = format!("Failed to determine consumer lag: {why}");
         found.push(Finding::new(Mood::Doubtful, what, "", address(&["console", "groups"], &[])));
     }
     found.sort_by_key(|finding| finding.mood != Mood::Bad);
@@ -83,7 +84,12 @@ fn limited(all: impl IntoIterator<Item = Finding>, of: &str, page: &str) -> Vec<
     if others > 0 {
         all.truncate(LISTED_MAX);
         let mood = all.first().map_or(Mood::Doubtful, |finding| finding.mood);
-        all.push(Finding::new(mood, format!("{others} more problems {of}"), "", page.to_owned()));
+        all.push(Finding::new(
+            mood,
+            format!("{} {of}", in_words::counted(others, "more problem")),
+            "",
+            page.to_owned(),
+        ));
     }
     all
 }
@@ -93,23 +99,26 @@ fn about_controllers(status: &Status) -> Vec<Finding> {
     match &status.controllers {
         None => Vec::new(),
         Some(Err(why)) => {
-            vec![bad(format!("No controller answers: {why}"), "Topics and settings cannot change until one leads.")]
+            vec![bad(
+                format!("No controller is reachable: {why}"),
+                "Topics and settings cannot be changed until a controller is active.",
+            )]
         }
         Some(Ok(quorum)) => {
             let silent = quorum.voters.iter().filter(|voter| quorum.is_silent(voter)).map(|voter| {
                 let help = if status.broker(voter.id).is_some_and(|broker| broker.responds) {
-                    "Its process runs. Check its log, its disk and its controller listener; its GET /health/ready says \
-                     whether its vote counts."
+                    "Its process is running. Check its log, its disk and its controller listener; its GET \
+                     /health/ready reports whether it counts towards the quorum."
                         .to_owned()
                 } else {
-                    format!("Start it again. If it is gone for good: coreline quorum remove {}", voter.id)
+                    format!("Restart it. If it is permanently lost: coreline quorum remove {}", voter.id)
                 };
-                bad(format!("Controller {} does not answer", voter.id), &help)
+                bad(format!("Controller {} is unreachable", voter.id), &help)
             });
             let leaderless = quorum.leading().is_none().then(|| {
-                let help = "Topics and settings cannot change until one leads. Start more than half of the controllers. If most are gone \
-                            for good: coreline quorum recover";
-                bad("No controller leads".to_owned(), help)
+                let help = "Topics and settings cannot be changed until a controller is active. Start a majority of \
+                            the controllers. If a majority is permanently lost: coreline quorum recover";
+                bad("No active controller".to_owned(), help)
             });
             leaderless.into_iter().chain(silent).collect()
         }
@@ -120,7 +129,8 @@ fn about_broker(status: &Status, broker: &Broker) -> Vec<Finding> {
     let (id, page) = (broker.id, || node(broker.id));
     let problem = broker.problem.as_ref().map(|why| Finding::new(Mood::Bad, format!("Broker {id}: {why}"), "", page()));
     let behind = status.lag_in_words(id).map(|lag| {
-        let help = "It does not know the newest topics, settings and rights. Look whether its cores or its disk have too much to do.";
+        let help = "It is missing recent changes to topics, settings and ACLs. Check whether its cores or its disk are \
+             overloaded.";
         Finding::new(Mood::Doubtful, format!("Broker {id}: {lag}"), help, page())
     });
     let disks = broker.directories.iter().filter_map(|directory| {
@@ -133,8 +143,8 @@ fn about_broker(status: &Status, broker: &Broker) -> Vec<Finding> {
         };
         let (free, path) = (bytes(u64::try_from(free).unwrap_or(0)), &directory.path);
         let what = format!("Broker {id} has {free} left in {path}, {:.0} % of the disk", part * 100.0);
-        let help = "Without room it refuses records. Let topics keep less (retention.ms, retention.bytes), move partitions to other \
-                    brokers, or add disk space.";
+        let help = "A broker with a full disk rejects writes. Reduce retention (retention.ms, retention.bytes), \
+                    reassign partitions to other brokers, or add disk space.";
         Some(Finding::new(mood, what, help, page()))
     });
     problem.into_iter().chain(behind).chain(disks).collect()
@@ -172,7 +182,8 @@ fn about_replicas(status: &Status, sees_nodes: bool) -> impl Iterator<Item = Fin
         let help = if status.broker(broker).is_some_and(|broker| broker.is_fenced) {
             "They cannot rejoin while the broker is fenced. Bring it back, or reassign its partitions."
         } else {
-            "They catch up by themselves while the broker runs and is quick enough. Until then there are fewer copies."
+            "They catch up automatically if the broker is running and fast enough. Until then, their partitions are \
+             under-replicated."
         };
         Finding::new(Mood::Doubtful, what, help, page)
     })
@@ -202,7 +213,7 @@ mod tests {
         sick.missing.insert(("t".to_owned(), 1), vec![3]);
         sick.unavailable = vec![unavailable("a&b", 1), unavailable("a&b", 2)];
         let expected = [
-            "Controller 3 does not answer",
+            "Controller 3 is unreachable",
             "a&b: 2 partitions are offline: WHY",
             "Broker 1 has 1.00 GiB left in /data, 10 % of the disk",
             "Broker 2: 1 replica is not in sync",
@@ -218,7 +229,7 @@ mod tests {
         let mut sick = healthy();
         sick.unavailable = (0..9).map(|n| unavailable(&format!("t{n}"), 0)).collect();
         let whats = whats(&sick, true);
-        assert_eq!((whats.len(), whats[5].as_str()), (6, "4 more problems of topics"));
+        assert_eq!((whats.len(), whats[5].as_str()), (6, "4 more problems with topics"));
     }
 
     #[test]
@@ -227,9 +238,9 @@ mod tests {
         let mut quorum = three();
         quorum.leader = -1;
         sick.controllers = Some(Ok(quorum));
-        assert_eq!(whats(&sick, true), ["No controller leads"]);
+        assert_eq!(whats(&sick, true), ["No active controller"]);
         sick.controllers = Some(Err("no answer".to_owned()));
-        assert_eq!(whats(&sick, true), ["No controller answers: no answer"]);
+        assert_eq!(whats(&sick, true), ["No controller is reachable: no answer"]);
     }
 
     #[test]
@@ -242,7 +253,7 @@ mod tests {
             findings(&sick, true).into_iter().map(|finding| finding.help).collect::<Vec<_>>().join("\n")
         };
         let (down, running) = (helps(true, false), helps(false, true));
-        assert!(down.starts_with("Start it again") && down.contains("\nDO THIS\nThey cannot rejoin"), "{down}");
-        assert!(running.starts_with("Its process runs") && running.contains("\nThey catch up"), "{running}");
+        assert!(down.starts_with("Restart it") && down.contains("\nDO THIS\nThey cannot rejoin"), "{down}");
+        assert!(running.starts_with("Its process is running") && running.contains("\nThey catch up"), "{running}");
     }
 }

@@ -10,6 +10,7 @@ use crate::app::App;
 use crate::cluster_status::{Answered, status_and_refresh};
 use crate::history::{CoreRates, History};
 use crate::request::Asked;
+use coreline_client::in_words::counted;
 use coreline_client::status::{LaggingGroup, Status};
 use coreline_pure::controller::ClusterImage;
 use coreline_pure::security::Resource;
@@ -55,7 +56,7 @@ pub(super) async fn page(app: &Arc<App>, asked: &Asked) -> Result<Page, Refusal>
 /// Says whether everything works, and otherwise what is wrong. `history` is there for who may see the nodes.
 fn health(answered: Option<&Answered>, history: Option<&History>) -> Markup {
     let status = match answered {
-        None => return notice(Mood::Plain, "The brokers are being asked for their state …"),
+        None => return notice(Mood::Plain, "Querying the brokers …"),
         Some(Err(refusal)) => return notice(Mood::Bad, format!("The state of the cluster is unknown: {refusal}")),
         Some(Ok(status)) => status,
     };
@@ -73,7 +74,7 @@ fn overworked_cores(history: &History) -> impl Iterator<Item = Finding> {
     let overworked = history.busy.latest().filter(|(_, busy)| *busy > MUCH_WORK).take(CORES_MAX);
     overworked.map(|((broker, core), busy)| {
         let what = format!("Core {core} of broker {broker} is busy {:.0} % of the time", busy * 100.0);
-        let help = "Requests wait for it. Other cores can take some of its partitions: coreline partition move";
+        let help = "Its requests are queueing. Move some of its partitions to other cores: coreline partition move";
         let page = address(&["console", "nodes", &broker.to_string()], &[("core", &core.to_string())]);
         Finding::new(Mood::Doubtful, what, help, page)
     })
@@ -94,7 +95,7 @@ fn availability(image: &ClusterImage, asked: &Asked) -> Markup {
     let count = |count: i64| html! { @if count == 0 { "0" } @else { a.bad href=(troubled) { (number(count)) } } };
     html! {
         (card("Active brokers", number(active as i64), format!("of {}", image.brokers.len())))
-        (card("Partitions", number(partitions), format!("in {} topics", number(topics))))
+        (card("Partitions", number(partitions), format!("in {}", counted(number(topics), "topic"))))
         (card("Offline partitions", count(troubles.offline), "without a leader"))
         (card("Under-replicated partitions", count(troubles.under_replicated), "replicas not in sync"))
     }
@@ -130,7 +131,7 @@ fn busiest_cores(history: &History) -> Markup {
     html! {
         section {
             h2 { "Busiest cores" }
-            @if cores.is_empty() { p.muted { "No data yet: the load is known half a minute after the start." } } @else {
+            @if cores.is_empty() { p.muted { "No data yet: utilization is available 30 seconds after startup." } } @else {
                 div.scroll {
                     table {
                         tr { th { "Core" } th { "Busy" } th { (period(&history.busy)) } th.number { "Requests/s" } }
@@ -147,8 +148,8 @@ fn core_row(history: &History, broker: i32, core: &CoreRates) -> Markup {
     html! {
         tr {
             td { a href=(address(&["console", "nodes", &node], &[])) { "broker " (node) ", core " (number_of_core) } }
-            td { @if let Some(busy) = core.busy { (meter(busy)) } @else { span.muted { "polls all the time" } } }
-            td { @if core.busy.is_some() { (chart_up_to(1.0, &history.busy.line(&(broker, number_of_core)), "part of the time")) } }
+            td { @if let Some(busy) = core.busy { (meter(busy)) } @else { span.muted { "busy-polling" } } }
+            td { @if core.busy.is_some() { (chart_up_to(1.0, &history.busy.line(&(broker, number_of_core)), "core utilization")) } }
             td.number { (number(core.requests as i64)) }
         }
     }
@@ -162,7 +163,7 @@ fn busiest_topics(history: &History, asked: &Asked) -> Markup {
     html! {
         section {
             h2 { "Busiest topics" }
-            @if busiest.is_empty() { p.muted { "No new records in the last seconds." } } @else {
+            @if busiest.is_empty() { p.muted { "No recent records." } } @else {
                 div.scroll {
                     table {
                         tr { th { "Topic" } th.number { "Bytes in/s" } th { (period(&history.intake)) } }
@@ -225,7 +226,7 @@ mod tests {
             let history = history(busy);
             health(answered.as_ref(), Some(&history)).into_string()
         };
-        assert!(said(None, 0.1).contains("are being asked"));
+        assert!(said(None, 0.1).contains("Querying the brokers"));
         assert!(said(Some(Err(Refusal::wrong("a < b"))), 0.1).contains("unknown: a &lt; b"));
         assert!(said(Some(Ok(Arc::new(healthy()))), 0.1).contains("The cluster is healthy."));
         let hot = said(Some(Ok(Arc::new(healthy()))), 0.95);

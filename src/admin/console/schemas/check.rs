@@ -38,7 +38,7 @@ fn body(kind: &str, text: &str, references: &str) -> Result<Bytes, Refusal> {
     let references: Value = match references.trim() {
         "" => json!([]),
         references => serde_json::from_str(references)
-            .map_err(|error| Refusal::wrong(format!("the references are no JSON: {error}")))?,
+            .map_err(|error| Refusal::wrong(format!("the references are not valid JSON: {error}")))?,
     };
     let body = json!({ "schemaType": kind, "schema": text, "references": references });
     Ok(Bytes::from(body.to_string()))
@@ -54,7 +54,7 @@ fn result(answer: Result<Value, Refusal>) -> Markup {
     }
     let problems = answer["messages"].as_array().map_or(&[][..], Vec::as_slice);
     html! {
-        (notice(Mood::Bad, "Not compatible: its records, or those of earlier versions, could not be read."))
+        (notice(Mood::Bad, "Not compatible: this schema violates the compatibility level of the subject."))
         ul {
             @for problem in problems.iter().filter_map(Value::as_str).take(PROBLEMS_MAX) { li.wrap { (problem) } }
             @if problems.len() > PROBLEMS_MAX { li.muted { "and " (problems.len() - PROBLEMS_MAX) " more" } }

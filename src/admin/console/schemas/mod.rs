@@ -44,7 +44,7 @@ async fn ask(app: &App, asked: &Asked, method: RestMethod, path: &[&str], body: 
     if answer.status == 200 {
         return Ok(answer.body);
     }
-    let why = answer.body["message"].as_str().unwrap_or("the registry has refused this without a reason");
+    let why = answer.body["message"].as_str().unwrap_or("the schema registry rejected the request without a reason");
     Err(Refusal::new(StatusCode::from_u16(answer.status).unwrap_or(StatusCode::BAD_GATEWAY), why))
 }
 

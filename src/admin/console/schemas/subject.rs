@@ -8,6 +8,7 @@ use crate::console::indent::indented;
 use crate::console::page_elements::{address, facts};
 use crate::console::{Page, Tab};
 use crate::request::Asked;
+use coreline_client::in_words::counted;
 use coreline_registry::formats::text_of_descriptor;
 use coreline_registry::schema::SchemaType;
 use coreline_registry::wire::topic_of;
@@ -72,7 +73,7 @@ fn about(subject: &str, versions: &[i64], shown: &Value, level: &str) -> Markup 
             @else { a href=(link_to(subject, &version)) { (version) } }
             " "
         }
-        @if versions.len() > LINKS_MAX { "and " (versions.len() - LINKS_MAX) " older ones" }
+        @if versions.len() > LINKS_MAX { "and " (versions.len() - LINKS_MAX) " older" }
     };
     let needs = html! {
         @if references.is_empty() { "none" }
@@ -105,8 +106,8 @@ fn text(shown: &Value) -> Markup {
         pre { (text) }
         @if text.len() >= TEXT_MAX {
             p.muted {
-                "This is the beginning. "
-                a href=(address(&["schemas", "ids", &number_in(shown, "id"), "schema"], &[])) { "The whole text" }
+                "The schema is truncated. "
+                a href=(address(&["schemas", "ids", &number_in(shown, "id"), "schema"], &[])) { "Show the full schema" }
             }
         }
     }
@@ -127,7 +128,7 @@ fn changes(before: &Value, shown: &Value) -> Markup {
                 }
             }
         }
-        @if lines.len() > LINES_MAX { p.muted { "and " (lines.len() - LINES_MAX) " more lines" } }
+        @if lines.len() > LINES_MAX { p.muted { "and " (counted(lines.len() - LINES_MAX, "more line")) } }
     }
 }
 

@@ -52,7 +52,7 @@ fn ask(
     (sees_sizes, sees_settings): (bool, bool),
 ) -> Result<Details, String> {
     let mut logs = Logs::open(&work.access, topic)?;
-    let needed = || Err(format!("they need an ACL that allows DESCRIBE_CONFIGS on TOPIC {topic}"));
+    let needed = || Err(format!("viewing them requires an ACL that allows DESCRIBE_CONFIGS on TOPIC {topic}"));
     Ok(Details {
         // An open page asks again and again, and each refusal gets a line in the log.
         settings: if sees_settings { settings(work, topic) } else { needed() },
@@ -84,7 +84,7 @@ const fn source(number: i8) -> &'static str {
         1 => "this topic",
         2 => "this broker",
         3 => "all brokers",
-        4 => "file of the broker",
+        4 => "broker configuration file",
         DEFAULT => "default",
         _ => "elsewhere",
     }
@@ -167,7 +167,7 @@ fn row(
             td {
                 @for replica in partition.replicas.iter().filter(|replica| **replica != partition.leader) {
                     (place(image, partition, *replica))
-                    @if partition.adding.contains(replica) { span.muted { " (being copied)" } }
+                    @if partition.adding.contains(replica) { span.muted { " (catching up)" } }
                     @else if !partition.isr.contains(replica) { span.doubtful { " (not in sync)" } }
                     br;
                 }
@@ -195,7 +195,7 @@ fn place(image: &ClusterImage, partition: &PartitionImage, broker: BrokerId) -> 
 fn settings_table(settings: &Result<Vec<Setting>, String>) -> Markup {
     let settings = match settings {
         Ok(settings) => settings,
-        Err(why) => return notice(Mood::Plain, format!("The settings are unknown: {why}")),
+        Err(why) => return notice(Mood::Plain, format!("Failed to describe the settings: {why}")),
     };
     let (defaults, set): (Vec<_>, Vec<_>) = settings.iter().partition(|setting| setting.source == DEFAULT);
     html! {

@@ -84,7 +84,7 @@ pub(super) async fn page(
     });
     let Some(whole) = read.await? else {
         let why = format!(
-            "{}-{partition} has no record at offset {offset}: it was deleted, or this is the end of a transaction",
+            "{}-{partition} has no record at offset {offset}: it was deleted, or the offset holds a transaction marker",
             topic.name
         );
         return Err(Refusal::new(hyper::StatusCode::NOT_FOUND, why));
@@ -129,7 +129,7 @@ fn content(topic: &str, (partition, offset): (i32, i64), whole: &Whole) -> Marku
                 @if batch.is_transactional() { ", in a transaction" }
             }),
         ]))
-        p.links { a href=(after) { "Show records from here on" } }
+        p.links { a href=(after) { "Show records from this offset" } }
     }
 }
 

@@ -9,6 +9,7 @@ use super::wanted::{Start, Wanted, start_of, write_rest};
 use crate::answer::Refusal;
 use crate::app::{App, Work};
 use crate::request::{Asked, Params};
+use coreline_client::in_words::counted;
 use coreline_connection::OffsetSpec;
 use coreline_pure::controller::TopicImage;
 use coreline_pure::log::batch::{Record, RecordBatchHeader};
@@ -211,7 +212,7 @@ fn table(topic: &str, records: &[Found<Row>]) -> Markup {
                             td { (found.record.key.to_markup(true)) }
                             td {
                                 (found.record.value.to_markup(true))
-                                @if found.record.headers > 0 { span.muted { (found.record.headers) " headers" } }
+                                @if found.record.headers > 0 { span.muted { (counted(found.record.headers, "header")) } }
                             }
                         }
                     }
@@ -239,10 +240,10 @@ fn end(query: &Params, found: &Listed, wanted: &Wanted) -> Markup {
     html! {
         p.pager {
             @if found.records.is_empty() { "No record found. " }
-            @if wanted.is_filter() { (number(found.seen)) " records were read. " }
-            @if found.is_late { "There was no time for more. " }
+            @if wanted.is_filter() { (counted(number(found.seen), "record")) " scanned. " }
+            @if found.is_late { "The search reached its time limit. " }
             @if !found.rest.is_empty() {
-                a href=(listed(&query.with("rest", write_rest(&found.rest)))) { @if found.is_late { "go on" } @else { (more) } }
+                a href=(listed(&query.with("rest", write_rest(&found.rest)))) { @if found.is_late { "continue" } @else { (more) } }
             }
         }
     }

@@ -31,7 +31,7 @@ fn which(params: &Params) -> Result<Which, Refusal> {
 }
 
 fn gone() -> Refusal {
-    Refusal::new(StatusCode::CONFLICT, "this transaction is not open any more: nothing was changed")
+    Refusal::new(StatusCode::CONFLICT, "this transaction is no longer open: nothing was changed")
 }
 
 pub(super) async fn page(app: &App, asked: &Asked) -> Result<Page, Refusal> {
@@ -67,8 +67,9 @@ fn of_id(found: &Description) -> Markup {
             ("Open since", html! { @if let Some(started_ms) = found.started_ms { (moment(started_ms)) } }),
         ]))
         p {
-            "Everything that it has written is aborted: consumers with isolation.level=read_committed never get it, and get \
-             what comes after it. Its producer may not go on: its next request fails, and the program must begin again."
+            "All records of this transaction will be aborted: consumers with isolation.level=read_committed skip \
+             them and continue with later records. The producer will be fenced: its next request fails, and the \
+             application must create a new producer."
         }
         (button(&[
             ("id", &found.id),
@@ -88,9 +89,9 @@ fn in_partition(found: &Abort, held: Option<i64>, offset: i64) -> Markup {
             ("Records held back", html! { @if let Some(held) = held { (number(held)) } }),
         ]))
         p {
-            "What it has written to this partition is aborted: consumers with isolation.level=read_committed never get it, and \
-             get what comes after it. Do this only if its coordinator does not know of it, as the search for transactions \
-             that hang finds out."
+            "The transaction's records in this partition will be aborted: consumers with \
+             isolation.level=read_committed skip them and continue with later records. Do this only for a hanging \
+             transaction, which its coordinator does not know about."
         }
         (button(&[
             ("topic", topic),

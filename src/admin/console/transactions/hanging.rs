@@ -9,6 +9,7 @@ use crate::console::{Page, Tab};
 use crate::request::{Asked, Params};
 use coreline_broker::net::on_behalf::Asker;
 use coreline_client::groups::TopicPartition;
+use coreline_client::in_words::counted;
 use coreline_client::now_ms;
 use coreline_client::transactions::{Open, Transactions};
 use coreline_pure::controller::{ClusterImage, TopicImage};
@@ -89,8 +90,8 @@ fn search(work: &Work, topics: Vec<Vec<TopicPartition>>, minutes: i64) -> Result
 fn form(query: &Params, minutes: i64) -> Markup {
     html! {
         p {
-            "A transaction hangs if it is open in a partition, but its coordinator does not know of that. Nobody will end it, \
-             and consumers with isolation.level=read_committed get nothing that comes after its beginning."
+            "A transaction is hanging if it is open in a partition but unknown to its coordinator. It will never \
+             complete, and it blocks consumers with isolation.level=read_committed at its first offset."
         }
         form method="get" {
             fieldset {
@@ -108,7 +109,7 @@ fn form(query: &Params, minutes: i64) -> Markup {
 fn show(found: &Found, query: &Params) -> Markup {
     html! {
         @if found.open.is_empty() {
-            (notice(if found.next.is_none() { Mood::Good } else { Mood::Plain }, "None was found."))
+            (notice(if found.next.is_none() { Mood::Good } else { Mood::Plain }, "No hanging transactions found."))
         } @else {
             div.scroll {
                 table {
@@ -140,9 +141,9 @@ fn show(found: &Found, query: &Params) -> Markup {
             }
         }
         p.muted {
-            (number(found.asked as i64)) " partitions were searched. "
+            (counted(number(found.asked as i64), "partition")) " searched. "
             @if let Some(next) = &found.next {
-                a href=(query.with("from", next).to_query()) { "Go on with " (next) }
+                a href=(query.with("from", next).to_query()) { "Continue with " (next) }
             }
         }
     }
@@ -169,6 +170,10 @@ mod tests {
         let page = show(&found, &Params::parse(b"minutes=5&from=a")).into_string();
         assert!(page.contains("/end?topic=a.b&amp;partition=3&amp;offset=42\"") && page.contains(">1,234<"), "{page}");
         assert!(page.contains("5,000 partitions") && page.contains("?minutes=5&amp;from=c\""), "{page}");
-        assert!(show(&Found::default(), &Params::default()).into_string().contains("notice good\">None was found."));
+        assert!(
+            show(&Found::default(), &Params::default())
+                .into_string()
+                .contains("notice good\">No hanging transactions found.")
+        );
     }
 }

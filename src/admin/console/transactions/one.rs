@@ -59,8 +59,8 @@ fn partitions(found: &Description, held: &BTreeMap<TopicPartition, i64>, query: 
     html! {
         h2 { "Partitions" }
         p.muted {
-            "Consumers with isolation.level=read_committed get the records behind the first open transaction of a partition \
-             only after its end."
+            "Consumers with isolation.level=read_committed cannot read past the first open transaction of a \
+             partition (the last stable offset) until it completes."
         }
         div.scroll {
             table {

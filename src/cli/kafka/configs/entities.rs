@@ -137,7 +137,8 @@ impl clap::Args for EntityNames {
             "The name of the topic, user or client metrics, the id of the client, broker or group, or the address",
         );
         let default = Arg::new("entity_default").long("entity-default").action(ArgAction::Count);
-        let default = default.help("All clients, users, brokers or addresses that have no settings of their own");
+        let default = default
+            .help("The default entity: all clients, users, brokers or IP addresses that have no settings of their own");
         command.arg(name).arg(default)
     }
 

@@ -20,10 +20,10 @@ pub(crate) struct Target {
     /// Reset to this offset, limited to the range of each log.
     #[arg(long, value_name = "OFFSET", allow_negative_numbers = true)]
     to_offset: Option<i64>,
-    /// Reset to the first record.
+    /// Reset to the earliest offset.
     #[arg(long)]
     to_earliest: bool,
-    /// Reset to the end of the log.
+    /// Reset to the latest offset.
     #[arg(long)]
     to_latest: bool,
     /// Keep committed offsets; partitions without one are reset to the end of the log.
@@ -32,7 +32,7 @@ pub(crate) struct Target {
     /// Reset to the first record at or after a time: YYYY-MM-DDThh:mm:ss.sss, in UTC unless a UTC offset follows.
     #[arg(long, value_name = "TIME")]
     to_datetime: Option<String>,
-    /// Reset to the first record that is younger than this duration: PnDTnHnMnS.
+    /// Reset to the first record that is newer than this duration: PnDTnHnMnS.
     #[arg(long, value_name = "DURATION")]
     by_duration: Option<String>,
     /// Move by N offsets: forward, or back if N is negative.

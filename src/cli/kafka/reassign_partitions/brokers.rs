@@ -88,7 +88,7 @@ impl Brokers {
             } else {
                 let keys: Vec<&str> = changes.iter().map(|change| change.key).collect();
                 note(format_args!(
-                    "WARNING: broker {id} is not there, so its settings stay as they are: {}",
+                    "WARNING: broker {id} is unavailable, so its settings are unchanged: {}",
                     keys.join(", ")
                 ));
             }

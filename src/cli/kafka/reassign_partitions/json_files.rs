@@ -35,8 +35,8 @@ impl Plan {
             let partition = (topic.to_owned(), index);
             if let Some(directories) = entry.get("log_dirs") {
                 let text = |directory: &Value| directory.as_str().map(str::to_owned);
-                let directories: Vec<String> =
-                    list(directories, text).ok_or_else(|| format!("{entry}: expected a list of texts as log_dirs"))?;
+                let directories: Vec<String> = list(directories, text)
+                    .ok_or_else(|| format!("{entry}: expected a list of strings as log_dirs"))?;
                 if directories.len() != replicas.len() {
                     return Err(format!(
                         "Size of replicas list {replicas:?} is different from size of log dirs list [{}] for partition \

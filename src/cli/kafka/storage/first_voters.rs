@@ -23,14 +23,14 @@ pub(super) enum Purpose {
 #[derive(Clone, Debug, Default, clap::Args)]
 #[group(multiple = false)]
 pub(super) struct Flags {
-    /// The node is the only controller of a new cluster, and others may join it.
+    /// Format the node as the only voter of a new dynamic quorum, which other controllers can join.
     #[arg(short, long)]
     standalone: bool,
-    /// The node joins a cluster that others begin.
+    /// Format the node to join an existing quorum.
     #[arg(short = 'N', long)]
     no_initial_controllers: bool,
-    /// The controllers that begin the cluster, the same list for each: id@host:port:directory-id, separated by commas.
-    /// `random-uuid` prints ids for the directories.
+    /// The initial voters of a dynamic quorum, the same list on each: id@host:port:directory-id, separated by commas.
+    /// `random-uuid` prints directory ids.
     #[arg(short = 'I', long, value_name = "LIST")]
     initial_controllers: Option<String>,
 }
@@ -69,8 +69,8 @@ pub(super) fn purpose(flags: &Flags, config: &BrokerConfig, new_directory: Uuid)
     if is_own_cluster {
         if flags.no_initial_controllers {
             tracing::warn!(
-                "the configuration file names no other controller, so this node begins a cluster of its own; to join \
-                 one, set controller.quorum.bootstrap.servers and format an empty directory"
+                "the configuration file names no other controller, so this node will bootstrap a new cluster; to \
+                 join an existing one, set controller.quorum.bootstrap.servers and format an empty directory"
             );
         }
         return Ok(Purpose::Alone);
@@ -104,7 +104,7 @@ fn others_are_missing(voters: &Voters) -> String {
     let all: Vec<String> = voters.values().map(address).collect();
     format!(
         "--initial-controllers has several controllers, and the configuration file names only this one. Set \
-         controller.quorum.bootstrap.servers={} there: otherwise the node would begin a cluster of its own if it lost \
+         controller.quorum.bootstrap.servers={} there: otherwise the node would bootstrap a new cluster if it lost \
          its disk",
         all.join(",")
     )
@@ -125,14 +125,14 @@ fn parse(list: &str) -> Result<Voters, String> {
             return refuse(format!("Node id {} was specified more than once.", voter.node));
         }
         if let Some(other) = voters.insert(voter.id, voter) {
-            return refuse(format!("node {} has the directory id of another one", other.node));
+            return refuse(format!("node {} has the same directory id as another node", other.node));
         }
     }
     match voters.len() {
         0 => refuse("No voters given.".to_owned()),
         1..=VOTERS_MAX => Ok(voters),
         count => refuse(format!(
-            "{count} controllers, expected at most {VOTERS_MAX}: leave out the others, and format them with \
+            "{count} controllers, expected at most {VOTERS_MAX}: omit the others, and format them with \
              --no-initial-controllers"
         )),
     }
@@ -254,7 +254,7 @@ mod tests {
             ("1@c1:9093:short".to_owned(), "expected id@"),
             ("1@c1:9093:AAAAAAAAAAAAAAAAAAAAAA".to_owned(), "expected id@"),
             (format!("1@c1:9093:{a},1@c2:9093:{b}"), "Node id 1 was specified more than once."),
-            (format!("1@c1:9093:{a},2@c2:9093:{a}"), "has the directory id of another one"),
+            (format!("1@c1:9093:{a},2@c2:9093:{a}"), "has the same directory id as another node"),
         ] {
             let refused = parse(&list).expect_err(expected);
             assert!(refused.contains(expected), "{list}: {refused}");

@@ -28,20 +28,20 @@ pub(super) struct Format {
     /// The id of the cluster.
     #[arg(short = 't', long, value_name = "ID")]
     cluster_id: String,
-    /// Succeed if the directory is formatted already, for the same node and cluster.
+    /// Succeed if the directory is already formatted for the same node and cluster.
     #[arg(short = 'g', long)]
     ignore_formatted: bool,
     #[command(flatten)]
     flags: Flags,
-    /// Begin with the feature levels of this release of Kafka.
+    /// Use the feature levels of this Kafka release as the initial levels.
     #[arg(short, long, value_name = "RELEASE")]
     release_version: Option<String>,
-    /// Begin with this level of a feature, such as group.version=1; may be repeated.
+    /// The initial level of a feature, such as group.version=1; may be repeated.
     #[arg(short, long = "feature", value_name = "NAME=LEVEL")]
     features: Vec<String>,
-    /// A user who may log in by SCRAM from the first start on: SCRAM-SHA-256=[name=alice,password=alice-secret], or
-    /// SCRAM-SHA-512=[name=alice,iterations=8192,salt="N3E=",saltedpassword="YCE="]. May be repeated. Where several
-    /// controllers begin a cluster, the users of the first active one count: use the same flags for all.
+    /// A SCRAM credential that is available from the first startup: SCRAM-SHA-256=[name=alice,password=alice-secret],
+    /// or SCRAM-SHA-512=[name=alice,iterations=8192,salt="N3E=",saltedpassword="YCE="]. May be repeated. If several
+    /// controllers bootstrap a cluster, the credentials of the first active one apply, so use the same flags on all.
     #[arg(short = 'S', long, value_name = "MECHANISM=[USER]")]
     add_scram: Vec<SecretText>,
 }
@@ -81,7 +81,9 @@ pub(super) fn format(args: &Format, config: &BrokerConfig) -> Result<String, Str
     }
     let has_metadata = keeps_metadata(directory, &purpose, id)?;
     if !users.is_empty() && !config.quorum.is_controller {
-        tracing::warn!("--add-scram has no effect here: the controllers of a new cluster bring its first users along");
+        tracing::warn!(
+            "--add-scram has no effect here: initial credentials come from the controllers that bootstrap the cluster"
+        );
     }
     for (name, contents) in new_files(&purpose, (config.node_id, id), directory_id, (&levels, &users)) {
         if has_metadata && name != META_PROPERTIES {
@@ -188,9 +190,9 @@ fn check_levels(purpose: &Purpose, levels: &FeatureLevels) -> ToolResult {
     }
     let version = level_name(METADATA_VERSION, FeatureLevels::default().level(METADATA_VERSION));
     Err(format!(
-        "--release-version and --feature cannot be used here: several controllers begin the cluster together, with the \
-         levels of {version}. Leave the flags out, start the nodes, and then run `kafka-features --bootstrap-server \
-         HOST:PORT downgrade --release-version RELEASE`, or `… downgrade --feature NAME=LEVEL`"
+        "--release-version and --feature cannot be used here: several controllers bootstrap the cluster together, \
+         with the levels of {version}. Omit the flags, start the nodes, and then run `kafka-features \
+         --bootstrap-server HOST:PORT downgrade --release-version RELEASE`, or `… downgrade --feature NAME=LEVEL`"
     ))
 }
 

@@ -27,9 +27,9 @@ pub(super) fn print(bytes: &[u8], kind: Kind, out: &mut impl Write, problems: &m
 /// Returns what is wrong with the file, if anything.
 pub(in crate::log) fn checkpoint_problem(text: &str, kind: Kind) -> Option<String> {
     let (good, what) = match kind {
-        Kind::LeaderEpochs => (LeaderEpochs::decode(text).is_some(), "leader epochs that grow"),
+        Kind::LeaderEpochs => (LeaderEpochs::decode(text).is_some(), "increasing leader epochs"),
         Kind::TopicId => (partition_metadata::decode(text).is_some(), "version 0 and a topic id"),
-        _ => (log_start(text).is_some(), "version 0, one entry, a partition and its start"),
+        _ => (log_start(text).is_some(), "version 0 and one entry with a partition and its log start offset"),
     };
     (!good).then(|| format!("expected {what}"))
 }

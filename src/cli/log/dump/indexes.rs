@@ -71,7 +71,7 @@ pub(super) fn print_time_index(
         let (timestamp, offset) = (entry.timestamp, entry.offset);
         if before.is_some_and(|(earlier, lower)| timestamp < earlier || offset < lower) {
             problems.push(format!(
-                "byte {}: timestamp: {timestamp} offset: {offset}, less than before",
+                "byte {}: timestamp: {timestamp} offset: {offset}, lower than the previous entry",
                 n * TIME_ENTRY_LEN
             ));
         }

@@ -31,7 +31,7 @@ pub(super) fn print_log(file: &Bytes, out: &mut impl Write, problems: &mut Vec<S
         writeln!(out, "term: {} vote: {} commit: {}", state.term, state.vote, state.commit)?;
     }
     if let Some(after) = group_after(file, &found) {
-        problems.push(format!("byte {}: a group is damaged, the one at byte {after} is intact", found.end));
+        problems.push(format!("byte {}: a write group is corrupt, but the one at byte {after} is intact", found.end));
     }
     writeln!(out, "End of the log at byte {} of {}, in blocks of {BLOCK}", found.end, file.len())
 }

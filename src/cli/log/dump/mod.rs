@@ -31,10 +31,10 @@ pub(crate) struct Options {
     /// Do not print offset, timestamp and sizes of the records.
     #[arg(long)]
     pub(crate) skip_record_metadata: bool,
-    /// Print keys and values as those of the topic __consumer_offsets.
+    /// Decode keys and values as records of __consumer_offsets.
     #[arg(long, conflicts_with_all = ["transaction_log_decoder", "key_decoder_class", "value_decoder_class"])]
     pub(crate) offsets_decoder: bool,
-    /// Print keys and values as those of the topic __transaction_state.
+    /// Decode keys and values as records of __transaction_state.
     #[arg(long, conflicts_with_all = ["key_decoder_class", "value_decoder_class"])]
     pub(crate) transaction_log_decoder: bool,
     /// How to print keys: StringDecoder, IntegerDecoder or LongDecoder, with or without Kafka's package.
@@ -43,7 +43,7 @@ pub(crate) struct Options {
     /// How to print values: StringDecoder, IntegerDecoder or LongDecoder, with or without Kafka's package.
     #[arg(long, value_name = "CLASS", value_parser = Decoder::parse)]
     pub(crate) value_decoder_class: Option<Decoder>,
-    /// Check indexes, and print whether they are whole instead of their entries.
+    /// Check indexes, and print whether they are valid instead of their entries.
     #[arg(long)]
     pub(crate) index_sanity_check: bool,
     /// Check indexes without printing their entries.
@@ -151,7 +151,7 @@ pub(super) fn file(path: &Path, options: &Options, out: &mut impl Write, problem
             checkpoints::print(&read()?, kind, out, problems)
         }
         None => {
-            problems.push("the name is not that of a file that can be printed".to_owned());
+            problems.push("unknown file type: the file name is not recognized".to_owned());
             Ok(())
         }
     }

@@ -7,7 +7,7 @@ use std::path::Path;
 
 pub(super) fn print(path: &Path, out: &mut impl Write, problems: &mut Vec<String>) -> io::Result<()> {
     let Some(entries) = snapshot_entries(&fs::read(path)?) else {
-        problems.push("the snapshot is damaged: its version, length or checksum is wrong".to_owned());
+        problems.push("the snapshot is corrupt: its version, length or checksum is invalid".to_owned());
         return Ok(());
     };
     for e in entries {

@@ -49,7 +49,7 @@ impl Checked {
 pub(super) fn check(unit: &Unit, done: &AtomicU64) -> Checked {
     let mut checked = Checked::default();
     if let Err(e) = check_kind(unit, done, &mut checked) {
-        checked.report(&unit.path, 0, true, format!("it cannot be read: {e}"));
+        checked.report(&unit.path, 0, true, format!("failed to read the file: {e}"));
     }
     checked
 }
@@ -66,12 +66,22 @@ fn check_kind(unit: &Unit, done: &AtomicU64, checked: &mut Checked) -> io::Resul
             let (entries, whole) = txn_index::decode(&bytes, Offset(base));
             if !whole {
                 let byte = (entries.len() * txn_index::ENTRY_LEN) as u64;
-                checked.report(path, byte, false, "no aborted transaction of this segment: the index is built again");
+                checked.report(
+                    path,
+                    byte,
+                    false,
+                    "the entry is not an aborted transaction of this segment; the index will be rebuilt",
+                );
             }
         }
         Some(Kind::Partition(..)) if ProducerStates::decode_snapshot(&bytes).is_some() => {}
         Some(Kind::Partition(..)) => {
-            checked.report(path, 0, false, "the snapshot's checksum is wrong: producers are read from the segments");
+            checked.report(
+                path,
+                0,
+                false,
+                "the snapshot's checksum is invalid; the producer state will be rebuilt from the segments",
+            );
         }
         Some(Kind::Journal) => check_journal(path, &bytes, checked),
         Some(Kind::MetadataLog) => check_metadata_log(path, &bytes, checked),
@@ -120,7 +130,7 @@ fn check_journal(path: &Path, file: &Bytes, checked: &mut Checked) {
         let later = FrameHeader::parse(&file[at..]).filter(|h| h.lap == last.lap && h.vouches_for(last.sequence + 1));
         if later.is_some() && decode_frame(&file.slice(at..)).is_some() {
             let what = format!(
-                "no frame {} of lap {}, though a later one is at byte {at}",
+                "frame {} of lap {} is missing, but a later frame is at byte {at}",
                 last.sequence + 1,
                 lap_text(last.lap)
             );
@@ -136,7 +146,7 @@ fn check_metadata_log(path: &Path, file: &Bytes, checked: &mut Checked) {
         Err(e) => return checked.report(path, 0, true, e.to_string()),
     };
     if let Some(after) = group_after(file, &found) {
-        let what = format!("a group is damaged: the one at byte {after} is intact");
+        let what = format!("a write group is corrupt, but the one at byte {after} is intact");
         checked.report(path, found.end, true, what);
     }
     for entry in found.entries {

@@ -74,7 +74,7 @@ fn interpret(
 ) -> Option<String> {
     let is_there = partition.is_dir() && topic_of(partition).is_none_or(|topic| topic == id.topic);
     if !is_there {
-        let what = || format!("the directory is missing, it had records up to offset {}", list.end - 1);
+        let what = || format!("the directory is missing; it had records up to offset {}", list.end - 1);
         return (list.end > 0).then(what);
     }
     let bases = bases_of(&names(partition).unwrap_or_default(), FileKind::Log);
@@ -85,7 +85,7 @@ fn interpret(
     let rewrite =
         small("segments-rewritten").map_or(0, |text| u64::from_str_radix(text.trim(), 16).unwrap_or(u64::MAX));
     if let Some(base) = list.missing(Found { start, rewrite, bases: &bases }) {
-        return Some(format!("the segment that begins at offset {base} is missing"));
+        return Some(format!("the segment that starts at offset {base} is missing"));
     }
     let expected = list.end_at_least(start, rewrite).filter(|expected| end.is_some_and(|end| end < *expected))?;
     Some(format!("the last segment ends at offset {}, expected at least {expected}", end.unwrap_or(0)))

@@ -9,6 +9,7 @@ pub(super) mod segment;
 use super::{Kind, VerifyArgs, kind_of};
 use crate::parallel::in_parallel;
 use crate::terminal;
+use coreline_client::in_words::counted;
 use coreline_pure::log::compaction::Swap;
 use coreline_pure::log::segment::FileKind;
 use coreline_pure::protocol::topic_name::{DAMAGED_SUFFIX, DELETED_SUFFIX, STRAY_SUFFIX, TRUNCATED_SUFFIX};
@@ -65,7 +66,9 @@ fn lock_shared(directory: &Path) -> Result<Option<fs::File>, String> {
     let Ok(lock) = fs::File::open(directory.join(".lock")) else { return Ok(None) };
     match lock.try_lock_shared() {
         Ok(()) => Ok(Some(lock)),
-        Err(_) => Err(format!("{}: a node runs on it; stop it, or verify a copy", directory.display())),
+        Err(_) => {
+            Err(format!("{}: a node is running on this directory; stop it, or verify a copy", directory.display()))
+        }
     }
 }
 
@@ -103,7 +106,8 @@ fn merge_results(units: &[Unit], results: Vec<Checked>) -> (Report, BTreeMap<Pat
         let Kind::Partition(base, FileKind::Log) = unit.kind else { continue };
         let directory = unit.path.parent().unwrap_or(Path::new(""));
         if let Some((_, end)) = before.filter(|(other, end)| *other == directory && *end > base) {
-            let what = format!("the segment begins at offset {base}, the one before it goes on to offset {}", end - 1);
+            let what =
+                format!("the segment starts at offset {base}, but the previous segment extends to offset {}", end - 1);
             report.findings.push(Finding { file: unit.path.clone(), byte: 0, damage: true, what });
         }
         before = Some((directory, checked.next_offset.unwrap_or(base)));
@@ -182,16 +186,19 @@ pub(super) fn ended_cleanly(directory: &Path) -> bool {
 fn to_text(report: &Report) -> String {
     let mut text = String::new();
     for finding in &report.findings {
-        let grade = if finding.damage { "damaged" } else { "note" };
+        let grade = if finding.damage { "corrupt" } else { "note" };
         text += &format!("{grade}: {}: byte {}: {}\n", finding.file.display(), finding.byte, finding.what);
     }
     let damaged = report.findings.iter().filter(|f| f.damage).count();
-    let verdict = if damaged == 0 { "nothing is damaged".to_owned() } else { format!("{damaged} places are damaged") };
+    let verdict = if damaged == 0 {
+        "no corruption found".to_owned()
+    } else {
+        format!("corruption found in {}", counted(damaged, "place"))
+    };
     let Report { files, bytes, batches, records, .. } = report;
-    text + &format!(
-        "{files} files, {} MiB, {batches} batches and {records} records in segments: {verdict}\n",
-        bytes >> 20
-    )
+    let (files, records) = (counted(files, "file"), counted(records, "record"));
+    let batches = if *batches == 1 { "1 batch".to_owned() } else { format!("{batches} batches") };
+    text + &format!("{files}, {} MiB, {batches} and {records} in segments: {verdict}\n", bytes >> 20)
 }
 
 fn to_json(directory: &Path, report: &Report) -> String {

@@ -47,7 +47,7 @@ impl IndexCheck {
                 &self.path,
                 valid as u64,
                 false,
-                "no entry that follows the one before it: the index is built again",
+                "the entry is invalid or out of order; the index will be rebuilt",
             );
         }
         self.bytes.truncate(valid);
@@ -79,7 +79,7 @@ impl IndexCheck {
         let last = header.last_offset().0;
         let Some((byte, offset)) = self.awaited.take_if(|(_, offset)| *offset <= last) else { return };
         if offset != last && last_record(header, bytes) != Some(offset) {
-            let what = format!("offset {offset}, the batch at byte {position} ends at {last}");
+            let what = format!("the entry has offset {offset}, but the batch at byte {position} ends at {last}");
             checked.report(&self.path, byte, true, what);
         }
     }
@@ -87,7 +87,7 @@ impl IndexCheck {
     /// Reports the last entry if its batches have ended before its offset.
     fn end_awaited(&mut self, checked: &mut Checked) {
         if let Some((byte, offset)) = self.awaited.take() {
-            checked.report(&self.path, byte, true, format!("offset {offset}, its batches end before that"));
+            checked.report(&self.path, byte, true, format!("offset {offset} is past the last batch of the segment"));
         }
     }
 
@@ -98,9 +98,12 @@ impl IndexCheck {
             self.at += 1;
             let time = header.max_timestamp;
             if entry.offset < last && entry.offset < header.base_offset.0 {
-                checked.report(&self.path, byte, false, format!("offset {} is in no batch", entry.offset));
+                checked.report(&self.path, byte, false, format!("offset {} is not in any batch", entry.offset));
             } else if entry.timestamp != time {
-                let what = format!("timestamp {}, the batch of offset {} has {time}", entry.timestamp, entry.offset);
+                let what = format!(
+                    "the entry has timestamp {}, but the batch of offset {} has {time}",
+                    entry.timestamp, entry.offset
+                );
                 checked.report(&self.path, byte, true, what);
             }
         }
@@ -150,7 +153,7 @@ impl AbortedCheck {
 
     fn end(&self, checked: &mut Checked) {
         for (n, entry) in self.waiting.values() {
-            let what = format!("no marker aborts producer {} at offset {}", entry.producer_id, entry.last_offset);
+            let what = format!("no abort marker for producer {} at offset {}", entry.producer_id, entry.last_offset);
             checked.report(&self.path, (n * txn_index::ENTRY_LEN) as u64, true, what);
         }
     }
@@ -234,9 +237,9 @@ pub(super) fn check(unit: &Unit, base: i64, done: &AtomicU64, checked: &mut Chec
                 break;
             }
             Next::Invalid { position, bytes, why } => {
-                checked.report(path, position, true, format!("{bytes} bytes that are no batch: {why}"));
+                checked.report(path, position, true, format!("{bytes} bytes that are not a valid batch: {why}"));
                 if let Some(later) = batch_after(path, position, expected)? {
-                    let what = format!("a batch is whole at byte {later}: what is before it is damaged");
+                    let what = format!("a valid batch follows at byte {later}, so the data before it is corrupt");
                     checked.report(path, position, true, what);
                     end_begins = checked.findings.len();
                 }
@@ -249,7 +252,7 @@ pub(super) fn check(unit: &Unit, base: i64, done: &AtomicU64, checked: &mut Chec
     if unit.is_last_segment && !unit.clean_shutdown {
         for torn in checked.findings.iter_mut().skip(end_begins).filter(|f| f.file == path) {
             torn.damage = false;
-            torn.what = format!("a torn end, which the next start cuts off: {}", torn.what);
+            torn.what = format!("a torn write at the end, which is truncated at the next startup: {}", torn.what);
         }
     }
     checked.next_offset = Some(expected);
@@ -271,7 +274,7 @@ fn check_batch(
         return false;
     }
     if header.base_offset.0 < expected {
-        let what = format!("the batch begins at offset {}, expected at least {expected}", header.base_offset);
+        let what = format!("the batch starts at offset {}, expected at least {expected}", header.base_offset);
         checked.report(&unit.path, at, true, what);
         return false;
     }

@@ -42,7 +42,7 @@ impl<'a> Comparison<'a> {
         if !self.is_exhausted() {
             return problems;
         }
-        let message = "the schemas are too large to be compared: with the level NONE they are not";
+        let message = "the schemas are too large to compare: set the compatibility level to NONE to skip the check";
         vec![self.problem("SCHEMA_TOO_COMPLEX", message.to_owned())]
     }
 
@@ -90,7 +90,7 @@ impl<'a> Comparison<'a> {
     }
 
     fn too_deep(&self) -> Incompatibility {
-        self.problem("TYPE_MISMATCH", "too many types are in one another to compare them".to_owned())
+        self.problem("TYPE_MISMATCH", "the types are nested too deeply to compare".to_owned())
     }
 
     /// Compares a type with all branches of a union that was written.
@@ -196,7 +196,7 @@ impl<'a> Comparison<'a> {
             problems.extend(self.below(format!("fields/{number}"), |this| match (writer, other) {
                 (Some(writer), Some(other)) => {
                     let message = format!(
-                        "the field `{}` of `{record}` stands for `{}` and `{}`, but there are records with both; \
+                        "the field `{}` of `{record}` matches both `{}` and `{}`, and records may contain both; \
                          remove an alias",
                         field.name, writer.name, other.name
                     );
@@ -206,7 +206,8 @@ impl<'a> Comparison<'a> {
                 (None, _) if field.default.is_some() => Vec::new(),
                 (None, _) => {
                     let message = format!(
-                        "the field `{}` of `{record}` has no default, and there are records without it; give it one",
+                        "the field `{}` of `{record}` has no default, but is missing from the writer's schema; add a \
+                         default",
                         field.name
                     );
                     vec![this.problem("READER_FIELD_MISSING_DEFAULT_VALUE", message)]

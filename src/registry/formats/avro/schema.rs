@@ -154,8 +154,7 @@ impl Reader {
             });
             serde_json::from_str(&code)
         });
-        let json =
-            json.map_err(|cause| InvalidSchema(format!("a schema in Avro is JSON, but this is not: {cause}")))?;
+        let json = json.map_err(|cause| InvalidSchema(format!("an Avro schema must be valid JSON: {cause}")))?;
         self.any(&json, "")
     }
 
@@ -195,7 +194,9 @@ impl Reader {
                 "record" | "enum" | "fixed" | "array" | "map" => {
                     format!(r#"{name} needs an object of its own: "type": {{"type": "{name}", …}}"#)
                 }
-                _ => format!("there is no type `{name}`; define it before, or refer to the schema that does"),
+                _ => {
+                    format!("unknown type `{name}`; define it first, or add a reference to the schema that defines it")
+                }
             })
         })
     }
@@ -208,7 +209,7 @@ impl Reader {
                 let branch = reader.any(branch, namespace)?;
                 let name = branch.shape.name(&reader.types);
                 if name == "union" {
-                    return Err(reader.invalid("a union cannot be in a union"));
+                    return Err(reader.invalid("a union cannot directly contain another union"));
                 }
                 if !names.insert(name.to_owned()) {
                     return Err(reader.invalid(&format!("the union has {name} twice")));
@@ -246,7 +247,7 @@ impl Reader {
         let name = self.text(object, "name")?;
         let name = full_name(name, object.get("namespace").and_then(Json::as_str).unwrap_or(outer));
         if name.len() > NAME_BYTES_MAX {
-            return Err(self.invalid(&format!("a name can have {NAME_BYTES_MAX} bytes, not {}", name.len())));
+            return Err(self.invalid(&format!("a name can have at most {NAME_BYTES_MAX} bytes, got {}", name.len())));
         }
         // Libraries take any namespace: that of Debezium's schemas has the name of a server, often with a dash.
         if !is_name(short_name(&name)) || PRIMITIVES.contains(&name.as_str()) {
@@ -285,7 +286,7 @@ impl Reader {
     fn enumeration(&self, object: &Json) -> Result<Definition, InvalidSchema> {
         let symbols = self.texts(object, "symbols")?;
         if let Some(wrong) = first_wrong(symbols.iter().map(String::as_str)) {
-            return Err(self.invalid(&format!("the symbol `{wrong}` is there twice, or is no valid name")));
+            return Err(self.invalid(&format!("the symbol `{wrong}` is a duplicate or not a valid name")));
         }
         let default = optional_text(object, "default");
         if let Some(default) = default.as_ref().filter(|default| !symbols.contains(default)) {
@@ -310,14 +311,14 @@ impl Reader {
         }
         match first_wrong(fields.iter().map(|field| field.name.as_str())) {
             None => Ok(fields),
-            Some(wrong) => Err(self.invalid(&format!("the field `{wrong}` is there twice, or is no valid name"))),
+            Some(wrong) => Err(self.invalid(&format!("the field `{wrong}` is a duplicate or not a valid name"))),
         }
     }
 
     fn field(&mut self, field: &Json, namespace: &str) -> Result<Field, InvalidSchema> {
         let order = optional_text(field, "order").map(|order| order.to_ascii_lowercase());
         if let Some(wrong) = order.as_ref().filter(|o| !["ascending", "descending", "ignore"].contains(&o.as_str())) {
-            return Err(self.invalid(&format!("`order` is ascending, descending or ignore, not {wrong}")));
+            return Err(self.invalid(&format!("`order` must be ascending, descending or ignore, not {wrong}")));
         }
         Ok(Field {
             name: self.text(field, "name")?.to_owned(),
@@ -332,7 +333,7 @@ impl Reader {
 
     fn text<'a>(&self, object: &'a Json, attribute: &str) -> Result<&'a str, InvalidSchema> {
         let text = object.get(attribute).and_then(Json::as_str);
-        text.ok_or_else(|| self.invalid(&format!("`{attribute}` is missing, or is no text")))
+        text.ok_or_else(|| self.invalid(&format!("`{attribute}` is missing, or is not a string")))
     }
 
     /// Reads a list of texts; nothing if there is none.
@@ -342,7 +343,7 @@ impl Reader {
             Some(Json::List(items)) => items.iter().map(|item| item.as_str().map(str::to_owned)).collect(),
             Some(_) => None,
         };
-        texts.ok_or_else(|| self.invalid(&format!("`{attribute}` is not a list of texts")))
+        texts.ok_or_else(|| self.invalid(&format!("`{attribute}` is not a list of strings")))
     }
 }
 

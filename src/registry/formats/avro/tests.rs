@@ -140,7 +140,8 @@ fn messages_name_the_field_and_help() {
     let [old, new] = ["", r#"{"name": "email", "type": "string"}"#]
         .map(|fields| avro(&format!(r#"{{"type": "record", "name": "com.shop.Customer", "fields": [{fields}]}}"#)));
     let problems = new.problems_reading(&old);
-    let expected = "the field `email` of `Customer` has no default, and there are records without it; give it one";
+    let expected =
+        "the field `email` of `Customer` has no default, but is missing from the writer's schema; add a default";
     assert_eq!(problems.first().map(|problem| problem.message.as_str()), Some(expected));
 }
 
@@ -192,8 +193,8 @@ fn texts_are_stored_as_other_registries_do() {
 #[test]
 fn invalid_texts_are_refused_with_their_place() {
     for (text, expected) in [
-        ("", "a schema in Avro is JSON"),
-        ("int", "a schema in Avro is JSON"),
+        ("", "an Avro schema must be valid JSON"),
+        ("int", "an Avro schema must be valid JSON"),
         ("/*\n*/ {,}", "line 2"),
         ("7", "expected a type, got 7"),
         (r#"{"name": "R"}"#, "`type` is missing"),
@@ -201,7 +202,7 @@ fn invalid_texts_are_refused_with_their_place() {
         (r#"{"type": "record", "name": "R", "fields": [{"name": "a"}]}"#, "/fields/0: `type` is missing"),
         (
             r#"{"type": "record", "name": "R", "fields": [{"name": "a", "type": "Money"}]}"#,
-            "/fields/0/type: there is no type `Money`",
+            "/fields/0/type: unknown type `Money`",
         ),
         (
             r#"{"type": "record", "name": "R", "fields": [{"name": "a", "type": "array", "items": "int"}]}"#,
@@ -217,7 +218,7 @@ fn invalid_texts_are_refused_with_their_place() {
         (r#"{"type": "fixed", "name": "F", "size": -1}"#, "a fixed needs a `size`"),
         (r#"{"type": "fixed", "name": "int", "size": 1}"#, "the name `int`"),
         (r#"["int", "int"]"#, "/1: the union has int twice"),
-        (r#"["int", ["null"]]"#, "/1: a union cannot be in a union"),
+        (r#"["int", ["null"]]"#, "/1: a union cannot directly contain another union"),
     ] {
         let checked = AvroSchema::parse(text, &[]).and_then(|schema| schema.check_new());
         let why = checked.expect_err(text).to_string();

@@ -92,7 +92,8 @@ pub(super) fn compare(own: &Model, other: &Model) -> Vec<Incompatibility> {
     let written = comparison.written(&[Place { is_other: true, position: 0 }]);
     let found = comparison.problems(&written, Place { is_other: false, position: 0 });
     if comparison.is_exhausted() {
-        let message = "the schemas are too large, or too deep, to be compared: with the level NONE they are not";
+        let message = "the schemas are too large or too deeply nested to compare: set the compatibility level to NONE to skip \
+             the check";
         return vec![problem("SCHEMA_TOO_COMPLEX", "#/", message)];
     }
     let mut seen = BTreeSet::new();
@@ -241,7 +242,8 @@ impl<'a> Comparison<'a> {
             Some(_) => "COMBINED_TYPE_SUBSCHEMAS_CHANGED",
         };
         let keyword = choice.keyword;
-        let message = format!("some values of the other schema fit no schema in {keyword}; {nearest} comes nearest");
+        let message =
+            format!("some values of the other schema match no subschema of {keyword}; the closest is {nearest}");
         let mut found = vec![problem(kind, "", message)];
         found.extend(within(&format!("/{keyword}/{nearest}"), problems));
         found

@@ -128,8 +128,9 @@ impl<'a> Comparison<'a> {
                 (container.removed_from_closed, message, false)
             }
             Said::ByName => {
-                let message =
-                    format!("the {what} {name} has no schema of its own, and does not fit that of all others");
+                let message = format!(
+                    "the {what} {name} has no schema of its own, and does not match the schema for additional ones"
+                );
                 (container.removed_not_covered, message, true)
             }
             Said::Nothing => {
@@ -141,7 +142,8 @@ impl<'a> Comparison<'a> {
                 (container.added_to_open, message, false)
             }
             Said::InGeneral => {
-                let message = format!("the {what} {name} does not fit all that the other schema allows there");
+                let message =
+                    format!("the {what} {name} does not accept all values that the other schema allows there");
                 (container.added_not_covered, message, true)
             }
         };
@@ -159,9 +161,9 @@ impl<'a> Comparison<'a> {
         if problems.is_empty() {
             problems
         } else if self.node(own).types.is_none() {
-            vec![problem(rest.removed, path, format!("it allows no further {what}, but the other schema does"))]
+            vec![problem(rest.removed, path, format!("it allows no additional {what}, but the other schema does"))]
         } else if said == Said::Nothing {
-            let message = format!("it limits each further {what}, but the other schema allows any value");
+            let message = format!("it restricts each additional {what}, but the other schema allows any value");
             vec![problem(rest.narrowed, path, message)]
         } else {
             within(&path, problems)

@@ -76,7 +76,7 @@ impl JsonSchema {
 }
 
 fn to_value(text: &str) -> Result<Value, InvalidSchema> {
-    serde_json::from_str(text).map_err(|cause| InvalidSchema(format!("a schema in JSON Schema must be JSON: {cause}")))
+    serde_json::from_str(text).map_err(|cause| InvalidSchema(format!("a JSON Schema must be valid JSON: {cause}")))
 }
 
 /// Returns the version of a schema. Without `$schema`, or with an unknown one, other registries take draft 7, too.

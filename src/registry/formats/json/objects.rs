@@ -121,7 +121,7 @@ impl<'a> Comparison<'a> {
             let values = self.written_and(written, &others);
             let problems = self.problems(&values, own.at(dependency.needed));
             if others.is_empty() && !problems.is_empty() {
-                let message = format!("objects with {} must fit a schema that the other one lacks", shortened(name));
+                let message = format!("objects with {} must match a schema that the other one lacks", shortened(name));
                 found.push(problem("DEPENDENCY_SCHEMA_ADDED", &*dependency.path, message));
             } else {
                 found.extend(within(&dependency.path, problems));

@@ -91,7 +91,7 @@ fn leads_nowhere(cause: &ReferencingError) -> InvalidSchema {
         ReferencingError::Unretrievable { uri, .. } => {
             format!("the schema refers to {uri}, which is not among the references that it is registered with")
         }
-        other => format!("a reference of the schema leads nowhere: {other}"),
+        other => format!("a reference in the schema cannot be resolved: {other}"),
     })
 }
 
@@ -103,7 +103,9 @@ impl References {
         let mut parsed = Vec::with_capacity(references.len());
         for Referenced { name, text } in references {
             let mut schema: Value = serde_json::from_str(text).map_err(|cause| {
-                InvalidSchema(format!("the reference {name} must be in JSON Schema, too, but is no JSON: {cause}"))
+                InvalidSchema(format!(
+                    "the reference {name} must also be a JSON Schema, but is not valid JSON: {cause}"
+                ))
             })?;
             if draft.detect(&schema) == Draft::Unknown
                 && let Some(keywords) = schema.as_object_mut()

@@ -400,12 +400,12 @@ fn the_text_keeps_its_order_unless_it_is_normalized() {
 #[test]
 fn what_is_no_schema_is_refused_with_the_place() {
     for (text, expected) in [
-        ("{", "must be JSON"),
+        ("{", "must be valid JSON"),
         ("3", "draft 7, at #:"),
         (r#"{"properties": {"a": {"type": "strin"}}}"#, "draft 7, at #/properties/a/type:"),
         (r#"{"$schema": "https://json-schema.org/draft/2020-12/schema", "items": []}"#, "draft 2020-12, at #/items:"),
         (r#"{"items": {"pattern": "(a"}}"#, "draft 7, at #/items"),
-        ("[".repeat(10_000).as_str(), "must be JSON"),
+        ("[".repeat(10_000).as_str(), "must be valid JSON"),
     ] {
         let checked = JsonSchema::parse(text, &[]).and_then(|schema| schema.check_new());
         let cause = checked.expect_err(expected).to_string();

@@ -86,7 +86,7 @@ pub(super) fn compare_types(written: Types, own: &Node) -> Vec<Incompatibility> 
     } else {
         "TYPE_CHANGED"
     };
-    let message = format!("it allows {}, but the other schema {}", own.types.in_words(), written.in_words());
+    let message = format!("it allows {}, but the other schema allows {}", own.types.in_words(), written.in_words());
     vec![problem(kind, "", message)]
 }
 
@@ -104,7 +104,7 @@ pub(super) fn compare_values(parts: &[&Node], written: Types, own: &Node) -> Vec
     }
     let is_unique = |node: &Node| node.plain.contains_key("uniqueItems");
     if written.meets(Types::ARRAY) && is_unique(own) && !parts.iter().any(|part| is_unique(part)) {
-        let message = "items must differ from each other, but in the other schema they may be equal";
+        let message = "items must be unique, but the other schema allows duplicates";
         found.push(problem("UNIQUE_ITEMS_ADDED", "/uniqueItems", message));
     }
     found
@@ -147,7 +147,7 @@ fn compare_bound(parts: &[&Node], own: &Node, bound: &Bound) -> Option<Incompati
     if other < value * sign || (other == value * sign && (is_excluded || !excludes)) {
         return None;
     }
-    let message = format!("{keyword} is {value}, but the other schema goes to {}", other * sign);
+    let message = format!("{keyword} is {value}, but the other schema allows values to {}", other * sign);
     Some(problem(tightened, format!("/{keyword}"), message))
 }
 
@@ -165,14 +165,14 @@ fn compare_multiples(parts: &[&Node], written: Types, own: &Node) -> Option<Inco
         Some(other) if is_multiple(value, *other) => ("MULTIPLE_OF_EXPANDED", format!("multiples of {other}")),
         Some(other) => ("MULTIPLE_OF_CHANGED", format!("multiples of {other}")),
     };
-    Some(problem(kind, "/multipleOf", format!("it allows multiples of {value}, but the other schema {other}")))
+    Some(problem(kind, "/multipleOf", format!("it allows multiples of {value}, but the other schema allows {other}")))
 }
 
 fn compare_patterns(parts: &[&Node], own: &Node) -> Option<Incompatibility> {
     let pattern = own.plain.get("pattern")?;
     let mut others = parts.iter().filter_map(|part| part.plain.get("pattern")).peekable();
     let kind = if others.peek().is_none() { "PATTERN_ADDED" } else { "PATTERN_CHANGED" };
-    let message = "texts must match a pattern that the other schema does not have";
+    let message = "strings must match a pattern that the other schema does not have";
     (!others.any(|other| other == pattern)).then(|| problem(kind, "/pattern", message))
 }
 
@@ -196,7 +196,7 @@ fn compare_lists(parts: &[&Node], written: Types, own: &Node) -> Option<Incompat
     let path = format!("/{keyword}");
     let mut lists = parts.iter().filter_map(|part| Some(listed(part)?.1.iter().collect::<HashSet<&Value>>()));
     let Some(mut others) = lists.next() else {
-        let message = "it allows only some values, but the other schema others, too";
+        let message = "it allows only certain values, but the other schema also allows others";
         return Some(problem("ENUM_ARRAY_NARROWED", path, message));
     };
     lists.for_each(|list| others.retain(|value| list.contains(value)));

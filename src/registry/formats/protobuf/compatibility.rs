@@ -80,7 +80,7 @@ impl Comparison {
         }
         for field in reader.fields().filter(|field| field.is_required() && writer.get_field(field.number()).is_none()) {
             let message =
-                format!("the field `{}` is required, but there are records without it; make it optional", field.name());
+                format!("the field `{}` is required, but records may lack it; make it optional", field.name());
             self.add("REQUIRED_FIELD_ADDED", path_of_field(&field), message);
         }
         self.add_messages(reader.child_messages(), writer.child_messages());
@@ -172,10 +172,10 @@ fn label(field: &FieldDescriptor) -> Option<Cardinality> {
 fn encoding(kind: &Kind) -> &'static str {
     match kind {
         Kind::Int32 | Kind::Int64 | Kind::Uint32 | Kind::Uint64 | Kind::Bool | Kind::Enum(_) => "an integer",
-        Kind::Sint32 | Kind::Sint64 => "an integer with a sign (sint32, sint64)",
-        Kind::String | Kind::Bytes => "text or bytes",
-        Kind::Fixed32 | Kind::Sfixed32 => "an integer of 4 bytes",
-        Kind::Fixed64 | Kind::Sfixed64 => "an integer of 8 bytes",
+        Kind::Sint32 | Kind::Sint64 => "a signed integer (sint32, sint64)",
+        Kind::String | Kind::Bytes => "a string or bytes",
+        Kind::Fixed32 | Kind::Sfixed32 => "a 32-bit fixed-size integer",
+        Kind::Fixed64 | Kind::Sfixed64 => "a 64-bit fixed-size integer",
         Kind::Float => "a float",
         Kind::Double => "a double",
         Kind::Message(message) if message.is_map_entry() => "a map",

@@ -10,8 +10,8 @@ use serde_json::{Map, Value};
 /// Decodes a record of one of the messages in a file.
 pub(super) fn decode(file: &FileDescriptor, mut data: &[u8]) -> Result<Value, String> {
     let message =
-        message_type(file, &mut data).ok_or("the data do not begin with the number of a message in the schema")?;
-    let wrong = format!("this is not the message {}", message.full_name());
+        message_type(file, &mut data).ok_or("the data does not start with the index of a message in the schema")?;
+    let wrong = format!("the data is not a valid {} message", message.full_name());
     let message = DynamicMessage::decode(message, data).map_err(|cause| format!("{wrong}: {cause}"))?;
     Ok(message_to_json(&message))
 }

@@ -134,7 +134,7 @@ pub(super) fn link(schema: &str, references: &[Referenced]) -> Result<FileDescri
     // Others may import a file that has only options.
     let is_for_others = !file.extension.is_empty() || !file.service.is_empty() || !file.public_dependency.is_empty();
     if file.message_type.is_empty() && file.enum_type.is_empty() && !is_for_others {
-        return Err(InvalidSchema("a schema in Protobuf needs a message".to_owned()));
+        return Err(InvalidSchema("a Protobuf schema must define a message".to_owned()));
     }
     if pool.get_file_by_name(OWN_NAME).is_some() {
         return Err(InvalidSchema(format!("a reference cannot have the name {OWN_NAME}")));
@@ -175,7 +175,7 @@ fn add(pool: &mut DescriptorPool, mut file: FileDescriptorProto) -> Result<(), I
         return Err(InvalidSchema("the names are too long for so many fields".to_owned()));
     }
     if has_long_name(&file.message_type, &file.enum_type) {
-        return Err(InvalidSchema(format!("the name of a field or value can have {NAME_BYTES_MAX} bytes")));
+        return Err(InvalidSchema(format!("the name of a field or value can have at most {NAME_BYTES_MAX} bytes")));
     }
     pool.add_file_descriptor_proto(file).map_err(|cause| {
         // A type may be from there.

@@ -353,7 +353,7 @@ fn invalid_texts_are_refused_with_their_place() {
     let (long_field, long_value) =
         (format!("message M {{ optional int32 {long} = 1; }}"), format!("message M {{ enum E {{ {long} = 0; }} }}"));
     for (text, expected) in [
-        ("", "needs a message"),
+        ("", "must define a message"),
         ("message M { int32 a = 1 }", "schema:1:"),
         ("message M { N a = 1; }", "label"),
         (r#"syntax = "proto3"; message M { N a = 1; }"#, "'N'"),
