@@ -240,7 +240,10 @@ mod tests {
         run_init(directory, "--host a").expect("made");
         let before = ["ca.pem", "ca-key.pem", "a.pem"].map(|file| fs::read(directory.join(file)).expect(file));
         let refused = run_init(directory, "--host b a").expect_err("a has one");
-        assert!(refused.contains("a.pem: a has a certificate") && !directory.join("b.pem").exists(), "{refused}");
+        assert!(
+            refused.contains("a.pem: a already has a certificate") && !directory.join("b.pem").exists(),
+            "{refused}"
+        );
         let output = run_init(directory, "--host b --client alice").expect("made");
         let (node, _) = load(&below(&output, "# server.properties of b"));
         let (client, files) = load(&below(&output, "# client alice"));

@@ -122,7 +122,7 @@ fn topics_are_taken_over_with_offsets_ids_and_settings() {
     let said = kafka.import(&[]).expect("imports");
     assert!(kafka.files() == before, "Kafka's directory was changed");
     assert!(said.starts_with("imported 2 topics with 2 partitions and 0 MiB into "), "{said}");
-    assert!(said.contains("left out: message.format.version of topic orders: "), "{said}");
+    assert!(said.contains("not imported: message.format.version of topic orders: "), "{said}");
     assert!(said.contains("start node 3 ") && !said.contains("lost: "), "{said}");
 
     let new = kafka.new_path();
@@ -194,7 +194,7 @@ fn damage_is_named_and_a_repeated_import_goes_on() {
     let refused = kafka.import(&[]).expect_err("a batch is damaged");
     assert!(refused.contains("orders-0/00000000000000000000.log: corrupt at byte 387: "), "{refused}");
     assert!(refused.contains("--accept-loss") && !refused.contains("shut down cleanly"), "{refused}");
-    assert!(properties(&kafka.new_path()).is_err_and(|e| e.contains("unfinished import")));
+    assert!(properties(&kafka.new_path()).is_err_and(|e| e.contains("has not finished")));
     // What is complete is not copied again.
     let copy = kafka.new_path().join("payments-0").join(LOG);
     let original = fs::metadata(kafka.path().join("payments-0").join(LOG)).expect("a file");
