@@ -6,7 +6,6 @@ use super::line_sender::{Parsed, send_lines, split_once};
 use super::text_input::LoneCr;
 use bytes::Bytes;
 use clap::ValueEnum;
-use coreline_client::in_words::counted;
 use coreline_client::now_ms;
 use coreline_client::record_sender::{BUFFER_BYTES, SendOptions, Sender};
 use coreline_connection::{Compression, NewRecord};
@@ -103,7 +102,8 @@ pub fn run(args: &ProduceArgs) -> Result<String, String> {
     Ok(if args.common.json {
         format!("{}\n", json!({ "topic": args.topic, "records": sender.sent }))
     } else {
-        format!("{} sent to {}\n", counted(sender.sent, "record"), args.topic)
+        // Plural even for 1 record: scripts written against released versions match this line.
+        format!("{} records sent to {}\n", sender.sent, args.topic)
     })
 }
 
