@@ -1,5 +1,5 @@
-# Alert rules for Prometheus. Include this file under rule_files in prometheus.yml, and name the scrape job coreline. Of several
-# clusters, each needs a job of its own, such as coreline-east: in a common one, a cluster that works would hide others that do not.
+# Alert rules for Prometheus. Include this file under rule_files in prometheus.yml, and name the scrape job coreline. With several
+# clusters, use one job per cluster, such as coreline-east. In a shared job, a healthy cluster would hide the failure of another.
 # What each metric means and what to do: src/docs/metrics.md and src/docs/operations.md.
 groups:
   - name: coreline
@@ -10,8 +10,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.instance }} does not answer"
-          description: "The node is down or still starting, or its core 0 has stopped. GET /health/ready gives the cause."
+          summary: "{{ $labels.instance }} is not responding"
+          description: "The node is down or still starting, or its core 0 has stopped. GET /health/ready reports the cause."
 
       - alert: CorelineNoActiveController
         expr: max by (job) (kafka_controller_kafkacontroller_activecontrollercount) == 0
@@ -19,8 +19,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "No node is the active controller"
-          description: "Most controllers are down, or do not reach each other. Topics and settings cannot change, and brokers cannot start."
+          summary: "There is no active controller"
+          description: "A majority of the controllers is down or unreachable. Topics and settings cannot be changed, and brokers cannot start."
 
       - alert: CorelineFencedBrokers
         expr: max by (job) (kafka_controller_kafkacontroller_fencedbrokercount) > 0
@@ -29,7 +29,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $value }} brokers are fenced"
-          description: "Their partitions lack a replica, or cannot be used if there is no other. coreline status names the brokers, and says whether their processes still respond."
+          description: "Their partitions are under-replicated, or offline if they have no other replica. coreline status lists the brokers and shows whether their processes still respond."
 
       - alert: CorelineOfflinePartitions
         expr: max by (job) (kafka_controller_kafkacontroller_offlinepartitionscount) > 0
@@ -37,8 +37,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $value }} partitions cannot be used"
-          description: "Their brokers are down or could not load them, or they need an unclean election. coreline status names them, the cause and the next step."
+          summary: "{{ $value }} partitions are offline"
+          description: "Their brokers are down or failed to load them, or they need an unclean leader election. coreline status lists them with the cause and the next step."
 
       - alert: CorelineOfflineReplicas
         expr: sum by (instance) (kafka_server_replicamanager_offlinereplicacount) > 0
@@ -46,16 +46,16 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $value }} partitions of {{ $labels.instance }} could not be loaded"
-          description: "The log names each partition and the reason."
+          summary: "{{ $value }} replicas on {{ $labels.instance }} are offline"
+          description: "They failed to load. The broker logs each partition and the reason."
 
       - alert: CorelineUncleanElection
         expr: sum by (job) (increase(kafka_controller_controllerstats_uncleanleaderelections_total[15m])) > 0
         labels:
           severity: critical
         annotations:
-          summary: "Records are lost"
-          description: "Partitions got a leader that was not in sync, because unclean.leader.election.enable or somebody allows it. The log of the active controller names them."
+          summary: "An unclean leader election may have lost records"
+          description: "A replica that was not in sync became leader, as allowed by unclean.leader.election.enable or by an operator. The active controller logs the affected partitions."
 
       - alert: CorelineUnderMinIsr
         expr: sum by (job) (kafka_server_replicamanager_underminisrpartitioncount) > 0
@@ -63,7 +63,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $value }} partitions refuse writes with acks=all"
+          summary: "{{ $value }} partitions reject writes with acks=all"
           description: "They have fewer in-sync replicas than min.insync.replicas. Start the brokers that are down."
 
       - alert: CorelineUnderReplicated
@@ -72,8 +72,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $value }} partitions lack in-sync replicas"
-          description: "Restart no other broker until they have them. coreline status names the replicas, and coreline_replica_lag shows how far they are behind."
+          summary: "{{ $value }} partitions are under-replicated"
+          description: "Do not restart another broker until all replicas are in sync. coreline status lists the replicas, and coreline_replica_lag shows their lag."
 
       - alert: CorelineStoppedCore
         expr: coreline_node_problem{cause="stopped_core"} == 1
@@ -81,7 +81,7 @@ groups:
           severity: critical
         annotations:
           summary: "A core of {{ $labels.instance }} has stopped"
-          description: "Look for a real-time task or an interrupt storm on its processor, and restart the node. In a cluster, other replicas take over and the node exits by itself."
+          description: "Look for a real-time task or an interrupt storm on its CPU, and restart the node. In a cluster, other replicas take over and the node exits by itself."
 
       - alert: CorelineHungDisk
         expr: coreline_node_problem{cause="hung_disk"} == 1
@@ -90,7 +90,7 @@ groups:
           severity: critical
         annotations:
           summary: "The disk of {{ $labels.instance }} hangs"
-          description: "A write does not complete. Other replicas take over where there are any. Check the kernel log and the device; a restart does not help."
+          description: "A write has not completed. Other replicas take over if there are any. Check the kernel log and the device; a restart does not help."
 
       - alert: CorelineCutOff
         expr: coreline_node_problem{cause="fenced"} == 1
@@ -98,8 +98,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.instance }} runs, but is fenced or cut off"
-          description: "The active controller does not accept its heartbeats. Check that a majority of the controllers runs, and that this node reaches their listeners."
+          summary: "{{ $labels.instance }} is running, but is fenced or cannot reach the controllers"
+          description: "The active controller does not accept its heartbeats. Check that a majority of the controllers is running, and that this node can reach their listeners."
 
       - alert: CorelineNoProviderKeys
         expr: coreline_node_problem{cause="no_provider_keys"} == 1
@@ -107,8 +107,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.instance }} has no keys of the identity provider"
-          description: "OAUTHBEARER clients cannot authenticate there. Check that the node reaches sasl.oauthbearer.jwks.endpoint.url; its log has the error."
+          summary: "{{ $labels.instance }} has no keys (JWKS) from the identity provider"
+          description: "OAUTHBEARER clients cannot authenticate to this node. Check that it can reach sasl.oauthbearer.jwks.endpoint.url; its log has the error."
 
       - alert: CorelineSlowDisk
         expr: coreline_node_problem{cause="slow_disk"} == 1
@@ -116,8 +116,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "The disk of {{ $labels.instance }} stalls again and again"
-          description: "If the other nodes are faster, this one leads nothing and leaves the ISR. Look for other programs that use the disk, and replace it if it is failing."
+          summary: "The disk of {{ $labels.instance }} stalls repeatedly"
+          description: "If the other nodes are faster, this node loses its leaderships and is removed from the ISR. Look for other processes that use the disk, and replace it if it is failing."
 
       - alert: CorelineDiskFull
         expr: coreline_disk_full == 1
@@ -125,7 +125,7 @@ groups:
           severity: critical
         annotations:
           summary: "The disk of {{ $labels.instance }} is full"
-          description: "Writes are refused, reads go on. Delete topics or records, lower their retention, or remove other files from the disk. If it has free space, check its inodes and the quota."
+          description: "Writes are rejected; reads continue. Delete topics or records, lower their retention, or remove other files from the disk. If it has free space, check its inodes and the quota."
 
       - alert: CorelineDiskFillsUp
         expr: coreline_disk_free_bytes < 0.3 * coreline_disk_size_bytes and predict_linear(coreline_disk_free_bytes[6h], 86400) < 0
@@ -142,8 +142,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Group commits of {{ $labels.instance }} are slow"
-          description: "One in a hundred takes longer than {{ $value | humanizeDuration }}, and producers wait for it. Look at the disk."
+          summary: "Group commits on {{ $labels.instance }} are slow"
+          description: "The p99 latency is {{ $value | humanizeDuration }}, and producers wait for each group commit. Check the disk."
 
       - alert: CorelineSlowRequests
         expr: coreline_request_recent_seconds{request="Produce", stage="all", quantile="0.99"} > 0.25
@@ -152,15 +152,15 @@ groups:
           severity: warning
         annotations:
           summary: "Produce requests to {{ $labels.instance }} are slow"
-          description: "One in a hundred takes longer than {{ $value | humanizeDuration }}. coreline latency --slowest 5 shows in which stage."
+          description: "The p99 latency is {{ $value | humanizeDuration }}. coreline latency --slowest 5 shows which stage is slow."
 
       - alert: CorelineStalls
         expr: sum by (instance) (increase(coreline_stalls_total[15m])) > 10
         labels:
           severity: warning
         annotations:
-          summary: "Tasks hold the cores of {{ $labels.instance }}"
-          description: "{{ $value | humanize }} times in 15 minutes for more than 10 ms each. The log names the task, or says that other programs use the cores."
+          summary: "Long tasks are blocking the cores of {{ $labels.instance }}"
+          description: "{{ $value | humanize }} stalls of more than 10 ms in 15 minutes. The log names the task, or reports that other processes are using the CPUs."
 
       - alert: CorelineBusyCore
         expr: rate(coreline_core_cpu_seconds_total[5m]) > 0.95
@@ -168,8 +168,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Core {{ $labels.shard }} of {{ $labels.instance }} is always busy"
-          description: "Expected with coreline.poll=dedicated: remove this rule then. Otherwise spread the load with coreline.balance=on, or add cores."
+          summary: "Core {{ $labels.shard }} of {{ $labels.instance }} is saturated"
+          description: "This is expected with coreline.poll=dedicated; in that case, remove this rule. Otherwise spread the load with coreline.balance=on, or add cores."
 
       - alert: CorelineGroupFallsBehind
         expr: coreline_group_lag > 10000 and deriv(coreline_group_lag[15m]) > 0
@@ -177,8 +177,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Group {{ $labels.group }} falls behind in topic {{ $labels.topic }}"
-          description: "It has not committed {{ $value | humanize }} records, and their number grows."
+          summary: "The consumer lag of group {{ $labels.group }} on topic {{ $labels.topic }} is growing"
+          description: "The lag is {{ $value | humanize }} records."
 
       - alert: CorelineLateTransactions
         expr: sum by (instance) (kafka_server_replicamanager_partitionswithlatetransactionscount) > 0
@@ -186,8 +186,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Transactions hang on {{ $labels.instance }}"
-          description: "Consumers with isolation.level=read_committed wait for them. coreline transaction find-hanging lists them."
+          summary: "Hanging transactions on {{ $labels.instance }}"
+          description: "Consumers with isolation.level=read_committed are blocked by them. coreline transaction find-hanging lists them."
 
       - alert: CorelineNotCompacted
         expr: coreline_uncleanable_partition == 1
@@ -196,4 +196,4 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.topic }}-{{ $labels.partition }} on {{ $labels.instance }} cannot be compacted"
-          description: "The partition grows. The log has the reason."
+          description: "The partition keeps growing. The broker logs the reason."

@@ -13,7 +13,7 @@ pub fn with_thread_advice(cause: io::Error) -> io::Error {
     if cause.kind() != io::ErrorKind::WouldBlock {
         return cause;
     }
-    let fix = "Allow this process more threads. In this shell: `ulimit -u unlimited`; in a systemd unit: \
+    let fix = "Increase the thread limit of this process. In this shell: `ulimit -u unlimited`; in a systemd unit: \
                `TasksMax=infinity`; in a container: `--pids-limit -1`";
     io::Error::new(cause.kind(), format!("{cause}. {fix}"))
 }

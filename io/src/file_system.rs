@@ -28,14 +28,15 @@ pub enum Promise {
     Broken(&'static str),
 }
 
-const NEVER_FLUSHED: &str = "its mount options disable flushes of the device's cache: a power loss takes acknowledged \
-     data with it. Mount it without `nobarrier`, `barrier=0` or `volatile`";
-const IN_MEMORY: &str = "it is in memory: nothing survives a restart of the machine. Choose a directory on ext4 or xfs";
-const SIZE_NOT_SYNCED: &str = "it has no journal, and on this kernel a sync does not write the new size of a file that has \
-     grown: a power loss may take acknowledged data with it. Add a journal (`tune2fs -O has_journal`, unmounted), or \
-     run Linux 7.0, 6.19.11, 6.18.21, 6.12.80, 6.6.131 or later of the same series";
-const FAILED_FLUSH_HIDDEN: &str = "XFS of this kernel does not report that the device failed to flush its cache: acknowledged \
-     data may be lost. Run Linux 6.0 or later (later releases of 5.15, and some distributions' kernels, have the fix)";
+const NEVER_FLUSHED: &str = "its mount options disable write barriers, so a power loss can destroy acknowledged data. \
+     Mount it without `nobarrier`, `barrier=0` or `volatile`";
+const IN_MEMORY: &str = "it is held in memory, so all data is lost on reboot. Use a directory on ext4 or xfs";
+const SIZE_NOT_SYNCED: &str = "it has no journal, and on this kernel a sync does not persist the new size of a file, \
+     so a power loss can destroy acknowledged data. Add a journal (`tune2fs -O has_journal`, unmounted), or run Linux \
+     7.0, 6.19.11, 6.18.21, 6.12.80, 6.6.131 or later of the same series";
+const FAILED_FLUSH_HIDDEN: &str = "XFS on this kernel does not report a failed flush of the device cache, so \
+     acknowledged data may be lost. Run Linux 6.0 or later (later releases of 5.15, and some distributions' kernels, \
+     have the fix)";
 
 /// Returns what a sync guarantees on a file system of type `kind`, mounted with `options`, on the kernel `release`.
 #[must_use]
@@ -131,14 +132,21 @@ pub fn warn_of(directory: &Path) {
         Ok(mounted) => mounted,
         Err(error) => {
             let directory = directory.display();
-            return tracing::info!(%directory, %error, "cannot tell the file system: not checked whether synced data survives a power loss");
+            return tracing::info!(
+                %directory,
+                %error,
+                "failed to determine the file system type; cannot check whether synced data survives a power loss"
+            );
         }
     };
     let (directory, kind, release) = (directory.display(), &mounted.kind, crate::kernel::release());
     match promise(kind, &mounted.options, &release) {
         Promise::Kept => {}
         Promise::Unknown => {
-            tracing::info!(%directory, "this file system has type {kind}, which was not examined; ext4 and xfs were");
+            tracing::info!(
+                %directory,
+                "the durability of file system type {kind} has not been verified; ext4 and xfs are recommended"
+            );
         }
         Promise::Broken(why) => tracing::warn!(%directory, kernel = release, "{kind} at the data directory: {why}"),
     }

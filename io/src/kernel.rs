@@ -55,15 +55,18 @@ pub fn boot_id() -> String {
 /// remedy.
 pub fn check_operations() -> io::Result<()> {
     let unsupported = |text: String| io::Error::new(io::ErrorKind::Unsupported, text);
-    let remedy = "Linux 5.11 or later is needed, with a seccomp profile that allows io_uring_register";
+    let remedy = "Linux 5.11 or later is required, with a seccomp profile that allows io_uring_register";
     let answer = probe().map_err(|cause| {
-        unsupported(format!("cannot ask io_uring of this kernel ({}) for its operations: {cause}; {remedy}", release()))
+        unsupported(format!(
+            "failed to probe the io_uring operations of this kernel ({}): {cause}; {remedy}",
+            release()
+        ))
     })?;
     let missing = missing(&answer);
     if missing.is_empty() {
         return Ok(());
     }
-    Err(unsupported(format!("io_uring of this kernel ({}) lacks {}; {remedy}", release(), missing.join(", "))))
+    Err(unsupported(format!("io_uring on this kernel ({}) lacks {}; {remedy}", release(), missing.join(", "))))
 }
 
 fn missing(answer: &Probe) -> Vec<&'static str> {

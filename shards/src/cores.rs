@@ -29,7 +29,7 @@ pub enum CoreError {
     #[error("cannot determine which cores this process may use (sched_getaffinity)")]
     Unknown,
     /// The selection is empty.
-    #[error("no cores were requested: at least one is needed")]
+    #[error("no cores were requested: at least one is required")]
     None,
     /// The process may not use that many cores.
     #[error("{wanted} cores were requested, but this process may use only {}: {allowed:?}. \
@@ -42,8 +42,8 @@ pub enum CoreError {
     },
     /// The core does not exist, or the process may not use it.
     #[error(
-        "core {core} was requested, but this process may use only {allowed:?}. \
-             Leave it out, or widen the process's CPU set (taskset, cgroup cpuset, AllowedCPUs= of systemd)"
+        "core {core} was requested, but this process may use only {allowed:?}. Remove it from the list, or widen the \
+             process's CPU set (taskset, cgroup cpuset, AllowedCPUs= of systemd)"
     )]
     NotAllowed {
         /// The core.
@@ -52,7 +52,7 @@ pub enum CoreError {
         allowed: Vec<usize>,
     },
     /// The list contains a core twice.
-    #[error("core {core} was requested twice: two shards on one core would only take turns")]
+    #[error("core {core} was requested twice: each shard needs its own core")]
     Twice {
         /// The core.
         core: usize,

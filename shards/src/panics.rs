@@ -24,9 +24,9 @@ fn report(info: &PanicHookInfo<'_>) {
     let thread = std::thread::current();
     let thread = thread.name().unwrap_or("(unnamed)");
     let place = info.location().map_or_else(|| "(unknown place)".to_string(), ToString::to_string);
-    eprintln!("panic in thread {thread} at {place}: {message}; the process ends");
+    eprintln!("panic in thread {thread} at {place}: {message}; exiting");
     eprintln!("{}", std::backtrace::Backtrace::capture());
-    tracing::error!(thread, place, "panic, the process ends: {message}");
+    tracing::error!(thread, place, "exiting after a panic: {message}");
 }
 
 /// A guard that aborts the process if a panic drops it: for processes that did not call [`install_panic_hook`].
@@ -39,7 +39,7 @@ impl Drop for AbortOnPanic {
     fn drop(&mut self) {
         if std::thread::panicking() {
             let thread = std::thread::current();
-            eprintln!("{} panicked; the process ends", thread.name().unwrap_or("a shard"));
+            eprintln!("{} panicked; exiting", thread.name().unwrap_or("a shard"));
             std::process::abort();
         }
     }

@@ -116,7 +116,7 @@ where
     }
     if let (CoreSelection::All, Some(quota)) = (&options.cores, Quota::of_process()) {
         let (cpus, shards) = (quota.cpus(), cores.len());
-        tracing::info!(cpus, shards, "the CPU quota of the control group limits the number of shards");
+        tracing::info!(cpus, shards, "the cgroup CPU quota limits the number of shards");
     }
     if let Some(directory) = &options.runtime.data_dir {
         file_system::warn_of(directory);
@@ -224,7 +224,7 @@ impl Executor {
                     (result, runtime.finish().await)
                 });
                 if !has_ended {
-                    tracing::warn!("the disk does not answer: the process ends without waiting for it");
+                    tracing::warn!("the disk is not responding; exiting without waiting for pending I/O");
                     std::mem::forget(executor);
                 }
                 result

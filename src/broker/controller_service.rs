@@ -51,7 +51,8 @@ impl<R: Runtime> ControllerService<R> {
         let RequestContext { request, mut timeline, rights, .. } = context;
         let NodeCallRequest { message } = codec::decode(&request, body).map_err(Close::because)?;
         if !rights.may(Operation::ClusterAction, Resource::Cluster) {
-            let why = "this node may not take part in the cluster: allow its principal ClusterAction on the cluster";
+            let why =
+                "this node is not authorized to join the cluster: grant its principal ClusterAction on the cluster";
             let refused = CommandError::new(ErrorCode::ClusterAuthorizationFailed, why);
             let message = node_messages::encode(&NodeResponse::Refused(refused), &[]);
             let frame = codec::encode(&request, &NodeCallResponse { message });
@@ -90,7 +91,9 @@ impl<R: Runtime> ControllerService<R> {
                 return Ok(handle);
             }
             if self.runtime.now() >= until {
-                return Err(Close::because("this controller waits for the others and has no metadata yet"));
+                return Err(Close::because(
+                    "this controller is waiting for the other controllers and has no metadata yet",
+                ));
             }
             self.runtime.sleep(LOOK_AGAIN).await;
         }

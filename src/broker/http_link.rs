@@ -127,7 +127,7 @@ async fn take_next<T>(queue: &Receiver<T>, came: &Notify) -> T {
 }
 
 fn stopping() -> NotAnswered {
-    NotAnswered { why: "the node is stopping".to_owned(), passes: true }
+    NotAnswered { why: "the node is shutting down".to_owned(), passes: true }
 }
 
 impl HttpLink {
@@ -138,13 +138,16 @@ impl HttpLink {
     /// # Errors
     /// Nobody has answered in time, or the request cannot be handled.
     pub fn ask(&self, asker: Asker, to: &str, frame: Bytes, within: Duration) -> Result<Bytes, NotAnswered> {
-        let late = || NotAnswered { why: format!("no answer within {} ms", within.as_millis()), passes: true };
+        let late = || NotAnswered { why: format!("no response within {} ms", within.as_millis()), passes: true };
         let (answer, answered) = bounded(1);
         let request = LocalRequest { asker, to: to.to_owned(), frame, within };
         match self.requests.try_send((request, answer)) {
             Ok(()) => self.came.notify_one(),
             Err(TrySendError::Full(_)) => {
-                return Err(NotAnswered { why: "too many requests wait for the cores".to_owned(), passes: true });
+                return Err(NotAnswered {
+                    why: "too many requests are waiting for the cores".to_owned(),
+                    passes: true,
+                });
             }
             Err(TrySendError::Disconnected(_)) => return Err(stopping()),
         }
@@ -271,7 +274,7 @@ async fn forward<R: Runtime>(shard: &Shard<R>, broker: &Endpoint, request: Local
     match shard.peers.call_alone(broker, 0, &request, within).await {
         Ok(ForwardResponse { error_code: 0, response, .. }) => Ok(ResponseFrame::single(response)),
         Ok(ForwardResponse { error_message, .. }) => {
-            let why = error_message.unwrap_or_else(|| "it has refused the request".to_owned());
+            let why = error_message.unwrap_or_else(|| "it rejected the request".to_owned());
             Err(NotAnswered { why: format!("broker at {broker}: {why}"), passes: false })
         }
         Err(PeerError::Distrust(why)) => Err(NotAnswered { why, passes: false }),
@@ -310,7 +313,7 @@ mod tests {
     fn few_requests_wait_for_cores_that_take_none() {
         let (link, _to_cores) = http_link();
         let ask = || link.ask(Asker::Node, "", Bytes::new(), Duration::ZERO).expect_err("nobody answers").why;
-        assert!((0..WAITING_MAX).all(|_| ask() == "no answer within 0 ms"));
-        assert_eq!(ask(), "too many requests wait for the cores");
+        assert!((0..WAITING_MAX).all(|_| ask() == "no response within 0 ms"));
+        assert_eq!(ask(), "too many requests are waiting for the cores");
     }
 }

@@ -67,8 +67,8 @@ pub(super) async fn open_controller_listener<R: Runtime>(
         IoErrorKind::AddrInUse => {
             let (name, port) = (&listener.name, wanted.port());
             let message = format!(
-                "{wanted} is in use by another process, and other nodes reach this one there; stop that process (ss \
-                 -ltnp 'sport = :{port}' names it), or give {name} another port in listeners"
+                "{wanted} is in use by another process, but other nodes connect to this node there; stop that process \
+                 (ss -ltnp 'sport = :{port}' shows it), or assign {name} another port in listeners"
             );
             (ExitReason::Listen, message)
         }
@@ -106,18 +106,20 @@ fn resolve(key: &str, host: &str, port: u16) -> Result<SocketAddr, Refused> {
     let host = if host.is_empty() { "0.0.0.0" } else { host };
     let invalid = |what: String| (ExitReason::Listen, format!("{key}: {host}: {what}"));
     let found = (host, port).to_socket_addrs().map_err(|e| invalid(e.to_string()))?;
-    found.min_by_key(SocketAddr::is_ipv6).ok_or_else(|| invalid("the name has no address".to_owned()))
+    found
+        .min_by_key(SocketAddr::is_ipv6)
+        .ok_or_else(|| invalid("the host name does not resolve to an address".to_owned()))
 }
 
 fn listen_error(address: SocketAddr, error: &IoError) -> Refused {
     let message = match error.kind {
         IoErrorKind::AddrInUse => format!(
-            "{address} is in use by another process; stop it (ss -ltnp 'sport = :{}' names it) or choose another \
+            "{address} is in use by another process; stop it (ss -ltnp 'sport = :{}' shows it) or choose another \
              address with --override listeners=PLAINTEXT://HOST:PORT",
             address.port()
         ),
         IoErrorKind::PermissionDenied => {
-            format!("{address}: not allowed to listen there (ports below 1024 need CAP_NET_BIND_SERVICE)")
+            format!("{address}: permission denied (ports below 1024 require CAP_NET_BIND_SERVICE)")
         }
         _ => format!("cannot listen on {address}: {error}"),
     };

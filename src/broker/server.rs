@@ -139,7 +139,7 @@ async fn run_first<R: Runtime>(
     let config = &node.config;
     let (controller, observed) = open_metadata(&ctx, &node).await?;
     if !config.quorum.is_alone() {
-        observed.endpoint.begins("it waits for the other controllers");
+        observed.endpoint.begins("waiting for the other controllers");
     }
     let started = unless_stopped(&ctx, controller.start()).await.transpose();
     let Some(handle) = started.map_err(|e| controller_error(config, &e))? else {
@@ -160,7 +160,7 @@ async fn run_first<R: Runtime>(
             return Ok(());
         }
     }
-    observed.endpoint.begins("it reads its journals");
+    observed.endpoint.begins("replaying the journals");
     let is_placed = apply_shard_count(&ctx, &node, &handle, controller.epoch()).await?;
     if !(is_placed && knows_shard_count(&ctx, &node, &handle).await) {
         controller.shutdown().await;

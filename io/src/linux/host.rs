@@ -26,9 +26,9 @@ pub enum HostProblem {
     OldIoUring(io::Error),
     /// The limit of locked memory is too low.
     #[error(
-        "the limit of locked memory is {limit} bytes, at least {needed} are needed. In this shell: `ulimit -l {}`; \
-         in a systemd unit: `LimitMEMLOCK={needed}`; in a container: `--ulimit memlock={needed}:{needed}`; \
-         for a user: `* - memlock {}` in /etc/security/limits.conf",
+        "the locked memory limit is {limit} bytes, but at least {needed} are required. In this shell: `ulimit -l {}`; \
+         in a systemd unit: `LimitMEMLOCK={needed}`; in a container: `--ulimit memlock={needed}:{needed}`; for a \
+         user: `* - memlock {}` in /etc/security/limits.conf",
         needed / 1024, needed / 1024
     )]
     MemlockTooLow {
@@ -39,7 +39,7 @@ pub enum HostProblem {
     },
     /// The file system has no direct I/O.
     #[error(
-        "{} is on a file system without direct I/O (O_DIRECT): {cause}. ext4 and xfs have it",
+        "{} is on a file system without direct I/O (O_DIRECT): {cause}. Use ext4 or xfs",
         directory.display()
     )]
     NoDirectIo {
@@ -114,7 +114,7 @@ pub fn check_io_uring() -> Result<(), HostProblem> {
 fn fix_of(cause: &io::Error) -> String {
     let disabled = std::fs::read_to_string("/proc/sys/kernel/io_uring_disabled").unwrap_or_default();
     match (cause.raw_os_error(), disabled.trim()) {
-        (Some(libc::ENOSYS), _) => "The kernel must be 5.11 or later and built with it".to_string(),
+        (Some(libc::ENOSYS), _) => "The kernel must be 5.11 or later and built with io_uring support".to_string(),
         (_, state @ ("1" | "2")) => {
             format!("kernel.io_uring_disabled is {state}: `sudo sysctl kernel.io_uring_disabled=0`")
         }

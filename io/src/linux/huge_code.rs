@@ -37,7 +37,7 @@ pub fn put_code_on_huge_pages() -> io::Result<usize> {
 /// Returns why the kernel's huge pages cannot be used, if so: they are switched off or have another size.
 fn why_not(enabled: &str, size: &str) -> Option<String> {
     if enabled.contains("[never]") {
-        return Some("transparent huge pages are switched off on this machine".to_owned());
+        return Some("transparent huge pages are disabled on this machine".to_owned());
     }
     let size = size.trim();
     (size != HUGE.to_string()).then(|| format!("a huge page of this machine has {size} bytes, expected {HUGE}"))
@@ -99,7 +99,7 @@ mod tests {
     #[test]
     fn only_huge_pages_of_two_mib_are_used() {
         assert_eq!(why_not("always [madvise] never\n", "2097152\n"), None);
-        assert!(why_not("always madvise [never]\n", "2097152\n").is_some_and(|why| why.contains("switched off")));
+        assert!(why_not("always madvise [never]\n", "2097152\n").is_some_and(|why| why.contains("are disabled")));
         // With pages of 64 KiB, as some kernels for aarch64 have them.
         assert!(why_not("[always] madvise never\n", "536870912\n").is_some_and(|why| why.contains("536870912")));
     }

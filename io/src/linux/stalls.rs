@@ -103,7 +103,7 @@ impl Stalls {
         }
         if let Some((count, Stalled { took, .. })) = self.waits.borrow_mut().take_due(now) {
             let longest_ms = milliseconds(took);
-            tracing::warn!(count, longest_ms, "the machine is busy: a core waited for a processor");
+            tracing::warn!(count, longest_ms, "the machine is busy: a shard waited for CPU time");
         }
     }
 }

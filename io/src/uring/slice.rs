@@ -157,7 +157,10 @@ pub(super) fn start(runtime: &UringRuntime) {
                 runtime.spawn_own_into(runtime.0.queues.preemption(), "preemption", task);
             }
             Err(error) => {
-                tracing::warn!(%error, "no descriptors to interrupt long tasks with: they may delay others by 100 ms")
+                tracing::warn!(
+                    %error,
+                    "failed to create the file descriptors for preemption; long tasks may delay others by 100 ms"
+                )
             }
         }
     }
@@ -185,7 +188,7 @@ async fn serve(runtime: UringRuntime, index: usize, mut receiver: UnixStream) {
         Err(error) => error,
     };
     *channel.sender.borrow_mut() = None;
-    tracing::error!(%error, "long tasks cannot be interrupted any more: they may delay others by 100 ms");
+    tracing::error!(%error, "task preemption failed; long tasks may now delay others by 100 ms");
 }
 
 async fn receive(

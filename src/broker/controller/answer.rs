@@ -26,8 +26,8 @@ impl<R: Runtime> Controller<R> {
         let (ours, theirs) = (self.cluster_id(), request.cluster_id());
         if ours != theirs {
             let message = format!(
-                "node {} belongs to cluster {ours}, the request is for cluster {theirs}: if one of the two nodes is \
-                 new, empty its data directory, and format it with the id of the other",
+                "node {} belongs to cluster {ours}, but the request is for cluster {theirs}: if one of the two nodes \
+                 is new, empty its data directory and format it with the cluster ID of the other",
                 self.config.node_id
             );
             let refused = NodeResponse::Refused(CommandError::new(ErrorCode::InconsistentClusterId, message));
@@ -40,7 +40,7 @@ impl<R: Runtime> Controller<R> {
     /// Returns the answer to a message, or a command, that only newer versions know.
     fn refuse_unknown(&self) -> NodeResponse {
         let message = format!(
-            "node {} runs Coreline {}, which does not know this request: upgrade that node first",
+            "node {} runs Coreline {}, which does not support this request: upgrade that node first",
             self.config.node_id,
             env!("CARGO_PKG_VERSION")
         );
@@ -98,7 +98,7 @@ impl<R: Runtime> Controller<R> {
         let replica = self.replica();
         for message in messages {
             let Ok(message) = decode_message(message) else {
-                self.warn_first("another controller sends messages that this version does not know".to_owned());
+                self.warn_first("another controller sent messages that this version does not support".to_owned());
                 continue;
             };
             // Drop messages for a directory that this node no longer has. Drop also what would have to wait for a full

@@ -234,7 +234,7 @@ fn difference<'a>(config: &BrokerConfig, old: &'a ClusterImage, new: &'a Cluster
 async fn delete<R: Runtime>(store: &Rc<LogStore<R>>, partitions: impl Iterator<Item = (&str, PartitionId)>) {
     let one = async |(topic, id): (&str, PartitionId)| {
         if let Err(error) = store.delete(id).await {
-            tracing::error!(topic, index = id.index.0, "the partition's files are not deleted yet: {error}");
+            tracing::error!(topic, index = id.index.0, "failed to delete the partition's files: {error}");
         }
     };
     stream::iter(partitions).map(one).buffer_unordered(DELETIONS_AT_ONCE).collect::<()>().await;

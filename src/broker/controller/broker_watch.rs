@@ -150,7 +150,7 @@ impl<R: Runtime> Controller<R> {
         self.sessions.borrow_mut().stopped(id);
         let fenced = self.commands.commit(Command::FenceBrokers { brokers: vec![(id, epoch)] }, None).await;
         if fenced.is_ok() && !self.image().is_active(id) {
-            tracing::warn!(broker = id.0, "the process of this broker has ended: the broker is fenced");
+            tracing::warn!(broker = id.0, "fencing broker: its process has exited");
         }
     }
 }

@@ -88,7 +88,7 @@ impl Change {
             tracing::info!(topic, partitions, resource, settings, client, client_id, principal, "{}", self.name());
         }
         if more > 0 {
-            tracing::info!(client, client_id, "{}: {more} more by the same request", self.name());
+            tracing::info!(client, client_id, "{}: {more} more in the same request", self.name());
         }
     }
 
@@ -96,7 +96,7 @@ impl Change {
     pub(super) fn log_unfinished(&self, requester: Option<&Requester>) {
         let client = requester.map(|requester| tracing::field::display(requester.address));
         let client_id = requester.and_then(|requester| requester.client_id.as_deref());
-        tracing::info!(client, client_id, "{}: not done when the request timed out, it may be done later", self.name());
+        tracing::info!(client, client_id, "{}: the request timed out; the change may still be applied", self.name());
     }
 
     /// Returns the first lines for the items that were changed, and the number of further ones.

@@ -24,7 +24,7 @@ pub(super) enum NotDone {
 impl NotDone {
     /// Returns the refusal of a command that may have been carried out or not.
     pub(super) fn in_doubt(why: &str) -> Self {
-        let message = format!("{why}: the change may have been made or not.");
+        let message = format!("{why}: the change may or may not have been applied.");
         Self::Refused(CommandError::new(ErrorCode::RequestTimedOut, message))
     }
 }

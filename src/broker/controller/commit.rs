@@ -271,12 +271,12 @@ impl<R: Runtime> Controller<R> {
         match self.replica().writer.reserve(bytes, vital).await {
             Ok(()) => Ok(()),
             Err(error) if error.kind == IoErrorKind::StorageFull => {
-                tracing::warn!("the metadata cannot change: {error}");
+                tracing::warn!("failed to change the metadata: {error}");
                 // The next command may find a leader with more room.
                 self.offer_leadership_with_room().await;
                 let message = format!(
-                    "The disk of node {}, the active controller, is full: make room there. Topics can be deleted, and \
-                     settings changed, but nothing new can be created.",
+                    "The disk of node {}, the active controller, is full: free some space on it. Topics can still be \
+                     deleted and settings changed, but nothing new can be created.",
                     self.config.node_id
                 );
                 Err(NotDone::Refused(CommandError::new(ErrorCode::KafkaStorageError, message)))
@@ -307,8 +307,10 @@ impl<R: Runtime> Controller<R> {
         voters.extend(add.into_iter().map(|voter| (voter.id, voter)));
         if voters.len() > VOTERS_MAX.max(before) {
             // Two requests may have seen room for one more at the same time.
-            let message =
-                format!("The voters stay as they are: there are {before}, and at most {VOTERS_MAX} may vote.");
+            let message = format!(
+                "The voters were not changed: the quorum has {before} voters, and at most {VOTERS_MAX} are \
+                     allowed."
+            );
             return Err(NotDone::Refused(CommandError::new(ErrorCode::InvalidRequest, message)));
         }
         let records = [MetadataRecord::VotersChanged { voters: voters.into_values().collect() }];
@@ -318,7 +320,7 @@ impl<R: Runtime> Controller<R> {
             Ok(fate) => fate,
             Err(VoterChangeError::NotLeader(_)) => return Err(NotDone::NotLeader),
             Err(refused) => {
-                let message = format!("The voters stay as they are: {refused}.");
+                let message = format!("The voters were not changed: {refused}.");
                 return Err(NotDone::Refused(CommandError::new(ErrorCode::InvalidRequest, message)));
             }
         };
@@ -349,8 +351,8 @@ impl<R: Runtime> Controller<R> {
             return Ok(());
         }
         let message = format!(
-            "The voters stay as they are: the metadata could not change any more, because these controllers do not \
-             answer: {}. Start them, or remove them first",
+            "The voters were not changed: the quorum would lose its majority, because these controllers are not \
+             responding: {}. Start them, or remove them first",
             silent.join(", ")
         );
         Err(NotDone::Refused(CommandError::new(ErrorCode::InvalidRequest, message)))

@@ -66,7 +66,9 @@ impl<R: Runtime> Controller<R> {
             }
             let command = Command::ElectLeaders { election: Election::WithRoom, partitions };
             match self.commands.commit(command, None).await {
-                Ok(_) => tracing::warn!("{count} partitions get other leaders, because the disks of theirs are full"),
+                Ok(_) => tracing::warn!(
+                    "moving leadership of {count} partitions, because the disks of their leaders are full"
+                ),
                 Err(_) => self.runtime.sleep(RETRY).await,
             }
         }

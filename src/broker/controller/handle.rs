@@ -121,7 +121,7 @@ impl ControllerHandle {
         match select(pin!(self.call_quorum(call)), pin!(runtime.sleep(within))).await {
             Either::Left((answer, _)) => answer,
             Either::Right(_) => {
-                let message = format!("no active controller has answered within {} ms", within.as_millis());
+                let message = format!("no active controller responded within {} ms", within.as_millis());
                 Err(CommandError::new(ErrorCode::RequestTimedOut, message))
             }
         }
@@ -181,8 +181,9 @@ impl ControllerHandle {
                 if let Some(change) = change {
                     change.log_unfinished(requester.as_ref());
                 }
-                let message =
-                    format!("not done within {timeout_ms} ms (timeout.ms of the request); it may be done later");
+                let message = format!(
+                    "timed out after {timeout_ms} ms (timeout.ms of the request); the change may still be applied"
+                );
                 Err(CommandError::new(ErrorCode::RequestTimedOut, message))
             }
         }
@@ -198,7 +199,7 @@ impl ControllerHandle {
         let nothing = Command::AlterConfigs { changes: Vec::new(), validate_only: true };
         match self.submit_within(runtime, nothing, timeout_ms).await {
             Err(error) if error.code == ErrorCode::RequestTimedOut => {
-                Err(CommandError::new(error.code, "No active controller has answered in time."))
+                Err(CommandError::new(error.code, "No active controller responded in time."))
             }
             done => done.map(drop),
         }

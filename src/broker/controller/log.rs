@@ -299,13 +299,13 @@ impl<R: Runtime> MetadataLog<R> {
         let old = std::mem::replace(self, new);
         // If this fails, the next start removes the file.
         if let Err(error) = self.runtime.remove_file(&old.path).await {
-            tracing::warn!("an old metadata log cannot be removed: {error}");
+            tracing::warn!("failed to remove an old metadata log: {error}");
         }
         // An open file keeps its space.
         let _ = old.file.close().await;
         match self.runtime.write_large_file_atomic(&self.directory.join(SNAPSHOT_COPY), bytes.clone()).await {
             Err(error) if error.kind == IoErrorKind::StorageFull => {
-                tracing::warn!("the metadata snapshot has no copy: {error}");
+                tracing::warn!("failed to write the backup copy of the metadata snapshot: {error}");
             }
             copied => copied?,
         }
@@ -423,8 +423,8 @@ pub(super) fn image_of(durable: &Durable, directory: &Path) -> Result<ClusterIma
     match features.unsupported() {
         None => Ok(image),
         Some(problem) => Err(ControllerError::Damaged(format!(
-            "{}: {problem}. A newer Coreline has set it: start that version, or a later one, and lower the level there \
-             with kafka-features before you come back to this version",
+            "{}: {problem}. It was set by a newer Coreline: start that version or a later one, and lower the level \
+             with kafka-features before you downgrade to this version",
             directory.display()
         ))),
     }
@@ -459,7 +459,7 @@ async fn read_snapshot<R: Runtime>(runtime: &R, directory: &Path) -> Result<Opti
     };
     if let Some((copy, bytes)) = read_snapshot_copy(runtime, directory).await? {
         let what = problem.as_deref().unwrap_or("missing");
-        tracing::warn!("{}: {what}. Its copy is whole and replaces it: nothing is lost", path.display());
+        tracing::warn!("{}: {what}. Restoring it from its intact copy: nothing is lost", path.display());
         match runtime.write_file_atomic(&path, &bytes).await {
             // The copy is enough until there is room.
             Err(e) if e.kind == IoErrorKind::StorageFull => {}
@@ -470,7 +470,7 @@ async fn read_snapshot<R: Runtime>(runtime: &R, directory: &Path) -> Result<Opti
     match problem {
         None => Ok(None),
         Some(what) => Err(ControllerError::Damaged(format!(
-            "{}: {what}. The file holds topics and settings: restore it from a backup",
+            "{}: {what}. The file contains topics and settings: restore it from a backup",
             path.display()
         ))),
     }
@@ -516,12 +516,12 @@ async fn other_logs<R: Runtime>(runtime: &R, directory: &Path, current: &Path) -
 /// log, but not without the snapshot. `problem` is that of the log at `path`: it is missing or empty.
 fn incomplete(directory: &Path, path: &Path, problem: &str, other: Option<&PathBuf>) -> ControllerError {
     let snapshot = directory.join(SNAPSHOT);
-    let what = format!("{}: {problem}, but {} is there", path.display(), other.unwrap_or(&snapshot).display());
+    let what = format!("{}: {problem}, but {} exists", path.display(), other.unwrap_or(&snapshot).display());
     ControllerError::Damaged(match other {
         Some(_) => format!("{what}. Restore the directory {} from a backup", directory.display()),
         None => format!(
-            "{what}: changes of topics and settings since the snapshot are lost. Restore the file from a backup, or go on \
-             without these changes: {}",
+            "{what}: changes to topics and settings since the snapshot are lost. Restore the file from a backup, or \
+             continue without these changes: {}",
             salvage_command(directory)
         ),
     })
@@ -530,11 +530,11 @@ fn incomplete(directory: &Path, path: &Path, problem: &str, other: Option<&PathB
 /// Returns the error for a member of a cluster without its metadata. It may have voted, and must not vote again.
 fn lost_vote(data_dir: &Path, path: &Path, exists: bool) -> ControllerError {
     ControllerError::Damaged(format!(
-        "{}: {}, so this node does not know any more how it has voted. Move meta.properties and {METADATA_DIRECTORY} out \
-         of {}, run `coreline storage format` on it with the id of the cluster, and start the node: it joins as a new one. \
-         The records of its partitions stay",
+        "{}: {}, so this node has lost the record of its votes. Move meta.properties and {METADATA_DIRECTORY} out of \
+         {}, run `coreline storage format` on it with the cluster ID, and start the node: it joins as a new member. \
+         The records of its partitions are kept",
         path.display(),
-        if exists { "empty or damaged" } else { "missing" },
+        if exists { "empty or corrupt" } else { "missing" },
         data_dir.display()
     ))
 }
@@ -552,8 +552,8 @@ fn damaged_before(
         Err(error) => error.to_string(),
     };
     ControllerError::Damaged(format!(
-        "{}: damaged at byte {from}: byte {to} is intact, and was written after the bytes before it were flushed. Lost: {lost}. \
-         Restore the file from a backup, or go on without the lost changes: {}",
+        "{}: corrupt at byte {from}: byte {to} is intact, and was written after the preceding bytes were synced. \
+         Lost: {lost}. Restore the file from a backup, or continue without the lost changes: {}",
         path.display(),
         salvage_command(directory)
     ))

@@ -167,7 +167,9 @@ impl LogWriter {
                 Some(Job::Replace { with, done }) => {
                     match self.timed(runtime, log.replace(&with)).await {
                         Err(error) if error.kind == IoErrorKind::StorageFull => {
-                            tracing::warn!("no metadata snapshot was written, the log keeps growing: {error}");
+                            tracing::warn!(
+                                "failed to write a metadata snapshot; the metadata log keeps growing: {error}"
+                            );
                         }
                         Err(error) => return fail("the metadata snapshot", &error),
                         Ok(()) => {}
@@ -177,7 +179,7 @@ impl LogWriter {
                 Some(Job::End { done }) => {
                     // An error here does no harm: all commands are answered.
                     if let Err(error) = log.write_end().await {
-                        tracing::warn!("the end of the metadata log cannot be written: {error}");
+                        tracing::warn!("failed to write the end marker of the metadata log: {error}");
                     }
                     self.close();
                     return done.send(());
@@ -196,7 +198,7 @@ impl LogWriter {
                         return Ok(false);
                     }
                     if !self.is_blocked.replace(true) {
-                        tracing::warn!("the metadata log waits for room on the disk: {error}");
+                        tracing::warn!("failed to write the metadata log; waiting for free disk space: {error}");
                         self.progress.notify_all();
                     }
                     // A stop adds a job, too.

@@ -63,8 +63,8 @@ impl LostRecords {
         self.messages().iter().for_each(|message| tracing::warn!("{message}"));
         if !self.compared.is_empty() {
             tracing::info!(
-                "{}: no in-sync replica has run without interruption, so the logs of the eligible replicas are compared \
-                 before one of them leads",
+                "{}: all in-sync replicas have restarted; comparing the logs of the eligible replicas before electing \
+                 a leader",
                 in_words(&self.compared)
             );
         }
@@ -74,23 +74,24 @@ impl LostRecords {
         let mut messages = Vec::new();
         if !self.without_replica.is_empty() {
             messages.push(format!(
-                "{}: no broker is known to have the records, because a disk was replaced, or its directory was \
-                 formatted anew. If the old disk is still there, start the broker with it. After that, or to go on \
-                 with the records that are there, run `kafka-leader-election --election-type unclean \
-                 --all-topic-partitions --bootstrap-server HOST:PORT`, or name one --topic and --partition",
+                "{}: no broker is known to have the records, because a disk was replaced or its data directory was \
+                 reformatted. If the old disk still exists, start the broker with it. After that, or to continue with \
+                 the remaining records, run `kafka-leader-election --election-type unclean --all-topic-partitions \
+                 --bootstrap-server HOST:PORT`, or specify one --topic and --partition",
                 in_words(&self.without_replica)
             ));
         }
         if !self.unclean.is_empty() {
             messages.push(format!(
-                "{}: the new leader was not in sync, and may lack records that were acknowledged",
+                "{}: the new leader was not in sync (unclean leader election), and may lack acknowledged records",
                 in_words(&self.unclean)
             ));
         }
         if !self.overruled.is_empty() {
             messages.push(format!(
                 "{}: a follower has committed records that the leader lacks, but the leader has committed at least as \
-                 many others. Its election is recorded as unclean, and the follower sets its records aside",
+                 many other records. The election is recorded as unclean, and the follower truncates its log after \
+                 saving a copy of its records",
                 in_words(&self.overruled)
             ));
         }

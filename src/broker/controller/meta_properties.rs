@@ -44,7 +44,7 @@ pub(super) async fn check_directory<R: Runtime>(
     })?;
     let (theirs, ours) = (properties.node_id, config.node_id);
     if theirs != ours {
-        let what = format!("node.id is {theirs}, this node was started with node.id={ours}");
+        let what = format!("node.id is {theirs}, but this node was started with node.id={ours}");
         return Err(ControllerError::Foreign(format!("{}: {what}", path.display())));
     }
     Ok(Some(properties))
@@ -60,12 +60,12 @@ pub(super) fn check_cluster(
     let refuse = |what: String| Err(ControllerError::Damaged(format!("{}: {what}", path.display())));
     if cluster_id.is_empty() {
         return refuse(format!(
-            "cluster.id is {theirs}, but the metadata log beside it is empty: restore the directory __cluster_metadata-0 \
-             from a backup, or remove the whole data directory to start a new node"
+            "cluster.id is {theirs}, but the metadata log is empty: restore the directory __cluster_metadata-0 from a \
+             backup, or remove the whole data directory to start a new node"
         ));
     }
     if theirs != cluster_id {
-        return refuse(format!("cluster.id is {theirs}, the metadata log says {cluster_id}"));
+        return refuse(format!("cluster.id is {theirs}, but the metadata log has {cluster_id}"));
     }
     Ok(())
 }

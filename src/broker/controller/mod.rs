@@ -182,7 +182,7 @@ pub struct Controller<R: Runtime> {
 /// Adds to a problem what to do about it, if this version does not fit those of the other nodes.
 fn with_advice(problem: &str) -> String {
     let problem = problem.trim_end_matches('.');
-    format!("{problem}. Start the version of Coreline here that the other nodes run")
+    format!("{problem}. Run the same version of Coreline as the other nodes")
 }
 
 impl<R: Runtime> std::fmt::Debug for Controller<R> {
@@ -232,9 +232,9 @@ impl<R: Runtime> Controller<R> {
                 select(pin!(settled), pin!(replica.writer.blocked())).await;
                 self.hand_over_leadership().await;
             };
-            self.close_in_time(last_changes, "the last changes of the metadata are not complete").await;
+            self.close_in_time(last_changes, "failed to complete the last metadata changes").await;
             // Also if a change waits for other controllers, which have stopped before.
-            self.close_in_time(replica.writer.end(), "the metadata log has no mark of an orderly stop").await;
+            self.close_in_time(replica.writer.end(), "failed to mark the metadata log as cleanly shut down").await;
         }
         self.publisher.end();
         self.stopped.set(true);
@@ -246,7 +246,8 @@ impl<R: Runtime> Controller<R> {
     async fn close_in_time(&self, part: impl Future<Output = ()>, undone: &str) {
         if let Either::Right(_) = select(pin!(part), pin!(self.runtime.sleep(CLOSES_WITHIN))).await {
             tracing::warn!(
-                "{undone}, because the disk or other controllers do not answer: the next start is as after a crash"
+                "{undone}, because the disk or other controllers are not responding; the next startup will perform \
+                 crash recovery"
             );
         }
     }

@@ -144,18 +144,20 @@ impl<R: Runtime> Controller<R> {
                 let mut found = there.iter().chain(answered[others.len()..].iter().flatten());
                 match (found.find(|voter| voter.node.0 == *node), there) {
                     (Some(voter), _) => drop(voters.insert(voter.id, voter.clone())),
-                    (None, Some(voter)) => missing.push(format!("{node} (node {} answers at {address})", voter.node)),
+                    (None, Some(voter)) => missing.push(format!("{node} (node {} responds at {address})", voter.node)),
                     (None, None) => missing.push(format!("{node} at {address}")),
                 }
             }
             if missing.is_empty() {
-                tracing::info!(cluster_id = self.cluster_id(), voters = voters.len(), "a new cluster begins");
+                tracing::info!(cluster_id = self.cluster_id(), voters = voters.len(), "bootstrapping a new cluster");
                 return Some(voters);
             }
             if self.now() >= remind_at {
                 remind_at = self.now() + REMINDER;
                 let missing = missing.join(", ");
-                tracing::info!("a new cluster begins when all nodes in {source} have answered; missing: {missing}");
+                tracing::info!(
+                    "waiting for all nodes in {source} before bootstrapping a new cluster; missing: {missing}"
+                );
             }
             self.runtime.sleep(ROUND).await;
         }
@@ -177,10 +179,11 @@ impl<R: Runtime> Controller<R> {
         let found = others.iter().zip(views).find(|(_, view)| view.as_ref().is_some_and(has_more));
         let Some((address, _)) = found else { return Ok(()) };
         Err(ControllerError::NotOurs(format!(
-            "{directory} was formatted to begin a cluster, or comes from a backup, and the controller at {address} has \
-             metadata of that cluster already. To join it, move meta.properties and __cluster_metadata-0 out of \
-             {directory}, and run `coreline storage format --no-initial-controllers` with the same id. If all its voters \
-             are lost, run `coreline quorum recover` on a node that has the metadata first",
+            "{directory} was formatted to bootstrap a cluster, or was restored from a backup, but the controller at \
+             {address} already has metadata of that cluster. To join it, move meta.properties and \
+             __cluster_metadata-0 out of {directory}, and run `coreline storage format --no-initial-controllers` with \
+             the same cluster ID. If all its voters are lost, first run `coreline quorum recover` on a node that has \
+             the metadata",
             directory = self.config.data_dir.display()
         )))
     }

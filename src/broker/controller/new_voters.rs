@@ -20,9 +20,9 @@ const REPLACED_WITHIN: Duration = Duration::from_secs(10);
 const LOOK_AGAIN: Duration = Duration::from_millis(100);
 
 /// Why a node that formats its directory itself gives no votes, after its node id in a message.
-pub(super) const NAMES_NO_OTHER: &str = "name no other controller, so with an empty disk it would begin another \
-     cluster. Name several in controller.quorum.bootstrap.servers or controller.quorum.voters there, and restart that \
-     node";
+pub(super) const NAMES_NO_OTHER: &str = "list no other controller, so with an empty disk it would bootstrap a \
+     separate cluster. List several controllers in controller.quorum.bootstrap.servers or controller.quorum.voters on \
+     that node, and restart it";
 
 impl<R: Runtime> Controller<R> {
     /// Adds voters and removes others, by their numbers in Raft, in one step. Each new voter must answer at its
@@ -33,7 +33,7 @@ impl<R: Runtime> Controller<R> {
     pub(super) async fn change_voters(&self, mut add: Vec<Voter>, remove: Vec<u64>) -> Done {
         if !add.is_empty() && !self.config.quorum.needs_others() {
             let message = format!(
-                "The voters stay as they are: the settings of node {}, the active controller, {NAMES_NO_OTHER}",
+                "The voters were not changed: the settings of node {}, the active controller, {NAMES_NO_OTHER}",
                 self.config.node_id
             );
             return Err(NotDone::Refused(CommandError::new(ErrorCode::InvalidRequest, message)));
@@ -50,7 +50,7 @@ impl<R: Runtime> Controller<R> {
                 if self.now() >= until {
                     let directory = partition_metadata::encode_id(TopicId(voter.directory));
                     let message = format!(
-                        "The voters stay as they are: node {} with directory {directory} {problem}",
+                        "The voters were not changed: node {} with directory {directory} {problem}",
                         voter.node
                     );
                     return Err(NotDone::Refused(CommandError::new(ErrorCode::RequestTimedOut, message)));
@@ -75,7 +75,7 @@ impl<R: Runtime> Controller<R> {
             return None;
         }
         if !self.followers.borrow().has_caught_up(voter.id, self.now()) {
-            return Some("does not follow the metadata of this cluster, or has not caught up yet".to_owned());
+            return Some("is not replicating the metadata of this cluster, or has not caught up yet".to_owned());
         }
         // It may have asked last before the levels of the cluster were raised.
         let supports =
@@ -89,6 +89,6 @@ impl<R: Runtime> Controller<R> {
         let address = named.map_or_else(told, |named| named.address.clone());
         let found = self.find(&address).await.and_then(|view| view.me);
         let answers = found.is_some_and(|found| found.id == voter.id);
-        (!answers).then(|| format!("does not answer the active controller at {address}"))
+        (!answers).then(|| format!("does not respond to the active controller at {address}"))
     }
 }

@@ -38,8 +38,8 @@ const ASKED_AT_ONCE: usize = 10;
 const FOUND_WITHIN: Duration = Duration::from_secs(5);
 const REMINDER: Duration = Duration::from_secs(60);
 
-const FORMATTED_LATER: &str = "this data directory is new, but the cluster already has a voter with its id: this node votes \
-     once it has the metadata, and fetches its partitions from the other replicas";
+const FORMATTED_LATER: &str = "this data directory is new, but the cluster already has a voter with this node ID: the \
+     node becomes a voter once it has caught up with the metadata, and fetches its partitions from the other replicas";
 
 /// What came of a request for metadata.
 enum Fetched {
@@ -93,9 +93,9 @@ impl<R: Runtime> Controller<R> {
     fn warn_of_no_leader(&self) {
         let asked: Vec<String> = self.controllers().iter().map(ToString::to_string).collect();
         tracing::warn!(
-            "no active controller was found at these addresses: {}; this node waits until most controllers run, and \
-             answer there by the same protocol (listener.security.protocol.map). A new cluster needs all of its first \
-             controllers",
+            "no active controller was found at these addresses: {}; waiting until a majority of the controllers is \
+             reachable there with the same security protocol (listener.security.protocol.map). A new cluster requires \
+             all of its initial controllers",
             asked.join(", ")
         );
     }
@@ -141,7 +141,7 @@ impl<R: Runtime> Controller<R> {
                 return Fetched::Useless;
             }
             Ok((NodeResponse::Refused(error), _)) if error.code == ErrorCode::UnsupportedVersion => {
-                let problem = format!("the cluster does not accept this node: {}", error.message);
+                let problem = format!("the cluster rejected this node: {}", error.message);
                 (self.fatal)(ExitReason::Damaged, &with_advice(&problem));
                 return Fetched::Useless;
             }
@@ -163,7 +163,7 @@ impl<R: Runtime> Controller<R> {
                     self.step(Input::Follow(message));
                 }
                 Err(_) => {
-                    let problem = format!("{address} sends metadata in a form that this version does not know");
+                    let problem = format!("{address} sent metadata in a format that this version does not support");
                     self.warn_first(with_advice(&problem));
                     return Fetched::Useless;
                 }
@@ -229,10 +229,10 @@ impl<R: Runtime> Controller<R> {
             return Some(CommandError::new(ErrorCode::UnsupportedVersion, message));
         }
         let message = format!(
-            "this node has metadata up to entry {}, and the cluster only up to {committed}: the controllers have begun \
-             anew. Use `coreline quorum recover` to go on with the old metadata. Or move meta.properties and \
-             __cluster_metadata-0 out of this node's data directory, and run `coreline storage format` to join the new \
-             cluster: the records of its partitions stay",
+            "this node has metadata up to entry {}, but the cluster only up to {committed}: the controllers have \
+             bootstrapped a new cluster. Use `coreline quorum recover` to continue with the old metadata. Or, to join \
+             the new cluster, move meta.properties and __cluster_metadata-0 out of this node's data directory and run \
+             `coreline storage format`: the records of its partitions are kept",
             next - 1
         );
         Some(CommandError::new(ErrorCode::InconsistentClusterId, message))

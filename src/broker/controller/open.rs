@@ -237,14 +237,16 @@ impl<R: Runtime> Controller<R> {
         }
         if !self.config.quorum.is_alone() {
             tracing::warn!(
-                "this node is one of several controllers, and its settings name no other: with an empty disk, it would \
-                 begin another cluster; set controller.quorum.voters or controller.quorum.bootstrap.servers"
+                "this node is one of several controllers, but its settings list no other controller: with an empty \
+                 disk, it would bootstrap a separate cluster; set controller.quorum.voters or \
+                 controller.quorum.bootstrap.servers"
             );
             return Ok(());
         }
         Err(ControllerError::NotOurs(format!(
-            "{}: this node is one of several controllers, and the settings name no other: set controller.quorum.voters or \
-             controller.quorum.bootstrap.servers, and a listener in controller.listener.names",
+            "{}: this node is one of several controllers, but its settings list no other controller: set \
+             controller.quorum.voters or controller.quorum.bootstrap.servers, and a listener in \
+             controller.listener.names",
             directory.display()
         )))
     }
@@ -287,9 +289,9 @@ fn check_formats_itself(config: &BrokerConfig) -> Result<(), ControllerError> {
         return Ok(());
     }
     Err(ControllerError::NotOurs(format!(
-        "data directory {} is not formatted, and the node belongs to a cluster of several: run `coreline storage \
-         format --config FILE --cluster-id ID` first, with the id of that cluster (`coreline storage random-uuid` \
-         prints a new one)",
+        "data directory {} is not formatted, and the node belongs to a multi-node cluster: run `coreline storage \
+         format --config FILE --cluster-id ID` first, with the ID of that cluster (`coreline storage random-uuid` \
+         generates a new one)",
         config.data_dir.display()
     )))
 }

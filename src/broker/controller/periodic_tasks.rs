@@ -90,7 +90,7 @@ impl<R: Runtime> Controller<R> {
             }
             let brokers = self.sessions.borrow().expired(&replica.image(), self.now());
             if !brokers.is_empty() {
-                tracing::warn!(?brokers, "brokers were not heard of and are fenced");
+                tracing::warn!(?brokers, "fencing brokers: no heartbeat within broker.session.timeout.ms");
                 drop(self.commands.commit(Command::FenceBrokers { brokers }, None).await);
             }
             if replica.writer.has_room()
@@ -116,7 +116,7 @@ impl<R: Runtime> Controller<R> {
             let now_ms = self.runtime.wall_ms();
             let ended = self.image().security.tokens.iter().filter(|(_, token)| token.has_ended(now_ms)).count();
             if ended > 0 && self.replica().raft(RaftNode::may_decide) {
-                tracing::info!("{ended} delegation tokens have ended and are removed");
+                tracing::info!("removed {ended} expired delegation tokens");
                 let command = Command::Security(SecurityCommand::RemoveEndedTokens { now_ms });
                 drop(self.commands.commit(command, None).await);
             }

@@ -45,7 +45,7 @@ impl<R: Runtime> Controller<R> {
                 self.runtime.sleep(PAUSE).await;
             }
             if elected > 0 {
-                tracing::info!("{elected} partitions are led by their first replicas again");
+                tracing::info!("elected the preferred leader for {elected} partitions");
             }
         }
     }

@@ -65,7 +65,7 @@ impl<R: Runtime> Controller<R> {
                 Err(NotDone::NotLeader)
             }
             Err(PeerError::Lost(why)) if *call != QuorumCall::Describe => {
-                Err(NotDone::in_doubt(&format!("The active controller at {address} has not answered ({why})")))
+                Err(NotDone::in_doubt(&format!("The active controller at {address} did not respond ({why})")))
             }
             Ok(_) | Err(_) => Err(NotDone::NotLeader),
         }
@@ -135,15 +135,14 @@ impl<R: Runtime> Controller<R> {
         if replica.raft(RaftNode::is_sole_voter) && !self.config.quorum.needs_others() {
             // For the same reason, `change_voters` refuses those that somebody adds.
             return self.warn_first(format!(
-                "nodes {nodes} get no votes on the metadata: the settings of node {}, the active controller, \
-                 {NAMES_NO_OTHER}",
+                "cannot add nodes {nodes} as voters: the settings of node {}, the active controller, {NAMES_NO_OTHER}",
                 self.config.node_id
             ));
         }
         let replaced = change.remove.len();
         match self.commands.change_voters(change.add, change.remove).await {
-            Ok(_) => tracing::info!(replaced, "nodes {nodes} vote on the metadata"),
-            Err(why) => tracing::warn!("nodes {nodes} cannot vote on the metadata yet: {why:?}"),
+            Ok(_) => tracing::info!(replaced, "added nodes {nodes} as voters of the metadata quorum"),
+            Err(why) => tracing::warn!("failed to add nodes {nodes} as voters; will retry: {why:?}"),
         }
     }
 
@@ -154,7 +153,7 @@ impl<R: Runtime> Controller<R> {
         for voter in nodes {
             if let Some(problem) = self.obstacle(voter).await {
                 // The next look finds the same.
-                self.warn_first(format!("node {} cannot vote on the metadata yet: it {problem}", voter.node));
+                self.warn_first(format!("cannot add node {} as a voter yet: it {problem}", voter.node));
                 return Some(voter.id);
             }
         }

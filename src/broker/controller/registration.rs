@@ -93,7 +93,8 @@ impl<R: Runtime> Controller<R> {
                 Ok(()) if Sessions::has_registered(&self.image(), self.node_id(), &member) => break,
                 Ok(()) => {
                     self.runtime.sleep(PROVED_WITHIN).await;
-                    let message = "another process has registered with its node.id since, or this node is cut off";
+                    let message = "another process has since registered with the same node.id, or this node cannot \
+                         reach the controllers";
                     CommandError::new(ErrorCode::DuplicateBrokerRegistration, message)
                 }
                 // A process that registers again keeps its epoch.
@@ -104,7 +105,7 @@ impl<R: Runtime> Controller<R> {
                 Err(error) => return Err(error),
             };
             if told != error.message {
-                tracing::warn!("this broker cannot register yet, trying again: {}", error.message);
+                tracing::warn!("failed to register this broker; will retry: {}", error.message);
                 told = error.message;
             }
             self.runtime.sleep(RETRY).await;
@@ -114,14 +115,14 @@ impl<R: Runtime> Controller<R> {
             self.epoch.set(self.broker_epoch(self.node_id()));
             self.publisher.published(self.image().index).await;
             if is_older_copy(served, self.epoch.get()) {
-                let why = "this data directory is older than the last start of the broker, and may lack records";
+                let why = "this data directory predates the last startup of the broker, and may lack records";
                 self.let_others_lead(Risk::OlderCopy, why).await;
             }
             self.leave_salvaged().await;
             self.leave_unsynced().await;
         }
         if let Err(error) = self.note_registration().await {
-            let message = format!("the epoch of this node's registration cannot be written: {error}");
+            let message = format!("failed to write the broker epoch: {error}");
             (self.fatal)(ExitReason::MetadataFailed, &message);
         }
         self.settled().await;
@@ -137,7 +138,10 @@ impl<R: Runtime> Controller<R> {
             return;
         }
         if let Err(error) = remove_outdated_notes(&self.runtime, &self.config.data_dir).await {
-            tracing::warn!("files may count as missing although an older version has removed them: {error}");
+            tracing::warn!(
+                "failed to remove outdated segment lists and journal markers; files that an older version deleted may \
+                 be reported as missing: {error}"
+            );
         }
     }
 
@@ -156,7 +160,7 @@ impl<R: Runtime> Controller<R> {
         };
         match meta_properties::write(&self.runtime, &self.config.data_dir, &changed).await {
             Err(error) if error.kind == IoErrorKind::StorageFull => {
-                tracing::warn!("the epoch of this node's registration could not be saved: {error}");
+                tracing::warn!("failed to save the broker epoch: {error}");
                 Ok(())
             }
             written => written,
@@ -169,17 +173,16 @@ impl<R: Runtime> Controller<R> {
     async fn leave_unsynced(&self) {
         let data_dir = &self.config.data_dir;
         let may_lack = may_lack_unsynced(&self.runtime, data_dir).await.unwrap_or_else(|error| {
-            tracing::warn!(
-                "this start counts as one after a power loss, because nothing shows that it is none: {error}"
-            );
+            tracing::warn!("failed to determine whether the machine lost power; assuming that it did: {error}");
             true
         });
-        let why = "this machine has lost its power, and topics with coreline.durability=written may lack records here";
+        let why =
+            "this machine lost power, and its replicas of topics with coreline.durability=written may lack records";
         if may_lack && !self.let_others_lead(Risk::PowerLoss, why).await {
             return;
         }
         if let Err(error) = note_start_of_machine(&self.runtime, data_dir).await {
-            tracing::warn!("the next start will count as one after a power loss, even if it is none: {error}");
+            tracing::warn!("failed to record the boot ID; the next startup will assume a power loss: {error}");
         }
     }
 
@@ -196,27 +199,33 @@ impl<R: Runtime> Controller<R> {
                 Ok((left, 0)) => {
                     if left == 0 && warned {
                         tracing::warn!(
-                            "no other broker has more of the partitions for which this one has waited: what is missing \
-                             here is lost"
+                            "failed to recover the records missing from the salvaged journal: no other broker has \
+                             them, so they are lost"
                         );
                     }
                     if let Err(error) = self.runtime.remove_file(&mark).await {
-                        return tracing::warn!("the next start will wait for other brokers again: {error}");
+                        return tracing::warn!(
+                            "failed to remove the salvage marker; the next startup will wait for other brokers again: \
+                             {error}"
+                        );
                     }
                 }
                 Ok((_, kept)) => {
                     if !std::mem::replace(&mut warned, true) {
                         tracing::warn!(
                             partitions = kept,
-                            "the journal was salvaged, and this broker waits for others that may have what it lacks. If \
-                             they never come back, remove {}",
+                            "the journal was salvaged; waiting for other brokers that may have the missing records. \
+                             If they will not return, remove {}",
                             mark.display()
                         );
                     }
                     self.runtime.sleep(RETRY).await;
                 }
                 Err(error) => {
-                    return tracing::warn!("this broker may lead partitions although it lacks records: {error}");
+                    return tracing::warn!(
+                        "failed to report lost records to the controller; this broker may lead partitions although it \
+                         lacks records: {error}"
+                    );
                 }
             }
         }
@@ -228,12 +237,19 @@ impl<R: Runtime> Controller<R> {
         match self.lose_records(risk, &[]).await {
             Ok((0, 0)) => true,
             Ok((left, kept)) => {
-                tracing::warn!(left, kept, "{why}: other replicas lead these partitions, except where there is none");
+                tracing::warn!(
+                    left,
+                    kept,
+                    "{why}: other replicas take over leadership of these partitions where possible"
+                );
                 true
             }
             Err(error) => {
                 // The active controller may have an older version.
-                tracing::warn!("this broker may lead partitions although it lacks records: {error}");
+                tracing::warn!(
+                    "failed to report lost records to the controller; this broker may lead partitions although it \
+                     lacks records: {error}"
+                );
                 false
             }
         }
@@ -321,7 +337,7 @@ impl<R: Runtime> Controller<R> {
         if let Either::Right((error, _)) = select(pin!(leaves), pin!(sending)).await {
             // Another process has registered with this node id, or somebody has removed the broker: the partitions may
             // be served elsewhere.
-            let message = format!("the cluster does not accept this broker any more: {}", error.message);
+            let message = format!("the cluster no longer accepts this broker: {}", error.message);
             (self.fatal)(ExitReason::Fenced, &message);
         }
     }

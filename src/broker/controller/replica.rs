@@ -286,10 +286,10 @@ impl Replica {
                 Effect::StillLeads(question) => self.confirmed.set(self.confirmed.get().max(question)),
                 Effect::Contradiction(problem) => {
                     let message = format!(
-                        "{problem}. To go on, move meta.properties and __cluster_metadata-0 out of the data directory, \
-                         and run `coreline storage format` with the id of the cluster (and \
-                         --no-initial-controllers, unless the file has controller.quorum.voters): the node gets the \
-                         metadata from the others, and keeps the records of its partitions"
+                        "{problem}. To continue, move meta.properties and __cluster_metadata-0 out of the data \
+                         directory, and run `coreline storage format` with the cluster ID (and \
+                         --no-initial-controllers, unless the configuration sets controller.quorum.voters): the node \
+                         fetches the metadata from the other nodes, and keeps the records of its partitions"
                     );
                     (self.fatal)(ExitReason::Damaged, &message);
                 }
@@ -327,7 +327,8 @@ impl Replica {
             Ok(records) => records,
             Err(error) => {
                 let message = format!(
-                    "the active controller has sent metadata that this version does not know: start the same version here ({error})"
+                    "the active controller sent metadata that this version does not support: run the same version on \
+                     this node ({error})"
                 );
                 (self.fatal)(ExitReason::Damaged, &message);
                 return None;
@@ -363,8 +364,8 @@ impl Replica {
             }
             Err(error) => {
                 let message = format!(
-                    "the active controller has sent a snapshot that this version does not know: start the same version here \
-                     ({error})"
+                    "the active controller sent a snapshot that this version does not support: run the same version \
+                     on this node ({error})"
                 );
                 (self.fatal)(ExitReason::Damaged, &message);
             }

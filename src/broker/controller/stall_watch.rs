@@ -104,9 +104,9 @@ impl<R: Runtime> Controller<R> {
                 tracing::warn!("a write to {directory} hangs; check the disk and the kernel log")
             }
             Some(Symptom::StoppedCore(core)) => {
-                tracing::warn!("core {core} does not respond; check what else runs on its processor");
+                tracing::warn!("core {core} is not responding; check what else runs on its CPU");
             }
-            None => tracing::info!("the disk and all cores respond in time again"),
+            None => tracing::info!("the disk and all cores are responding normally again"),
         }
     }
 

@@ -106,7 +106,7 @@ impl<R: Runtime> Controller<R> {
                 Err(NotDone::NotLeader)
             }
             Either::Left((Ok((other, _)), _)) => {
-                let message = format!("The active controller at {address} has sent an unexpected answer: {other:?}");
+                let message = format!("The active controller at {address} sent an unexpected response: {other:?}");
                 Err(NotDone::Refused(CommandError::new(ErrorCode::UnknownServerError, message)))
             }
             Either::Left((Err(PeerError::Unreachable(_) | PeerError::NoConnection(_) | PeerError::Distrust(_)), _)) => {
@@ -232,7 +232,7 @@ impl<R: Runtime> Controller<R> {
     /// Logs that a controller refuses this node. The node goes on asking, several times a second.
     pub(super) fn warn_once(&self, address: &Endpoint, why: &str) {
         if self.refusals.borrow_mut().insert(address.to_string()) {
-            tracing::warn!(%address, "another controller refuses this node: {why}");
+            tracing::warn!(%address, "another controller rejected this node: {why}");
         }
     }
 
@@ -262,7 +262,7 @@ fn conclude(verdict: Verdict, why: &str) -> Done {
     match verdict {
         Verdict::Committed(outcome, index) => Ok((outcome, index)),
         Verdict::Lost => Err(NotDone::NotLeader),
-        Verdict::Unknown => Err(NotDone::in_doubt(&format!("The active controller has not answered ({why})"))),
+        Verdict::Unknown => Err(NotDone::in_doubt(&format!("The active controller did not respond ({why})"))),
     }
 }
 

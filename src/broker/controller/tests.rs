@@ -464,30 +464,27 @@ fn damaged_files_are_named_and_never_treated_as_empty() {
     let cases: [(String, &[&str]); 12] = [
         (
             refused(flip(LOG, 3 * 4096 + 40), &[], whole),
-            &["log-00000000000000000000", "damaged at byte 12288", command],
+            &["log-00000000000000000000", "corrupt at byte 12288", command],
         ),
         (
             refused(last_change, &[], whole),
-            &["damaged at byte", "is intact", "Lost: the changes of topics and settings number", command],
+            &["corrupt at byte", "is intact", "Lost: the metadata changes numbered", command],
         ),
-        (refused(flip(LOG, 10), &[], whole), &["damaged at byte 0", "byte 4096 is intact"]),
+        (refused(flip(LOG, 10), &[], whole), &["corrupt at byte 0", "byte 4096 is intact"]),
         (refused(snapshots(&|node, path| flip(path, 50)(node)), &[], small), &["snapshot", "checksum"]),
         (refused(unreadable, &[], small), &["snapshot: cannot be read", "restore it from a backup"]),
         (
             refused(snapshots(&|node, path| remove(path)(node)), &[], small),
-            &["log-00000000000000000000: missing", "is there"],
+            &["log-00000000000000000000: missing", "exists"],
         ),
-        (refused(snapshot_log, &[], small), &["missing", "snapshot is there", command]),
-        (refused(emptied(&[]), &[], small), &["empty, but", "snapshot is there", command]),
-        (refused(emptied(&[0; 8192]), &[], small), &["empty, but", "snapshot is there", command]),
-        (
-            refused(remove("/data/__cluster_metadata-0"), &[], whole),
-            &["meta.properties", "metadata log beside it is empty"],
-        ),
+        (refused(snapshot_log, &[], small), &["missing", "snapshot exists", command]),
+        (refused(emptied(&[]), &[], small), &["empty, but", "snapshot exists", command]),
+        (refused(emptied(&[0; 8192]), &[], small), &["empty, but", "snapshot exists", command]),
+        (refused(remove("/data/__cluster_metadata-0"), &[], whole), &["meta.properties", "metadata log is empty"]),
         (refused(|_| {}, &[("node.id", "7")], whole), &["node.id is 1", "node.id=7"]),
         (
             refused(|n| n.put_file(META_PROPERTIES, b"version=1\nnode.id=1\ncluster.id=x\n"), &[], whole),
-            &["cluster.id is x", "the metadata log says"],
+            &["cluster.id is x", "the metadata log has"],
         ),
     ];
     for (error, words) in cases {

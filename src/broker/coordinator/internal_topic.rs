@@ -77,7 +77,7 @@ impl InternalTopic {
             Ok(other) => unreachable!("expected an outcome for each topic, got {other:?}"),
             Err(error) => error,
         };
-        tracing::warn!("topic {} could not be created: {}", self.name, error.message);
+        tracing::warn!("failed to create topic {}: {}", self.name, error.message);
         Err(ErrorCode::CoordinatorNotAvailable)
     }
 }

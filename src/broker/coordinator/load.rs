@@ -63,7 +63,7 @@ impl<R: Runtime, K: Kind> Coordinators<R, K> {
                 Err(error) => {
                     tracing::error!(
                         index = hosted.id.index.0,
-                        "{} coordinator cannot be loaded, trying again: {error}",
+                        "failed to load the {} coordinator; will retry: {error}",
                         K::NAME
                     );
                     runtime.sleep(RETRY).await;
@@ -162,7 +162,7 @@ fn replay_batch<K: Kind>(machine: &mut K::Machine, bytes: &[u8], next: &mut Offs
         let replayed = Replayed::Record { key, value: record.value, producer_id, written_ms: record.timestamp };
         if let Err(error) = K::replay(machine, replayed) {
             // One record that cannot be decoded must not make all other groups of the partition unavailable.
-            tracing::error!(offset = record.offset.0, "a record of {} is skipped: {error}", K::TOPIC);
+            tracing::error!(offset = record.offset.0, "skipping an invalid record in {}: {error}", K::TOPIC);
         }
     })
     .map_err(text)?;

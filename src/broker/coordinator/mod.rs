@@ -370,7 +370,7 @@ impl<R: Runtime, K: Kind> Coordinators<R, K> {
                 } else {
                     tracing::warn!(
                         index,
-                        "the log refused records of the {} coordinator, which is loaded again: {error}",
+                        "failed to append records of the {} coordinator; reloading it: {error}",
                         K::NAME
                     );
                 }
@@ -399,7 +399,7 @@ impl<R: Runtime, K: Kind> Coordinators<R, K> {
             }
             if !std::mem::replace(&mut is_known, true) {
                 let index = hosted.id.index.0;
-                tracing::warn!(index, "records of the {} coordinator wait for other replicas of {}", K::NAME, K::TOPIC);
+                tracing::warn!(index, "the {} coordinator timed out waiting for the replicas of {}", K::NAME, K::TOPIC);
             }
             self.reply_errors(hosted.take_stalled(), ErrorCode::CoordinatorNotAvailable);
         }

@@ -22,7 +22,12 @@ pub async fn run<R: Runtime>(shard: Rc<Shard<R>>, rules: BalanceRules) {
         shard.runtime.sleep(interval).await;
         let Some(placed) = partition_loads(&shard).await else { return };
         let Some(planned) = balancer.plan(shard.runtime.now().since_start(), &placed) else { continue };
-        tracing::info!(partition = %planned.partition, from = planned.from, to = planned.to, "a core is busy: a partition moves to another core");
+        tracing::info!(
+            partition = %planned.partition,
+            from = planned.from,
+            to = planned.to,
+            "moving a partition from a busy core to another core"
+        );
         // `run_move` logs the outcome. If the move fails, the next plan takes the new loads into account.
         drop(run_move(&shard, planned.partition, planned.to).await);
     }

@@ -32,7 +32,8 @@ impl CoreBrokers {
         let shards = u16::try_from(shards).expect("at most 65,536 shards");
         if first_port.checked_add(shards - 1).is_none() {
             return Err(format!(
-                "coreline.core.port={first_port}: {shards} cores need {shards} ports in a row, and the highest port is 65535"
+                "coreline.core.port={first_port}: {shards} cores need {shards} consecutive ports, but the highest \
+                 port is 65535"
             ));
         }
         let last = first_port + (shards - 1);

@@ -82,14 +82,14 @@ pub(crate) async fn run_move<R: Runtime>(
     let this = Rc::clone(shard);
     let moving = shard.runtime.spawn(TaskGroup::Requests, "move partition", async move {
         let Some(_lock) = this.move_lock.try_acquire(1) else {
-            let message = "another partition is being moved: one moves at a time, try again";
+            let message = "another partition is being moved: only one move can run at a time, try again";
             return Err(CommandError::new(ErrorCode::RequestTimedOut, message));
         };
         let moved = run_steps(&this, partition, (owner, epoch), to).await;
         send_to_all(&this, || MoveStep::Open(partition)).await;
         match &moved {
             Ok(()) => tracing::info!(%partition, from = %owner, to, "partition moved"),
-            Err(error) => tracing::warn!(%partition, from = %owner, to, %error, "partition was not moved"),
+            Err(error) => tracing::warn!(%partition, from = %owner, to, %error, "failed to move partition"),
         }
         moved
     });
@@ -104,7 +104,8 @@ fn check_is_here<R: Runtime>(
 ) -> Result<(), CommandError> {
     match image.partition(partition).map(|found| found.leader).filter(|leader| *leader != shard.node_id()) {
         Some(leader) => {
-            let message = format!("{} is on broker {leader}: ask that broker", image.partition_name(partition));
+            let message =
+                format!("{} is on broker {leader}: send the request to that broker", image.partition_name(partition));
             Err(CommandError::new(ErrorCode::NotLeaderOrFollower, message))
         }
         None => Ok(()),
@@ -143,7 +144,7 @@ async fn check_controller<R: Runtime>(shard: &Shard<R>) -> Result<(), CommandErr
     }
     match shard.controller.call_quorum_within(&shard.runtime, QuorumCall::Describe, CLOSE_WITHIN).await {
         Err(error) if error.code == ErrorCode::RequestTimedOut => {
-            let message = "there is no active controller: the partition stays where it is";
+            let message = "there is no active controller: the partition was not moved";
             Err(CommandError::new(error.code, message))
         }
         answer => answer.map(drop),
@@ -180,7 +181,7 @@ async fn commit<R: Runtime>(
             return Err(error);
         }
         if told != error.message {
-            tracing::warn!(%partition, "it is not certain yet whether the partition has moved: {}", error.message);
+            tracing::warn!(%partition, "the outcome of the partition move is not known yet: {}", error.message);
             told = error.message;
         }
         runtime.sleep(ASK_AGAIN).await;
@@ -250,7 +251,7 @@ async fn hand_over<R: Runtime>(
     on_handed_over: impl Fn(PartitionId),
 ) -> MoveStepResult {
     let Some(withdrawn) = shard.store.withdraw(partition) else {
-        let message = format!("partition {partition} is not on this core any more");
+        let message = format!("partition {partition} is no longer on this core");
         return Err(CommandError::new(ErrorCode::UnknownTopicOrPartition, message));
     };
     // Requests of other shards may still run although their clients have disconnected.

@@ -112,7 +112,9 @@ fn all_within<R: Runtime, T>(
             };
             results.push(done.unwrap_or_else(|| {
                 let waited = time.as_millis();
-                let message = format!("not on all in-sync replicas within {waited} ms; they may still get it");
+                let message = format!(
+                    "not replicated to all in-sync replicas within {waited} ms; replication may still complete"
+                );
                 Err(AppendError::new(ErrorCode::RequestTimedOut, message))
             }));
         }
@@ -147,7 +149,8 @@ async fn deleted_by_all<R: Runtime>(
     match select(pin!(shard.store.deleted_by_all(id, start)), pin!(too_long)).await {
         Either::Left((deleted, _)) => deleted.map(|()| start),
         Either::Right(_) => {
-            let message = "deleted here, but not yet by all replicas that may lead; they go on";
+            let message =
+                "deleted on the leader, but not yet on all replicas that can become leader; the deletion continues";
             Err(ReadError::new(ErrorCode::RequestTimedOut, message))
         }
     }
@@ -305,7 +308,7 @@ async fn read<R: Runtime>(
 
 /// Returns the error for a partition whose shard does not answer, because the node stops.
 pub(crate) fn stopping() -> ReadError {
-    ReadError::new(ErrorCode::NotLeaderOrFollower, "the node is stopping")
+    ReadError::new(ErrorCode::NotLeaderOrFollower, "the node is shutting down")
 }
 
 /// Returns the error for a partition that is refused before its shard is asked.

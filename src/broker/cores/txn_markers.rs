@@ -42,7 +42,7 @@ pub(crate) async fn write_markers<R: Runtime>(
         PartitionReply::MarkersWritten(results) => results,
         other => unreachable!("expected the offsets of markers, got {other:?}"),
     };
-    let stopping = || AppendError::new(ErrorCode::NotLeaderOrFollower, "the node is stopping");
+    let stopping = || AppendError::new(ErrorCode::NotLeaderOrFollower, "the node is shutting down");
     scatter_resolved(shard, resolved, wrap, unwrap, stopping).await
 }
 

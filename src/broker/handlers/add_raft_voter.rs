@@ -35,7 +35,7 @@ async fn add<R: Runtime>(node: &MetadataAccess<'_, R>, voter: &NewVoter) -> Resu
     let change = QuorumCall::ChangeVoters { add: vec![new_voter(&state, voter, address)?], remove: Vec::new() };
     let state = node.controller.call_quorum_within(node.runtime, change, within).await?;
     let warning = warning(state.voters.len());
-    tracing::info!(node = voter.id, voters = state.voters.len(), "a controller votes on the metadata");
+    tracing::info!(node = voter.id, voters = state.voters.len(), "added a voter to the metadata quorum");
     if let Some(warning) = &warning {
         tracing::warn!("{warning}");
     }

@@ -95,7 +95,7 @@ fn parse_entity(parts: &[AskedPart]) -> Result<QuotaEntity, CommandError> {
             Some("") => return refuse(format!("Empty {kind} not supported")),
             Some(address) if kind == IP => match canonical_address(address) {
                 Some(address) => EntityPart::Named(address),
-                None => return refuse(format!("{address} is not a valid IP. Quotas cannot have names of hosts.")),
+                None => return refuse(format!("{address} is not a valid IP. Quotas do not support host names.")),
             },
             Some(name) => EntityPart::Named(name.to_owned()),
         };

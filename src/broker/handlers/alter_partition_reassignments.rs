@@ -104,7 +104,7 @@ fn reassignment<R: Runtime>(node: &MetadataAccess<'_, R>, topic: &str, asked: &R
 fn refuse_after(partitions: usize) -> Option<CommandError> {
     let most = PARTITIONS_PER_COMMAND_MAX;
     (partitions as i64 >= most).then(|| {
-        let message = format!("One request changes at most {most} partitions: ask again for the others.");
+        let message = format!("A request can reassign at most {most} partitions: send another request for the rest.");
         CommandError::new(ErrorCode::PolicyViolation, message)
     })
 }

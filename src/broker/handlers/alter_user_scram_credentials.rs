@@ -124,7 +124,7 @@ fn check_upsertion(upsertion: &ScramCredentialUpsertion) -> Result<ScramAlterati
         return unacceptable("Too many iterations");
     }
     if salt.is_empty() || salt.len() > SALT_BYTES_MAX || salted_password.is_empty() {
-        return unacceptable("Neither the salt nor the salted password may be empty, and the salt not be too long");
+        return unacceptable("The salt and the salted password must not be empty, and the salt must not be too long");
     }
     let salted_password = Secret::new(salted_password.to_vec());
     let credential = ScramCredential::from_salted(hash, &salted_password, salt.to_vec(), iterations);

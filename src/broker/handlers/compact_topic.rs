@@ -41,9 +41,10 @@ pub(super) async fn handle<R: Runtime>(
     };
     let items = indexes.iter().map(|index| {
         let (resolved, _) = led_partition(shard, topic, *index).map_err(|code| match topic.partition(*index) {
-            Some(partition) if code == ErrorCode::NotLeaderOrFollower => {
-                ReadError::new(code, format!("it is on broker {}: ask that broker to compact it", partition.leader))
-            }
+            Some(partition) if code == ErrorCode::NotLeaderOrFollower => ReadError::new(
+                code,
+                format!("it is on broker {}: send the compaction request to that broker", partition.leader),
+            ),
             _ => refused(code),
         })?;
         Ok((resolved.shard, (resolved.id, request.begin)))

@@ -51,7 +51,7 @@ pub(super) async fn handle<R: Runtime>(
         let (operation, resource) = match request.key_type {
             // As in Kafka, whoever asks: older clients cannot mean it.
             SHARE if version < SHARE_SINCE => {
-                return Err((ErrorCode::InvalidRequest, "Share groups need version 6 of this request."));
+                return Err((ErrorCode::InvalidRequest, "Share groups require version 6 of this request."));
             }
             GROUP => (Operation::Describe, Resource::Group(key)),
             TRANSACTION => (Operation::Describe, Resource::TransactionalId(key)),
@@ -66,10 +66,10 @@ pub(super) async fn handle<R: Runtime>(
         _ if allowed.iter().all(Result::is_err) => Ok(()),
         GROUP => ensure(shard, &offsets_topic::OFFSETS)
             .await
-            .map_err(|code| (code, "The internal topic of groups could not be created yet.")),
+            .map_err(|code| (code, "The offsets topic could not be created yet.")),
         TRANSACTION => ensure(shard, &state_topic::STATE)
             .await
-            .map_err(|code| (code, "The internal topic of transactions could not be created yet.")),
+            .map_err(|code| (code, "The transaction state topic could not be created yet.")),
         SHARE => Err((ErrorCode::CoordinatorNotAvailable, "This version of Coreline does not support share groups.")),
         _ => Err((ErrorCode::InvalidRequest, "The key type must be 0 (group), 1 (transaction) or 2 (share group).")),
     };
@@ -91,7 +91,7 @@ pub(super) async fn handle<R: Runtime>(
 }
 
 fn find<R: Runtime>(view: &ClientView<'_, R>, holder: Option<(Arc<TopicImage>, i32)>) -> Found {
-    let missing = (ErrorCode::CoordinatorNotAvailable, "The coordinator's partition has no leader now.");
+    let missing = (ErrorCode::CoordinatorNotAvailable, "The coordinator's partition currently has no leader.");
     let (topic, index) = holder.ok_or(missing)?;
     let leader = topic.partition(index).and_then(|partition| view.leader(partition).ok()).ok_or(missing)?;
     Ok(Node { id: leader.id.0, host: text(&leader.host), port: i32::from(leader.port) })

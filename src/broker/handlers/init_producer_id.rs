@@ -83,7 +83,7 @@ impl ProducerIds {
                 Either::Left((Ok(Outcome::ProducerIds(first)), _)) => ids.add(first..first + PRODUCER_ID_BLOCK),
                 Either::Left((Ok(other), _)) => unreachable!("expected a block of producer ids, got {other:?}"),
                 Either::Left((Err(error), _)) => {
-                    tracing::warn!("no block of producer ids could be allocated: {}", error.message);
+                    tracing::warn!("failed to allocate a block of producer IDs: {}", error.message);
                 }
                 Either::Right(_) => {}
             }

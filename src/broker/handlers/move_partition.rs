@@ -89,7 +89,7 @@ fn placed<R: Runtime>(
         _ if !found.is_empty() || request.topic.is_none() => Ok(found),
         None => Err(unknown(request)),
         Some(broker) => {
-            let message = format!("the partition is on broker {broker}: ask that broker for its core");
+            let message = format!("the partition is on broker {broker}: send the request to that broker");
             Err(CommandError::new(ErrorCode::NotLeaderOrFollower, message))
         }
     }
@@ -97,7 +97,7 @@ fn placed<R: Runtime>(
 
 fn unknown(request: &MovePartitionRequest) -> CommandError {
     let message = match (&request.topic, request.partition) {
-        (None, _) => "name the partition to move by its topic and its number".to_owned(),
+        (None, _) => "specify the topic and the index of the partition to move".to_owned(),
         (Some(topic), -1) => format!("topic {topic} does not exist, or the request names no partition"),
         (Some(topic), partition) => format!("partition {topic}-{partition} does not exist"),
     };

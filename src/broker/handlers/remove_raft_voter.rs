@@ -43,11 +43,11 @@ async fn remove<R: Runtime>(
     let state = node.controller.call_quorum_within(node.runtime, QuorumCall::Describe, WITHIN).await?;
     let change = QuorumCall::ChangeVoters { add: Vec::new(), remove: vec![voter.find(&state)?] };
     let state = node.controller.call_quorum_within(node.runtime, change, WITHIN).await?;
-    tracing::info!(node = voter.id, voters = state.voters.len(), "a controller does not vote on the metadata any more");
+    tracing::info!(node = voter.id, voters = state.voters.len(), "removed a voter from the metadata quorum");
     if node.config.quorum.voters.iter().any(|named| named.node == voter.id) {
         return Ok(Some(format!(
-            "controller.quorum.voters names node {}, which gets its vote back as soon as it runs: change the setting \
-             first",
+            "controller.quorum.voters lists node {}, so it would rejoin the quorum as soon as it runs: change the \
+             setting first",
             voter.id
         )));
     }

@@ -110,7 +110,7 @@ impl<R: Runtime> Endpoint<R> {
     /// Creates the endpoint of a node that starts. `helpers` run work that would hold the core.
     #[must_use]
     pub fn new(runtime: R, helpers: Blocking, process: Option<fn() -> ProcessUsage>) -> Rc<Self> {
-        let (phase, lock) = (Cell::new("it reads its metadata"), Semaphore::new(1));
+        let (phase, lock) = (Cell::new("loading metadata"), Semaphore::new(1));
         let (serving, began, history) = (OnceCell::new(), Notify::default(), History::default());
         let other_topics = RefCell::default();
         Rc::new(Self { runtime, helpers, process, phase, serving, began, history, other_topics, lock })
@@ -230,7 +230,7 @@ impl<R: Runtime> Endpoint<R> {
     /// the metadata, and its partitions have all their replicas. A controller alone has no partitions.
     async fn check(&self, serving: &Serving<R>, for_restart: bool) -> Result<(), String> {
         if serving.broker.as_ref().is_some_and(|broker| broker.shard.shutdown.is_requested()) {
-            return Err("the node is stopping".to_owned());
+            return Err("the node is shutting down".to_owned());
         }
         // When all disks are slow alike, a load balancer must not drop all nodes.
         if let Some(problem) = serving.problems().await.into_iter().find(|problem| *problem != Problem::SlowDisk) {
@@ -339,8 +339,8 @@ mod tests {
         let endpoint = Endpoint::new(world.node("broker").runtime(), Blocking::inline(), None);
         let ask = |resource| ask(&world, &endpoint, resource);
         assert_eq!(ask(Resource::Live), (OK, "alive\n".to_owned()));
-        endpoint.begins("it reads its journals");
-        let starting = "not ready: the node is starting: it reads its journals\n";
+        endpoint.begins("replaying the journals");
+        let starting = "not ready: the node is starting: replaying the journals\n";
         for resource in [Resource::Serving, Resource::Ready, Resource::Metrics(Format::Text)] {
             assert_eq!(ask(resource), (UNAVAILABLE, starting.to_owned()));
         }
@@ -386,10 +386,10 @@ mod tests {
         let (endpoint, quorum) = controller(&world.node("controller"));
         let well = QuorumStatus { has_caught_up: true, ..QuorumStatus::default() };
         for (status, expected) in [
-            (QuorumStatus { lag_ms: 300, ..QuorumStatus::default() }, Some("the newest metadata for 0.3 s")),
+            (QuorumStatus { lag_ms: 300, ..QuorumStatus::default() }, Some("behind the cluster metadata for 0.3 s")),
             (well, None),
-            (QuorumStatus { lag_ms: 7500, ..well }, Some("the newest metadata for 7.5 s")),
-            (QuorumStatus { has_old_vote: true, ..well }, Some("its earlier data directory")),
+            (QuorumStatus { lag_ms: 7500, ..well }, Some("behind the cluster metadata for 7.5 s")),
+            (QuorumStatus { has_old_vote: true, ..well }, Some("its previous data directory")),
             (QuorumStatus { is_unreached: true, ..well }, Some("cannot reach this node")),
         ] {
             quorum.set(status);

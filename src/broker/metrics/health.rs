@@ -17,16 +17,16 @@ const METADATA_LAG_MAX_MS: u64 = 5000;
 pub(super) fn takes_part(quorum: &QuorumStatus) -> Result<(), String> {
     if !quorum.has_caught_up || quorum.lag_ms > METADATA_LAG_MAX_MS {
         let seconds = quorum.lag_ms as f64 / 1000.0;
-        return Err(format!("this node has not had the newest metadata for {seconds:.1} s"));
+        return Err(format!("this node has been behind the cluster metadata for {seconds:.1} s"));
     }
     if quorum.has_old_vote {
-        let message = "the vote of this node on the metadata still belongs to its earlier data directory; if that lasts, run \
-                       coreline quorum remove, and then coreline quorum add";
+        let message = "this node is still registered as a voter with its previous data directory; if this persists, \
+                       run coreline quorum remove, and then coreline quorum add";
         return Err(message.to_owned());
     }
     if quorum.is_unreached {
-        let message = "the active controller cannot reach this node, so its vote on the metadata does not count: \
-                       look at its controller listener, or run coreline quorum remove if it is no controller any more";
+        let message = "the active controller cannot reach this node, so it does not count toward the quorum: check \
+                       its controller listener, or run coreline quorum remove if it is no longer a controller";
         return Err(message.to_owned());
     }
     Ok(())
@@ -54,7 +54,7 @@ pub(super) async fn is_replicated<R: Runtime>(
         }
         runtime.yield_if_due().await;
     }
-    let help = "coreline status says of which topics";
+    let help = "coreline status lists the affected topics";
     match (first, count) {
         (None, _) => Ok(()),
         (Some(late), 1) => Err(format!("a replica on broker {late} is not in sync yet; {help}")),

@@ -63,14 +63,14 @@ impl Problem {
     /// Returns what is wrong, and the next step.
     #[must_use]
     pub fn message(&self, data_dir: &Path) -> String {
-        const CONTROLLERS: &str = "check that a majority of the controllers runs, and that this node reaches them";
+        const CONTROLLERS: &str = "check that a majority of the controllers is running and reachable from this node";
         let directory = data_dir.display();
         match self {
             Self::StoppedCore(core) => {
-                format!("core {core} does not respond; check what else runs on its processor, or restart the node")
+                format!("core {core} is not responding; check what else runs on its CPU, or restart the node")
             }
             Self::HungDisk => format!("a write to {directory} hangs; check the disk and the kernel log"),
-            Self::Fenced => format!("this broker is fenced, so no clients are sent here; {CONTROLLERS}"),
+            Self::Fenced => format!("this broker is fenced, so it is not advertised to clients; {CONTROLLERS}"),
             Self::CutOff => {
                 format!(
                     "this broker may be fenced: it has lost contact with the controller and a follower; {CONTROLLERS}"
@@ -78,7 +78,8 @@ impl Problem {
             }
             Self::FullDisk => {
                 format!(
-                    "writes are refused because the disk of {directory} is full; free space or inodes, or raise the quota"
+                    "writes are rejected because the disk of {directory} is full; free space or inodes, or raise the \
+                     quota"
                 )
             }
             Self::NoProviderKeys(message) => message.clone(),

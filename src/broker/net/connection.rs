@@ -635,7 +635,7 @@ async fn login_within<R: Runtime>(
         return Ok(frame?);
     }
     let within = FIRST_LOGIN_WITHIN.as_secs();
-    Err(End::Close(Close(format!("the client has not authenticated within {within} seconds"))))
+    Err(End::Close(Close(format!("the client did not authenticate within {within} seconds"))))
 }
 
 /// Why a connection ends.

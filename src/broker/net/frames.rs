@@ -66,8 +66,8 @@ pub enum FrameError {
     },
     /// The client stopped inside a frame, and other requests need the memory.
     #[error(
-        "after {read} of the {size} bytes of a request nothing came for too long, and other requests wait for its memory; \
-         the client may send it again. For clients this slow, raise queued.max.request.bytes"
+        "timed out after receiving {read} of the {size} bytes of a request, while other requests were waiting for its \
+         memory; the client may retry. For clients this slow, increase queued.max.request.bytes"
     )]
     Stopped {
         /// Bytes that arrived.

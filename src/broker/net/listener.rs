@@ -191,7 +191,7 @@ impl<R: Runtime, V: Service> Server<R, V> {
             if let Some(full) = slots.full(*id) {
                 // New connections wait in the kernel's backlog, as with Kafka.
                 if has_line(&mut full_lines) {
-                    tracing::warn!("{full}: new connections wait");
+                    tracing::warn!("{full}: new connections must wait");
                 }
                 self.close_excess();
                 self.close_strangers();
@@ -206,7 +206,7 @@ impl<R: Runtime, V: Service> Server<R, V> {
                 Ok(stream) => stream,
                 Err(error) => {
                     if has_line(&mut error_lines) {
-                        tracing::warn!("a connection could not be accepted: {error}");
+                        tracing::warn!("failed to accept a connection: {error}");
                     }
                     runtime.sleep(ACCEPT_RETRY).await;
                     continue;
@@ -242,7 +242,7 @@ impl<R: Runtime, V: Service> Server<R, V> {
         let counted =
             self.service.look(|image| security.count_connection(&image.security.quotas, address, runtime.now()));
         if let Err(wait) = counted {
-            self.log_refused(address, "it opens connections faster than its connection_creation_rate");
+            self.log_refused(address, "the address exceeded its connection_creation_rate quota");
             return Err(wait.min(HOLD_MAX));
         }
         let pause = slots.pace(listener, runtime.now());
@@ -261,7 +261,10 @@ impl<R: Runtime, V: Service> Server<R, V> {
                     runtime.sleep(ACCEPT_RETRY).await;
                 }
                 Err(Refused::Address(max)) => {
-                    self.log_refused(address, &format!("it has {max} connections, as many as max.connections.per.ip"));
+                    self.log_refused(
+                        address,
+                        &format!("the address has {max} connections, the limit set by max.connections.per.ip"),
+                    );
                     return Err(Duration::ZERO);
                 }
             }
@@ -301,7 +304,10 @@ impl<R: Runtime, V: Service> Server<R, V> {
             && let Some(connection) = self.connections.least_recent(of_clients)
             && slots.claim_excess()
         {
-            tracing::info!(peer = %connection.peer(), "connection closed: other brokers need its place");
+            tracing::info!(
+                peer = %connection.peer(),
+                "closed a client connection to admit an inter-broker connection within max.connections"
+            );
             connection.close_now();
         }
     }
@@ -366,7 +372,7 @@ impl<R: Runtime, V: Service> Server<R, V> {
                     let stream = Transport::from_parts(stream, tls);
                     self.spawn_connection(stream, session, slot, unread, Some(steering));
                 }
-                Err(error) => tracing::warn!("a connection was closed while it moved to another shard: {error}"),
+                Err(error) => tracing::warn!("failed to move a connection to another shard; it was closed: {error}"),
             }
         }
     }

@@ -43,9 +43,13 @@ impl fmt::Display for Full {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Node(max) => write!(f, "max.connections={max} reached"),
-            Self::Process(max) => write!(f, "{max} connections are open, for more the process needs more descriptors"),
+            Self::Process(max) => {
+                write!(f, "{max} connections are open, the maximum that the file descriptor limit allows")
+            }
             Self::Listener(max) => write!(f, "a listener has reached its own max.connections={max}"),
-            Self::Strangers(max) => write!(f, "{max} clients have not authenticated yet, a quarter of max.connections"),
+            Self::Strangers(max) => {
+                write!(f, "{max} connections have not authenticated yet, the limit of 25 % of max.connections")
+            }
         }
     }
 }

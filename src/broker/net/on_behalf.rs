@@ -75,7 +75,7 @@ pub fn answer<'a, V: Service>(
         let request = Request::parse(&mut bytes).map_err(Close::because)?;
         let key = request.api.key;
         if matches!(key, ApiKey::Forward | ApiKey::NodeCall | ApiKey::ReplicaFetch) {
-            return Err(Close::because(format!("{} needs a connection of its own", key.name())));
+            return Err(Close::because(format!("{} requires a dedicated connection", key.name())));
         }
         let (session, timeline, usage) = (Rc::new(RefCell::new(session)), Timeline::unstamped(), Usage::default());
         let context = RequestContext { request, session, timeline, rights: rights.clone(), usage };

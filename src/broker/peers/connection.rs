@@ -174,7 +174,7 @@ impl<R: Runtime> Connection<R> {
             Either::Left((None, _)) => return Err(self.shared.failure()),
             Either::Right(_) => {
                 self.shared.give_up();
-                return Err(PeerError::Lost(format!("no answer within {} ms", timeout.as_millis())));
+                return Err(PeerError::Lost(format!("no response within {} ms", timeout.as_millis())));
             }
         };
         if has_records {
@@ -182,7 +182,7 @@ impl<R: Runtime> Connection<R> {
         }
         decode_answer(&mut answer, version).map_err(|error| {
             self.shared.close();
-            PeerError::Lost(format!("the answer cannot be read: {error}"))
+            PeerError::Lost(format!("failed to decode the response: {error}"))
         })
     }
 
@@ -201,7 +201,7 @@ impl<R: Runtime> Connection<R> {
     fn send<Q: Request>(&self, version: i16, request: &Q) -> Result<(i32, OneshotReceiver<Bytes>), PeerError> {
         let id = self.shared.next_id.get();
         let frame = encode_request(&self.client_id, id, version, request)
-            .map_err(|error| PeerError::Unreachable(format!("the request cannot be written: {error}")))?;
+            .map_err(|error| PeerError::Unreachable(format!("failed to encode the request: {error}")))?;
         let (sender, answer) = oneshot();
         if !self.is_closed() {
             self.shared.next_id.set(id.wrapping_add(1));

@@ -171,7 +171,9 @@ impl<R: Runtime> Peers<R> {
         let failed = pool.failed.notified();
         let _turn = match select(pin!(pool.turns.acquire(1)), failed).await {
             Either::Left((turn, _)) => turn,
-            Either::Right(_) => return Err(PeerError::NoConnection(format!("{to}: it has not answered another call"))),
+            Either::Right(_) => {
+                return Err(PeerError::NoConnection(format!("{to}: it did not respond to an earlier request")));
+            }
         };
         let connection = match pool.take() {
             Some(connection) => connection,
@@ -219,7 +221,7 @@ impl<R: Runtime> Peers<R> {
             Either::Right(_) => Err(match accepted.get() {
                 None => PeerError::NoConnection(format!("{to}: no connection within {} ms", timeout.as_millis())),
                 Some(address) => {
-                    let why = format!("the login was not complete within {} ms", timeout.as_millis());
+                    let why = format!("authentication did not complete within {} ms", timeout.as_millis());
                     self.security.note_distrust(address, self.runtime.now(), &why);
                     PeerError::Distrust(format!("{to}: {why}"))
                 }
@@ -255,7 +257,8 @@ impl<R: Runtime> Peers<R> {
                 }
             }
         }
-        Err(failed.unwrap_or_else(|| PeerError::NoConnection(format!("{to}: the name has no address"))))
+        Err(failed
+            .unwrap_or_else(|| PeerError::NoConnection(format!("{to}: the host name does not resolve to an address"))))
     }
 
     fn forget(&self, to: &Endpoint, connection: &Rc<Connection<R>>) {

@@ -70,7 +70,7 @@ impl NameLookups {
                 conclude(&lookups, host, &found, begun.elapsed());
             });
         }
-        answered.recv_async().await.unwrap_or_else(|_| Err("the lookup has ended without an answer".to_owned()))
+        answered.recv_async().await.unwrap_or_else(|_| Err("the DNS lookup ended without a result".to_owned()))
     }
 
     /// Has somebody wait for the addresses of a host, or gives them at once. Returns true if the caller must begin to look

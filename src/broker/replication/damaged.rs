@@ -46,7 +46,10 @@ impl<R: Runtime> Replication<R> {
             let refusals = self.replace(damaged).await;
             for (id, why) in refusals.iter().filter(|(id, why)| told.get(*id) != Some(*why)) {
                 let name = self.shard.image().partition_name(*id);
-                tracing::warn!(partition = %name, "damaged, and not fetched from another broker yet: {why}");
+                tracing::warn!(
+                    partition = %name,
+                    "failed to replace a corrupt replica from another broker; will retry: {why}"
+                );
             }
             told = refusals;
             select(found, pin!(self.shard.runtime.sleep(AGAIN))).await;
@@ -66,9 +69,17 @@ impl<R: Runtime> Replication<R> {
         };
         let name = self.shard.image().partition_name(id);
         match elected {
-            Ok(()) => tracing::warn!(partition = %name, "a follower needs damaged records: another broker leads now"),
+            Ok(()) => {
+                tracing::warn!(
+                    partition = %name,
+                    "failed to serve corrupt records to a follower; leadership moved to another broker"
+                )
+            }
             Err(error) => {
-                tracing::warn!(partition = %name, "a follower needs damaged records, and no other broker leads: {error}");
+                tracing::warn!(
+                    partition = %name,
+                    "failed to serve corrupt records to a follower, and failed to move leadership: {error}"
+                );
             }
         }
     }

@@ -203,7 +203,8 @@ impl<R: Runtime> Replication<R> {
                     if !std::mem::replace(&mut is_refused, true) {
                         tracing::warn!(
                             leader = %fetcher.leader.broker,
-                            "a leader refuses this broker: allow its principal ClusterAction on the cluster"
+                            "a leader rejected this broker as unauthorized: grant its principal ClusterAction on the \
+                             cluster"
                         );
                     }
                     runtime.sleep(RECONNECT).await;
@@ -323,7 +324,7 @@ impl<R: Runtime> Replication<R> {
             return Err(End::Refused);
         }
         if response.error_code != 0 {
-            return Err(End::Failed(format!("the leader answers with error {}", response.error_code)));
+            return Err(End::Failed(format!("the leader returned error {}", response.error_code)));
         }
         let mut appends = Vec::new();
         for news in response.partitions {
@@ -378,7 +379,7 @@ impl<R: Runtime> Replication<R> {
     /// Fetches a partition again after a while, because the records of an answer could not be appended.
     fn try_again(self: &Rc<Self>, fetcher: &Fetcher, id: PartitionId, news: &ReplicaNews, error: &AppendError) {
         if error.code == ErrorCode::CorruptMessage {
-            tracing::warn!(partition = %id, "records of the leader cannot be appended: {error}");
+            tracing::warn!(partition = %id, "failed to append records from the leader: {error}");
         } else {
             // The store has logged that the disk is full. Other errors come with a new leader epoch.
             tracing::debug!(partition = %id, "records of the leader are not appended: {error}");
@@ -463,7 +464,10 @@ impl<R: Runtime> Replication<R> {
         };
         if let Err(error) = aligned {
             if error.code != ErrorCode::NotLeaderOrFollower {
-                tracing::warn!(partition = %id, "the log cannot be aligned with that of its leader, trying again: {error}");
+                tracing::warn!(
+                    partition = %id,
+                    "failed to reconcile the log with the leader's log; will retry: {error}"
+                );
             }
             self.shard.runtime.sleep(RECONNECT).await;
         }

@@ -109,7 +109,7 @@ impl TruncationGuard {
                     if !names.is_empty() {
                         tracing::warn!(
                             "refused to truncate {} below the high watermark: the leader lacks committed records. The \
-                             active controller has elected again. Check the disk of that leader",
+                             active controller has held a new election. Check the disk of that leader",
                             in_words(&names)
                         );
                     }

@@ -66,7 +66,7 @@ impl AccessTokens {
         let Some(TokenSource::Endpoint(endpoint)) = login.tokens.as_ref().map(|tokens| &tokens.source) else { return };
         match request(endpoint) {
             Ok(issued) => *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(Held::new(issued, now_ms)),
-            Err(why) => tracing::warn!("{why}; the last access token is used while it is good"),
+            Err(why) => tracing::warn!("{why}; using the previous access token until it expires"),
         }
     }
 
@@ -163,7 +163,7 @@ mod tests {
                 assert!(request.ends_with("\r\n\r\ngrant_type=client_credentials&scope=kafka"), "{request}");
             }
             if let Err(why) = found {
-                let expected = "/token: it answers with the status 401 \"invalid_client\"";
+                let expected = "/token: it returned HTTP status 401 \"invalid_client\"";
                 assert!(why.ends_with(expected) && !why.contains("hunter2"), "{why}");
             }
         }

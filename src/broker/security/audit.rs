@@ -23,7 +23,7 @@ pub fn log_refused(principal: &Principal, peer: SocketAddr, api: &str, refused: 
         let (has_line, silent) = limit.count(started.elapsed(), 1 + others as u64);
         drop(limit);
         if silent > 0 {
-            tracing::info!("not authorized: {silent} more refusals, too many for a line each");
+            tracing::info!("not authorized: {silent} more denials were not logged");
         }
         if has_line {
             let (operation, kind) = (operation.name(), kind.name());

@@ -79,7 +79,7 @@ impl IssuerKeys {
             thread.spawn(move || keeper.run(&receiver)).map(drop)
         };
         let started = helpers.run(start).await.map_err(|error| error.to_string())?;
-        started.map_err(|cause| format!("cannot start the thread for the keys of access tokens: {cause}"))?;
+        started.map_err(|cause| format!("cannot start the thread that refreshes the JWKS: {cause}"))?;
         Ok(Arc::new(Self { newest, address: source.address.clone(), asked }))
     }
 
@@ -117,12 +117,12 @@ impl IssuerKeys {
         };
         (!known.has_keys()).then(|| {
             let cause = self.cause(known.failure);
-            format!("OAUTHBEARER clients cannot authenticate: this node has no keys of the identity provider ({cause}); {next}")
+            format!("OAUTHBEARER clients cannot authenticate: this node has no keys from the identity provider ({cause}); {next}")
         })
     }
 
     fn cause(&self, failure: Option<String>) -> String {
-        failure.unwrap_or_else(|| about(&self.address, "it has not answered yet"))
+        failure.unwrap_or_else(|| about(&self.address, "it has not responded yet"))
     }
 }
 
@@ -165,7 +165,7 @@ impl Keeper {
             // Each reason is logged once.
             Some(why) if known.failure != before => {
                 let until = if known.has_keys() {
-                    "the known keys stay in use"
+                    "the cached keys remain in use"
                 } else {
                     "OAUTHBEARER clients cannot authenticate"
                 };
@@ -188,7 +188,7 @@ fn about(address: &Address, why: &str) -> String {
 /// Returns the error about a key set with which nobody can log in; `None` if it has a key.
 fn useless(source: &KeySource, keys: &KeySet) -> Option<String> {
     let kinds = "RSA with 2048 bits or more, P-256, P-384 or Ed25519";
-    keys.is_empty().then(|| about(&source.address, &format!("expected at least one key for signatures, of {kinds}")))
+    keys.is_empty().then(|| about(&source.address, &format!("expected at least one signing key of type {kinds}")))
 }
 
 /// Gets the keys from where they are.
@@ -201,8 +201,8 @@ fn fetch(source: &KeySource) -> Result<KeySet, String> {
             let request = ProviderRequest { url, tls, proxy, connect_within, answer_within, form: None };
             request.send().and_then(|(status, body)| match status {
                 200 => Ok(body),
-                300..400 => Err(format!("it answers with the status {status}, and redirects are not followed")),
-                _ => Err(format!("it answers with the status {status}")),
+                300..400 => Err(format!("it returned HTTP status {status}, and redirects are not followed")),
+                _ => Err(format!("it returned HTTP status {status}")),
             })
         }
     };
@@ -292,10 +292,10 @@ mod tests {
         requests.recv().expect("the thread asks at once");
         // After each answer: whether each token is judged, and the cause in the health check.
         for (judged, cause) in [
-            ([false, false], Some("the status 503); check the URL")),
+            ([false, false], Some("HTTP status 503); check the URL")),
             ([true, true], None),
             ([true, false], None),
-            ([false, false], Some("expected at least one key")),
+            ([false, false], Some("expected at least one signing key")),
         ] {
             ask(&keys, &known);
             assert_eq!([&known, &unknown].map(|token| keys.deciding(token).is_ok()), judged, "{cause:?}");
@@ -308,7 +308,7 @@ mod tests {
     #[test]
     fn what_is_no_key_set_is_described() {
         for (text, expected) in [
-            (answer(404, "{}"), "it answers with the status 404"),
+            (answer(404, "{}"), "it returned HTTP status 404"),
             ("HTTP/1.1 307 X\r\nLocation: /\r\nContent-Length: 0\r\n\r\n".to_owned(), "redirects are not followed"),
             (answer(200, "<html>"), "expected a JSON Web Key Set"),
         ] {

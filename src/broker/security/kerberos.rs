@@ -43,7 +43,7 @@ impl TicketCheck {
             let rules = KerberosRules::parse(&settings.rules, &library::default_realm());
             let key = library::accept(&settings.principal).map_err(|why| {
                 let file = settings.keytab.as_deref().unwrap_or("the system's keytab");
-                format!("sasl.jaas.config: {file} must have a key of {}: {why}", settings.principal)
+                format!("sasl.jaas.config: {file} must contain a key for {}: {why}", settings.principal)
             })?;
             Ok(Self::new(key, rules.map_err(|error| error.to_string())?))
         };
@@ -77,5 +77,5 @@ pub(super) fn begin(
     let service = format!("{}@{host}", settings.service);
     let begun = library::initiate(settings.principal.as_deref(), &service)
         .and_then(|context| ClientExchange::with_ticket(login, context).map_err(|error| error.to_string()));
-    begun.map_err(|why| format!("there is no Kerberos ticket for {service}: {why}"))
+    begun.map_err(|why| format!("failed to obtain a Kerberos ticket for {service}: {why}"))
 }

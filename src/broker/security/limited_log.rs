@@ -83,7 +83,7 @@ mod tests {
 
     #[test]
     fn the_number_of_the_others_is_due_at_the_end_of_the_minute() {
-        let (log, peer) = (LimitedLog::of("login failed"), SocketAddr::from(([10, 0, 0, 1], 9092)));
+        let (log, peer) = (LimitedLog::of("authentication failed"), SocketAddr::from(([10, 0, 0, 1], 9092)));
         let at = |second: u64| Monotonic { nanos: second * 1_000_000_000 };
         let note = |second: u64| log.note(at(second), peer, "wrong");
         assert!((5..15).all(|second| note(second).is_none()), "ten have a line");

@@ -26,7 +26,7 @@ pub(super) struct Logins {
 
 impl Default for Logins {
     fn default() -> Self {
-        let failures = LimitedLog::of("login failed");
+        let failures = LimitedLog::of("authentication failed");
         Self { helpers: OnceLock::new(), secret: OnceLock::new(), tokens: Mutex::default(), failures }
     }
 }

@@ -86,7 +86,7 @@ impl Outgoing {
     pub fn note_distrust(&self, address: SocketAddr, at: Monotonic, why: &str) {
         let before = self.distrust.borrow_mut().insert(address, Distrust { at, why: why.to_owned() });
         if before.is_none_or(|before| before.why != why) {
-            tracing::warn!(%address, "no secure connection to another node: {why}");
+            tracing::warn!(%address, "failed to establish a secure connection to another node: {why}");
         }
     }
 
@@ -164,7 +164,7 @@ impl Outgoing {
         if self.asker.get().is_none() {
             // By a helper: what this thread starts would run on its core.
             let started = self.helpers.run(|| Blocking::new(1)).await.map_err(|error| error.to_string())?;
-            let started = started.map_err(|cause| format!("cannot start a thread for logins: {cause}"))?;
+            let started = started.map_err(|cause| format!("cannot start an authentication thread: {cause}"))?;
             // Another login may have been faster.
             let _ = self.asker.set(started);
         }

@@ -52,15 +52,21 @@ impl<S: Stream> Dialog<'_, S> {
             match next_answer(&mut self.received, ANSWER_BYTES_MAX) {
                 Some(Some(mut answer)) if answer[..4] == id.to_be_bytes() => {
                     let decoded = decode_answer(&mut answer, VERSION);
-                    return decoded.map_err(|error| format!("the answer to the login cannot be read: {error}"));
+                    return decoded.map_err(|error| format!("failed to decode the authentication response: {error}"));
                 }
-                Some(_) => return Err("the answer is not to the login: see the protocol of the listener".to_owned()),
+                Some(_) => {
+                    return Err(
+                        "unexpected response during authentication: check the security protocol of the listener"
+                            .to_owned(),
+                    );
+                }
                 None => {}
             }
             self.received.reserve(READ_BYTES);
             let read = self.stream.read(&mut self.received).await.map_err(in_words)?;
             if read == 0 {
-                let why = "the other node has closed the connection during the login: see the protocol of the listener";
+                let why = "the other node closed the connection during authentication: check the security protocol of \
+                     the listener";
                 return Err(why.to_owned());
             }
         }
@@ -75,13 +81,16 @@ fn refused(login: &ClientLogin, why: &str) -> String {
         Mechanism::Gssapi => Some("Kerberos ticket"),
     };
     if let Some(issued) = issued {
-        return format!("the {issued} of this node is not accepted: {why}; the log of the other node says why");
+        return format!("the {issued} of this node was rejected: {why}; the log of the other node has the reason");
     }
     let is_scram = matches!(login.mechanism, Mechanism::Scram(_));
-    let first =
-        if is_scram { "; a new cluster has only the users of `coreline storage format --add-scram`" } else { "" };
-    let settings = "see username and password in sasl.jaas.config of the listener";
-    format!("the login of user {} has failed: {why}; {settings}{first}", login.user)
+    let first = if is_scram {
+        "; a new cluster has only the users created with `coreline storage format --add-scram`"
+    } else {
+        ""
+    };
+    let settings = "check username and password in sasl.jaas.config of the listener";
+    format!("authentication of user {} failed: {why}; {settings}{first}", login.user)
 }
 
 /// Completes a login, of which the exchange and the first token are there. Returns how long the connection can be used;
@@ -101,7 +110,9 @@ pub(super) async fn log_in<S: Stream>(
     if answer.error_code != 0 {
         let allowed: Vec<&str> = answer.mechanisms.iter().map(|name| name.as_str()).collect();
         if allowed.is_empty() {
-            return Err("the listener has no logins: see its protocol in listener.security.protocol.map".to_owned());
+            return Err(
+                "the listener does not use SASL: check its protocol in listener.security.protocol.map".to_owned()
+            );
         }
         return Err(format!(
             "the listener does not allow {mechanism}, only {}: see sasl.mechanism.inter.broker.protocol, or for a \
@@ -112,7 +123,7 @@ pub(super) async fn log_in<S: Stream>(
     for _ in 0..TOKENS_MAX {
         let answer = dialog.ask(&SaslAuthenticateRequest::default().with_auth_bytes(token.into())).await?;
         if answer.error_code != 0 {
-            let why = answer.error_message.as_ref().map_or("it is refused", |message| message.as_str());
+            let why = answer.error_message.as_ref().map_or("no reason was given", |message| message.as_str());
             return Err(refused(login, why));
         }
         let (lifetime_ms, bytes) = (answer.session_lifetime_ms, answer.auth_bytes);
@@ -130,5 +141,5 @@ pub(super) async fn log_in<S: Stream>(
             }
         }
     }
-    Err(format!("the login by {mechanism} does not end"))
+    Err(format!("{mechanism} authentication did not complete"))
 }

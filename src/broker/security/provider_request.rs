@@ -90,8 +90,8 @@ impl ProviderRequest<'_> {
 fn in_words(error: Error) -> String {
     match error {
         Error::Io(cause) => cause_in_words(&cause).unwrap_or_else(|| cause.to_string()),
-        Error::Timeout(_) => "it has not answered in time".to_owned(),
-        Error::BodyExceedsLimit(limit) => format!("its answer has more than {limit} bytes"),
+        Error::Timeout(_) => "the request timed out".to_owned(),
+        Error::BodyExceedsLimit(limit) => format!("the response exceeds {limit} bytes"),
         // The library's text ends with the status.
         Error::ConnectProxyFailed(why) if why.ends_with("407") => {
             "the proxy requires authentication (status 407): check the user and password in \
@@ -99,8 +99,8 @@ fn in_words(error: Error) -> String {
                 .to_owned()
         }
         Error::ConnectProxyFailed(why) => match why.rsplit_once('/') {
-            Some((_, status)) => format!("the proxy answered CONNECT with the status {status}"),
-            None => "the proxy did not answer CONNECT".to_owned(),
+            Some((_, status)) => format!("the proxy responded to CONNECT with status {status}"),
+            None => "the proxy did not respond to CONNECT".to_owned(),
         },
         other => other.to_string(),
     }
@@ -261,7 +261,7 @@ pub(super) mod tests {
             (answer(503, "busy"), Ok((503, "busy"))),
             ("HTTP/1.1 302 Found\r\nLocation: /other\r\nContent-Length: 0\r\n\r\n".into(), Ok((302, ""))),
             (answer(200, &most), Ok((200, most.as_str()))),
-            (answer(200, &format!("{most}x")), Err("its answer has more than 1048576 bytes")),
+            (answer(200, &format!("{most}x")), Err("the response exceeds 1048576 bytes")),
             ("SSH-2.0-x\r\n\r\n".into(), Err("protocol")),
         ];
         let (url, requests) = provider(table.iter().map(|(answer, _)| answer.clone()).collect());
@@ -353,7 +353,7 @@ pub(super) mod tests {
         let (address, _) = provider_with(None, vec![answer(407, ""), answer(403, "")]);
         let (url, requests) = provider(vec![answer(200, "{}")]);
         let proxy = HttpProxy::parse(&format!("http://me:hunter2@{address}"));
-        for expected in ["the proxy requires authentication", "the proxy answered CONNECT with the status 403"] {
+        for expected in ["the proxy requires authentication", "the proxy responded to CONNECT with status 403"] {
             let why = get_through(proxy.as_ref(), &url, &tls(None, None)).expect_err(expected);
             assert!(why.contains(&address) && why.contains(expected) && !why.contains("hunter2"), "{why}");
         }

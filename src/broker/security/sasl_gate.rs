@@ -147,7 +147,9 @@ impl Credentials for Users {
         match (&sasl(&self.listener).access_tokens, &self.keys) {
             (Some(TokenCheck::Signed { rules, .. }), Some(keys)) => rules.check(token, keys, self.now_ms),
             (Some(TokenCheck::Unsecured(rules)), _) => rules.check(token, self.now_ms),
-            _ => Err(TokenRefusal::because("the keys of the identity provider are not known: an error above says why")),
+            _ => Err(TokenRefusal::because(
+                "the identity provider's keys are not available: see the earlier error in the log",
+            )),
         }
     }
 
@@ -275,13 +277,13 @@ impl Gate {
             }
             Message::Request(request, Turn::TooLate, _) => too_late(request),
             Message::Request(request, Turn::Refuse, _) => {
-                let why = format!("{} in the middle of a login: expected SaslAuthenticate", request.api.key.name());
+                let why = format!("{} during SASL authentication: expected SaslAuthenticate", request.api.key.name());
                 Answer { refusal: Some(why), ..Answer::of(refusal::refuse(request, ErrorCode::IllegalSaslState)) }
             }
             Message::Request(request, Turn::Handler | Turn::Close, _) => {
                 let name = request.api.key.name();
                 Answer::none(if self.is_over(runtime.now()) {
-                    format!("{name} after the end of the session: the client has not authenticated again in time")
+                    format!("{name} after the session expired: the client did not re-authenticate in time")
                 } else {
                     format!("{name} before the client has authenticated: check its security.protocol")
                 })

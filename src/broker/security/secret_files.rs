@@ -13,7 +13,7 @@ pub fn warn_if_open(path: &Path, secrets: &str) -> Option<String> {
     // Whoever needs the file says if it is missing.
     let is_open = fs::metadata(path).is_ok_and(|found| found.mode() & READ_BY_ALL != 0);
     let path = path.display();
-    is_open.then(|| format!("{path} has {secrets}, and every user of this machine may read it: chmod o-r {path}"))
+    is_open.then(|| format!("{path} contains {secrets} and is world-readable: chmod o-r {path}"))
 }
 
 #[cfg(test)]
@@ -29,7 +29,7 @@ mod tests {
             warn_if_open(file.path(), "a key")
         };
         let path = file.path().display();
-        let expected = format!("{path} has a key, and every user of this machine may read it: chmod o-r {path}");
+        let expected = format!("{path} contains a key and is world-readable: chmod o-r {path}");
         assert_eq!([0o600, 0o640, 0o644].map(warning), [None, None, Some(expected)]);
         assert_eq!(warn_if_open(Path::new("/no/such/file"), "a key"), None);
     }

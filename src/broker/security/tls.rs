@@ -60,7 +60,7 @@ fn warn_of_ignored_settings(settings: &TlsSettings) {
     }
     let unknown = unknown_cipher_suites(settings);
     if !unknown.is_empty() {
-        tracing::warn!("ssl.cipher.suites: not used, because they are unknown or not safe: {}", unknown.join(", "));
+        tracing::warn!("ssl.cipher.suites: ignoring unknown or insecure cipher suites: {}", unknown.join(", "));
     }
 }
 
@@ -179,8 +179,7 @@ impl HttpCertificate {
 fn why_client_failed(error: &HandshakeError) -> String {
     match error {
         HandshakeError::PlainText => {
-            "the client has sent plain text to a listener with TLS: it needs security.protocol=SSL or SASL_SSL"
-                .to_owned()
+            "the client sent plain text to a TLS listener: it needs security.protocol=SSL or SASL_SSL".to_owned()
         }
         HandshakeError::Tls(error) => of_client(error),
         other => other.to_string(),
@@ -232,8 +231,8 @@ impl TlsClient {
 /// Says why the handshake with another node has failed, and what may help.
 fn why_server_failed(error: &HandshakeError) -> String {
     match error {
-        HandshakeError::Closed => "it has closed the connection: does that listener use TLS?".to_owned(),
-        HandshakeError::PlainText => "it has sent plain text: that listener does not use TLS".to_owned(),
+        HandshakeError::Closed => "it closed the connection: check that its listener uses TLS".to_owned(),
+        HandshakeError::PlainText => "it sent plain text: its listener does not use TLS".to_owned(),
         HandshakeError::Tls(error) => in_words(error),
         other => other.to_string(),
     }

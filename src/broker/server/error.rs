@@ -43,7 +43,7 @@ pub(super) fn controller_error(config: &BrokerConfig, error: &ControllerError) -
 
 pub(super) fn store_error(error: &StoreError) -> ServerError {
     if error.is_full() {
-        let message = format!("the disk is full: {error}. Nothing is lost: make room, then start again");
+        let message = format!("the disk is full: {error}. Nothing is lost: free some space, then restart");
         return ServerError::new(ExitReason::DataDirectory, message);
     }
     ServerError::new(ExitReason::Damaged, format!("the log cannot be opened: {error}"))
@@ -67,7 +67,7 @@ pub(super) fn data_dir_error(config: &BrokerConfig, error: &IoError) -> ServerEr
         ),
         IoErrorKind::StorageFull => ServerError::new(
             ExitReason::DataDirectory,
-            format!("the disk of data directory {dir} is full: make room, then start again ({error})"),
+            format!("the disk of data directory {dir} is full: free some space, then restart ({error})"),
         ),
         _ => ServerError::new(ExitReason::DataDirectory, format!("data directory {dir}: {error}")),
     }

@@ -38,7 +38,7 @@ pub(super) async fn apply_shard_count<R: Runtime>(
         return Ok(true);
     }
     if before != 0 {
-        tracing::info!(from = before, to = shards, "the number of shards has changed: emptying all journals");
+        tracing::info!(from = before, to = shards, "the number of shards has changed: flushing all journals");
     }
     // Also where the metadata have no number: after `coreline quorum recover`, they may not know the broker.
     let options = store_options(ctx, node);
@@ -55,12 +55,15 @@ pub(super) async fn apply_shard_count<R: Runtime>(
     while let Some(placed) = unless_stopped(ctx, handle.submit(command.clone())).await {
         match placed {
             Ok(Outcome::Broker(Err(error))) => {
-                let message = format!("the cluster does not accept this broker any more: {}", error.message);
+                let message = format!("the cluster no longer accepts this broker: {}", error.message);
                 return Err(ServerError::new(ExitReason::Fenced, message));
             }
             Ok(_) => return Ok(true),
             Err(error) if may_pass(error.code) => {
-                tracing::warn!("the partitions of this broker cannot be placed yet, trying again: {}", error.message);
+                tracing::warn!(
+                    "failed to assign the partitions of this broker to cores; will retry: {}",
+                    error.message
+                );
                 ctx.runtime.sleep(PLACE_AGAIN).await;
             }
             Err(error) => {

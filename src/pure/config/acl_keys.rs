@@ -26,18 +26,23 @@ pub(super) const ACL_KEYS: &[Definition] = &[
     text(
         CLASS,
         "",
-        "What decides which client may do what. org.apache.kafka.metadata.authorizer.StandardAuthorizer: ACLs. Empty: every client may do everything.",
+        "The authorizer. org.apache.kafka.metadata.authorizer.StandardAuthorizer enables authorization with ACLs. If empty, all clients are allowed all operations.",
     ),
     text(
         SUPER_USERS,
         "",
-        "The principals that may do everything, as User:NAME, separated by semicolons. Controllers belong here, because a new cluster begins without ACLs; for other nodes, an ACL for ClusterAction on the cluster is enough.",
+        "Principals that are allowed all operations, as User:NAME, separated by semicolons. Include the controllers, because a new cluster has no ACLs. Other nodes only need an ACL for ClusterAction on the cluster.",
     ),
-    text(ALLOW_EVERYONE, "false", "Whether every client may use what no ACL is about. Otherwise only super.users may."),
+    text(
+        ALLOW_EVERYONE,
+        "false",
+        "Whether all clients may access a resource that no ACL matches. If false, only super.users may access it.",
+    ),
     text(
         PRINCIPAL_BUILDER,
         DEFAULT_BUILDER,
-        "How connections get their principals. With an authorizer, only the default is accepted.",
+        "The class that builds the principal of a connection. If an authorizer is configured, only the default is \
+         accepted.",
     ),
 ];
 
@@ -69,16 +74,19 @@ pub(super) fn authorizer(set: &BTreeMap<String, String>) -> Result<Option<Author
         "" => return Ok(None),
         STANDARD_AUTHORIZER => {}
         _ => {
-            let why = "the only authorizer is org.apache.kafka.metadata.authorizer.StandardAuthorizer, which decides \
-                       by ACLs; without one, every client may do everything";
+            let why = "the only supported authorizer is org.apache.kafka.metadata.authorizer.StandardAuthorizer, \
+                       which uses ACLs; without an authorizer, all clients are allowed all operations";
             return Err(refused(CLASS, why));
         }
     }
     if let Some(key) = set.keys().find(|key| is_builder(key) && !["", DEFAULT_BUILDER].contains(&text(key))) {
-        return Err(refused(key, "clients would have other principals than it gives them, and with them other rights"));
+        return Err(refused(
+            key,
+            "clients would get different principals than this class assigns, and therefore different permissions",
+        ));
     }
     if let Some(variable) = unreplaced(text(SUPER_USERS), text("config.providers")) {
-        let expected = format!("{variable} has no value: its provider in config.providers has none");
+        let expected = format!("{variable} cannot be resolved by its provider in config.providers");
         return Err(invalid(SUPER_USERS, expected));
     }
     let principals = text(SUPER_USERS).split(';').map(str::trim).filter(|principal| !principal.is_empty());
@@ -139,7 +147,7 @@ mod tests {
             (&[standard, (PRINCIPAL_BUILDER, "B")], "principal.builder.class=B is not supported"),
             (&[standard, (of_listener, "B")], "listener.name.external.principal.builder.class=B is not supported"),
             (&[standard, (SUPER_USERS, "User:a;bob")], "format principalType:principalName but got bob"),
-            (&[standard, vault, variable], "super.users: ${vault:x:y} has no value"),
+            (&[standard, vault, variable], "super.users: ${vault:x:y} cannot be resolved"),
             (&[standard, (ALLOW_EVERYONE, "yes")], "expected true or false"),
         ];
         for (settings, expected) in table {

@@ -322,17 +322,17 @@ impl BrokerConfig {
         };
         let why = |key: &str| match key {
             _ if is_plain => Some("no listener uses TLS or SASL"),
-            _ if is_of_none(key) => Some("no listener has this name, written in lower case"),
+            _ if is_of_none(key) => Some("no listener has this name (the name must be in lower case)"),
             _ if !uses_tls && key_of_listener(key).unwrap_or(key).starts_with("ssl.") => Some("no listener uses TLS"),
             _ if is_useless(key, uses_tokens) => Some("only OAUTHBEARER uses it"),
             _ if !uses_tickets && key_of_listener(key).unwrap_or(key).starts_with("sasl.kerberos.") => {
                 Some("only GSSAPI uses it")
             }
             CLIENT_AUTH if !has_ssl => {
-                Some("it is for listeners with SSL; for those with SASL_SSL, set listener.name.NAME.ssl.client.auth")
+                Some("it applies to SSL listeners; for SASL_SSL listeners, set listener.name.NAME.ssl.client.auth")
             }
             _ if !has_ssl && key_of_listener(key).unwrap_or(key) == MAPPING_RULES => {
-                Some("it is for listeners with SSL: with SASL, the login says who a client is")
+                Some("it applies to SSL listeners; with SASL, the principal comes from SASL authentication")
             }
             _ => None,
         };
@@ -346,7 +346,7 @@ impl BrokerConfig {
         let of_open: Vec<String> = open.map(|l| format!("listener.name.{}.", l.name.to_lowercase())).collect();
         let is_open = |key: &str| of_open.iter().any(|prefix| key.starts_with(prefix.as_str()));
         let unused = self.explicit.0.keys().filter(|key| listener_limit(key).is_some() && !is_open(key));
-        let why = "no listener of this node has this name, written in lower case";
+        let why = "no listener of this node has this name (the name must be in lower case)";
         unused.map(|key| Unused { key: key.clone(), why: why.to_owned() }).collect()
     }
 

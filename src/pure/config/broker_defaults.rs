@@ -10,13 +10,14 @@ pub(super) const MAX: &str = "9223372036854775807";
 pub(super) const DURABILITY: Rule = Rule::OneOf(&["durable", "written"]);
 pub(super) const ON_OFF: Rule = Rule::OneOf(&["on", "off"]);
 pub(super) const CLEANUP_POLICIES: Rule = Rule::AnyOf(&["compact", "delete"]);
-pub(super) const POLICIES_DOC: &str = "How old records are removed. delete: by age and size. compact: only the last record of each key stays. Empty: never.";
-pub(super) const MIN_RATIO_DOC: &str = "Compact a partition once this share of its bytes is not compacted yet.";
-pub(super) const MIN_LAG_DOC: &str = "Compaction does not remove records younger than this.";
-pub(super) const MAX_LAG_DOC: &str = "Compact records that are this old, whatever the share of bytes not compacted yet. Segments are closed in time for it.";
-pub(super) const DELETE_RETENTION_DOC: &str = "How long tombstones are kept after their first compaction.";
-pub(super) const KEY_SCHEMA_DOC: &str = "Whether records are refused unless their key is null, or begins with the id of a schema that is registered for the subject TOPIC-key. Compressed batches must be decompressed for that, at the cost of coreline.validate.compressed.";
-pub(super) const VALUE_SCHEMA_DOC: &str = "Whether records are refused unless their value is null, or begins with the id of a schema that is registered for the subject TOPIC-value. Compressed batches must be decompressed for that, at the cost of coreline.validate.compressed.";
+pub(super) const POLICIES_DOC: &str = "The cleanup policy. delete: old segments are deleted by age and size. compact: the latest record of each key is retained. If empty, records are never removed.";
+pub(super) const MIN_RATIO_DOC: &str =
+    "The minimum ratio of uncompacted bytes to all bytes at which a partition becomes eligible for compaction.";
+pub(super) const MIN_LAG_DOC: &str = "The minimum time that a record remains uncompacted.";
+pub(super) const MAX_LAG_DOC: &str = "The maximum time that a record remains ineligible for compaction, regardless of the dirty ratio. The active segment is rolled in time to meet this limit.";
+pub(super) const DELETE_RETENTION_DOC: &str = "How long tombstones are retained after they are first compacted.";
+pub(super) const KEY_SCHEMA_DOC: &str = "Whether to reject records whose key is neither null nor prefixed with the ID of a schema registered for the subject TOPIC-key. Compressed batches are decompressed for this check, at the same cost as with coreline.validate.compressed.";
+pub(super) const VALUE_SCHEMA_DOC: &str = "Whether to reject records whose value is neither null nor prefixed with the ID of a schema registered for the subject TOPIC-value. Compressed batches are decompressed for this check, at the same cost as with coreline.validate.compressed.";
 const MIGRATIONS: Rule = Rule::OneOf(&["bidirectional", "upgrade", "downgrade", "disabled"]);
 const PROTOCOLS: Rule = Rule::OneOf(&["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"]);
 const ASSIGNORS: Rule = Rule::SomeOf(&[
@@ -28,21 +29,21 @@ const ASSIGNORS: Rule = Rule::SomeOf(&[
 pub(super) const TIMESTAMP_TYPES: Rule = Rule::OneOf(&["CreateTime", "LogAppendTime"]);
 
 pub(super) const COMPRESSION_TYPES: Rule = Rule::OneOf(&["uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"]);
-pub(super) const COMPRESSION_DOC: &str = "The codec of stored batches. producer: batches are stored as they were sent. Otherwise helper threads recompress batches of other codecs.";
+pub(super) const COMPRESSION_DOC: &str = "The compression codec of stored batches. producer retains the codec set by the producer. With any other value, helper threads recompress batches that use a different codec.";
 pub(super) const GZIP_DOC: &str = "Compression level with compression.type=gzip; -1 is gzip's default.";
 pub(super) const LZ4_LEVELS: Rule = Rule::Between(1, 17);
 pub(super) const LZ4_DOC: &str = "Compression level with compression.type=lz4. As in Kafka, 9 (the default) means the fast encoder; all other levels from 3 on mean the high-compression encoder.";
 pub(super) const ZSTD_LEVELS: Rule = Rule::Between(-131_072, 22);
 pub(super) const ZSTD_DOC: &str = "Compression level with compression.type=zstd.";
-pub(super) const UNCLEAN_DOC: &str =
-    "Whether a replica that may lack acknowledged records leads when no other can. Records are lost then.";
-pub(super) const MIN_IN_SYNC_DOC: &str = "Number of replicas that must be in sync to accept a write with acks=all. At most the number of the partition's replicas is required.";
-const LEADER_RATE_DOC: &str = "Bytes per second that this broker sends to replicas that are not in sync, as the leader of partitions in leader.replication.throttled.replicas. Like Kafka, it obeys only values that are set at run time.";
-const FOLLOWER_RATE_DOC: &str = "Bytes per second that this broker takes in for its replicas in follower.replication.throttled.replicas while they are not in sync. Like Kafka, it obeys only values that are set at run time.";
-pub(super) const LOCAL_MS_DOC: &str = "How long to keep local segments that are also in remote storage; -2: as retention.ms. Stored, but without effect: this version has no remote storage.";
-pub(super) const LOCAL_BYTES_DOC: &str = "Bytes of a partition to keep in local segments that are also in remote storage; -2: as retention.bytes. Stored, but without effect: this version has no remote storage.";
-pub(super) const PREALLOCATE_DOC: &str =
-    "Reserve disk space for a whole segment when it is created, and release what is unused when it is closed.";
+pub(super) const UNCLEAN_DOC: &str = "Whether a replica that is not in the ISR may be elected leader as a last resort. This can lose acknowledged \
+     records.";
+pub(super) const MIN_IN_SYNC_DOC: &str = "The minimum number of in-sync replicas required to accept a write with acks=all. The effective value is capped at the replication factor of the partition.";
+const LEADER_RATE_DOC: &str = "The maximum rate, in bytes per second, at which this broker sends data to out-of-sync followers of the partitions in leader.replication.throttled.replicas. As in Kafka, it takes effect only if it is set dynamically.";
+const FOLLOWER_RATE_DOC: &str = "The maximum rate, in bytes per second, at which this broker fetches data for its out-of-sync replicas in follower.replication.throttled.replicas. As in Kafka, it takes effect only if it is set dynamically.";
+pub(super) const LOCAL_MS_DOC: &str = "How long local segments are retained with tiered storage; -2 uses retention.ms. Accepted, but has no effect: this version does not support tiered storage.";
+pub(super) const LOCAL_BYTES_DOC: &str = "The bytes of local segments retained per partition with tiered storage; -2 uses retention.bytes. Accepted, but has no effect: this version does not support tiered storage.";
+pub(super) const PREALLOCATE_DOC: &str = "Whether to preallocate disk space for a whole segment when it is created. Unused space is released when the \
+     segment is rolled.";
 
 const fn key(
     name: &'static str,
@@ -104,7 +105,7 @@ const GENERAL_KEYS: &[Definition] = &[
         Some("1"),
         Rule::AtLeast(0),
         false,
-        "This node's id. Fixed once the data directory is formatted.",
+        "The ID of this node. It cannot be changed after the data directory is formatted.",
     ),
     key(
         "broker.id",
@@ -112,7 +113,7 @@ const GENERAL_KEYS: &[Definition] = &[
         None,
         Rule::AtLeast(0),
         false,
-        "Older name of node.id; setting both to different values is an error.",
+        "The former name of node.id. Setting both to different values is an error.",
     ),
     key(
         "listeners",
@@ -120,7 +121,7 @@ const GENERAL_KEYS: &[Definition] = &[
         Some("PLAINTEXT://127.0.0.1:9092"),
         Rule::NotEmpty,
         false,
-        "Where to accept connections, as NAME://host:port. All shards listen there, and the kernel distributes connections among them. Empty host or 0.0.0.0: all interfaces. Port 0: any free port.",
+        "The addresses to listen on, as NAME://host:port. All shards listen on each address, and the kernel distributes connections among them. An empty host or 0.0.0.0 binds to all interfaces, and port 0 selects a free port.",
     ),
     key(
         "advertised.listeners",
@@ -128,7 +129,7 @@ const GENERAL_KEYS: &[Definition] = &[
         None,
         Rule::NotEmpty,
         false,
-        "The address that the clients of each listener are told to connect to, if it differs from listeners. Needed where a listener accepts connections at all interfaces: without it clients are told an address of this machine.",
+        "The address of each listener that is advertised to clients, if it differs from listeners. Set it if a listener binds to all interfaces; otherwise an address of this machine is advertised.",
     ),
     key(
         "listener.security.protocol.map",
@@ -136,7 +137,7 @@ const GENERAL_KEYS: &[Definition] = &[
         Some("SASL_SSL:SASL_SSL,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT"),
         Rule::NotEmpty,
         false,
-        "The security protocol of each listener, as NAME:PROTOCOL: PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL. The settings ssl.… and sasl.… say more, for all listeners or, as listener.name.NAME.KEY, for one.",
+        "The security protocol of each listener, as NAME:PROTOCOL, where PROTOCOL is PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL. The ssl.* and sasl.* settings apply to all listeners, or to one with the prefix listener.name.NAME.",
     ),
     key(
         "inter.broker.listener.name",
@@ -144,7 +145,7 @@ const GENERAL_KEYS: &[Definition] = &[
         None,
         Rule::NotEmpty,
         false,
-        "The listener through which other brokers reach this one. Not set: the first listener for clients or, if that uses TLS or SASL, the one with the name PLAINTEXT.",
+        "The listener used for communication between brokers. If not set, the first client listener is used or, if that uses TLS or SASL, the listener named PLAINTEXT.",
     ),
     key(
         "security.inter.broker.protocol",
@@ -152,7 +153,7 @@ const GENERAL_KEYS: &[Definition] = &[
         Some("PLAINTEXT"),
         PROTOCOLS,
         false,
-        "The name of the listener for other brokers, if inter.broker.listener.name is not set.",
+        "The name of the inter-broker listener, if inter.broker.listener.name is not set.",
     ),
     key(
         "controller.listener.names",
@@ -160,7 +161,7 @@ const GENERAL_KEYS: &[Definition] = &[
         Some(""),
         Rule::Any,
         false,
-        "The listeners for controllers. Other nodes reach this one through the first that listeners has. A broker without the controller role has none in listeners, and names that of the controllers. Empty: no other node can join this one.",
+        "The names of the controller listeners. Other nodes connect to the first one that also appears in listeners. A broker without the controller role names the listener of the controllers here, but not in listeners. If empty, no other node can join this node.",
     ),
     key(
         "process.roles",
@@ -168,7 +169,7 @@ const GENERAL_KEYS: &[Definition] = &[
         Some("broker,controller"),
         Rule::SomeOf(&["broker", "controller"]),
         false,
-        "What the node is. broker: it stores partitions and serves clients. controller: it votes on the metadata of the cluster.",
+        "The roles of this node. A broker stores partitions and serves clients. A controller is a voter in the metadata quorum, as in KRaft.",
     ),
     key(
         "controller.quorum.voters",
@@ -176,7 +177,7 @@ const GENERAL_KEYS: &[Definition] = &[
         Some(""),
         Rule::Any,
         false,
-        "All controllers, at most five, as id@host:port, the same on all nodes. If it names other nodes, the data directory must be formatted before the first start, with coreline storage format.",
+        "The voters of a static controller quorum (at most 5), as id@host:port. Use the same value on all nodes. If it lists other nodes, format the data directory with coreline storage format before the first startup.",
     ),
     key(
         "controller.quorum.bootstrap.servers",
@@ -184,7 +185,7 @@ const GENERAL_KEYS: &[Definition] = &[
         Some(""),
         Rule::Any,
         false,
-        "Where to find controllers, as host:port, in clusters whose controllers change while they run (KIP-853). For the first start, see controller.quorum.voters.",
+        "The endpoints used to discover a dynamic controller quorum (KIP-853), as host:port. For the first startup, see controller.quorum.voters.",
     ),
     key(
         "controller.quorum.auto.join.enable",
@@ -192,7 +193,7 @@ const GENERAL_KEYS: &[Definition] = &[
         Some("false"),
         Rule::Any,
         false,
-        "Whether this controller asks for a vote on the metadata once it has them. Those in controller.quorum.voters always do.",
+        "Whether this controller automatically joins the quorum as a voter once it has caught up. Controllers listed in controller.quorum.voters always do.",
     ),
     key(
         "controller.quorum.election.timeout.ms",
@@ -200,7 +201,7 @@ const GENERAL_KEYS: &[Definition] = &[
         Some("1000"),
         Rule::AtLeast(100),
         false,
-        "How long controllers do without their leader: they elect another after 0.75 to 1.5 times this. Use the same value on all of them.",
+        "The election timeout of the controller quorum. Controllers start an election after 0.75 to 1.5 times this period without contact with the leader. Use the same value on all controllers.",
     ),
     key(
         "broker.heartbeat.interval.ms",
@@ -208,7 +209,7 @@ const GENERAL_KEYS: &[Definition] = &[
         Some("2000"),
         Rule::AtLeast(1),
         false,
-        "Time between two heartbeats of a broker. At most half of broker.session.timeout.ms.",
+        "The interval between broker heartbeats. It should be at most half of broker.session.timeout.ms.",
     ),
     key(
         "replica.lag.time.max.ms",
@@ -216,7 +217,7 @@ const GENERAL_KEYS: &[Definition] = &[
         Some("30000"),
         Rule::AtLeast(1),
         false,
-        "A replica that lacks a record for longer than this is not in sync any more.",
+        "A follower that lags behind the leader for longer than this is removed from the ISR.",
     ),
     key(
         "replica.fetch.wait.max.ms",
@@ -224,7 +225,8 @@ const GENERAL_KEYS: &[Definition] = &[
         Some("500"),
         Rule::AtLeast(1),
         false,
-        "How long a leader may wait for new records before it answers a follower. At most replica.lag.time.max.ms.",
+        "The maximum time that a leader waits for new records before it responds to a follower. It must not exceed \
+         replica.lag.time.max.ms.",
     ),
     key(
         "replica.fetch.max.bytes",
@@ -232,7 +234,7 @@ const GENERAL_KEYS: &[Definition] = &[
         Some("1048576"),
         Rule::AtLeast(0),
         false,
-        "Largest size of the records of one partition in an answer to a follower. The first batch is sent whatever its size.",
+        "The maximum bytes per partition in a response to a follower. The first batch is returned even if it is larger.",
     ),
     key(
         "replica.fetch.response.max.bytes",
@@ -240,7 +242,8 @@ const GENERAL_KEYS: &[Definition] = &[
         Some("10485760"),
         Rule::AtLeast(0),
         false,
-        "Largest size of all records in an answer to a follower. The first batch is sent whatever its size.",
+        "The maximum bytes of all records in a response to a follower. The first batch is returned even if it is \
+         larger.",
     ),
     key(
         "replica.selector.class",
@@ -248,7 +251,7 @@ const GENERAL_KEYS: &[Definition] = &[
         None,
         Rule::Any,
         false,
-        "Which replica consumers read from. org.apache.kafka.common.replica.RackAwareReplicaSelector: one whose broker.rack is their client.rack (KIP-392). Not set: the leader. Other classes cannot be loaded.",
+        "Selects the replica that consumers fetch from. org.apache.kafka.common.replica.RackAwareReplicaSelector selects one whose broker.rack matches their client.rack (KIP-392). If not set, consumers fetch from the leader. Other classes are not supported.",
     ),
     key(
         "auto.leader.rebalance.enable",
@@ -256,7 +259,7 @@ const GENERAL_KEYS: &[Definition] = &[
         Some("true"),
         Rule::Any,
         false,
-        "Whether the first replica of a partition leads it again once it is in sync.",
+        "Whether leadership automatically returns to the preferred leader of a partition once it is in sync.",
     ),
     key(
         "leader.imbalance.check.interval.seconds",
@@ -264,13 +267,14 @@ const GENERAL_KEYS: &[Definition] = &[
         Some("300"),
         Rule::AtLeast(1),
         false,
-        "With auto.leader.rebalance.enable: time between two searches for partitions that another replica leads.",
+        "The interval between checks for partitions that are not led by their preferred leader, if \
+         auto.leader.rebalance.enable is true.",
     ),
     throttled_rate("leader.replication.throttled.rate", LEADER_RATE_DOC),
     throttled_rate("follower.replication.throttled.rate", FOLLOWER_RATE_DOC),
     throttled_rate(
         "replica.alter.log.dirs.io.max.bytes.per.second",
-        "Bytes per second for moves between data directories. Stored, but without effect: a node has one data directory.",
+        "The maximum rate, in bytes per second, of replica moves between data directories. Accepted, but has no effect: a node has one data directory.",
     ),
     key(
         "broker.session.timeout.ms",
@@ -278,16 +282,23 @@ const GENERAL_KEYS: &[Definition] = &[
         Some("9000"),
         Rule::AtLeast(1),
         false,
-        "A broker that the active controller has not heard of for this long is fenced: clients are not sent to it any more.",
+        "The active controller fences a broker that has sent no heartbeat for this long. A fenced broker is not advertised to clients.",
     ),
-    key("broker.rack", Kind::String, None, Rule::Any, false, "The place of this node, which clients are told."),
+    key(
+        "broker.rack",
+        Kind::String,
+        None,
+        Rule::Any,
+        false,
+        "The rack or availability zone of this node, used to place replicas and to fetch from followers.",
+    ),
     key(
         "config.providers",
         Kind::List,
         Some(""),
         Rule::Any,
         false,
-        "Names of providers for variables in other settings, such as ${env:NAME}. config.providers.NAME.class is EnvVarConfigProvider, FileConfigProvider or DirectoryConfigProvider of org.apache.kafka.common.config.provider, config.providers.NAME.param.… its parameters.",
+        "The names of config providers, which resolve variables such as ${env:NAME} in other settings. Set config.providers.NAME.class to EnvVarConfigProvider, FileConfigProvider or DirectoryConfigProvider in org.apache.kafka.common.config.provider, and its parameters with config.providers.NAME.param.*.",
     ),
     key(
         "log.dirs",
@@ -295,7 +306,7 @@ const GENERAL_KEYS: &[Definition] = &[
         Some("./data"),
         Rule::NotEmpty,
         false,
-        "The data directory. Only one is supported: to use several disks, join them to one file system.",
+        "The data directory. Only one is supported. To use several disks, combine them into one file system.",
     ),
     key("log.dir", Kind::String, None, Rule::NotEmpty, false, "The data directory, if log.dirs is not set."),
     key(
@@ -304,7 +315,7 @@ const GENERAL_KEYS: &[Definition] = &[
         Some("1"),
         Rule::AtLeast(1),
         false,
-        "Number of partitions of new topics, if the request does not specify it.",
+        "The default number of partitions of a new topic.",
     ),
     key(
         "default.replication.factor",
@@ -312,7 +323,7 @@ const GENERAL_KEYS: &[Definition] = &[
         Some("1"),
         Rule::AtLeast(1),
         false,
-        "Number of replicas of new topics, if the request does not specify it.",
+        "The default replication factor of a new topic.",
     ),
     key("min.insync.replicas", Kind::Int, Some("1"), Rule::AtLeast(1), true, MIN_IN_SYNC_DOC),
     key("unclean.leader.election.enable", Kind::Boolean, Some("false"), Rule::Any, true, UNCLEAN_DOC),
@@ -322,16 +333,16 @@ const GENERAL_KEYS: &[Definition] = &[
         Some("true"),
         Rule::Any,
         false,
-        "Create a topic when a client asks for its metadata and allows its creation.",
+        "Whether a topic is created automatically when a client requests its metadata and allows automatic creation.",
     ),
-    key("delete.topic.enable", Kind::Boolean, Some("true"), Rule::Any, false, "Allow topics to be deleted."),
+    key("delete.topic.enable", Kind::Boolean, Some("true"), Rule::Any, false, "Whether topics can be deleted."),
     key(
         "message.max.bytes",
         Kind::Int,
         Some("1048588"),
         Rule::AtLeast(0),
         true,
-        "Largest record batch that topics accept by default, in bytes after compression.",
+        "The default maximum size of a record batch, in bytes after compression.",
     ),
     key("compression.type", Kind::String, Some("producer"), COMPRESSION_TYPES, true, COMPRESSION_DOC),
     key("compression.gzip.level", Kind::Int, Some("-1"), Rule::GzipLevel, true, GZIP_DOC),
@@ -343,7 +354,7 @@ const GENERAL_KEYS: &[Definition] = &[
         Some("104857600"),
         Rule::AtLeast(1),
         false,
-        "Largest request in bytes. A larger one closes the connection.",
+        "The maximum size of a request in bytes. The broker closes a connection that sends a larger request.",
     ),
     key(
         "socket.listen.backlog.size",
@@ -351,7 +362,7 @@ const GENERAL_KEYS: &[Definition] = &[
         Some("1024"),
         Rule::AtLeast(1),
         false,
-        "Number of connections that the kernel queues until they are accepted.",
+        "The maximum number of pending connections that the kernel queues on a listening socket.",
     ),
     key(
         "max.connections",
@@ -359,7 +370,7 @@ const GENERAL_KEYS: &[Definition] = &[
         Some("2147483647"),
         Rule::AtLeast(0),
         false,
-        "Largest number of connections of clients. Further ones wait; only the listener for other brokers, if clients have another one, accepts them. Also as listener.name.NAME.max.connections for one listener.",
+        "The maximum number of client connections. At the limit, new connections wait, except on the inter-broker listener if clients use a different one. Use listener.name.NAME.max.connections to limit a single listener.",
     ),
     key(
         "connections.max.idle.ms",
@@ -367,7 +378,7 @@ const GENERAL_KEYS: &[Definition] = &[
         Some("600000"),
         Rule::Any,
         false,
-        "Close connections that are not used for this long. A fetch waits no longer than that, either. Negative: never.",
+        "Connections that are idle for this long are closed. It also limits how long a fetch waits. A negative value disables the timeout.",
     ),
     key(
         "queued.max.request.bytes",
@@ -375,7 +386,7 @@ const GENERAL_KEYS: &[Definition] = &[
         Some("-1"),
         Rule::PositiveOrUnset,
         false,
-        "Bytes of requests that all shards together hold in memory. At the limit a request is not read until memory is free, without delaying others. -1: planned at start, at most 128 MiB a shard (tuning.md).",
+        "The maximum bytes of requests held in memory by all shards together. At the limit, a request is not read until memory is available; other requests are not delayed. With -1, the limit is computed at startup, up to 128 MiB per shard (see tuning.md).",
     ),
     key(
         "fetch.max.bytes",
@@ -383,7 +394,7 @@ const GENERAL_KEYS: &[Definition] = &[
         Some("57671680"),
         Rule::AtLeast(1024),
         false,
-        "Largest number of bytes returned to one fetch. At least one batch is always returned.",
+        "The maximum bytes returned for a fetch request. At least one batch is always returned.",
     ),
     key(
         "max.incremental.fetch.session.cache.slots",
@@ -391,7 +402,7 @@ const GENERAL_KEYS: &[Definition] = &[
         Some("1000"),
         Rule::AtLeast(0),
         false,
-        "Number of fetch sessions that all shards together keep (KIP-227).",
+        "The maximum number of incremental fetch sessions of all shards together (KIP-227).",
     ),
     key(
         "producer.id.expiration.ms",
@@ -399,7 +410,8 @@ const GENERAL_KEYS: &[Definition] = &[
         Some("86400000"),
         Rule::AtLeast(1),
         false,
-        "A partition forgets the sequence numbers of a producer that has not written to it for this long (KIP-98).",
+        "The state of a producer ID expires in a partition that the producer has not written to for this long \
+         (KIP-98).",
     ),
     key("log.cleanup.policy", Kind::List, Some("delete"), CLEANUP_POLICIES, true, POLICIES_DOC),
     key("log.cleaner.min.cleanable.ratio", Kind::Double, Some("0.5"), Rule::Share, true, MIN_RATIO_DOC),
@@ -412,7 +424,7 @@ const GENERAL_KEYS: &[Definition] = &[
         Some("15000"),
         Rule::AtLeast(0),
         true,
-        "Time between two searches for partitions to compact.",
+        "The interval between checks for partitions to compact.",
     ),
     key(
         "log.cleaner.dedupe.buffer.size",
@@ -420,7 +432,7 @@ const GENERAL_KEYS: &[Definition] = &[
         Some("134217728"),
         Rule::AtLeast(0),
         true,
-        "Bytes of memory for the keys that compactions of all shards compare, 24 for each key. A partition with more keys is compacted in several passes. Not set: a sixteenth of the memory that the process may use, at most the default.",
+        "The total memory, in bytes, used by all shards to deduplicate keys during compaction. Each key takes 24 bytes, and a partition with more keys than fit is compacted in several passes. If not set, it is 1/16 of the memory available to the process, up to the default.",
     ),
     key(
         "log.cleaner.io.buffer.size",
@@ -428,7 +440,8 @@ const GENERAL_KEYS: &[Definition] = &[
         Some("524288"),
         Rule::AtLeast(0),
         true,
-        "Bytes of read and write buffers for compactions of all shards, half for each.",
+        "The total memory, in bytes, of the compaction I/O buffers of all shards. Half is used for reading and half \
+         for writing.",
     ),
     key(
         "log.cleaner.io.buffer.load.factor",
@@ -436,7 +449,7 @@ const GENERAL_KEYS: &[Definition] = &[
         Some("0.9"),
         Rule::Share,
         true,
-        "How full log.cleaner.dedupe.buffer.size may get.",
+        "The maximum load factor of the deduplication buffer (log.cleaner.dedupe.buffer.size).",
     ),
     key(
         "log.cleaner.io.max.bytes.per.second",
@@ -444,7 +457,7 @@ const GENERAL_KEYS: &[Definition] = &[
         Some("1.7976931348623157E308"),
         Rule::Positive,
         true,
-        "Largest number of bytes that compactions of all shards read and write per second.",
+        "The maximum rate, in bytes per second, of compaction reads and writes on all shards together.",
     ),
     key(
         "log.retention.ms",
@@ -452,7 +465,7 @@ const GENERAL_KEYS: &[Definition] = &[
         None,
         Rule::PositiveOrUnset,
         true,
-        "How long records are kept: a segment is deleted when its newest record is older. Not set: log.retention.minutes. -1: forever.",
+        "The retention time. A segment is deleted when its newest record is older than this. If not set, log.retention.minutes is used. -1 means no time limit.",
     ),
     key(
         "log.retention.minutes",
@@ -460,23 +473,16 @@ const GENERAL_KEYS: &[Definition] = &[
         None,
         Rule::PositiveOrUnset,
         false,
-        "How long records are kept, in minutes. Not set: log.retention.hours.",
+        "The retention time in minutes. If not set, log.retention.hours is used.",
     ),
-    key(
-        "log.retention.hours",
-        Kind::Int,
-        Some("168"),
-        Rule::PositiveOrUnset,
-        false,
-        "How long records are kept, in hours.",
-    ),
+    key("log.retention.hours", Kind::Int, Some("168"), Rule::PositiveOrUnset, false, "The retention time in hours."),
     key(
         "log.retention.bytes",
         Kind::Long,
         Some("-1"),
         Rule::Any,
         true,
-        "Size that a partition keeps at least: old segments are deleted as long as the rest has this many bytes. -1: no limit.",
+        "The retention size of a partition. Old segments are deleted as long as at least this many bytes remain. -1 means no size limit.",
     ),
     key("log.local.retention.ms", Kind::Long, Some("-2"), Rule::AtLeast(-2), true, LOCAL_MS_DOC),
     key("log.local.retention.bytes", Kind::Long, Some("-2"), Rule::AtLeast(-2), true, LOCAL_BYTES_DOC),
@@ -486,7 +492,7 @@ const GENERAL_KEYS: &[Definition] = &[
         Some("300000"),
         Rule::AtLeast(1),
         false,
-        "Time between two searches for segments to delete.",
+        "The interval between checks for segments to delete.",
     ),
     key(
         "log.segment.delete.delay.ms",
@@ -494,7 +500,7 @@ const GENERAL_KEYS: &[Definition] = &[
         Some("60000"),
         Rule::AtLeast(0),
         true,
-        "How long the renamed files of deleted segments are kept before they are removed.",
+        "The delay before the files of a deleted segment are removed from the file system.",
     ),
     key(
         "log.roll.jitter.ms",
@@ -502,7 +508,7 @@ const GENERAL_KEYS: &[Definition] = &[
         None,
         Rule::AtLeast(0),
         true,
-        "Close segments up to this much earlier than log.roll.ms. Not set: log.roll.jitter.hours.",
+        "The maximum jitter subtracted from log.roll.ms. If not set, log.roll.jitter.hours is used.",
     ),
     key(
         "log.roll.jitter.hours",
@@ -510,7 +516,7 @@ const GENERAL_KEYS: &[Definition] = &[
         Some("0"),
         Rule::AtLeast(0),
         false,
-        "Close segments up to this much earlier, in hours.",
+        "The maximum jitter subtracted from the segment roll time, in hours.",
     ),
     key(
         "log.segment.bytes",
@@ -518,7 +524,7 @@ const GENERAL_KEYS: &[Definition] = &[
         Some("1073741824"),
         Rule::AtLeast(1 << 20),
         true,
-        "Size at which a segment is closed and the next one created.",
+        "The size at which a new segment is rolled.",
     ),
     key(
         "log.roll.ms",
@@ -526,7 +532,7 @@ const GENERAL_KEYS: &[Definition] = &[
         None,
         Rule::AtLeast(1),
         true,
-        "Age at which a segment is closed. Not set: log.roll.hours.",
+        "The age of the active segment at which a new segment is rolled. If not set, log.roll.hours is used.",
     ),
     key(
         "log.roll.hours",
@@ -534,7 +540,7 @@ const GENERAL_KEYS: &[Definition] = &[
         Some("168"),
         Rule::AtLeast(1),
         false,
-        "Age at which a segment is closed, in hours.",
+        "The age of the active segment at which a new segment is rolled, in hours.",
     ),
     key(
         "log.index.interval.bytes",
@@ -542,7 +548,7 @@ const GENERAL_KEYS: &[Definition] = &[
         Some("4096"),
         Rule::AtLeast(0),
         true,
-        "Bytes of a segment between two entries of its offset index.",
+        "The number of bytes of a segment between entries in its offset index.",
     ),
     key(
         "log.index.size.max.bytes",
@@ -550,7 +556,7 @@ const GENERAL_KEYS: &[Definition] = &[
         Some("10485760"),
         Rule::AtLeast(4),
         true,
-        "Largest size of a segment's index. When an index is full, the segment is closed.",
+        "The maximum size of a segment index. A new segment is rolled when an index is full.",
     ),
     key("log.preallocate", Kind::Boolean, Some("false"), Rule::Any, true, PREALLOCATE_DOC),
     key(
@@ -559,7 +565,7 @@ const GENERAL_KEYS: &[Definition] = &[
         Some("CreateTime"),
         TIMESTAMP_TYPES,
         true,
-        "Timestamps of records. CreateTime: as set by the producer. LogAppendTime: the broker's time when the records are appended.",
+        "The timestamp type of records. CreateTime is set by the producer. LogAppendTime is the time at which the broker appends the record.",
     ),
     key(
         "log.message.timestamp.before.max.ms",
@@ -567,7 +573,7 @@ const GENERAL_KEYS: &[Definition] = &[
         Some(MAX),
         Rule::AtLeast(0),
         true,
-        "How much earlier than the broker's time a record's timestamp may be.",
+        "The maximum time by which a record timestamp may be earlier than the broker's clock.",
     ),
     key(
         "log.message.timestamp.after.max.ms",
@@ -575,7 +581,7 @@ const GENERAL_KEYS: &[Definition] = &[
         Some("3600000"),
         Rule::AtLeast(0),
         true,
-        "How much later than the broker's time a record's timestamp may be.",
+        "The maximum time by which a record timestamp may be later than the broker's clock.",
     ),
     key(
         "log.flush.interval.messages",
@@ -583,7 +589,7 @@ const GENERAL_KEYS: &[Definition] = &[
         Some(MAX),
         Rule::AtLeast(1),
         true,
-        "With coreline.durability=written: flush to the disk after this many records.",
+        "With coreline.durability=written, the number of records after which an fsync is forced.",
     ),
     key(
         "log.flush.interval.ms",
@@ -591,12 +597,12 @@ const GENERAL_KEYS: &[Definition] = &[
         None,
         Rule::AtLeast(0),
         true,
-        "With coreline.durability=written: flush to the disk after this many milliseconds.",
+        "With coreline.durability=written, the time in milliseconds after which an fsync is forced.",
     ),
     positive(
         "offsets.topic.num.partitions",
         "50",
-        "Number of partitions of __consumer_offsets when it is created. Groups are distributed among them.",
+        "The number of partitions that __consumer_offsets is created with. Groups are distributed among them.",
     ),
     key(
         "offsets.topic.replication.factor",
@@ -604,7 +610,7 @@ const GENERAL_KEYS: &[Definition] = &[
         Some("3"),
         Rule::AtLeast(1),
         false,
-        "Number of replicas of __consumer_offsets. A cluster with fewer brokers keeps one on each, and adds replicas as it grows.",
+        "The replication factor of __consumer_offsets. A cluster with fewer brokers places one replica on each broker, and adds replicas as it grows.",
     ),
     key(
         "offsets.topic.segment.bytes",
@@ -612,12 +618,13 @@ const GENERAL_KEYS: &[Definition] = &[
         Some("104857600"),
         Rule::AtLeast(1 << 20),
         false,
-        "Segment size of __consumer_offsets when it is created. Small segments are compacted and loaded faster.",
+        "The segment size that __consumer_offsets is created with. Small segments speed up compaction and loading.",
     ),
     positive(
         "transaction.state.log.num.partitions",
         "50",
-        "Number of partitions of __transaction_state when it is created. Transactional ids are distributed among them.",
+        "The number of partitions that __transaction_state is created with. Transactional IDs are distributed among \
+         them.",
     ),
     key(
         "transaction.state.log.replication.factor",
@@ -625,21 +632,25 @@ const GENERAL_KEYS: &[Definition] = &[
         Some("3"),
         Rule::AtLeast(1),
         false,
-        "Number of replicas of __transaction_state. A cluster with fewer brokers keeps one on each, and adds replicas as it grows.",
+        "The replication factor of __transaction_state. A cluster with fewer brokers places one replica on each broker, and adds replicas as it grows.",
     ),
-    positive("transaction.state.log.min.isr", "2", "min.insync.replicas of __transaction_state when it is created."),
+    positive(
+        "transaction.state.log.min.isr",
+        "2",
+        "The value of min.insync.replicas that __transaction_state is created with.",
+    ),
     key(
         "transaction.state.log.segment.bytes",
         Kind::Int,
         Some("104857600"),
         Rule::AtLeast(1 << 20),
         false,
-        "Segment size of __transaction_state when it is created. Small segments are compacted and loaded faster.",
+        "The segment size that __transaction_state is created with. Small segments speed up compaction and loading.",
     ),
     positive(
         "transaction.state.log.load.buffer.size",
         "5242880",
-        "Bytes that a transaction coordinator reads at a time when it loads. A larger batch is read as a whole.",
+        "The read size in bytes when a transaction coordinator loads its state. A larger batch is still read in full.",
     ),
     key(
         "transaction.partition.verification.enable",
@@ -647,23 +658,23 @@ const GENERAL_KEYS: &[Definition] = &[
         Some("true"),
         Rule::Any,
         true,
-        "Whether a partition asks the coordinator before it accepts the first batch of a transaction, for clients that add partitions themselves (KIP-890). Without this check, a late batch can begin a transaction that never ends.",
+        "Whether the leader verifies with the coordinator that a partition was added to a transaction before it accepts the first batch (KIP-890). This applies to clients that add partitions explicitly. Without verification, a late batch can cause a hanging transaction.",
     ),
-    positive("transaction.max.timeout.ms", "900000", "Longest timeout that a transactional producer may request."),
+    positive("transaction.max.timeout.ms", "900000", "The maximum transaction timeout that a producer may request."),
     positive(
         "transactional.id.expiration.ms",
         "604800000",
-        "Remove transactional ids that were not used for this long.",
+        "A transactional ID expires when it has not been used for this long.",
     ),
     positive(
         "transaction.remove.expired.transaction.cleanup.interval.ms",
         "3600000",
-        "Time between two searches for expired transactional ids.",
+        "The interval between checks for expired transactional IDs.",
     ),
     positive(
         "offsets.load.buffer.size",
         "5242880",
-        "Bytes that a group coordinator reads at a time when it loads. A larger batch is read as a whole.",
+        "The read size in bytes when a group coordinator loads its state. A larger batch is still read in full.",
     ),
     key(
         "offset.metadata.max.bytes",
@@ -671,12 +682,12 @@ const GENERAL_KEYS: &[Definition] = &[
         Some("4096"),
         Rule::AtLeast(0),
         false,
-        "Largest size of the metadata that a client commits with an offset.",
+        "The maximum size of the metadata of an offset commit.",
     ),
     positive(
         "offsets.retention.minutes",
         "10080",
-        "How long committed offsets are kept after the group became empty, or after the commit if no member subscribes to the topic.",
+        "How long committed offsets are retained after the group becomes empty, or after the commit if no member subscribes to the topic.",
     ),
     key(
         "offsets.retention.check.interval.ms",
@@ -684,7 +695,7 @@ const GENERAL_KEYS: &[Definition] = &[
         Some("600000"),
         Rule::AtLeast(1),
         false,
-        "Time between two searches for expired offsets.",
+        "The interval between checks for expired offsets.",
     ),
     key(
         "group.min.session.timeout.ms",
@@ -692,7 +703,7 @@ const GENERAL_KEYS: &[Definition] = &[
         Some("6000"),
         Rule::AtLeast(0),
         false,
-        "Shortest session timeout that a member of a classic group may request.",
+        "The minimum session timeout that a member of a classic group may request.",
     ),
     key(
         "group.max.session.timeout.ms",
@@ -700,7 +711,7 @@ const GENERAL_KEYS: &[Definition] = &[
         Some("1800000"),
         Rule::AtLeast(0),
         false,
-        "Longest session timeout that a member of a classic group may request.",
+        "The maximum session timeout that a member of a classic group may request.",
     ),
     key(
         "group.initial.rebalance.delay.ms",
@@ -708,39 +719,40 @@ const GENERAL_KEYS: &[Definition] = &[
         Some("3000"),
         Rule::AtLeast(0),
         false,
-        "How long a new classic group waits for more members before its first generation.",
+        "How long the coordinator waits for more members to join a new classic group before the first rebalance.",
     ),
-    positive("group.max.size", "2147483647", "Largest number of members of a classic group."),
+    positive("group.max.size", "2147483647", "The maximum number of members of a classic group."),
     positive(
         "group.consumer.session.timeout.ms",
         "45000",
-        "Remove a member from its consumer group after this time without a heartbeat.",
+        "The session timeout of consumer groups. A member that sends no heartbeat for this long is removed from its \
+         group.",
     ),
+    positive("group.consumer.heartbeat.interval.ms", "5000", "The heartbeat interval of consumer group members."),
+    positive("group.consumer.min.session.timeout.ms", "45000", "The minimum session timeout of a consumer group."),
+    positive("group.consumer.max.session.timeout.ms", "60000", "The maximum session timeout of a consumer group."),
+    positive("group.consumer.min.heartbeat.interval.ms", "5000", "The minimum heartbeat interval of a consumer group."),
     positive(
-        "group.consumer.heartbeat.interval.ms",
-        "5000",
-        "Time between two heartbeats of a member of a consumer group.",
+        "group.consumer.max.heartbeat.interval.ms",
+        "15000",
+        "The maximum heartbeat interval of a consumer group.",
     ),
-    positive("group.consumer.min.session.timeout.ms", "45000", "Shortest session timeout of a consumer group."),
-    positive("group.consumer.max.session.timeout.ms", "60000", "Longest session timeout of a consumer group."),
-    positive("group.consumer.min.heartbeat.interval.ms", "5000", "Shortest heartbeat interval of a consumer group."),
-    positive("group.consumer.max.heartbeat.interval.ms", "15000", "Longest heartbeat interval of a consumer group."),
     key(
         "group.consumer.migration.policy",
         Kind::String,
         Some("bidirectional"),
         MIGRATIONS,
         false,
-        "How a group with members may change its protocol. upgrade: to the consumer protocol. downgrade: to the classic one. bidirectional: both.",
+        "Which online migrations a non-empty group allows. upgrade: from the classic to the consumer protocol. downgrade: from the consumer to the classic protocol. bidirectional: both. disabled: neither.",
     ),
-    positive("group.consumer.max.size", "2147483647", "Largest number of members of a consumer group."),
+    positive("group.consumer.max.size", "2147483647", "The maximum number of members of a consumer group."),
     key(
         "group.consumer.assignors",
         Kind::List,
         Some("uniform,range"),
         ASSIGNORS,
         false,
-        "Partition assignors for consumer groups. The first one is the default.",
+        "The server-side assignors for consumer groups. The first one is the default.",
     ),
     key(
         "group.consumer.regex.refresh.interval.ms",
@@ -748,7 +760,7 @@ const GENERAL_KEYS: &[Definition] = &[
         Some("600000"),
         Rule::AtLeast(10_000),
         false,
-        "Time between two matches of subscribed regular expressions against new topics.",
+        "The interval at which subscribed regular expressions are matched against new topics.",
     ),
     key(
         "coreline.cores",
@@ -756,7 +768,7 @@ const GENERAL_KEYS: &[Definition] = &[
         Some("all"),
         Rule::NotEmpty,
         false,
-        "The cores to run on, one shard on each: all, a count, or a list such as 0,2,4. A single number is a count; write 0, with a comma for core 0 only. A controller without the broker role runs on one core.",
+        "The CPU cores to run on, with one shard per core: all, a count, or a list such as 0,2,4. A single number is a count, so add a trailing comma to select one core (0,). A controller without the broker role uses one core.",
     ),
     key(
         "coreline.core.port",
@@ -764,7 +776,7 @@ const GENERAL_KEYS: &[Definition] = &[
         None,
         Rule::Between(1, 65_535),
         false,
-        "Presents each core to clients as a broker of its own, so that no request crosses cores: core n listens on this port + n and, on node 1, is broker 1 + 1000n. Not set: off. Not for clusters of several nodes. Limitations: cores.md.",
+        "Advertises each core to clients as a separate broker, so that no request crosses cores. Core n listens on this port + n and, on node 1, has the broker ID 1 + 1000n. Disabled if not set. Not supported in multi-node clusters; see cores.md for other limitations.",
     ),
     key(
         "coreline.steering",
@@ -772,7 +784,7 @@ const GENERAL_KEYS: &[Definition] = &[
         Some("on"),
         ON_OFF,
         false,
-        "Whether a connection moves to the core that owns nearly all partitions it uses: on or off. Clients do not notice.",
+        "Whether a connection is moved to the core that owns nearly all of the partitions it uses. The move is transparent to clients.",
     ),
     key(
         "coreline.balance",
@@ -780,7 +792,7 @@ const GENERAL_KEYS: &[Definition] = &[
         Some("off"),
         ON_OFF,
         false,
-        "Whether partitions move from busy cores to others, one at a time: on or off. Clients wait some milliseconds during a move. Details: cores.md.",
+        "Whether partitions are moved from busy cores to other cores, one at a time. Requests for a partition wait a few milliseconds while it moves. See cores.md.",
     ),
     key(
         "coreline.balance.interval.ms",
@@ -788,7 +800,7 @@ const GENERAL_KEYS: &[Definition] = &[
         Some("10000"),
         Rule::Between(100, 3_600_000),
         false,
-        "With coreline.balance=on: time between two measurements of load. Partitions leave a core that was busy in six measurements in a row, and then stay for sixty.",
+        "The interval between load measurements with coreline.balance=on. Partitions are moved off a core that was busy in 6 consecutive measurements, and are not moved again for 60 measurements.",
     ),
     key(
         "coreline.io.backend",
@@ -796,7 +808,7 @@ const GENERAL_KEYS: &[Definition] = &[
         Some("auto"),
         Rule::OneOf(&["auto", "io_uring", "epoll"]),
         false,
-        "How files are read and written. io_uring: by io_uring; without it, the node does not start. epoll: by helper threads, which takes more CPU. auto: by io_uring where it is available, otherwise as epoll. Details: platforms.md.",
+        "The file I/O backend. io_uring: startup fails if io_uring is unavailable. epoll: helper threads perform file I/O, which uses more CPU. auto: io_uring if it is available, otherwise epoll. See platforms.md.",
     ),
     key(
         "coreline.poll",
@@ -804,7 +816,7 @@ const GENERAL_KEYS: &[Definition] = &[
         Some("never"),
         Rule::OneOf(&["adaptive", "never", "dedicated"]),
         false,
-        "Whether an idle core polls for work. never: it sleeps at once. adaptive: it polls for up to 50 µs first, if recent waits were short. dedicated: it polls all the time, for cores that run nothing else. Measurements: tuning.md.",
+        "Whether an idle core busy-polls for work. never: it sleeps immediately. adaptive: it first polls for up to 50 µs if recent waits were short. dedicated: it polls continuously, which suits cores that run nothing else. See tuning.md for measurements.",
     ),
     key(
         "coreline.durability",
@@ -812,7 +824,7 @@ const GENERAL_KEYS: &[Definition] = &[
         Some("durable"),
         DURABILITY,
         true,
-        "When a write is acknowledged. durable: after it is flushed to the disk. written: after it is written to the disk by direct I/O, without a flush.",
+        "When a write is acknowledged. durable: after it is written and synced to disk (fsync). written: after it is written with direct I/O, without fsync.",
     ),
     key("coreline.key.schema.validation", Kind::Boolean, Some("false"), Rule::Any, true, KEY_SCHEMA_DOC),
     key("coreline.value.schema.validation", Kind::Boolean, Some("false"), Rule::Any, true, VALUE_SCHEMA_DOC),
@@ -822,7 +834,7 @@ const GENERAL_KEYS: &[Definition] = &[
         Some("268435456"),
         Rule::AtLeast(16 << 20),
         false,
-        "Size of each shard's journal. The journal is read at start, so its size bounds the time of recovery. While tens of thousands of partitions are flushed, it may grow by 4 KiB for each.",
+        "The size of each shard's journal (write-ahead log). The journal is replayed at startup, so its size bounds the recovery time. While tens of thousands of partitions are being flushed, it may grow by 4 KiB per partition.",
     ),
     key(
         "coreline.recovery.max.ms",
@@ -830,7 +842,7 @@ const GENERAL_KEYS: &[Definition] = &[
         Some("1000"),
         Rule::AtLeast(100),
         false,
-        "Target for the time of a start after a crash. Each shard keeps its journal short enough for it, based on the speed of the last start and the number of partitions.",
+        "The target for the startup time after a crash. Each shard limits the length of its journal accordingly, based on the speed of the last startup and the number of partitions.",
     ),
     key(
         "coreline.stall.threshold.ms",
@@ -838,7 +850,7 @@ const GENERAL_KEYS: &[Definition] = &[
         Some("250"),
         Rule::AtLeast(50),
         false,
-        "A follower or a disk that takes longer than this, and several times as long as those of the other nodes, counts as stalled: the broker leaves the ISR or loses its leadership. Raise it if one replica is much farther away than the others. Use the same value on all nodes.",
+        "A follower or disk is considered stalled if its latency exceeds this threshold and is several times that of the other nodes. The broker is then removed from the ISR or loses leadership. Increase it if one replica is much farther away than the others. Use the same value on all nodes.",
     ),
     key(
         "coreline.commit.pause.max.us",
@@ -846,7 +858,7 @@ const GENERAL_KEYS: &[Definition] = &[
         Some("1000"),
         Rule::AtLeast(0),
         false,
-        "The longest time that a group commit waits for more records, in microseconds; 0 for never. It waits only while small requests come faster than the disk commits them, and at most four times as long as a commit takes.",
+        "The maximum time, in microseconds, that a group commit waits for more records; 0 disables the wait. It waits only while small requests arrive faster than the disk can sync them, and for at most 4 times the duration of a group commit.",
     ),
     key(
         "coreline.cache.bytes",
@@ -854,7 +866,7 @@ const GENERAL_KEYS: &[Definition] = &[
         Some("67108864"),
         Rule::AtLeast(1 << 20),
         false,
-        "Memory of each shard for recently written records, from which consumers that are not far behind are served. Not set: planned at start, and grows where consumers are further behind (tuning.md). Above 64 MiB it gives way when other programs need the memory.",
+        "The size of each shard's cache of recent records, which serves consumers with little lag. If not set, it is computed at startup and grows when consumers lag further behind (see tuning.md). Memory above 64 MiB is released when other processes need it.",
     ),
     key(
         "coreline.unflushed.bytes",
@@ -862,7 +874,7 @@ const GENERAL_KEYS: &[Definition] = &[
         Some("134217728"),
         Rule::AtLeast(16 << 20),
         false,
-        "Memory of each shard for records that are in the journal but not in their segments yet. At the limit, writes wait. Not set: planned at start, at most the default (tuning.md).",
+        "The memory of each shard for records that are in the journal but not yet flushed to their segments. Writes wait when the limit is reached. If not set, it is computed at startup, up to the default (see tuning.md).",
     ),
     key(
         "coreline.open.files",
@@ -870,7 +882,7 @@ const GENERAL_KEYS: &[Definition] = &[
         Some("4096"),
         Rule::AtLeast(16),
         false,
-        "Largest number of files that each shard keeps open. It does not limit the number of partitions.",
+        "The maximum number of files that each shard keeps open. It does not limit the number of partitions.",
     ),
     key(
         "coreline.latency",
@@ -878,7 +890,7 @@ const GENERAL_KEYS: &[Definition] = &[
         Some("on"),
         ON_OFF,
         false,
-        "Whether the time of each stage of a request is measured, for coreline latency and the latency metrics: on or off.",
+        "Whether to measure the duration of each stage of a request, for coreline latency and the latency metrics.",
     ),
     key(
         "coreline.huge.code",
@@ -886,7 +898,7 @@ const GENERAL_KEYS: &[Definition] = &[
         Some("on"),
         ON_OFF,
         false,
-        "Whether the program's code is moved to huge pages at start, which makes small requests cheaper: on or off. Profilers such as perf need off to name functions.",
+        "Whether the code of the binary is remapped to huge pages at startup, which reduces the CPU cost of small requests. Set it to off so that profilers such as perf can resolve symbols.",
     ),
     key(
         "coreline.metrics.listener",
@@ -894,7 +906,7 @@ const GENERAL_KEYS: &[Definition] = &[
         Some(""),
         Rule::Any,
         false,
-        "Where to serve metrics (GET /metrics, OpenMetrics text), as host:port; port 0: any free port. Empty: off. There is no access control.",
+        "The address of the metrics endpoint (GET /metrics, OpenMetrics format), as host:port. Port 0 selects a free port. Disabled if empty. The endpoint has no authentication.",
     ),
     key(
         "coreline.metrics.topics.max",
@@ -902,7 +914,7 @@ const GENERAL_KEYS: &[Definition] = &[
         Some("1000"),
         Rule::AtLeast(0),
         false,
-        "Number of topics with their own metrics, in the order of their names. All others are summed up as topic (others).",
+        "The maximum number of topics with their own series, selected in name order. The remaining topics are aggregated as topic (others).",
     ),
     key(
         "coreline.metrics.partitions.max",
@@ -910,7 +922,7 @@ const GENERAL_KEYS: &[Definition] = &[
         Some("1000"),
         Rule::AtLeast(0),
         false,
-        "Number of partitions with their own metrics under Kafka's names, in the order of their topics' names. All others are summed up as topic (others).",
+        "The maximum number of partitions with their own series under Kafka's metric names, selected in topic name order. The remaining partitions are aggregated as topic (others).",
     ),
     key(
         "coreline.metrics.kafka.names",
@@ -918,7 +930,7 @@ const GENERAL_KEYS: &[Definition] = &[
         Some("on"),
         ON_OFF,
         false,
-        "Whether metrics that exist only for Kafka's dashboards and alert rules are served, too: on or off. Details: metrics.md.",
+        "Whether to export the metrics that exist only for compatibility with Kafka dashboards and alert rules. See metrics.md.",
     ),
     key(
         "coreline.http.listener",
@@ -926,6 +938,6 @@ const GENERAL_KEYS: &[Definition] = &[
         Some(""),
         Rule::Any,
         false,
-        "Where to serve the console, the schema registry, metrics and health checks: http://host:port or, with the certificate in ssl.keystore.location, https://host:port; port 0: any free port. Empty: off. Where clients of the broker must log in, users must do so here, too.",
+        "The address of the console, schema registry, metrics and health checks: http://host:port, or https://host:port with the certificate in ssl.keystore.location. Port 0 selects a free port. Disabled if empty. If Kafka clients must authenticate, HTTP users must authenticate as well.",
     ),
 ];

@@ -107,9 +107,9 @@ mod tests {
         let error = broker_key("log.segment.byte").expect_err("unknown").to_string();
         assert_eq!(error, "unknown configuration key \"log.segment.byte\": did you mean \"log.segment.bytes\"?");
         for (key, why) in [
-            ("num.io.threads", "each core has one thread, and coreline.cores sets their number"),
+            ("num.io.threads", "each core runs one thread, and coreline.cores sets the number of cores"),
             ("log.cleaner.enable", "topics with cleanup.policy=compact are always compacted"),
-            ("zookeeper.connect", "Kafka 4 does not have it either"),
+            ("zookeeper.connect", "it was removed in Kafka 4 or earlier"),
         ] {
             let error = broker_key(key).expect_err("unsupported").to_string();
             assert_eq!(error, format!("configuration key \"{key}\" is not supported: {why}"));

@@ -36,13 +36,13 @@ const GROUP_KEYS: &[GroupDefinition] = &[
         "consumer.heartbeat.interval.ms",
         "heartbeat.interval.ms",
         "5000",
-        "Time between two heartbeats of a member of this consumer group.",
+        "The heartbeat interval of the members of this consumer group.",
     ),
     millis(
         "consumer.session.timeout.ms",
         "session.timeout.ms",
         "45000",
-        "Remove a member from this consumer group after this time without a heartbeat.",
+        "The session timeout of this consumer group. A member that sends no heartbeat for this long is removed.",
     ),
 ];
 
@@ -138,7 +138,7 @@ pub(super) fn validate_broker(integer: &dyn Fn(&str) -> i64) -> Result<(), Confi
             return Ok(());
         }
         let (a, b) = (integer(&less), integer(&more));
-        Err(ConfigError::Conflict(format!("{less} is {a} and {more} is {b}: it must not be greater")))
+        Err(ConfigError::Conflict(format!("{less} is {a} and {more} is {b}: the first must not exceed the second")))
     };
     ordered("group.min.session.timeout.ms".into(), "group.max.session.timeout.ms".into())?;
     for GroupDefinition { part, .. } in GROUP_KEYS {

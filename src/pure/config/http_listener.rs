@@ -56,7 +56,7 @@ pub(super) fn parse(text: &str) -> Result<Option<(Endpoint, bool)>, ConfigError>
 pub(super) fn read_certificate(find: Find<'_>) -> Result<TlsSettings, SettingError> {
     let settings = TlsSettings::read(find)?;
     if settings.key_store.is_none() {
-        let expected = format!("expected the file with the node's certificate, because {KEY} begins with https");
+        let expected = format!("expected a key store file with the node's certificate, because {KEY} uses https");
         return Err(SettingError { key: "ssl.keystore.location".to_owned(), expected });
     }
     Ok(TlsSettings { client_auth: ClientAuth::None, ..settings })
@@ -83,16 +83,16 @@ impl BrokerConfig {
         if http.needs_login {
             return http.tls.is_none().then(|| {
                 format!(
-                    "passwords of the console's users travel in plain text: let {KEY} begin with https://, or put a \
-                     proxy with TLS before it"
+                    "console passwords are sent in plain text: use https:// in {KEY}, or put a TLS proxy in front of \
+                     it"
                 )
             });
         }
         let is_closed = self.listeners.iter().all(|listener| is_loopback(&listener.address));
         is_closed.then(|| {
             format!(
-                "other machines can use the console at {} without a login, and with it everything that clients on \
-                 this machine can do",
+                "the console at {} is reachable from other machines without authentication, and gives them the same \
+                 access as local clients",
                 http.address
             )
         })
@@ -168,7 +168,7 @@ mod tests {
         let notice = |settings: &[(&str, &str)]| BrokerConfig::of(settings).http_notice();
         let (everywhere, plain) = ((KEY, "0.0.0.0:1"), ("sasl.enabled.mechanisms", "SCRAM-SHA-256"));
         assert_eq!(notice(&[(KEY, "127.0.0.1:1")]), None);
-        assert!(notice(&[everywhere]).is_some_and(|notice| notice.contains("0.0.0.0:1 without a login")));
+        assert!(notice(&[everywhere]).is_some_and(|notice| notice.contains("0.0.0.0:1 is reachable from other")));
         assert_eq!(notice(&[everywhere, ("listeners", "PLAINTEXT://0.0.0.0:9092")]), None);
         let sasl = ("listeners", "SASL_PLAINTEXT://0.0.0.0:9092");
         assert!(notice(&[everywhere, sasl, plain]).is_some_and(|notice| notice.contains("https://")));

@@ -23,10 +23,10 @@ pub(super) struct RefusedKey {
 }
 
 /// Why the key of a plugin has no effect.
-pub(super) const OF_PLUGINS: &str = "it belongs to a plugin or a tool, which Kafka passes it on to";
+pub(super) const OF_PLUGINS: &str = "it configures a plugin or tool, and Kafka only passes it through";
 
 /// Why a key that only the launchers of container images read has no effect.
-pub(super) const OF_IMAGES: &str = "container images write it, and a broker of Kafka does not read it";
+pub(super) const OF_IMAGES: &str = "container images set it, but Kafka brokers do not read it";
 
 const fn group(why: &'static str, keys: &'static [&'static str]) -> KeysWithoutEffect {
     KeysWithoutEffect { why, keys }
@@ -41,27 +41,27 @@ pub(super) const REFUSED_KEYS: &[RefusedKey] = &[
     refused(
         "client.quota.callback.class",
         "",
-        "clients would have the quotas in the metadata, not what the class decides",
+        "the quotas in the cluster metadata would apply instead of those from the callback",
     ),
-    refused("create.topic.policy.class.name", "", "topics would be created that the policy forbids"),
-    refused("alter.config.policy.class.name", "", "settings would be changed that the policy forbids"),
+    refused("create.topic.policy.class.name", "", "topics that violate the policy could be created"),
+    refused("alter.config.policy.class.name", "", "configuration changes that violate the policy would be accepted"),
     refused(
         "remote.log.storage.system.enable",
         "false",
-        "there is no remote storage, so all records stay on the local disk",
+        "tiered storage is not supported, so all records remain on the local disk",
     ),
     refused("log.cleaner.enable", "true", "topics with cleanup.policy=compact are always compacted"),
     refused(
         "transaction.two.phase.commit.enable",
         "false",
-        "transactions that wait for their second phase would time out",
+        "prepared transactions would time out while they wait for the second phase",
     ),
 ];
 
 /// Keys that are accepted and have no effect.
 pub(super) const KEYS_WITHOUT_EFFECT: &[KeysWithoutEffect] = &[
     group(
-        "each core has one thread, and coreline.cores sets their number",
+        "each core runs one thread, and coreline.cores sets the number of cores",
         &[
             "num.network.threads",
             "num.io.threads",
@@ -73,12 +73,12 @@ pub(super) const KEYS_WITHOUT_EFFECT: &[KeysWithoutEffect] = &[
         ],
     ),
     group(
-        "the system chooses the size of socket buffers",
+        "the operating system sizes the socket buffers",
         &["socket.send.buffer.bytes", "socket.receive.buffer.bytes", "replica.socket.receive.buffer.bytes"],
     ),
-    group("waiting requests are limited by their bytes, with queued.max.request.bytes", &["queued.max.requests"]),
+    group("queued requests are limited by size, with queued.max.request.bytes", &["queued.max.requests"]),
     group(
-        "requests between nodes have fixed time limits",
+        "requests between nodes have fixed timeouts",
         &[
             "request.timeout.ms",
             "socket.connection.setup.timeout.ms",
@@ -92,30 +92,30 @@ pub(super) const KEYS_WITHOUT_EFFECT: &[KeysWithoutEffect] = &[
         ],
     ),
     group(
-        "controller.quorum.election.timeout.ms decides when controllers elect a leader",
+        "controller.quorum.election.timeout.ms determines when controllers elect a leader",
         &["controller.quorum.fetch.timeout.ms", "controller.quorum.election.backoff.max.ms"],
     ),
     group(
-        "changes of the metadata are written at once, and those that come meanwhile together",
+        "metadata changes are written immediately, and concurrent changes are batched",
         &["controller.quorum.append.linger.ms"],
     ),
     group(
-        "a node that starts waits for the controllers as long as it takes",
+        "at startup, a node waits for the controllers indefinitely",
         &["initial.broker.registration.timeout.ms", "server.max.startup.time.ms"],
     ),
-    group("the listener for other nodes always opens before those for clients", &["early.start.listeners"]),
-    group("clients are always sent elsewhere before a broker stops", &["controlled.shutdown.enable"]),
+    group("the controller listener always starts before the client listeners", &["early.start.listeners"]),
+    group("controlled shutdown is always enabled", &["controlled.shutdown.enable"]),
     group(
-        "the controller does not log how long its work takes",
+        "the controller does not log event processing times",
         &["controller.performance.sample.period.ms", "controller.performance.always.log.threshold.ms"],
     ),
-    group("each core fetches from the cores of the leaders that share its partitions", &["num.replica.fetchers"]),
+    group("each core fetches directly from the cores that lead its partitions", &["num.replica.fetchers"]),
     group(
-        "a follower gets new records at once, and tries again at once",
+        "followers receive new records immediately, and retry without backoff",
         &["replica.fetch.min.bytes", "replica.fetch.backoff.ms"],
     ),
     group(
-        "throttles of replication hold all the time, not on average over windows",
+        "replication throttles apply continuously, not as an average over windows",
         &[
             "replication.quota.window.num",
             "replication.quota.window.size.seconds",
@@ -123,13 +123,13 @@ pub(super) const KEYS_WITHOUT_EFFECT: &[KeysWithoutEffect] = &[
             "alter.log.dirs.replication.quota.window.size.seconds",
         ],
     ),
-    group("partitions without a leader do not wait for the next check", &["unclean.leader.election.interval.ms"]),
+    group("leader elections do not wait for a periodic check", &["unclean.leader.election.interval.ms"]),
     group(
-        "coordinators wait 5 s for the replicas, as Kafka does by default, and then ask clients to retry",
+        "coordinators wait 5 s for replication, which is Kafka's default, and then ask clients to retry",
         &["offsets.commit.timeout.ms"],
     ),
     group(
-        "the journal makes records durable, and needs no checkpoints or delays",
+        "the journal makes records durable without periodic checkpoints or delays",
         &[
             "log.flush.scheduler.interval.ms",
             "log.flush.offset.checkpoint.interval.ms",
@@ -140,7 +140,7 @@ pub(super) const KEYS_WITHOUT_EFFECT: &[KeysWithoutEffect] = &[
         ],
     ),
     group(
-        "the metadata log is in the data directory, and is kept short by snapshots",
+        "the metadata log is stored in the data directory, and snapshots limit its size",
         &[
             "metadata.log.dir",
             "metadata.log.max.record.bytes.between.snapshots",
@@ -153,7 +153,7 @@ pub(super) const KEYS_WITHOUT_EFFECT: &[KeysWithoutEffect] = &[
         ],
     ),
     group(
-        "requests that wait are forgotten as soon as they are answered",
+        "delayed requests are removed as soon as they complete",
         &[
             "fetch.purgatory.purge.interval.requests",
             "producer.purgatory.purge.interval.requests",
@@ -161,7 +161,7 @@ pub(super) const KEYS_WITHOUT_EFFECT: &[KeysWithoutEffect] = &[
         ],
     ),
     group(
-        "classic and consumer groups are always served, and their offsets are written at once and not compressed",
+        "classic and consumer groups are always enabled, and offsets are written immediately and uncompressed",
         &[
             "group.coordinator.rebalance.protocols",
             "group.coordinator.append.linger.ms",
@@ -169,13 +169,16 @@ pub(super) const KEYS_WITHOUT_EFFECT: &[KeysWithoutEffect] = &[
         ],
     ),
     group(
-        "transactions and producer ids end when their time is over, not at the next check",
+        "transactions and producer IDs expire at their deadline, not at a periodic check",
         &["transaction.abort.timed.out.transaction.cleanup.interval.ms", "producer.id.expiration.check.interval.ms"],
     ),
-    group("one answer describes at most 2000 partitions", &["max.request.partition.size.limit"]),
-    group("there are no unstable versions", &["unstable.api.versions.enable", "unstable.feature.versions.enable"]),
+    group("a response describes at most 2000 partitions", &["max.request.partition.size.limit"]),
     group(
-        "there are no share groups",
+        "there are no unstable API or feature versions",
+        &["unstable.api.versions.enable", "unstable.feature.versions.enable"],
+    ),
+    group(
+        "share groups are not supported",
         &[
             "group.share.assignors",
             "group.share.delivery.count.limit",
@@ -210,7 +213,7 @@ pub(super) const KEYS_WITHOUT_EFFECT: &[KeysWithoutEffect] = &[
         ],
     ),
     group(
-        "there are no Streams groups",
+        "Streams groups are not supported",
         &[
             "group.streams.heartbeat.interval.ms",
             "group.streams.initial.rebalance.delay.ms",
@@ -225,7 +228,7 @@ pub(super) const KEYS_WITHOUT_EFFECT: &[KeysWithoutEffect] = &[
         ],
     ),
     group(
-        "the Kerberos library gets new tickets with the node's key, and never calls kinit",
+        "the Kerberos library obtains new tickets from the keytab, and never runs kinit",
         &[
             "sasl.kerberos.kinit.cmd",
             "sasl.kerberos.min.time.before.relogin",
@@ -234,7 +237,7 @@ pub(super) const KEYS_WITHOUT_EFFECT: &[KeysWithoutEffect] = &[
         ],
     ),
     group(
-        "a node gets another access token after 80 % of the time for which the last one is good",
+        "a node refreshes its access token after 80 % of the token's lifetime",
         &[
             "sasl.login.refresh.buffer.seconds",
             "sasl.login.refresh.min.period.seconds",
@@ -243,11 +246,11 @@ pub(super) const KEYS_WITHOUT_EFFECT: &[KeysWithoutEffect] = &[
         ],
     ),
     group(
-        "a node asks for an access token again when it next needs one",
+        "a node retries a failed token request when it next needs a token",
         &["sasl.login.retry.backoff.max.ms", "sasl.login.retry.backoff.ms"],
     ),
     group(
-        "a node gets access tokens with its name and its password, or from a file, but not with assertions",
+        "a node obtains access tokens with client credentials or from a file, not with JWT assertions",
         &[
             "sasl.oauthbearer.assertion.algorithm",
             "sasl.oauthbearer.assertion.claim.aud",
@@ -263,7 +266,7 @@ pub(super) const KEYS_WITHOUT_EFFECT: &[KeysWithoutEffect] = &[
         ],
     ),
     group(
-        "TLS and SASL do not use Java's providers and plugins",
+        "TLS and SASL do not use Java providers or plugins",
         &[
             "sasl.client.callback.handler.class",
             "sasl.login.class",
@@ -279,7 +282,7 @@ pub(super) const KEYS_WITHOUT_EFFECT: &[KeysWithoutEffect] = &[
         ],
     ),
     group(
-        "there is no remote storage, and remote.log.storage.system.enable is not set",
+        "tiered storage is not supported, and remote.log.storage.system.enable is not set",
         &[
             "remote.fetch.max.wait.ms",
             "remote.list.offsets.request.timeout.ms",
@@ -327,7 +330,7 @@ pub(super) const KEYS_WITHOUT_EFFECT: &[KeysWithoutEffect] = &[
         ],
     ),
     group(
-        "Kafka 4 does not have it either",
+        "it was removed in Kafka 4 or earlier",
         &[
             "zookeeper.",
             "advertised.host.name",

@@ -189,7 +189,7 @@ pub(super) fn read_listeners(settings: &ListenerSettings, secure: Secure<'_>) ->
         open_for_clients(settings, clients, &told_to_clients, (&protocols, secure), &mut found)?;
     } else if let Some(Named { name, .. }) = clients.first() {
         let expected = format!(
-            "a controller without the broker role has no listeners for clients: remove {name}, or add it to \
+            "a controller without the broker role cannot have client listeners: remove {name}, or add it to \
              {CONTROLLERS}"
         );
         return Err(invalid(LISTENERS, &settings.listeners, expected));
@@ -223,7 +223,7 @@ fn open_for_clients(
     let inter_broker = settings.inter_broker.as_deref().map(str::to_uppercase);
     if let Some(name) = inter_broker.as_deref().filter(|name| !clients.iter().any(|l| l.name == *name)) {
         let names: Vec<&str> = clients.iter().map(|l| l.name.as_str()).collect();
-        let expected = format!("expected one of the listeners for clients: {}", names.join(", "));
+        let expected = format!("expected one of the client listeners: {}", names.join(", "));
         return Err(invalid(INTER_BROKER, &[name.to_owned()], expected));
     }
     let is_secure = |l: &Named| protocols.get(&l.name).is_some_and(|protocol| *protocol != SecurityProtocol::Plaintext);
@@ -243,7 +243,7 @@ fn open_for_clients(
             }
             // Nobody connects to it, unless there are other brokers: `quorum` refuses it then.
             Some((protocol, Err(error))) if is_inter_broker && several => {
-                let why = format!("it is for other brokers and uses {protocol}, and {error}");
+                let why = format!("it is the inter-broker listener and uses {protocol}, and {error}");
                 found.closed.push(Unused { key: client.name, why });
             }
             Some((protocol, Err(error))) => {
@@ -252,15 +252,15 @@ fn open_for_clients(
             }
             None => {
                 let expected = format!(
-                    "no security protocol for the listener {name}: add {name}:PLAINTEXT to {PROTOCOLS} or, if it is \
-                     for other nodes, {name} to {CONTROLLERS}"
+                    "no security protocol for the listener {name}: add {name}:PLAINTEXT to {PROTOCOLS} or, if it is a \
+                     controller listener, add {name} to {CONTROLLERS}"
                 );
                 return Err(invalid(LISTENERS, &settings.listeners, expected));
             }
         }
     }
     if found.open.is_empty() {
-        let expected = format!("expected a listener for clients beside those in {CONTROLLERS}");
+        let expected = format!("expected a client listener in addition to those in {CONTROLLERS}");
         return Err(invalid(LISTENERS, &settings.listeners, expected));
     }
     Ok(())
@@ -419,8 +419,8 @@ mod tests {
                 "listeners=S://a:1 inter.broker.listener.name=S",
                 "the listener S uses SASL_SSL, and ssl.keystore.location",
             ),
-            ("listeners=A://a:1 controller.listener.names=A", "a listener for clients"),
-            ("listeners=A://a:1 inter.broker.listener.name=B", "listeners for clients: A"),
+            ("listeners=A://a:1 controller.listener.names=A", "a client listener"),
+            ("listeners=A://a:1 inter.broker.listener.name=B", "client listeners: A"),
             ("listeners=A://a:1 advertised.listeners=B://b:1", "B is not in listeners, which has A"),
             ("inter.broker.listener.name=PLAINTEXT security.inter.broker.protocol=PLAINTEXT", "only one of"),
         ];

@@ -36,7 +36,7 @@ impl Mistyped {
         let (mut meant, mut mistakes) = (value.to_owned(), Vec::new());
         if let Some(at) = comment_start(value).filter(|_| !is_pattern) {
             value[..at].trim_end().clone_into(&mut meant);
-            mistakes.push("a comment needs a line of its own");
+            mistakes.push("a comment must be on its own line");
         }
         if meant.starts_with(QUOTES) {
             meant.retain(|c| !QUOTES.contains(&c));
@@ -104,8 +104,8 @@ mod tests {
     #[test]
     fn the_message_names_each_mistake_and_the_correction() {
         let found = Mistyped::find("log.dirs", "\"data\" # fast", None).expect("mistyped");
-        let expected = "log.dirs=\"data\" # fast is taken literally (a comment needs a line of its own, quotes are part of \
-                        the value); did you mean log.dirs=data?";
+        let expected = "log.dirs=\"data\" # fast is taken literally (a comment must be on its own line, quotes are \
+             part of the value); did you mean log.dirs=data?";
         assert_eq!(found.to_string(), expected);
     }
 

@@ -41,7 +41,7 @@ impl BrokerConfig {
         let address = listener.map(|listener| self.advertised_at(listener, listener.address.port));
         let is = format!("node {} is {roles}", self.node_id);
         match (quorum.needs_others(), address) {
-            (false, None) => format!("{is}, a cluster of its own"),
+            (false, None) => format!("{is} of a single-node cluster"),
             (false, Some(address)) => format!("{is}; other nodes can join it at {address}"),
             (true, None) => format!("{is} of a cluster with the controllers {}", self.named_controllers()),
             (true, Some(address)) => {
@@ -98,8 +98,8 @@ impl BrokerConfig {
     fn data_dir_notice(&self) -> Option<String> {
         let emptied = EMPTIED_DIRECTORIES.into_iter().find(|emptied| self.data_dir.starts_with(emptied))?;
         Some(format!(
-            "the system may remove the data in {}, because it empties {emptied} at boot or by age: stop the node, move \
-             the directory to another place, and set log.dirs to that",
+            "the data in {} may be lost, because the system cleans {emptied} at boot or periodically: stop the node, \
+             move the directory, and update log.dirs",
             self.data_dir.display()
         ))
     }
@@ -110,7 +110,7 @@ impl BrokerConfig {
         let names: Vec<&str> = self.listeners.iter().filter(is_wildcard).map(|l| l.name.as_str()).collect();
         let first = names.first()?;
         Some(format!(
-            "clients of the listener {} are told to connect to {}; if they cannot, set \
+            "the listener {} is advertised as {}; if clients cannot connect to that address, set \
              advertised.listeners={first}://HOST:PORT",
             names.join(", "),
             self.host
@@ -125,8 +125,8 @@ impl BrokerConfig {
         let (name, host) = (&listener.name, &self.host);
         (self.quorum.needs_others() && !is_named).then(|| {
             format!(
-                "other nodes are told to connect to this controller at {host}; if they cannot, add {name}://HOST:PORT \
-                 to advertised.listeners"
+                "this controller is advertised as {host}; if other nodes cannot connect to that address, add \
+                 {name}://HOST:PORT to advertised.listeners"
             )
         })
     }
@@ -139,8 +139,8 @@ impl BrokerConfig {
         let is_known = [0, port, self.advertised_at(listener, port).port].contains(&named.port);
         (port != 0 && !is_known).then(|| {
             format!(
-                "other nodes look for this controller at {named}, as controller.quorum.voters says, but {} listens \
-                 on port {port}: correct one of them",
+                "controller.quorum.voters lists this controller at {named}, but {} listens on port {port}: correct \
+                 one of them",
                 listener.name
             )
         })
@@ -151,7 +151,8 @@ impl BrokerConfig {
         let asked: Vec<String> = asked.map(|key| format!("{key}={}", self.integer(key))).collect();
         (!asked.is_empty()).then(|| {
             format!(
-                "this node is a cluster of its own, with one replica of each partition, so these settings count as 1: {}",
+                "this is a single-node cluster with one replica of each partition, so these settings are treated as \
+                 1: {}",
                 asked.join(", ")
             )
         })
@@ -165,13 +166,13 @@ impl BrokerConfig {
         }
         Some(if factor == 1 {
             format!(
-                "topics have one replica unless they ask for more, so min.insync.replicas={min} counts as 1: raise \
+                "topics have one replica by default, so min.insync.replicas={min} is treated as 1: increase \
                  default.replication.factor, which is 1"
             )
         } else {
             format!(
-                "while one broker is down, writes with acks=all are refused, because min.insync.replicas={min} is not \
-                 less than default.replication.factor={factor}: lower the first or raise the second"
+                "writes with acks=all will be rejected whenever one broker is down, because min.insync.replicas={min} \
+                 is not less than default.replication.factor={factor}: decrease the first or increase the second"
             )
         })
     }
@@ -189,7 +190,7 @@ impl BrokerConfig {
 
     fn selector_notice(&self) -> Option<String> {
         let class = self.explicit("replica.selector.class").filter(|class| !["", RACK_AWARE].contains(class))?;
-        Some(format!("replica.selector.class={class} cannot be loaded, so consumers read from leaders"))
+        Some(format!("replica.selector.class={class} is not supported, so consumers fetch from leaders"))
     }
 
     /// Names the listeners at which PLAIN has no users. Kafka may find them in a file of Java.
@@ -202,9 +203,9 @@ impl BrokerConfig {
         let names: Vec<&str> = listeners.map(|listener| listener.name.as_str()).collect();
         let first = names.first()?.to_lowercase();
         Some(format!(
-            "nobody can log in by PLAIN at {}: add the users to listener.name.{first}.plain.sasl.jaas.config, as \
-             user_NAME=\"PASSWORD\"; those in sasl.jaas.config for all listeners do not count, and files of \
-             java.security.auth.login.config are not read",
+            "no client can authenticate with PLAIN at {}: add the users to \
+             listener.name.{first}.plain.sasl.jaas.config, as user_NAME=\"PASSWORD\"; users in sasl.jaas.config \
+             without the listener prefix are ignored, and java.security.auth.login.config files are not read",
             names.join(", ")
         ))
     }
@@ -221,8 +222,8 @@ impl BrokerConfig {
     fn believed_notice(&self) -> Option<String> {
         let names = self.listeners_with(|check| matches!(check, TokenCheck::Unsecured(_)))?;
         Some(format!(
-            "everybody can log in at {names} under any name, because access tokens need no signature there: that is for \
-             tests only; set sasl.oauthbearer.jwks.endpoint.url"
+            "any client can authenticate at {names} as any user, because unsigned access tokens are accepted, which \
+             is for testing only: set sasl.oauthbearer.jwks.endpoint.url"
         ))
     }
 
@@ -234,8 +235,8 @@ impl BrokerConfig {
         };
         let names = self.listeners_with(is_open)?;
         Some(format!(
-            "whoever is between this node and the identity provider can log in at {names} under any name, because \
-             sasl.oauthbearer.jwks.endpoint.url has http instead of https"
+            "an attacker between this node and the identity provider could authenticate at {names} as any user, \
+             because sasl.oauthbearer.jwks.endpoint.url uses http instead of https"
         ))
     }
 
@@ -243,7 +244,7 @@ impl BrokerConfig {
         let set: Vec<&str> = THROTTLE_KEYS.into_iter().filter(|key| self.explicit(key).is_some()).collect();
         (!set.is_empty()).then(|| {
             let keys = set.join(", ");
-            format!("throttles of replication are only obeyed if they are set at run time, with kafka-configs: {keys}")
+            format!("replication throttles take effect only if they are set dynamically, with kafka-configs: {keys}")
         })
     }
 
@@ -257,8 +258,8 @@ impl BrokerConfig {
         let session = self.integer("broker.session.timeout.ms");
         (interval * 2 > session && !self.quorum.is_alone()).then(|| {
             format!(
-                "brokers that work may be fenced, because broker.heartbeat.interval.ms={interval} is more than half of \
-                 broker.session.timeout.ms={session}: lower the first or raise the second"
+                "healthy brokers may be fenced, because broker.heartbeat.interval.ms={interval} is more than half of \
+                 broker.session.timeout.ms={session}: decrease the first or increase the second"
             )
         })
     }
@@ -277,7 +278,8 @@ impl BrokerConfig {
         let rules = self.authorizer().filter(|rules| !rules.allows_without_acl)?;
         if self.quorum.is_alone() {
             return rules.super_users.is_empty().then(|| {
-                "as long as there are no ACLs, nobody may do anything, not even make one: set super.users=User:NAME"
+                "all operations, including the creation of ACLs, are denied while there are no ACLs: set \
+                 super.users=User:NAME"
                     .to_owned()
             });
         }
@@ -293,7 +295,7 @@ impl BrokerConfig {
         let missing = known.find(|principal| !rules.super_users.contains(principal));
         let who = match missing {
             Some(principal) if principal == Principal::anonymous() => {
-                format!("{principal}, as whom everybody connects who has not authenticated,")
+                format!("{principal}, the principal of unauthenticated connections,")
             }
             Some(principal) => principal.to_string(),
             None if rules.super_users.is_empty() => {
@@ -302,8 +304,8 @@ impl BrokerConfig {
             None => return None,
         };
         // A new cluster begins without ACLs, once its controllers have reached each other.
-        let or = if self.quorum.is_controller { "" } else { ", or allow it ClusterAction on the cluster with an ACL" };
-        Some(format!("other nodes may refuse this one, because {who} is not in super.users: add it{or}"))
+        let or = if self.quorum.is_controller { "" } else { ", or grant it ClusterAction on the cluster with an ACL" };
+        Some(format!("other nodes may reject this node, because {who} is not in super.users: add it{or}"))
     }
 }
 
@@ -341,36 +343,30 @@ mod tests {
             (member.clone(), &[]),
             (
                 "listeners=PLAINTEXT://:9092".to_owned(),
-                &["clients of the listener PLAINTEXT are told to connect to localhost; if they cannot, set \
+                &["the listener PLAINTEXT is advertised as localhost; if clients cannot connect to that address, set \
                  advertised.listeners=PLAINTEXT://HOST:PORT"],
             ),
             (
                 format!("process.roles=controller listeners=C://:9093 {servers}"),
-                &[
-                    "other nodes are told to connect to this controller at localhost; if they cannot, add C://HOST:PORT to \
-                 advertised.listeners",
-                ],
+                &["this controller is advertised as localhost; if other nodes cannot connect to that address, add \
+                     C://HOST:PORT to advertised.listeners"],
             ),
             (format!("process.roles=controller listeners=C://:9093 {servers} controller.quorum.voters=1@h:9093"), &[]),
             (
                 format!("{replicas} offsets.topic.replication.factor=1"),
-                &[
-                    "this node is a cluster of its own, with one replica of each partition, so these settings count as 1: \
-                 default.replication.factor=3, min.insync.replicas=2",
-                ],
+                &["this is a single-node cluster with one replica of each partition, so these settings are treated \
+                 as 1: default.replication.factor=3, min.insync.replicas=2"],
             ),
             (format!("{member} {replicas}"), &[]),
             (
                 format!("{member} min.insync.replicas=2"),
-                &["topics have one replica unless they ask for more, so min.insync.replicas=2 counts as 1: raise \
+                &["topics have one replica by default, so min.insync.replicas=2 is treated as 1: increase \
                  default.replication.factor, which is 1"],
             ),
             (
                 format!("{member} min.insync.replicas=3 default.replication.factor=3"),
-                &[
-                    "while one broker is down, writes with acks=all are refused, because min.insync.replicas=3 is not less \
-                 than default.replication.factor=3: lower the first or raise the second",
-                ],
+                &["writes with acks=all will be rejected whenever one broker is down, because min.insync.replicas=3 \
+                     is not less than default.replication.factor=3: decrease the first or increase the second"],
             ),
             (format!("{member} replica.selector.class={RACK_AWARE}"), &[]),
             (
@@ -379,8 +375,8 @@ mod tests {
                      replica.alter.log.dirs.io.max.bytes.per.second=9"
                 ),
                 &[
-                    "replica.selector.class=com.acme.Nearest cannot be loaded, so consumers read from leaders",
-                    "throttles of replication are only obeyed if they are set at run time, with kafka-configs: \
+                    "replica.selector.class=com.acme.Nearest is not supported, so consumers fetch from leaders",
+                    "replication throttles take effect only if they are set dynamically, with kafka-configs: \
                      follower.replication.throttled.rate",
                     "replica.alter.log.dirs.io.max.bytes.per.second has no effect, because a node has one data directory",
                 ],
@@ -388,8 +384,8 @@ mod tests {
             (format!("{member} broker.session.timeout.ms=4000"), &[]),
             (
                 format!("{member} broker.session.timeout.ms=3999"),
-                &["brokers that work may be fenced, because broker.heartbeat.interval.ms=2000 is more than half of \
-                 broker.session.timeout.ms=3999: lower the first or raise the second"],
+                &["healthy brokers may be fenced, because broker.heartbeat.interval.ms=2000 is more than half of \
+                 broker.session.timeout.ms=3999: decrease the first or increase the second"],
             ),
             ("broker.session.timeout.ms=1".to_owned(), &[]),
             (format!("{controller} coreline.cores=3,"), &[]),
@@ -415,7 +411,7 @@ mod tests {
                       controller.quorum.voters=1@h:9093,2@b:9093,3@c:9093";
         for (more, expected) in [
             ("node.id=1", &["new topics get a single replica"][..]),
-            ("min.insync.replicas=2", &["topics have one replica unless"]),
+            ("min.insync.replicas=2", &["topics have one replica by default"]),
             ("default.replication.factor=1", &[]),
         ] {
             let told = read(&format!("{member} {more}")).notices();
@@ -427,11 +423,11 @@ mod tests {
     #[test]
     fn data_that_the_system_may_remove_are_named() {
         let notices = |settings: &str| read(settings).notices();
-        let expected = "the system may remove the data in /tmp/kraft-combined-logs, because it empties /tmp at boot or \
-                        by age: stop the node, move the directory to another place, and set log.dirs to that";
+        let expected = "the data in /tmp/kraft-combined-logs may be lost, because the system cleans /tmp at boot or \
+                        periodically: stop the node, move the directory, and update log.dirs";
         assert_eq!(notices("log.dirs=/tmp/kraft-combined-logs"), [expected]);
         let told = notices("log.dir=/var/tmp/kafka");
-        assert!(told.len() == 1 && told[0].contains(" it empties /var/tmp at boot "), "{told:?}");
+        assert!(told.len() == 1 && told[0].contains(" cleans /var/tmp at boot "), "{told:?}");
         for fine in ["log.dirs=/tmpfs/kafka", "log.dirs=/var/lib/tmp", "log.dirs=/srv/kafka log.dir=/tmp/kafka"] {
             assert_eq!(notices(fine), [""; 0], "{fine}");
         }
@@ -441,7 +437,7 @@ mod tests {
     fn a_listener_without_users_is_named() {
         let notices = |more: &str| read(&format!("listeners=SASL_PLAINTEXT://h:9092 {more}")).notices();
         let (plain, users) = ("sasl.enabled.mechanisms=PLAIN", "sasl.jaas.config=M\trequired\tuser_a=b;");
-        let expected = "nobody can log in by PLAIN at SASL_PLAINTEXT: add the users to \
+        let expected = "no client can authenticate with PLAIN at SASL_PLAINTEXT: add the users to \
                         listener.name.sasl_plaintext.plain.sasl.jaas.config, as user_NAME";
         for wrong in [&format!("{plain},SCRAM-SHA-256"), &format!("{plain} {users}")] {
             let told = notices(wrong);
@@ -464,7 +460,7 @@ mod tests {
             (
                 "listener.name.sasl_plaintext.sasl.jaas.config=M\trequired\tunsecuredValidatorScopeClaimName=s;"
                     .to_owned(),
-                "need no signature",
+                "unsigned access tokens",
             ),
             (format!("{url}=http://h/keys"), "http instead of https"),
         ] {
@@ -485,14 +481,14 @@ mod tests {
         let member = format!("listeners=PLAINTEXT://h:9092,C://h:9093 {servers} {authorizer}");
         let notices = |settings: &str| read(settings).notices();
         let told = notices(&member);
-        assert!(told.len() == 1 && told[0].contains("because User:ANONYMOUS, as whom everybody"), "{told:?}");
+        assert!(told.len() == 1 && told[0].contains("because User:ANONYMOUS, the principal of"), "{told:?}");
         assert!(told[0].ends_with("super.users: add it"), "a new cluster has no ACL: {told:?}");
         for fine in ["super.users=User:admin;User:ANONYMOUS", "allow.everyone.if.no.acl.found=true"] {
             assert_eq!(notices(&format!("{member} {fine}")), [""; 0], "{fine}");
         }
         // A node that is a cluster of its own.
-        let expected =
-            "as long as there are no ACLs, nobody may do anything, not even make one: set super.users=User:NAME";
+        let expected = "all operations, including the creation of ACLs, are denied while there are no ACLs: set \
+             super.users=User:NAME";
         assert_eq!(notices(authorizer), [expected]);
         for fine in ["super.users=User:admin", "allow.everyone.if.no.acl.found=true"] {
             assert_eq!(notices(&format!("{authorizer} {fine}")), [""; 0], "{fine}");
@@ -505,7 +501,7 @@ mod tests {
         let (voters, servers) =
             ("controller.quorum.voters=1@a:9093,2@b:9093", "controller.quorum.bootstrap.servers=a:1");
         let table = [
-            ("node.id=7".to_owned(), "node 7 is broker and controller, a cluster of its own"),
+            ("node.id=7".to_owned(), "node 7 is broker and controller of a single-node cluster"),
             (
                 format!("listeners=PLAINTEXT://:1,C://:9093 advertised.listeners=C://c.example.org:0 {names}"),
                 "node 1 is broker and controller; other nodes can join it at c.example.org:9093",

@@ -4,7 +4,7 @@
 use super::kafka_keys::key_of_listener;
 use super::key_definition::{Definition, Kind, Rule, key, text};
 
-const PACKAGE_DOC: &str = "Classes other than Kafka's own cannot be loaded.";
+const PACKAGE_DOC: &str = "Only Kafka's built-in classes are supported.";
 
 const fn long(name: &'static str, default: &'static str, min: i64, doc: &'static str) -> Definition {
     key(name, Kind::Long, Some(default), Rule::AtLeast(min), doc)
@@ -15,46 +15,54 @@ pub(super) const OAUTH_KEYS: &[Definition] = &[
     text(
         "sasl.oauthbearer.jwks.endpoint.url",
         None,
-        "Where the keys are that check access tokens, as https://HOST/PATH or file:/PATH. A file may be replaced at any time.",
+        "The URL of the identity provider's JSON Web Key Set (JWKS), used to verify OAuth 2.0 access tokens: https://HOST/PATH or file:/PATH. A file may be replaced at any time.",
     ),
     long(
         "sasl.oauthbearer.jwks.endpoint.refresh.ms",
         "3600000",
         1,
-        "Time between two requests for the keys. A token with an unknown key causes one, too, at most every ten seconds.",
+        "The interval between refreshes of the JWKS. A token with an unknown key also triggers a refresh, at most once every 10 seconds.",
     ),
     long(
         "sasl.oauthbearer.jwks.endpoint.retry.backoff.ms",
         "100",
         0,
-        "Pause after such a request has failed. It doubles with each failure.",
+        "The initial backoff after a failed JWKS request. It doubles with each failure.",
     ),
-    long("sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms", "10000", 0, "The longest of these pauses."),
+    long(
+        "sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms",
+        "10000",
+        0,
+        "The maximum backoff after a failed JWKS request.",
+    ),
     key(
         "sasl.oauthbearer.expected.audience",
         Kind::List,
         Some(""),
         Rule::Any,
-        "Access tokens must be for one of these audiences (aud). Empty: as in Kafka, they must not be for any.",
+        "The accepted audiences (aud claim) of a JWT. If empty, tokens that have an audience are rejected, as in \
+         Kafka.",
     ),
     text(
         "sasl.oauthbearer.expected.issuer",
         None,
-        "Who must have issued access tokens (iss). Not set: anybody whose key is known.",
+        "The required issuer (iss claim) of a JWT. If not set, any token signed with a key in the JWKS passes this \
+         check.",
     ),
-    text("sasl.oauthbearer.sub.claim.name", Some("sub"), "Which claim of an access token is the name of the client."),
-    text("sasl.oauthbearer.scope.claim.name", Some("scope"), "Which claim of an access token has its scopes."),
+    text("sasl.oauthbearer.sub.claim.name", Some("sub"), "The JWT claim that contains the principal name."),
+    text("sasl.oauthbearer.scope.claim.name", Some("scope"), "The JWT claim that contains the scopes."),
     key(
         "sasl.oauthbearer.clock.skew.seconds",
         Kind::Int,
         Some("30"),
         Rule::AtLeast(0),
-        "How much the clock of the identity provider may differ.",
+        "The allowed clock skew between this node and the identity provider.",
     ),
     text(
         "sasl.server.callback.handler.class",
         None,
-        "For OAUTHBEARER: Kafka's validator of access tokens. Not set: the one that the other settings are for.",
+        "The server callback handler that validates OAUTHBEARER tokens. Only Kafka's built-in classes are supported. \
+         If not set, it is inferred from the other settings.",
     ),
     text(
         "sasl.oauthbearer.jwt.validator.class",
@@ -64,47 +72,50 @@ pub(super) const OAUTH_KEYS: &[Definition] = &[
     text(
         "sasl.oauthbearer.token.endpoint.url",
         None,
-        "For connections to other nodes: where this node gets its access token, as https://HOST/PATH, or file:/PATH with a token that somebody else renews.",
+        "The OAuth 2.0 token endpoint from which this node obtains its access token for connections to other nodes: https://HOST/PATH, or file:/PATH for a token that is renewed externally.",
     ),
-    text(
-        "sasl.oauthbearer.client.credentials.client.id",
+    text("sasl.oauthbearer.client.credentials.client.id", None, "The OAuth client ID of this node."),
+    key(
+        "sasl.oauthbearer.client.credentials.client.secret",
+        Kind::Password,
         None,
-        "The name under which the identity provider knows this node.",
+        Rule::Any,
+        "The OAuth client secret of this node.",
     ),
-    key("sasl.oauthbearer.client.credentials.client.secret", Kind::Password, None, Rule::Any, "The password for that."),
-    text("sasl.oauthbearer.scope", None, "The scopes to ask for."),
+    text("sasl.oauthbearer.scope", None, "The scopes to request from the token endpoint."),
     key(
         "sasl.oauthbearer.header.urlencode",
         Kind::Boolean,
         Some("false"),
         Rule::Any,
-        "Whether name, password and scopes are encoded as RFC 6749 wants it. Some identity providers need it, others refuse it.",
+        "Whether the client ID, client secret and scopes are URL-encoded as RFC 6749 specifies. Some identity providers require this, and others reject it.",
     ),
     key(
         "sasl.login.connect.timeout.ms",
         Kind::Int,
         None,
         Rule::AtLeast(1),
-        "How long the connection to the identity provider may take to open. Not set: 10 seconds.",
+        "The timeout for connecting to the identity provider. If not set, it is 10 seconds.",
     ),
     key(
         "sasl.login.read.timeout.ms",
         Kind::Int,
         None,
         Rule::AtLeast(1),
-        "How long its answer may take. Not set: 10 seconds.",
+        "The timeout for reading a response from the identity provider. If not set, it is 10 seconds.",
     ),
     key(
         "coreline.oauthbearer.proxy.url",
         Kind::Password,
         None,
         Rule::Any,
-        "The HTTP proxy for requests to the identity provider (keys and tokens), as http://HOST:PORT or http://USER:PASSWORD@HOST:PORT. Not set: the node connects directly, whatever HTTPS_PROXY says.",
+        "The HTTP proxy for JWKS and token requests to the identity provider, as http://HOST:PORT or http://USER:PASSWORD@HOST:PORT. If not set, the node connects directly; HTTPS_PROXY is ignored.",
     ),
     text(
         "sasl.login.callback.handler.class",
         None,
-        "For OAUTHBEARER: how this node gets access tokens. Not set: as the other settings say.",
+        "The login callback handler that obtains this node's OAUTHBEARER tokens. If not set, it is inferred from the \
+         other settings.",
     ),
     text(
         "sasl.oauthbearer.jwt.retriever.class",

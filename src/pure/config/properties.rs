@@ -213,7 +213,7 @@ mod tests {
             (b"a=1,\\\n2\nb=\\u00zz", "line 3: \\u00zz: expected four hexadecimal digits"),
             (b"a=\\u+041", "line 1: \\u+041: expected four hexadecimal digits"),
             (b"a=\\ud83d.", "line 1: \\ud83d is half of a surrogate pair: expected the other half after it"),
-            (b"\xff\xfea\0=\0\n\0\x3d\xd8", "line 2: the UTF-16 text is damaged: expected the other half of \\ud83d"),
+            (b"\xff\xfea\0=\0\n\0\x3d\xd8", "line 2: the UTF-16 text is malformed: expected the other half of \\ud83d"),
         ];
         for (bytes, expected) in table {
             assert_eq!(read_properties(bytes).expect_err("invalid").to_string(), *expected);

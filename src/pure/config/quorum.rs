@@ -173,7 +173,8 @@ fn read_voters(items: &[String]) -> Result<Vec<NamedController>, ConfigError> {
     }
     if found.len() > VOTERS_MAX {
         let expected = format!(
-            "expected at most {VOTERS_MAX} controllers, got {}: leave out the others, and set {ROLES}=broker there",
+            "expected at most {VOTERS_MAX} controllers, got {}: remove the others from the list, and set \
+             {ROLES}=broker on those nodes",
             found.len()
         );
         return Err(invalid(VOTERS, items, expected));
@@ -216,14 +217,14 @@ fn check_member(settings: &QuorumSettings, quorum: &QuorumConfig, listeners: &Li
     let mut addresses = quorum.voters.iter().map(|voter| &voter.address).chain(&quorum.servers);
     if let Some(address) = addresses.find(|address| !address.is_of_one_machine()) {
         return refuse(format!(
-            "other nodes cannot connect to the controller address {address}: {VOTERS} and {BOOTSTRAP_SERVERS} need a \
-             host name or an address of one machine, and the port"
+            "other nodes cannot connect to the controller address {address}: {VOTERS} and {BOOTSTRAP_SERVERS} require \
+             a host name or an address of one machine, and a port"
         ));
     }
     if settings.has_core_port {
         return refuse(format!(
-            "coreline.core.port is not supported in a cluster of several nodes, where clients see each node as one \
-             broker: remove it, or name no other node in {VOTERS} and {BOOTSTRAP_SERVERS}"
+            "coreline.core.port is not supported in a multi-node cluster, where clients see each node as one broker: \
+             remove it, or list no other node in {VOTERS} and {BOOTSTRAP_SERVERS}"
         ));
     }
     if quorum.is_controller {
@@ -233,7 +234,7 @@ fn check_member(settings: &QuorumSettings, quorum: &QuorumConfig, listeners: &Li
     }
     if let Some(obstacle) = &listeners.obstacle {
         let names = settings.listener_names.join(",");
-        return refuse(format!("{LISTENER_NAMES}={names}: the listener for other nodes {obstacle}"));
+        return refuse(format!("{LISTENER_NAMES}={names}: the controller listener {obstacle}"));
     }
     match listeners.closed.first() {
         Some(Unused { key, why }) => refuse(format!("the listener {key} cannot be opened: {why}")),
@@ -250,7 +251,8 @@ fn check_controller(
     let id = settings.node_id;
     if !quorum.voters.is_empty() && !quorum.voters.iter().any(|voter| voter.node == id) {
         let expected = format!(
-            "node.id={id} must be among them, because {ROLES} has controller: add {id}@HOST:PORT, or set {ROLES}=broker"
+            "node.id={id} must be one of the voters, because {ROLES} includes controller: add {id}@HOST:PORT, or set \
+             {ROLES}=broker"
         );
         return Err(invalid(VOTERS, &settings.voters, expected));
     }
@@ -272,13 +274,13 @@ fn check_broker_alone(
     let id = settings.node_id;
     if quorum.voters.iter().any(|voter| voter.node == id) {
         let expected = format!(
-            "node.id={id} must not be among them, because {ROLES}=broker: add the role controller, or give this node \
-             another node.id"
+            "node.id={id} must not be one of the voters, because {ROLES}=broker: add the controller role, or use a \
+             different node.id"
         );
         return Err(invalid(VOTERS, &settings.voters, expected));
     }
     if settings.listener_names.is_empty() {
-        let expected = "expected the name of the controllers' listener, such as CONTROLLER";
+        let expected = "expected the name of the controller listener, such as CONTROLLER";
         return Err(invalid(LISTENER_NAMES, &settings.listener_names, expected));
     }
     if let Some(listener) = listeners.controllers.first() {
@@ -299,7 +301,9 @@ fn take_listener(settings: &QuorumSettings, listeners: &mut Listeners) -> Option
     let first = controllers.next()?;
     let why = match &listeners.obstacle {
         Some(obstacle) => Some(format!("it {obstacle}")),
-        None if settings.has_core_port => Some("no other node can join one with coreline.core.port".to_owned()),
+        None if settings.has_core_port => {
+            Some("other nodes cannot join a node that uses coreline.core.port".to_owned())
+        }
         None => None,
     };
     let (opened, mut closed) = match why {
@@ -432,20 +436,23 @@ mod tests {
                 "expected at most 5 controllers, got 6",
             ),
             ("controller.quorum.bootstrap.servers=localhost".to_owned(), "expected host:port"),
-            (member("node.id=4"), "node.id=4 must be among them, because process.roles has controller"),
+            (member("node.id=4"), "node.id=4 must be one of the voters, because process.roles includes controller"),
             (
                 member("controller.quorum.bootstrap.servers=0.0.0.0:9093"),
                 "cannot connect to the controller address 0.0.0.0:9093",
             ),
-            (member("coreline.core.port=9100"), "coreline.core.port is not supported in a cluster"),
-            (member(&format!("{own_map},C:SSL")), "the listener for other nodes uses SSL, and ssl.keystore.location"),
-            (member(own_map), "the listener for other nodes has no security protocol: add C:PLAINTEXT to"),
+            (member("coreline.core.port=9100"), "coreline.core.port is not supported in a multi-node cluster"),
+            (member(&format!("{own_map},C:SSL")), "the controller listener uses SSL, and ssl.keystore.location"),
+            (member(own_map), "the controller listener has no security protocol: add C:PLAINTEXT to"),
             (three.to_owned(), "expected the name of a listener in listeners"),
             (format!("{three} controller.listener.names=C"), "expected the name of a listener in listeners"),
             (broker("controller.listener.names=C"), "process.roles=broker needs the addresses of the controllers"),
-            (broker(three), "expected the name of the controllers' listener"),
+            (broker(three), "expected the name of the controller listener"),
             (broker(&with_listener(":9093", three)), "does not open C: remove it from listeners"),
-            (broker(&format!("{three} controller.listener.names=C node.id=3")), "node.id=3 must not be among them"),
+            (
+                broker(&format!("{three} controller.listener.names=C node.id=3")),
+                "node.id=3 must not be one of the voters",
+            ),
             (
                 broker(&format!("{three} controller.listener.names=C controller.quorum.auto.join.enable=true")),
                 "is only for nodes with the controller role",
@@ -456,7 +463,7 @@ mod tests {
             ),
             (
                 format!("process.roles=controller {}", with_listener(":9093", three)),
-                "no listeners for clients: remove PLAINTEXT",
+                "cannot have client listeners: remove PLAINTEXT",
             ),
         ];
         for (settings, expected) in table {
@@ -467,7 +474,10 @@ mod tests {
                    listener.security.protocol.map=IN:SSL,OUT:PLAINTEXT,C:PLAINTEXT";
         assert!(read(tls).is_ok(), "there may be no other brokers");
         let error = read(&format!("{tls} {three}")).expect_err("there are others");
-        assert!(error.contains("the listener IN cannot be opened: it is for other brokers and uses SSL"), "{error}");
+        assert!(
+            error.contains("the listener IN cannot be opened: it is the inter-broker listener and uses SSL"),
+            "{error}"
+        );
     }
 
     #[test]

@@ -17,7 +17,7 @@ pub(super) const QUOTA_KEYS: &[Definition] = &[
         "max.connections.per.ip",
         NO_LIMIT,
         0,
-        "Largest number of connections from one address. Further ones are closed. 0 needs max.connections.per.ip.overrides.",
+        "The maximum number of connections from one IP address. Additional connections are closed. A value of 0 requires max.connections.per.ip.overrides.",
     ),
     Definition {
         name: "max.connections.per.ip.overrides",
@@ -25,28 +25,30 @@ pub(super) const QUOTA_KEYS: &[Definition] = &[
         default: Some(""),
         rule: Rule::AddressLimits,
         dynamic: false,
-        doc: "The same for single addresses. Host names are not looked up.",
+        doc: "Overrides of max.connections.per.ip for individual IP addresses. Host names are not resolved.",
     },
     number(
         "max.connection.creation.rate",
         NO_LIMIT,
         1,
-        "Largest number of new connections per second; further ones wait. Also as listener.name.NAME.max.connection.creation.rate for one listener.",
+        "The maximum number of new connections per second. Additional connections are delayed. Use listener.name.NAME.max.connection.creation.rate to limit a single listener.",
     ),
     number(
         "quota.window.num",
         "11",
         1,
-        "After a pause, a client may use at once what its quota allows in all these windows but one.",
+        "The number of sample windows for client quotas. After an idle period, a client may burst up to its quota for \
+         all windows but one.",
     ),
-    number("quota.window.size.seconds", "1", 1, "Length of such a window."),
+    number("quota.window.size.seconds", "1", 1, "The duration of each sample window."),
     number(
         "controller.quota.window.num",
         "11",
         1,
-        "The same for the quota controller_mutation_rate, which allows as much as in all its windows.",
+        "The number of sample windows for the controller_mutation_rate quota. A client may burst up to its quota for \
+         all windows.",
     ),
-    number("controller.quota.window.size.seconds", "1", 1, "Length of such a window."),
+    number("controller.quota.window.size.seconds", "1", 1, "The duration of each sample window."),
 ];
 
 /// The keys that single listeners can have, too.

@@ -46,8 +46,8 @@ impl Recognized {
         let why = match self {
             Self::Obeyed(_) | Self::Anyway => return None,
             Self::Unused(why) => why.to_owned(),
-            Self::OfTopics(Some(default)) => format!("it is a setting of topics; {default} sets their default"),
-            Self::OfTopics(None) => "it is a setting of topics".to_owned(),
+            Self::OfTopics(Some(default)) => format!("it is a topic setting; {default} sets the default for topics"),
+            Self::OfTopics(None) => "it is a topic setting".to_owned(),
         };
         Some(Unused { key: key.to_owned(), why })
     }
@@ -201,16 +201,16 @@ mod tests {
     fn settings_are_obeyed_accepted_or_refused() {
         let table = [
             ("num.partitions", "3", "fine"),
-            ("num.io.threads", "8", "each core has one thread, and coreline.cores sets their number"),
-            ("zookeeper.connect", "localhost:2181", "Kafka 4 does not have it either"),
-            ("offsets.commit.required.acks", "-1", "Kafka 4 does not have it either"),
+            ("num.io.threads", "8", "each core runs one thread, and coreline.cores sets the number of cores"),
+            ("zookeeper.connect", "localhost:2181", "it was removed in Kafka 4 or earlier"),
+            ("offsets.commit.required.acks", "-1", "it was removed in Kafka 4 or earlier"),
             ("ssl.keystore.location", "/x", "fine"),
             ("sasl.kerberos.service.name", "x", "fine"),
             ("listener.name.external.gssapi.sasl.jaas.config", "x", "fine"),
             ("sasl.oauthbearer.scope", "x", "fine"),
             ("confluent.license.topic.replication.factor", "1", OF_PLUGINS),
-            ("retention.ms", "5", "it is a setting of topics; log.retention.ms sets their default"),
-            ("remote.storage.enable", "false", "it is a setting of topics"),
+            ("retention.ms", "5", "it is a topic setting; log.retention.ms sets the default for topics"),
+            ("remote.storage.enable", "false", "it is a topic setting"),
             ("authorizer.class.name", " ", "fine"),
             ("listener.name.external.principal.builder.class", "x", "fine"),
             ("remote.log.storage.system.enable", "False", "fine"),
@@ -239,9 +239,9 @@ mod tests {
     #[test]
     fn values_that_would_lose_something_are_refused_with_the_reason() {
         for (key, value, reason) in [
-            ("remote.log.storage.system.enable", "true", "no remote storage"),
+            ("remote.log.storage.system.enable", "true", "tiered storage is not supported"),
             ("log.cleaner.enable", "false", "always compacted"),
-            ("client.quota.callback.class", "com.acme.Quotas", "what the class decides"),
+            ("client.quota.callback.class", "com.acme.Quotas", "those from the callback"),
         ] {
             let said = verdict(key, value, true);
             assert!(said.starts_with(&format!("{key}={value} is not supported")) && said.contains(reason), "{said}");

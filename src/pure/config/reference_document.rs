@@ -12,8 +12,8 @@ fn rule_text(rule: Rule) -> String {
         Rule::AtLeast(min) => format!("≥ {min}"),
         Rule::Between(min, max) => format!("{min} … {max}"),
         Rule::OneOf(words) => words.join(" \\| "),
-        Rule::SomeOf(words) => format!("some of {}", words.join(", ")),
-        Rule::AnyOf(words) => format!("some of {}, or empty", words.join(", ")),
+        Rule::SomeOf(words) => format!("any of {}", words.join(", ")),
+        Rule::AnyOf(words) => format!("any of {}, or empty", words.join(", ")),
         Rule::GzipLevel => "1 … 9, or -1".to_owned(),
         Rule::Replicas => "* or partition:broker, …".to_owned(),
         Rule::AddressLimits => "address:number, …".to_owned(),
@@ -35,30 +35,35 @@ fn row(text: &mut String, d: &Definition, last: &str) {
 #[must_use]
 pub fn reference_markdown() -> String {
     let mut text = String::from(
-        "# Configuration\n\nWritten from `src/pure/config/broker_defaults.rs`, `topic_defaults.rs`, `group.rs` and `kafka_keys.rs` by `UPDATE_DOCS=1 cargo test --lib configuration_document`; do not edit.\n\n\
-         Set keys with `coreline start --config FILE` or `--override key=value`, which takes precedence over the file. \
-         With `--kafka-variables`, as in the container image, environment variables such as `KAFKA_NUM_PARTITIONS` are \
-         settings, too: they take precedence over the file, and `--override` over them. \
-         Kafka's `server.properties` works as it is: keys that have no meaning here are named once in a warning. \
-         A key that nobody knows is refused, with the nearest known name.\n\n\
-         Without starting a node, `coreline config check FILE` prints what is wrong with a file and what has no effect, and \
-         `coreline config show FILE [--json]` the effective value of each key and where it comes from.\n\n## Broker\n\n\
-         | key | type | default | valid | at run time | |\n| --- | --- | --- | --- | --- | --- |\n",
+        "# Configuration\n\nThis page is generated from `src/pure/config` by `UPDATE_DOCS=1 cargo test -p \
+         coreline-pure configuration_document`. Do not edit it by hand.\n\nConfigure a node with `coreline start \
+         --config FILE` or with `--override key=value`, which takes precedence over the file. With \
+         `--kafka-variables`, as in the container image, environment variables such as `KAFKA_NUM_PARTITIONS` are \
+         also read. They take precedence over the file, and `--override` takes precedence over them. Kafka's \
+         `server.properties` can be used unchanged: settings that have no effect in Coreline are listed in one \
+         warning at startup. An unknown key is rejected, and the error suggests the closest known name.\n\nTwo \
+         commands work without starting a node. `coreline config check FILE` reports errors and settings that have no \
+         effect, and `coreline config show FILE [--json]` prints the effective value and the source of each \
+         setting.\n\n## Broker\n\n| key | type | default | valid values | dynamic | description |\n| --- | --- | --- \
+         | --- | --- | --- |\n",
     );
     for d in BROKER_KEYS {
         row(&mut text, d, if d.dynamic { "yes" } else { "no" });
     }
     text.push_str(
-        "\n## Topic\n\nAll of them can change at run time. The broker's keys give the defaults.\n\n\
-         | key | type | default | valid | broker's key | |\n| --- | --- | --- | --- | --- | --- |\n",
+        "\n## Topic\n\nAll topic settings can be changed dynamically. The broker settings in the fifth column provide \
+         the defaults.\n\n| key | type | default | valid values | broker setting | description |\n| --- | --- | --- | \
+         --- | --- | --- |\n",
     );
     for t in TOPIC_KEYS {
         let names: Vec<String> = t.synonyms.iter().map(|(n, _)| format!("`{n}`")).collect();
         row(&mut text, &t.key, &names.join(", "));
     }
     text.push_str(
-        "\n## Group\n\nFor single consumer groups (KIP-848), at run time. The broker's keys give the defaults and, with `min` and `max` in their names, the limits.\n\n\
-         | key | type | default | valid | broker's key | |\n| --- | --- | --- | --- | --- | --- |\n",
+        "\n## Group\n\nThese settings apply to individual consumer groups (KIP-848) and can be changed dynamically. \
+         The broker settings in the fifth column provide the defaults, and their `min` and `max` variants set the \
+         limits.\n\n| key | type | default | valid values | broker setting | description |\n| --- | --- | --- | --- | \
+         --- | --- |\n",
     );
     for (key, broker) in super::group::group_keys() {
         row(&mut text, key, &format!("`{broker}`"));
@@ -70,14 +75,15 @@ pub fn reference_markdown() -> String {
 /// Writes the keys of Kafka that the broker does not obey.
 fn other_keys(text: &mut String) {
     text.push_str(
-        "\n## Kafka's other keys\n\nThese are refused unless they have the value in the second column, which is Kafka's default. \
-         Their loss would change what is safe or correct.\n\n| key | accepted | with any other value |\n| --- | --- | --- |\n",
+        "\n## Kafka's other keys\n\nThe following settings are rejected unless they have the value in the second \
+         column, which is Kafka's default. Ignoring any other value would affect safety or correctness.\n\n| key | \
+         accepted value | why other values are rejected |\n| --- | --- | --- |\n",
     );
     for refused in REFUSED_KEYS {
         let accepted = if refused.accepted.is_empty() { "empty".to_owned() } else { format!("`{}`", refused.accepted) };
         let _ = writeln!(text, "| `{}` | {accepted} | {} |", refused.name, refused.why);
     }
-    text.push_str("\nThese are accepted and have no effect.\n\n| why | keys |\n| --- | --- |\n");
+    text.push_str("\nThe following settings are accepted but have no effect.\n\n| reason | keys |\n| --- | --- |\n");
     for group in KEYS_WITHOUT_EFFECT {
         let shown = |name: &&str| if name.ends_with('.') { format!("`{name}*`") } else { format!("`{name}`") };
         let names: Vec<String> = group.keys.iter().map(shown).collect();

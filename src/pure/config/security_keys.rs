@@ -5,7 +5,7 @@ use super::kafka_keys::key_of_listener;
 use super::key_definition::{Definition, Kind, Rule, key, text};
 use super::oauth_keys::{OAUTH_KEYS, oauth_key};
 
-const MECHANISM_DOC: &str = "For connections to other nodes: the SASL mechanism. User and password are username and password in sasl.jaas.config of the same listener.";
+const MECHANISM_DOC: &str = "The SASL mechanism for connections to other nodes. The credentials are the username and password options in sasl.jaas.config of the same listener.";
 
 const fn secret(name: &'static str, doc: &'static str) -> Definition {
     key(name, Kind::Password, None, Rule::Any, doc)
@@ -25,7 +25,8 @@ pub(super) const SECURITY_KEYS: &[Definition] = &[
     text(
         "ssl.keystore.location",
         None,
-        "The file with the node's certificate and its key. Replace it to renew the certificate: open connections stay.",
+        "The key store file with this node's certificate and private key. Replace the file to renew the certificate; \
+         existing connections stay open.",
     ),
     key(
         "ssl.keystore.type",
@@ -34,14 +35,17 @@ pub(super) const SECURITY_KEYS: &[Definition] = &[
         Rule::Any,
         "The format of ssl.keystore.location: JKS, JCEKS, PKCS12 or PEM. The format of a file is detected from its content.",
     ),
-    secret("ssl.keystore.password", "The password of ssl.keystore.location."),
-    secret("ssl.key.password", "The password of the key in it, if that has another one."),
-    secret("ssl.keystore.key", "The key itself, in PEM, instead of a file."),
-    secret("ssl.keystore.certificate.chain", "The certificate itself, in PEM, instead of a file."),
+    secret("ssl.keystore.password", "The password of the key store file."),
+    secret("ssl.key.password", "The password of the private key, if it differs from the key store password."),
+    secret("ssl.keystore.key", "The private key in PEM format, as an alternative to a key store file."),
+    secret(
+        "ssl.keystore.certificate.chain",
+        "The certificate chain in PEM format, as an alternative to a key store file.",
+    ),
     text(
         "ssl.truststore.location",
         None,
-        "The file with the authorities whose certificates are trusted. Not set: those that the system trusts.",
+        "The trust store file with the trusted CA certificates. If not set, the system's CA certificates are used.",
     ),
     key(
         "ssl.truststore.type",
@@ -50,103 +54,104 @@ pub(super) const SECURITY_KEYS: &[Definition] = &[
         Rule::Any,
         "The format of ssl.truststore.location: JKS, JCEKS, PKCS12 or PEM. The format of a file is detected from its content.",
     ),
-    secret("ssl.truststore.password", "The password of ssl.truststore.location."),
-    secret("ssl.truststore.certificates", "The authorities themselves, in PEM, instead of a file."),
+    secret("ssl.truststore.password", "The password of the trust store file."),
+    secret(
+        "ssl.truststore.certificates",
+        "The trusted CA certificates in PEM format, as an alternative to a trust store file.",
+    ),
     key(
         "ssl.client.auth",
         Kind::String,
         Some("none"),
         Rule::Any,
-        "Whether clients must have a certificate: required, requested or none. For listeners with SASL_SSL, only their own setting counts.",
+        "Whether clients authenticate with a certificate (mTLS): required, requested or none. SASL_SSL listeners use only the value set with their listener prefix.",
     ),
     key(
         "ssl.enabled.protocols",
         Kind::List,
         Some("TLSv1.2,TLSv1.3"),
         Rule::Any,
-        "The versions of TLS that clients may use: TLSv1.2, TLSv1.3 or both. Older versions in the list are ignored, with a warning.",
+        "The enabled TLS versions: TLSv1.2, TLSv1.3 or both. Older versions in the list are ignored with a warning.",
     ),
     key(
         "ssl.cipher.suites",
         Kind::List,
         Some(""),
         Rule::Any,
-        "The cipher suites that clients may use, the preferred one first. Empty: all safe ones, and the client chooses.",
+        "The enabled cipher suites, in order of preference. If empty, all secure cipher suites are enabled and the client's preference applies.",
     ),
     text(
         "ssl.endpoint.identification.algorithm",
         Some("https"),
-        "For connections to other nodes: whether their certificates must be for the host that is connected to. Empty: no.",
+        "Enables host name verification of certificates on connections to other nodes. An empty value disables it.",
     ),
     text(
         "ssl.principal.mapping.rules",
         Some("DEFAULT"),
-        "How the subject of a client's certificate becomes the name of its principal, as `RULE:pattern/replacement/[LU]`, …",
+        "Rules that map the distinguished name of a client certificate to a principal name, as a comma-separated list of `RULE:pattern/replacement/[LU]`.",
     ),
     key(
         "sasl.enabled.mechanisms",
         Kind::List,
         Some("GSSAPI"),
         Rule::Any,
-        "The SASL mechanisms that clients may use: some of PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER and, if this build has Kerberos, GSSAPI.",
+        "The enabled SASL mechanisms: any of PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER and, in builds with Kerberos support, GSSAPI.",
     ),
     secret(
         "sasl.jaas.config",
-        "A login module with its options. username and password are the node's own, for connections to others. For PLAIN, user_NAME=\"PASSWORD\" is a user, but only in the setting of a listener: listener.name.NAME.plain.sasl.jaas.config. For GSSAPI, principal and keyTab are the node's key.",
+        "The JAAS login module and its options. username and password are this node's credentials for connections to other nodes. For PLAIN, user_NAME=\"PASSWORD\" defines a user, but only in listener.name.NAME.plain.sasl.jaas.config. For GSSAPI, principal and keyTab identify this node's key.",
     ),
     key(
         "sasl.kerberos.principal.to.local.rules",
         Kind::List,
         Some("DEFAULT"),
         Rule::Any,
-        "Kafka's rules for how the Kerberos principal of a client becomes the name of a user. DEFAULT takes the first part, if the realm is the default one of the machine.",
+        "Rules that map Kerberos principals to user names, in Kafka's format. DEFAULT uses the first component of a principal in the machine's default realm.",
     ),
     text(
         "sasl.kerberos.service.name",
         None,
-        "For connections to other nodes by Kerberos: the first part of their principals, if serviceName in sasl.jaas.config does not say it.",
+        "The Kerberos service name of the other nodes (the first component of their principals), if serviceName is not set in sasl.jaas.config.",
     ),
     text("sasl.mechanism.inter.broker.protocol", Some("GSSAPI"), MECHANISM_DOC),
     text("sasl.mechanism.controller.protocol", Some("GSSAPI"), MECHANISM_DOC),
     number(
         "sasl.server.max.receive.size",
         "524288",
-        "Largest request in bytes of a client that has not authenticated.",
+        "The maximum size in bytes of a request before the client has authenticated.",
     ),
     key(
         "connections.max.reauth.ms",
         Kind::Long,
         Some("0"),
         Rule::AtLeast(0),
-        "Clients must authenticate again after this time, or when their credentials end (KIP-368). 0: only then.",
+        "The maximum session lifetime. Clients must re-authenticate after this time, or earlier if their credentials \
+         expire (KIP-368). With 0, only the expiry of credentials ends a session.",
     ),
-    number(
-        "connection.failed.authentication.delay.ms",
-        "100",
-        "How long a client that has not authenticated waits for the answer.",
-    ),
+    number("connection.failed.authentication.delay.ms", "100", "The delay of the response to a failed authentication."),
 ];
 
 /// The keys about delegation tokens.
 pub(super) const TOKEN_KEYS: &[Definition] = &[
     secret(
         "delegation.token.secret.key",
-        "With it, clients that have authenticated can create delegation tokens (KIP-48). Use the same one on all nodes; another one ends all tokens.",
+        "The secret key for delegation tokens (KIP-48). Setting it allows authenticated clients to create tokens. Use the same key on all nodes; changing it invalidates all tokens.",
     ),
     duration(
         "delegation.token.max.lifetime.ms",
         "604800000",
-        "How long a delegation token lives at most, however often it is renewed.",
+        "The maximum lifetime of a delegation token, regardless of renewals.",
     ),
     duration(
         "delegation.token.expiry.time.ms",
         "86400000",
-        "How long a delegation token can be used before it must be renewed.",
+        "How long a delegation token is valid before it must be renewed.",
     ),
     duration(
         "delegation.token.expiry.check.interval.ms",
         "3600000",
-        "Time between two removals of delegation tokens that have ended. Nobody can use them meanwhile.",
+        "The interval at which expired delegation tokens are removed. An expired token is rejected even before it is \
+         removed.",
     ),
 ];
 

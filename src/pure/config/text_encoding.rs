@@ -32,7 +32,7 @@ fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, PropertiesErr
     let mut text = String::with_capacity(bytes.len());
     let damaged = |text: &str, expected: String| PropertiesError {
         line: 1 + text.matches('\n').count(),
-        what: format!("the UTF-16 text is damaged: expected {expected}"),
+        what: format!("the UTF-16 text is malformed: expected {expected}"),
     };
     for decoded in char::decode_utf16(units.iter().map(|pair| unit(*pair))) {
         match decoded {

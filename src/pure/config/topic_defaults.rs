@@ -8,14 +8,14 @@ use super::broker_defaults::{
 use super::key_definition::{Definition, Kind, Rule, TopicDefinition};
 
 const I32: i64 = i32::MAX as i64;
-const LEADERS_DOC: &str = "Leaders that limit what they send to replicas that are not in sync: partition:broker, or * for all. leader.replication.throttled.rate is the limit.";
-const FOLLOWERS_DOC: &str = "Replicas that limit what they take in while they are not in sync: partition:broker, or * for all. follower.replication.throttled.rate is the limit.";
+const LEADERS_DOC: &str = "The leader replicas whose replication to out-of-sync followers is throttled to leader.replication.throttled.rate: a list of partition:broker, or * for all.";
+const FOLLOWERS_DOC: &str = "The follower replicas that are throttled to follower.replication.throttled.rate while they are out of sync: a list of partition:broker, or * for all.";
 const REMOTE: &str =
     "Tiered Storage functionality is disabled in the broker. Topic cannot be configured with remote log storage.";
-const REMOTE_DOC: &str =
-    "Whether segments are copied to remote storage. Only false is accepted: this version has no remote storage.";
-const REMOTE_COPY_DOC: &str = "Whether to stop copying segments to remote storage. Stored, but without effect: this version has no remote storage.";
-const REMOTE_DELETE_DOC: &str = "Whether to delete segments in remote storage when it is disabled for the topic. Stored, but without effect: this version has no remote storage.";
+const REMOTE_DOC: &str = "Whether tiered storage is enabled for the topic. Only false is accepted: this version does not support tiered \
+     storage.";
+const REMOTE_COPY_DOC: &str = "Whether to stop copying segments to remote storage. Accepted, but has no effect: this version does not support tiered storage.";
+const REMOTE_DELETE_DOC: &str = "Whether remote segments are deleted when tiered storage is disabled for the topic. Accepted, but has no effect: this version does not support tiered storage.";
 
 const fn topic(
     name: &'static str,
@@ -28,7 +28,7 @@ const fn topic(
     TopicDefinition { key: Definition { name, kind, default: Some(default), rule, dynamic: true, doc }, synonyms }
 }
 
-const VALIDATE_DOC: &str = "Whether to decompress batches before they are accepted, and refuse those with unreadable records. Uncompressed batches are always checked. Costs 1 to 20 ms of a core for each MiB, depending on the codec (lz4 the least, gzip the most).";
+const VALIDATE_DOC: &str = "Whether to decompress batches on append and reject those with malformed records. Uncompressed batches are always validated. Costs 1 to 20 ms of CPU time per MiB, depending on the codec (least for lz4, most for gzip).";
 
 const HOUR_MS: i64 = 3_600_000;
 const MINUTE_MS: i64 = 60_000;
@@ -74,7 +74,7 @@ pub const TOPIC_KEYS: &[TopicDefinition] = &[
         "604800000",
         Rule::AtLeast(-1),
         &[("log.retention.ms", 1), ("log.retention.minutes", MINUTE_MS), ("log.retention.hours", HOUR_MS)],
-        "How long records are kept: a segment is deleted when its newest record is older. -1: forever.",
+        "The retention time. A segment is deleted when its newest record is older than this. -1 means no time limit.",
     ),
     topic(
         "retention.bytes",
@@ -82,7 +82,7 @@ pub const TOPIC_KEYS: &[TopicDefinition] = &[
         "-1",
         Rule::Any,
         &[("log.retention.bytes", 1)],
-        "Size that a partition keeps at least: old segments are deleted as long as the rest has this many bytes. -1: no limit.",
+        "The retention size of a partition. Old segments are deleted as long as at least this many bytes remain. -1 means no size limit.",
     ),
     topic(
         "file.delete.delay.ms",
@@ -90,7 +90,7 @@ pub const TOPIC_KEYS: &[TopicDefinition] = &[
         "60000",
         Rule::AtLeast(0),
         &[("log.segment.delete.delay.ms", 1)],
-        "How long the renamed files of deleted segments are kept before they are removed.",
+        "The delay before the files of a deleted segment are removed from the file system.",
     ),
     topic(
         "segment.bytes",
@@ -98,7 +98,7 @@ pub const TOPIC_KEYS: &[TopicDefinition] = &[
         "1073741824",
         Rule::Between(1 << 20, I32),
         &[("log.segment.bytes", 1)],
-        "Size at which a segment is closed and the next one created.",
+        "The size at which a new segment is rolled.",
     ),
     topic(
         "segment.ms",
@@ -106,7 +106,7 @@ pub const TOPIC_KEYS: &[TopicDefinition] = &[
         "604800000",
         Rule::AtLeast(1),
         &[("log.roll.ms", 1), ("log.roll.hours", HOUR_MS)],
-        "Age at which a segment is closed, measured by the timestamps of its records.",
+        "The age of the active segment at which a new segment is rolled, measured by record timestamps.",
     ),
     topic(
         "segment.jitter.ms",
@@ -114,7 +114,7 @@ pub const TOPIC_KEYS: &[TopicDefinition] = &[
         "0",
         Rule::AtLeast(0),
         &[("log.roll.jitter.ms", 1), ("log.roll.jitter.hours", HOUR_MS)],
-        "Close segments up to this much earlier than segment.ms, by a different time for each, so that not all are closed at once.",
+        "The maximum jitter subtracted from segment.ms. It differs for each segment, so that segments are not all rolled at the same time.",
     ),
     topic(
         "segment.index.bytes",
@@ -122,7 +122,7 @@ pub const TOPIC_KEYS: &[TopicDefinition] = &[
         "10485760",
         Rule::AtLeast(4),
         &[("log.index.size.max.bytes", 1)],
-        "Largest size of a segment's index. When an index is full, the segment is closed.",
+        "The maximum size of a segment index. A new segment is rolled when an index is full.",
     ),
     topic(
         "index.interval.bytes",
@@ -130,7 +130,7 @@ pub const TOPIC_KEYS: &[TopicDefinition] = &[
         "4096",
         Rule::AtLeast(0),
         &[("log.index.interval.bytes", 1)],
-        "Bytes of a segment between two entries of its offset index.",
+        "The number of bytes of a segment between entries in its offset index.",
     ),
     topic(
         "max.message.bytes",
@@ -138,7 +138,7 @@ pub const TOPIC_KEYS: &[TopicDefinition] = &[
         "1048588",
         Rule::AtLeast(0),
         &[("message.max.bytes", 1)],
-        "Largest record batch that the topic accepts, in bytes after compression.",
+        "The maximum size of a record batch, in bytes after compression.",
     ),
     topic(
         "message.timestamp.type",
@@ -146,7 +146,7 @@ pub const TOPIC_KEYS: &[TopicDefinition] = &[
         "CreateTime",
         TIMESTAMP_TYPES,
         &[("log.message.timestamp.type", 1)],
-        "Timestamps of records. CreateTime: as set by the producer. LogAppendTime: the broker's time when the records are appended.",
+        "The timestamp type of records. CreateTime is set by the producer. LogAppendTime is the time at which the broker appends the record.",
     ),
     topic(
         "message.timestamp.before.max.ms",
@@ -154,7 +154,7 @@ pub const TOPIC_KEYS: &[TopicDefinition] = &[
         MAX,
         Rule::AtLeast(0),
         &[("log.message.timestamp.before.max.ms", 1)],
-        "How much earlier than the broker's time a record's timestamp may be.",
+        "The maximum time by which a record timestamp may be earlier than the broker's clock.",
     ),
     topic(
         "message.timestamp.after.max.ms",
@@ -162,7 +162,7 @@ pub const TOPIC_KEYS: &[TopicDefinition] = &[
         "3600000",
         Rule::AtLeast(0),
         &[("log.message.timestamp.after.max.ms", 1)],
-        "How much later than the broker's time a record's timestamp may be.",
+        "The maximum time by which a record timestamp may be later than the broker's clock.",
     ),
     topic("min.insync.replicas", Kind::Int, "1", Rule::AtLeast(1), &[("min.insync.replicas", 1)], MIN_IN_SYNC_DOC),
     topic("compression.type", Kind::String, "producer", COMPRESSION_TYPES, &[("compression.type", 1)], COMPRESSION_DOC),
@@ -198,7 +198,7 @@ pub const TOPIC_KEYS: &[TopicDefinition] = &[
         MAX,
         Rule::AtLeast(1),
         &[("log.flush.interval.messages", 1)],
-        "With coreline.durability=written: flush to the disk after this many records.",
+        "With coreline.durability=written, the number of records after which an fsync is forced.",
     ),
     topic(
         "flush.ms",
@@ -206,7 +206,7 @@ pub const TOPIC_KEYS: &[TopicDefinition] = &[
         MAX,
         Rule::AtLeast(0),
         &[("log.flush.interval.ms", 1)],
-        "With coreline.durability=written: flush to the disk after this many milliseconds.",
+        "With coreline.durability=written, the time in milliseconds after which an fsync is forced.",
     ),
     topic(
         "coreline.durability",
@@ -214,7 +214,7 @@ pub const TOPIC_KEYS: &[TopicDefinition] = &[
         "durable",
         DURABILITY,
         &[("coreline.durability", 1)],
-        "When a write is acknowledged. durable: after it is flushed to the disk. written: after it is written to the disk, without a flush.",
+        "When a write is acknowledged. durable: after it is written and synced to disk (fsync). written: after it is written with direct I/O, without fsync.",
     ),
     topic("coreline.validate.compressed", Kind::Boolean, "false", Rule::Any, &[], VALIDATE_DOC),
     topic(

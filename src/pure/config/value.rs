@@ -142,7 +142,7 @@ fn check(rule: Rule, value: &Value) -> Result<(), String> {
         }
         (Rule::Replicas, Value::List(items)) => replicas(items),
         (Rule::AddressLimits, Value::Text(text)) if address_limits(text).is_none() => {
-            Err("must be a list of address:number, such as 10.0.0.7:100,::1:5; host names are not looked up".to_owned())
+            Err("must be a list of address:number, such as 10.0.0.7:100,::1:5; host names are not resolved".to_owned())
         }
         (Rule::OnlyFalse(why), Value::Boolean(true)) => Err((*why).to_owned()),
         (Rule::NotEmpty, Value::Text(text)) if text.is_empty() => Err("must not be empty".to_owned()),
@@ -168,7 +168,7 @@ fn replicas(items: &[String]) -> Result<(), String> {
 
 fn some_of(words: &[&str], items: &[String]) -> Result<(), String> {
     if items.is_empty() {
-        return Err(format!("must hold some of {}", words.join(", ")));
+        return Err(format!("must contain one or more of {}", words.join(", ")));
     }
     let twice = items.iter().enumerate().find(|(n, item)| items[..*n].contains(item));
     match twice {
@@ -179,7 +179,7 @@ fn some_of(words: &[&str], items: &[String]) -> Result<(), String> {
 
 fn any_of(words: &[&str], items: &[String]) -> Result<(), String> {
     match items.iter().find(|item| !words.contains(&item.as_str())) {
-        Some(item) => Err(format!("{item} is not supported: must hold some of {}", words.join(", "))),
+        Some(item) => Err(format!("{item} is not supported: must contain one or more of {}", words.join(", "))),
         None => Ok(()),
     }
 }
@@ -204,7 +204,10 @@ mod tests {
         assert_eq!(error.to_string(), "invalid value c for configuration k: must be one of a, b");
         let policy = |text| read(Kind::List, Rule::SomeOf(&["delete", "x"]), text).map_err(|e| e.to_string());
         assert_eq!(policy("delete,x"), Ok(Value::List(vec!["delete".into(), "x".into()])));
-        assert!(policy("compact").is_err_and(|e| e.contains("compact is not supported: must hold some of delete, x")));
+        assert!(
+            policy("compact")
+                .is_err_and(|e| e.contains("compact is not supported: must contain one or more of delete, x"))
+        );
         assert!(policy("").is_err() && policy("delete,delete").is_err());
         let any = |text| read(Kind::List, Rule::AnyOf(&["delete", "x"]), text);
         assert!(any("").is_ok() && any("x,delete").is_ok() && any("x,x").is_ok() && any("compact").is_err());

@@ -84,8 +84,8 @@ impl MetaProperties {
         let value = |key: &str| lines.iter().rfind(|line| line.key == key).map(|line| line.value.trim());
         if value(IMPORT).is_some() {
             return refuse(
-                "an import into the directory has not finished: repeat the command `coreline import`, which goes on \
-                 where it was, or remove the directory"
+                "an import into this directory has not finished: run `coreline import` again to resume it, or remove \
+                 the directory"
                     .to_owned(),
             );
         }
@@ -96,11 +96,11 @@ impl MetaProperties {
                 Ok(1..=FORMAT_LEVEL) => {}
                 Ok(level) if level > FORMAT_LEVEL => {
                     return refuse(format!(
-                        "the directory was {newer}, in format {level}; this version opens up to format {FORMAT_LEVEL}: \
-                         {what_to_do}"
+                        "the directory was {newer}, in format {level}; this version supports formats up to \
+                         {FORMAT_LEVEL}: {what_to_do}"
                     ));
                 }
-                _ => return refuse(format!("{FORMAT} is {level}, expected a number from 1 on")),
+                _ => return refuse(format!("{FORMAT} is {level}, expected a number of at least 1")),
             }
         }
         if let Some(line) = lines.iter().find(|line| !KEYS.contains(&line.key.as_str())) {
@@ -116,7 +116,7 @@ impl MetaProperties {
         };
         let ids = [CLUSTER_ID, DIRECTORY_ID].map(value);
         if let Some(wrong) = ids.into_iter().flatten().find(|id| !is_id(id)) {
-            return refuse(format!("{wrong:?} is no id, expected letters, digits, - and _"));
+            return refuse(format!("{wrong:?} is not a valid ID, expected letters, digits, - and _"));
         }
         let [Some(cluster_id), directory_id] = ids else { return refuse("cluster.id is missing".to_owned()) };
         let broker_epoch = match value(BROKER_EPOCH).map(|epoch| (epoch, epoch.parse::<i64>())) {
@@ -124,8 +124,8 @@ impl MetaProperties {
             Some((_, Ok(epoch))) if BROKER_EPOCHS.contains(&epoch) => Some(epoch),
             Some((wrong, _)) => {
                 return refuse(format!(
-                    "{BROKER_EPOCH} is {wrong}, expected a number from 0 to {}: remove the line, and the epoch of the \
-                     metadata log counts",
+                    "{BROKER_EPOCH} is {wrong}, expected a number from 0 to {}: remove the line to use the epoch in \
+                     the metadata log",
                     BROKER_EPOCHS.end - 1
                 ));
             }
@@ -133,7 +133,7 @@ impl MetaProperties {
         let voter_id = match value(VOTER_ID).map(|id| (id, id.parse::<u64>())) {
             None => None,
             Some((_, Ok(id))) if id > 0 => Some(id),
-            Some((wrong, _)) => return refuse(format!("{VOTER_ID} is {wrong}, expected a number from 1 on")),
+            Some((wrong, _)) => return refuse(format!("{VOTER_ID} is {wrong}, expected a number of at least 1")),
         };
         let directory_id = directory_id.map(str::to_owned);
         Ok(Self { node_id, cluster_id: cluster_id.to_owned(), directory_id, broker_epoch, voter_id })
@@ -177,9 +177,9 @@ pub fn is_id(id: &str) -> bool {
 pub fn check_owner(directory: &Path, files: &[String]) -> Option<String> {
     let name = FILES_OF_KAFKA.into_iter().find(|name| files.iter().any(|file| file == name))?;
     Some(format!(
-        "{shown} is a data directory of Apache Kafka: it has the file {name}, and no metadata log of Coreline. \
-         Nothing in it was changed. To take its topics over, stop Kafka, run `coreline import {shown} --to DIR`, and \
-         start with that new directory: --override log.dirs=DIR, or log.dirs in the configuration file",
+        "{shown} is a data directory of Apache Kafka: it contains the file {name} and no Coreline metadata log. It \
+         was not modified. To migrate its topics, stop Kafka, run `coreline import {shown} --to DIR`, and start with \
+         the new directory: --override log.dirs=DIR, or log.dirs in the configuration file",
         shown = directory.display()
     ))
 }
@@ -259,7 +259,7 @@ mod tests {
         for (file, words) in [
             (
                 format!("{FIRST}coreline.format=2\n"),
-                &["newer Coreline, in format 2", "up to format 1", "start that"][..],
+                &["newer Coreline, in format 2", "formats up to 1", "start that"][..],
             ),
             (format!("{FIRST}coreline.format=0\n"), &["coreline.format is 0"]),
             (format!("{FIRST}coreline.format=new\n"), &["coreline.format is new"]),
@@ -268,7 +268,7 @@ mod tests {
             (FIRST.replace("version=1", "version=2"), &["version is 2, expected 1"]),
             (without("node.id"), &["node.id is missing"]),
             (without("cluster.id"), &["cluster.id is missing"]),
-            (FIRST.replace("sYv1", "s v1"), &["\"s v1yAYxRbSvBsM5A5kOYQ\" is no id"]),
+            (FIRST.replace("sYv1", "s v1"), &["\"s v1yAYxRbSvBsM5A5kOYQ\" is not a valid ID"]),
             (format!("{FIRST}coreline.broker.epoch=x\n"), &["coreline.broker.epoch is x", "from 0 to 2147483646"]),
             (format!("{FIRST}coreline.broker.epoch=-1\n"), &["coreline.broker.epoch is -1"]),
             (format!("{FIRST}coreline.broker.epoch=2147483647\n"), &["coreline.broker.epoch is 2147483647", "remove"]),
@@ -283,7 +283,7 @@ mod tests {
     fn a_directory_with_half_an_import_belongs_to_nobody() {
         let text = unfinished_import("some-cluster");
         let refused = MetaProperties::parse(text.as_bytes()).expect_err("it is not finished").to_string();
-        assert!(refused.contains("repeat the command `coreline import`"), "{refused}");
+        assert!(refused.contains("run `coreline import` again"), "{refused}");
         assert_eq!(cluster_of_unfinished_import(text.as_bytes()).as_deref(), Some("some-cluster"));
         assert_eq!(cluster_of_unfinished_import(FIRST.as_bytes()), None);
     }

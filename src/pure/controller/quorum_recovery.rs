@@ -246,7 +246,7 @@ mod tests {
         // The second group is missing.
         let groups = [log(3..=4, 4), encode_group(3, &[], None)];
         let remains = Remains::read(Some(&snapshot()), Some(&groups.concat().into())).expect("reads");
-        assert!(remains.damage.as_deref().is_some_and(|lost| lost.contains("number 5")), "{remains:?}");
+        assert!(remains.damage.as_deref().is_some_and(|lost| lost.contains("numbered 5")), "{remains:?}");
         let mut entry = Entry::default();
         (entry.index, entry.term, entry.data) = (1, 1, Bytes::from_static(&[200, 0, 1]));
         assert!(Remains::read(None, Some(&encode_group(1, &[entry], None))).expect_err("a kind of tomorrow").newer);

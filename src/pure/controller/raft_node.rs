@@ -180,7 +180,7 @@ pub enum VoterChangeError {
     #[error(transparent)]
     NotLeader(#[from] NotLeader),
     /// An earlier change is not complete yet.
-    #[error("another change of the voters is not complete yet")]
+    #[error("another voter change is in progress")]
     InProgress,
     /// Nobody would be left.
     #[error("the last voter cannot be removed")]
@@ -586,13 +586,13 @@ impl RaftNode {
         let problem = match message.msg_type {
             _ if message.term < self.term() => return None,
             MessageType::MsgHeartbeat if message.commit > last => format!(
-                "the last entry is {last}, but this node has told the other controllers that it had stored entry {}: the \
-                 disk has lost data, or the directory comes from a backup",
+                "the last entry is {last}, but this node has acknowledged entry {} to the other controllers: the disk \
+                 has lost data, or the directory was restored from a backup",
                 message.commit
             ),
             MessageType::MsgAppend if differs => format!(
-                "entry {index} is committed here, and the cluster has another one: the log belongs to another cluster with \
-                 the same id, or to another time of this one"
+                "entry {index} is committed on this node, but differs in the cluster: the log belongs to another \
+                 cluster with the same ID, or to a diverged history of this cluster"
             ),
             _ => return None,
         };

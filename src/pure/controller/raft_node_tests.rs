@@ -673,7 +673,7 @@ fn a_voter_with_other_committed_entries_does_not_go_on() {
     let mut effects = Vec::new();
     node.step(Input::Receive(append(term)), &mut effects);
     let [Effect::Contradiction(problem)] = &effects[..] else { panic!("{effects:?}") };
-    assert!(problem.to_string().contains("the cluster has another one"), "{problem}");
+    assert!(problem.to_string().contains("differs in the cluster"), "{problem}");
     effects.clear();
     node.step(Input::Receive(append(term - 1)), &mut effects);
     assert!(!effects.iter().any(|effect| matches!(effect, Effect::Contradiction(_))), "{effects:?}");

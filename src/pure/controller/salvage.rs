@@ -29,8 +29,8 @@ const PRODUCER_IDS_MAX: i64 = 1024 * 1000;
 #[error(
     "other controllers have the metadata{where_else}, so nothing was changed here. Move meta.properties and \
      __cluster_metadata-0 out of the data directory, run `coreline storage format --cluster-id {cluster_id} --config \
-     FILE` (and --no-initial-controllers, unless the file has controller.quorum.voters), and start the node: it gets \
-     the metadata from them. The records of its partitions stay"
+     FILE` (and --no-initial-controllers, unless the configuration sets controller.quorum.voters), and start the \
+     node: it fetches the metadata from them. The records of its partitions are kept"
 )]
 pub struct KeptElsewhere {
     cluster_id: String,
@@ -115,7 +115,7 @@ impl Salvage {
         }
         match numbers.is_empty() {
             true => "only a vote, which is not needed".to_owned(),
-            false => format!("the changes of topics and settings number {}", numbers.join(", ")),
+            false => format!("the metadata changes numbered {}", numbers.join(", ")),
         }
     }
 
@@ -294,10 +294,7 @@ mod tests {
         groups.push(encode_group(4, &[], None));
         let salvage = Salvage::read(None, Some(&groups.concat().into())).expect("reads");
         assert_eq!((salvage.lost.len(), salvage.lost_at_end), (0, 1));
-        assert_eq!(
-            salvage.lost_in_words(),
-            "the changes of topics and settings number 3 and the changes written with it"
-        );
+        assert_eq!(salvage.lost_in_words(), "the metadata changes numbered 3 and the changes written with it");
         assert!(open_log(None, &salvage.encode(None, None).expect("no other voter")).topic("t2").is_some());
     }
 

@@ -85,7 +85,7 @@ impl Context<'_> {
         if self.effects.fit() {
             return false;
         }
-        tracing::warn!(group, "records are refused, because they exceed max.message.bytes of __consumer_offsets");
+        tracing::warn!(group, "failed to write group records: they exceed max.message.bytes of __consumer_offsets");
         self.effects.truncate(count);
         true
     }

@@ -25,7 +25,7 @@ pub enum ReplayError {
         source: DecodeError,
     },
     /// The version is unknown.
-    #[error("{record}: version {version} is not known, {max} is the highest; a newer broker wrote it")]
+    #[error("{record}: unknown version {version}, expected at most {max}; it was written by a newer broker")]
     Version {
         /// The part of the record.
         record: &'static str,

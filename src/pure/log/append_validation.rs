@@ -461,13 +461,13 @@ mod tests {
         };
         let mut found = vec![
             (counted(1), "batch has 13 more bytes after its 1 records"),
-            (counted(3), "record 3 of 3 cannot be read: a number is cut short"),
+            (counted(3), "record 3 of 3 cannot be read: a varint is truncated"),
         ];
         if codec == Compression::None {
             let longer = changed(&|batch| batch[batch::HEADER_LEN] += 2);
             found.push((longer, "record 1 of 2 cannot be read: it has more bytes"));
         } else {
-            found.push((changed(&|batch| batch[batch::HEADER_LEN..].fill(0xee)), "records do not decompress"));
+            found.push((changed(&|batch| batch[batch::HEADER_LEN..].fill(0xee)), "failed to decompress records"));
         }
         found
     }

@@ -97,7 +97,7 @@ pub struct RecordBatchHeader {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BatchError {
     /// The buffer ends before the batch does.
-    #[error("batch is cut short: {expected} bytes expected, {received} received")]
+    #[error("batch is truncated: {expected} bytes expected, {received} received")]
     Truncated {
         /// Bytes that the batch needs.
         expected: usize,
@@ -105,13 +105,13 @@ pub enum BatchError {
         received: usize,
     },
     /// A length field that no batch can have.
-    #[error("batch length {0} is impossible: at least {min} after the length field", min = HEADER_LEN - LENGTH_END)]
+    #[error("invalid batch length {0}: expected at least {min} bytes after the length field", min = HEADER_LEN - LENGTH_END)]
     Length(i32),
     /// Magic 0 or 1, or an unknown later one.
     #[error("batch has magic {0}, expected 2")]
     Magic(i8),
     /// The checksum in the header is not that of the bytes.
-    #[error("batch has CRC {received:#010x}, its bytes give {computed:#010x}")]
+    #[error("batch has CRC {received:#010x}, but the computed CRC is {computed:#010x}")]
     Crc {
         /// The checksum in the header.
         received: u32,

@@ -243,7 +243,7 @@ fn put_snappy_block(block: &[u8], out: &mut Vec<u8>) -> io::Result<()> {
 }
 
 fn snappy_cut() -> io::Error {
-    io::Error::new(io::ErrorKind::UnexpectedEof, "a snappy block is cut off")
+    io::Error::new(io::ErrorKind::UnexpectedEof, "a snappy block is truncated")
 }
 
 fn next_snappy_block(bytes: &[u8]) -> io::Result<(&[u8], &[u8])> {

@@ -35,7 +35,7 @@ pub(super) fn recompress(
     let mut compressed = Vec::with_capacity(batch::HEADER_LEN + batch.len().min(body.len()));
     compressed.extend_from_slice(&batch[..batch::HEADER_LEN]);
     let failed =
-        |e: std::io::Error| Refused::new(ErrorCode::UnknownServerError, format!("records do not compress: {e}"));
+        |e: std::io::Error| Refused::new(ErrorCode::UnknownServerError, format!("failed to compress records: {e}"));
     let mut compressor = Compressor::with_level(encoding.codec, encoding.level, compressed).map_err(failed)?;
     compressor.expect_bytes(body.len()).map_err(failed)?;
     compressor.write_all(body).map_err(failed)?;

@@ -111,14 +111,14 @@ fn long(bytes: &mut &[u8]) -> Result<i64, &'static str> {
 fn zigzag<const BYTES_MAX: usize>(bytes: &mut &[u8]) -> Result<u64, &'static str> {
     let mut value = 0;
     for n in 0..BYTES_MAX {
-        let (&byte, rest) = bytes.split_first().ok_or("a number is cut short")?;
+        let (&byte, rest) = bytes.split_first().ok_or("a varint is truncated")?;
         *bytes = rest;
         value |= u64::from(byte & 0x7f) << (7 * n);
         if byte < 0x80 {
             return Ok(value);
         }
     }
-    Err("a number has too many bytes")
+    Err("a varint is too long")
 }
 
 #[cfg(test)]
@@ -157,15 +157,15 @@ mod tests {
             [Ok(0), Ok(0), Ok(-1), Ok(-1), Ok(2), Ok(1), Err(b"a"), Ok(-1), Ok(0), Ok(1), Err(b"b")];
         assert_eq!(scanned(&header), one(100, true));
         let table: [(&[Field<'_>], &str); 9] = [
-            (&[], "a number is cut short"),
+            (&[], "a varint is truncated"),
             (&[Ok(0), Ok(1), Ok(-1), Ok(-1), Ok(0)], "its offset delta is not consecutive"),
             (&[Ok(0), Ok(0), Ok(9), Err(b"k"), Ok(-1), Ok(0)], "a field is longer than the record"),
             (&[Ok(0), Ok(0), Ok(-1), Ok(i64::from(i32::MAX)), Ok(0)], "a field is longer than the record"),
             (&[Ok(0), Ok(0), Ok(-1), Ok(-1), Ok(-1)], "its number of headers is negative"),
-            (&[Ok(0), Ok(0), Ok(-1), Ok(-1), Ok(i64::from(i32::MAX))], "a number is cut short"),
+            (&[Ok(0), Ok(0), Ok(-1), Ok(-1), Ok(i64::from(i32::MAX))], "a varint is truncated"),
             (&[Ok(0), Ok(0), Ok(-1), Ok(-1), Ok(1), Ok(-1), Ok(-1)], "a header has no key"),
             (&[Ok(0), Ok(0), Ok(-1), Ok(-1), Ok(0), Err(b"more")], "it has more bytes after its last field"),
-            (&[Ok(0), Ok(0), Ok(-1), Ok(1 << 40), Ok(0)], "a number has too many bytes"),
+            (&[Ok(0), Ok(0), Ok(-1), Ok(1 << 40), Ok(0)], "a varint is too long"),
         ];
         for (fields, expected) in table {
             let error = scanned(fields).expect_err(expected);

@@ -47,7 +47,7 @@ impl<'a> SchemaCheck<'a> {
     pub(super) fn describe(&self, SchemaFault { part, unregistered }: SchemaFault) -> String {
         let topic = self.topic;
         match unregistered {
-            None => format!("the {part} does not begin with a schema id, as topic {topic} demands"),
+            None => format!("the {part} does not begin with a schema id, which topic {topic} requires"),
             Some(id) if self.has_schemas => {
                 format!("the {part} begins with schema id {id}, which is not registered for the subject {topic}-{part}")
             }
@@ -110,7 +110,7 @@ mod tests {
 
     #[test]
     fn keys_and_values_must_begin_with_an_id_of_their_own_subject() {
-        let no_id = "does not begin with a schema id, as topic t demands";
+        let no_id = "does not begin with a schema id, which topic t requires";
         let table: [((bool, bool), Sent<'_>, Option<String>); 9] = [
             ((true, true), (Some(KEY), Some(VALUE)), None),
             ((true, true), (None, None), None),

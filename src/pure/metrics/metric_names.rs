@@ -61,79 +61,80 @@ families! {
     TopicMessagesIn Counter "kafka_server_brokertopicmetrics_messagesin" ["topic"]
         "Records appended to a topic.";
     TopicsLeftOut Gauge "coreline_topics_left_out" []
-        "Topics above coreline.metrics.topics.max. They are summed up as topic=(others).";
+        "Topics beyond the limit coreline.metrics.topics.max. They are aggregated as topic=(others).";
     Requests Counter "kafka_network_requestmetrics_requests" ["shard" "request"]
-        "Requests answered, by API.";
+        "Completed requests, by API.";
     Errors Counter "kafka_network_requestmetrics_errors" ["shard" "request" "error"]
-        "Errors in responses to Produce and Fetch, counted for each partition.";
+        "Errors in Produce and Fetch responses, counted per partition.";
     RequestSeconds Histogram "coreline_request_seconds" ["request"]
-        "Time from receiving the last byte of a request to writing its response to the socket, over all shards.";
+        "Request latency on all shards, from receiving the last byte of a request to writing its response to the \
+         socket.";
     StageSeconds Counter "coreline_request_stage_seconds" ["request" "stage"]
-        "The sum of the same time by stage.";
+        "Total request latency, by stage.";
     RecentSeconds Summary "coreline_request_recent_seconds" ["request" "stage" "quantile"]
-        "The same time by stage, for the last 10 to 20 seconds. Quantile 1 is the longest time.";
+        "Request latency by stage over the last 10 to 20 seconds. Quantile 1 is the maximum.";
     Connections Gauge "kafka_server_socketservermetrics_connection_count" ["shard"]
-        "Connections of clients.";
+        "Open client connections.";
     Accepted Counter "coreline_connections_accepted" ["shard"]
-        "Connections accepted, including those for metrics.";
+        "Connections accepted, including those to the metrics endpoint.";
     Broken Counter "coreline_connections_refused" ["shard"]
         "Connections closed because the client sent invalid data.";
     Authenticated Counter "kafka_server_socketservermetrics_successful_authentication" ["shard"]
-        "Connections whose clients have authenticated: by SASL, or by TLS where there is no SASL.";
+        "Connections that authenticated successfully with SASL or, on listeners without SASL, with TLS.";
     Unauthenticated Counter "kafka_server_socketservermetrics_failed_authentication" ["shard"]
-        "Connections closed because their clients have not authenticated. The log says why.";
+        "Connections closed because authentication failed. The broker logs the reason.";
     Reauthenticated Counter "kafka_server_socketservermetrics_successful_reauthentication" ["shard"]
-        "How often clients have authenticated again on an open connection (connections.max.reauth.ms).";
+        "Successful re-authentications of open connections (connections.max.reauth.ms).";
     NotReauthenticated Counter "kafka_server_socketservermetrics_failed_reauthentication" ["shard"]
-        "Connections closed because their clients have not authenticated again.";
+        "Connections closed because re-authentication failed.";
     MutedProducers Gauge "kafka_server_produce_queue_size" ["shard"]
-        "Connections whose clients wait because of their quota producer_byte_rate.";
+        "Connections throttled by the producer_byte_rate quota.";
     MutedConsumers Gauge "kafka_server_fetch_queue_size" ["shard"]
-        "Connections whose clients wait because of their quota consumer_byte_rate.";
+        "Connections throttled by the consumer_byte_rate quota.";
     MutedByTime Gauge "kafka_server_request_queue_size" ["shard"]
-        "Connections whose clients wait because of their quota request_percentage.";
+        "Connections throttled by the request_percentage quota.";
     MutedByChanges Gauge "kafka_server_controllermutation_queue_size" ["shard"]
-        "Connections whose clients wait because of their quota controller_mutation_rate.";
+        "Connections throttled by the controller_mutation_rate quota.";
     FetchSessions Gauge "kafka_server_fetchsessioncache_numincrementalfetchsessions" ["shard"]
         "Incremental fetch sessions.";
     FetchSessionEvictions Counter "kafka_server_fetchsessioncache_incrementalfetchsessionevictions" ["shard"]
-        "Fetch sessions evicted to make room for others.";
+        "Fetch sessions evicted from the session cache.";
     RoutedRequests Counter "coreline_routed_requests" ["shard" "where"]
-        "Requests only for partitions of the connection's own core (here), and requests that also need other cores (elsewhere).";
+        "Requests served entirely by the core that owns the connection (here), and requests that involve other cores (elsewhere).";
     ConnectionMoves Counter "coreline_connection_moves" ["shard" "direction"]
-        "Connections that moved to another core (left) or came from another core (came).";
+        "Connections moved to another core (left) or from another core (came).";
     ReceivedBytes Counter "coreline_received_bytes" ["shard"]
         "Bytes received from sockets.";
     SentBytes Counter "coreline_sent_bytes" ["shard"]
         "Bytes sent to sockets.";
     DiskFull Gauge "coreline_disk_full" []
-        "1 while records or changes of the metadata are refused because the disk of the data directory is full, otherwise 0.";
+        "1 while writes or metadata changes are rejected because the disk of the data directory is full, otherwise 0.";
     NodeProblem Gauge "coreline_node_problem" ["cause"]
-        "1 while the node has the problem, otherwise 0: stopped_core, hung_disk, fenced, full_disk, no_provider_keys or slow_disk.";
+        "1 while the node has the problem named by the label, otherwise 0: stopped_core, hung_disk, fenced, full_disk, no_provider_keys or slow_disk.";
     DiskFreeBytes Gauge "coreline_disk_free_bytes" []
-        "Bytes that can still be written to the disk of the data directory.";
+        "Free space on the disk of the data directory.";
     DiskBytes Gauge "coreline_disk_size_bytes" []
         "Size of the disk of the data directory.";
     Partitions Gauge "kafka_server_replicamanager_partitioncount" ["shard"]
         "Partitions.";
     LoadedPartitions Gauge "coreline_loaded_partitions" ["shard"]
-        "Partitions whose state is in memory because they were used since the start.";
+        "Partitions whose state is in memory because they have been used since startup.";
     OfflinePartitions Gauge "kafka_server_replicamanager_offlinereplicacount" ["shard"]
-        "Partitions whose replica on this node could not be loaded.";
+        "Replicas on this node that are offline because they failed to load.";
     UnderReplicated Gauge "kafka_server_replicamanager_underreplicatedpartitions" []
-        "Partitions that this node leads with replicas that are not in sync.";
+        "Under-replicated partitions led by this node: at least one replica is not in the ISR.";
     UnderMinIsr Gauge "kafka_server_replicamanager_underminisrpartitioncount" []
-        "Partitions that this node leads with fewer in-sync replicas than min.insync.replicas. Writes with acks=all are refused there.";
+        "Partitions led by this node whose ISR is smaller than min.insync.replicas. They reject writes with acks=all.";
     AtMinIsr Gauge "kafka_server_replicamanager_atminisrpartitioncount" []
-        "Partitions that this node leads with exactly min.insync.replicas in sync.";
+        "Partitions led by this node whose ISR size equals min.insync.replicas.";
     IsrShrinks Counter "kafka_server_replicamanager_isrshrinks" []
-        "How often replicas of partitions that this node leads have fallen out of sync.";
+        "ISR shrinks of partitions led by this node.";
     IsrExpands Counter "kafka_server_replicamanager_isrexpands" []
-        "How often replicas of partitions that this node leads have come in sync.";
+        "ISR expansions of partitions led by this node.";
     ReplicaLag Gauge "coreline_replica_lag" ["follower"]
-        "Records that a follower lacks in the partition where it is furthest behind this node, by the follower's node id.";
+        "Maximum lag of a follower, in records, over the partitions led by this node. The label is the follower's node ID.";
     ReplicaLagSeconds Gauge "coreline_replica_lag_seconds" ["follower"]
-        "For how long a follower has lacked records of this node. After replica.lag.time.max.ms it is not in sync any more.";
+        "Time for which a follower has lagged behind this node. It is removed from the ISR after replica.lag.time.max.ms.";
     ReplicationBytesIn Counter "kafka_server_brokertopicmetrics_replicationbytesin" ["shard"]
         "Bytes received from the leaders of partitions that this node follows.";
     ReplicationBytesOut Counter "kafka_server_brokertopicmetrics_replicationbytesout" ["shard"]
@@ -141,15 +142,15 @@ families! {
     Topics Gauge "kafka_controller_kafkacontroller_globaltopiccount" []
         "Topics.";
     ActiveController Gauge "kafka_controller_kafkacontroller_activecontrollercount" []
-        "1 if this node is the active controller of its cluster, otherwise 0. Only controllers have this metric.";
+        "1 if this node is the active controller, otherwise 0. Only controllers export this metric.";
     FencedBrokers Gauge "kafka_controller_kafkacontroller_fencedbrokercount" []
-        "Registered brokers to which no clients are sent: they start, have stopped, or are not heard of. Only controllers have this metric.";
+        "Registered brokers that are fenced because they are starting, have shut down or have missed heartbeats. Only controllers export this metric.";
     WithoutLeader Gauge "kafka_controller_kafkacontroller_offlinepartitionscount" []
-        "Partitions that nobody can use: without a leader, or their leader could not load them. Only controllers have this metric.";
+        "Offline partitions: they have no leader, or their leader failed to load them. Only controllers export this metric.";
     NotPreferred Gauge "kafka_controller_kafkacontroller_preferredreplicaimbalancecount" []
-        "Partitions whose leader is not their first replica. Only controllers have this metric.";
+        "Partitions that are not led by their preferred leader. Only controllers export this metric.";
     UncleanElections Counter "kafka_controller_controllerstats_uncleanleaderelections" []
-        "Partitions that got a leader which was not in sync: records are lost. Only controllers have this metric.";
+        "Unclean leader elections, which can lose acknowledged records. Only controllers export this metric.";
     Segments Gauge "coreline_segments" ["shard"]
         "Segments of loaded partitions.";
     TopicLogBytes Gauge "coreline_topic_log_bytes" ["topic"]
@@ -157,39 +158,39 @@ families! {
     Batches Counter "coreline_batches" ["shard"]
         "Batches appended.";
     GroupCommits Counter "coreline_group_commits" ["shard"]
-        "Group commits. Each is one write to the journal and, if records must be durable, one flush.";
+        "Group commits. Each is one write to the journal and, if the records must be durable, one fsync.";
     FlushSeconds Histogram "coreline_flush_seconds" ["shard"]
-        "Time to write and flush a group commit.";
+        "Duration of a group commit (write and fsync).";
     JournalBytes Counter "coreline_journal_bytes" ["shard"]
         "Bytes written to the journal, padding included.";
     DirectWrites Counter "coreline_direct_writes" ["shard"]
-        "Writes of large batches directly to a segment.";
+        "Direct writes of large batches to a segment, bypassing the journal.";
     SegmentBytes Counter "coreline_segment_bytes" ["shard"]
         "Bytes written to segments, padding included.";
     NotDurableBytes Gauge "coreline_not_durable_bytes" ["shard"]
-        "Acknowledged bytes that are not flushed to the device yet (coreline.durability=written).";
+        "Acknowledged bytes that are not yet synced to disk (coreline.durability=written).";
     UnflushedBytes Gauge "coreline_unflushed_bytes" ["shard"]
-        "Acknowledged bytes that are in the journal, but not in a segment yet.";
+        "Acknowledged bytes that are in the journal but not yet flushed to a segment.";
     CacheBytes Gauge "coreline_cache_bytes" ["shard"]
-        "Bytes of recent records kept in memory for consumers after they were written to segments.";
+        "Bytes of recent records that remain cached for consumers after they were flushed to segments.";
     OpenFiles Gauge "coreline_open_files" ["shard"]
         "Open segment and index files.";
     ColdBytes Counter "coreline_cold_read_bytes" ["shard"]
-        "Bytes of segments read for consumers, from the device or shared with another reader.";
+        "Bytes of segments read for consumers, either from disk or shared with another reader.";
     DeviceReadBytes Counter "coreline_device_read_bytes" ["shard"]
-        "Bytes read from the device for consumers.";
+        "Bytes read from disk for consumers.";
     SharedReadBytes Counter "coreline_shared_read_bytes" ["shard"]
-        "Bytes that consumers got from reads for others, without reading the device again.";
+        "Bytes served to consumers from another consumer's read, without reading the disk again.";
     RetentionSegments Counter "coreline_retention_segments" ["shard"]
         "Segments deleted because all their records are before the log start offset, which retention and DeleteRecords advance.";
     RetentionBytes Counter "coreline_retention_bytes" ["shard"]
-        "Bytes of the segments in coreline_retention_segments.";
+        "Bytes of the segments counted in coreline_retention_segments.";
     SetAsideRecords Counter "coreline_set_aside_records" ["shard"]
-        "Records that followers removed from their logs after unclean elections. Copies are in directories whose names end with -truncated.";
+        "Records that followers truncated after unclean leader elections. Copies are kept in directories with the suffix -truncated.";
     UncleanableCount Gauge "kafka_log_logcleanermanager_uncleanable_partitions_count" ["shard"]
         "Partitions that cannot be compacted.";
     Uncleanable Gauge "coreline_uncleanable_partition" ["topic" "partition"]
-        "1 for each partition that cannot be compacted, at most 1,000 for each shard. The broker's log has the reason.";
+        "1 for each partition that cannot be compacted, up to 1,000 per shard. The broker logs the reason.";
     Compactions Counter "coreline_compactions" ["shard"]
         "Completed compactions of partitions.";
     CompactedRecords Counter "coreline_compacted_records" ["shard"]
@@ -199,33 +200,34 @@ families! {
     CompactionWrittenBytes Counter "coreline_compaction_written_bytes" ["shard"]
         "Bytes written by compactions, padding included.";
     CompactionWaiting Gauge "coreline_compaction_waiting_partitions" ["shard"]
-        "Partitions that the next search for work of compaction will examine.";
+        "Partitions that the next compaction check will examine.";
     Groups Gauge "kafka_coordinator_group_groupmetadatamanager_numgroups" ["shard"]
         "Groups, including those that have only committed offsets.";
     Members Gauge "coreline_group_members" ["shard"]
         "Members of all groups.";
     GroupLag Gauge "coreline_group_lag" ["group" "topic"]
-        "Records of a topic that a group has not committed yet, over all loaded partitions. Only the 1,000 largest.";
+        "Consumer lag of a group in records, summed over the loaded partitions of a topic. Only the 1,000 largest \
+         values are exported.";
     Rebalances Counter "coreline_group_rebalances" ["shard"]
-        "Rebalances of groups.";
+        "Group rebalances.";
     TransactionalIds Gauge "coreline_transactional_ids" ["shard" "state"]
-        "Transactional ids, by the state of their transaction.";
+        "Transactional IDs, by transaction state.";
     OpenTransactions Gauge "coreline_open_transactions" ["shard"]
         "Open transactions, counted once for each loaded partition that they write to.";
     LateTransactions Gauge "kafka_server_replicamanager_partitionswithlatetransactionscount" ["shard"]
-        "Loaded partitions that this node leads with a transaction that may hang: open for longer than transaction.max.timeout.ms plus five minutes.";
+        "Loaded partitions led by this node that may have a hanging transaction: one that has been open for longer than transaction.max.timeout.ms plus 5 minutes.";
     Stalls Counter "coreline_stalls" ["shard"]
         "Number of times that a task blocked its core for more than 10 ms.";
     LongestStall Gauge "coreline_longest_stall_seconds" ["shard"]
         "The longest time that a task blocked its core.";
     LongestScrapeStep Gauge "coreline_longest_scrape_step_seconds" ["shard"]
-        "The longest time that the work for a scrape held the core before it looked whether other tasks wait.";
+        "The longest time that a metrics scrape ran on the core without yielding to other tasks.";
     CoreCpuSeconds Counter "coreline_core_cpu_seconds" ["shard"]
-        "Processor time that the core's thread has used.";
+        "CPU time used by the core's thread.";
     SystemCalls Counter "coreline_system_calls" ["shard" "call"]
         "System calls on sockets and operations on files. Does not include the system calls of io_uring itself.";
     IoBackend Gauge "coreline_io_backend" ["shard" "backend"]
-        "Always 1. The label tells how the core reads and writes files: io_uring or epoll, which takes more CPU.";
+        "Always 1. The label names the file I/O backend of the core: io_uring, or epoll, which uses more CPU.";
     CopiedBytes Counter "coreline_copied_bytes" ["shard" "where"]
         "Bytes copied in user space, by reason. frame: requests that arrived in pieces. batch: batches that are a small part of their request. chunk: small batches that are combined in memory. write: buffers for writes. read: reads that returned several pieces.";
     Allocations Counter "coreline_allocations" ["shard"]
@@ -238,93 +240,95 @@ families! {
         "Open file descriptors.";
 
     BrokerState Gauge "kafka_server_kafkaserver_brokerstate" []
-        "3 while the node serves, 7 while it stops.";
+        "The broker state: 3 while running, 7 while shutting down.";
     LeaderCount Gauge "kafka_server_replicamanager_leadercount" []
-        "Partitions that this node leads.";
+        "Partitions led by this node.";
     MaxReplicaLag Gauge "kafka_server_replicafetchermanager_maxlag" []
-        "The largest coreline_replica_lag.";
+        "The maximum of coreline_replica_lag.";
     ActiveBrokers Gauge "kafka_controller_kafkacontroller_activebrokercount" []
-        "Brokers to which clients are sent.";
+        "Active (unfenced) brokers.";
     GlobalPartitions Gauge "kafka_controller_kafkacontroller_globalpartitioncount" []
-        "Partitions of the cluster.";
+        "Partitions in the cluster.";
     QuorumLeader Gauge "kafka_server_raftmetrics_current_leader" []
-        "Node id of the active controller; -1 while this node knows of none.";
+        "Node ID of the active controller, or -1 if it is unknown.";
     QuorumEpoch Gauge "kafka_server_raftmetrics_current_epoch" []
-        "The leader epoch of the metadata. It grows with every election.";
+        "The current epoch of the metadata quorum. It increases with every election.";
     CommittedMetadata Gauge "kafka_server_raftmetrics_high_watermark" []
-        "Number of the last committed change of the metadata that this node knows.";
+        "Offset of the last committed metadata log entry known to this node.";
     AppliedMetadata Gauge "kafka_server_brokermetadatametrics_last_applied_record_offset" []
-        "Number of the last change of the metadata that all cores of this broker use. The largest one of the cluster minus this is its lag.";
+        "Offset of the last metadata log entry applied by all cores of this broker. Subtract it from the maximum in the cluster to get the broker's metadata lag.";
     MetadataTimestamp Gauge "kafka_server_brokermetadatametrics_last_applied_record_timestamp" []
-        "When this broker last had all metadata of the active controller, in milliseconds since the Unix epoch.";
+        "The last time that this broker was caught up with the active controller, in milliseconds since the Unix \
+         epoch.";
     MetadataLag Gauge "kafka_server_brokermetadatametrics_last_applied_record_lag_ms" []
-        "Milliseconds since this broker last had all metadata of the active controller. Up to 1,000 are usual, also while nothing changes; the number grows while the broker is cut off.";
+        "Milliseconds since this broker was last caught up with the active controller. Values up to 1,000 are normal, even without metadata changes. The value grows while the broker cannot reach the controller.";
     OfflineDirectories Gauge "kafka_log_logmanager_offlinelogdirectorycount" []
-        "1 while records or changes of the metadata are refused because the disk of the data directory is full, otherwise 0.";
+        "1 while writes or metadata changes are rejected because the disk of the data directory is full, otherwise 0.";
     ProduceRequests Counter "kafka_server_brokertopicmetrics_totalproducerequests" ["topic"]
-        "Batches sent to partitions of a topic.";
+        "Batches produced to the partitions of a topic.";
     FailedProduceRequests Counter "kafka_server_brokertopicmetrics_failedproducerequests" ["topic"]
-        "Batches for partitions of a topic that were refused.";
+        "Batches produced to the partitions of a topic that were rejected.";
     FetchRequests Counter "kafka_server_brokertopicmetrics_totalfetchrequests" ["topic"]
-        "Reads of partitions of a topic by Fetch requests.";
+        "Partition reads by Fetch requests.";
     FailedFetchRequests Counter "kafka_server_brokertopicmetrics_failedfetchrequests" ["topic"]
-        "Reads of partitions of a topic by Fetch requests that failed.";
+        "Failed partition reads by Fetch requests.";
     ListenerConnections Gauge "kafka_server_socket_server_metrics_connection_count" ["shard"]
-        "Connections of clients.";
+        "Open client connections.";
     ListenerAuthenticated Counter "kafka_server_socket_server_metrics_successful_authentication" ["shard"]
         "The same as kafka_server_socketservermetrics_successful_authentication.";
     ListenerUnauthenticated Counter "kafka_server_socket_server_metrics_failed_authentication" ["shard"]
         "The same as kafka_server_socketservermetrics_failed_authentication.";
     NetworkIdle Gauge "kafka_network_socketserver_networkprocessoravgidle_percent" []
-        "Share of time that the cores were idle, from 0 to 1. Not present with coreline.poll=dedicated.";
+        "Fraction of time that the cores were idle, from 0 to 1. Not exported with coreline.poll=dedicated.";
     HandlerIdle Gauge "kafka_server_kafkarequesthandlerpool_requesthandleravgidle_percent" []
-        "The same: each core does both kinds of work.";
+        "The same value as the network processor idle ratio, because each core handles both network I/O and requests.";
     DiskRead Gauge "kafka_server_kafkaserver_linux_disk_read_bytes" []
-        "Bytes that the process has read from disks.";
+        "Bytes that the process has read from disk.";
     DiskWritten Gauge "kafka_server_kafkaserver_linux_disk_write_bytes" []
-        "Bytes that the process has written to disks.";
+        "Bytes that the process has written to disk.";
     CommittedOffsets Gauge "kafka_coordinator_group_groupmetadatamanager_numoffsets" ["shard"]
         "Committed offsets of all groups.";
     PreparingGroups Gauge "kafka_coordinator_group_groupmetadatamanager_numgroupspreparingrebalance" ["shard"]
-        "Groups that wait for their members to join.";
+        "Groups in the PreparingRebalance state, waiting for members to join.";
     CompletingGroups Gauge "kafka_coordinator_group_groupmetadatamanager_numgroupscompletingrebalance" ["shard"]
-        "Groups that wait for the assignment of their leader.";
+        "Groups in the CompletingRebalance state, waiting for the group leader's assignment.";
     StableGroups Gauge "kafka_coordinator_group_groupmetadatamanager_numgroupsstable" ["shard"]
-        "Groups whose members have their partitions.";
+        "Groups in the Stable state.";
     EmptyGroups Gauge "kafka_coordinator_group_groupmetadatamanager_numgroupsempty" ["shard"]
-        "Groups without members.";
+        "Groups in the Empty state.";
     RequestQueueTimeMs Summary "kafka_network_requestmetrics_requestqueuetimems" ["request" "quantile"]
-        "Milliseconds behind earlier requests of the connection. Quantiles are of the last 10 to 20 seconds.";
+        "Milliseconds that a request waits behind earlier requests on its connection. Quantiles cover the last 10 to \
+         20 seconds.";
     LocalTimeMs Summary "kafka_network_requestmetrics_localtimems" ["request" "quantile"]
-        "Milliseconds of work, with writes and reads of the disk.";
+        "Milliseconds spent processing a request, including disk reads and writes.";
     RemoteTimeMs Summary "kafka_network_requestmetrics_remotetimems" ["request" "quantile"]
-        "Milliseconds of intended waiting: for records, or for other members of a group.";
+        "Milliseconds that a request is deliberately delayed, waiting for records or for other group members.";
     ResponseQueueTimeMs Summary "kafka_network_requestmetrics_responsequeuetimems" ["request" "quantile"]
-        "Milliseconds until earlier responses of the connection were sent.";
+        "Milliseconds that a response waits behind earlier responses on its connection.";
     ResponseSendTimeMs Summary "kafka_network_requestmetrics_responsesendtimems" ["request" "quantile"]
         "Milliseconds to write the response to the socket.";
     TotalTimeMs Summary "kafka_network_requestmetrics_totaltimems" ["request" "quantile"]
         "Milliseconds from the last byte of the request to the last byte of the response.";
     Replicas Gauge "kafka_cluster_partition_replicascount" ["topic" "partition"]
-        "Replicas of a partition that this node leads.";
+        "Replicas of a partition led by this node.";
     InSyncReplicas Gauge "kafka_cluster_partition_insyncreplicascount" ["topic" "partition"]
-        "In-sync replicas of a partition that this node leads.";
+        "In-sync replicas of a partition led by this node.";
     PartitionUnderReplicated Gauge "kafka_cluster_partition_underreplicated" ["topic" "partition"]
-        "1 if the partition has replicas that are not in sync.";
+        "1 if the partition is under-replicated.";
     PartitionUnderMinIsr Gauge "kafka_cluster_partition_underminisr" ["topic" "partition"]
         "1 if the partition has fewer in-sync replicas than min.insync.replicas.";
     PartitionAtMinIsr Gauge "kafka_cluster_partition_atminisr" ["topic" "partition"]
-        "1 if the partition has exactly min.insync.replicas in sync.";
+        "1 if the ISR size of the partition equals min.insync.replicas.";
     PartitionLag Gauge "kafka_server_fetcherlagmetrics_consumerlag" ["topic" "partition"]
-        "Records that the slowest follower of a partition that this node leads lacks.";
+        "Lag in records of the slowest follower of a partition led by this node.";
     LogSize Gauge "kafka_log_log_size" ["topic" "partition"]
         "Bytes in the segments of a loaded partition.";
     LogSegments Gauge "kafka_log_log_numlogsegments" ["topic" "partition"]
         "Segments of a loaded partition.";
     LogStartOffset Gauge "kafka_log_log_logstartoffset" ["topic" "partition"]
-        "The first offset of a loaded partition.";
+        "The log start offset of a loaded partition.";
     LogEndOffset Gauge "kafka_log_log_logendoffset" ["topic" "partition"]
-        "The offset after the last record of a loaded partition.";
+        "The log end offset of a loaded partition.";
 }
 
 #[cfg(test)]

@@ -30,8 +30,8 @@ pub enum FrameSizeError {
     TooSmall(i32),
     /// Above `socket.request.max.bytes` or, for a client that must authenticate first, `sasl.server.max.receive.size`.
     #[error(
-        "frame of {size} bytes: at most {max} are allowed, by socket.request.max.bytes or, until the client has \
-         authenticated, sasl.server.max.receive.size"
+        "frame of {size} bytes exceeds the limit of {max} set by socket.request.max.bytes or, before authentication, \
+         sasl.server.max.receive.size"
     )]
     TooLarge {
         /// The size that the client sent.
@@ -41,13 +41,14 @@ pub enum FrameSizeError {
     },
     /// Not a size, but the beginning of a TLS handshake.
     #[error(
-        "the client begins with a TLS handshake, and this listener does not use TLS: the client needs \
+        "the client sent a TLS handshake, but this listener does not use TLS: the client needs \
          security.protocol=PLAINTEXT or SASL_PLAINTEXT"
     )]
     Tls,
     /// Not a size, but the beginning of a request in HTTP.
     #[error(
-        "the client speaks HTTP, which a node answers at coreline.http.listener and coreline.metrics.listener, not here"
+        "the client sent an HTTP request to a Kafka listener: HTTP is served at coreline.http.listener and \
+         coreline.metrics.listener"
     )]
     Http,
 }
@@ -105,7 +106,7 @@ pub enum HeaderError {
         api_version: i16,
     },
     /// The broker does not serve this version of the API.
-    #[error("{} version {api_version} is not supported, versions {} to {} are", api.key.name(), api.min, api.max)]
+    #[error("{} version {api_version} is not supported, expected versions {} to {}", api.key.name(), api.min, api.max)]
     UnsupportedVersion {
         /// The API.
         api: &'static Api,
@@ -212,7 +213,10 @@ pub fn insert_records(buf: BytesMut, records: Vec<(usize, Bytes)>) -> ResponseFr
 
 /// A response that no frame can hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the response has {0} bytes, at most {RESPONSE_LEN_MAX} are possible: the client must ask for less at a time")]
+#[error(
+    "the response has {0} bytes, which exceeds the limit of {RESPONSE_LEN_MAX}: the client must request less data at \
+     a time"
+)]
 pub struct ResponseTooLarge(usize);
 
 /// An encoded response. It has no parts if the request gets no answer.

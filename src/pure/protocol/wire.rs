@@ -20,7 +20,7 @@ pub enum DecodeError {
         left: usize,
     },
     /// A length or count that exceeds the body, or that the field does not allow.
-    #[error("{what} at byte {at}: {value} is not a possible length, {left} bytes are left")]
+    #[error("{what} at byte {at}: {value} is not a valid length, {left} bytes are left")]
     Length {
         /// The field.
         what: &'static str,

@@ -36,7 +36,7 @@ impl Authority {
             let text = key.serialize_pem();
             Ok((Self { issuer: Issuer::new(params, key), certificate }, text))
         };
-        create().map_err(|error| format!("no authority can be made: {error}"))
+        create().map_err(|error| format!("failed to create a CA: {error}"))
     }
 
     /// Reads an authority that was created before: its certificate and its key, in PEM.
@@ -56,7 +56,7 @@ impl Authority {
         if is_own {
             Ok(Self { issuer, certificate: certificate.to_owned() })
         } else {
-            Err("the certificate is not that of the key".to_owned())
+            Err("the certificate does not match the key".to_owned())
         }
     }
 
@@ -83,7 +83,7 @@ impl Authority {
             let certificate = params.signed_by(&key, &self.issuer)?;
             Ok(key.serialize_pem() + &certificate.pem())
         };
-        issue().map_err(|error| format!("{name}: no certificate can be made: {error}"))
+        issue().map_err(|error| format!("{name}: failed to create a certificate: {error}"))
     }
 }
 

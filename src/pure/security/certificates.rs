@@ -76,7 +76,7 @@ pub fn server_config(settings: &TlsSettings, files: &StoreFiles) -> Result<Arc<S
     let mut config = builder.with_cert_resolver(Arc::new(own));
     // A client that comes back skips most of the handshake. The keys of tickets change every six hours, and with each
     // new configuration: who is not trusted any more gets no further with an old ticket.
-    config.ticketer = Ticketer::new().map_err(|error| format!("no keys for tickets can be made: {error}"))?;
+    config.ticketer = Ticketer::new().map_err(|error| format!("failed to generate session ticket keys: {error}"))?;
     // As in Kafka, the order in the setting counts. Without the setting the client chooses: it knows which cipher suite
     // its processor is fast at.
     config.ignore_client_order = !settings.cipher_suites.is_empty();

@@ -71,7 +71,7 @@ fn fail<T>(why: impl Into<String>) -> Result<T, LoginError> {
 /// Returns the message with an access token.
 fn token_message(login: &ClientLogin) -> Result<Vec<u8>, LoginError> {
     let token = std::str::from_utf8(login.password.expose()).ok().filter(|token| message::is_token(token));
-    let Some(token) = token else { return fail("the access token is empty, or has characters that no token may have") };
+    let Some(token) = token else { return fail("the access token is empty or contains invalid characters") };
     let extensions = login.tokens.as_ref().map(|tokens| tokens.extensions.clone()).unwrap_or_default();
     Ok(message::write(token, &extensions))
 }
@@ -98,10 +98,10 @@ impl ClientExchange {
         let ClientLogin { mechanism, user, password, by_token, .. } = login;
         let has_user = Mechanism::WITH_PASSWORDS.contains(mechanism);
         if has_user && (user.is_empty() || user.contains('\0') || password.expose().contains(&0)) {
-            return fail("a user name must not be empty, and neither it nor the password may hold a zero byte");
+            return fail("the user name must not be empty, and neither it nor the password may contain a NUL byte");
         }
         let (state, token) = match mechanism {
-            Mechanism::Plain if *by_token => return fail("delegation tokens need a mechanism of SCRAM"),
+            Mechanism::Plain if *by_token => return fail("delegation tokens require a SCRAM mechanism"),
             Mechanism::Plain => (State::Plain, [&[0][..], user.as_bytes(), &[0], password.expose()].concat()),
             Mechanism::Scram(hash) => {
                 let extension = if *by_token { format!(",{TOKEN_AUTH}=true") } else { String::new() };
@@ -134,7 +134,7 @@ impl ClientExchange {
                 Ok(next)
             }
             State::Plain | State::Over => {
-                fail(format!("the server has answered {} unexpectedly", self.login.mechanism.name()))
+                fail(format!("the server sent an unexpected {} response", self.login.mechanism.name()))
             }
         }
     }
@@ -143,15 +143,17 @@ impl ClientExchange {
     fn prove(&mut self, hash: ScramHash, own: &str, bare: &str, answer: &[u8]) -> Result<Vec<u8>, LoginError> {
         let name = self.login.mechanism.name();
         let Some(Greeting { nonce, salt, iterations }) = Greeting::read(answer) else {
-            return fail(format!("the server does not follow {name}"));
+            return fail(format!("the server violated the {name} protocol"));
         };
         if nonce.len() <= own.len() || !nonce.starts_with(own) {
-            return fail(format!("the server does not follow {name}: its answer belongs to another login"));
+            return fail(format!(
+                "the server violated the {name} protocol: its response belongs to another authentication exchange"
+            ));
         }
         if !ITERATIONS.contains(&iterations.get()) {
             let (least, most) = ITERATIONS.into_inner();
-            let why = format!("expected {least} to {most} iterations, and the server asks for {iterations}");
-            return fail(format!("{why}: it may not be the real one"));
+            let why = format!("expected {least} to {most} iterations, but the server requested {iterations}");
+            return fail(format!("{why}: the server may be an impostor"));
         }
         let unproved = format!("c={CODED_HEADER},r={nonce}");
         // What was read is text.
@@ -169,14 +171,14 @@ impl ClientExchange {
         let text = std::str::from_utf8(answer).unwrap_or_default();
         let mut attributes = text.split(',');
         if let Some(error) = text.strip_prefix("e=") {
-            return fail(format!("the server refuses the user {user:?}: {error:?}"));
+            return fail(format!("the server rejected the user {user:?}: {error:?}"));
         }
         let told = take(&mut attributes, 'v').and_then(|signature| STANDARD.decode(signature).ok());
         match told {
             Some(told) if signature.is(&told) => Ok(()),
-            _ => {
-                fail(format!("the server does not know the password of the user {user:?}: it may not be the real one"))
-            }
+            _ => fail(format!(
+                "the server failed to prove that it knows the password of the user {user:?}: it may be an impostor"
+            )),
         }
     }
 }
@@ -209,7 +211,7 @@ mod tests {
                 let (mut exchange, _) = begin();
                 exchange.next(greeting.as_bytes()).expect("a proof");
                 let error = exchange.next(format!("v={wrong}").as_bytes()).expect_err("another signature");
-                assert!(error.to_string().contains("does not know the password"), "{error}");
+                assert!(error.to_string().contains("failed to prove that it knows the password"), "{error}");
                 assert!(exchange.next(format!("v={signature}").as_bytes()).is_err(), "there is no second attempt");
             }
         }
@@ -221,16 +223,16 @@ mod tests {
         let table = [
             ("r=ownmore,s=c2FsdA==,i=4096", None),
             ("r=ownmore,s=c2FsdA==,i=4096,x=1,yes=2", None),
-            ("r=own,s=c2FsdA==,i=4096", Some("another login")),
-            ("r=notown,s=c2FsdA==,i=4096", Some("another login")),
-            ("r=ownmore,s=c2FsdA==,i=4095", Some("expected 4096 to 16384 iterations, and the server asks for 4095")),
-            ("r=ownmore,s=c2FsdA==,i=4000000000", Some("asks for 4000000000")),
-            ("r=ownmore,s=c2FsdA==,i=0", Some("does not follow SCRAM-SHA-256")),
-            ("r=ownmore,s=c2FsdA==,i=99999999999", Some("does not follow")),
-            ("r=ownmore,s=!,i=4096", Some("does not follow")),
-            ("m=x,r=ownmore,s=c2FsdA==,i=4096", Some("does not follow")),
-            ("e=other-error", Some("does not follow")),
-            ("", Some("does not follow")),
+            ("r=own,s=c2FsdA==,i=4096", Some("another authentication exchange")),
+            ("r=notown,s=c2FsdA==,i=4096", Some("another authentication exchange")),
+            ("r=ownmore,s=c2FsdA==,i=4095", Some("expected 4096 to 16384 iterations, but the server requested 4095")),
+            ("r=ownmore,s=c2FsdA==,i=4000000000", Some("requested 4000000000")),
+            ("r=ownmore,s=c2FsdA==,i=0", Some("violated the SCRAM-SHA-256 protocol")),
+            ("r=ownmore,s=c2FsdA==,i=99999999999", Some("violated the")),
+            ("r=ownmore,s=!,i=4096", Some("violated the")),
+            ("m=x,r=ownmore,s=c2FsdA==,i=4096", Some("violated the")),
+            ("e=other-error", Some("violated the")),
+            ("", Some("violated the")),
         ];
         for (answer, expected) in table {
             let (mut exchange, first) = ClientExchange::begin_with(&login, "own".to_owned()).expect("valid");

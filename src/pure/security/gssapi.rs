@@ -109,7 +109,7 @@ impl GssapiServer {
             }
             Stage::Confirmation if token.is_empty() => self.offer(),
             Stage::Choice => self.finish(token),
-            Stage::Confirmation | Stage::Over => Err(Refusal::because("the client does not follow GSSAPI")),
+            Stage::Confirmation | Stage::Over => Err(Refusal::because("the client violated the GSSAPI protocol")),
         }
     }
 
@@ -125,7 +125,8 @@ impl GssapiServer {
         let principal = self.context.client().map_err(refuse)?;
         let choice = self.context.verify(token).map_err(|error| refuse(error).of(&principal))?;
         if choice.len() < NO_LAYER.len() || choice[0] != NO_LAYER[0] {
-            let why = "the client wants messages to be signed or encrypted by GSSAPI, which Kafka's protocol has not";
+            let why =
+                "the client requested GSSAPI message signing or encryption, which the Kafka protocol does not support";
             return Err(Refusal::because(why).of(&principal));
         }
         let user = self.rules.user(&principal).map_err(|why| Refusal::because(&why).of(&principal))?;
@@ -143,7 +144,7 @@ impl Exchange for GssapiExchange {
         if self.0.is_none() {
             self.0 = users.kerberos();
         }
-        let server = self.0.as_mut().ok_or_else(|| Refusal::because("this listener has no key for Kerberos"))?;
+        let server = self.0.as_mut().ok_or_else(|| Refusal::because("this listener has no Kerberos key"))?;
         server.next(token)
     }
 }
@@ -183,14 +184,14 @@ impl GssapiClient {
             Stage::Proof => {
                 let offer = self.context.verify(answer).map_err(fail)?;
                 if offer.len() < NO_LAYER.len() || offer[0] & NO_LAYER[0] == 0 {
-                    let why = "the server wants messages to be signed or encrypted by GSSAPI";
+                    let why = "the server requested GSSAPI message signing or encryption";
                     return Err(LoginError(why.to_owned()));
                 }
                 self.stage = Stage::Choice;
                 self.context.sign(&NO_LAYER).map(Some).map_err(fail)
             }
             Stage::Choice if answer.is_empty() => Ok(None),
-            _ => Err(LoginError("the server does not follow GSSAPI".to_owned())),
+            _ => Err(LoginError("the server violated the GSSAPI protocol".to_owned())),
         }
     }
 }

@@ -47,7 +47,7 @@ impl JaasEntry {
         match tokens.next() {
             Some(Token::Word(flag)) if flags.contains(&flag.to_lowercase().as_str()) => {}
             Some(Token::Word(word)) if word.starts_with('{') || module.contains('{') => {
-                return Err(JaasError("this is a section of a JAAS file; use only what stands between its braces"));
+                return Err(JaasError("this is a section of a JAAS file; use only the text between its braces"));
             }
             _ => return Err(JaasError("the word after the login module must be required")),
         }

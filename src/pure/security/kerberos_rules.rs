@@ -15,7 +15,8 @@ use super::java_regex::{Case, MissingGroup, Pattern, Replacement};
 use super::settings::SettingError;
 
 const KEY: &str = "sasl.kerberos.principal.to.local.rules";
-const FORM: &str = "expected DEFAULT or RULE:[n:string](regexp)s/pattern/replacement/g, with /L or /U behind it";
+const FORM: &str =
+    "expected DEFAULT or RULE:[n:string](regexp)s/pattern/replacement/g, optionally followed by /L or /U";
 
 /// See the [module](self).
 #[derive(Debug)]
@@ -79,7 +80,7 @@ impl KerberosRules {
             return Err("the principal has more than two components or one realm".to_owned());
         }
         match self.rules.iter().find_map(|rule| rule.apply(&parts, &self.default_realm)) {
-            Some(user) if user.contains(['/', '@']) => Err(format!("{KEY} makes {user:?} of it, with a / or an @")),
+            Some(user) if user.contains(['/', '@']) => Err(format!("{KEY} maps it to {user:?}, which contains / or @")),
             Some(user) => Ok(user),
             None => Err(format!("no rule of {KEY} applies")),
         }
@@ -212,8 +213,8 @@ mod tests {
         let table = [
             ("DEFAULT", "alice@FOO.COM", "no rule of"),
             ("RULE:[1:$1]", "alice/host@REALM.COM", "no rule of"),
-            ("RULE:[1:$1](b.*),RULE:[1:$1@$0]", "alice@REALM.COM", "makes \"alice@REALM.COM\" of it"),
-            ("RULE:[2:$1/$2]/L,DEFAULT", "Alice/host@REALM.COM", "makes \"alice/host\" of it"),
+            ("RULE:[1:$1](b.*),RULE:[1:$1@$0]", "alice@REALM.COM", "maps it to \"alice@REALM.COM\""),
+            ("RULE:[2:$1/$2]/L,DEFAULT", "Alice/host@REALM.COM", "maps it to \"alice/host\""),
             ("DEFAULT", "a/b/c@REALM.COM", "more than two components"),
             // The library writes a sign within a component this way.
             ("DEFAULT", r"alice\@REALM.COM@FOO.COM", "or one realm"),

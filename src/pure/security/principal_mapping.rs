@@ -42,7 +42,9 @@ impl PrincipalMapping {
             rest = match after.strip_prefix(',') {
                 Some(next) => next.trim_start(),
                 None if after.is_empty() => after,
-                None => return Err(wrong("expected DEFAULT or RULE:pattern/replacement/, with L or U behind it")),
+                None => {
+                    return Err(wrong("expected DEFAULT or RULE:pattern/replacement/, optionally followed by L or U"));
+                }
             };
         }
         Ok(Self(rules))

@@ -132,9 +132,7 @@ impl Begun {
         }
         if nonce != Some(self.nonce.as_str()) {
             // librdkafka repeated its own part of the nonce.
-            return Err(refuse(
-                "the client does not answer this login; librdkafka before 2.6.1 never does: upgrade it",
-            ));
+            return Err(refuse("the client sent an invalid nonce, as librdkafka before 2.6.1 does: upgrade it"));
         }
         let exchanged = format!("{},{unproved}", self.exchanged);
         let is_proved = self.credential.is_proved(hash, &exchanged, &proof);
@@ -144,7 +142,7 @@ impl Begun {
                 Ok(Step::Done(format!("v={signature}").into_bytes(), client.clone()))
             }
             Some(_) => Err(refuse("the password is wrong")),
-            None => Err(refuse("there is no such user for this mechanism, or no such delegation token any more")),
+            None => Err(refuse("the user does not exist for this mechanism, or the delegation token no longer exists")),
         }
     }
 }

@@ -312,7 +312,7 @@ impl Login {
     pub fn token(&mut self, token: &[u8], users: &dyn Credentials, client: &Principal) -> Result<Step, Refusal> {
         let State::Exchanging { mechanism, mut exchange, is_bare } = std::mem::replace(&mut self.state, State::Failed)
         else {
-            return Err(Refusal::telling("a token came without a SaslHandshake"));
+            return Err(Refusal::telling("a SASL token was received before SaslHandshake"));
         };
         let step = exchange.next(token, users).map_err(|refusal| self.complete(refusal, mechanism))?;
         match &step {

@@ -37,8 +37,8 @@ impl std::fmt::Display for Cause {
         match self {
             Self::Reported(Symptom::SlowDisk) => f.write_str("its disk is much slower than those of the other nodes"),
             Self::Reported(Symptom::HungDisk) => f.write_str("a write to its disk hangs"),
-            Self::Reported(Symptom::StoppedCore(core)) => write!(f, "its core {core} does not respond"),
-            Self::Unresponsive => f.write_str("it does not respond to its followers"),
+            Self::Reported(Symptom::StoppedCore(core)) => write!(f, "its core {core} is not responding"),
+            Self::Unresponsive => f.write_str("it is not responding to its followers"),
         }
     }
 }

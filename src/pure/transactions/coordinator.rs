@@ -272,7 +272,10 @@ impl Coordinator {
         }
         if !partitions.iter().all(|partition| entry.txn.has(partition)) {
             if !has_room(id, &entry.txn, partitions, effects.batch_bytes_max()) {
-                tracing::warn!(id = &**id, "partitions are refused: their transaction would exceed max.message.bytes");
+                tracing::warn!(
+                    id = &**id,
+                    "failed to add partitions to a transaction: its state would exceed max.message.bytes"
+                );
                 return answer(Err(ErrorCode::UnknownServerError));
             }
             let begins = entry.txn.state != State::Ongoing;

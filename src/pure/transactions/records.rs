@@ -25,7 +25,9 @@ pub enum ReplayError {
         source: DecodeError,
     },
     /// The version is unknown.
-    #[error("value of __transaction_state: version {version} is not known, 1 is the highest; a newer broker wrote it")]
+    #[error(
+        "value of __transaction_state: unknown version {version}, expected at most 1; it was written by a newer broker"
+    )]
     Version {
         /// The version that was found.
         version: i16,

@@ -560,7 +560,7 @@ fn a_vote_is_not_taken_away_while_most_of_the_others_are_silent() {
     };
     let refused = remove(votes[1]).expect_err("the other one is silent");
     let NotDone::Refused(error) = &refused else { panic!("{refused:?}") };
-    assert!(error.message.contains(&format!("do not answer: {}.", gone + 1)), "{error}");
+    assert!(error.message.contains(&format!("are not responding: {}.", gone + 1)), "{error}");
     cluster.create(leader, "t");
     assert_eq!([remove(votes[0]), remove(votes[1])], [Ok(()), Ok(())], "the silent one first");
 }
@@ -771,7 +771,7 @@ fn a_voter_that_does_not_support_a_level_of_its_cluster_ends() {
     cluster.world.run_for(Duration::from_secs(1));
     let exit = node.exited().expect("it has ended");
     assert_eq!(exit.code, i32::from(ExitReason::Damaged.code()));
-    let words = ["of.tomorrow has level 1", "Start the version of Coreline here that the other nodes run"];
+    let words = ["of.tomorrow has level 1", "Run the same version of Coreline as the other nodes"];
     assert!(words.iter().all(|word| exit.message.contains(word)), "{}", exit.message);
 }
 

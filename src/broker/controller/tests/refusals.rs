@@ -51,7 +51,7 @@ fn what_a_newer_version_wrote_is_refused_by_name() {
     let properties = |line: &str| format!("{PROPERTIES}{line}\n");
     let (format, key) = (properties("coreline.format=2"), properties("coreline.regions=3"));
     for (properties, log, words) in [
-        (format.as_str(), log(&[]), &["meta.properties", "newer Coreline, in format 2", "up to format 1"][..]),
+        (format.as_str(), log(&[]), &["meta.properties", "newer Coreline, in format 2", "formats up to 1"][..]),
         (&key, log(&[]), &["meta.properties", "coreline.regions", "newer Coreline"]),
         (PROPERTIES, log(&[("share.version", 1)]), &["share.version has level 1", "supports 0", "kafka-features"]),
         (PROPERTIES, log(&[("coreline.metadata", 2)]), &["coreline.metadata has level 2", "does not know the feature"]),
@@ -134,8 +134,8 @@ fn a_member_of_a_cluster_that_has_lost_its_vote_does_not_start() {
     damaged[5] ^= 1;
     for (files, word) in [
         (&[properties][..], "missing"),
-        (&[properties, (LOG, &[])], "empty or damaged"),
-        (&[properties, (LOG, &damaged)], "empty or damaged"),
+        (&[properties, (LOG, &[])], "empty or corrupt"),
+        (&[properties, (LOG, &damaged)], "empty or corrupt"),
     ] {
         let text = opened(files).expect_err(word).to_string();
         assert!(text.contains(word) && text.contains("coreline storage format"), "{text}");

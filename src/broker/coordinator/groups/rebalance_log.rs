@@ -27,7 +27,7 @@ impl RebalanceLog {
     pub(super) fn add(&self, now: Monotonic, rebalance: &Rebalance) {
         let (has_line, left_out) = self.0.borrow_mut().count(now.since_start(), 1);
         if left_out > 0 {
-            tracing::info!("{left_out} more rebalances of groups are not in the log");
+            tracing::info!("{left_out} more group rebalances were not logged");
         }
         if has_line {
             let Rebalance { group, generation, members, client } = rebalance;

@@ -330,7 +330,7 @@ fn must_retry(image: &ClusterImage, order: &Order, (topic, index): &TopicPartiti
         ErrorCode::None => false,
         // The partition has seen a later epoch of the producer or the coordinator, which has ended the transaction.
         ErrorCode::InvalidProducerEpoch | ErrorCode::TransactionCoordinatorFenced => {
-            tracing::warn!(id = &*order.id, "no marker was written to {topic}-{index}: {code}");
+            tracing::warn!(id = &*order.id, "failed to write a transaction marker to {topic}-{index}: {code}");
             false
         }
         // A deleted topic needs no marker. If the metadata has the partition, it has just moved to another shard, or

@@ -69,8 +69,8 @@ pub(in crate::handlers) fn resource<R: Runtime>(
         }
         GROUP => Ok(ResourceRef::Group(name.to_owned())),
         BROKER_LOGGER => {
-            let message = "Broker loggers are not supported: the variable CORELINE_LOG of the node's environment sets \
-                           what it logs.";
+            let message = "Broker loggers are not supported: set the log level with the environment variable \
+                           CORELINE_LOG.";
             refuse(ErrorCode::InvalidRequest, message.to_owned())
         }
         CLIENT_METRICS => {

@@ -143,7 +143,7 @@ async fn handle_security<R: Runtime>(
         ApiKey::AlterUserScramCredentials => {
             codec::encode(request, &alter_user_scram_credentials::handle(node, decode(request, body)?).await)
         }
-        other => return Err(Close(format!("{} is not for controller listeners", other.name()))),
+        other => return Err(Close(format!("{} is not supported on controller listeners", other.name()))),
     })
 }
 

@@ -144,7 +144,7 @@ fn errors(topics: &BTreeSet<String>, created: Created) -> BTreeMap<String, Error
         }
         Ok(other) => unreachable!("expected an outcome for each topic, got {other:?}"),
         Err(error) => {
-            tracing::warn!("topics were not created automatically: {}", error.message);
+            tracing::warn!("failed to create topics automatically: {}", error.message);
             not_yet(topics)
         }
     }

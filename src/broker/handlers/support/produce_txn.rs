@@ -245,7 +245,7 @@ fn refusal(code: ErrorCode, version: i16) -> Option<Refusal> {
         | ErrorCode::NotCoordinator => ErrorCode::NotEnoughReplicas,
         code => code,
     };
-    Some((for_client, Some(format!("The partition is not in the transaction: the coordinator answers {code}."))))
+    Some((for_client, Some(format!("The partition is not in the transaction: the coordinator returned {code}."))))
 }
 
 #[cfg(test)]

@@ -71,7 +71,7 @@ pub(in crate::handlers) fn check_quorum<R: Runtime>(node: &MetadataAccess<'_, R>
     if !node.config.quorum.is_alone() {
         return Ok(());
     }
-    let message = "The voters of the metadata quorum cannot change: this broker is the only one";
+    let message = "The voters of the metadata quorum cannot be changed: this is a single-node cluster";
     Err(CommandError::new(ErrorCode::UnsupportedVersion, message))
 }
 
@@ -85,11 +85,13 @@ pub(in crate::handlers) fn address<'a>(
     listener: Option<&str>,
 ) -> Result<&'a VoterAddress, CommandError> {
     let invalid = |message: String| CommandError::new(ErrorCode::InvalidRequest, message);
-    let first =
-        voter.addresses.first().ok_or_else(|| invalid("The request names no listener of the new voter".to_owned()))?;
+    let first = voter
+        .addresses
+        .first()
+        .ok_or_else(|| invalid("The request contains no listener for the new voter".to_owned()))?;
     let Some(listener) = listener else { return Ok(first) };
     voter.addresses.iter().find(|address| address.listener.eq_ignore_ascii_case(listener)).ok_or_else(|| {
-        invalid(format!("The request names no address of the new voter for the controller listener {listener}"))
+        invalid(format!("The request contains no address of the new voter for the controller listener {listener}"))
     })
 }
 
@@ -140,8 +142,8 @@ fn in_words(voters: &[Voter]) -> String {
 /// Returns what the operator should know after a change that leaves this number of voters.
 pub(in crate::handlers) fn warning(voters: usize) -> Option<String> {
     (voters == 2).then(|| {
-        "The metadata quorum has two voters: it stops when either of them does. Add a third one, so that it survives \
-         the loss of any"
+        "The metadata quorum has two voters, so it becomes unavailable if either fails. Add a third voter to tolerate \
+         the loss of one"
             .to_owned()
     })
 }

@@ -48,7 +48,7 @@ impl GapCheck {
             return;
         }
         for gap in gaps(topics) {
-            replace(gap, ErrorCode::NotLeaderOrFollower, "another broker may lead the partition by now");
+            replace(gap, ErrorCode::NotLeaderOrFollower, "leadership may have moved to another broker");
         }
     }
 }
@@ -66,7 +66,7 @@ fn excuse_after_refusals(refusals: &mut RecentRefusals, request: u64, topics: &m
             } else if outcome.error == GAP
                 && let Some(code) = refusals.before(request, &(name.clone(), *id, outcome.index))
             {
-                replace(outcome, code, "a batch before this one was refused");
+                replace(outcome, code, "an earlier batch was rejected");
             }
         }
     }

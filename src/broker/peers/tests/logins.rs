@@ -158,11 +158,11 @@ fn a_node_logs_in_before_its_first_request() {
 #[test]
 fn a_listener_without_logins_is_no_dead_node() {
     for (listens, expected) in [
-        (Listens::Other(b"HTTP/1.1 400 Bad Request\r\n\r\n"), "the answer is not to the login"),
-        (Listens::Other(b"\0\0\0\x05\0\0\0\x07\0"), "the answer is not to the login"),
-        (Listens::Other(b"\0\0\0\x06\0\0\0\0\0\0"), "the answer to the login cannot be read"),
-        (Listens::Other(b""), "has closed the connection during the login"),
-        (Listens::Silence, "the login was not complete within 1000 ms"),
+        (Listens::Other(b"HTTP/1.1 400 Bad Request\r\n\r\n"), "unexpected response during authentication"),
+        (Listens::Other(b"\0\0\0\x05\0\0\0\x07\0"), "unexpected response during authentication"),
+        (Listens::Other(b"\0\0\0\x06\0\0\0\0\0\0"), "failed to decode the authentication response"),
+        (Listens::Other(b""), "closed the connection during authentication"),
+        (Listens::Silence, "authentication did not complete within 1000 ms"),
     ] {
         let world = SimWorld::new(1, SimOptions::default());
         let (server, client) = (world.node("server"), world.node("client"));

@@ -91,7 +91,7 @@ impl<C: SecurityContext + Send> GssContext for Side<C> {
 
     fn client(&self) -> Result<String, GssError> {
         let name = self.context.source_name().and_then(|name| name.display_name()).map_err(described)?;
-        let other = |_| GssError { why: "the name of the client is not in UTF-8".to_owned(), is_transient: false };
+        let other = |_| GssError { why: "the client principal is not valid UTF-8".to_owned(), is_transient: false };
         String::from_utf8(name.to_vec()).map_err(other)
     }
 

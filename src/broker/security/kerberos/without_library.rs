@@ -4,7 +4,7 @@
 use super::Acceptor;
 use coreline_pure::security::gssapi::GssContext;
 
-const WHY: &str = "this build of Coreline has no Kerberos";
+const WHY: &str = "this build of Coreline does not support Kerberos";
 
 pub(super) fn default_realm() -> String {
     String::new()

@@ -104,9 +104,9 @@ impl<C> Shared<C> {
         match config {
             Ok(config) => {
                 current.config = config;
-                tracing::info!("the certificates were replaced: new connections use the new ones");
+                tracing::info!("reloaded the certificates; new connections will use them");
             }
-            Err(why) => tracing::warn!("the new certificates cannot be used, the previous ones stay: {why}"),
+            Err(why) => tracing::warn!("failed to reload the certificates; the previous ones remain in use: {why}"),
         }
     }
 }
@@ -150,7 +150,7 @@ pub(in crate::security) fn read_files(settings: &TlsSettings) -> Result<StoreFil
     }
     let read = |key: &str, path: Option<PathBuf>| {
         let unreadable = |path: &Path, cause: std::io::Error| {
-            let advice = "expected a file that the user of this process may read";
+            let advice = "expected a file that is readable by the user of this process";
             format!("{key}: {} cannot be read: {cause}; {advice}", path.display())
         };
         path.map(|path| fs::read(&path).map_err(|cause| unreadable(&path, cause))).transpose()

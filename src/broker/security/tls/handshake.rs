@@ -28,19 +28,19 @@ const PLACE_RETRY: Duration = Duration::from_millis(50);
 #[derive(Debug, thiserror::Error)]
 pub(super) enum HandshakeError {
     /// The peer has closed the connection.
-    #[error("the other side has closed the connection")]
+    #[error("the peer closed the connection")]
     Closed,
     /// The network has failed.
     #[error("{0}")]
     Io(#[from] IoError),
     /// The peer does not use TLS.
-    #[error("the other side has sent plain text")]
+    #[error("the peer sent plain text")]
     PlainText,
     /// The peer is too slow.
     #[error("it took longer than {} seconds", TIME_MAX.as_secs())]
     TooLong,
     /// The peer sends too much.
-    #[error("the other side has sent more than {} bytes", BYTES_MAX)]
+    #[error("the peer sent more than {} bytes", BYTES_MAX)]
     TooLarge,
     /// The two sides do not agree.
     #[error("{0}")]

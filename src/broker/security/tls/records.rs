@@ -77,7 +77,7 @@ impl RecordKey {
             _ => return Err(Error::General("the cipher suite is unknown".to_owned())),
         };
         let key = UnboundKey::new(algorithm, key.as_ref());
-        let key = key.map_err(|_| Error::General("the key does not fit the cipher suite".to_owned()))?;
+        let key = key.map_err(|_| Error::General("the key does not match the cipher suite".to_owned()))?;
         let mut iv = [0; NONCE_LEN];
         iv.copy_from_slice(secret_iv.as_ref());
         let format = if is_tls13 { Format::Tls13 } else { format };

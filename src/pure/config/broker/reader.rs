@@ -168,8 +168,8 @@ impl Reader<'_> {
             return Ok(());
         }
         Err(ConfigError::Conflict(format!(
-            "{wait_key} is {wait} and {lag_key} is {lag}: the first must not be greater, or replicas that wait for new \
-             records would not be in sync"
+            "{wait_key} is {wait} and {lag_key} is {lag}: the first must not exceed the second, or followers that \
+             wait for new records would be removed from the ISR"
         )))
     }
 
@@ -180,7 +180,7 @@ impl Reader<'_> {
             return Ok(());
         }
         Err(ConfigError::Conflict(format!(
-            "{key} can be set to zero only if {overrides} property is set: otherwise nobody could connect"
+            "{key} can be set to zero only if {overrides} property is set: otherwise no client could connect"
         )))
     }
 
@@ -195,8 +195,8 @@ impl Reader<'_> {
                 key: "log.dirs".to_owned(),
                 value: many.join(","),
                 expected: format!(
-                    "expected one directory, found {}: a node keeps everything in one. To use several disks, join them to one \
-                     file system (RAID 0, LVM)",
+                    "expected one directory, found {}: a node supports only one data directory. To use several disks, \
+                     combine them into one file system (RAID 0, LVM)",
                     many.len()
                 ),
             }),
@@ -284,7 +284,7 @@ impl Reader<'_> {
             if is_believed && !is_chosen && !has_own(TOKEN_LOGIN) {
                 let key = "sasl.oauthbearer.jwks.endpoint.url".to_owned();
                 let own = format!("listener.name.{}.{TOKEN_LOGIN}", listener.to_lowercase());
-                let expected = format!("expected an address: options unsecuredValidator… count only in {own}");
+                let expected = format!("expected a URL: unsecuredValidator… options take effect only in {own}");
                 return Err(SettingError { key, expected });
             }
         }
@@ -318,7 +318,7 @@ impl Reader<'_> {
     /// Returns the error about a text with a variable that has no value; `None` if there is none.
     fn without_value(&self, key: &str, text: &str) -> Option<SettingError> {
         let variable = unreplaced(text, self.explicit.get("config.providers").map_or("", String::as_str))?;
-        let expected = format!("expected a value, got {variable}: its provider in config.providers has none");
+        let expected = format!("expected a value, got {variable}: its provider in config.providers cannot resolve it");
         Some(SettingError { key: key.to_owned(), expected })
     }
 

@@ -22,10 +22,10 @@ fn rival(image: &ClusterImage, id: BrokerId, new: &Member, context: &Context<'_>
     let what = match other_directory(image, id, new) {
         Some(known) => {
             let directory = encode_id(TopicId(known.directory));
-            format!("with directory {directory}. Stop it, or give this node another node.id")
+            format!("with directory {directory}. Stop it, or use a different node.id for this node")
         }
         None if (context.is_running)(id) => {
-            "with the same data directory. One of the two is a copy: stop the node that uses it".to_owned()
+            "with the same data directory. One of the two directories is a copy: stop the node that uses it".to_owned()
         }
         None => return None,
     };

@@ -63,7 +63,7 @@ pub(super) fn unregister(image: &ClusterImage, id: BrokerId, context: &Context<'
     let Some(broker) = image.brokers.get(&id) else { return not_registered(id) };
     if !broker.fenced || (context.is_alive)(id) {
         let message = format!(
-            "Broker ID {id} is running: stop it first. One that has crashed can be removed after \
+            "Broker ID {id} is running: stop it first. A broker that has crashed can be removed after \
              broker.session.timeout.ms"
         );
         return refused(ErrorCode::InvalidRequest, message);
@@ -85,8 +85,8 @@ pub(super) fn change_shards(
     let registered = broker.and_then(|id| image.brokers.get(&id)).map(|known| known.epoch);
     if epoch.is_some() && epoch != registered {
         let message = match registered {
-            Some(_) => "another process has its node.id. Give one of them another node.id",
-            None => "it was removed. Start it again",
+            Some(_) => "another process has the same node.id. Use a different node.id for one of them",
+            None => "it was unregistered. Restart it",
         };
         return refused(ErrorCode::StaleBrokerEpoch, message.to_owned());
     }

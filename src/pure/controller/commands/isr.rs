@@ -56,10 +56,10 @@ fn lose_one(
     let is_there = others().any(|other| is_active(*other) && !(context.may_have_ended)(*other));
     if !is_there && !is_behind_salvaged(partition, (broker, id), context) {
         return if others().any(|other| (context.may_serve_soon)(*other, id)) {
-            let message = "another replica with all records may serve clients soon".to_owned();
+            let message = "another replica with all records may become available soon".to_owned();
             refuse(ErrorCode::LeaderNotAvailable, message)
         } else {
-            let message = "no other replica with all records serves clients".to_owned();
+            let message = "no other replica with all records is available".to_owned();
             refuse(ErrorCode::EligibleLeadersNotAvailable, message)
         };
     }
@@ -139,7 +139,7 @@ fn check_epochs(partition: &PartitionImage, leader: BrokerId, change: &IsrChange
     if told > known || told_version > version {
         // The leader has newer metadata than this node, which cannot be the active controller any more.
         let message = format!(
-            "this controller knows leader epoch {known} and partition epoch {version}, not {told} and {told_version}"
+            "the controller has leader epoch {known} and partition epoch {version}, not {told} and {told_version}"
         );
         return refuse(ErrorCode::NotController, message);
     }
@@ -147,7 +147,7 @@ fn check_epochs(partition: &PartitionImage, leader: BrokerId, change: &IsrChange
         return refuse(ErrorCode::FencedLeaderEpoch, format!("the leader epoch is {known}, not {told}"));
     }
     if partition.leader != leader {
-        return refuse(ErrorCode::InvalidRequest, format!("broker {} leads, not {leader}", partition.leader));
+        return refuse(ErrorCode::InvalidRequest, format!("the leader is broker {}, not {leader}", partition.leader));
     }
     if told_version < version {
         return refuse(
@@ -162,7 +162,7 @@ fn check_epochs(partition: &PartitionImage, leader: BrokerId, change: &IsrChange
 fn check_replicas(image: &ClusterImage, partition: &PartitionImage, change: &IsrChange) -> Result<(), CommandError> {
     let mut seen = BTreeSet::new();
     if let Some((id, _)) = change.isr.iter().find(|(id, _)| !partition.is_on(*id) || !seen.insert(*id)) {
-        return refuse(ErrorCode::InvalidRequest, format!("broker {id} has no replica, or is named twice"));
+        return refuse(ErrorCode::InvalidRequest, format!("broker {id} has no replica, or is listed twice"));
     }
     if !seen.contains(&partition.leader) {
         return refuse(ErrorCode::InvalidRequest, "the leader must be in sync".to_owned());
@@ -174,9 +174,9 @@ fn check_replicas(image: &ClusterImage, partition: &PartitionImage, change: &Isr
             // The leader has not heard of this replica since its own start.
             Some(_) if *epoch == -1 && partition.isr.contains(id) => continue,
             Some(broker) if broker.epoch == *epoch => continue,
-            Some(broker) => format!("has epoch {}, and has followed with epoch {epoch}", broker.epoch),
+            Some(broker) => format!("has broker epoch {}, but fetched with epoch {epoch}", broker.epoch),
         };
-        return refuse(ErrorCode::IneligibleReplica, format!("broker {id} cannot be in sync: it {why}"));
+        return refuse(ErrorCode::IneligibleReplica, format!("broker {id} cannot join the ISR: it {why}"));
     }
     Ok(())
 }

@@ -83,8 +83,9 @@ fn add_partitions(
     }
     if let Some((name, setting)) = FIXED.iter().find(|(name, _)| *name == more.name) {
         let message = format!(
-            "The number of partitions of {name} cannot be changed: it tells where groups and transactional ids are, \
-             and most of them would lose their state. {setting} counts only before the topic exists."
+            "The number of partitions of {name} cannot be changed: it determines the coordinator of each group and \
+             transactional ID, and most of them would lose their state. {setting} applies only when the topic is \
+             created."
         );
         return refuse(ErrorCode::InvalidRequest, message);
     }
@@ -164,7 +165,8 @@ pub fn may_move(image: &ClusterImage, partition: PartitionId, to: u16) -> Result
         return Err(CommandError::new(ErrorCode::UnknownTopicOrPartition, message));
     };
     if topic.internal {
-        let message = format!("{} is an internal topic: its partitions stay where their coordinators are", topic.name);
+        let message =
+            format!("{} is an internal topic: its partitions cannot be moved away from their coordinators", topic.name);
         return Err(CommandError::new(ErrorCode::InvalidTopicException, message));
     }
     if found.replicas.len() > 1 {
@@ -182,7 +184,7 @@ pub fn may_move(image: &ClusterImage, partition: PartitionId, to: u16) -> Result
         return Err(CommandError::new(ErrorCode::InvalidRequest, message));
     }
     if found.core(cores) == to {
-        let message = format!("{}-{} is on core {to} already", topic.name, partition.index);
+        let message = format!("{}-{} is already on core {to}", topic.name, partition.index);
         return Err(CommandError::new(ErrorCode::InvalidRequest, message));
     }
     Ok(found)

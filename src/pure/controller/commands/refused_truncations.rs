@@ -74,7 +74,7 @@ fn decide_one(
         return refuse(ErrorCode::FencedLeaderEpoch, format!("the leader epoch is {known}, not {told}"));
     }
     if !is_protected(image, partition, follower, refusal.committed_epoch) {
-        return refuse(ErrorCode::ElectionNotNeeded, "an unclean election may have given up these records".to_owned());
+        return refuse(ErrorCode::ElectionNotNeeded, "an unclean election may have discarded these records".to_owned());
     }
     if !partition.is_candidate(follower) && refusal.high_watermark <= refusal.leader_high_watermark {
         let unclean_epoch = LeaderEpoch(refusal.committed_epoch.0.saturating_add(1));

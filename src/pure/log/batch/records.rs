@@ -52,7 +52,7 @@ impl<'a> Record<'a> {
 pub fn varint(bytes: &mut &[u8]) -> Result<i64, BatchError> {
     let (mut value, mut shift) = (0u64, 0);
     loop {
-        let (&byte, rest) = bytes.split_first().ok_or_else(|| BatchError::Invalid("a varint is cut short".into()))?;
+        let (&byte, rest) = bytes.split_first().ok_or_else(|| BatchError::Invalid("a varint is truncated".into()))?;
         *bytes = rest;
         value |= u64::from(byte & 0x7f) << shift;
         if byte & 0x80 == 0 {
@@ -117,7 +117,7 @@ pub(in crate::log) fn plain_body<'a>(
     }
     compression::decompress(codec, body, max).map(Cow::Owned).map_err(|error| match error.kind() {
         io::ErrorKind::FileTooLarge => BatchError::TooLargeUncompressed(max),
-        _ => BatchError::Invalid(format!("records do not decompress: {error}")),
+        _ => BatchError::Invalid(format!("failed to decompress records: {error}")),
     })
 }
 

@@ -217,7 +217,7 @@ pub(super) fn seal(mut out: Vec<u8>, count: i32) -> Vec<u8> {
 }
 
 fn failed(error: &io::Error) -> BatchError {
-    BatchError::Invalid(format!("records cannot be compressed again: {error}"))
+    BatchError::Invalid(format!("failed to recompress records: {error}"))
 }
 
 impl Kept {
@@ -318,7 +318,7 @@ impl<'a> RecordReader<'a> {
 }
 
 fn undecodable(error: &io::Error) -> BatchError {
-    BatchError::Invalid(format!("records do not decompress: {error}"))
+    BatchError::Invalid(format!("failed to decompress records: {error}"))
 }
 
 /// Length of the record at the start of `bytes`, its length field included; `None` if its length field is incomplete or
@@ -331,7 +331,7 @@ fn record_len(bytes: &[u8], max: usize) -> Result<Option<usize>, BatchError> {
     let mut rest = bytes;
     let len = batch::varint(&mut rest)?;
     let len = usize::try_from(len).ok().filter(|n| (1..=max).contains(n));
-    let len = len.ok_or_else(|| BatchError::Invalid("a record has an impossible length".into()))?;
+    let len = len.ok_or_else(|| BatchError::Invalid("a record has an invalid length".into()))?;
     Ok((len <= rest.len()).then_some(bytes.len() - rest.len() + len))
 }
 

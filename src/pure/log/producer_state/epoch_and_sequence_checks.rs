@@ -82,7 +82,7 @@ impl ProducerStates {
         let Some(known) = self.producers.get(&id) else { return Ok(()) };
         known.check_epoch(id, epoch)?;
         if v2 && known.epoch == epoch && known.current_txn_first_offset.is_some() {
-            let message = format!("producer {id}: a marker of epoch {epoch} came late, the next transaction is open");
+            let message = format!("producer {id}: a marker of epoch {epoch} arrived after the next transaction began");
             return Err(ProducerError { code: ErrorCode::InvalidProducerEpoch, message });
         }
         if known.coordinator_epoch > marker.coordinator_epoch {
@@ -126,7 +126,7 @@ impl ProducerEntry {
         if epoch >= self.epoch {
             return Ok(());
         }
-        let message = format!("producer {id} has epoch {}, the batch says {epoch}", self.epoch);
+        let message = format!("producer {id} has epoch {}, but the batch has epoch {epoch}", self.epoch);
         Err(ProducerError { code: ErrorCode::InvalidProducerEpoch, message })
     }
 

@@ -65,17 +65,20 @@ impl SignedRules {
     /// # Errors
     /// The token has no valid signature, or breaks a rule.
     pub fn check(&self, token: &str, keys: &KeySet, now_ms: i64) -> Result<AccessToken, TokenRefusal> {
-        let token = SignedToken::read(token).ok_or_else(|| TokenRefusal::because("it is no JSON Web Token"))?;
+        let token = SignedToken::read(token).ok_or_else(|| TokenRefusal::because("it is not a JSON Web Token"))?;
         match keys.check(&token) {
             Some(true) => {}
-            Some(false) => return Err(TokenRefusal::because("its signature is wrong")),
+            Some(false) => return Err(TokenRefusal::because("its signature is invalid")),
             None => return Err(TokenRefusal::because(no_key(&token))),
         }
-        let claims = token.claims().ok_or_else(|| TokenRefusal::because("what it says is no JSON object"))?;
+        let claims = token.claims().ok_or_else(|| TokenRefusal::because("its payload is not a JSON object"))?;
         let expires_ms = self.check_times(&claims, now_ms)?;
         self.check_audience(&claims)?;
         if let Some(issuer) = &self.issuer {
-            require(text(&claims, "iss") == Some(issuer.as_str()), "it is of another issuer than expected")?;
+            require(
+                text(&claims, "iss") == Some(issuer.as_str()),
+                "its issuer does not match sasl.oauthbearer.expected.issuer",
+            )?;
         }
         let scopes = scopes(&claims, &self.scope_claim);
         let is_empty = |scope: &&str| scope.trim().is_empty();
@@ -92,10 +95,10 @@ impl SignedRules {
         };
         let (expires, issued) = (needed(EXPIRES)?, needed(ISSUED)?);
         require(now_ms.saturating_sub(self.clock_skew_ms) < expires, "it has expired")?;
-        require(issued <= expires, "it ends before it was issued")?;
+        require(issued <= expires, "it expires before it was issued")?;
         if claims.contains_key(BEGINS) {
             let begins = needed(BEGINS)?;
-            require(begins <= expires, "it ends before it begins")?;
+            require(begins <= expires, "it expires before it becomes valid")?;
             require(begins <= now_ms.saturating_add(self.clock_skew_ms), "it is not valid yet")?;
         }
         Ok(expires)
@@ -134,7 +137,8 @@ impl UnsecuredRules {
     pub fn check(&self, token: &str, now_ms: i64) -> Result<AccessToken, TokenRefusal> {
         let token = SignedToken::read(token).filter(|token| token.algorithm == "none" && token.signature.is_empty());
         let claims = token.and_then(|token| token.claims());
-        let claims = claims.ok_or_else(|| TokenRefusal::because("it is no JSON Web Token with the algorithm none"))?;
+        let claims =
+            claims.ok_or_else(|| TokenRefusal::because("it is not a JSON Web Token with the algorithm none"))?;
         let user = text(&claims, &self.user_claim).filter(|user| !user.trim().is_empty());
         let missing = || TokenRefusal::because(format!("it has no claim {} with the client's name", self.user_claim));
         let user = user.ok_or_else(missing)?.to_owned();
@@ -143,7 +147,7 @@ impl UnsecuredRules {
         if claims.contains_key(ISSUED) {
             let issued = time_ms(&claims, ISSUED).filter(|issued| *issued < expires_ms);
             let is_past = issued.is_some_and(|issued| issued <= now_ms.saturating_add(self.clock_skew_ms));
-            require(is_past, "the time at which it was issued is wrong")?;
+            require(is_past, "its issue time (iat) is invalid")?;
         }
         require(now_ms.saturating_sub(self.clock_skew_ms) < expires_ms, "it has expired")?;
         let found: Vec<&str> = scopes(&claims, &self.scope_claim).into_iter().map(str::trim).collect();
@@ -227,10 +231,10 @@ mod tests {
             (&any, json!({"exp": null}), Err("no claim exp")),
             (&any, json!({"exp": "soon"}), Err("no claim exp")),
             (&any, json!({"iat": null}), Err("no claim iat")),
-            (&any, json!({"iat": NOW + 61}), Err("ends before it was issued")),
+            (&any, json!({"iat": NOW + 61}), Err("expires before it was issued")),
             (&any, json!({"nbf": NOW + 30}), Ok("alice")),
             (&any, json!({"nbf": NOW + 31}), Err("not valid yet")),
-            (&any, json!({"nbf": NOW + 61}), Err("ends before it begins")),
+            (&any, json!({"nbf": NOW + 61}), Err("expires before it becomes valid")),
             (&any, json!({"nbf": "x"}), Err("no claim nbf")),
             (&any, json!({"aud": "kafka"}), Err("another audience")),
             (&any, json!({"iss": "any", "scope": ["a", "b"]}), Ok("alice")),
@@ -241,8 +245,8 @@ mod tests {
             (&strict, json!({"aud": "other", "iss": "https://i"}), Err("another audience")),
             (&strict, json!({"aud": 1, "iss": "https://i"}), Err("another audience")),
             (&strict, json!({"iss": "https://i"}), Err("no audience")),
-            (&strict, json!({"aud": "kafka", "iss": "https://i/"}), Err("another issuer")),
-            (&strict, json!({"aud": "kafka"}), Err("another issuer")),
+            (&strict, json!({"aud": "kafka", "iss": "https://i/"}), Err("issuer does not match")),
+            (&strict, json!({"aud": "kafka"}), Err("issuer does not match")),
             (&by_mail, json!({"mail": "a@b", "scope": "", "scp": "x"}), Ok("a@b")),
             (&by_mail, json!({}), Err("no claim mail")),
         ];
@@ -266,12 +270,12 @@ mod tests {
         let long = "k".repeat(5000);
         let table = [
             (other.token(&claims), "has no key \"other\" for the algorithm \"EdDSA\""),
-            (other.sign(&json!({"alg": "EdDSA"}), &claims), "signature is wrong"),
+            (other.sign(&json!({"alg": "EdDSA"}), &claims), "signature is invalid"),
             (unsigned(&none, &claims), "has no key for the algorithm \"none\""),
             (provider.sign(&none, &claims), "has no key for the algorithm \"none\""),
             (other.sign(&json!({"alg": "EdDSA", "kid": long}), &claims), "has no key \"kkk"),
-            (provider.sign(&json!({"alg": "EdDSA"}), &json!("text")), "no JSON object"),
-            ("opaque".to_owned(), "no JSON Web Token"),
+            (provider.sign(&json!({"alg": "EdDSA"}), &json!("text")), "not a JSON object"),
+            ("opaque".to_owned(), "not a JSON Web Token"),
         ];
         for (token, expected) in table {
             let why = signed_rules().check(&token, &keys, NOW * 1000).expect_err(expected).why;
@@ -290,8 +294,8 @@ mod tests {
             (&any, json!({"iat": null}), Ok("alice")),
             (&any, json!({"exp": NOW}), Err("it has expired")),
             (&any, json!({"exp": null}), Err("no claim exp")),
-            (&any, json!({"iat": NOW + 1}), Err("issued is wrong")),
-            (&any, json!({"iat": NOW + 60}), Err("issued is wrong")),
+            (&any, json!({"iat": NOW + 1}), Err("(iat) is invalid")),
+            (&any, json!({"iat": NOW + 60}), Err("(iat) is invalid")),
             (&any, json!({"sub": ""}), Err("no claim sub")),
             (&strict, json!({"scope": ["b", " a", "c"], "iat": NOW + 5, "exp": NOW + 6}), Ok("alice")),
             (&strict, json!({"scope": ["a", "b"], "exp": NOW - 5}), Err("it has expired")),

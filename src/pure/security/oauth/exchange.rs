@@ -23,7 +23,7 @@ impl Exchange for TokenExchange {
             Ok(client) => client,
             Err(reason) => {
                 let told = refusal(reason.scope.as_deref());
-                let why = format!("the access token is not accepted: {}", reason.why);
+                let why = format!("the access token was rejected: {}", reason.why);
                 self.refused = Some(Refusal { told: told.clone(), why, ..Refusal::default() });
                 return Ok(Step::More(told.into_bytes()));
             }
@@ -32,7 +32,8 @@ impl Exchange for TokenExchange {
             let is = format!("that is different from the token's principal name ({})", client.user);
             let message = format!("Authentication failed: Client requested an authorization id ({name}) {is}");
             // The log gets nothing that a client has written: it could look like other lines.
-            let refusal = Refusal::because("the client wants to act for somebody else than its access token says");
+            let refusal =
+                Refusal::because("the requested authorization ID differs from the principal of the access token");
             return Err(Refusal { told: message, ..refusal }.of(&client.user));
         }
         let (principal, until_ms) = (Principal::user(client.user), Some(client.expires_ms));
@@ -80,7 +81,7 @@ mod tests {
                 assert_eq!(exchange.access_token(b"n,,\x01auth=Bearer t\x01\x01"), None);
                 let refusal = next(&mut exchange, answer).expect_err("the login has failed");
                 assert_eq!(refusal.told, json);
-                assert!(refusal.why.ends_with("not accepted: it is a test"), "{refusal}");
+                assert!(refusal.why.ends_with("rejected: it is a test"), "{refusal}");
             }
         }
     }

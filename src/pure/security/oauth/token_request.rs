@@ -79,11 +79,11 @@ pub fn read_answer(status: u16, body: &[u8]) -> Result<IssuedToken, String> {
         let part = |name: &str| answer.get(name).and_then(Value::as_str).unwrap_or_default();
         let why = [part("error"), part("error_description")].join(" ");
         let why: String = why.trim().chars().take(LOGGED_CHARS).collect();
-        return Err(format!("it answers with the status {status} {why:?}"));
+        return Err(format!("it returned HTTP status {status} {why:?}"));
     }
     let find = |name: &str| answer.get(name)?.as_str().map(str::trim).filter(|token| !token.is_empty());
-    let token = find("access_token").or_else(|| find("id_token")).ok_or("its answer has no access_token")?;
-    let expires_ms = expiry_ms(token).ok_or("its access token is no JSON Web Token with the claim exp")?;
+    let token = find("access_token").or_else(|| find("id_token")).ok_or("its response has no access_token")?;
+    let expires_ms = expiry_ms(token).ok_or("its access token is not a JSON Web Token with an exp claim")?;
     Ok(IssuedToken { token: Secret::new(token), expires_ms })
 }
 
@@ -130,11 +130,11 @@ mod tests {
         }
         let refused = json!({"error": "invalid_client", "error_description": "x\ny".repeat(100)}).to_string();
         for (status, body, expected) in [
-            (401, refused.as_str(), "the status 401 \"invalid_client x\\ny"),
-            (302, "", "the status 302 \"\""),
+            (401, refused.as_str(), "HTTP status 401 \"invalid_client x\\ny"),
+            (302, "", "HTTP status 302 \"\""),
             (200, "{}", "no access_token"),
             (200, "secret", "no access_token"),
-            (200, r#"{"access_token":"secret"}"#, "no JSON Web Token"),
+            (200, r#"{"access_token":"secret"}"#, "not a JSON Web Token"),
         ] {
             let why = read_answer(status, body.as_bytes()).expect_err(expected);
             assert!(why.contains(expected) && !why.contains("secret") && why.len() < 300, "{why}");

@@ -97,7 +97,7 @@ impl KerberosLogin {
             }
             (Some(name), _) | (None, Some(name)) => name,
             (None, None) => {
-                let expected = "expected the first part of the brokers' principals, such as kafka";
+                let expected = "expected the Kerberos service name of the brokers, such as kafka";
                 return Err(SettingError::new(SERVICE_NAME, expected));
             }
         };
@@ -175,7 +175,7 @@ mod tests {
         for (module, more, expected) in [
             ("principal=a", &service[..], "sasl.mechanism: GSSAPI (Kerberos) needs Krb5LoginModule in"),
             ("useKeyTab=true", &service[..], "sasl.mechanism: GSSAPI (Kerberos) needs Krb5LoginModule in"),
-            ("useTicketCache=true", &service[..0], "sasl.kerberos.service.name: expected the first part"),
+            ("useTicketCache=true", &service[..0], "sasl.kerberos.service.name: expected the Kerberos service name"),
             ("useTicketCache=true serviceName=k", &service[..], "sasl.kerberos.service.name: expected the same"),
         ] {
             let error = read(module, more).expect_err(expected).to_string();

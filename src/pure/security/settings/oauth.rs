@@ -293,10 +293,13 @@ impl<'a> Settings<'a> {
         // They are told to clients in JSON.
         let is_scope = |scope: &String| scope.bytes().all(|byte| byte.is_ascii_graphic() && !b"\"\\".contains(&byte));
         if !scopes.iter().all(is_scope) {
-            return Err(wrong("RequiredScope", "expected letters, digits and signs, but no quotes and backslashes"));
+            return Err(wrong(
+                "RequiredScope",
+                "expected printable ASCII characters other than quotes and backslashes",
+            ));
         }
         let skew = option("AllowableClockSkewMs").map_or(Ok(0), |text| text.parse::<u32>());
-        let skew = skew.map_err(|_| wrong("AllowableClockSkewMs", "expected a number that is not negative"))?;
+        let skew = skew.map_err(|_| wrong("AllowableClockSkewMs", "expected a non-negative number"))?;
         Ok(UnsecuredRules {
             user_claim: option("PrincipalClaimName").unwrap_or_else(|| "sub".to_owned()),
             scope_claim: option("ScopeClaimName").unwrap_or_else(|| "scope".to_owned()),
@@ -308,7 +311,9 @@ impl<'a> Settings<'a> {
     fn endpoint(&self, url: String) -> Result<TokenEndpoint, SettingError> {
         let needed = |key: &str, option: &str| {
             let found = self.text(key).or_else(|| self.option(option));
-            found.ok_or_else(|| SettingError::new(key, "expected what the identity provider knows of this client"))
+            found.ok_or_else(|| {
+                SettingError::new(key, "expected the client credentials registered with the identity provider")
+            })
         };
         let credentials = ClientCredentials {
             id: needed("sasl.oauthbearer.client.credentials.client.id", "clientId")?,

@@ -115,7 +115,8 @@ impl TlsSettings {
 /// Returns the versions to use, and the obsolete ones. Many guides list those, and Java ignores them, too.
 fn read_versions(text: Option<String>) -> Result<(Vec<TlsVersion>, Vec<String>), SettingError> {
     let Some(text) = text else { return Ok((vec![TlsVersion::V1_2, TlsVersion::V1_3], Vec::new())) };
-    let wrong = || SettingError::new("ssl.enabled.protocols", "expected TLSv1.2, TLSv1.3 or both: others are not safe");
+    let wrong =
+        || SettingError::new("ssl.enabled.protocols", "expected TLSv1.2, TLSv1.3 or both: other versions are insecure");
     let (mut versions, mut obsolete) = (Vec::new(), Vec::new());
     for name in items(&text) {
         match name {

@@ -29,7 +29,7 @@ fn the_first_node_of_a_cluster_joins_anew_without_its_log() {
         let opened = Controller::open_with(rt, config, fatal(), helpers(), LOG_BYTES).await;
         opened.map(drop).expect_err("its log is missing").to_string()
     });
-    let words = ["does not know any more how it has voted", "coreline storage format"];
+    let words = ["has lost the record of its votes", "coreline storage format"];
     assert!(words.iter().all(|word| refused.contains(word)), "{refused}");
 }
 
@@ -70,7 +70,7 @@ fn a_node_begins_no_cluster_beside_one_with_the_same_id() {
         let controller = opened.expect("the directory is formatted");
         controller.start().await.map(drop).expect_err("there is a cluster").to_string()
     });
-    assert!(refused.contains("has metadata of that cluster already"), "{refused}");
+    assert!(refused.contains("already has metadata of that cluster"), "{refused}");
 }
 
 /// With an empty disk, it would format it, and begin another cluster.
@@ -83,7 +83,7 @@ fn a_node_that_names_no_other_gives_no_votes() {
         let voter = Voter { id: 9, node, directory, host, port: PORT };
         let refused = controller.change_voters(vec![voter], Vec::new()).await.expect_err("it votes alone");
         let NotDone::Refused(error) = &refused else { panic!("{refused:?}") };
-        assert!(error.message.contains("name no other controller"), "{error}");
+        assert!(error.message.contains("list no other controller"), "{error}");
     });
 }
 
@@ -145,7 +145,7 @@ fn a_directory_from_the_time_before_others_had_votes_is_refused() {
         let controller = opened.expect("the directory is whole");
         controller.start().await.map(drop).expect_err("there is a cluster").to_string()
     });
-    assert!(refused.contains("comes from a backup, and the controller at"), "{refused}");
+    assert!(refused.contains("restored from a backup, but the controller at"), "{refused}");
 }
 
 /// Its number in Raft follows from the id of the node. Operators name the directory, whose id gives another number.
