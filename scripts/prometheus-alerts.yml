@@ -1,6 +1,6 @@
 # Alert rules for Prometheus. Include this file under rule_files in prometheus.yml, and name the scrape job coreline. With several
 # clusters, use one job per cluster, such as coreline-east. In a shared job, a healthy cluster would hide the failure of another.
-# What each metric means and what to do: src/docs/metrics.md and src/docs/operations.md.
+# What each metric means and what to do: src/docs/metrics.md and src/docs/troubleshooting.md.
 groups:
   - name: coreline
     rules:

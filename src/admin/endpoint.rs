@@ -168,6 +168,6 @@ mod tests {
         let (link, to_cores) = http_link();
         drop(to_cores.questions());
         let refusal = run(respond(&link, Resource::Ready)).expect_err("nothing responds");
-        assert_eq!(refusal, Refusal::new(StatusCode::SERVICE_UNAVAILABLE, "the node is stopping"));
+        assert_eq!(refusal, Refusal::new(StatusCode::SERVICE_UNAVAILABLE, "the node is shutting down"));
     }
 }

@@ -1,4 +1,4 @@
-//! How the process ends when it cannot go on: one documented exit code per reason (`src/docs/operations.md`).
+//! How the process ends when it cannot go on: one documented exit code per reason (`src/docs/troubleshooting.md`).
 
 pub use coreline_pure::log::salvage_command::salvage_command;
 use std::io::Write as _;

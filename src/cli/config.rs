@@ -258,7 +258,7 @@ mod tests {
         assert!(lines[2].starts_with("no effect: num.io.threads, num.network.threads: each core"), "{said}");
         assert!(lines[3].starts_with("no effect: socket.send.buffer.bytes: "), "{said}");
         assert_eq!(lines[4..], ["The configuration is invalid: 2 errors."]);
-        let alone = "cluster: node 1 is broker and controller, a cluster of its own\n";
+        let alone = "cluster: node 1 is broker and controller of a single-node cluster\n";
         assert_eq!(checked(&loaded(&[])), format!("{alone}The settings are valid.\n"));
         let controller = [("listeners", "A://127.0.0.1:1,C://:2"), ("controller.listener.names", "C")];
         let map = ("listener.security.protocol.map", "A:PLAINTEXT");

@@ -170,7 +170,7 @@ fn with_tip(mut error: clap::Error) -> clap::Error {
 }
 
 /// Runs the command line. The exit code is 0, or 1 if a command failed; `start`, `config` and `log` have more exit codes,
-/// which `src/docs/operations.md` lists.
+/// which `src/docs/troubleshooting.md` lists.
 #[must_use]
 pub fn main() -> ExitCode {
     log_messages::to_stderr();

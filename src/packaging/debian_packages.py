@@ -135,7 +135,7 @@ def add_documents(coreline: Package, top: Path) -> None:
     documents = coreline.documents
     coreline.add_packed(f"{documents}/CHANGELOG.md", (top / "CHANGELOG.md").read_bytes())
     coreline.add_packed(f"{documents}/third-party-licences", licences(top).encode())
-    for page in [*(top / "src/docs").glob("*.md"), *(top / "src/docs/figures").glob("*.svg")]:
+    for page in [*(top / "src/docs").glob("*.md"), *(top / "src/docs/figures").glob("*.svg"), *(top / "src/docs/figures").glob("*.png")]:
         coreline.add(f"{documents}/manual/{page.relative_to(top / 'src/docs')}", page.read_bytes())
     for example in ("prometheus-alerts.yml", "grafana-dashboard.json"):
         coreline.add(f"{documents}/examples/{example}", (top / "scripts" / example).read_bytes())

@@ -171,7 +171,7 @@ impl<R: Runtime> Deletion<R> {
                 let (late, shard) = (&this.options.late_deletions, this.options.shard);
                 if late.journaled(partition.id, shard) {
                     if let Err(error) = this.directories.remove_dir_of(&partition, &invalidated).await {
-                        tracing::warn!(partition = %partition.dir_name(), %error, "a deleted partition stays on disk");
+                        tracing::warn!(partition = %partition.dir_name(), %error, "failed to remove the directory of a deleted partition");
                     }
                     late.end(partition.id, shard);
                 }

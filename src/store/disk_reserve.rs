@@ -65,7 +65,7 @@ impl Reserve {
             _ => {}
         }
         if rt.free_bytes(self.dir()).await? < self.bytes * FREE_PARTS_LEFT {
-            return Err(IoError::new("keep room for deletions", std::io::ErrorKind::StorageFull.into()));
+            return Err(IoError::new("reserve disk space for deletions", std::io::ErrorKind::StorageFull.into()));
         }
         let file = rt.open(&self.path, OpenOptions { create: true, ..OpenOptions::default() }).await?;
         file.write_at(0, &[contents(self.bytes)]).await?;
@@ -122,7 +122,7 @@ impl Reserve {
                     Ok(()) => break,
                     Err(error) if error.kind == IoErrorKind::StorageFull => disk.sleep(RETRY_AFTER).await,
                     Err(error) => {
-                        tracing::warn!(%error, "no disk space could be reserved for deletions on a full disk");
+                        tracing::warn!(%error, "failed to reserve disk space for deletions on a full disk");
                         break;
                     }
                 }

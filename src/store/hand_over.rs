@@ -159,7 +159,7 @@ impl<R: Runtime> HandOver<R> {
         self.commits.hold(partition).await;
         let refuse = |log: &mut Log| {
             // Refuses markers that arrived in the meantime: their coordinator writes them again, to the new shard.
-            log.undo_uncommitted(ErrorCode::NotLeaderOrFollower, "the partition moves to another core");
+            log.undo_uncommitted(ErrorCode::NotLeaderOrFollower, "the partition is moving to another core");
         };
         partition.with(refuse);
         if let Err(error) = self.finish_held(partition).await {

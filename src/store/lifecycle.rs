@@ -130,7 +130,7 @@ impl<R: Runtime> Lifecycle<R> {
         if self.state.replace(StoreState::Dead) == StoreState::Dead {
             return;
         }
-        tracing::error!(?reason, %error, "durability is in doubt, the process must stop");
+        tracing::error!(?reason, %error, "durability can no longer be guaranteed; stopping the process");
         (self.options.fatal)(reason, error.to_string());
         notify(&self.on_stop);
     }
@@ -139,7 +139,7 @@ impl<R: Runtime> Lifecycle<R> {
     pub(crate) fn space_ran_out(&self, what: &str, error: &IoError) {
         self.disk_was_full.set(Some(self.rt.now()));
         if !self.disk_is_full.replace(true) {
-            tracing::warn!(shard = self.options.shard, %error, "no space for the {what}: appends are refused, reads go on");
+            tracing::warn!(shard = self.options.shard, %error, "no disk space for the {what}: rejecting appends; reads continue");
         }
         self.progressed();
         notify(&self.on_disk_full);

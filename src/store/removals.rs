@@ -80,7 +80,7 @@ impl<R: Runtime> Removals<R> {
                 None => drop(self.unswept.borrow_mut().remove(&id)),
                 Some(partition) if !partition.leaving.get() && self.locks.lock(&partition).await => {
                     if let Err(error) = self.sweep(&partition).await {
-                        tracing::warn!(%error, "files of deleted segments stay until the next check");
+                        tracing::warn!(%error, "failed to remove the files of deleted segments; will retry at the next retention check");
                     }
                     self.locks.unlock(&partition);
                 }
@@ -148,7 +148,7 @@ impl<R: Runtime> Removals<R> {
             for file in files {
                 match self.files.remove_deleted(&file).await {
                     Err(error) if error.kind != IoErrorKind::NotFound => {
-                        tracing::warn!(%error, "a deleted segment stays until its partition is loaded again");
+                        tracing::warn!(%error, "failed to remove a deleted segment; will retry when the partition is next loaded");
                     }
                     _ => {}
                 }

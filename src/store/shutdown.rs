@@ -94,7 +94,8 @@ impl<R: Runtime> Shutdown<R> {
         let partitions = self.journal.all_live().count();
         tracing::info!(
             partitions,
-            "the disk is too slow to flush all in time: the next start reads them from the journal"
+            "failed to flush all partitions in time, because the disk is slow; the next startup will replay them from \
+             the journal"
         );
         Ok(())
     }
@@ -127,10 +128,10 @@ impl<R: Runtime> Shutdown<R> {
         self.lists.write().await;
         self.journal.finish();
         if left > 0 {
-            tracing::info!(partitions = left, "not flushed in time: the next start reads them from the journal");
+            tracing::info!(partitions = left, "failed to flush all partitions in time; the next startup will replay them from the journal");
         }
         if full > 0 {
-            tracing::warn!(partitions = full, "the disk is full: what is in no segment yet stays in the journal");
+            tracing::warn!(partitions = full, "failed to flush partitions because the disk is full; their records remain in the journal");
         }
         // If the journal still holds records, some partitions could not be flushed: the next startup must read it.
         if result.is_ok() && left == 0 && full == 0 && self.journal.all_live().next().is_none() {

@@ -557,7 +557,7 @@ fn a_node_can_have_more_partitions_than_descriptors() {
         Node::spawn(dir.path(), limited)
     };
     let node = start();
-    assert!(node.log().contains("few descriptors"), "{}", node.log());
+    assert!(node.log().contains("the file descriptor limit is low"), "{}", node.log());
     node.ok(&["topic", "create", "t", "--partitions", "300"], "");
     let record = |n: u32| format!("{{\"partition\":{},\"value\":\"record-{n:04}\"}}\n", n % 300);
     node.ok(&["produce", "t", "--format", "json"], &(0..600).map(record).collect::<String>());
@@ -634,7 +634,7 @@ fn a_command_fails_if_its_output_cannot_be_written() {
     let list = ["topic", "list", "--bootstrap-server", &node.address];
     let out = coreline().args(list).stdout(full()).stderr(Stdio::piped()).output().unwrap();
     assert_eq!(out.status.code(), Some(1));
-    assert!(text(&out.stderr).contains("standard output cannot be written"), "{}", text(&out.stderr));
+    assert!(text(&out.stderr).contains("failed to write to standard output"), "{}", text(&out.stderr));
     node.stop();
 }
 

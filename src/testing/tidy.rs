@@ -396,8 +396,8 @@ fn pages_show_everything_as_text() {
 
 #[test]
 fn the_manual_explains_warnings_that_exist() {
-    let manual = fs::read_to_string(root().join("src/docs/operations.md")).expect("a page of the manual");
-    let (_, section) = manual.split_once("\n## Warnings that need an explanation\n").expect("the page has the section");
+    let manual = fs::read_to_string(root().join("src/docs/troubleshooting.md")).expect("a page of the manual");
+    let (_, section) = manual.split_once("\n## Warnings in the log\n").expect("the page has the section");
     let rows = section.split("\n## ").next().unwrap_or_default().lines().filter_map(|line| line.strip_prefix("| `"));
     let names = rows.filter_map(|row| row.split(" | ").next());
     let warnings: Vec<&str> = names.flat_map(|names| names.split('`').step_by(2)).collect();
@@ -405,7 +405,7 @@ fn the_manual_explains_warnings_that_exist() {
     let sources = sources();
     let is_written = |warning: &str| sources.iter().any(|source| !source.is_test() && source.text.contains(warning));
     let unknown = warnings.into_iter().filter(|warning| !is_written(warning));
-    let problem = |warning: &str| format!("operations.md explains {warning:?}, which no code logs");
+    let problem = |warning: &str| format!("troubleshooting.md explains {warning:?}, which no code logs");
     report(&unknown.map(problem).collect::<Vec<_>>());
 }
 

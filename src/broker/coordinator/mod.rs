@@ -24,7 +24,7 @@
 //! machine gets it. Only if the transaction ends between this check and the append does the log still refuse its records.
 //!
 //! Records in other partitions of this shard that depend on a batch need not wait for the disk: they are appended right
-//! behind the batch, and are committed in the same group commit or refused with it (`store/journal/joint_commit.rs`). This is
+//! behind the batch, and are committed in the same group commit or refused with it (`store/commit/joint_commit.rs`). This is
 //! possible only if no other broker has replicas of these partitions: the journal of this shard alone then decides what is
 //! committed.
 //!

@@ -213,7 +213,7 @@ mod tests {
         };
         let passwords = "ssl.key.password=hunter2\nlistener.name.a.plain.sasl.jaas.config=hunter2\n";
         let named = warnings(passwords, 0o644);
-        let expected = "server.properties has ssl.key.password, listener.name.a.plain.sasl.jaas.config, and every user";
+        let expected = "server.properties contains ssl.key.password, listener.name.a.plain.sasl.jaas.config and is world";
         assert!(named.len() == 1 && named[0].contains(expected) && !named[0].contains("hunter2"), "{named:?}");
         let none: [(&str, u32); 4] = [
             (passwords, 0o640),
@@ -233,7 +233,7 @@ mod tests {
         let with =
             |key: &str, name: &str| warnings(&format!("{provider}{key}=${{f:{}:{name}}}\n", other.display()), 0o644);
         let named = with("ssl.key.password", "password");
-        let expected = "other.properties has a password or a key, and every user";
+        let expected = "other.properties contains a password or a key and is world-readable";
         assert!(named.len() == 1 && named[0].contains(expected) && !named[0].contains("hunter2"), "{named:?}");
         assert_eq!(with("broker.rack", "rack"), Vec::<String>::new());
     }

@@ -1,4 +1,4 @@
-//! Decides which segments of a log to delete, from its segments, settings and the time. `broker/store/retention` does
+//! Decides which segments of a log to delete, from its segments, settings and the time. `src/store/retention` does
 //! the deletion.
 //!
 //! Kafka's rules (`retention.ms`, `retention.bytes`, the log start offset). Whole segments only, oldest first:

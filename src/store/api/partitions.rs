@@ -149,8 +149,8 @@ impl<R: Runtime> LogStore<R> {
             tracing::warn!(
                 topic_id = %topic,
                 partition = id.index.0,
-                "the journal has records of a partition that this node does not have according to the metadata: they \
-                 are kept in the directory {topic}-{}",
+                "the journal has records of a partition that is not assigned to this node; they are kept in the \
+                 directory {topic}-{}",
                 id.index
             );
             self.directories.keep_aside(id);
@@ -171,7 +171,7 @@ impl<R: Runtime> LogStore<R> {
         for id in kept.into_iter().filter(|id| is_known(*id)) {
             self.directories.forget_kept_aside(id);
             if let Err(error) = self.deletion.delete(id).await {
-                tracing::warn!(partition = %id, %error, "old records of a partition that has come back stay on disk");
+                tracing::warn!(partition = %id, %error, "failed to remove the old records of a partition that was assigned to this node again");
             }
         }
     }

@@ -73,7 +73,7 @@ impl<R: Runtime> LogStore<R> {
         if found.is_empty() {
             return Ok(());
         }
-        tracing::info!(journals = found.len(), "the number of cores has changed, journals are drained");
+        tracing::info!(journals = found.len(), "the number of cores has changed; flushing the old journals");
         for shard in found {
             let options = StoreOptions { shard, ..options.clone() };
             let store = LogStore::open(runtime.clone(), options).await?;

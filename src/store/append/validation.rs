@@ -99,7 +99,7 @@ impl<R: Runtime> Appender<R> {
         let schemas = self.schemas.for_topic(&rules.spec.config).map(|schemas| Arc::clone(&schemas));
         let rules = rules.clone();
         let work = move || rules.intake(schemas.as_deref()).accept(records);
-        let failed = |_| Refused::new(ErrorCode::UnknownServerError, "the records could not be recompressed");
+        let failed = |_| Refused::new(ErrorCode::UnknownServerError, "failed to recompress the records");
         self.options.helpers.run(work).await.map_err(failed).and_then(|result| result)
     }
 
@@ -123,9 +123,9 @@ impl<R: Runtime> Appender<R> {
             }
             Registry::IsSilent => {
                 self.schemas.record_miss(&self.rt, topic, registry, ids);
-                format!("has not answered within {} ms", WAIT_MAX.as_millis())
+                format!("did not respond within {} ms", WAIT_MAX.as_millis())
             }
-            Registry::IsNotAsked => "was asked about others a moment ago".to_owned(),
+            Registry::IsNotAsked => "was queried for other schemas too recently".to_owned(),
         };
         let topic = &rules.spec.topic;
         let why = format!(

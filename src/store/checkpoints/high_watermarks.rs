@@ -162,7 +162,7 @@ impl<R: Runtime> HighWatermarks<R> {
         if let Err(error) = written {
             self.note_change();
             if !had_failed {
-                tracing::warn!(%error, "high watermarks could not be saved: the older ones stay");
+                tracing::warn!(%error, "failed to write the high watermark checkpoint; the previous one remains in use");
             }
         }
         !self.has_failed.get()
@@ -307,7 +307,7 @@ pub(crate) async fn read_checkpoints<R: Runtime>(
     let dir = data_dir.join("journal").join(DIRECTORY);
     let entries = rt.list_dir(&dir).await.unwrap_or_else(|error| {
         if error.kind != IoErrorKind::NotFound {
-            tracing::warn!(%error, "high watermarks cannot be read: consumers see records once the other replicas have confirmed them again");
+            tracing::warn!(%error, "failed to read the high watermark checkpoint; consumers will see records once the other replicas have confirmed them again");
         }
         Vec::new()
     });
@@ -319,8 +319,8 @@ pub(crate) async fn read_checkpoints<R: Runtime>(
         let path = dir.join(&entry.name);
         let file = rt.read_file(&path).await;
         let Some((number, found)) = file.as_ref().ok().and_then(|file| decode(Bytes::copy_from_slice(file))) else {
-            let why = file.err().map_or_else(|| "it is damaged".to_owned(), |error| error.to_string());
-            tracing::warn!(path = %path.display(), why, "high watermarks cannot be read: consumers see records once the other replicas have confirmed them again");
+            let why = file.err().map_or_else(|| "it is corrupt".to_owned(), |error| error.to_string());
+            tracing::warn!(path = %path.display(), why, "failed to read the high watermark checkpoint; consumers will see records once the other replicas have confirmed them again");
             continue;
         };
         numbers.continue_after(number);

@@ -141,7 +141,7 @@ impl<R: Runtime> SegmentLists<R> {
         let dir = self.dir();
         let mut entries = self.rt.list_dir(&dir).await.unwrap_or_else(|error| {
             if error.kind != IoErrorKind::NotFound {
-                tracing::warn!(%error, "partitions are not checked for missing segments");
+                tracing::warn!(%error, "failed to list the segment lists; partitions will not be checked for missing segments");
             }
             Vec::new()
         });
@@ -154,8 +154,8 @@ impl<R: Runtime> SegmentLists<R> {
             let path = dir.join(&entry.name);
             let file = self.rt.read_file(&path).await;
             let Some(lists) = file.as_ref().ok().and_then(|file| decode(file)) else {
-                let why = file.err().map_or_else(|| "its checksum is wrong".to_owned(), |error| error.to_string());
-                tracing::warn!(path = %path.display(), why, "the partitions in this list are not checked for missing segments");
+                let why = file.err().map_or_else(|| "checksum mismatch".to_owned(), |error| error.to_string());
+                tracing::warn!(path = %path.display(), why, "failed to read a segment list; its partitions will not be checked for missing segments");
                 continue;
             };
             for (id, list) in lists {
@@ -289,7 +289,7 @@ impl<R: Runtime> SegmentLists<R> {
             Err(error) => {
                 // Only the first time: while a replica waits for it, the write is tried again every second.
                 if !self.has_failed.replace(true) {
-                    tracing::warn!(%error, "the list of segments could not be written: the older one stays");
+                    tracing::warn!(%error, "failed to write the segment list; the previous one remains in use");
                 }
             }
         }

@@ -51,7 +51,7 @@ impl<R: Runtime> Committer<R> {
     fn fill_failed(&self, error: &WriteSyncError) {
         match error {
             WriteSyncError::Write(error) if error.kind == IoErrorKind::StorageFull => {
-                tracing::warn!(%error, "no space to fill the journal ahead");
+                tracing::warn!(%error, "failed to preallocate the journal: no disk space");
             }
             WriteSyncError::Write(error) => self.lifecycle.die(FatalReason::JournalWrite, error),
             WriteSyncError::Sync(error) => self.lifecycle.die(FatalReason::JournalSync, error),

@@ -253,7 +253,7 @@ impl<R: Runtime> Compactor<R> {
                 };
                 let header = batch::parse_header(&bytes).expect("a batch that was made here has a header");
                 if writer.size() + bytes.len() as u64 > i32::MAX as u64 {
-                    return Err(CleanError::Uncleanable(format!("segment {base} would pass 2 GiB")));
+                    return Err(CleanError::Uncleanable(format!("segment {base} would exceed 2 GiB")));
                 }
                 let written = writer.push(&header, &bytes).await.map_err(|e| self.cleaned_write_failed(job, e))?;
                 self.counters.count(|s| s.compaction_written_bytes += written as u64);
@@ -339,7 +339,7 @@ impl<R: Runtime> Compactor<R> {
         if let Err(error) = kept
             && self.check_still_valid(job).is_ok()
         {
-            tracing::warn!(%error, "a segment lost its age when it was compacted: its records without timestamps are kept longer");
+            tracing::warn!(%error, "failed to preserve the modification time of a compacted segment; its records without timestamps will be retained longer");
         }
     }
 

@@ -76,7 +76,7 @@ impl<R: Runtime> BatchReader<R> {
     }
 
     fn damaged(&self, what: &str) -> CleanError {
-        CleanError::Uncleanable(format!("segment {} is damaged at byte {}: {what}", self.path.display(), self.position))
+        CleanError::Uncleanable(format!("segment {} is corrupt at byte {}: {what}", self.path.display(), self.position))
     }
 }
 

@@ -322,7 +322,7 @@ impl<R: Runtime> Compactor<R> {
         match error {
             CleanError::Changed => self.cleaner_queue.postpone(partition.id, later),
             CleanError::Later(why) => {
-                tracing::warn!(partition = %partition.dir_name(), why, "partition is not compacted yet: trying again later");
+                tracing::warn!(partition = %partition.dir_name(), why, "failed to compact the partition; will retry");
                 self.cleaner_queue.postpone(partition.id, later);
             }
             CleanError::Uncleanable(why) => {
@@ -333,7 +333,7 @@ impl<R: Runtime> Compactor<R> {
                 tracing::error!(
                     partition = %partition.dir_name(),
                     why,
-                    "partition cannot be compacted: it is left as it is until the next start or a change of its settings"
+                    "failed to compact the partition; will not retry until a restart or a change of its configuration"
                 );
                 self.cleaner_queue.mark_uncleanable(partition.id, why);
             }
@@ -366,7 +366,7 @@ fn check_not_rebuilding(partition: &Partition) -> Result<(), CleanError> {
 }
 
 fn indexes_are_rebuilding() -> CleanError {
-    CleanError::Later("indexes are being made".into())
+    CleanError::Later("indexes are being rebuilt".into())
 }
 
 /// Returns the sealed segments, without their timestamps, and the base offset of the first one after them.

@@ -24,7 +24,7 @@ impl<R: Runtime> Compactor<R> {
     pub(crate) async fn compact_now(self: &Rc<Self>, id: PartitionId) -> Result<CompactionState, ReadError> {
         let partition = self.loader.loaded(id).await?;
         if !partition.spec.borrow().config.compacted {
-            let message = format!("{}: cleanup.policy has no compact", partition.dir_name());
+            let message = format!("{}: cleanup.policy does not include compact", partition.dir_name());
             return Err(ReadError::new(ErrorCode::PolicyViolation, message));
         }
         let _ = self.checkpoint(&partition).await;

@@ -198,7 +198,7 @@ impl<R: Runtime, S: Scope> WriteGuard<'_, R, S> {
             // later segments are deleted, too, a load would take it for the rest of the log.
             Err(_) => {
                 if let Err(error) = self.remove(path).await {
-                    tracing::warn!(%error, "a file of a deleted segment stays");
+                    tracing::warn!(%error, "failed to remove a file of a deleted segment");
                 }
             }
         }

@@ -59,7 +59,7 @@ impl<R: Runtime> PartitionFiles<R> {
             let swap = std::str::from_utf8(&text).ok().and_then(Swap::decode).ok_or_else(|| {
                 StoreError::Corrupt(format!("{}: expected a version, a count and base offsets", list.display()))
             })?;
-            tracing::info!(dir = %dir.display(), segment = swap.target(), "a compacted segment takes its place");
+            tracing::info!(dir = %dir.display(), segment = swap.target(), "completing an interrupted swap of a compacted segment");
             self.rename_cleaned(guard, &swap).await.map_err(StoreError::io("finish a swap"))?;
             self.remove_replaced(guard, &swap).await.map_err(|e| self.settle_failed(e))?;
             self.end_swap(guard).await.map_err(|e| self.settle_failed(e))?;

@@ -150,7 +150,7 @@ impl<R: Runtime> Indexes<R> {
             Some(!busy)
         });
         let Some(begin) = begin.flatten() else { return };
-        tracing::warn!(partition = %partition.dir_name(), segment = base, why, "index is wrong: the indexes of the segment are rebuilt");
+        tracing::warn!(partition = %partition.dir_name(), segment = base, why, "index is corrupt; rebuilding the indexes of the segment");
         for kind in [FileKind::OffsetIndex, FileKind::TimeIndex, FileKind::TxnIndex] {
             self.files.forget(&self.files.segment_path(partition, base, kind));
         }
@@ -172,7 +172,7 @@ impl<R: Runtime> Indexes<R> {
         let sound =
             if offsets { offset_index_is_sound(bytes, base, end, size) } else { time_index_is_sound(bytes, base, end) };
         if !sound {
-            return Ok(Some("its entries do not grow, or are not of this segment"));
+            return Ok(Some("its entries are out of order, or do not belong to this segment"));
         }
         let checked = |s: &Segment| if offsets { s.offsets_are_checked() } else { s.times_are_checked() };
         if partition.with(|log| log.segments.at(base).is_some_and(checked)) == Some(true) {
@@ -211,10 +211,10 @@ impl<R: Runtime> Indexes<R> {
             ControlFlow::Break(())
         })
         .await?;
-        let Some(header) = named else { return Ok(last.map(|_| "its last entry names no batch")) };
+        let Some(header) = named else { return Ok(last.map(|_| "its last entry does not point to a batch")) };
         // Kafka writes one entry for several batches that were appended together, with the last offset of them all.
         if last.is_some_and(|entry| header.last_offset().0 > entry.offset) {
-            return Ok(Some("its last entry names another batch"));
+            return Ok(Some("its last entry points to a different batch"));
         }
         let config = partition.spec.borrow().config.clone();
         // One large batch may follow the last entry without an entry of its own.
@@ -252,9 +252,9 @@ impl<R: Runtime> Indexes<R> {
         });
         let walk = walk.await?;
         Ok(match (later, named) {
-            (true, true) => Some("a batch after its last entry is later"),
-            (true, false) => Some("its last entry is not of its batch"),
-            (false, false) if walk != Walk::Far => Some("its last entry names no batch"),
+            (true, true) => Some("a batch after its last entry has a later timestamp"),
+            (true, false) => Some("its last entry does not match its batch"),
+            (false, false) if walk != Walk::Far => Some("its last entry does not point to a batch"),
             (false, _) => None,
         })
     }

@@ -26,7 +26,7 @@ impl<R: Runtime> Indexes<R> {
             while let Some(base) = partition.with(|log| next_to_rebuild(log)).flatten() {
                 let rebuilt = this.rebuild(&partition, base).await;
                 if let Err(error) = &rebuilt {
-                    tracing::warn!(partition = %partition.dir_name(), segment = base, %error, "indexes cannot be rebuilt now: trying again later");
+                    tracing::warn!(partition = %partition.dir_name(), segment = base, %error, "failed to rebuild indexes; will retry");
                     partition.with(|log| log.segments.at_mut(base).into_iter().for_each(Segment::rebuild_failed));
                 }
                 partition.changed.notify_all();
@@ -89,7 +89,7 @@ impl<R: Runtime> Indexes<R> {
         partition: &Rc<Partition>,
         base: i64,
     ) -> Result<(IndexBuilder, bool), StoreError> {
-        tracing::info!(partition = %partition.dir_name(), segment = base, "indexes are made from the batches");
+        tracing::info!(partition = %partition.dir_name(), segment = base, "rebuilding indexes from the segment");
         let interval = partition.spec.borrow().config.index_interval_bytes;
         let (mut index, mut aborts) = (IndexBuilder::new(base), false);
         self.scan_complete(partition, base, |h, bytes, position| {
@@ -122,7 +122,7 @@ impl<R: Runtime> Indexes<R> {
             // Other replicas may have what this one has lost.
             self.damage.read_has_failed(partition, base, false);
             at = scanned?;
-            tracing::warn!(partition = %partition.dir_name(), segment = base, at, "a damaged batch is left out of the indexes");
+            tracing::warn!(partition = %partition.dir_name(), segment = base, at, "skipping a corrupt batch while rebuilding indexes");
             let header = file.read_at(at, batch::HEADER_LEN).await.map_err(StoreError::io("read a segment"))?;
             let Ok(header) = batch::parse_header(&header) else { return Ok(()) };
             at += header.size_in_bytes() as u64;

@@ -78,10 +78,10 @@ impl<R: Runtime> Indexes<R> {
         let (generation, note) = partition.with(|log| (log.segments.generation(), note(log))).unzip();
         let bytes = Bytes::from(self.files.read(&path).await.map_err(|e| e.to_string())?);
         if !txn_index::decode(&bytes, Offset(base)).1 {
-            return Err("its entries do not grow, or are not of this segment".to_owned());
+            return Err("its entries are out of order, or do not belong to this segment".to_owned());
         }
         if note.flatten().is_some_and(|note| !note.fits(&bytes)) {
-            return Err(format!("it is not what {TXN_INDEXES_FILE} says"));
+            return Err(format!("it does not match {TXN_INDEXES_FILE}"));
         }
         if generation == partition.with(|log| log.segments.generation()) {
             self.files.keep_index(path, bytes.clone());
@@ -159,7 +159,7 @@ impl<R: Runtime> Indexes<R> {
         let (entries, whole) = txn_index::decode(&bytes, Offset(base));
         let whole = whole && note.is_none_or(|note| note.fits(&bytes));
         if !whole {
-            tracing::warn!(partition = %partition.dir_name(), segment = base, "transaction index is damaged");
+            tracing::warn!(partition = %partition.dir_name(), segment = base, "transaction index is corrupt");
         }
         Ok(whole.then_some(entries))
     }
@@ -177,7 +177,7 @@ impl<R: Runtime> Indexes<R> {
         let bytes = match self.files.read(&path).await {
             Ok(bytes) => bytes,
             Err(error) => {
-                tracing::warn!(partition = %partition.dir_name(), segment = base, %error, "transaction index cannot be read");
+                tracing::warn!(partition = %partition.dir_name(), segment = base, %error, "failed to read a transaction index");
                 return None;
             }
         };
@@ -185,7 +185,7 @@ impl<R: Runtime> Indexes<R> {
         let sound = whole && entries.last().is_none_or(|last| last.last_offset.0 < end);
         let fits = note.is_none_or(|note| note.fits(&bytes));
         if sound && !fits {
-            tracing::warn!(partition = %partition.dir_name(), segment = base, "transaction index is not what {TXN_INDEXES_FILE} says");
+            tracing::warn!(partition = %partition.dir_name(), segment = base, "transaction index does not match {TXN_INDEXES_FILE}");
         }
         (sound && fits).then(|| FileNote::of(&bytes))
     }
@@ -212,7 +212,7 @@ impl<R: Runtime> Indexes<R> {
         for base in wanted {
             let entries = found.remove(base).unwrap_or_default();
             tracing::info!(
-                partition = %partition.dir_name(), segment = base, entries = entries.len(), "transaction index is rebuilt"
+                partition = %partition.dir_name(), segment = base, entries = entries.len(), "rebuilding a transaction index"
             );
             let path = self.files.segment_path(partition, *base, FileKind::TxnIndex);
             let bytes = txn_index::encode(&entries);

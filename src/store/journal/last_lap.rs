@@ -65,7 +65,7 @@ pub(crate) async fn read<R: Runtime>(rt: &R, dir: &Path) -> IoResult<Option<Newe
     });
     if said.is_none() {
         // No records are lost with the note.
-        tracing::warn!(path = %path.display(), "damaged: this start cannot check whether files of the journal are missing");
+        tracing::warn!(path = %path.display(), "the file is corrupt; cannot check for missing journal files at this startup");
     }
     Ok(said)
 }

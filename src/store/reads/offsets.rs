@@ -131,7 +131,7 @@ impl<R: Runtime> Reader<R> {
         if !wrong {
             return Ok(found);
         }
-        self.indexes.suspect_index(partition, times.segment, generation, "an entry is not of its batch");
+        self.indexes.suspect_index(partition, times.segment, generation, "an entry does not match its batch");
         self.search(partition, times.segment, times.segment, last, |header, bytes| {
             wanted(header).then(|| self.record_at(partition, header, bytes, |t| t >= time)).flatten()
         })

@@ -324,14 +324,14 @@ impl<R: Runtime> Reader<R> {
                     if found.is_proven {
                         return Err(damaged(path, at, "no batch header"));
                     }
-                    self.indexes.suspect_index(partition, cold.segment, cold.generation, "an entry is behind the end");
+                    self.indexes.suspect_index(partition, cold.segment, cold.generation, "an entry points past the end of the segment");
                     *found = SegmentScan::at(0, offset);
                 }
                 continue;
             };
             let is_named = header.as_ref().is_ok_and(|h| may_begin_at(h, cold.segment, offset));
             if !std::mem::replace(&mut found.is_proven, true) && !is_named {
-                self.indexes.suspect_index(partition, cold.segment, cold.generation, "an entry names no batch");
+                self.indexes.suspect_index(partition, cold.segment, cold.generation, "an entry does not point to a batch");
                 *found = SegmentScan::at(0, offset);
                 continue;
             }
@@ -438,7 +438,7 @@ pub(crate) fn check_epoch(theirs: Option<LeaderEpoch>, ours: LeaderEpoch, log: &
 }
 
 fn damaged(path: &PartitionPath, at: u64, what: &str) -> ReadError {
-    ReadError::new(ErrorCode::KafkaStorageError, format!("segment {} is damaged at byte {at}: {what}", path.display()))
+    ReadError::new(ErrorCode::KafkaStorageError, format!("segment {} is corrupt at byte {at}: {what}", path.display()))
 }
 
 /// Adds the log's offsets to an error, for the response.

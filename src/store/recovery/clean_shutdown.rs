@@ -38,7 +38,7 @@ pub(super) async fn take_clean_mark<R: Runtime>(
     let text = match rt.read_file(&path).await {
         Ok(text) => Some(text),
         Err(error) if error.kind == IoErrorKind::NotFound => None,
-        Err(error) => return Err(StoreError::io("read the clean mark")(error)),
+        Err(error) => return Err(StoreError::io("read the clean shutdown marker")(error)),
     };
     let mark = text.as_deref().and_then(CleanMark::decode);
     if mark.as_ref().is_some_and(|mark| mark.lap >= newest) {
@@ -46,12 +46,12 @@ pub(super) async fn take_clean_mark<R: Runtime>(
         noted.map_err(StoreError::io("note that the journal is not needed"))?;
     }
     if text.is_some() {
-        rt.remove_file(&path).await.map_err(StoreError::io("remove the clean mark"))?;
+        rt.remove_file(&path).await.map_err(StoreError::io("remove the clean shutdown marker"))?;
     }
-    rt.sync_dir(dir).await.map_err(StoreError::io("remove the clean mark"))?;
+    rt.sync_dir(dir).await.map_err(StoreError::io("remove the clean shutdown marker"))?;
     if text.is_some() && mark.is_none() {
         // No records are lost: the journal's files still exist.
-        tracing::warn!(path = %path.display(), "damaged: the journal is read as after a crash");
+        tracing::warn!(path = %path.display(), "the clean shutdown marker is corrupt; performing crash recovery");
     }
     Ok(mark)
 }
@@ -85,7 +85,7 @@ impl CleanMark {
 pub(crate) async fn write_clean<R: Runtime>(rt: &R, dir: &Path, mark: CleanMark) -> Result<(), StoreError> {
     last_lap::end(rt, dir, mark.lap).await.map_err(StoreError::io("note that the journal is not needed"))?;
     let written = rt.write_file_atomic(&dir.join(CLEAN_FILE), mark.encode().as_bytes()).await;
-    written.map_err(StoreError::io("write the clean mark"))
+    written.map_err(StoreError::io("write the clean shutdown marker"))
 }
 
 #[cfg(test)]

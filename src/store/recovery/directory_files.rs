@@ -138,7 +138,7 @@ impl<R: Runtime> Loader<R> {
             if let Some(states) = ProducerStates::decode_snapshot(&bytes) {
                 return Ok((states, Some(*offset)));
             }
-            tracing::warn!(path = %dir.join(&name).display(), "snapshot is damaged, an older one is used");
+            tracing::warn!(path = %dir.join(&name).display(), "producer snapshot is corrupt; using an older one");
         }
         Ok((ProducerStates::default(), None))
     }

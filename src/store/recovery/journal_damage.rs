@@ -40,7 +40,7 @@ pub(super) async fn check_directories<R: Runtime>(rt: &R, options: &StoreOptions
         let dir = root.join(name);
         if begun(rt, &dir).await?.is_some_and(|begun| !begun.is_over()) {
             let what = format!(
-                "{}: missing, though the node did not end cleanly: it had what was acknowledged last and is in no segment yet",
+                "{}: missing after an unclean shutdown: it held the most recently acknowledged records, which were not yet flushed to segments",
                 dir.display()
             );
             return Err(refused(rt, &dir, what).await);
@@ -109,12 +109,12 @@ async fn gone<R: Runtime>(rt: &R, dir: &Path, found: &[RingFile], lap: u64) -> S
         let part = rt.read_file(&path).await.ok().and_then(|bytes| LapPart::read(&bytes.into()));
         if part.is_some_and(|part| part.lap().number() == lap) {
             return format!(
-                "{}: damaged at byte 0: the first frame of lap {lap} is not whole, though later ones are",
+                "{}: corrupt at byte 0: the first frame of lap {lap} is invalid, but later frames are intact",
                 path.display()
             );
         }
     }
-    format!("{}: the file with lap {lap} is missing or damaged, though a later lap was begun", dir.display())
+    format!("{}: the file with lap {lap} is missing or corrupt, but a later lap was started", dir.display())
 }
 
 /// Describes the corruption if the newest lap is missing. `None` if a crash may have torn its first frame.
@@ -126,13 +126,13 @@ async fn newest_gone<R: Runtime>(
 ) -> Result<Option<String>, StoreError> {
     let path = dir.join(file_name(begun.file));
     if !found.iter().any(|file| file.file == begun.file) {
-        return Ok(Some(format!("{}: missing, though the newest lap was begun in it", path.display())));
+        return Ok(Some(format!("{}: missing, but the newest lap was started in it", path.display())));
     }
     let file = super::journal_replay::open(rt, dir, begun.file).await?;
     let later = later_frame::<R>(&file, BLOCK as u64, begun.lap, 0).await?;
     Ok(later.map(|(at, _)| {
         format!(
-            "{}: damaged at byte 0: the first frame of lap {} is not whole, though the one at byte {at} is",
+            "{}: corrupt at byte 0: the first frame of lap {} is invalid, but the frame at byte {at} is intact",
             path.display(),
             begun.lap.number()
         )
@@ -149,18 +149,18 @@ pub(super) async fn check_end<R: Runtime>(
     end: End,
 ) -> Result<(), StoreError> {
     let why = match end {
-        End::Recorded(Some(all)) if frames < all => format!("the lap after it was begun when {all} frames were whole"),
+        End::Recorded(Some(all)) if frames < all => format!("the next lap was started after {all} frames had been written"),
         End::Recorded(_) => return Ok(()),
         End::Newest => match later_frame::<R>(file, whole, lap, frames).await? {
             Some((at, header)) => {
-                format!("frame {} at byte {at} is, and was written when this one was on the device", header.sequence)
+                format!("frame {} at byte {at} is intact, and was written after this frame was synced", header.sequence)
             }
             None => return Ok(()),
         },
     };
     let path = dir.join(file_name(number));
     let what = format!(
-        "{}: damaged at byte {whole}: frame {frames} of lap {} is not whole, though ",
+        "{}: corrupt at byte {whole}: frame {frames} of lap {} is invalid, but ",
         path.display(),
         lap.number()
     );
@@ -214,17 +214,17 @@ async fn refused<R: Runtime>(rt: &R, dir: &Path, what: String) -> StoreError {
     }
     let left = match Salvage::of(laps, |_| None) {
         Ok(left) => left,
-        Err(newer) => return StoreError::Corrupt(format!("{what}. The journal is not only damaged: {newer}")),
+        Err(newer) => return StoreError::Corrupt(format!("{what}. The journal also cannot be salvaged by this version: {newer}")),
     };
     let data_dir = dir.parent().and_then(Path::parent).unwrap_or(dir);
     let image = read_image(rt, data_dir).await;
     let lost = match left.missing_in_words(|id| image.partition_name(id)) {
-        Some(missing) => format!("Missing, unless it is in segments: {missing}"),
-        None => "Which records are missing cannot be known".to_owned(),
+        Some(missing) => format!("Missing, unless already flushed to segments: {missing}"),
+        None => "The missing records cannot be determined".to_owned(),
     };
     let (whole, command) = (left.whole, salvage_command(dir));
     StoreError::Corrupt(format!(
-        "{what}. {lost}. {whole} frames of this journal can still be read. Bring it back from a backup, or go on without what is lost: \
-         {command}"
+        "{what}. {lost}. {whole} frames of this journal are still readable. Restore it from a backup, or continue \
+         without the lost records: {command}"
     ))
 }

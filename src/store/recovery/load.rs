@@ -179,7 +179,7 @@ impl<R: Runtime> Loader<R> {
                 let before = partition.load_error.replace(Some(error.to_string()));
                 // Each request for the partition tries again, so only a new error is logged.
                 if before != Some(error.to_string()) {
-                    tracing::error!(partition = %partition.dir_name(), %error, "partition cannot be loaded: its clients are refused");
+                    tracing::error!(partition = %partition.dir_name(), %error, "failed to load the partition; requests for it will be rejected");
                 }
                 for append in queued {
                     append.sender.send(Err(AppendError::new(ErrorCode::KafkaStorageError, error.to_string())));
@@ -350,9 +350,9 @@ impl<R: Runtime> Loader<R> {
             segments.flat_map(|base| FileKind::SEGMENT.into_iter().rev().map(move |kind| (base, kind))).collect();
         let is_follower = partition.spec.borrow().role == Role::Follower;
         if is_follower {
-            tracing::info!(partition = %partition_name, start, end, "the log ends before that of its leader begins: it begins there");
+            tracing::info!(partition = %partition_name, start, end, "the log ends before the leader's log start offset; restarting it at that offset");
         } else {
-            tracing::warn!(partition = %partition_name, start, end, "the log ends before its log start offset: it is empty now, and begins there");
+            tracing::warn!(partition = %partition_name, start, end, "the log ends before its log start offset; restarting it empty at that offset");
         }
         // Transactions may have ended in what a follower lacks. So it knows the producers only if its leader has told them.
         let keeps_producers = !is_follower || start <= producers_to;
@@ -521,7 +521,7 @@ fn replay_into(
         let header = batch::parse_header(bytes).map_err(|e| StoreError::Corrupt(e.to_string()))?;
         if !(*base..=header.base_offset.0).contains(&log.end()) {
             return Err(StoreError::Corrupt(format!(
-                "{}: the journal goes on at offset {base}, the segments end at {}",
+                "{}: the journal continues at offset {base}, but the segments end at {}",
                 partition.dir_name(),
                 log.end()
             )));

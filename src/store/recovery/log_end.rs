@@ -228,7 +228,7 @@ impl<R: Runtime> Loader<R> {
                 segment.size = size;
             } else if size < segment.size {
                 return Err(StoreError::Corrupt(format!(
-                    "{}: batch at byte {size} of segment {} is damaged, {} bytes are expected",
+                    "{}: batch at byte {size} of segment {} is corrupt, expected {} bytes",
                     self.files.dir(partition).display(),
                     segment.base,
                     segment.size

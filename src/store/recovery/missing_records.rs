@@ -43,27 +43,27 @@ impl<R: Runtime> Loader<R> {
         let (end, journaled_start, gap) = in_journal.unwrap_or((in_segments, 0, None));
         let refused = |sign: String, way_out: String| {
             Err(StoreError::Corrupt(format!(
-                "{}: batches end at offset {in_segments}, but {sign}: what is in between is damaged or missing. Put \
-                 the directory back from a backup; or stop the broker and {way_out}",
+                "{}: batches end at offset {in_segments}, but {sign}: the records in between are corrupt or missing. \
+                 Restore the directory from a backup; or stop the broker and {way_out}",
                 self.files.dir(partition).display()
             )))
         };
-        let without = |path: std::path::Display<'_>| format!("remove {path}, and the log ends there");
+        let without = |path: std::path::Display<'_>| format!("remove {path} to accept the loss");
         if let Some(next) = gap {
             // The load that fails moves the journal's part to this file.
             let part = self.refused.path(partition.id);
-            return refused(format!("the journal goes on at offset {next}"), without(part.display()));
+            return refused(format!("the journal continues at offset {next}"), without(part.display()));
         }
         let segment = on_disk.log.segments.active();
         let indexed = segment.index().and_then(|index| index.last_entries().0);
         if let Some(entry) = indexed.filter(|entry| entry.offset >= end) {
             let index = self.files.segment_path(partition, segment.base, FileKind::OffsetIndex);
-            return refused(format!("the index names offset {}", entry.offset), without(index.display()));
+            return refused(format!("the index contains offset {}", entry.offset), without(index.display()));
         }
         // While the journal still has the start, a power loss may have undone a part of the deletion: then the last
         // segment that is there is a full one.
         if start > end && (journaled_start <= end || has_rest(on_disk)) {
-            let sign = format!("the log begins at offset {start} by {LOG_START_FILE}");
+            let sign = format!("the log start offset in {LOG_START_FILE} is {start}");
             return refused(sign, "correct the offset in that file".to_owned());
         }
         self.check_earlier_ends(partition, on_disk, start.max(journaled_start)..end)

@@ -39,8 +39,8 @@ impl<R: Runtime> Loader<R> {
         let Some(list) = self.lists.saved(partition.id) else { return Ok(None) };
         let lost = |what: String| {
             StoreError::Corrupt(format!(
-                "{}: {what}. Put the directory back as it was when the broker stopped last (its files may be in lost+found, or in a \
-                 backup); or stop the broker and remove {}, and every partition is taken as it is found",
+                "{}: {what}. Restore the directory to its state at the last shutdown (its files may be in lost+found \
+                 or in a backup); or stop the broker and remove {} to accept all partitions as they are",
                 dir.display(),
                 self.lists.dir().display()
             ))
@@ -58,8 +58,9 @@ impl<R: Runtime> Loader<R> {
     pub(super) fn check_end(&self, partition: &Partition, end: i64, expected: Option<i64>) -> Result<(), StoreError> {
         if let Some(expected) = expected.filter(|expected| *expected > end) {
             return Err(StoreError::Corrupt(format!(
-                "{}: batches end at offset {end}, expected at least {expected}: the last segment was cut or is damaged. Put it back \
-                 from a backup; or stop the broker and remove {}, and every partition is taken as it is found",
+                "{}: batches end at offset {end}, expected at least {expected}: the last segment is truncated or \
+                 corrupt. Restore it from a backup; or stop the broker and remove {} to accept all partitions as they \
+                 are",
                 self.files.dir(partition).display(),
                 self.lists.dir().display()
             )));

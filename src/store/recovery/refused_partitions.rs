@@ -98,8 +98,8 @@ impl<R: Runtime> RefusedRecords<R> {
                 tracing::warn!(
                     partition = %partition.dir_name(),
                     %error,
-                    "the journal's records of this partition could not be moved to a file: other partitions may have to \
-                     wait for room in the journal"
+                    "failed to move this partition's records from the journal to a file; other partitions may have to \
+                     wait for journal space"
                 )
             }
         }
@@ -191,8 +191,8 @@ impl<R: Runtime> RefusedRecords<R> {
     pub(super) fn check(&self, id: PartitionId) -> Result<(), StoreError> {
         let Some(name) = self.names_of(id).into_iter().find(|name| name.ends_with(DAMAGED)) else { return Ok(()) };
         Err(StoreError::Corrupt(format!(
-            "{}: damaged, and the newest records of the partition were in it. To go on without those that are nowhere \
-             else, stop the node and remove the file",
+            "{}: corrupt, and it held the newest records of the partition. To continue without the records that have \
+             no other copy, stop the node and remove the file",
             self.dir().join(name).display()
         )))
     }
@@ -224,7 +224,7 @@ impl<R: Runtime> RefusedRecords<R> {
             self.names.borrow_mut().remove(&name);
             match self.rt.remove_file(&self.dir().join(name)).await {
                 Err(error) if error.kind != IoErrorKind::NotFound => {
-                    tracing::warn!(%error, "a file with old records of a partition could not be removed");
+                    tracing::warn!(%error, "failed to remove a file with old records of a partition");
                 }
                 _ => {}
             }

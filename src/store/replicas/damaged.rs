@@ -45,7 +45,7 @@ impl<R: Runtime> Replicas<R> {
             this.replace_unloaded(&partition, leader_epoch, &is_in_sync).await
         };
         // It must not end halfway, as in `truncate_to`.
-        self.rt.spawn(TaskGroup::Replication, "set damaged files aside", setting_aside).await
+        self.rt.spawn(TaskGroup::Replication, "set corrupt files aside", setting_aside).await
     }
 
     /// Lets an empty log take the place of one that is given up and not loaded. It must still follow the leader of
@@ -116,7 +116,7 @@ impl<R: Runtime> Replicas<R> {
         if aside.is_none() && self.files.list(&dir).await.is_ok_and(|left| !left.is_empty()) {
             let dir = dir.display();
             return Err(refused(format!(
-                "{dir}: the files do not say to which topic they belong. Move the directory away"
+                "{dir}: cannot determine which topic the files belong to. Move the directory elsewhere"
             )));
         }
         self.files.sync_names().await.map_err(store_failed)?;
@@ -135,10 +135,10 @@ impl<R: Runtime> Replicas<R> {
         match aside {
             Some(aside) => tracing::warn!(
                 partition = %name,
-                "damaged: all records are fetched again, and what was there is kept in {}",
+                "the replica is corrupt; fetching all records again. The old files are kept in {}",
                 aside.display()
             ),
-            None => tracing::warn!(partition = %name, "its directory is missing: all records are fetched again"),
+            None => tracing::warn!(partition = %name, "the partition directory is missing; fetching all records again"),
         }
         Ok(())
     }

@@ -55,7 +55,7 @@ impl<R: Runtime> Replicas<R> {
 
     /// The log is held and flushed, so it has a directory, with its start in it.
     async fn write_producers(&self, partition: &Partition, start: i64, snapshot: &[u8]) -> Result<(), ReadError> {
-        let damaged = || ReadError::new(ErrorCode::CorruptMessage, "the leader's snapshot of producers is damaged");
+        let damaged = || ReadError::new(ErrorCode::CorruptMessage, "the leader's producer snapshot is corrupt");
         let states = ProducerStates::decode_snapshot(snapshot).ok_or_else(damaged)?;
         if partition.with(|log| log.start() == start && lacks_producers(log)) != Some(true) {
             return Ok(());
@@ -68,7 +68,7 @@ impl<R: Runtime> Replicas<R> {
         written.map_err(|error| read_failed(self.lifecycle.directory_failed(error)))?;
         partition.with(|log| {
             // A late answer of the leader may have brought batches meanwhile.
-            log.undo_uncommitted(ErrorCode::NotLeaderOrFollower, "the log takes over the producers of its leader");
+            log.undo_uncommitted(ErrorCode::NotLeaderOrFollower, "the log is loading the producer state of its leader");
             log.producers.found(states);
             log.snapshots.found(vec![start], 0);
         });

@@ -120,7 +120,7 @@ fn add_to_log(
     now_ms: i64,
 ) -> Result<(Added, Option<i64>), AppendError> {
     if !log.end_is_told() {
-        let message = "the log was truncated after these records were asked for";
+        let message = "the log was truncated after these records were requested";
         return Err(AppendError::new(ErrorCode::OffsetOutOfRange, message));
     }
     let missing = &batches[batches.partition_point(|(header, _)| header.last_offset().0 < log.end())..];

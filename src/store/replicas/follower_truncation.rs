@@ -44,7 +44,7 @@ impl<R: Runtime> Replicas<R> {
         let partition = self.loader.loaded(id).await?;
         // The replica may have been here before. Nothing is fetched until this is noted.
         if !self.lists.write_if_reset(id).await {
-            let message = "it could not be noted that the replica has begun anew";
+            let message = "failed to record that the replica was recreated";
             return Err(ReadError::new(ErrorCode::KafkaStorageError, message));
         }
         loop {
@@ -235,7 +235,7 @@ impl<R: Runtime> Replicas<R> {
         let Some(after) = after else { return };
         if has_lost_committed(before, after) {
             let (name, before) = (partition.dir_name(), before.high_watermark);
-            tracing::warn!(partition = %name, %before, %after, "records that were committed are lost: the leader does not have them");
+            tracing::warn!(partition = %name, %before, %after, "committed records were lost: the leader does not have them");
         }
         self.high_watermarks.note_change();
         self.high_watermarks.write().await;

@@ -130,7 +130,7 @@ impl<R: Runtime> Replicas<R> {
                 let entry = Entry::LogStart { partition: partition.id, start };
                 self.commits.journal_entry(entry).await.map_err(not_journaled)?;
                 let on_disk = partition.with(|log| {
-                    log.undo_uncommitted(ErrorCode::NotLeaderOrFollower, "the log begins anew");
+                    log.undo_uncommitted(ErrorCode::NotLeaderOrFollower, "the log is being reset");
                     log.segments.iter().rev().filter(|s| s.is_on_disk()).map(|s| s.base).collect::<Vec<_>>()
                 });
                 for base in on_disk.unwrap_or_default() {
@@ -149,7 +149,7 @@ impl<R: Runtime> Replicas<R> {
     pub(super) async fn reset_log(self: &Rc<Self>, partition: &Rc<Partition>) -> Result<(), ReadError> {
         if partition.with(|log| log.start() < log.end()) == Some(true) {
             let name = partition.dir_name();
-            tracing::warn!(partition = %name, "the log begins after the end of its leader's: all its records are fetched again");
+            tracing::warn!(partition = %name, "the log starts after the end of the leader's log; fetching all records again");
         }
         self.truncation
             .change_files(partition, async || {

@@ -119,7 +119,7 @@ impl<R: Runtime> Retention<R> {
             return Err(not_leader().into());
         }
         if config.compacted && !config.deletes {
-            let message = "records of a topic that is only compacted cannot be deleted";
+            let message = "records cannot be deleted from a topic whose cleanup.policy is only compact";
             return Err(ReadError::new(ErrorCode::PolicyViolation, message));
         }
         let start = self.partitions.with_log(&partition, |log, _| {
@@ -166,7 +166,7 @@ impl<R: Runtime> Retention<R> {
             }
             let Some(partition) = self.partitions.get_active(id) else { continue };
             if let Err(error) = self.retain(&partition).await {
-                tracing::warn!(partition = %partition.dir_name(), %error, "retention is tried again at the next check");
+                tracing::warn!(partition = %partition.dir_name(), %error, "failed to apply retention; will retry at the next retention check");
             }
             if self.partitions.len() > self.options.pack_above_partitions {
                 partition.pack();
@@ -233,7 +233,7 @@ impl<R: Runtime> Retention<R> {
                             continue;
                         }
                     }
-                    tracing::info!(partition = %partition.dir_name(), start, segments, "retention moves the log's start");
+                    tracing::info!(partition = %partition.dir_name(), start, segments, "advancing the log start offset due to retention");
                     return self.begin_at(partition, start).await;
                 }
             }
@@ -272,7 +272,7 @@ impl<R: Runtime> Retention<R> {
             _ => None,
         };
         if let Err(error) = self.removals.sweep(partition).await {
-            tracing::warn!(partition = %partition.dir_name(), %error, "segments before the log start are deleted at the next check");
+            tracing::warn!(partition = %partition.dir_name(), %error, "failed to delete expired segments; will retry at the next retention check");
             self.locks.unlock(partition);
             return Ok(());
         }

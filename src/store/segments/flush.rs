@@ -181,7 +181,7 @@ impl<R: Runtime> SegmentWriter<R> {
             && let Err(error) = file.reserve(config.segment_bytes).await
         {
             let bytes = config.segment_bytes;
-            tracing::warn!(partition = %partition.dir_name(), bytes, "no disk space is reserved for the whole segment (preallocate): {error}");
+            tracing::warn!(partition = %partition.dir_name(), bytes, "failed to preallocate disk space for the segment (preallocate): {error}");
         }
     }
 

@@ -68,7 +68,7 @@ impl<R: Runtime> SegmentWriter<R> {
     /// the journal still has all their batches.
     fn check_running(&self) -> IoResult<()> {
         match self.lifecycle.state() {
-            StoreState::Stopped => Err(IoError::new("flush", io::Error::other("the node stops"))),
+            StoreState::Stopped => Err(IoError::new("flush", io::Error::other("the node is shutting down"))),
             _ => Ok(()),
         }
     }

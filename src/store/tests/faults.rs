@@ -630,7 +630,7 @@ fn a_failed_load_keeps_what_the_journal_has() {
     world.block_on(async {
         let store = open(&node, &Fatals::default(), 1, 1).await;
         let error = store.load_end_offsets(id(0)).await.expect_err("the log ends before its start");
-        assert!(error.message.contains("begins at offset 50"), "{error}");
+        assert!(error.message.contains("log-start-offset-checkpoint is 50"), "{error}");
         assert_eq!(store.survey(0, |_| true, &async || {}).await.failed, 1);
         node.put_file(&path, &right);
         let ends = store.load_end_offsets(id(0)).await.expect("the file is right again");

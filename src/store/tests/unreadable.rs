@@ -255,7 +255,7 @@ fn consumers_get_the_good_records_before_a_damaged_header() {
             }
             let both = store.read(id(0), request(0, 9_000)).await;
             assert_eq!(both.map(|read| decode(&read)).unwrap_or_default(), expected);
-            store.read(id(0), request(1, 9_000)).await.expect_err("it is damaged");
+            store.read(id(0), request(1, 9_000)).await.expect_err("it is corrupt");
         });
     }
 }

@@ -18,7 +18,7 @@ trap '"$KAFKA" stop || true' EXIT
 clients fill
 clients read > "$data/before"
 ! said=$(import) || { echo "Kafka runs, and was imported: $said"; exit 1; }
-[[ $said = *'Kafka runs on it'* ]] || { echo "unexpected: $said"; exit 1; }
+[[ $said = *'Kafka is running on this directory'* ]] || { echo "unexpected: $said"; exit 1; }
 "$KAFKA" stop
 trap - EXIT
 

@@ -16,7 +16,7 @@ BLOCK = re.compile(r"^```(\w*)\n(.*?)^```\n", re.MULTILINE | re.DOTALL)
 # The parts of the output that differ between runs, machines or versions. Everything else must match.
 VARIABLE = [
     r"(?<=^cluster     )[\w-]{22}$",
-    r"(?<=version )\d+\.\d+\.\d+, files by .+$",
+    r"(?<=version )\d+\.\d+\.\d+, I/O backend .+$",
     r"/.*(?=/data: )",
     r"[\d.]+ of [\d.]+ \w+(?= free$)",
     r'(?<="timestamp":)\d{13}',

@@ -52,7 +52,7 @@ def look_around(place: Place, log: Path) -> None:
     """The first command of the README."""
     demo = place.start(["coreline", "demo"], log)
     told = ""
-    while not told.endswith("Ctrl-C ends it.\n") and (line := demo.stdout.readline()):
+    while not told.endswith("Press Ctrl-C to stop it.\n") and (line := demo.stdout.readline()):
         told += line
     check("the first command of the README opens a shop", "http://" in told, told + log.read_text())
     demo.send_signal(signal.SIGINT)

@@ -21,7 +21,7 @@ fn without_io_uring_a_killed_node_keeps_all_records() {
     let node = start();
     let log = node.log();
     assert_eq!(log.matches("io_uring is not available").count(), 1, "one warning: {log}");
-    assert!(log.contains("threads read and write its files"), "{log}");
+    assert!(log.contains("file I/O uses a thread pool"), "{log}");
     assert_eq!(node.json(&["status", "--json"])["brokers"][0]["io_backend"], "epoll");
     let page = ask(endpoint(&node), b"GET /metrics HTTP/1.1\r\nHost: node\r\n\r\n");
     assert!(page.contains("coreline_io_backend{shard=\"1\",backend=\"epoll\"} 1\n"), "{page}");
@@ -59,7 +59,7 @@ fn data_in_memory_outlive_the_process_and_no_more() {
         return eprintln!("skipped: /dev/shm cannot be written");
     };
     let data = format!("log.dirs={}", dir.path().join("data").display());
-    kill_in_turn(dir.path(), &data, "nothing survives a restart of the machine");
+    kill_in_turn(dir.path(), &data, "all data is lost on reboot");
 }
 
 #[test]

@@ -37,20 +37,20 @@ fn a_wrong_line_is_named_and_the_lines_before_it_are_stored() {
     let node = Node::start(dir.path(), &["coreline.cores=1"]);
     let json = ["produce", "t", "--format", "json"];
     let said = node.fails(&json, "{\"value\":\"a\"}\n\n{\"value\":\"b\"}\nnot json\n{\"value\":\"c\"}\n");
-    assert!(said.contains("line 4 of standard input") && said.contains("2 records in all"), "{said}");
+    assert!(said.contains("line 4 of standard input") && said.contains("2 records in total"), "{said}");
     assert_eq!(node.values("t"), ["a", "b"]);
     // The broker refuses one record of a batch, and says which.
     node.ok(&["topic", "create", "compacted", "--config", "cleanup.policy=compact"], "");
     let input = "{\"key\":\"k\",\"value\":\"a\"}\n{\"value\":\"b\"}\n{\"key\":\"l\",\"value\":\"c\"}\n";
     let said = node.fails(&["produce", "compacted", "--format", "json"], input);
     assert!(said.contains("line 2 of standard input") && said.contains("INVALID_RECORD: "), "{said}");
-    assert!(said.contains("1 records in all"), "{said}");
+    assert!(said.contains("1 record in total"), "{said}");
     assert_eq!(node.values("compacted"), ["a"]);
     // Another partition has the line before the refused one.
     node.ok(&["topic", "create", "two", "--partitions", "2", "--config", "cleanup.policy=compact"], "");
     let input = "{\"key\":\"k\",\"value\":\"a\",\"partition\":1}\n{\"value\":\"b\",\"partition\":0}\nnot json\n";
     let said = node.fails(&["produce", "two", "--format", "json"], input);
-    assert!(said.contains("line 2 of standard input") && said.contains("1 records in all"), "{said}");
+    assert!(said.contains("line 2 of standard input") && said.contains("1 record in total"), "{said}");
     assert_eq!(node.values("two"), ["a"]);
     node.stop();
 }
@@ -113,7 +113,7 @@ fn a_signal_ends_a_producer_after_the_lines_that_it_has_read() {
     assert!(sent.success());
     let output = producer.wait_with_output().expect("the producer ends");
     let said = text(&output.stderr);
-    assert!(said.contains("line 3 of standard input: a signal "), "{said}");
+    assert!(said.contains("line 3 of standard input: interrupted by a signal"), "{said}");
     assert_eq!(output.status.signal(), Some(2), "as without a handler: a script ends with it");
     assert_eq!(node.values("t"), ["short", long.as_str()]);
     node.stop();
@@ -175,12 +175,12 @@ fn tools_know_outputs_that_nobody_reads_from_those_that_are_full() {
     let full = || std::fs::File::options().write(true).open("/dev/full").expect("a device that is always full");
     let output = start("kafka-topics", &["--list"], full().into()).wait_with_output().expect("the tool ends");
     let said = text(&output.stderr);
-    assert!(output.status.code() == Some(1) && said.starts_with("standard output cannot be written: "), "{said}");
+    assert!(output.status.code() == Some(1) && said.starts_with("failed to write to standard output: "), "{said}");
     node.stop();
     let output = coreline().args(["log", "verify"]).arg(dir.path().join("data")).stdout(full()).output();
     let output = output.expect("the binary runs");
     let said = text(&output.stderr);
-    assert!(output.status.code() == Some(2) && said.contains("standard output cannot be written: "), "{said}");
+    assert!(output.status.code() == Some(2) && said.contains("failed to write to standard output: "), "{said}");
 }
 
 #[test]

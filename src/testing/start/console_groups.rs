@@ -33,7 +33,7 @@ fn a_reset_does_what_the_console_has_shown() {
     assert!(status == 200 && one.contains("<td class=\"number\">12</td>") && one.contains("not assigned"), "{one}");
 
     let (status, preview) = send(&node, "GET", "/console/groups/reset?group=g&to=shift&value=-5", "");
-    assert!(status == 200 && preview.contains("<td>5 read again</td>"), "{preview}");
+    assert!(status == 200 && preview.contains("<td>5 reprocessed</td>"), "{preview}");
     assert_eq!(offset_of(&node, "g"), 12, "a preview changes nothing");
     let (_, rest) = preview.split_once("name=\"offsets\" value=\"").expect("the form");
     let (offsets, _) = rest.split_once('"').expect("the end of the value");
@@ -55,9 +55,9 @@ fn pages_of_transactions_and_latencies_can_be_opened() {
     node.ok(&["produce", "t"], &lines(0..3));
     for (path, expected) in [
         ("/console/transactions/hanging", "<h1>Hanging transactions</h1>"),
-        ("/console/transactions/hanging?minutes=0", "None was found."),
+        ("/console/transactions/hanging?minutes=0", "No hanging transactions found."),
         ("/console/latency?node=1", "Requests to broker 1 "),
-        ("/console/latency?node=1&core=0&at=0", "None of these requests was kept"),
+        ("/console/latency?node=1&core=0&at=0", "No request from this minute was retained"),
     ] {
         let (status, page) = send(&node, "GET", path, "");
         assert!(status == 200 && page.contains(expected), "{path}: {page}");

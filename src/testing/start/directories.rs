@@ -76,7 +76,7 @@ fn a_missing_segment_is_reported_and_affects_only_its_partition() {
             assert!(said.contains("KAFKA_STORAGE_ERROR"), "{said}");
         }
         assert_eq!(node.values("other").len(), 40);
-        assert_eq!(node.log().matches("partition cannot be loaded").count(), 1, "{}", node.log());
+        assert_eq!(node.log().matches("failed to load the partition").count(), 1, "{}", node.log());
         node.kill();
     }
     fs::rename(&kept, &first).expect("put back");
@@ -107,7 +107,7 @@ fn records_of_a_deleted_topic_can_be_adopted() {
     assert_eq!(node.values("orders"), ["new"]);
     assert!(node.log().contains("coreline log stray"), "{}", node.log());
     let (code, said) = on_files(&["log", "stray", "adopt"], &data, &["any"]);
-    assert!(code == Some(2) && said.contains("a node runs on it"), "{said}");
+    assert!(code == Some(2) && said.contains("a node is running on this directory"), "{said}");
     node.stop();
 
     let (code, listed) = on_files(&["log", "stray", "list"], &data, &["--json"]);
@@ -115,7 +115,7 @@ fn records_of_a_deleted_topic_can_be_adopted() {
     assert_eq!((code, &listed[0]["topic"], &listed[0]["partition"]), (Some(0), &"orders".into(), &0.into()));
     let stray = listed[0]["directory"].as_str().expect("a name");
     let (code, said) = on_files(&["log", "stray", "adopt"], &data, &[stray]);
-    assert!(code == Some(2) && said.contains("records of its own"), "{said}");
+    assert!(code == Some(2) && said.contains("is not empty"), "{said}");
     let (code, said) = on_files(&["log", "stray", "adopt"], &data, &[stray, "--partition", "nobody-0"]);
     assert!(code == Some(2) && said.contains("topic create nobody"), "{said}");
     let (code, said) = on_files(&["log", "stray", "adopt"], &data, &[stray, "--partition", "again-0", "--json"]);
@@ -132,5 +132,5 @@ fn records_of_a_deleted_topic_can_be_adopted() {
     assert_eq!(node.values("again"), expected(0..60));
     node.stop();
     let (_, said) = on_files(&["log", "stray", "list"], &data, &[]);
-    assert!(said.contains("belongs to a topic"), "{said}");
+    assert!(said.contains("no stray partition directories"), "{said}");
 }

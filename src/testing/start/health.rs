@@ -128,7 +128,7 @@ fn a_stopped_core_fails_the_liveness_check() {
         .spawn()
         .expect("Python");
     if tracer.stdout.as_mut().expect("piped").read(&mut [0]).expect("a pipe") == 1 {
-        fails_with(&node, "/health/live", "core 1 does not respond", "stopped_core");
+        fails_with(&node, "/health/live", "core 1 is not responding", "stopped_core");
     } else {
         eprintln!("skipped: ptrace is not allowed here");
     }

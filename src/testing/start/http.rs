@@ -48,7 +48,7 @@ fn a_browser_sees_the_cluster() {
     let (_, found) = send(&node, "GET", "/console/topics?q=rde", "");
     assert!(found.contains("/console/topics/orders\"") && !found.contains("quiet"), "{found}");
     let (status, missing) = send(&node, "GET", "/console/topics/%3Cb%3E", "");
-    assert!(status == 404 && missing.contains("&lt;b&gt;: there is no such thing"), "{missing}");
+    assert!(status == 404 && missing.contains("&lt;b&gt;: not found"), "{missing}");
     node.stop();
 }
 

@@ -14,21 +14,21 @@ fn a_single_node_is_its_own_quorum() {
     let dir = directory();
     let node = Node::start(dir.path(), &["coreline.cores=1"]);
     let said = node.ok(&["quorum", "describe"], "");
-    assert!(said.starts_with("node 1 leads since election ") && said.contains("\nvoter 1 "), "{said}");
-    assert!(said.ends_with("voters that may fail: 0\n"), "{said}");
+    assert!(said.starts_with("node 1 is the active controller in epoch ") && said.contains("\nvoter 1 "), "{said}");
+    assert!(said.ends_with("tolerated voter failures: 0\n"), "{said}");
     let found = node.json(&["quorum", "describe", "--json"]);
     assert_eq!((&found["leader"], &found["voters"][0]["answers"]), (&1.into(), &true.into()), "{found}");
     let refused = node.fails(&["quorum", "remove", "7"], "");
-    assert!(refused.contains("node 7 has no vote: the voters are 1"), "{refused}");
+    assert!(refused.contains("node 7 is not a voter: the voters are 1"), "{refused}");
     let refused = node.fails(&["quorum", "remove", "1"], "");
     assert!(refused.contains("node 1 is the only voter"), "{refused}");
     let data = dir.path().join("data");
     let recover = ["quorum", "recover", data.to_str().expect("text"), "--yes"];
     let (code, said) = run(&recover);
-    assert!(code == Some(1) && said.contains("a node runs on it"), "{said}");
+    assert!(code == Some(1) && said.contains("a node is running on this directory"), "{said}");
     node.stop();
     let (code, said) = run(&recover);
-    assert!(code == Some(1) && said.contains("node 1 is the only voter already"), "{said}");
+    assert!(code == Some(1) && said.contains("node 1 is already the only voter"), "{said}");
 }
 
 /// Three controllers begin a cluster, and two of them are lost before anything else happens.
@@ -57,7 +57,7 @@ fn one_of_three_controllers_goes_on_alone() {
     assert!(code == Some(0) && said.starts_with("Formatting dynamic metadata voter directory "), "{said}");
 
     let (code, said) = run(&["quorum", "recover", data]);
-    assert!(code == Some(1) && said.contains("The votes of nodes 2, 3 are lost") && said.contains("--yes"), "{said}");
+    assert!(code == Some(1) && said.contains("include node 2 and node 3") && said.contains("--yes"), "{said}");
     let (code, said) = run(&["quorum", "recover", data, "--yes"]);
     assert!(code == Some(0) && said.starts_with("node 1 is the only voter of cluster "), "{said}");
     for _ in 0..2 {

@@ -83,10 +83,10 @@ fn the_command_line_works_on_the_topic() {
     };
     let (order, wrong) = (file("order.avsc", ORDER), file("wrong.avsc", WITHOUT_DEFAULT));
     let said = node.ok(&["schema", "register", "orders-value", &order], "");
-    assert_eq!(said, "orders-value has it as version 1, with id 1\n");
+    assert_eq!(said, "registered in orders-value as version 1, with id 1\n");
     assert!(node.ok(&["schema", "list"], "").lines().any(|line| line.starts_with("orders-value\t1")));
     assert!(node.ok(&["schema", "show", "orders-value"], "").contains("\"Order\""));
-    assert_eq!(node.ok(&["schema", "check", "orders-value", &order], ""), "it fits\n");
+    assert_eq!(node.ok(&["schema", "check", "orders-value", &order], ""), "compatible\n");
     let checked = node.run(&["schema", "check", "orders-value", &wrong], "");
     assert!(checked.status.code() == Some(1) && text(&checked.stdout).contains("email"), "{checked:?}");
     assert!(node.fails(&["schema", "register", "orders-value", &wrong], "").contains("email"));
@@ -227,12 +227,12 @@ fn the_demo_shows_a_shop_and_leaves_nothing_behind() {
     let mut said = String::new();
     for line in BufReader::new(demo.stdout.as_mut().expect("piped")).lines().map_while(Result::ok) {
         said = said + &line + "\n";
-        if line.starts_with("Ctrl-C") {
+        if line.starts_with("Press Ctrl-C") {
             break;
         }
     }
     let after = |name: &str| said.split_once(name).and_then(|(_, rest)| rest.split_whitespace().next());
-    let seen = after(" runs on ").zip(after("http://")).map(|(broker, console)| {
+    let seen = after(" running on ").zip(after("http://")).map(|(broker, console)| {
         let server = ["--bootstrap-server", broker.trim_end_matches('.')];
         let order = run(&[&["consume", "orders", "--decode", "-n", "1"][..], &server].concat(), "");
         let refused = run(&[&["produce", "orders"][..], &server].concat(), "not an order\n");

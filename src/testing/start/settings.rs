@@ -128,7 +128,7 @@ fn variables_of_kafkas_image_are_settings_if_the_command_line_says_so() {
     let described = &node.json(&["topic", "describe", "u", "--json"])[0];
     assert_eq!(described["partitions"].as_array().map(Vec::len), Some(1), "{described}");
     let log = node.log();
-    assert!(log.contains("here they have no effect: KAFKA_NUM_PARTITIONS. Start with --kafka-variables"), "{log}");
+    assert!(log.contains("would use as settings: KAFKA_NUM_PARTITIONS. Start with --kafka-variables"), "{log}");
     node.stop();
 }
 
@@ -166,14 +166,14 @@ fn sighup_applies_a_changed_file() {
 
     write("num.partitions=3\nmessage.max.bytes=1000\nlog.retention.ms=5\n");
     read_again("restart to apply the new values of num.partitions");
-    assert!(node.log().contains("was read again, and changes message.max.bytes=1000"), "{}", node.log());
+    assert!(node.log().contains("; changed: message.max.bytes=1000"), "{}", node.log());
     assert!(!node.log().contains("log.retention.ms"), "the command line takes precedence: {}", node.log());
     for partition in ["0", "1"] {
         eventually("a large record is taken", || (!takes_large(partition)).then_some(()));
     }
 
     write("message.max.bytes=many\n");
-    read_again("no setting has changed, because ");
+    read_again("; no setting has changed: ");
     assert!(!takes_large("0") && !takes_large("1"));
     node.stop();
 }
@@ -191,7 +191,7 @@ fn settings_are_checked_and_shown_without_a_start() {
         said.contains("no effect: num.network.threads, num.io.threads") && said.ends_with("are valid.\n"),
         "{said}"
     );
-    assert!(said.contains("\nnote: the system may remove the data in /tmp/kraft-combined-logs, "), "{said}");
+    assert!(said.contains("\nnote: the data in /tmp/kraft-combined-logs may be lost, "), "{said}");
     let (code, said, _) = run(&["check", "--override", "num.partition=1"], &kafkas);
     assert_eq!(code, Some(2), "{said}");
     assert!(said.starts_with("error: unknown configuration key \"num.partition\""), "{said}");
@@ -199,7 +199,7 @@ fn settings_are_checked_and_shown_without_a_start() {
     let part = "cluster: node 2 is a broker of a cluster with the controllers localhost:9093\n";
     assert!(code == Some(0) && said.starts_with(part), "{said}");
     let (code, said, _) = run(&["check", "--override", "controller.quorum.voters=2@b:9093"], &kafkas);
-    assert!(code == Some(2) && said.contains("node.id=1 must be among them"), "{said}");
+    assert!(code == Some(2) && said.contains("node.id=1 must be one of the voters"), "{said}");
 
     let (code, said, _) = run(&["show", "--json", "--override", "num.partitions=5"], &kafkas);
     let all: serde_json::Value = serde_json::from_str(&said).expect("JSON");

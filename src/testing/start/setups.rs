@@ -40,7 +40,7 @@ fn a_mistyped_data_directory_does_not_silently_begin_a_new_cluster() {
     Node::spawn(dir.path(), start()).stop();
     for value in ["\"data\"", "data # the fast disk", "~/data"] {
         let (code, said) = check(value);
-        assert!(code == Some(2) && said.contains("would begin with an empty data directory"), "{value}: {said}");
+        assert!(code == Some(2) && said.contains("would start with an empty data directory"), "{value}: {said}");
         let (code, said) = refused(start());
         assert!(code == Some(2) && said.contains("did you mean log.dirs="), "{value}: {said}");
     }
@@ -110,7 +110,7 @@ fn formatted(more: &str) -> Cluster {
 /// Returns the console's overview once it has the state of the cluster. Later calls may return older findings.
 fn overview(node: &Node) -> String {
     let page = || Some(send(node, "GET", "/console/", "").1);
-    eventually("the console has no status", || page().filter(|page| !page.contains("are being asked")))
+    eventually("the console has no status", || page().filter(|page| !page.contains("Querying the brokers")))
 }
 
 fn healthy_status(node: &Node, expected: &str) -> String {
@@ -125,7 +125,7 @@ fn a_new_cluster_begins_by_the_voters_whatever_controllers_advertise() {
     let cluster = formatted(&format!("advertised.listeners=CONTROLLER://127.0.0.1:{}", free_port()));
     let nodes = cluster.start_all();
     nodes[1].ok(&["topic", "create", "t", "--replication-factor", "3"], "");
-    healthy_status(&nodes[2], "in 1 topics");
+    healthy_status(&nodes[2], "in 1 topic;");
 }
 
 /// One cluster for several cases, because it takes seconds to start.

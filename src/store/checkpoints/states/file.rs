@@ -60,11 +60,11 @@ impl<R: Runtime> StateCheckpoints<R> {
         };
         let why = match read.await {
             Ok(contents) if !contents.damaged => return self.take_over(&file, contents).await,
-            Ok(contents) => format!("the frame at byte {} is not whole", contents.position),
+            Ok(contents) => format!("the frame at byte {} is invalid", contents.position),
             Err(StoreError::Io { source, .. }) if source.kind == IoErrorKind::Device => source.to_string(),
             Err(error) => return Err(error),
         };
-        tracing::warn!(path = %self.path.display(), why, "damaged: the directory of each partition is read instead");
+        tracing::warn!(path = %self.path.display(), why, "the partition state file is corrupt; reading each partition directory instead");
         self.remove().await
     }
 

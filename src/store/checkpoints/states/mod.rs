@@ -286,9 +286,9 @@ impl<R: Runtime> StateCheckpoints<R> {
             // The last frame must be whole, too: it was synced, and may have invalidated a state.
             Ok(contents) if !contents.damaged && contents.sequence >= self.sequence.get() => contents,
             damaged => {
-                let why = damaged.err().map_or_else(|| "a frame is not whole".to_owned(), |error| error.to_string());
+                let why = damaged.err().map_or_else(|| "a frame is invalid".to_owned(), |error| error.to_string());
                 let path = self.path.display();
-                tracing::warn!(%path, why, "damaged: after a crash, the directory of each partition is read instead");
+                tracing::warn!(%path, why, "the partition state file is corrupt; crash recovery will read each partition directory instead");
                 return self.remove_file().await;
             }
         };

@@ -136,7 +136,7 @@ impl<R: Runtime> Directories<R> {
                     shrink(&this.rt, &dir.join(&entry.name)).await;
                 }
                 if let Err(error) = this.rt.remove_dir_all(&dir).await {
-                    tracing::warn!(%error, "a deleted partition stays on disk until the next start");
+                    tracing::warn!(%error, "failed to remove the directory of a deleted partition; will retry at the next startup");
                 }
             }
         }));
@@ -177,8 +177,8 @@ impl<R: Runtime> Directories<R> {
             return Err(ReadError::new(
                 ErrorCode::KafkaStorageError,
                 format!(
-                    "there is no room to fetch the partition again beside the damaged files in {}: make room, or move them \
-                 away",
+                    "not enough disk space to fetch the partition again while keeping the corrupt files in {}: free some \
+                 space, or move them elsewhere",
                     dir.display()
                 ),
             ));
@@ -193,7 +193,7 @@ impl<R: Runtime> Directories<R> {
             return Err(ReadError::new(
                 ErrorCode::KafkaStorageError,
                 format!(
-                    "{} directories in {} have damaged files, and their names end with {DAMAGED_SUFFIX}: remove those that \
+                    "{} directories in {} contain corrupt files and have the suffix {DAMAGED_SUFFIX}: remove those that \
                  you do not need",
                     kept.len(),
                     data_dir.display()

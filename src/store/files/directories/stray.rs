@@ -56,9 +56,8 @@ impl<R: Runtime> Directories<R> {
         if !found.is_empty() {
             tracing::warn!(
                 directories = found.len(),
-                "this node has no partition with these directories according to the metadata, they are left alone: \
-                 {}{}; \
-                 `coreline log stray list {}` names them all and says how to get their records back",
+                "ignoring stray directories of partitions that are not assigned to this node: {}{}; `coreline log \
+                 stray list {}` lists them all and explains how to restore their records",
                 found[..found.len().min(NAMED_MAX)].join(", "),
                 if found.len() > NAMED_MAX { ", …" } else { "" },
                 self.options.data_dir.display()
@@ -84,8 +83,8 @@ impl<R: Runtime> Directories<R> {
             Some(target) => tracing::warn!(
                 partition = %partition.dir_name(),
                 topic_id = %partition_metadata::encode_id(found),
-                "the directory is of another topic, and no deletion of that is on record: its records are kept in {}; \
-                 `coreline log stray` gives them back, or remove that directory",
+                "the directory belongs to a different topic ID, and no deletion of that topic is recorded; its \
+                 records were moved to {}. Restore them with `coreline log stray`, or remove that directory",
                 target.display()
             ),
             None => {}

@@ -45,8 +45,8 @@ fn damage(node: &SimNode, number: usize, size: usize) -> [Vec<u8>; 2] {
 /// fail, check the records after the files are settled, or let `has_rest` return false.
 #[test]
 fn nothing_is_cut_off_while_records_are_missing() {
-    const START: &str = "begins at offset 5 by log-start-offset-checkpoint";
-    for (case, sign) in ["the journal goes on at offset 10", START, START].into_iter().enumerate() {
+    const START: &str = "log start offset in log-start-offset-checkpoint is 5:";
+    for (case, sign) in ["the journal continues at offset 10", START, START].into_iter().enumerate() {
         let (world, node) = world(12);
         with_store(&world, &node, async |store| {
             let delete = async || {
@@ -113,7 +113,7 @@ fn what_the_index_names_is_missed() {
             let store = open_indexed(&node).await;
             if at_once == batches {
                 let error = store.load_end_offsets(id(0)).await.expect_err("records are missing");
-                assert!(error.message.contains("the index names offset 512"), "{error}");
+                assert!(error.message.contains("the index contains offset 512"), "{error}");
                 if accepts_loss {
                     assert!(node.remove_path(file("index")));
                 } else {

@@ -79,21 +79,21 @@ fn damage_that_a_crash_cannot_have_left_refuses_the_start() {
             let offset = frames(node, &file(0)).len() + 3;
             let missing =
                 format!("partition 0 of the topic with id AAAAAAAAAAAAAAAAAAAAAQ offsets {offset} to {offset}");
-            vec![format!("000001.journal: damaged at byte {at}"), missing]
+            vec![format!("000001.journal: corrupt at byte {at}"), missing]
         }),
         ("the last frame of the lap before", |node| {
             vec![
-                format!("000000.journal: damaged at byte {}", damage(node, &file(0), -1)),
-                "the lap after it".to_owned(),
+                format!("000000.journal: corrupt at byte {}", damage(node, &file(0), -1)),
+                "the next lap".to_owned(),
             ]
         }),
         ("the first frame of the newest lap", |node| {
             damage(node, &file(1), 0);
-            vec!["000001.journal: damaged at byte 0".to_owned()]
+            vec!["000001.journal: corrupt at byte 0".to_owned()]
         }),
         ("the first frame of the lap before", |node| {
             damage(node, &file(0), 0);
-            vec!["000000.journal: damaged at byte 0".to_owned()]
+            vec!["000000.journal: corrupt at byte 0".to_owned()]
         }),
         ("the file of the newest lap", |node| {
             assert!(node.remove_path(file(1)));
@@ -105,7 +105,7 @@ fn damage_that_a_crash_cannot_have_left_refuses_the_start() {
         }),
         ("the directory", |node| {
             assert!(node.remove_path(SHARD));
-            vec![format!("{SHARD}: missing, though the node did not end cleanly")]
+            vec![format!("{SHARD}: missing after an unclean shutdown")]
         }),
     ];
     for (name, damage) in table {

@@ -104,7 +104,7 @@ fn a_token_is_good_for_whom_the_provider_says() {
         assert!(said.contains("invalid_token") && !said.contains(&token), "{name}: {said}");
         assert!(!node.log().contains(&token), "{name}");
     }
-    assert!(node.log().contains("its signature is wrong"), "{}", node.log());
+    assert!(node.log().contains("its signature is invalid"), "{}", node.log());
 
     // The provider changes its key.
     std::fs::write(&keys, other.keys()).expect("written");
@@ -166,7 +166,7 @@ fn a_node_waits_for_its_identity_provider() {
     assert_eq!(early.ask(1, &wire::handshake("OAUTHBEARER")).map(|response| response.error_code), Some(0));
     assert_eq!(early.ask(1, &wire::token(format!("n,,\u{1}auth=Bearer {token}\u{1}\u{1}"))), None);
     let log = node.log();
-    assert!(log.contains("the status 503") && log.contains("OAUTHBEARER clients cannot authenticate"), "{log}");
+    assert!(log.contains("HTTP status 503") && log.contains("OAUTHBEARER clients cannot authenticate"), "{log}");
     let health = |check: &str| {
         ask(
             endpoint(&node),
@@ -175,7 +175,7 @@ fn a_node_waits_for_its_identity_provider() {
     };
     assert!(health("live").starts_with("HTTP/1.1 200"), "a restart would not help");
     for said in [health("serving"), health("ready")] {
-        assert!(said.starts_with("HTTP/1.1 503") && said.contains("the status 503); check the URL"), "{said}");
+        assert!(said.starts_with("HTTP/1.1 503") && said.contains("HTTP status 503); check the URL"), "{said}");
     }
     let admin = by_token(dir.path(), "admin", &format!("{url}/token"));
     let said = admin.fails(&node, &["topic", "list"]);

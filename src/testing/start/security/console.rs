@@ -92,7 +92,7 @@ fn who_may_know_only_the_names_of_groups_is_refused_nothing() {
     let (status, groups) = get(&node, "/console/groups", "alice", &password("alice"));
     assert!(status == 200 && groups.contains("?group=g\""), "{groups}");
     let (status, overview) = get(&node, "/console/", "alice", &password("alice"));
-    assert!(status == 200 && !overview.contains("not known which groups lag"), "{overview}");
+    assert!(status == 200 && !overview.contains("Failed to determine consumer lag"), "{overview}");
     let log = node.log();
     assert!(!log.contains("api=\"OffsetFetch") && !log.contains("api=\"DescribeGroups"), "{log}");
     node.stop();

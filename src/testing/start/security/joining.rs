@@ -129,7 +129,7 @@ fn a_node_joins_only_with_the_right_login_and_the_right_to_take_part() {
     cluster.format(&second);
     Waiting::start(&second).says("sasl.jaas.config");
     // A user that may log in, and not do what brokers do.
-    Waiting::start(&cluster.configure(2, ("alice", &password("alice")))).says("may not take part in the cluster");
+    Waiting::start(&cluster.configure(2, ("alice", &password("alice")))).says("is not authorized to join the cluster");
     assert_eq!(brokers(&admin, &node), 1, "{}", node.log());
 
     let joined = Node::spawn(&cluster.home(2), start(&cluster.configure(2, ("node", &password("node")))));

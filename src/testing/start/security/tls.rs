@@ -122,7 +122,7 @@ fn a_renewed_certificate_closes_no_connection() {
 fn a_key_that_every_user_may_read_is_named() {
     let dir = directory();
     let (settings, file) = settings_of_node(dir.path(), &authority("own"));
-    let warning = format!("{} has a private key, and every user of this machine may read it", file.display());
+    let warning = format!("{} contains a private key and is world-readable", file.display());
     for (mode, is_named) in [(0o644, true), (0o640, false)] {
         fs::set_permissions(&file, Permissions::from_mode(mode)).expect("the owner may change it");
         let node = start(dir.path(), &settings, &["listeners=SSL://127.0.0.1:0"]);
