@@ -11,13 +11,16 @@
 //! | at each search: the batch that the entry names | flipped bits that the first two checks miss |
 
 use crate::indexes::Indexes;
+use crate::indexes::short_segments::lost_by_index;
 use crate::partition::{Log, Partition, Segment, TxnFile};
 use crate::types::{ReadError, read_failed};
 use bytes::Bytes;
 use coreline_io::{IoErrorKind, Runtime};
 use coreline_pure::log::batch;
 use coreline_pure::log::batch::RecordBatchHeader;
-use coreline_pure::log::index::{OffsetEntry, TimeEntry, offset_index_is_sound, time_index_is_sound};
+use coreline_pure::log::index::{
+    OffsetEntry, TimeEntry, offset_index_is_sound, time_index_is_sound, valid_offset_index,
+};
 use coreline_pure::log::segment::FileKind;
 use std::ops::ControlFlow;
 use std::rc::Rc;
@@ -28,13 +31,13 @@ const WALK_PIECE: usize = 64 << 10;
 
 /// A complete segment, as it was when a check began.
 #[derive(Clone, Copy)]
-struct Sealed {
-    base: i64,
+pub(super) struct Sealed {
+    pub(super) base: i64,
     /// Base offset of the next segment, or the log end.
-    end: i64,
-    size: u64,
+    pub(super) end: i64,
+    pub(super) size: u64,
     rebuilding: bool,
-    generation: u64,
+    pub(super) generation: u64,
 }
 
 /// How a walk over batches ended.
@@ -80,7 +83,13 @@ impl<R: Runtime> Indexes<R> {
         }
         let wrong = match self.files.read(&path).await {
             Ok(bytes) => {
-                let bytes = Bytes::from(bytes);
+                let mut bytes = Bytes::from(bytes);
+                if kind == FileKind::OffsetIndex
+                    && lost_by_index(&self.files, partition, segment, &bytes).await.is_some()
+                {
+                    self.damage.read_has_failed(partition, base, false);
+                    bytes.truncate(valid_offset_index(&bytes, base, segment.size));
+                }
                 match self.find_fault(partition, segment, kind, &bytes).await? {
                     None if sealed(partition, base).is_some_and(|s| s.rebuilding) => return Ok(Bytes::new()),
                     None => {
@@ -289,7 +298,7 @@ impl<R: Runtime> Indexes<R> {
     }
 }
 
-fn sealed(partition: &Partition, base: i64) -> Option<Sealed> {
+pub(super) fn sealed(partition: &Partition, base: i64) -> Option<Sealed> {
     let found = partition.with(|log| {
         let at = log.segments.iter().position(|s| s.base == base && s.is_sealed())?;
         let (segment, end) = (&log.segments[at], log.end_of_segment(at));

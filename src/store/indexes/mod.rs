@@ -4,10 +4,12 @@
 //! | --- | --- |
 //! | `check` | reads the offset and time indexes of sealed segments, and verifies them at their first use |
 //! | `rebuild` | rebuilds missing and corrupt ones |
+//! | `short_segments` | detects sealed segments that have lost their last batches |
 //! | `transactions` | reads, writes and rebuilds the indexes of aborted transactions |
 
 mod check;
 mod rebuild;
+pub(crate) mod short_segments;
 mod transactions;
 
 use crate::common::Common;

@@ -4,6 +4,7 @@
 //! aborted transactions) wait for the first attempt, and fail if that fails. Retention and compaction are postponed.
 
 use crate::indexes::Indexes;
+use crate::indexes::short_segments::lost_offsets;
 use crate::indexes::transactions::is_abort;
 use crate::partition::index_builder::IndexBuilder;
 use crate::partition::{Log, Partition, Segment, TxnFile};
@@ -129,16 +130,20 @@ impl<R: Runtime> Indexes<R> {
         }
     }
 
-    /// Writes the complete offset and time index of a sealed segment.
+    /// Writes the complete offset and time index of a sealed segment, but keeps an offset index that proves a loss.
     pub(crate) async fn write_rebuilt(
         &self,
-        partition: &Partition,
+        partition: &Rc<Partition>,
         base: i64,
         index: &IndexBuilder,
     ) -> Result<(), StoreError> {
         for (kind, bytes) in
             [(FileKind::TimeIndex, &index.times.pending), (FileKind::OffsetIndex, &index.offsets.pending)]
         {
+            if kind == FileKind::OffsetIndex && lost_offsets(&self.files, partition, base).await.is_some() {
+                self.damage.read_has_failed(partition, base, false);
+                continue;
+            }
             let path = self.files.segment_path(partition, base, kind);
             self.files.forget(&path);
             self.files

@@ -3,6 +3,7 @@
 
 use crate::files::scan::may_begin_at;
 use crate::files::{PartitionPath, ReadOnlyFile};
+use crate::indexes::short_segments::lost_offsets;
 use crate::partition::read_hints::Hint;
 use crate::partition::{ColdRead, Log, Partition, ReadPlan};
 use crate::reads::Reader;
@@ -278,7 +279,19 @@ impl<R: Runtime> Reader<R> {
                 _ => break found,
             }
         };
-        let Some(start) = found.start else { return Ok(None) };
+        let Some(start) = found.start else {
+            // In a box, because the futures of all reads would otherwise have space for it.
+            let Some(lost) = Box::pin(lost_offsets(&self.files, partition, cold.segment)).await else {
+                return Ok(None);
+            };
+            let what = format!(
+                "it ends there, but its index shows that it continued: offsets {} to {} are missing. Restore the segment from \
+                 a backup, or delete its .index file to continue without these records",
+                lost.start,
+                lost.end - 1
+            );
+            return Err(damaged(&path, cold.end_position, &what));
+        };
         let end_position = found.position + found.end as u64;
         let mut result = cold.result;
         result.records = found.rope.slices(start, found.end);
@@ -324,14 +337,24 @@ impl<R: Runtime> Reader<R> {
                     if found.is_proven {
                         return Err(damaged(path, at, "no batch header"));
                     }
-                    self.indexes.suspect_index(partition, cold.segment, cold.generation, "an entry points past the end of the segment");
+                    self.indexes.suspect_index(
+                        partition,
+                        cold.segment,
+                        cold.generation,
+                        "an entry points past the end of the segment",
+                    );
                     *found = SegmentScan::at(0, offset);
                 }
                 continue;
             };
             let is_named = header.as_ref().is_ok_and(|h| may_begin_at(h, cold.segment, offset));
             if !std::mem::replace(&mut found.is_proven, true) && !is_named {
-                self.indexes.suspect_index(partition, cold.segment, cold.generation, "an entry does not point to a batch");
+                self.indexes.suspect_index(
+                    partition,
+                    cold.segment,
+                    cold.generation,
+                    "an entry does not point to a batch",
+                );
                 *found = SegmentScan::at(0, offset);
                 continue;
             }

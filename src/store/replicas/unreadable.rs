@@ -13,6 +13,7 @@
 //! the follower gets the records.
 
 use crate::damage::FailedRead;
+use crate::indexes::short_segments::lost_offsets;
 use crate::partition::Partition;
 use crate::replicas::{Replicas, check_follows};
 use crate::types::{ReadError, StoreError};
@@ -85,7 +86,13 @@ impl<R: Runtime> Replicas<R> {
             let base = log.segments.holding(offset).base;
             (base, log.flushed_size_of(base).unwrap_or(0), log.segments.generation())
         });
-        let Some((base, size, generation)) = segment.filter(|(_, size, _)| *size > 0) else { return false };
+        let Some((base, size, generation)) = segment else { return false };
+        if lost_offsets(&self.files, partition, base).await.is_some() {
+            return true;
+        }
+        if size == 0 {
+            return false;
+        }
         let scanned = self.files.scan_segment(partition, base, 0, |_, _, _| {}).await;
         if partition.with(|log| log.segments.generation()) != Some(generation) {
             return false;

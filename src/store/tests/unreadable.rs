@@ -312,3 +312,63 @@ fn a_rebuild_of_an_index_finds_damage() {
         assert_eq!(store.damaged(), [id(0)]);
     });
 }
+
+/// Returns a restarted store whose first segment has lost its last batches, as an older copy of the file would have.
+async fn with_short_segment(node: &SimNode, fatals: &Fatals, role: Role, batches_left: usize) -> Store {
+    let open = async || {
+        let store = LogStore::open(node.runtime(), dying_options(0, fatals)).await.expect("the store opens");
+        store.assign(replica(
+            role,
+            1,
+            LogConfig { segment_bytes: 26_000, index_interval_bytes: 512, ..small_config() },
+        ));
+        store.assignments_complete();
+        store
+    };
+    let store = open().await;
+    for number in 0..12 {
+        store.append(id(0), batch_of(&[number], 5_000), LOCAL).await.expect("durable");
+    }
+    store.shutdown().await.expect("closes");
+    let segment = node.file_contents(first_segment()).expect("the first segment");
+    node.put_file(first_segment(), &segment[..segment.len() / 5 * batches_left]);
+    restart(node);
+    open().await
+}
+
+#[test]
+fn a_sealed_segment_without_its_last_batches_is_not_served_as_a_gap() {
+    for batches_left in [1, 3, 4] {
+        let ((world, node), fatals) = (world_with(1, coreline_io::sim::CrashKind::Kill), Fatals::default());
+        world.block_on(async {
+            let store = with_short_segment(&node, &fatals, Role::Alone, batches_left).await;
+            let index_path = first_segment().replace(".log", ".index");
+            let index = node.file_contents(&index_path);
+            // The time index does not match the segment either, so this has the indexes rebuilt.
+            let _ = store.list_offset(id(0), OffsetQuery::Timestamp(NOW + 4), None).await;
+            for _ in 0..2 {
+                for offset in 0..12 {
+                    let is_lost = (batches_left as i64..5).contains(&offset);
+                    assert_eq!(can_read(&store, offset).await, !is_lost, "offset {offset} of {batches_left} batches");
+                }
+                node.runtime().sleep(Duration::from_secs(30)).await;
+            }
+            let error = store.read(id(0), request(4, 1_000)).await.expect_err("it is lost");
+            assert!(error.message.contains(&format!("offsets {batches_left} to 4 are missing")), "{}", error.message);
+            assert_eq!(node.file_contents(&index_path), index, "the proof is kept");
+            assert!(node.remove_path(&index_path));
+            assert!(can_read(&store, 4).await, "the advice of the message works");
+        });
+    }
+}
+
+#[test]
+fn a_replica_with_a_short_sealed_segment_is_replaced() {
+    let ((world, node), fatals) = (world_with(1, coreline_io::sim::CrashKind::Kill), Fatals::default());
+    world.block_on(async {
+        let store = with_short_segment(&node, &fatals, Role::Leader, 2).await;
+        assert!(can_read(&store, 0).await && !can_read(&store, 2).await);
+        look(&node, &store, true).await;
+        assert_eq!(store.damaged(), [id(0)]);
+    });
+}
