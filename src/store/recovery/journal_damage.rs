@@ -149,7 +149,9 @@ pub(super) async fn check_end<R: Runtime>(
     end: End,
 ) -> Result<(), StoreError> {
     let why = match end {
-        End::Recorded(Some(all)) if frames < all => format!("the next lap was started after {all} frames had been written"),
+        End::Recorded(Some(all)) if frames < all => {
+            format!("the next lap was started after {all} frames had been written")
+        }
         End::Recorded(_) => return Ok(()),
         End::Newest => match later_frame::<R>(file, whole, lap, frames).await? {
             Some((at, header)) => {
@@ -159,11 +161,8 @@ pub(super) async fn check_end<R: Runtime>(
         },
     };
     let path = dir.join(file_name(number));
-    let what = format!(
-        "{}: corrupt at byte {whole}: frame {frames} of lap {} is invalid, but ",
-        path.display(),
-        lap.number()
-    );
+    let what =
+        format!("{}: corrupt at byte {whole}: frame {frames} of lap {} is invalid, but ", path.display(), lap.number());
     Err(refused(rt, dir, what + &why).await)
 }
 
@@ -214,7 +213,11 @@ async fn refused<R: Runtime>(rt: &R, dir: &Path, what: String) -> StoreError {
     }
     let left = match Salvage::of(laps, |_| None) {
         Ok(left) => left,
-        Err(newer) => return StoreError::Corrupt(format!("{what}. The journal also cannot be salvaged by this version: {newer}")),
+        Err(newer) => {
+            return StoreError::Corrupt(format!(
+                "{what}. The journal also cannot be salvaged by this version: {newer}"
+            ));
+        }
     };
     let data_dir = dir.parent().and_then(Path::parent).unwrap_or(dir);
     let image = read_image(rt, data_dir).await;

@@ -423,7 +423,7 @@ impl<R: Runtime> Loader<R> {
             return Ok(empty);
         }
         self.rebuild_indexes(partition, &mut listing).await?;
-        let loaded = self.load_end(partition, &listing, &contents, start.max(journaled_start)).await?;
+        let loaded = self.load_end(partition, &mut listing, &contents, start.max(journaled_start)).await?;
         let (mut log, synced, producers_to) = loaded;
         self.check_end(partition, log.end(), expected_end)?;
         log.files.found(listing.directory(true));

@@ -51,6 +51,10 @@ struct LogEndScan {
     /// The indexes of the last segment.
     index: IndexBuilder,
     epochs: LeaderEpochs,
+    /// Whether a batch was scanned before.
+    has_batches: bool,
+    /// The last offset of a batch whose epoch the checkpoint file lacks, and which may not be the first of that epoch.
+    unknown_epoch_at: Option<i64>,
     producers: ProducerStates,
     /// The transactions that were aborted in the last segment.
     aborted: Vec<AbortedTxn>,
@@ -85,6 +89,11 @@ impl LogEndScan {
             // Aborted transactions of sealed segments are in their index files.
             self.aborted.extend(noted.aborted.filter(|_| is_last_segment));
         }
+        let is_unknown = header.partition_leader_epoch.0 > self.epochs.latest().map_or(-1, |epoch| epoch.0);
+        let is_first = !std::mem::replace(&mut self.has_batches, true);
+        if is_unknown && (is_first || base < self.from) {
+            self.unknown_epoch_at = Some(last);
+        }
         if base >= self.from {
             self.epochs.note(header.partition_leader_epoch, header.base_offset);
         }
@@ -115,7 +124,7 @@ impl<R: Runtime> Loader<R> {
     pub(super) async fn load_end(
         &self,
         partition: &Rc<Partition>,
-        listing: &Listing,
+        listing: &mut Listing,
         contents: &DirContents,
         log_start: i64,
     ) -> Result<(Log, u64, i64), StoreError> {
@@ -144,9 +153,10 @@ impl<R: Runtime> Loader<R> {
         let marked = if unmarked { None } else { self.read_at_mark(partition, last, &index, whole).await? };
         // Without epochs or without a snapshot, all batches are read.
         let producers_from = snapshot.map_or(first, |offset| offset.max(first));
+        let has_epochs = epochs.is_some();
         let mut found = LogEndScan {
             interval: partition.spec.borrow().config.index_interval_bytes,
-            from: if epochs.is_some() { producers_from } else { first },
+            from: if has_epochs { producers_from } else { first },
             producers_from,
             synced_offset: snapshot.into_iter().chain(self.synced_by_journal(partition)).max().unwrap_or(0),
             committed: self.high_watermarks.committed_before(partition),
@@ -155,6 +165,8 @@ impl<R: Runtime> Loader<R> {
             first_timestamp: None,
             index,
             epochs: epochs.unwrap_or_default(),
+            has_batches: false,
+            unknown_epoch_at: None,
             producers,
             aborted: aborted.unwrap_or_default(),
         };
@@ -165,6 +177,13 @@ impl<R: Runtime> Loader<R> {
         }
         let known = LastSegment { entries, whole, marked };
         let scanned = self.scan_end(partition, &mut segments, &known, &mut found).await?;
+        // The file is written before the first batch of an epoch, so this one is an older copy. With its holes, a leader would tell
+        // followers that their logs diverge.
+        if has_epochs && found.unknown_epoch_at.is_some_and(|offset| offset >= log_start) {
+            tracing::warn!(partition = %partition.dir_name(), "leader-epoch-checkpoint is outdated; rebuilding it from the batches");
+            listing.epochs = false;
+            return Box::pin(self.load_end(partition, listing, contents, log_start)).await;
+        }
         // A snapshot at or before the log start may cover batches that do not exist: they were deleted, and a power
         // loss undid a part of the deletion.
         if found.end < found.producers_from && found.producers_from > log_start {

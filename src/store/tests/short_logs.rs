@@ -288,3 +288,37 @@ fn a_topic_that_becomes_durable_is_synced_at_once() {
         assert_eq!(load(&world, &node, Role::Alone, Durability::Durable), Ok(3));
     }
 }
+
+#[test]
+fn an_older_copy_of_the_leader_epoch_checkpoint_is_rebuilt() {
+    let (world, node) = world_with(1, CrashKind::Kill);
+    let file = path("topic0-0/leader-epoch-checkpoint");
+    let lead = async |epoch: i32| {
+        restart(&node);
+        let store =
+            LogStore::open(node.runtime(), dying_options(0, &Fatals::default())).await.expect("the store opens");
+        store.assign(replica(Role::Alone, epoch, config(Durability::Durable)));
+        store.assignments_complete();
+        store
+    };
+    let mut older = None;
+    for epoch in 1..=3 {
+        world.block_on(async {
+            let store = lead(epoch).await;
+            append(&store, 0..4, 5_000).await;
+            store.shutdown().await.expect("closes");
+        });
+        older = older.or(node.file_contents(&file));
+    }
+    node.put_file(&file, &older.expect("written"));
+    world.block_on(async {
+        let store = lead(4).await;
+        for epoch in 1..=3 {
+            let end = store.offset_for_leader_epoch(id(0), LeaderEpoch(epoch), None).await.expect("a response");
+            assert_eq!((end.leader_epoch.0, end.end_offset.0), (epoch, i64::from(4 * epoch)));
+        }
+        append(&store, 0..1, 5_000).await;
+        store.shutdown().await.expect("closes");
+    });
+    assert_eq!(node.file_contents(&file).expect("written"), b"0\n4\n1 0\n2 4\n3 8\n4 12\n");
+}
