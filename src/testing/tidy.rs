@@ -8,6 +8,8 @@
 mod imports;
 #[path = "tidy/links.rs"]
 mod links;
+#[path = "tidy/methods.rs"]
+mod methods;
 
 use imports::Imports;
 use std::collections::BTreeSet;
@@ -117,6 +119,45 @@ const BROKER_EDGES: &[(&str, &[&str])] = &[
             "shard",
         ],
     ),
+];
+
+/// The modules of `src/store`, lowest first. Each may import only those before it.
+const STORE_LAYERS: &[&str] = &[
+    "shared",
+    "types",
+    "file_names",
+    "frame_reader",
+    "request_queue",
+    "counters",
+    "partition_load",
+    "partition",
+    "lifecycle",
+    "common",
+    "disk_reserve",
+    "damage",
+    "cleaner_queue",
+    "cache",
+    "journal",
+    "checkpoints",
+    "files",
+    "flush_queue",
+    "segment_locks",
+    "indexes",
+    "removals",
+    "segments",
+    "commit",
+    "recovery",
+    "flusher",
+    "append",
+    "reads",
+    "retention",
+    "truncation",
+    "deletion",
+    "compaction",
+    "replicas",
+    "hand_over",
+    "shutdown",
+    "api",
 ];
 
 /// The maximum number of files in `src/broker` that all import each other, directly or not. They must be in one folder.
@@ -278,6 +319,12 @@ fn modules_import_only_what_they_may() {
     let mut problems = wrong_edges(&Imports::with_tests(&sources), "pure/", PURE_EDGES);
     problems.extend(wrong_edges(&Imports::read(&sources), "broker/", BROKER_EDGES));
     report(&problems);
+}
+
+#[test]
+fn calls_between_the_parts_of_the_store_go_one_way() {
+    let edges: Vec<_> = STORE_LAYERS.iter().enumerate().map(|(at, module)| (*module, &STORE_LAYERS[..at])).collect();
+    report(&wrong_edges(&Imports::read(&sources()), "store/", &edges));
 }
 
 /// Returns the circles of imports in the broker that are too large, or reach from one of its folders into another.
