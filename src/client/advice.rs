@@ -85,7 +85,8 @@ mod tests {
     fn the_advice_fits_the_state_of_the_partition() {
         // Leader, replicas, ISR, ELR; the beginning of the advice, and whether it has the command. Brokers 1 and 2 are active.
         type Ids = &'static [i32];
-        let table: [(i32, Ids, Ids, Option<Ids>, &str, bool); 11] = [
+        type Row = (i32, Ids, Ids, Option<Ids>, &'static str, bool);
+        let table: [Row; 11] = [
             (1, &[1], &[1], None, "Broker 1 is the leader, but", false),
             (-1, &[2], &[], Some(&[]), "No replica is known to have all records, as after a restore", true),
             (-1, &[1, 2], &[], Some(&[1, 2]), "The controller is comparing the logs", false),

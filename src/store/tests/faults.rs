@@ -215,7 +215,9 @@ fn fill_up(seed: u64, path: &str) {
         // The clients go on while the disk is full.
         rt.sleep(Duration::from_millis(120)).await;
         let readable = numbers(&run.store, 0).await;
-        assert!(readable.iter().all(|r| r.1 == r.0 as u64 || path == "journal" || path == ".log"), "{path}");
+        // A refused append leaves out its number.
+        let may_refuse = ["journal", ".log", "/states"].contains(&path);
+        assert!(readable.iter().all(|r| r.1 == r.0 as u64 || may_refuse), "{path}");
         node.disk_faults(|f| f.clear());
         let count = || run.acked.borrow().each_ref().map(Vec::len);
         let before = count();

@@ -112,7 +112,7 @@ pub(crate) async fn run(world: &Rc<World>, hosts: &mut Hosts) {
         hosts.all[at].replace_directory(files);
         hosts.all[at].start_after(Duration::ZERO);
     }
-    let process = world.servers[at].processes.get() + u64::from(!hosts.all[at].is_running());
+    let process = world.servers[at].processes.get() + u32::from(!hosts.all[at].is_running());
     hosts.wait_until_ready().await;
 
     write(hosts, &mut probe, 30).await;

@@ -10,7 +10,7 @@ use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
 use std::collections::VecDeque;
 use std::io::{Read, Write};
 use std::net::TcpStream;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 const VERSION: i16 = 9;
 /// Requests in flight.
@@ -22,7 +22,9 @@ const TIME_MIN: Duration = Duration::from_millis(250);
 
 pub(super) fn request(id: i32, partition: i32, value: &str) -> Bytes {
     let mut batch = BatchBuilder::default();
-    batch.push(1000, None, Some(value.as_bytes()));
+    // Retention would delete older records while a slow machine is still running the test.
+    let now_ms = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).expect("after 1970").as_millis() as i64;
+    batch.push(now_ms, None, Some(value.as_bytes()));
     let batch = batch.build(Offset(0), LeaderEpoch(-1)).into();
     let partition = PartitionProduceData::default().with_index(partition).with_records(Some(batch));
     let topic = TopicProduceData::default().with_name(StrBytes::from_static_str("t").into());

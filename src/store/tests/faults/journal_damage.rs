@@ -82,10 +82,7 @@ fn damage_that_a_crash_cannot_have_left_refuses_the_start() {
             vec![format!("000001.journal: corrupt at byte {at}"), missing]
         }),
         ("the last frame of the lap before", |node| {
-            vec![
-                format!("000000.journal: corrupt at byte {}", damage(node, &file(0), -1)),
-                "the next lap".to_owned(),
-            ]
+            vec![format!("000000.journal: corrupt at byte {}", damage(node, &file(0), -1)), "the next lap".to_owned()]
         }),
         ("the first frame of the newest lap", |node| {
             damage(node, &file(1), 0);
