@@ -128,10 +128,16 @@ impl<R: Runtime> Shutdown<R> {
         self.lists.write().await;
         self.journal.finish();
         if left > 0 {
-            tracing::info!(partitions = left, "failed to flush all partitions in time; the next startup will replay them from the journal");
+            tracing::info!(
+                partitions = left,
+                "failed to flush all partitions in time; the next startup will replay them from the journal"
+            );
         }
         if full > 0 {
-            tracing::warn!(partitions = full, "failed to flush partitions because the disk is full; their records remain in the journal");
+            tracing::warn!(
+                partitions = full,
+                "failed to flush partitions because the disk is full; their records remain in the journal"
+            );
         }
         // If the journal still holds records, some partitions could not be flushed: the next startup must read it.
         if result.is_ok() && left == 0 && full == 0 && self.journal.all_live().next().is_none() {

@@ -65,7 +65,9 @@ pub(super) fn check_cluster(
         ));
     }
     if theirs != cluster_id {
-        return refuse(format!("cluster.id is {theirs}, but the metadata log has {cluster_id}"));
+        return refuse(format!(
+            "cluster.id is {theirs}, but the metadata log has {cluster_id}: if both belong to this node, correct cluster.id in this file"
+        ));
     }
     Ok(())
 }

@@ -213,7 +213,8 @@ mod tests {
         };
         let passwords = "ssl.key.password=hunter2\nlistener.name.a.plain.sasl.jaas.config=hunter2\n";
         let named = warnings(passwords, 0o644);
-        let expected = "server.properties contains ssl.key.password, listener.name.a.plain.sasl.jaas.config and is world";
+        let expected =
+            "server.properties contains ssl.key.password, listener.name.a.plain.sasl.jaas.config and is world";
         assert!(named.len() == 1 && named[0].contains(expected) && !named[0].contains("hunter2"), "{named:?}");
         let none: [(&str, u32); 4] = [
             (passwords, 0o640),

@@ -140,13 +140,17 @@ fn keeps_metadata(directory: &Path, purpose: &Purpose, cluster_id: &str) -> Resu
         return fs::remove_dir_all(&metadata).map(|()| false).map_err(failed);
     }
     let shown = metadata.display();
-    match (purpose, topics(directory).cluster_id == cluster_id) {
+    let found = topics(directory).cluster_id;
+    // Metadata that does not name its cluster yet gets the advice for this cluster.
+    match (purpose, found == cluster_id || (found.is_empty() && !matches!(purpose, Purpose::Alone))) {
         (Purpose::Alone, true) => Ok(true),
         (Purpose::Alone, false) => Err(format!(
             "{shown} holds the metadata of another cluster: choose another directory, or start the node, which writes \
              the missing {META_PROPERTIES}"
         )),
-        (_, false) => Err(format!("{shown} holds the metadata of another cluster: choose another directory")),
+        (_, false) => Err(format!(
+            "{shown} holds the metadata of another cluster, {found}: use that cluster ID, or choose another directory"
+        )),
         (_, true) => Err(format!(
             "{shown} holds the metadata of this cluster, and the file {META_PROPERTIES} beside it is missing: restore \
              that file from a backup. Or, if other controllers have the metadata, remove {shown} and format again: the \
