@@ -34,15 +34,15 @@ def _error_code(descriptions: list[str]) -> int:
     return int(found[1])
 
 
-def create_topic(node: int, name: str, leaders: Sequence[int] = (), replicas: int = 1) -> int | None:
+def create_topic(node: int, name: str, leaders: Sequence[int] = (), replicas: int = 2) -> int | None:
     """Asks for a topic with a partition for each of these leaders; by default the cluster chooses three. Returns the error code.
 
-    Where there are three replicas, two must be in sync to acknowledge records.
+    Where there are several replicas, two must be in sync to acknowledge records.
     """
     following = {leader: [*NODES[at:], *NODES[:at]][:replicas] for at, leader in enumerate(NODES)}
     assignments = [(partition, following[leader]) for partition, leader in enumerate(leaders)]
     configs = [("min.insync.replicas", str(min(replicas, 2)))]
-    topic = new(name, -1, -1, assignments, configs) if assignments else new(name, 3)
+    topic = new(name, -1, -1, assignments, configs) if assignments else new(name, 3, replicas, (), configs)
     return _ask(node, create_topics(7, [topic]), lambda answer: _error_code(created(7)(answer)))
 
 

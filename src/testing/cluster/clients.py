@@ -17,7 +17,7 @@ from consumer_state import describe
 from faults import NODES
 from network import address
 
-# The topics of records, with the number of replicas of their partitions. Each node leads two partitions of each at first.
+# The topics of records, with the number of replicas of their partitions. Each node leads two partitions of the replicated ones at first.
 PLAIN, TRANSACTIONAL, SINGLE = "plain", "transactional", "single"
 TOPICS = {PLAIN: 3, TRANSACTIONAL: 3, SINGLE: 1}
 LEADERS = NODES * 2
@@ -25,6 +25,8 @@ LEADERS = NODES * 2
 LAST = "last"
 # How long a client may take to come to an end after the last fault.
 FINISH_S = 120
+# Keeps the size of the metadata independent of the length of the run.
+MADE_TOPICS_MAX = 40
 
 CLIENT = {
     "bootstrap.servers": ",".join(map(address, NODES)), "log_level": 0, "reconnect.backoff.max.ms": 500,
@@ -114,16 +116,16 @@ class Writer(Client):
 
 
 class PlainWriter(Writer):
-    """An idempotent producer that writes to random partitions of a topic."""
+    """An idempotent producer that writes `rate` records per second to random partitions of a topic."""
 
-    def __init__(self, name: str, topic: str) -> None:
+    def __init__(self, name: str, topic: str, rate: int) -> None:
         super().__init__(name)
-        self._topic = topic
+        self._topic, self._pause_s = topic, 1 / rate
 
     def work(self) -> None:
         producer = Producer({**PRODUCER, "message.timeout.ms": 86_400_000})
         for number in count():
-            if self.finishing.wait(0.005):  # limits the load
+            if self.finishing.wait(self._pause_s):  # limits the load
                 break
             self.send(producer, self._topic, self.chance.randrange(len(LEADERS)), f"{self.name} {number}")
             producer.poll(0)
@@ -144,13 +146,14 @@ class LastWriter(Writer):
 class TransactionalWriter(Writer):
     """Writes to partitions of several nodes in each transaction, and commits or aborts it."""
 
-    def __init__(self, name: str) -> None:
+    def __init__(self, name: str, rate: int) -> None:
         super().__init__(name)
+        self._pause_s = 4 / rate
         self.transactions: dict[str, Outcome] = {}
 
     def work(self) -> None:
         producer = self._begin()
-        while producer is not None and not self.finishing.wait(0.02):  # limits the load
+        while producer is not None and not self.finishing.wait(self._pause_s):  # limits the load
             began = time.monotonic()
             if not self._transact(producer) or time.monotonic() - began > REPEATED_AFTER_S:
                 producer = self._begin()
@@ -284,6 +287,8 @@ class TopicMaker(Client):
         self.topics: dict[str, Outcome] = {}
 
     def work(self) -> None:
+        # The topics that exist, and whether a late copy of the request may create each of them again.
+        kept: dict[str, bool] = {}
         for number in count():
             if self.finishing.wait(1):  # limits the load
                 return
@@ -293,7 +298,10 @@ class TopicMaker(Client):
             if not is_made:
                 continue
             self.topics[topic] = Outcome.DONE
-            if self.chance.random() < 0.4:
+            kept[topic] = may_come_again
+            if self.chance.random() < 0.4 or len(kept) > MADE_TOPICS_MAX:
+                topic = self.chance.choice(list(kept))
+                may_come_again = kept.pop(topic)
                 self.topics[topic] = Outcome.UNKNOWN
                 is_deleted, _ = self._insist(delete_topic, topic, UNKNOWN_TOPIC)
                 if is_deleted and not may_come_again:

@@ -2,7 +2,7 @@
 
     main.py SECONDS DIRECTORY BINARY
 
-Must run as root, in a network namespace and a mount namespace of its own. Environment: SEED, NETEM, SHARDS.
+Must run as root, in a network namespace and a mount namespace of its own. Environment: SEED, NETEM, SHARDS, RATE.
 """
 from __future__ import annotations
 
@@ -14,59 +14,38 @@ import signal
 import sys
 import time
 import traceback
-from collections.abc import Callable, Iterable
+from collections import Counter
+from collections.abc import Iterable
 from dataclasses import asdict
-from datetime import datetime, timezone
 from pathlib import Path
 from random import Random
-from typing import TypeVar
 
 from admin import EXISTS, create_topic, quorum_leader, told
-from checker import BEHIND, NO_LEADER, History, Outcome, check
+from checker import History, Outcome, check
 from clients import (
     FINISH_S, LEADERS, PLAIN, SINGLE, TOPICS, TRANSACTIONAL, Client, LastWriter, PlainWriter, QuorumWatcher, Reader,
     TopicMaker, TransactionalWriter,
 )
-from faults import NODES, Fault, LinkFault, plan
+from faults import NODES, Fault, LinkFault, intact_node, rounds
 from network import Network
 from nodes import Nodes
+from progress import SETTLE_S, Output, eventually, why_not_whole
+from repair import NotRepaired, Repairs
 
 SECONDS, HOME, BINARY = int(sys.argv[1]), Path(sys.argv[2]), sys.argv[3]
 SEED = os.environ["SEED"]
 NETEM = os.environ["NETEM"] != "0"
-# How long the cluster may take to become whole after a fault.
-SETTLE_S = 120
-# All steps before and after the faults together are quicker. If not, the test ends and prints where it was.
-REST_S = 2400
+RATE = int(os.environ["RATE"])
+# Each round of faults is quicker, and so are all steps after the last one. If not, the test ends and prints where it was.
+STEP_S = 2400
 PRINTED_MAX = 40
 
-Answer = TypeVar("Answer")
-
-
-def say(text: str) -> None:
-    """Prints a line with the time that the logs of the nodes have, and keeps it."""
-    line = f"{datetime.now(timezone.utc):%H:%M:%S} {text}"
-    print(line, flush=True)
-    with open(HOME / "output", "a") as output:
-        print(line, file=output)
-
-
-def eventually(ask: Callable[[], Answer], seconds: float = SETTLE_S, pause: float = 0.2) -> Answer:
-    """Repeats a question until the answer is true, or for a while. Returns the last answer."""
-    end = time.monotonic() + seconds
-    while not (answer := ask()) and time.monotonic() < end:
-        time.sleep(pause)
-    return answer
+say = Output(HOME / "output")
 
 
 def is_whole(nodes: Nodes) -> bool:
-    """Returns true if all nodes tell the same, know each other, and every partition has a leader and all its replicas."""
     nodes.look()
-    answers = [told(node) for node in NODES]
-    first = answers[0]
-    knows_all = all(f"broker {node}" in first for node in NODES)
-    has_all = not any(value.startswith((NO_LEADER, BEHIND)) for value in first.values())
-    return knows_all and all(answer == first for answer in answers) and has_all
+    return why_not_whole() is None
 
 
 def inject(faults: list[Fault], network: Network, nodes: Nodes) -> None:
@@ -84,12 +63,36 @@ def inject(faults: list[Fault], network: Network, nodes: Nodes) -> None:
             (nodes.begin if begins else nodes.end)(fault.what)
 
 
+def run_rounds(network: Network, nodes: Nodes, repairs: Repairs) -> list[str]:
+    """Runs all faults and prints how many there were. Returns why it had to stop early, if it did."""
+    began, kinds, problems = time.monotonic(), Counter[str](), []
+    try:
+        for each in rounds(SEED, SECONDS, NETEM):
+            faulthandler.dump_traceback_later(STEP_S, exit=True)
+            repairs.prepare(each.files)
+            inject(each.faults, network, nodes)
+            kinds.update(fault.kind for fault in each.faults)
+            nodes.start(NODES)
+            if not eventually(lambda: is_whole(nodes)):
+                raise NotRepaired(f"the cluster is not whole {SETTLE_S} s after the last fault: {why_not_whole()}")
+            for fault in each.files:
+                repairs.run(fault)
+    except NotRepaired as error:
+        say(f"no more faults: {error}")
+        problems.append(str(error))
+    faulthandler.dump_traceback_later(STEP_S, exit=True)
+    say(f"all faults are over after {time.monotonic() - began:.0f} s")
+    for title, counts in (("faults", kinds), ("damaged files", repairs.done), ("operator actions", repairs.actions)):
+        say(f"{counts.total()} {title}: {', '.join(f'{kind} {number}' for kind, number in sorted(counts.items())) or 'none'}")
+    return problems
+
+
 def let_all_lead(nodes: Nodes, led: set[int]) -> None:
     """Ends the controller that leads, again and again, until each node has led.
 
     Who comes after one that was killed is not who comes after one that was stopped, so chance decides which it is.
     """
-    chance, end = Random(SEED), time.monotonic() + 3 * SETTLE_S
+    chance, end = Random(SEED), time.monotonic() + SETTLE_S
     while time.monotonic() < end:
         leader = eventually(lambda: quorum_leader(NODES))
         if leader is None:
@@ -156,7 +159,8 @@ def begin(nodes: Nodes) -> None:
         why = nodes.problems or f"all of them run, but do not know each other after {SETTLE_S} s"
         raise RuntimeError(f"the nodes do not become a cluster: {why}")
     for topic, replicas in TOPICS.items():
-        if not eventually(lambda: create_topic(1, topic, LEADERS, replicas) in (0, EXISTS)):
+        leaders = LEADERS if replicas > 1 else [intact_node(SEED)] * len(LEADERS)
+        if not eventually(lambda: create_topic(1, topic, leaders, replicas) in (0, EXISTS)):
             raise RuntimeError(f"the topic {topic} cannot be made")
     if not eventually(lambda: is_whole(nodes)):
         raise RuntimeError(f"the new topics have no leaders within {SETTLE_S} s")
@@ -165,28 +169,27 @@ def begin(nodes: Nodes) -> None:
 def run(network: Network, nodes: Nodes) -> tuple[History, list[str]]:
     """Returns what the clients saw, and what went wrong besides."""
     begin(nodes)
-    plain = [PlainWriter("plain-0", PLAIN), PlainWriter("plain-1", PLAIN), PlainWriter("plain-2", SINGLE)]
-    transactional = [TransactionalWriter(f"transactional-{number}") for number in range(3)]
+    plain = [PlainWriter(f"plain-{number}", topic, RATE) for number, topic in enumerate((PLAIN, PLAIN, SINGLE))]
+    transactional = [TransactionalWriter(f"transactional-{number}", RATE) for number in range(3)]
     maker, watcher, last = TopicMaker("topics"), QuorumWatcher("quorum"), LastWriter("last writer")
     first_readers = [Reader("first reader", topic) for topic in TOPICS]
     last_readers = [Reader("last reader", topic) for topic in TOPICS]
     for client in (*plain, *transactional, maker, watcher, *first_readers):
         client.start()
-    inject(plan(SEED, SECONDS, NETEM), network, nodes)
-    nodes.start(NODES)
-    say("all faults are over")
-    problems = []
-    if not eventually(lambda: is_whole(nodes)):
-        problems.append(f"the cluster is not whole {SETTLE_S} s after the last fault")
-    time_failovers(nodes, plain)
-    let_all_lead(nodes, watcher.led)
+    repairs = Repairs(nodes, intact_node(SEED), (PLAIN, TRANSACTIONAL, "__transaction_state"), HOME / "copies", say)
+    problems = run_rounds(network, nodes, repairs)
+    if not problems:
+        time_failovers(nodes, plain)
+        let_all_lead(nodes, watcher.led)
     say("the clients come to an end")
     finish([*plain, *transactional, maker, watcher])
     finish([last])
     say("everything is read once more")
     finish([*first_readers, *last_readers])
     explain([*first_readers, *last_readers], nodes)
-    eventually(lambda: is_whole(nodes))
+    if not problems:
+        eventually(lambda: is_whole(nodes))
+        problems += repairs.compare_all()
     history = History(
         writes=[write for writer in (*plain, *transactional, last) for write in writer.writes],
         transactions={name: outcome for writer in transactional for name, outcome in writer.transactions.items()},
@@ -216,7 +219,7 @@ def report(history: History, problems: list[str]) -> bool:
     for line in wrong[:PRINTED_MAX]:
         say(line)
     say(f"FAILED: {len(wrong)} violations, all of them in {HOME}/violations. What the clients saw is in history.json there, "
-        "the log of each node in node-N/log")
+        "the log of each node in node-N/log, and its file system in node-N/disk.image")
     return False
 
 
@@ -225,7 +228,7 @@ def main() -> int:
     again = f"{'' if NETEM else 'NETEM=0 '}SEED={SEED} scripts/cluster-test {SECONDS}"
     say(f"{SECONDS} s of faults; the same ones again: {again}")
     network = Network(HOME / "network")
-    nodes = Nodes(HOME, BINARY, os.environ["SHARDS"], network)
+    nodes = Nodes(HOME, BINARY, os.environ["SHARDS"], network, SECONDS)
     try:
         return 0 if report(*run(network, nodes)) else 1
     finally:
@@ -233,7 +236,7 @@ def main() -> int:
 
 
 if __name__ == "__main__":
-    faulthandler.dump_traceback_later(SECONDS + REST_S, exit=True)
+    faulthandler.dump_traceback_later(STEP_S, exit=True)
     for each in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(each, signal.default_int_handler)
     code = 1

@@ -10,8 +10,9 @@ from contextlib import suppress
 from pathlib import Path
 from signal import SIGCONT, SIGKILL, SIGSTOP, SIGTERM, Signals
 
+from disks import Disk
 from faults import NODES, CoreFault, HardwareFault, NodeFault
-from network import Network, address, host, run
+from network import COMMAND_S, Network, address, host, run
 
 CONTROLLER_PORT = 9093
 # How long a process may take to end.
@@ -24,31 +25,49 @@ class Nodes:
     Only for the main thread: a process ends together with the thread that has started it, so that none is left behind.
     """
 
-    def __init__(self, home: Path, binary: str, cores: str, network: Network) -> None:
+    def __init__(self, home: Path, binary: str, cores: str, network: Network, seconds: int) -> None:
         self.problems: list[str] = []
         self._home, self._binary, self._network = home, binary, network
         self._processes: dict[int, subprocess.Popen[bytes]] = {}
         self._tracer: subprocess.Popen[bytes] | None = None
-        cluster_id = run(binary, "storage", "random-uuid").strip()
+        self._disks: dict[int, Disk] = {}
+        # Where the output of each node's last process begins in its log.
+        self._log_starts: dict[int, int] = {}
+        # Its exits are expected, and left to `exit_of`.
+        self.damaged: int | None = None
+        self._cluster_id = run(binary, "storage", "random-uuid").strip()
         voters = ",".join(f"{node}@{host(node)}:{CONTROLLER_PORT}" for node in NODES)
         for node in NODES:
             self._directory(node).mkdir()
+            self._disks[node] = Disk(self._directory(node) / "disk", seconds)
             settings = [
                 f"node.id={node}",
                 "process.roles=broker,controller",
                 f"listeners=PLAINTEXT://{address(node)},CONTROLLER://{host(node)}:{CONTROLLER_PORT}",
                 "controller.listener.names=CONTROLLER",
                 f"controller.quorum.voters={voters}",
-                f"log.dirs={self._directory(node) / 'data'}",
+                f"log.dirs={self.data(node)}",
                 f"coreline.cores={cores}",
                 # Each node would plan with the memory of the whole machine.
                 *(f"coreline.{part}.bytes=67108864" for part in ("journal", "unflushed", "cache")),
                 "queued.max.request.bytes=67108864",
+                # The smallest size, so that segments roll during the faults.
+                "log.segment.bytes=1048576",
             ]
             self._settings(node).write_text("\n".join(settings) + "\n")
             self._hardware(node).touch()
             self._set_hardware(HardwareFault(node))
-            run(binary, "storage", "format", "--cluster-id", cluster_id, "--config", str(self._settings(node)))
+            self.format(node)
+
+    def format(self, node: int) -> None:
+        run(self._binary, "storage", "format", "--cluster-id", self._cluster_id, "--config", str(self._settings(node)))
+
+    def command(self, *words: str) -> subprocess.CompletedProcess[str]:
+        """Runs a command of the binary that may fail."""
+        return subprocess.run([self._binary, *words], capture_output=True, text=True, timeout=COMMAND_S)
+
+    def data(self, node: int) -> Path:
+        return self._disks[node].path / "data"
 
     def _directory(self, node: int) -> Path:
         return self._home / f"node-{node}"
@@ -77,6 +96,7 @@ class Nodes:
             command = [*self._network.on(node), "setpriv", "--pdeathsig", "KILL", self._binary, "start", "--config", str(self._settings(node))]
             faulty = {**os.environ, "LD_PRELOAD": str(self._home / "hardware.so"), "FAULTS": str(self._hardware(node))}
             with open(self.log(node), "ab") as log:
+                self._log_starts[node] = log.tell()
                 # A session of its own: an interrupt of the test is not for the node.
                 self._processes[node] = subprocess.Popen(
                     command, env=faulty, stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True
@@ -118,9 +138,27 @@ class Nodes:
         """Notes which nodes have ended by themselves."""
         for node, process in list(self._processes.items()):
             code = process.poll()
-            if code is not None:
+            if code is not None and node != self.damaged:
                 del self._processes[node]
-                self.problems.append(f"node {node} ended by itself with exit code {code}: see {self.log(node)}")
+                self.problems.append(f"node {node} ended by itself with exit code {code}: {self._last_line(node)}")
+
+    def exit_of(self, node: int) -> tuple[int, str] | None:
+        """Returns the exit code and the last line of the damaged node, once, if it has ended by itself."""
+        self.look()
+        code = self._processes[node].poll()
+        if code is None:
+            return None
+        del self._processes[node]
+        return code, self._last_line(node)
+
+    def output(self, node: int) -> str:
+        """Returns what the last process of a node has logged."""
+        with open(self.log(node), "rb") as log:
+            log.seek(self._log_starts[node])
+            return log.read().decode(errors="replace")
+
+    def _last_line(self, node: int) -> str:
+        return self.output(node).rstrip().rpartition("\n")[2]
 
     def _signal(self, nodes: Iterable[int], what: Signals) -> None:
         for node in nodes:
@@ -149,7 +187,9 @@ class Nodes:
                 self.problems.append(f"a core could not be stopped: ptrace failed with {os.strerror(tracer.returncode)}")
 
     def begin(self, fault: NodeFault | CoreFault | HardwareFault) -> None:
-        if isinstance(fault, HardwareFault):
+        if isinstance(fault, HardwareFault) and fault.no_inodes:
+            self._disks[fault.node].use_all_inodes()
+        elif isinstance(fault, HardwareFault):
             self._set_hardware(fault)
         elif isinstance(fault, CoreFault):
             self._stop_core(fault)
@@ -159,7 +199,9 @@ class Nodes:
             self.stop(fault.nodes, fault.how)
 
     def end(self, fault: NodeFault | CoreFault | HardwareFault) -> None:
-        if isinstance(fault, HardwareFault):
+        if isinstance(fault, HardwareFault) and fault.no_inodes:
+            self._disks[fault.node].free_inodes()
+        elif isinstance(fault, HardwareFault):
             self._set_hardware(HardwareFault(fault.node))
         elif isinstance(fault, CoreFault):
             self._resume_core()

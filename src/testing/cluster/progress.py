@@ -1,0 +1,50 @@
+"""Reports the progress of a run, and waits for the cluster."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from datetime import datetime, timezone
+from pathlib import Path
+from typing import TypeVar
+
+from admin import told
+from checker import BEHIND, NO_LEADER
+from faults import NODES
+
+# How long the cluster may take to become whole after a fault. A node that stalled several times may be on probation for 320 s.
+SETTLE_S = 360
+
+Answer = TypeVar("Answer")
+
+
+class Output:
+    """Prints lines with the time that the logs of the nodes have, and keeps them in a file."""
+
+    def __init__(self, path: Path) -> None:
+        self._path = path
+
+    def __call__(self, text: str) -> None:
+        line = f"{datetime.now(timezone.utc):%H:%M:%S} {text}"
+        print(line, flush=True)
+        with open(self._path, "a") as output:
+            print(line, file=output)
+
+
+def eventually(ask: Callable[[], Answer], seconds: float = SETTLE_S, pause: float = 0.2) -> Answer:
+    """Repeats a question until the answer is true, or for a while. Returns the last answer."""
+    end = time.monotonic() + seconds
+    while not (answer := ask()) and time.monotonic() < end:
+        time.sleep(pause)
+    return answer
+
+
+def why_not_whole() -> str | None:
+    """Returns None if all nodes report the same metadata, know each other, and every partition has a leader and all its replicas."""
+    answers = {node: told(node) for node in NODES}
+    for node, answer in answers.items():
+        if missing := [other for other in NODES if f"broker {other}" not in answer]:
+            return f"node {node} does not list the brokers {missing}" if answer else f"node {node} does not respond"
+        if wrong := [f"{name}: {state}" for name, state in answer.items() if state.startswith((NO_LEADER, BEHIND))]:
+            return f"node {node} reports {len(wrong)} partitions like {wrong[0]}"
+    return None if all(answer == answers[NODES[0]] for answer in answers.values()) else "the nodes report different metadata"
