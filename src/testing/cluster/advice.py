@@ -14,6 +14,7 @@ WRITE_FAILED = range(20, 24)
 class Action(Enum):
     RESTART = "start it again"
     SALVAGE = "salvage"
+    FORMAT = "format it"
     REJOIN = "remove its metadata and format it"
     REPLACE = "empty its data directory and format it"
 
@@ -33,6 +34,8 @@ def after_exit(code: int, message: str, data: str) -> Advice | None:
         return None
     if command := re.search(r"coreline log salvage (.+)", message):
         return Advice(Action.SALVAGE, shlex.split(command[1])[0])
+    if "is not formatted" in message:
+        return Advice(Action.FORMAT)
     return without_salvage(message) or (Advice(Action.REPLACE) if data in message else None)
 
 

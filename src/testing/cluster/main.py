@@ -68,6 +68,9 @@ def run_rounds(network: Network, nodes: Nodes, repairs: Repairs) -> list[str]:
     began, kinds, problems = time.monotonic(), Counter[str](), []
     try:
         for each in rounds(SEED, SECONDS, NETEM):
+            # The time that repairs take is not planned.
+            if time.monotonic() - began >= SECONDS:
+                break
             faulthandler.dump_traceback_later(STEP_S, exit=True)
             repairs.prepare(each.files)
             inject(each.faults, network, nodes)

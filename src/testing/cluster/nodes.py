@@ -57,10 +57,11 @@ class Nodes:
             self._settings(node).write_text("\n".join(settings) + "\n")
             self._hardware(node).touch()
             self._set_hardware(HardwareFault(node))
-            self.format(node)
+            if (done := self.format(node)).returncode != 0:
+                raise RuntimeError(f"node {node} cannot be formatted: {done.stderr}")
 
-    def format(self, node: int) -> None:
-        run(self._binary, "storage", "format", "--cluster-id", self._cluster_id, "--config", str(self._settings(node)))
+    def format(self, node: int) -> subprocess.CompletedProcess[str]:
+        return self.command("storage", "format", "--cluster-id", self._cluster_id, "--config", str(self._settings(node)))
 
     def command(self, *words: str) -> subprocess.CompletedProcess[str]:
         """Runs a command of the binary that may fail."""

@@ -118,21 +118,20 @@ class Repairs:
     def _apply(self, node: int, advice: Advice) -> None:
         self._note(advice.action.value)
         data = self._nodes.data(node)
-        if advice.action is Action.SALVAGE:
-            done = self._nodes.command("log", "salvage", advice.path)
-            self._say(f"  {_output(done)}")
-            if done.returncode != 0:
-                instead = without_salvage(f"{advice.path}: {done.stderr}")
-                if instead is None:
-                    raise NotRepaired(f"the command that node {node} advises fails: {_output(done)}")
-                self._apply(node, instead)
-        elif advice.action is Action.REJOIN:
+        if advice.action is Action.RESTART:
+            return
+        if advice.action is Action.REJOIN:
             (data / "meta.properties").unlink(missing_ok=True)
             shutil.rmtree(data / "__cluster_metadata-0")
-            self._nodes.format(node)
         elif advice.action is Action.REPLACE:
             shutil.rmtree(data)
-            self._nodes.format(node)
+        done = self._nodes.command("log", "salvage", advice.path) if advice.action is Action.SALVAGE else self._nodes.format(node)
+        self._say(f"  {_output(done)}")
+        if done.returncode != 0:
+            instead = without_salvage(f"{advice.path}: {done.stderr}")
+            if instead is None or instead == advice:
+                raise NotRepaired(f"the command that node {node} advises fails: {_output(done)}")
+            self._apply(node, instead)
 
     def _await_refetch(self, partition: str) -> None:
         """A node that has found a damaged segment checks it again after a minute, and then fetches the partition by itself."""
