@@ -72,12 +72,14 @@ def run_rounds(network: Network, nodes: Nodes, repairs: Repairs) -> list[str]:
             if time.monotonic() - began >= SECONDS:
                 break
             faulthandler.dump_traceback_later(STEP_S, exit=True)
+            nodes.reset_inodes()
             repairs.prepare(each.files)
             inject(each.faults, network, nodes)
             kinds.update(fault.kind for fault in each.faults)
             nodes.start(NODES)
             if not eventually(lambda: is_whole(nodes)):
                 raise NotRepaired(f"the cluster is not whole {SETTLE_S} s after the last fault: {why_not_whole()}")
+            nodes.reset_inodes(for_repairs=True)
             for fault in each.files:
                 repairs.run(fault)
     except NotRepaired as error:

@@ -10,13 +10,15 @@ from contextlib import suppress
 from pathlib import Path
 from signal import SIGCONT, SIGKILL, SIGSTOP, SIGTERM, Signals
 
-from disks import Disk
-from faults import NODES, CoreFault, HardwareFault, NodeFault
+from disks import FREE_INODES, Disk
+from faults import HUNG_MS, NODES, CoreFault, HardwareFault, NodeFault
 from network import COMMAND_S, Network, address, host, run
 
 CONTROLLER_PORT = 9093
 # How long a process may take to end.
 END_S = 60
+# How long a node with a hung disk gets to shut down. It may be unable to, and the disk cannot recover while the test waits.
+HUNG_END_S = 10
 
 
 class Nodes:
@@ -31,6 +33,7 @@ class Nodes:
         self._processes: dict[int, subprocess.Popen[bytes]] = {}
         self._tracer: subprocess.Popen[bytes] | None = None
         self._disks: dict[int, Disk] = {}
+        self._slow_ms: dict[int, int] = {}
         # Where the output of each node's last process begins in its log.
         self._log_starts: dict[int, int] = {}
         # Its exits are expected, and left to `exit_of`.
@@ -51,6 +54,8 @@ class Nodes:
                 # Each node would plan with the memory of the whole machine.
                 *(f"coreline.{part}.bytes=67108864" for part in ("journal", "unflushed", "cache")),
                 "queued.max.request.bytes=67108864",
+                # For the internal topics. With 1, the last in-sync replica would be the only candidate, even with an empty disk.
+                "min.insync.replicas=2",
                 # The smallest size, so that segments roll during the faults.
                 "log.segment.bytes=1048576",
             ]
@@ -67,6 +72,11 @@ class Nodes:
         """Runs a command of the binary that may fail."""
         return subprocess.run([self._binary, *words], capture_output=True, text=True, timeout=COMMAND_S)
 
+    def reset_inodes(self, for_repairs: bool = False) -> None:
+        """A repair needs more free inodes, because it may keep the damaged files beside a new copy."""
+        for disk in self._disks.values():
+            disk.leave_inodes(FREE_INODES + (disk.used_inodes() if for_repairs else 0))
+
     def data(self, node: int) -> Path:
         return self._disks[node].path / "data"
 
@@ -81,6 +91,7 @@ class Nodes:
         return self._directory(node) / "hardware"
 
     def _set_hardware(self, fault: HardwareFault) -> None:
+        self._slow_ms[fault.node] = fault.slow_ms
         # Never shorter: the process has the file in its memory.
         with open(self._hardware(fault.node), "r+b") as file:
             file.write(struct.pack("=qq", fault.slow_ms, fault.ahead_s))
@@ -110,10 +121,12 @@ class Nodes:
         for process in ending.values():
             process.send_signal(how)
         for node, process in ending.items():
+            is_hung = self._slow_ms[node] == HUNG_MS
             try:
-                code = process.wait(END_S)
+                code = process.wait(HUNG_END_S if is_hung else END_S)
             except subprocess.TimeoutExpired:
-                self.problems.append(f"node {node} did not end within {END_S} s after {how.name}: see {self.log(node)}")
+                if not is_hung:
+                    self.problems.append(f"node {node} did not end within {END_S} s after {how.name}: see {self.log(node)}")
                 process.kill()
                 process.wait(END_S)
                 continue
@@ -189,7 +202,7 @@ class Nodes:
 
     def begin(self, fault: NodeFault | CoreFault | HardwareFault) -> None:
         if isinstance(fault, HardwareFault) and fault.no_inodes:
-            self._disks[fault.node].use_all_inodes()
+            self._disks[fault.node].leave_inodes(0)
         elif isinstance(fault, HardwareFault):
             self._set_hardware(fault)
         elif isinstance(fault, CoreFault):
@@ -201,7 +214,7 @@ class Nodes:
 
     def end(self, fault: NodeFault | CoreFault | HardwareFault) -> None:
         if isinstance(fault, HardwareFault) and fault.no_inodes:
-            self._disks[fault.node].free_inodes()
+            self._disks[fault.node].leave_inodes(FREE_INODES)
         elif isinstance(fault, HardwareFault):
             self._set_hardware(HardwareFault(fault.node))
         elif isinstance(fault, CoreFault):
