@@ -13,8 +13,8 @@ from pathlib import Path
 from places import PATIENCE, Place, as_nobody, container, run, this_machine
 from service import UNIT, Service
 
-# It has 21 MB. A build for speed, or with symbols, would have half as many more.
-PROGRAM_BYTES_MAX = 23_000_000
+# Build time matters more than size. The limit notices symbols or debug information that were not stripped.
+PROGRAM_BYTES_MAX = 45_000_000
 # What systemd-analyze says of a service without any protection is 96.
 EXPOSURE_MAX = 25
 
