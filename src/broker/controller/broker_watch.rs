@@ -49,109 +49,117 @@ enum Attempt<S> {
     Nothing,
 }
 
-impl<R: Runtime> Controller<R> {
-    /// Watches all other brokers while this node votes.
-    pub(super) async fn watch_brokers(self: Rc<Self>) {
-        let (replica, watched) = (Rc::clone(self.replica()), Watched::default());
-        loop {
-            if replica.raft(RaftNode::is_voter) {
-                let image = replica.image();
-                let new = image.brokers.keys().filter(|id| **id != self.node_id() && watched.borrow_mut().insert(**id));
-                for id in new {
-                    self.spawn(TaskGroup::Cluster, "broker watch", Rc::clone(&self).watch_broker(*id, watched.clone()));
-                }
+/// Watches all other brokers while this node votes.
+pub(super) async fn watch_brokers<R: Runtime>(controller: Rc<Controller<R>>) {
+    let (replica, watched) = (Rc::clone(controller.replica()), Watched::default());
+    loop {
+        if replica.raft(RaftNode::is_voter) {
+            let image = replica.image();
+            let new =
+                image.brokers.keys().filter(|id| **id != controller.node_id() && watched.borrow_mut().insert(**id));
+            for id in new {
+                controller.spawn(
+                    TaskGroup::Cluster,
+                    "broker watch",
+                    watch_broker(Rc::clone(&controller), *id, watched.clone()),
+                );
             }
+        }
+        replica.changed().await;
+    }
+}
+
+/// Watches a broker until it is removed, or this node does not vote any more.
+async fn watch_broker<R: Runtime>(controller: Rc<Controller<R>>, id: BrokerId, watched: Watched) {
+    let replica = Rc::clone(controller.replica());
+    let mut refusals = Refusals::default();
+    // Whether the listener expects a login. At first, this node knows that only of the listeners for nodes.
+    let own = [&controller.config.to_brokers, &controller.config.to_controllers];
+    let mut is_guarded = own.into_iter().any(|to| *to != ClientSecurity::default());
+    let mut opened = Duration::ZERO;
+    while let Some((epoch, address)) = to_watch(&controller, id) {
+        if !controller.image().is_active(id) {
             replica.changed().await;
+            continue;
         }
-    }
-
-    /// Watches a broker until it is removed, or this node does not vote any more.
-    async fn watch_broker(self: Rc<Self>, id: BrokerId, watched: Watched) {
-        let replica = Rc::clone(self.replica());
-        let mut refusals = Refusals::default();
-        // Whether the listener expects a login. At first, this node knows that only of the listeners for nodes.
-        let own = [&self.config.to_brokers, &self.config.to_controllers];
-        let mut is_guarded = own.into_iter().any(|to| *to != ClientSecurity::default());
-        let mut opened = Duration::ZERO;
-        while let Some((epoch, address)) = self.to_watch(id) {
-            if !self.image().is_active(id) {
-                replica.changed().await;
-                continue;
-            }
-            match self.within(OPEN_WITHIN, self.reach(&address)).await.unwrap_or(Attempt::Nothing) {
-                Attempt::Open(stream) => {
-                    // The same process has closed the last connection.
-                    let last = std::mem::replace(&mut opened, self.now());
-                    is_guarded |= refusals.has_accepted(epoch) && opened.saturating_sub(last) < LOGIN_WITHIN;
-                    refusals.accepted(epoch);
-                    self.sessions.borrow_mut().connected(id);
-                    let has_restarted = async {
-                        while self.broker_epoch(id) == Some(epoch) {
-                            replica.changed().await;
-                        }
-                    };
-                    select(pin!(self.until_closed(&address, stream, is_guarded)), pin!(has_restarted)).await;
-                    self.sessions.borrow_mut().disconnected(id);
-                }
-                // Only the active controller hears heartbeats.
-                Attempt::Refused if replica.raft(RaftNode::may_decide) => {
-                    self.begin_term();
-                    let heard = self.sessions.borrow().last_heard(id);
-                    if refusals.refused(epoch, heard, self.now()) {
-                        self.fence_ended(id, epoch).await;
+        match controller.within(OPEN_WITHIN, reach(&controller, &address)).await.unwrap_or(Attempt::Nothing) {
+            Attempt::Open(stream) => {
+                // The same process has closed the last connection.
+                let last = std::mem::replace(&mut opened, controller.now());
+                is_guarded |= refusals.has_accepted(epoch) && opened.saturating_sub(last) < LOGIN_WITHIN;
+                refusals.accepted(epoch);
+                controller.sessions.borrow_mut().connected(id);
+                let has_restarted = async {
+                    while controller.broker_epoch(id) == Some(epoch) {
+                        replica.changed().await;
                     }
+                };
+                select(pin!(until_closed(&controller, &address, stream, is_guarded)), pin!(has_restarted)).await;
+                controller.sessions.borrow_mut().disconnected(id);
+            }
+            // Only the active controller hears heartbeats.
+            Attempt::Refused if replica.raft(RaftNode::may_decide) => {
+                controller.begin_term();
+                let heard = controller.sessions.borrow().last_heard(id);
+                if refusals.refused(epoch, heard, controller.now()) {
+                    fence_ended(&controller, id, epoch).await;
                 }
-                Attempt::Refused | Attempt::Nothing => refusals.interrupt(),
             }
-            self.runtime.sleep(if refusals.has_accepted(epoch) { RETRY } else { SELDOM }).await;
+            Attempt::Refused | Attempt::Nothing => refusals.interrupt(),
         }
-        watched.borrow_mut().remove(&id);
+        controller.runtime.sleep(if refusals.has_accepted(epoch) { RETRY } else { SELDOM }).await;
     }
+    watched.borrow_mut().remove(&id);
+}
 
-    /// Returns the epoch and the address of a broker, while this node has to watch it.
-    fn to_watch(&self, id: BrokerId) -> Option<(i64, Endpoint)> {
-        let image = self.image();
-        let broker = image.brokers.get(&id).filter(|_| self.replica().raft(RaftNode::is_voter))?;
-        Some((broker.epoch, Endpoint { host: broker.host.clone(), port: broker.port }))
-    }
+/// Returns the epoch and the address of a broker, while this node has to watch it.
+fn to_watch<R: Runtime>(controller: &Controller<R>, id: BrokerId) -> Option<(i64, Endpoint)> {
+    let image = controller.image();
+    let broker = image.brokers.get(&id).filter(|_| controller.replica().raft(RaftNode::is_voter))?;
+    Some((broker.epoch, Endpoint { host: broker.host.clone(), port: broker.port }))
+}
 
-    /// Connects to the first of a broker's addresses that accepts it.
-    async fn reach(&self, address: &Endpoint) -> Attempt<R::Stream> {
-        let Ok(addresses) = self.lines.questions.resolve(address).await else { return Attempt::Nothing };
-        let mut all_refuse = !addresses.is_empty();
-        for address in addresses {
-            match self.runtime.connect(address).await {
-                Ok(stream) => return Attempt::Open(stream),
-                Err(error) => all_refuse &= error.cause.kind() == ErrorKind::ConnectionRefused,
-            }
-        }
-        if all_refuse { Attempt::Refused } else { Attempt::Nothing }
-    }
-
-    /// Waits until a broker closes a connection because its process ends. A listener that expects a login would close
-    /// it, too: there, another connection replaces it before that.
-    async fn until_closed(&self, address: &Endpoint, mut stream: R::Stream, is_guarded: bool) {
-        if !is_guarded {
-            return closed(&stream).await;
-        }
-        loop {
-            let time = self.runtime.sleep(KEPT);
-            if let Either::Left(_) = select(pin!(closed(&stream)), pin!(time)).await {
-                return;
-            }
-            if let Some(Attempt::Open(next)) = self.within(OPEN_WITHIN, self.reach(address)).await {
-                stream = next;
-            }
+/// Connects to the first of a broker's addresses that accepts it.
+async fn reach<R: Runtime>(controller: &Controller<R>, address: &Endpoint) -> Attempt<R::Stream> {
+    let Ok(addresses) = controller.lines.questions.resolve(address).await else { return Attempt::Nothing };
+    let mut all_refuse = !addresses.is_empty();
+    for address in addresses {
+        match controller.runtime.connect(address).await {
+            Ok(stream) => return Attempt::Open(stream),
+            Err(error) => all_refuse &= error.cause.kind() == ErrorKind::ConnectionRefused,
         }
     }
+    if all_refuse { Attempt::Refused } else { Attempt::Nothing }
+}
 
-    /// Fences a broker whose process has ended.
-    async fn fence_ended(&self, id: BrokerId, epoch: i64) {
-        self.sessions.borrow_mut().stopped(id);
-        let fenced = self.commands.commit(Command::FenceBrokers { brokers: vec![(id, epoch)] }, None).await;
-        if fenced.is_ok() && !self.image().is_active(id) {
-            tracing::warn!(broker = id.0, "fencing broker: its process has exited");
+/// Waits until a broker closes a connection because its process ends. A listener that expects a login would close
+/// it, too: there, another connection replaces it before that.
+async fn until_closed<R: Runtime>(
+    controller: &Controller<R>,
+    address: &Endpoint,
+    mut stream: R::Stream,
+    is_guarded: bool,
+) {
+    if !is_guarded {
+        return closed(&stream).await;
+    }
+    loop {
+        let time = controller.runtime.sleep(KEPT);
+        if let Either::Left(_) = select(pin!(closed(&stream)), pin!(time)).await {
+            return;
         }
+        if let Some(Attempt::Open(next)) = controller.within(OPEN_WITHIN, reach(controller, address)).await {
+            stream = next;
+        }
+    }
+}
+
+/// Fences a broker whose process has ended.
+async fn fence_ended<R: Runtime>(controller: &Controller<R>, id: BrokerId, epoch: i64) {
+    controller.sessions.borrow_mut().stopped(id);
+    let fenced = controller.commands.commit(Command::FenceBrokers { brokers: vec![(id, epoch)] }, None).await;
+    if fenced.is_ok() && !controller.image().is_active(id) {
+        tracing::warn!(broker = id.0, "fencing broker: its process has exited");
     }
 }
 

@@ -19,57 +19,55 @@ const SNAPSHOT_SPEED: u64 = 1 << 20;
 /// The pause after a node could not be reached.
 const RETRY: Duration = Duration::from_millis(50);
 
-impl<R: Runtime> Controller<R> {
-    /// Starts a task for each queue.
-    pub(super) async fn deliver_messages(self: Rc<Self>) {
-        let replica = Rc::clone(self.replica());
-        loop {
-            for queue in replica.outbox.new_queues().await {
-                self.spawn(TaskGroup::Cluster, "raft messages", Rc::clone(&self).deliver(queue));
-            }
+/// Starts a task for each queue.
+pub(super) async fn deliver_messages<R: Runtime>(controller: Rc<Controller<R>>) {
+    let replica = Rc::clone(controller.replica());
+    loop {
+        for queue in replica.outbox.new_queues().await {
+            controller.spawn(TaskGroup::Cluster, "raft messages", deliver(Rc::clone(&controller), queue));
         }
     }
+}
 
-    async fn deliver(self: Rc<Self>, queue: Rc<Queue>) {
-        loop {
-            let batch = queue.next_batch().await;
-            let accepted = self.send_messages(queue.to, &batch).await;
-            if queue.take_lost_snapshot() || batch.iter().any(Message::has_snapshot) {
-                self.step(Input::SnapshotSent { to: queue.to, arrived: accepted });
-            }
-            if !accepted {
-                self.step(Input::Unreachable(queue.to));
-                self.runtime.sleep(RETRY).await;
-            }
+async fn deliver<R: Runtime>(controller: Rc<Controller<R>>, queue: Rc<Queue>) {
+    loop {
+        let batch = queue.next_batch().await;
+        let accepted = send_messages(&controller, queue.to, &batch).await;
+        if queue.take_lost_snapshot() || batch.iter().any(Message::has_snapshot) {
+            controller.step(Input::SnapshotSent { to: queue.to, arrived: accepted });
+        }
+        if !accepted {
+            controller.step(Input::Unreachable(queue.to));
+            controller.runtime.sleep(RETRY).await;
         }
     }
+}
 
-    async fn send_messages(&self, to: u64, batch: &[Message]) -> bool {
-        let Some(address) = self.address_of(to) else { return false };
-        let messages: Vec<Bytes> = batch.iter().map(encode_message).collect();
-        let size: usize = messages.iter().map(Bytes::len).sum();
-        let committed = self.replica().raft(|node| node.leads().then(|| node.committed()));
-        let request = NodeRequest::Raft { cluster_id: self.cluster_id(), sender: self.as_voter(), committed };
-        let within = ACCEPT_WITHIN + Duration::from_secs(size as u64 / SNAPSHOT_SPEED);
-        match self.ask(&address, &request, &messages, within).await {
-            Ok((NodeResponse::Done, _)) => true,
-            Ok((NodeResponse::Refused(error), _)) => {
-                self.warn_once(&address, &error.message);
-                false
+async fn send_messages<R: Runtime>(controller: &Controller<R>, to: u64, batch: &[Message]) -> bool {
+    let Some(address) = controller.address_of(to) else { return false };
+    let messages: Vec<Bytes> = batch.iter().map(encode_message).collect();
+    let size: usize = messages.iter().map(Bytes::len).sum();
+    let committed = controller.replica().raft(|node| node.leads().then(|| node.committed()));
+    let request = NodeRequest::Raft { cluster_id: controller.cluster_id(), sender: controller.as_voter(), committed };
+    let within = ACCEPT_WITHIN + Duration::from_secs(size as u64 / SNAPSHOT_SPEED);
+    match controller.ask(&address, &request, &messages, within).await {
+        Ok((NodeResponse::Done, _)) => true,
+        Ok((NodeResponse::Refused(error), _)) => {
+            controller.warn_once(&address, &error.message);
+            false
+        }
+        Ok((other, _)) => {
+            tracing::debug!(%address, "Raft's messages were not accepted: {other:?}");
+            false
+        }
+        Err(error) => {
+            tracing::debug!(%address, "Raft's messages were not sent: {error}");
+            // A node that has taken the request is there, and only slow. Its certificate may lack the other
+            // address, and after such a failure, this node does not connect to it at all for a moment.
+            if !matches!(error, PeerError::Lost(_)) {
+                controller.look_for(to).await;
             }
-            Ok((other, _)) => {
-                tracing::debug!(%address, "Raft's messages were not accepted: {other:?}");
-                false
-            }
-            Err(error) => {
-                tracing::debug!(%address, "Raft's messages were not sent: {error}");
-                // A node that has taken the request is there, and only slow. Its certificate may lack the other
-                // address, and after such a failure, this node does not connect to it at all for a moment.
-                if !matches!(error, PeerError::Lost(_)) {
-                    self.look_for(to).await;
-                }
-                false
-            }
+            false
         }
     }
 }

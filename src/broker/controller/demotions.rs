@@ -84,18 +84,22 @@ impl<R: Runtime> Controller<R> {
     pub(super) fn standing_of(&self, node: BrokerId) -> Standing {
         self.verdicts.borrow().standing_of(node, self.now())
     }
+}
 
-    /// Commits the elections and ISR changes that follow from the verdicts, until the node stops. New topics and other
-    /// elections may give partitions to a broker while it is demoted.
-    pub(super) async fn demote_brokers(self: Rc<Self>) {
-        let mut done = None;
-        loop {
-            self.demotions_due.notified().await;
-            // The command visits all partitions, so it is repeated only if something has changed.
-            let due = Some((self.image().index, self.brokers_in_doubt(), self.verdicts.borrow().demoted().clone()));
-            if done != due && self.commands.commit(Command::DemoteBrokers, None).await.is_ok() {
-                done = due;
-            }
+/// Commits the elections and ISR changes that follow from the verdicts, until the node stops. New topics and other
+/// elections may give partitions to a broker while it is demoted.
+pub(super) async fn demote_brokers<R: Runtime>(controller: Rc<Controller<R>>) {
+    let mut done = None;
+    loop {
+        controller.demotions_due.notified().await;
+        // The command visits all partitions, so it is repeated only if something has changed.
+        let due = Some((
+            controller.image().index,
+            controller.brokers_in_doubt(),
+            controller.verdicts.borrow().demoted().clone(),
+        ));
+        if done != due && controller.commands.commit(Command::DemoteBrokers, None).await.is_ok() {
+            done = due;
         }
     }
 }

@@ -52,25 +52,25 @@ impl<R: Runtime> Controller<R> {
             reported => reported,
         }
     }
+}
 
-    /// While this node is the active controller, gives partitions whose leaders have full disks to replicas with room.
-    pub(super) async fn leave_full_disks(self: Rc<Self>) {
-        let replica = Rc::clone(self.replica());
-        loop {
-            replica.until(RaftNode::may_decide).await;
-            self.runtime.sleep(PAUSE).await;
-            let partitions = without_room(&replica.image(), &|id| self.disk_of(id), STEP);
-            let count = partitions.len();
-            if count == 0 {
-                continue;
+/// While this node is the active controller, gives partitions whose leaders have full disks to replicas with room.
+pub(super) async fn leave_full_disks<R: Runtime>(controller: Rc<Controller<R>>) {
+    let replica = Rc::clone(controller.replica());
+    loop {
+        replica.until(RaftNode::may_decide).await;
+        controller.runtime.sleep(PAUSE).await;
+        let partitions = without_room(&replica.image(), &|id| controller.disk_of(id), STEP);
+        let count = partitions.len();
+        if count == 0 {
+            continue;
+        }
+        let command = Command::ElectLeaders { election: Election::WithRoom, partitions };
+        match controller.commands.commit(command, None).await {
+            Ok(_) => {
+                tracing::warn!("moving leadership of {count} partitions, because the disks of their leaders are full")
             }
-            let command = Command::ElectLeaders { election: Election::WithRoom, partitions };
-            match self.commands.commit(command, None).await {
-                Ok(_) => tracing::warn!(
-                    "moving leadership of {count} partitions, because the disks of their leaders are full"
-                ),
-                Err(_) => self.runtime.sleep(RETRY).await,
-            }
+            Err(_) => controller.runtime.sleep(RETRY).await,
         }
     }
 }

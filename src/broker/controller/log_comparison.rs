@@ -27,50 +27,50 @@ impl<R: Runtime> Controller<R> {
         }
     }
 
-    /// While this node is the active controller, elects leaders of the partitions that do not wait for absent candidates any
-    /// more. A report that completes a comparison elects by itself.
-    pub(super) async fn elect_without_absent_candidates(self: Rc<Self>) {
-        let replica = Rc::clone(self.replica());
-        loop {
-            replica.until(RaftNode::may_decide).await;
-            let mut after = None;
-            loop {
-                let step: Vec<PartitionId> = self.log_reports.borrow().partitions(after).take(STEP).collect();
-                if step.is_empty() {
-                    break;
-                }
-                after = step.last().copied();
-                self.elect_if_due(&step).await;
-                self.runtime.yield_if_due().await;
-            }
-            self.runtime.sleep(ROUND).await;
-        }
-    }
-
-    async fn elect_if_due(&self, partitions: &[PartitionId]) {
-        let image = self.image();
-        let due = self.due_choices(&image, partitions);
-        let partitions = due.iter().map(|(id, _)| *id).collect();
-        // An error means that another node decides, or that the disk is full.
-        if due.is_empty() || self.commands.commit(Command::ElectLongestLogs { partitions }, None).await.is_err() {
-            return;
-        }
-        let unverified = due.iter().filter(|(_, choice)| choice.is_unverified);
-        let names: Vec<String> = unverified.map(|(id, _)| image.partition_name(*id)).collect();
-        if !names.is_empty() {
-            tracing::warn!(
-                "failed to compare the logs of {}: no second candidate reported its log in time, so the new leader is \
-                 unverified. Start the brokers of the other replicas",
-                in_words(&names)
-            );
-        }
-    }
-
     fn due_choices(&self, image: &ClusterImage, partitions: &[PartitionId]) -> Vec<(PartitionId, Choice)> {
         let (mut reports, now) = (self.log_reports.borrow_mut(), self.now());
         reports.forget_decided(image, partitions);
         let comparison = Comparison { reports: &reports, now };
         let is_alive = |id| self.sessions.borrow().is_alive(id, now);
         partitions.iter().filter_map(|id| Some((*id, comparison.choose(image, *id, &is_alive)?))).collect()
+    }
+}
+
+/// While this node is the active controller, elects leaders of the partitions that do not wait for absent candidates any
+/// more. A report that completes a comparison elects by itself.
+pub(super) async fn elect_without_absent_candidates<R: Runtime>(controller: Rc<Controller<R>>) {
+    let replica = Rc::clone(controller.replica());
+    loop {
+        replica.until(RaftNode::may_decide).await;
+        let mut after = None;
+        loop {
+            let step: Vec<PartitionId> = controller.log_reports.borrow().partitions(after).take(STEP).collect();
+            if step.is_empty() {
+                break;
+            }
+            after = step.last().copied();
+            elect_if_due(&controller, &step).await;
+            controller.runtime.yield_if_due().await;
+        }
+        controller.runtime.sleep(ROUND).await;
+    }
+}
+
+async fn elect_if_due<R: Runtime>(controller: &Controller<R>, partitions: &[PartitionId]) {
+    let image = controller.image();
+    let due = controller.due_choices(&image, partitions);
+    let partitions = due.iter().map(|(id, _)| *id).collect();
+    // An error means that another node decides, or that the disk is full.
+    if due.is_empty() || controller.commands.commit(Command::ElectLongestLogs { partitions }, None).await.is_err() {
+        return;
+    }
+    let unverified = due.iter().filter(|(_, choice)| choice.is_unverified);
+    let names: Vec<String> = unverified.map(|(id, _)| image.partition_name(*id)).collect();
+    if !names.is_empty() {
+        tracing::warn!(
+            "failed to compare the logs of {}: no second candidate reported its log in time, so the new leader is \
+             unverified. Start the brokers of the other replicas",
+            in_words(&names)
+        );
     }
 }

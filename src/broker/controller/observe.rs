@@ -54,67 +54,9 @@ enum Fetched {
 }
 
 impl<R: Runtime> Controller<R> {
-    /// Follows the leader while that one sends nothing to this node.
-    pub(super) async fn observe(self: Rc<Self>) {
-        let (mut patience, mut remind_at) = (PATIENCE, self.now() + FOUND_WITHIN);
-        loop {
-            self.until_unled().await;
-            if let Some((leader, address)) = self.seek_leader().await {
-                while self.is_unled() {
-                    if self.replaces_lost_disk() {
-                        self.warn_first(FORMATTED_LATER.to_owned());
-                    }
-                    match self.fetch(&address, patience).await {
-                        Fetched::Followed => {
-                            self.step(Input::LeaderFound(leader));
-                            patience = PATIENCE;
-                        }
-                        Fetched::Useless => break,
-                        Fetched::Unreached => {
-                            self.look_for(leader).await;
-                            break;
-                        }
-                        Fetched::Silence => {
-                            patience = (patience * 2).min(PATIENCE_MAX);
-                            break;
-                        }
-                    }
-                }
-                remind_at = self.now() + FOUND_WITHIN;
-            } else if self.is_unled() && self.now() >= remind_at {
-                remind_at = self.now() + REMINDER;
-                self.warn_of_no_leader();
-            }
-            self.runtime.sleep(RETRY).await;
-        }
-    }
-
-    /// Logs where the leader was looked for: an address in the settings may be wrong.
-    fn warn_of_no_leader(&self) {
-        let asked: Vec<String> = self.controllers().iter().map(ToString::to_string).collect();
-        tracing::warn!(
-            "no active controller was found at these addresses: {}; waiting until a majority of the controllers is \
-             reachable there with the same security protocol (listener.security.protocol.map). A new cluster requires \
-             all of its initial controllers",
-            asked.join(", ")
-        );
-    }
-
     /// Returns true if no leader sends anything to this node: it is no voter, has no leader, or that cannot reach it.
     fn is_unled(&self) -> bool {
         self.replica().raft(|node| !node.is_voter() || !node.is_led())
-    }
-
-    /// Waits until this node is no voter, or has had no leader for a while.
-    async fn until_unled(&self) {
-        let replica = self.replica();
-        while replica.raft(RaftNode::is_voter) {
-            replica.until(|node| !node.is_voter() || node.leader().is_none()).await;
-            let is_led = replica.until(|node| !node.is_voter() || node.leader().is_some());
-            if self.within(LEADERLESS, is_led).await.is_none() {
-                return;
-            }
-        }
     }
 
     /// Sends one request for metadata to the leader at an address. Returns true if another one may follow at once.
@@ -173,23 +115,6 @@ impl<R: Runtime> Controller<R> {
         // A leader that sends only what this node cannot use would send it again at once, for ever: pause.
         let has_moved = replica.raft(RaftNode::committed) > before;
         if is_idle || has_moved { Fetched::Followed } else { Fetched::Useless }
-    }
-
-    /// Asks all known controllers who leads. Returns the leader's number in Raft, and its address.
-    async fn seek_leader(&self) -> Option<(u64, Endpoint)> {
-        let ask = async |address: Endpoint| (self.find(&address).await, address);
-        let mut answers = pin!(stream::iter(self.controllers()).map(ask).buffer_unordered(ASKED_AT_ONCE));
-        while let Some((view, address)) = answers.next().await {
-            let Some(view) = view else { continue };
-            let Some(leader) = view.leader.filter(|leader| *leader != self.id) else { continue };
-            if view.me.as_ref().is_some_and(|me| me.id == leader) {
-                return Some((leader, address));
-            }
-            if view.leading().is_some() {
-                return self.address_of(leader).map(|address| (leader, address));
-            }
-        }
-        None
     }
 
     fn as_observer(&self) -> Observer {
@@ -272,4 +197,79 @@ impl<R: Runtime> Controller<R> {
             select(pin!(replica.changed()), pin!(self.runtime.sleep(left))).await;
         }
     }
+}
+
+/// Follows the leader while that one sends nothing to this node.
+pub(super) async fn observe<R: Runtime>(controller: Rc<Controller<R>>) {
+    let (mut patience, mut remind_at) = (PATIENCE, controller.now() + FOUND_WITHIN);
+    loop {
+        until_unled(&controller).await;
+        if let Some((leader, address)) = seek_leader(&controller).await {
+            while controller.is_unled() {
+                if controller.replaces_lost_disk() {
+                    controller.warn_first(FORMATTED_LATER.to_owned());
+                }
+                match controller.fetch(&address, patience).await {
+                    Fetched::Followed => {
+                        controller.step(Input::LeaderFound(leader));
+                        patience = PATIENCE;
+                    }
+                    Fetched::Useless => break,
+                    Fetched::Unreached => {
+                        controller.look_for(leader).await;
+                        break;
+                    }
+                    Fetched::Silence => {
+                        patience = (patience * 2).min(PATIENCE_MAX);
+                        break;
+                    }
+                }
+            }
+            remind_at = controller.now() + FOUND_WITHIN;
+        } else if controller.is_unled() && controller.now() >= remind_at {
+            remind_at = controller.now() + REMINDER;
+            warn_of_no_leader(&controller);
+        }
+        controller.runtime.sleep(RETRY).await;
+    }
+}
+
+/// Logs where the leader was looked for: an address in the settings may be wrong.
+fn warn_of_no_leader<R: Runtime>(controller: &Controller<R>) {
+    let asked: Vec<String> = controller.controllers().iter().map(ToString::to_string).collect();
+    tracing::warn!(
+        "no active controller was found at these addresses: {}; waiting until a majority of the controllers is \
+         reachable there with the same security protocol (listener.security.protocol.map). A new cluster requires \
+         all of its initial controllers",
+        asked.join(", ")
+    );
+}
+
+/// Waits until this node is no voter, or has had no leader for a while.
+async fn until_unled<R: Runtime>(controller: &Controller<R>) {
+    let replica = controller.replica();
+    while replica.raft(RaftNode::is_voter) {
+        replica.until(|node| !node.is_voter() || node.leader().is_none()).await;
+        let is_led = replica.until(|node| !node.is_voter() || node.leader().is_some());
+        if controller.within(LEADERLESS, is_led).await.is_none() {
+            return;
+        }
+    }
+}
+
+/// Asks all known controllers who leads. Returns the leader's number in Raft, and its address.
+async fn seek_leader<R: Runtime>(controller: &Controller<R>) -> Option<(u64, Endpoint)> {
+    let ask = async |address: Endpoint| (controller.find(&address).await, address);
+    let mut answers = pin!(stream::iter(controller.controllers()).map(ask).buffer_unordered(ASKED_AT_ONCE));
+    while let Some((view, address)) = answers.next().await {
+        let Some(view) = view else { continue };
+        let Some(leader) = view.leader.filter(|leader| *leader != controller.id) else { continue };
+        if view.me.as_ref().is_some_and(|me| me.id == leader) {
+            return Some((leader, address));
+        }
+        if view.leading().is_some() {
+            return controller.address_of(leader).map(|address| (leader, address));
+        }
+    }
+    None
 }

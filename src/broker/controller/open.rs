@@ -10,6 +10,10 @@ use super::own_stalls::OwnStalls;
 use super::publisher::Publisher;
 use super::replica::Replica;
 use super::{Controller, ControllerHandle, LOG_BYTES_MAX, meta_properties};
+use super::{
+    broker_watch, deliver, demotions, full_disk_hands_over_leaders, leader_watch, log_comparison, observe,
+    periodic_tasks, preferred_leaders, publish, snapshots, stall_watch,
+};
 use crate::fatal::FatalHandler;
 use crate::peers::NameLookups;
 use bytes::Bytes;
@@ -204,28 +208,44 @@ impl<R: Runtime> Controller<R> {
             this.replica().writer.run(&this.runtime, log, &this.fatal, persisted).await;
         }));
         drop(self.runtime.spawn(TaskGroup::Cluster, "controller", Rc::clone(self).commit_commands()));
-        self.spawn(TaskGroup::Replication, "metadata images", Rc::clone(self).publish_images());
-        self.spawn(TaskGroup::Replication, "settings of the file", Rc::clone(self).follow_settings());
-        self.spawn(TaskGroup::Replication, "metadata snapshots", Rc::clone(self).write_snapshots());
+        self.spawn(TaskGroup::Replication, "metadata images", publish::publish_images(Rc::clone(self)));
+        self.spawn(TaskGroup::Replication, "settings of the file", publish::follow_settings(Rc::clone(self)));
+        self.spawn(TaskGroup::Replication, "metadata snapshots", snapshots::write_snapshots(Rc::clone(self)));
         if self.config.tokens().is_some() {
-            self.spawn(TaskGroup::Background, "delegation tokens", Rc::clone(self).remove_ended_tokens());
+            self.spawn(
+                TaskGroup::Background,
+                "delegation tokens",
+                periodic_tasks::remove_ended_tokens(Rc::clone(self)),
+            );
         }
         if !self.config.quorum.is_alone() {
-            self.spawn(TaskGroup::Cluster, "raft ticks", Rc::clone(self).tick());
-            self.spawn(TaskGroup::Cluster, "raft outbox", Rc::clone(self).deliver_messages());
-            self.spawn(TaskGroup::Cluster, "leader watch", Rc::clone(self).watch_leader());
-            self.spawn(TaskGroup::Cluster, "metadata observer", Rc::clone(self).observe());
-            self.spawn(TaskGroup::Cluster, "voter address", Rc::clone(self).keep_address());
-            self.spawn(TaskGroup::Cluster, "cluster upkeep", Rc::clone(self).keep_cluster());
-            self.spawn(TaskGroup::Cluster, "log comparison", Rc::clone(self).elect_without_absent_candidates());
-            self.spawn(TaskGroup::Cluster, "brokers watch", Rc::clone(self).watch_brokers());
-            self.spawn(TaskGroup::Cluster, "preferred leaders", Rc::clone(self).return_leaders());
-            self.spawn(TaskGroup::Cluster, "leaders with room", Rc::clone(self).leave_full_disks());
-            self.spawn(TaskGroup::Cluster, "room for metadata", Rc::clone(self).look_for_room());
-            self.spawn(TaskGroup::Cluster, "stall watch", Rc::clone(self).watch_stalls());
-            self.spawn(TaskGroup::Cluster, "stall reports", Rc::clone(self).report_stalls());
-            self.spawn(TaskGroup::Cluster, "metadata without the disk", Rc::clone(self).follow_without_disk());
-            self.spawn(TaskGroup::Cluster, "demotions", Rc::clone(self).demote_brokers());
+            self.spawn(TaskGroup::Cluster, "raft ticks", periodic_tasks::tick(Rc::clone(self)));
+            self.spawn(TaskGroup::Cluster, "raft outbox", deliver::deliver_messages(Rc::clone(self)));
+            self.spawn(TaskGroup::Cluster, "leader watch", leader_watch::watch_leader(Rc::clone(self)));
+            self.spawn(TaskGroup::Cluster, "metadata observer", observe::observe(Rc::clone(self)));
+            self.spawn(TaskGroup::Cluster, "voter address", periodic_tasks::keep_address(Rc::clone(self)));
+            self.spawn(TaskGroup::Cluster, "cluster upkeep", periodic_tasks::keep_cluster(Rc::clone(self)));
+            self.spawn(
+                TaskGroup::Cluster,
+                "log comparison",
+                log_comparison::elect_without_absent_candidates(Rc::clone(self)),
+            );
+            self.spawn(TaskGroup::Cluster, "brokers watch", broker_watch::watch_brokers(Rc::clone(self)));
+            self.spawn(TaskGroup::Cluster, "preferred leaders", preferred_leaders::return_leaders(Rc::clone(self)));
+            self.spawn(
+                TaskGroup::Cluster,
+                "leaders with room",
+                full_disk_hands_over_leaders::leave_full_disks(Rc::clone(self)),
+            );
+            self.spawn(TaskGroup::Cluster, "room for metadata", periodic_tasks::look_for_room(Rc::clone(self)));
+            self.spawn(TaskGroup::Cluster, "stall watch", stall_watch::watch_stalls(Rc::clone(self)));
+            self.spawn(TaskGroup::Cluster, "stall reports", stall_watch::report_stalls(Rc::clone(self)));
+            self.spawn(
+                TaskGroup::Cluster,
+                "metadata without the disk",
+                stall_watch::follow_without_disk(Rc::clone(self)),
+            );
+            self.spawn(TaskGroup::Cluster, "demotions", demotions::demote_brokers(Rc::clone(self)));
         }
     }
 

@@ -16,37 +16,35 @@ const STEP: usize = 100;
 /// The pause between two steps. A broker that has just come back warms up meanwhile.
 const PAUSE: Duration = Duration::from_secs(1);
 
-impl<R: Runtime> Controller<R> {
-    /// While this node is the active controller, looks regularly for partitions whose leader is not their first
-    /// replica.
-    pub(super) async fn return_leaders(self: Rc<Self>) {
-        let at_start = DynamicValues::default();
-        if !self.config.flag(at_start, "auto.leader.rebalance.enable") {
-            return;
-        }
-        let interval = self.config.integer("leader.imbalance.check.interval.seconds").unsigned_abs();
-        let replica = Rc::clone(self.replica());
+/// While this node is the active controller, looks regularly for partitions whose leader is not their first
+/// replica.
+pub(super) async fn return_leaders<R: Runtime>(controller: Rc<Controller<R>>) {
+    let at_start = DynamicValues::default();
+    if !controller.config.flag(at_start, "auto.leader.rebalance.enable") {
+        return;
+    }
+    let interval = controller.config.integer("leader.imbalance.check.interval.seconds").unsigned_abs();
+    let replica = Rc::clone(controller.replica());
+    loop {
+        replica.until(RaftNode::may_decide).await;
+        controller.runtime.sleep(Duration::from_secs(interval)).await;
+        let mut elected = 0;
         loop {
-            replica.until(RaftNode::may_decide).await;
-            self.runtime.sleep(Duration::from_secs(interval)).await;
-            let mut elected = 0;
-            loop {
-                let partitions = displaced(&replica.image(), &|id| self.disk_of(id), STEP);
-                let count = partitions.len();
-                if count == 0 {
-                    break;
-                }
-                let command = Command::ElectLeaders { election: Election::Preferred, partitions };
-                // An error means that another node decides, or that the disk is full.
-                if self.commands.commit(command, None).await.is_err() {
-                    break;
-                }
-                elected += count;
-                self.runtime.sleep(PAUSE).await;
+            let partitions = displaced(&replica.image(), &|id| controller.disk_of(id), STEP);
+            let count = partitions.len();
+            if count == 0 {
+                break;
             }
-            if elected > 0 {
-                tracing::info!("elected the preferred leader for {elected} partitions");
+            let command = Command::ElectLeaders { election: Election::Preferred, partitions };
+            // An error means that another node decides, or that the disk is full.
+            if controller.commands.commit(command, None).await.is_err() {
+                break;
             }
+            elected += count;
+            controller.runtime.sleep(PAUSE).await;
+        }
+        if elected > 0 {
+            tracing::info!("elected the preferred leader for {elected} partitions");
         }
     }
 }

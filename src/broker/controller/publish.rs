@@ -56,25 +56,25 @@ impl<R: Runtime> Controller<R> {
     pub fn handle(&self) -> Option<ControllerHandle> {
         self.publisher.handle()
     }
+}
 
-    /// Tells the shards each time settings in the file of this node have changed.
-    pub(super) async fn follow_settings(self: Rc<Self>) {
-        loop {
-            self.config.changed().await;
-            self.publisher.settings_changed();
-        }
+/// Tells the shards each time settings in the file of this node have changed.
+pub(super) async fn follow_settings<R: Runtime>(controller: Rc<Controller<R>>) {
+    loop {
+        controller.config.changed().await;
+        controller.publisher.settings_changed();
     }
+}
 
-    /// Publishes each new image.
-    pub(super) async fn publish_images(self: Rc<Self>) {
-        let replica = Rc::clone(self.replica());
-        let next = || replica.next_image().or_else(|| self.publisher.take_again());
-        loop {
-            match self.publisher.is_active().then(next).flatten() {
-                Some(image) => self.publisher.publish(image, self.node_id()).await,
-                None => {
-                    select(pin!(replica.changed()), pin!(self.publisher.changed())).await;
-                }
+/// Publishes each new image.
+pub(super) async fn publish_images<R: Runtime>(controller: Rc<Controller<R>>) {
+    let replica = Rc::clone(controller.replica());
+    let next = || replica.next_image().or_else(|| controller.publisher.take_again());
+    loop {
+        match controller.publisher.is_active().then(next).flatten() {
+            Some(image) => controller.publisher.publish(image, controller.node_id()).await,
+            None => {
+                select(pin!(replica.changed()), pin!(controller.publisher.changed())).await;
             }
         }
     }

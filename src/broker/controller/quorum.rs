@@ -110,56 +110,6 @@ impl<R: Runtime> Controller<R> {
         }
     }
 
-    /// Adds the nodes that ask for a vote and may have one, see [`plan`].
-    pub(super) async fn admit_voters(&self) {
-        let (replica, image, now) = (self.replica(), self.image(), self.now());
-        // The record of the first voter follows in a moment.
-        if replica.raft(RaftNode::is_changing_voters) || image.voters.is_empty() {
-            return;
-        }
-        let named: Vec<BrokerId> = self.config.quorum.voters.iter().map(|named| BrokerId(named.node)).collect();
-        let (voters, mut candidates) = {
-            let followers = self.followers.borrow();
-            let is_active = |id: u64| id == self.id || followers.is_active(id, now);
-            let known = |voter: &Voter| KnownVoter { voter: voter.clone(), is_active: is_active(voter.id) };
-            let voters: Vec<KnownVoter> = image.voters.values().map(known).collect();
-            (voters, followers.candidates(now))
-        };
-        let change = loop {
-            let Some(change) = plan(&voters, &named, &candidates) else { return };
-            let unfit = self.first_unfit(&change.add).await;
-            let Some(id) = unfit else { break change };
-            candidates.retain(|candidate| candidate.id != id);
-        };
-        let nodes = change.add.iter().map(|voter| voter.node.to_string()).collect::<Vec<_>>().join(", ");
-        if replica.raft(RaftNode::is_sole_voter) && !self.config.quorum.needs_others() {
-            // For the same reason, `change_voters` refuses those that somebody adds.
-            return self.warn_first(format!(
-                "cannot add nodes {nodes} as voters: the settings of node {}, the active controller, {NAMES_NO_OTHER}",
-                self.config.node_id
-            ));
-        }
-        let replaced = change.remove.len();
-        match self.commands.change_voters(change.add, change.remove).await {
-            Ok(_) => tracing::info!(replaced, "added nodes {nodes} as voters of the metadata quorum"),
-            Err(why) => tracing::warn!("failed to add nodes {nodes} as voters; will retry: {why:?}"),
-        }
-    }
-
-    /// Returns the number in Raft of the first of these nodes that cannot vote yet. They follow this leader, but it may
-    /// not reach them: behind a firewall, for example, or at a wrong address. If such nodes were two of three voters,
-    /// the metadata could not change any more.
-    async fn first_unfit(&self, nodes: &[Voter]) -> Option<u64> {
-        for voter in nodes {
-            if let Some(problem) = self.obstacle(voter).await {
-                // The next look finds the same.
-                self.warn_first(format!("cannot add node {} as a voter yet: it {problem}", voter.node));
-                return Some(voter.id);
-            }
-        }
-        None
-    }
-
     /// Returns the numbers in Raft of the other voters that answer. The one with most entries comes last.
     fn successors(&self) -> Vec<u64> {
         let (mut others, now) = (self.replica().raft(RaftNode::progress), self.now());
@@ -195,4 +145,54 @@ impl<R: Runtime> Controller<R> {
             self.within(SUCCESSOR_WITHIN, has_successor).await;
         }
     }
+}
+
+/// Adds the nodes that ask for a vote and may have one, see [`plan`].
+pub(super) async fn admit_voters<R: Runtime>(controller: &Controller<R>) {
+    let (replica, image, now) = (controller.replica(), controller.image(), controller.now());
+    // The record of the first voter follows in a moment.
+    if replica.raft(RaftNode::is_changing_voters) || image.voters.is_empty() {
+        return;
+    }
+    let named: Vec<BrokerId> = controller.config.quorum.voters.iter().map(|named| BrokerId(named.node)).collect();
+    let (voters, mut candidates) = {
+        let followers = controller.followers.borrow();
+        let is_active = |id: u64| id == controller.id || followers.is_active(id, now);
+        let known = |voter: &Voter| KnownVoter { voter: voter.clone(), is_active: is_active(voter.id) };
+        let voters: Vec<KnownVoter> = image.voters.values().map(known).collect();
+        (voters, followers.candidates(now))
+    };
+    let change = loop {
+        let Some(change) = plan(&voters, &named, &candidates) else { return };
+        let unfit = first_unfit(controller, &change.add).await;
+        let Some(id) = unfit else { break change };
+        candidates.retain(|candidate| candidate.id != id);
+    };
+    let nodes = change.add.iter().map(|voter| voter.node.to_string()).collect::<Vec<_>>().join(", ");
+    if replica.raft(RaftNode::is_sole_voter) && !controller.config.quorum.needs_others() {
+        // For the same reason, `change_voters` refuses those that somebody adds.
+        return controller.warn_first(format!(
+            "cannot add nodes {nodes} as voters: the settings of node {}, the active controller, {NAMES_NO_OTHER}",
+            controller.config.node_id
+        ));
+    }
+    let replaced = change.remove.len();
+    match controller.commands.change_voters(change.add, change.remove).await {
+        Ok(_) => tracing::info!(replaced, "added nodes {nodes} as voters of the metadata quorum"),
+        Err(why) => tracing::warn!("failed to add nodes {nodes} as voters; will retry: {why:?}"),
+    }
+}
+
+/// Returns the number in Raft of the first of these nodes that cannot vote yet. They follow this leader, but it may
+/// not reach them: behind a firewall, for example, or at a wrong address. If such nodes were two of three voters,
+/// the metadata could not change any more.
+async fn first_unfit<R: Runtime>(controller: &Controller<R>, nodes: &[Voter]) -> Option<u64> {
+    for voter in nodes {
+        if let Some(problem) = controller.obstacle(voter).await {
+            // The next look finds the same.
+            controller.warn_first(format!("cannot add node {} as a voter yet: it {problem}", voter.node));
+            return Some(voter.id);
+        }
+    }
+    None
 }

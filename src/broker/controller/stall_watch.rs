@@ -32,117 +32,118 @@ impl<R: Runtime> Controller<R> {
     pub(super) fn thresholds(&self) -> Thresholds {
         Thresholds::from_millis(self.config.integer(THRESHOLD_KEY))
     }
+}
 
-    /// Checks this node until it stops.
-    pub(super) async fn watch_stalls(self: Rc<Self>) {
-        let (replica, thresholds) = (Rc::clone(self.replica()), self.thresholds());
-        let (mut check, mut open) = (SelfCheck::new(thresholds), OpenChecks::default());
-        let session = Duration::from_millis(self.config.integer("broker.session.timeout.ms").unsigned_abs());
-        loop {
-            let next = self.runtime.now().plus(thresholds.check_interval());
-            // While one core is stopped, the others get no new metadata.
-            let lease = match self.own_stalls.symptom.get() {
-                Some(Symptom::StoppedCore(_)) => Some(Monotonic::default()),
-                _ => self.own_stalls.heartbeat_accepted.get().map(|sent| sent.plus(session / 2)),
-            };
-            let cores = self.sample_cores(&mut open, lease, next).await;
-            let report = check.check(replica.writer.times.sample(self.now()), &cores, self.now());
-            if let Some(core) = check.core_silent_for(thresholds.dead()) {
-                let seconds = thresholds.dead().as_secs_f64();
-                (self.fatal)(ExitReason::Shard, &format!("core {core} has not responded for {seconds} s"));
-            }
-            self.note_symptom(report.symptom);
-            // A node that is starting up relies on its own copy of the metadata being as new as that of its shards.
-            replica.publish_before_stored(check.is_waiting_for_disk() && !cores.is_empty());
-            if report != Report::default() {
-                *self.own_stalls.unsent.borrow_mut() = Some(report);
-            }
-            self.own_stalls.checked.notify_all();
-            self.judge_stalls();
-            self.runtime.sleep(next.since(self.runtime.now())).await;
-        }
-    }
-
-    /// Returns the sample of each core that responds before `until`; no core while the shards do not run.
-    async fn sample_cores(
-        &self,
-        open: &mut OpenChecks,
-        lease: Option<Monotonic>,
-        until: Monotonic,
-    ) -> Vec<Option<CoreSample>> {
-        let Some(mesh) = self.publisher.mesh() else { return Vec::new() };
-        for core in ShardId::all(mesh.count()).filter(|core| open.cores.insert(*core)) {
-            let (mesh, symptom) = (mesh.clone(), self.own_stalls.symptom.get());
-            open.responses.push(Box::pin(async move {
-                match mesh.probe(core, Request::Check { lease, symptom }).await {
-                    Ok(Reply::Checked(sample)) => (core, sample),
-                    Ok(other) => unreachable!("expected the sample of a core, got {other:?}"),
-                    // The node is shutting down.
-                    Err(_) => (core, CoreSample::default()),
-                }
-            }));
-        }
-        let mut samples = vec![None; mesh.count()];
-        let collect = async {
-            while let Some((core, sample)) = open.responses.next().await {
-                open.cores.remove(&core);
-                samples[usize::from(core.0)] = Some(sample);
-            }
+/// Checks this node until it stops.
+pub(super) async fn watch_stalls<R: Runtime>(controller: Rc<Controller<R>>) {
+    let (replica, thresholds) = (Rc::clone(controller.replica()), controller.thresholds());
+    let (mut check, mut open) = (SelfCheck::new(thresholds), OpenChecks::default());
+    let session = Duration::from_millis(controller.config.integer("broker.session.timeout.ms").unsigned_abs());
+    loop {
+        let next = controller.runtime.now().plus(thresholds.check_interval());
+        // While one core is stopped, the others get no new metadata.
+        let lease = match controller.own_stalls.symptom.get() {
+            Some(Symptom::StoppedCore(_)) => Some(Monotonic::default()),
+            _ => controller.own_stalls.heartbeat_accepted.get().map(|sent| sent.plus(session / 2)),
         };
-        select(pin!(collect), pin!(self.runtime.sleep(until.since(self.runtime.now())))).await;
-        samples
+        let cores = sample_cores(&controller, &mut open, lease, next).await;
+        let report = check.check(replica.writer.times.sample(controller.now()), &cores, controller.now());
+        if let Some(core) = check.core_silent_for(thresholds.dead()) {
+            let seconds = thresholds.dead().as_secs_f64();
+            (controller.fatal)(ExitReason::Shard, &format!("core {core} has not responded for {seconds} s"));
+        }
+        note_symptom(&controller, report.symptom);
+        // A node that is starting up relies on its own copy of the metadata being as new as that of its shards.
+        replica.publish_before_stored(check.is_waiting_for_disk() && !cores.is_empty());
+        if report != Report::default() {
+            *controller.own_stalls.unsent.borrow_mut() = Some(report);
+        }
+        controller.own_stalls.checked.notify_all();
+        controller.judge_stalls();
+        controller.runtime.sleep(next.since(controller.runtime.now())).await;
     }
+}
 
-    fn note_symptom(&self, symptom: Option<Symptom>) {
-        if self.own_stalls.symptom.replace(symptom) == symptom {
-            return;
+/// Returns the sample of each core that responds before `until`; no core while the shards do not run.
+async fn sample_cores<R: Runtime>(
+    controller: &Controller<R>,
+    open: &mut OpenChecks,
+    lease: Option<Monotonic>,
+    until: Monotonic,
+) -> Vec<Option<CoreSample>> {
+    let Some(mesh) = controller.publisher.mesh() else { return Vec::new() };
+    for core in ShardId::all(mesh.count()).filter(|core| open.cores.insert(*core)) {
+        let (mesh, symptom) = (mesh.clone(), controller.own_stalls.symptom.get());
+        open.responses.push(Box::pin(async move {
+            match mesh.probe(core, Request::Check { lease, symptom }).await {
+                Ok(Reply::Checked(sample)) => (core, sample),
+                Ok(other) => unreachable!("expected the sample of a core, got {other:?}"),
+                // The node is shutting down.
+                Err(_) => (core, CoreSample::default()),
+            }
+        }));
+    }
+    let mut samples = vec![None; mesh.count()];
+    let collect = async {
+        while let Some((core, sample)) = open.responses.next().await {
+            open.cores.remove(&core);
+            samples[usize::from(core.0)] = Some(sample);
         }
-        let directory = self.config.data_dir.display();
-        match symptom {
-            Some(Symptom::SlowDisk) => tracing::warn!("writes to {directory} are slow; check the disk and its load"),
-            Some(Symptom::HungDisk) => {
-                tracing::warn!("a write to {directory} hangs; check the disk and the kernel log")
+    };
+    select(pin!(collect), pin!(controller.runtime.sleep(until.since(controller.runtime.now())))).await;
+    samples
+}
+
+fn note_symptom<R: Runtime>(controller: &Controller<R>, symptom: Option<Symptom>) {
+    if controller.own_stalls.symptom.replace(symptom) == symptom {
+        return;
+    }
+    let directory = controller.config.data_dir.display();
+    match symptom {
+        Some(Symptom::SlowDisk) => tracing::warn!("writes to {directory} are slow; check the disk and its load"),
+        Some(Symptom::HungDisk) => {
+            tracing::warn!("a write to {directory} hangs; check the disk and the kernel log")
+        }
+        Some(Symptom::StoppedCore(core)) => {
+            tracing::warn!("core {core} is not responding; check what else runs on its CPU");
+        }
+        None => tracing::info!("the disk and all cores are responding normally again"),
+    }
+}
+
+/// Sends reports to the active controller until the node stops. A report is no command: it needs neither a commit nor
+/// current metadata. One that is lost, or refused by an older version, is replaced by the next.
+pub(super) async fn report_stalls<R: Runtime>(controller: Rc<Controller<R>>) {
+    loop {
+        let Some(report) = controller.own_stalls.unsent.take() else {
+            controller.own_stalls.checked.notified().await;
+            continue;
+        };
+        match controller.leader() {
+            Leader::Here => controller.take_report(controller.node_id(), report),
+            Leader::At(address) => {
+                let request =
+                    NodeRequest::Stalls { cluster_id: controller.cluster_id(), node: controller.node_id(), report };
+                drop(controller.ask(&address, &request, &[], ACCEPTED_WITHIN).await);
             }
-            Some(Symptom::StoppedCore(core)) => {
-                tracing::warn!("core {core} is not responding; check what else runs on its CPU");
-            }
-            None => tracing::info!("the disk and all cores are responding normally again"),
+            Leader::Unknown => {}
         }
     }
+}
 
-    /// Sends reports to the active controller until the node stops. A report is no command: it needs neither a commit nor
-    /// current metadata. One that is lost, or refused by an older version, is replaced by the next.
-    pub(super) async fn report_stalls(self: Rc<Self>) {
-        loop {
-            let Some(report) = self.own_stalls.unsent.take() else {
-                self.own_stalls.checked.notified().await;
-                continue;
-            };
-            match self.leader() {
-                Leader::Here => self.take_report(self.node_id(), report),
-                Leader::At(address) => {
-                    let request = NodeRequest::Stalls { cluster_id: self.cluster_id(), node: self.node_id(), report };
-                    drop(self.ask(&address, &request, &[], ACCEPTED_WITHIN).await);
-                }
-                Leader::Unknown => {}
-            }
+/// Fetches committed metadata while the disk of this voter hangs. The leader of the quorum may have stopped sending
+/// it, because this voter confirms nothing; the shards would never learn that other brokers lead their partitions.
+pub(super) async fn follow_without_disk<R: Runtime>(controller: Rc<Controller<R>>) {
+    let replica = Rc::clone(controller.replica());
+    loop {
+        let checked = controller.own_stalls.checked.notified();
+        if replica.publishes_before_stored()
+            && replica.raft(|node| node.is_voter() && node.is_led())
+            && let Leader::At(address) = controller.leader()
+            && controller.follow_once(&address).await
+        {
+            continue;
         }
-    }
-
-    /// Fetches committed metadata while the disk of this voter hangs. The leader of the quorum may have stopped sending
-    /// it, because this voter confirms nothing; the shards would never learn that other brokers lead their partitions.
-    pub(super) async fn follow_without_disk(self: Rc<Self>) {
-        let replica = Rc::clone(self.replica());
-        loop {
-            let checked = self.own_stalls.checked.notified();
-            if replica.publishes_before_stored()
-                && replica.raft(|node| node.is_voter() && node.is_led())
-                && let Leader::At(address) = self.leader()
-                && self.follow_once(&address).await
-            {
-                continue;
-            }
-            checked.await;
-        }
+        checked.await;
     }
 }
