@@ -31,6 +31,7 @@
 //! | `stall_watch`, `own_stalls`, `demotions` | checks this node for stalls; demotes nodes that are stalled |
 //! | `log_comparison` | elects after a comparison of logs |
 //! | `lost_records` | names partitions that have lost records |
+//! | `helper_threads` | the threads for blocking work |
 //! | `handle` | what a shard has of all this |
 //! | `status` | how far this node is behind, and what else the metrics show of it |
 //! | `apply_image`, `settings` | what an image means for the log of a shard |
@@ -48,6 +49,7 @@ mod error;
 mod first_users;
 mod full_disk_hands_over_leaders;
 mod handle;
+mod helper_threads;
 mod leader_watch;
 mod log;
 mod log_comparison;
@@ -82,7 +84,7 @@ pub use apply_image::{apply_image, apply_settings, is_for_same_process, partitio
 pub use change_log::Requester;
 pub use error::ControllerError;
 pub use handle::{CONTROLLER_SHARD, ControllerHandle};
-pub use open::ControllerHelpers;
+pub use helper_threads::ControllerHelpers;
 pub use status::QuorumStatus;
 
 use crate::fatal::FatalHandler;

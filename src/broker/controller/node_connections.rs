@@ -2,7 +2,7 @@
 //! connection in order, and a request without an answer in time closes its connection. So requests that wait for each
 //! other must not share one, and those that must not be late share none with any that may take long.
 
-use super::open::ControllerHelpers;
+use super::helper_threads::ControllerHelpers;
 use crate::peers::Peers;
 use crate::security::outgoing::Outgoing;
 use coreline_io::{Runtime, TaskGroup};

@@ -3,6 +3,7 @@
 use super::command_queue::CommandQueue;
 use super::error::ControllerError;
 use super::first_users::FirstUsers;
+use super::helper_threads::ControllerHelpers;
 use super::log::{self, MetadataLog, Opened};
 use super::new_cluster::become_new_voter;
 use super::node_connections::Lines;
@@ -15,7 +16,6 @@ use super::{
     periodic_tasks, preferred_leaders, publish, snapshots, stall_watch,
 };
 use crate::fatal::FatalHandler;
-use crate::peers::NameLookups;
 use bytes::Bytes;
 use coreline_io::sync::Notify;
 use coreline_io::{Runtime, TaskGroup};
@@ -32,22 +32,12 @@ use coreline_pure::controller::{ClusterImage, Member, MetadataRecord};
 use coreline_pure::ids::BrokerId;
 use coreline_pure::stalls::verdicts::Verdicts;
 use coreline_pure::stalls::{THRESHOLD_KEY, Thresholds};
-use coreline_shards::Blocking;
 use std::cell::{Cell, OnceCell, RefCell};
 use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 use uuid::Uuid;
-
-/// Threads for work of the controller that would block its core.
-#[derive(Clone, Debug)]
-pub struct ControllerHelpers {
-    /// They look up names.
-    pub lookups: NameLookups,
-    /// They complete TLS handshakes, hash passwords, and encode snapshots.
-    pub workers: Blocking,
-}
 
 impl<R: Runtime> Controller<R> {
     /// Reads the metadata of this node. [`start`](Self::start) begins to use it.
