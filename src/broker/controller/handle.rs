@@ -17,6 +17,8 @@ use std::time::Duration;
 
 /// The shard that runs the controller.
 pub const CONTROLLER_SHARD: ShardId = ShardId(0);
+/// How long the active controller may take to confirm that this broker has the newest metadata.
+const CONFIRMED_WITHIN: Duration = Duration::from_secs(1);
 
 type Submit = Rc<dyn Fn(Command) -> LocalBoxFuture<'static, Result<Outcome, CommandError>>>;
 type CallQuorum = Rc<dyn Fn(QuorumCall) -> LocalBoxFuture<'static, QuorumAnswer>>;
@@ -125,6 +127,12 @@ impl ControllerHandle {
                 Err(CommandError::new(ErrorCode::RequestTimedOut, message))
             }
         }
+    }
+
+    /// Returns true if the active controller confirms in time that no metadata is newer than `index`.
+    pub async fn is_newest<R: Runtime>(&self, runtime: &R, index: u64) -> bool {
+        let quorum = self.call_quorum_within(runtime, QuorumCall::Describe, CONFIRMED_WITHIN).await;
+        quorum.is_ok_and(|quorum| quorum.committed <= index)
     }
 
     /// Returns the newest image on this shard.

@@ -12,6 +12,7 @@ use coreline_pure::ids::{LeaderEpoch, Offset};
 use coreline_pure::security::Resource;
 use coreline_pure::security::acl::Operation;
 use coreline_store::EpochEnd;
+use kafka_protocol::messages::offset_for_leader_epoch_request::OffsetForLeaderPartition;
 use kafka_protocol::messages::offset_for_leader_epoch_response::{EpochEndOffset, OffsetForLeaderTopicResult};
 use kafka_protocol::messages::{OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse};
 
@@ -28,6 +29,14 @@ pub(super) async fn handle<R: Runtime>(
     let image = shard.image();
     let unknown = EpochEnd { leader_epoch: LeaderEpoch(-1), end_offset: Offset(-1) };
     let is_broker = context.rights.sees(Operation::ClusterAction, Resource::Cluster);
+    // A client that knows a later epoch may have read from this broker's successor. It would take "unknown epoch" for a
+    // truncation, and reset its offset. But the epoch may also be that of a deleted topic with the same name.
+    let is_later = |name: &str, asked: &OffsetForLeaderPartition| {
+        let known = image.topic(name).and_then(|topic| topic.partition(asked.partition));
+        known.is_some_and(|known| known.replicas.len() > 1 && known.leader_epoch.0 < asked.leader_epoch)
+    };
+    let may_be_replaced = request.topics.iter().any(|t| t.partitions.iter().any(|p| is_later(&t.topic, p)))
+        && !shard.controller.is_newest(&shard.runtime, image.index).await;
     let partitions = request.topics.iter().flat_map(|topic| {
         let named = Resource::Topic(&topic.topic);
         let allowed = if is_broker { Ok(()) } else { context.rights.check(Operation::Describe, named) };
@@ -36,6 +45,9 @@ pub(super) async fn handle<R: Runtime>(
     let lookups = partitions.map(|(name, allowed, partition)| {
         allowed.map_err(refused)?;
         let resolved = by_name(shard, &image, name, partition.partition, led_partition).map_err(refused)?;
+        if may_be_replaced && is_later(name, partition) {
+            return Err(refused(ErrorCode::UnknownLeaderEpoch));
+        }
         let epoch = LeaderEpoch(partition.leader_epoch);
         let current_leader_epoch = known_epoch(partition.current_leader_epoch);
         Ok((resolved.shard, EpochEndLookup { id: resolved.id, epoch, current_leader_epoch }))

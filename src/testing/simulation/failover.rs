@@ -7,12 +7,18 @@
 //! CORELINE_LOG=debug cargo test … failover::a_leader_stops -- --nocapture             with the log of the servers
 //! ```
 
+use crate::client::Connection;
+use crate::groups::text;
+use crate::producer::REQUEST_TIMEOUT;
 use crate::records::{self, Codec, RecordId, Sequence};
 use crate::scenario::Scenario;
-use crate::small_cluster::{ALL, produce, scenario, with_cluster, with_cluster_of};
+use crate::small_cluster::{ALL, TOPIC, lost, produce, scenario, with_cluster, with_cluster_of};
+use crate::topics::ServerNumber;
 use crate::world::World;
 use coreline::error_code::ErrorCode;
 use coreline_io::Clock;
+use kafka_protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
+use kafka_protocol::messages::{OffsetForLeaderEpochRequest, TopicName};
 use std::time::Duration;
 
 #[test]
@@ -97,6 +103,33 @@ fn a_leader_that_was_replaced_does_not_blame_a_producer_for_a_gap() {
             if is_refused(&answer, ErrorCode::OutOfOrderSequenceNumber) { Ok(()) } else { Err(format!("{answer:?}")) }
         };
         cluster.until("a real gap is named", is_named).await;
+    });
+}
+
+/// Asks a server where an epoch ends that it does not know. Returns the error code and the offset.
+async fn end_of_later_epoch(world: &World, server: ServerNumber) -> Result<(i16, i64), String> {
+    let partition = OffsetForLeaderPartition::default().with_current_leader_epoch(-1).with_leader_epoch(1000);
+    let topic = OffsetForLeaderTopic::default().with_topic(TopicName(text(TOPIC))).with_partitions(vec![partition]);
+    let request = OffsetForLeaderEpochRequest::default().with_topics(vec![topic]);
+    let connection = Connection::open_to(world, "consumer", server).await.map_err(lost)?;
+    let answer = connection.call(4, &request, REQUEST_TIMEOUT).await.map_err(lost)?;
+    Ok((answer.topics[0].partitions[0].error_code, answer.topics[0].partitions[0].end_offset))
+}
+
+#[test]
+fn a_leader_that_was_replaced_does_not_report_a_truncation() {
+    with_cluster(async |cluster| {
+        let old = cluster.leader().await;
+        for other in cluster.world.brokers().into_iter().filter(|other| *other != old) {
+            cluster.cut(old, other);
+        }
+        let new = cluster.next_leader(old).await;
+        assert_eq!(end_of_later_epoch(&cluster.world, old).await, Ok((ErrorCode::UnknownLeaderEpoch.code(), -1)));
+        let is_unknown = async |world: &World| match end_of_later_epoch(world, new).await? {
+            (0, -1) => Ok(()),
+            other => Err(format!("{other:?}")),
+        };
+        cluster.until("the current leader reports an epoch that never existed", is_unknown).await;
     });
 }
 

@@ -9,19 +9,15 @@ use crate::Shard;
 use crate::net::Session;
 use crate::net::recent_refusals::RecentRefusals;
 use coreline_io::Runtime;
-use coreline_pure::controller::node_messages::QuorumCall;
 use coreline_pure::error_code::ErrorCode;
 use coreline_pure::protocol::produce::{PartitionOutcome, TopicOutcome};
 use std::cell::RefCell;
 use std::rc::Rc;
-use std::time::Duration;
 
 const GAP: ErrorCode = ErrorCode::OutOfOrderSequenceNumber;
 /// Errors after which a producer sends the same batch again.
 const PASSING: [ErrorCode; 3] =
     [ErrorCode::NotLeaderOrFollower, ErrorCode::NotEnoughReplicas, ErrorCode::KafkaStorageError];
-/// How long the active controller may take to confirm that this broker has the newest metadata.
-const CONFIRMED_WITHIN: Duration = Duration::from_secs(1);
 
 /// What is known of a Produce request besides its outcomes.
 pub(in crate::handlers) struct GapCheck {
@@ -43,8 +39,7 @@ impl GapCheck {
     pub(in crate::handlers) async fn excuse<R: Runtime>(self, shard: &Shard<R>, topics: &mut [TopicOutcome]) {
         excuse_after_refusals(&mut self.session.borrow_mut().refusals, self.request, topics);
         let Some(led_by) = self.led_by.filter(|_| gaps(topics).next().is_some()) else { return };
-        let quorum = shard.controller.call_quorum_within(&shard.runtime, QuorumCall::Describe, CONFIRMED_WITHIN).await;
-        if quorum.is_ok_and(|quorum| quorum.committed <= led_by) {
+        if shard.controller.is_newest(&shard.runtime, led_by).await {
             return;
         }
         for gap in gaps(topics) {
