@@ -307,6 +307,18 @@ pub type HighWatermarkHook = Rc<dyn Fn(PartitionId, EndOffsets)>;
 /// Called whenever the committed end of a log with the role [`Role::Leader`] moves. Must not block.
 pub type CommitHook = Rc<dyn Fn(PartitionId, Offset)>;
 
+/// What has happened to the uncommitted batches that a leader offers to its followers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Offer {
+    /// Followers can fetch more.
+    Extended,
+    /// An append was rejected, because offered batches were removed in this leader epoch. The log needs a new epoch.
+    Retracted(LeaderEpoch),
+}
+
+/// Called for each [`Offer`]. Must not block, and must not append.
+pub type OfferHook = Rc<dyn Fn(PartitionId, Offer)>;
+
 /// Called when a marker is committed; must not block, and must not append.
 pub type MarkerHook = Rc<dyn Fn(&TxnMarker)>;
 
@@ -378,7 +390,7 @@ pub enum Isolation {
     ReadUncommitted,
     /// Up to the last stable offset.
     ReadCommitted,
-    /// Up to the end of what the leader has committed on its own disk: for its followers.
+    /// Up to the end of what the leader has committed on its own disk, or [offers](Offer): for its followers.
     Replica,
 }
 

@@ -381,6 +381,7 @@ fn is_vital(waiting: &Waiting) -> bool {
                 | Command::ReportLogs { .. }
                 | Command::ElectLongestLogs { .. }
                 | Command::RefuseTruncations { .. }
+                | Command::RenewLeaderEpochs { .. }
         ),
         Work::Voters(..) => true,
     }

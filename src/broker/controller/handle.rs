@@ -240,6 +240,7 @@ fn is_single(command: &Command) -> bool {
             | Command::LoseRecords { .. }
             | Command::ReportLogs { .. }
             | Command::RefuseTruncations { .. }
+            | Command::RenewLeaderEpochs { .. }
             | Command::AllocateProducerIds
     )
 }

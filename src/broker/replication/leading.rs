@@ -82,24 +82,32 @@ impl<R: Runtime> Replication<R> {
 
     /// Notes that this broker has committed records of a partition that it leads.
     pub(super) fn committed(&self, id: PartitionId, end: i64) {
-        let waiting: Vec<Rc<Serving>> = match self.led.borrow_mut().get_mut(&id) {
+        match self.led.borrow_mut().get_mut(&id) {
             Some(led) => {
                 led.end = end;
                 self.watch(id, led);
                 led.sessions.retain(|session| !session.is_over());
                 self.expect_followers(id, led);
-                led.sessions.iter().filter(|session| session.has_records(id)).cloned().collect()
             }
             None => return,
-        };
-        waiting.iter().for_each(|session| session.wake());
+        }
+        self.wake_followers(id);
         self.move_high_watermark(id);
     }
 
-    /// Notes that the followers of a partition owe an acknowledgement. One that is known to be stalled is not waited for.
+    /// Wakes the requests of followers that wait for records of a partition.
+    pub(super) fn wake_followers(&self, id: PartitionId) {
+        if let Some(led) = self.led.borrow().get(&id) {
+            led.sessions.iter().filter(|session| session.has_records(id)).for_each(|session| session.wake());
+        }
+    }
+
+    /// Notes that the followers owe an acknowledgement, unless they have committed the records before this broker. One that
+    /// is known to be stalled is not waited for.
     fn expect_followers(&self, id: PartitionId, led: &Led) {
         let now = self.now();
-        led.sessions.iter().for_each(|session| self.expect_acknowledgement(session, now));
+        let lacks_records = |session: &&Rc<Serving>| led.leading.has_waited_for(session.follower.0, led.end, now);
+        led.sessions.iter().filter(lacks_records).for_each(|session| self.expect_acknowledgement(session, now));
         if self.follower_watch.standings.borrow().stalled().any(|follower| led.leading.is_in_sync(follower)) {
             self.check_isr_now(id);
         }

@@ -16,11 +16,13 @@
 //! | `damaged` | partitions whose files are damaged here |
 //! | `full_disk_leaves_isr` | leaves the in-sync replicas while the disk has no room |
 //! | `guarded_truncation`, `log_reports` | keep a leader that has lost records from deleting those of other replicas |
+//! | `epoch_renewals` | new leader epochs, after a full disk has rejected batches that followers may have |
 //! | `lag_report` | how far followers are behind, for metrics |
 
 mod catching_up;
 mod core_check;
 mod damaged;
+mod epoch_renewals;
 mod follower_watch;
 mod following;
 mod full_disk_leaves_isr;
@@ -35,9 +37,11 @@ mod throttles;
 use crate::Shard;
 use coreline_io::sync::Notify;
 use coreline_io::{Runtime, TaskGroup};
+use coreline_pure::controller::features::REPLICATION_VERSION;
 use coreline_pure::controller::{ClusterImage, PartitionImage, TopicImage};
 use coreline_pure::ids::{BrokerId, LeaderEpoch, PartitionId};
 use coreline_pure::stalls::{THRESHOLD_KEY, Thresholds};
+use coreline_store::Offer;
 use follower_watch::FollowerWatch;
 use following::{Fetcher, Purpose};
 use futures_util::future::{LocalBoxFuture, select};
@@ -71,6 +75,7 @@ pub struct Replication<R: Runtime> {
     /// Partitions whose log start is being moved to that of their leader.
     moving_starts: RefCell<BTreeSet<PartitionId>>,
     truncations: Rc<guarded_truncation::TruncationGuard>,
+    renewals: Rc<epoch_renewals::EpochRenewals>,
     throttles: RefCell<Throttles>,
     /// Partitions led here in which a follower may be late, or get in sync. The others are at rest.
     watched: RefCell<BTreeSet<PartitionId>>,
@@ -117,6 +122,7 @@ impl<R: Runtime> Replication<R> {
             followed: RefCell::default(),
             moving_starts: RefCell::default(),
             truncations: Rc::default(),
+            renewals: Rc::default(),
             throttles: RefCell::default(),
             watched: RefCell::default(),
             candidates: RefCell::default(),
@@ -145,7 +151,19 @@ impl<R: Runtime> Replication<R> {
         this.spawn("damaged replicas", Rc::clone(&this).replace_damaged());
         this.spawn("log reports", Rc::clone(&this).report_logs());
         this.spawn("refused truncations", Rc::clone(&this.truncations).report_refusals(Rc::clone(shard)));
+        this.spawn("new leader epochs", Rc::clone(&this.renewals).run(Rc::clone(shard)));
         this
+    }
+
+    /// Lets leaders send batches while they write them. Older controllers could not renew a leader epoch, so this waits for
+    /// a feature level, which is never lowered.
+    fn offer_uncommitted(self: &Rc<Self>) {
+        let this = Rc::downgrade(self);
+        self.shard.store.offer_uncommitted(Rc::new(move |id, offer| match (this.upgrade(), offer) {
+            (Some(this), Offer::Extended) => this.wake_followers(id),
+            (Some(this), Offer::Retracted(epoch)) => this.renewals.request(id, epoch),
+            (None, _) => {}
+        }));
     }
 
     /// Returns the shard.
@@ -190,6 +208,9 @@ impl<R: Runtime> Replication<R> {
         let has_same_settings = self.seen_changes.replace(changes) == changes;
         if image.index == seen.index && seen.index > 0 && has_same_settings {
             return;
+        }
+        if image.features.level(REPLICATION_VERSION) >= 1 {
+            self.offer_uncommitted();
         }
         self.throttles.borrow_mut().update(&seen, &image, self.shard.node_id());
         // The address of a leader or `min.insync.replicas` may have changed.

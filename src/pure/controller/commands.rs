@@ -17,6 +17,7 @@
 mod broker_registration;
 mod brokers;
 mod configs;
+mod epoch_renewals;
 mod internal_replicas;
 mod isr;
 mod leaders;
@@ -328,6 +329,16 @@ pub enum Command {
         /// The refusals, one for each partition.
         refusals: Vec<RefusedTruncation>,
     },
+    /// Begin new leader epochs, with the same leader. It has removed batches that its followers may have, and must not reuse
+    /// their offsets in the same epoch. Only sent from level 1 of `coreline.replication.version` on.
+    RenewLeaderEpochs {
+        /// Node id of the leader.
+        leader: BrokerId,
+        /// Epoch of the leader's registration.
+        epoch: i64,
+        /// The partitions, each with the leader epoch that must end. Another one is refused.
+        partitions: Vec<(PartitionId, LeaderEpoch)>,
+    },
     /// Set the cluster id of a new cluster.
     Format {
         /// 22 characters of base64.
@@ -525,6 +536,9 @@ fn evaluate_alone(image: &ClusterImage, command: &Command, context: &mut Context
         Command::ElectLongestLogs { partitions } => longest_logs::elect(image, partitions.iter().copied(), context),
         Command::RefuseTruncations { broker, epoch, refusals } => {
             refused_truncations::decide(image, (*broker, *epoch), refusals, context)
+        }
+        Command::RenewLeaderEpochs { leader, epoch, partitions } => {
+            epoch_renewals::renew(image, (*leader, *epoch), partitions)
         }
         Command::Format { cluster_id } => {
             (vec![MetadataRecord::ClusterFormatted { cluster_id: cluster_id.clone() }], Outcome::Done)

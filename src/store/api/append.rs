@@ -4,8 +4,8 @@ use crate::LogStore;
 use crate::partition::pending_appends::{AnswerSender, Payload};
 use crate::partition::prefetch;
 use crate::types::{
-    AppendError, AppendOrigin, Appended, CommitHook, CommitTimes, HighWatermarkHook, MarkerHook, ReadError, TxnAppend,
-    TxnMarker, TxnState, UntilCommitted,
+    AppendError, AppendOrigin, Appended, CommitHook, CommitTimes, HighWatermarkHook, MarkerHook, OfferHook, ReadError,
+    TxnAppend, TxnMarker, TxnState, UntilCommitted,
 };
 use bytes::BytesMut;
 use coreline_io::Runtime;
@@ -146,6 +146,12 @@ impl<R: Runtime> LogStore<R> {
     /// loaded that leads or begins to lead. The hook must not call the store's `append`.
     pub fn on_commit(&self, hook: CommitHook) {
         self.commits.hooks().add_for_commits(hook);
+    }
+
+    /// Lets followers fetch a leader's batches while it is still committing them. The hook must wake the followers, and get
+    /// a new leader epoch for a log that has [retracted](crate::Offer::Retracted) batches. Only the first call has an effect.
+    pub fn offer_uncommitted(&self, hook: OfferHook) {
+        self.commits.offer_uncommitted(hook);
     }
 
     /// Adds a hook that is called whenever a high watermark moves, so that fetches can wait without polling. The hook

@@ -1,6 +1,7 @@
 //! Adds a validated batch or a transaction marker to a loaded log, and queues the log for a commit.
 
 use crate::commit::Committer;
+use crate::commit::offers::refusal_after_retraction;
 use crate::partition::Partition;
 use crate::partition::pending_appends::{AnswerSender, Payload, QueuedAppend};
 use crate::partition::tail::OWNED_BYTES_MIN;
@@ -17,7 +18,7 @@ impl<R: Runtime> Committer<R> {
             sender.send(Err(AppendError::stopping()));
             return;
         }
-        let mut sender = Some(sender);
+        let (mut sender, mut offer) = (Some(sender), None);
         let result = {
             // Without a clone: shards share the topic's name, and all of them would write to its counter.
             let spec = partition.spec.borrow();
@@ -25,12 +26,17 @@ impl<R: Runtime> Committer<R> {
                 if spec.role == Role::Follower {
                     return Err(not_leader());
                 }
+                if let Some((error, retracted)) = refusal_after_retraction(log, spec.leader_epoch) {
+                    offer = Some(retracted);
+                    return Err(error);
+                }
                 let done = match payload {
                     Payload::Batch(accepted, txn) => log.append(&spec, accepted, &origin, txn)?,
                     Payload::Marker(marker) => log.append_marker(&spec, &marker, &origin)?,
                 };
                 let sender = sender.take().expect("not answered yet");
                 log.wait_for(done.end, done.appended, entered, origin.acks == Acks::All, sender);
+                offer = done.added.and_then(|_| self.offer(log));
                 Ok(done)
             })
         };
@@ -55,6 +61,7 @@ impl<R: Runtime> Committer<R> {
                 self.queue_commit(partition);
             }
         }
+        self.announce(partition.id, offer);
     }
 }
 

@@ -3,6 +3,7 @@
 //! | module | purpose |
 //! | --- | --- |
 //! | `append` | adds a validated batch to a loaded log |
+//! | `offers` | lets followers fetch batches that are still being committed |
 //! | `queue`, `group_commit`, `pause` | the task that writes the journal, its work, and its pace |
 //! | `direct_write` | large writes that bypass the journal |
 //! | `joint_commit` | appends to several partitions that are committed together |
@@ -16,6 +17,7 @@ mod group_commit;
 mod hold;
 mod hooks;
 mod joint_commit;
+pub(crate) mod offers;
 mod pause;
 mod queue;
 mod unsynced_records;
@@ -35,12 +37,12 @@ use crate::lifecycle::Lifecycle;
 use crate::partition::map::Partitions;
 use crate::partition_load::Activity;
 use crate::segments::SegmentWriter;
-use crate::types::StoreOptions;
+use crate::types::{OfferHook, StoreOptions};
 use coreline_io::sync::Notify;
 use coreline_io::{Monotonic, Runtime};
 use coreline_pure::ids::PartitionId;
 use coreline_pure::stalls::write_times::WriteTimes;
-use std::cell::Cell;
+use std::cell::{Cell, OnceCell};
 use std::rc::Rc;
 
 /// Commits the appends of a shard. It is the only writer of the journal.
@@ -61,6 +63,8 @@ pub(crate) struct Committer<R: Runtime> {
     segments: Rc<SegmentWriter<R>>,
     queue: CommitQueue,
     hooks: CommitHooks,
+    /// Set once leaders [offer](offers) uncommitted batches.
+    on_offer: OnceCell<OfferHook>,
     write_times: WriteTimes,
     /// When the last group commit ended.
     last_commit: Cell<Option<Monotonic>>,
@@ -99,6 +103,7 @@ impl<R: Runtime> Committer<R> {
             segments: Rc::clone(segments),
             queue: CommitQueue::new(common.options.commit_pause_max),
             hooks: CommitHooks::default(),
+            on_offer: OnceCell::new(),
             write_times: WriteTimes::default(),
             last_commit: Cell::default(),
             age_armed: Cell::default(),

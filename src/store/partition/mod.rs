@@ -263,7 +263,7 @@ pub(super) struct Log {
     #[serde(with = "only_if_empty")]
     waiters: VecDeque<Waiter>,
     /// `None` if the partition has no other replica. The high watermark is the committed end then.
-    replica: Option<Box<Replica>>,
+    pub(super) replica: Option<Box<Replica>>,
     tail: Tail,
     epochs: LeaderEpochs,
     pub(super) producers: Producers,

@@ -46,6 +46,12 @@ impl Log {
         Err(ReadError { offsets: Some(self.ends()), ..ReadError::new(ErrorCode::OffsetOutOfRange, message) })
     }
 
+    /// Returns the offset up to which followers may fetch: the committed end, or the end of the batches that a leader
+    /// [offers](crate::commit::offers) while it commits them.
+    pub(crate) fn fetchable_end(&self) -> i64 {
+        self.replica.as_ref().map_or(0, |replica| replica.offered_end).max(self.committed_end)
+    }
+
     /// Returns the last stable offset: everything below it is committed and belongs to no open transaction.
     pub(super) fn last_stable(&self) -> i64 {
         let unstable = self.producers.states().first_unstable().map_or(i64::MAX, |first| first.0);
@@ -124,8 +130,7 @@ impl Log {
             return progress;
         }
         let replica = self.replica.get_or_insert_with(|| Replica::new(committed));
-        replica.is_leader = role == Role::Leader;
-        (replica.epoch_start, replica.followers_begin) = (end, i64::MAX);
+        replica.begin_epoch(role == Role::Leader, end);
         if role == Role::Leader {
             return Progress { committed: Some(committed), ..Progress::default() };
         }

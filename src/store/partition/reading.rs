@@ -2,7 +2,7 @@
 
 use super::Log;
 use super::tail::{RunRef, TailBatch};
-use crate::types::{ReadError, ReadRequest, ReadResult};
+use crate::types::{Isolation, ReadError, ReadRequest, ReadResult};
 use coreline_pure::ids::Offset;
 use coreline_pure::log::index::TimeEntry;
 
@@ -40,7 +40,10 @@ impl Log {
         let ends = self.ends();
         let offset = request.offset.0;
         self.check_range(offset)?;
-        let limit = ends.readable(request.isolation);
+        let limit = match request.isolation {
+            Isolation::Replica => Offset(self.fetchable_end()),
+            isolation => ends.readable(isolation),
+        };
         let result = ReadResult {
             high_watermark: ends.high_watermark,
             last_stable_offset: ends.last_stable,

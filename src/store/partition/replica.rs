@@ -34,6 +34,10 @@ pub(crate) struct Replica {
     pub(super) undo_from: i64,
     /// The task that fetches from the leader knows the log end. False after a truncation, until it asks for the end.
     pub(super) end_is_told: bool,
+    /// Followers may fetch up to this offset, even if it is not committed here yet.
+    pub(super) offered_end: i64,
+    /// Batches were removed that followers may have. Other records must not get their offsets in this leader epoch.
+    has_retracted: bool,
     /// Sorted by `end`.
     #[serde(with = "super::only_if_empty")]
     waiting: VecDeque<Replicating>,
@@ -49,8 +53,35 @@ impl Replica {
             synced_below: 0,
             undo_from,
             end_is_told: false,
+            offered_end: 0,
+            has_retracted: false,
             waiting: VecDeque::new(),
         })
+    }
+
+    /// Begins a leader epoch at `log_end`. Followers compare their logs again before they fetch in it.
+    pub(super) fn begin_epoch(&mut self, is_leader: bool, log_end: i64) {
+        (self.is_leader, self.epoch_start, self.followers_begin) = (is_leader, log_end, i64::MAX);
+        (self.offered_end, self.has_retracted) = (0, false);
+    }
+
+    /// Lets followers fetch up to `log_end` while the batches are being committed here.
+    pub(crate) fn offer(&mut self, log_end: i64) {
+        assert!(self.is_leader && !self.has_retracted, "only a leader with unused offsets offers batches");
+        self.offered_end = log_end;
+    }
+
+    /// Returns true if the log must not accept appends before the next leader epoch.
+    pub(crate) fn has_retracted(&self) -> bool {
+        self.has_retracted
+    }
+
+    /// Notes that the batches from `end` to `log_end` are removed.
+    pub(super) fn take_back(&mut self, end: i64, log_end: i64) {
+        self.epoch_start = self.epoch_start.min(end);
+        self.end_is_told &= end == log_end;
+        self.has_retracted |= end < self.offered_end;
+        self.offered_end = self.offered_end.min(end);
     }
 
     /// Answers a committed append once the high watermark has reached `end`.

@@ -40,8 +40,7 @@ impl Log {
     fn take_back(&mut self, end: i64, code: ErrorCode, message: &str) {
         self.producers.undo_failed(end);
         if let Some(replica) = &mut self.replica {
-            replica.epoch_start = replica.epoch_start.min(end);
-            replica.end_is_told &= end == self.log_end;
+            replica.take_back(end, self.log_end);
         }
         if let Some(first) = self.tail.find(end).and_then(|at| self.tail.get(at)) {
             self.segments.take_back(first, end, self.flushed_end);

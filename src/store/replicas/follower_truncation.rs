@@ -255,10 +255,10 @@ fn has_lost_committed(before: EndOffsets, high_watermark: Offset) -> bool {
 /// the log start: if Kafka wrote the file with the epochs, it may lack the first ones, and a follower that has copied their
 /// records would drop them again and again.
 fn end_of_epoch(log: &Log, epoch: LeaderEpoch) -> (LeaderEpoch, i64) {
-    let committed = log.ends().committed.0;
+    let fetchable = log.fetchable_end();
     let entries = log.epochs().entries();
     let next = entries.partition_point(|entry| entry.epoch <= epoch);
-    let end = entries.get(next).map_or(committed, |entry| entry.start.0.min(committed));
+    let end = entries.get(next).map_or(fetchable, |entry| entry.start.0.min(fetchable));
     (next.checked_sub(1).map_or(epoch, |last| entries[last].epoch), end)
 }
 

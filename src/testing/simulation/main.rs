@@ -10,6 +10,7 @@
 //! | `scenario`, `cluster` | the choices of a seed: servers, topics, clients, settings, faults |
 //! | `failover`, `lost_writes`, `small_cluster` | replication without seeds: a test for each step, and for rare ways to lose records |
 //! | `short_replicas` | a replica comes back with less than it acknowledged: each defence alone |
+//! | `overlapping_writes` | a leader sends records while it writes them, and may then lose them |
 //! | `replaced_coordinator` | what a coordinator of transactions answers that does not know of its successor |
 //! | `stalls` | how soon writes resume while a node is stalled but not dead |
 //! | `rights` | ACLs that change while clients work and servers fail |
@@ -51,6 +52,7 @@ mod lost_writes;
 mod mover;
 mod nemesis;
 mod oracle;
+mod overlapping_writes;
 mod probe;
 mod producer;
 mod records;

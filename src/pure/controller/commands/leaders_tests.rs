@@ -887,3 +887,20 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn only_the_leader_renews_its_epoch_and_only_once() {
+    let mut cluster = Cluster::new(3, &[&[1, 2, 3]], ElectionSettings::default());
+    let before = cluster.partition().clone();
+    let mut renew = |id: i32, older_by: i64| {
+        let partitions = vec![(PartitionId { topic: TOPIC, index: PartitionIndex(0) }, before.leader_epoch)];
+        let (leader, epoch) = (BrokerId(id), cluster.epoch(id) - older_by);
+        only(cluster.run(&Command::RenewLeaderEpochs { leader, epoch, partitions }))
+    };
+    assert_eq!(renew(2, 0), Err(ErrorCode::FencedLeaderEpoch));
+    assert_eq!(renew(1, 1), Err(ErrorCode::StaleBrokerEpoch));
+    assert_eq!(renew(1, 0), Ok(()));
+    assert_eq!(renew(1, 0), Err(ErrorCode::FencedLeaderEpoch), "a late copy of the command");
+    let (leader_epoch, partition_epoch) = (LeaderEpoch(before.leader_epoch.0 + 1), before.partition_epoch + 1);
+    assert_eq!(*cluster.partition(), PartitionImage { leader_epoch, partition_epoch, ..before });
+}
