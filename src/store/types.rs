@@ -307,6 +307,15 @@ pub type HighWatermarkHook = Rc<dyn Fn(PartitionId, EndOffsets)>;
 /// Called whenever the committed end of a log with the role [`Role::Leader`] moves. Must not block.
 pub type CommitHook = Rc<dyn Fn(PartitionId, Offset)>;
 
+/// What a follower does with fetched batches that begin after the end of its log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LeadingGap {
+    /// It accepts them. The leader has read from the log end, so compaction has removed the offsets in between.
+    Accept,
+    /// It refuses them. They were streamed, and may follow batches that this log has lost.
+    Refuse,
+}
+
 /// What has happened to the uncommitted batches that a leader offers to its followers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Offer {
@@ -433,6 +442,8 @@ pub struct ReadResult {
     /// The bytes of the batches, in pieces. A piece may hold several batches, and a batch may span several pieces.
     /// Pieces may be sent to another core.
     pub records: Vec<Bytes>,
+    /// The offset after the last batch in `records`. Meaningless if there is none.
+    pub end: Offset,
     /// The aborted transactions in this range. Only filled for [`Isolation::ReadCommitted`].
     pub aborted: Vec<AbortedTransaction>,
     /// Bytes that this reader may read from the segment: those in `records`, and at least the next batch if there is

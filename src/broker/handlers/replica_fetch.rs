@@ -8,7 +8,7 @@ use coreline_io::Runtime;
 use coreline_pure::error_code::ErrorCode;
 use coreline_pure::latency::Stage;
 use coreline_pure::protocol::codec;
-use coreline_pure::protocol::replica_fetch::{ReplicaFetchRequest, encode};
+use coreline_pure::protocol::replica_fetch::{ReplicaFetchRequest, STREAMING, encode};
 use coreline_pure::security::Resource;
 use coreline_pure::security::acl::Operation;
 use coreline_shards::ShardId;
@@ -41,7 +41,7 @@ pub(super) fn handle<R: Runtime>(
         return Ok(Handled::Ready(TimedResponse { frame, timeline }));
     }
     let peer = session.borrow().peer;
-    let serving = replication.serve(fetch, peer);
+    let serving = replication.serve(fetch, request.header.api_version >= STREAMING, peer);
     Ok(Handled::Pending(Box::pin(async move {
         let served = serving.await;
         timeline.mark_now(Stage::Wait, || shard.runtime.now().nanos);

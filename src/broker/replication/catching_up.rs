@@ -8,6 +8,7 @@ use coreline_io::Runtime;
 use coreline_pure::ids::PartitionId;
 use coreline_pure::replication::catching_up::{Behind, Urgency, is_behind};
 use coreline_pure::replication::following::LogEnd;
+use coreline_store::LeadingGap;
 use futures_util::future::select;
 use std::pin::pin;
 use std::rc::Rc;
@@ -39,13 +40,13 @@ impl<R: Runtime> Replication<R> {
                 continue;
             }
             let begun = self.now();
-            let response = self.request(fetcher, connection).await?;
-            match self.take(fetcher, response).await {
+            let response = self.request(fetcher, connection, 0).await?;
+            match self.receive(fetcher, response, LeadingGap::Accept).await {
                 Err(End::Moved) => {
                     fetcher.following.borrow_mut().begin();
                     continue;
                 }
-                taken => taken?,
+                commit => self.finish(fetcher, commit?.await),
             }
             let leaders = self.leaders_to_catch_up_with();
             let rest = fetcher.behind.borrow_mut().rest_after(self.now().saturating_sub(begun), leaders);
@@ -92,9 +93,9 @@ impl<R: Runtime> Replication<R> {
 
     /// Begins to fetch a partition from this position on. A throttled one begins as if it were far behind, because
     /// nobody limits what the other connection brings.
-    pub(super) fn begin(self: &Rc<Self>, id: PartitionId, leader: LeaderCore, end: LogEnd) {
+    pub(super) fn begin(self: &Rc<Self>, id: PartitionId, leader: LeaderCore, end: LogEnd, purpose: Purpose) {
         let throttled = self.throttled(id, leader);
-        if throttled.by_leader || throttled.by_follower {
+        if purpose == Purpose::CatchUp || throttled.by_leader || throttled.by_follower {
             self.catch_up(id, leader, end, u64::MAX);
             self.fetcher(leader, Purpose::CatchUp).joined.notify_all();
         } else {

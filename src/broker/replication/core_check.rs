@@ -37,7 +37,7 @@ impl<R: Runtime> Replication<R> {
     pub(super) fn is_followed(&self, id: PartitionId) -> bool {
         let (led, now) = (self.led.borrow(), self.now());
         let Some(led) = led.get(&id) else { return true };
-        // After a response, a follower commits its records before it sends the next request.
+        // After a response, a follower may commit its records before it sends the next request.
         let is_recent = |heard: Duration| now.saturating_sub(heard) <= self.silence_max + self.thresholds.slow();
         led.leading.in_sync_followers().all(|follower| {
             let mut sessions = led.sessions.iter().filter(|session| session.follower.0 == follower);

@@ -1,9 +1,5 @@
-//! Fetches the partitions that one core of a leader owns. Those that are far behind have a connection of their own,
-//! which `catching_up` drives.
-//!
-//! One request is under way at a time on a connection, and the next one goes out once the records of its answer are
-//! committed here: so a position is an acknowledgement, and a round needs one group commit. A request that waits at the
-//! leader is followed by another one if a partition joins meanwhile.
+//! Fetches the partitions that one core of a leader owns: joins them, sends requests, and handles what the leader responds.
+//! `keeping_up` drives the connection for new records, and `catching_up` that for partitions that are far behind.
 
 use super::{LeaderCore, Replication};
 use crate::peers::{Connection, PeerError};
@@ -17,10 +13,9 @@ use coreline_pure::protocol::replica_fetch::{
 };
 use coreline_pure::replication::catching_up::{CatchingUp, lag_bytes_max};
 use coreline_pure::replication::following::{Changes, Following, LogEnd};
-use coreline_store::AppendError;
-use futures_util::future::{Either, join_all, select};
+use coreline_store::{AppendError, LeadingGap};
+use futures_util::future::{OptionFuture, join_all};
 use std::cell::{Cell, RefCell};
-use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -54,10 +49,10 @@ pub(super) struct Fetcher {
     pub(super) behind: RefCell<CatchingUp>,
     /// Notified when a partition joins.
     pub(super) joined: Notify,
-    /// Since when the leader is expected to respond; `None` while nothing is fetched, or records are being committed.
-    waits_since: Cell<Option<Monotonic>>,
+    /// Since when the leader is expected to respond; `None` while no response is awaited.
+    pub(super) waits_since: Cell<Option<Monotonic>>,
     /// When bytes last arrived on the current connection: a large response may take long on a slow link.
-    heard: RefCell<Rc<Cell<Monotonic>>>,
+    pub(super) heard: RefCell<Rc<Cell<Monotonic>>>,
 }
 
 impl Fetcher {
@@ -70,10 +65,23 @@ impl Fetcher {
         self.following.borrow().is_empty() && self.behind.borrow().is_empty()
     }
 
+    /// Returns the position in a partition, if the leader is asked for it in this epoch.
+    fn position(&self, id: PartitionId, epoch: LeaderEpoch) -> Option<LogEnd> {
+        self.following.borrow().get(id).filter(|end| end.leader_epoch == epoch)
+    }
+
     fn remove(&self, id: PartitionId) {
         self.following.borrow_mut().remove(id);
         self.behind.borrow_mut().remove(id);
     }
+}
+
+/// One partition of a response.
+pub(super) struct Received {
+    id: PartitionId,
+    news: ReplicaNews,
+    /// The end of its records and the leader epoch of the last one, or why they are not committed. `None` without records.
+    commit: Option<Result<(Offset, LeaderEpoch), AppendError>>,
 }
 
 /// What a request asks for besides the partitions. The fields are those of [`ReplicaFetchRequest`].
@@ -121,7 +129,7 @@ impl<R: Runtime> Replication<R> {
         }
         self.stop_following(id);
         self.followed.borrow_mut().insert(id, (leader, epoch));
-        self.spawn("join a leader", Rc::clone(self).join(id, leader, epoch));
+        self.spawn("join a leader", Rc::clone(self).join(id, leader, epoch, Purpose::KeepUp));
     }
 
     /// Stops fetching a partition.
@@ -136,12 +144,12 @@ impl<R: Runtime> Replication<R> {
         self.followed.borrow().get(&id) == Some(&(leader, epoch))
     }
 
-    /// Fetches a partition from the end of its log on, once that is known.
-    async fn join(self: Rc<Self>, id: PartitionId, leader: LeaderCore, leader_epoch: LeaderEpoch) {
+    /// Fetches a partition from the end of its log on, once that is known. It begins on the connection for `purpose`.
+    async fn join(self: Rc<Self>, id: PartitionId, leader: LeaderCore, leader_epoch: LeaderEpoch, purpose: Purpose) {
         while self.follows(id, leader, leader_epoch) {
             match self.shard.store.committed_end(id).await {
                 Ok((end, last_epoch)) if self.follows(id, leader, leader_epoch) => {
-                    return self.begin(id, leader, LogEnd { leader_epoch, end: end.0, last_epoch });
+                    return self.begin(id, leader, LogEnd { leader_epoch, end: end.0, last_epoch }, purpose);
                 }
                 Ok(_) => return,
                 Err(error) => {
@@ -189,7 +197,7 @@ impl<R: Runtime> Replication<R> {
             };
             let ended = match self.shard.peers.open(&address, OPEN_WITHIN).await {
                 Ok(connection) => match fetcher.purpose {
-                    Purpose::KeepUp => self.fetch_on(&fetcher, &connection).await,
+                    Purpose::KeepUp => self.keep_up_on(&fetcher, &connection).await,
                     Purpose::CatchUp => self.catch_up_on(&fetcher, &connection).await,
                 },
                 Err(error) => Err(End::from(error)),
@@ -214,53 +222,6 @@ impl<R: Runtime> Replication<R> {
         }
     }
 
-    /// Fetches on one connection until it ends, or nothing is left to fetch.
-    async fn fetch_on(self: &Rc<Self>, fetcher: &Rc<Fetcher>, connection: &Connection<R>) -> Result<(), End> {
-        fetcher.following.borrow_mut().begin();
-        fetcher.heard.replace(connection.heard());
-        let mut answer = Box::pin(self.request(fetcher, connection));
-        loop {
-            let joined = fetcher.joined.notified();
-            let has_changes = fetcher.following.borrow().has_changes();
-            let until_changed = async move {
-                if !has_changes {
-                    joined.await;
-                }
-            };
-            // An answer that is there already is taken before the next request is sent. Otherwise, while producers
-            // write, two requests would take turns for ever, and both would bring the records of a partition that both
-            // name.
-            if let Either::Left((response, _)) = select(&mut answer, pin!(until_changed)).await {
-                match self.take(fetcher, response?).await {
-                    Err(End::Moved) => fetcher.following.borrow_mut().begin(),
-                    taken => taken?,
-                }
-                // No request is under way.
-                if fetcher.following.borrow().is_empty() || connection.is_used_up() {
-                    return Ok(());
-                }
-                answer = Box::pin(self.request(fetcher, connection));
-                continue;
-            }
-            if connection.is_used_up() {
-                // The next connection tells the leader all positions.
-                return Ok(());
-            }
-            // The leader answers the request under way as soon as it sees the next one.
-            let next = Box::pin(self.request(fetcher, connection));
-            let response = std::mem::replace(&mut answer, next).await?;
-            match self.take(fetcher, response).await {
-                Err(End::Moved) => {
-                    // The second request has gone to the right core, but does not begin a session.
-                    let _ = answer.await;
-                    fetcher.following.borrow_mut().begin();
-                    answer = Box::pin(self.request(fetcher, connection));
-                }
-                taken => taken?,
-            }
-        }
-    }
-
     /// Returns a setting of followers.
     pub(super) fn setting(&self, key: &str) -> i32 {
         i32::try_from(self.shard.config.integer(key)).unwrap_or(i32::MAX)
@@ -281,6 +242,7 @@ impl<R: Runtime> Replication<R> {
         &self,
         fetcher: &Fetcher,
         connection: &'a Connection<R>,
+        version: i16,
     ) -> impl Future<Output = Result<ReplicaFetchResponse, End>> + use<'a, R> {
         let Terms { session, max_wait_ms, max_bytes, lag_bytes_max } = match fetcher.purpose {
             Purpose::KeepUp => self.keep_up_terms(),
@@ -311,12 +273,17 @@ impl<R: Runtime> Replication<R> {
             dropped: dropped.into_iter().map(|id| (id.topic.0, id.index.0)).collect(),
         };
         let within = Duration::from_millis(request.max_wait_ms.unsigned_abs().into()) + ANSWER_WITHIN;
-        let answer = connection.call(0, &request, within);
+        let answer = connection.call(version, &request, within);
         async move { answer.await.map_err(End::from) }
     }
 
-    /// Appends what a leader has sent. Returns once it is committed.
-    pub(super) async fn take(self: &Rc<Self>, fetcher: &Fetcher, response: ReplicaFetchResponse) -> Result<(), End> {
+    /// Adds what a leader has sent to the logs. Returns the future of its commit, whose result [`Self::finish`] takes.
+    pub(super) async fn receive(
+        self: &Rc<Self>,
+        fetcher: &Fetcher,
+        response: ReplicaFetchResponse,
+        gap: LeadingGap,
+    ) -> Result<impl Future<Output = Vec<Received>> + use<R>, End> {
         if response.error_code == ErrorCode::NotCoordinator.code() {
             return Err(End::Moved);
         }
@@ -326,54 +293,59 @@ impl<R: Runtime> Replication<R> {
         if response.error_code != 0 {
             return Err(End::Failed(format!("the leader returned error {}", response.error_code)));
         }
-        let mut appends = Vec::new();
+        let mut commits = Vec::new();
         for news in response.partitions {
             let id = PartitionId { topic: TopicId(news.topic), index: PartitionIndex(news.index) };
             let epoch = LeaderEpoch(news.leader_epoch);
-            let asked_from = fetcher.following.borrow().get(id).filter(|end| end.leader_epoch == epoch);
-            let Some(end) = asked_from else {
+            if fetcher.position(id, epoch).is_none() {
                 self.tell_again(id, fetcher.leader);
                 continue;
-            };
+            }
             if news.error_code != 0 || news.diverged_end >= 0 {
                 fetcher.remove(id);
                 self.spawn("align with a leader", Rc::clone(self).align(id, fetcher.leader, news));
-            } else if news.records.is_empty() {
-                self.take_offsets(id, &news);
-                if let Ok(lag_bytes) = u64::try_from(news.lag_bytes) {
-                    self.go_on(fetcher, id, end, (0, lag_bytes));
-                }
-            } else {
-                let append = self.shard.store.append_fetched(id, epoch, news.records.clone());
-                appends.push(async move { (id, news, append.await) });
-            }
-        }
-        fetcher.waits_since.set(None);
-        let committed = join_all(appends).await;
-        fetcher.waits_since.set(Some(self.shard.runtime.now()));
-        for (id, news, appended) in committed {
-            let leader_epoch = LeaderEpoch(news.leader_epoch);
-            // It may have left meanwhile, and joined again.
-            let is_asked_for = fetcher.following.borrow().get(id).is_some();
-            if !is_asked_for || !self.follows(id, fetcher.leader, leader_epoch) {
                 continue;
             }
-            match appended {
-                Ok((end, last_epoch)) => {
-                    self.take_offsets(id, &news);
-                    let end = LogEnd { leader_epoch, end: end.0, last_epoch };
-                    match fetcher.purpose {
-                        Purpose::KeepUp => fetcher.following.borrow_mut().put(id, end),
-                        Purpose::CatchUp => {
-                            let lag_bytes = u64::try_from(news.lag_bytes).unwrap_or(0);
-                            self.go_on(fetcher, id, end, (news.records.len() as u64, lag_bytes));
-                        }
-                    }
+            let added = match news.records.is_empty() {
+                true => Ok(None),
+                false => self.shard.store.receive_fetched(id, epoch, news.records.clone(), gap).await.map(Some),
+            };
+            match added {
+                Ok(commit) => {
+                    commits.push(async move { Received { id, news, commit: OptionFuture::from(commit).await } })
                 }
-                Err(error) => self.try_again(fetcher, id, &news, &error),
+                Err(error) if fetcher.position(id, epoch).is_some() => self.try_again(fetcher, id, &news, &error),
+                Err(_) => {}
             }
         }
-        Ok(())
+        Ok(join_all(commits))
+    }
+
+    /// Takes over the offsets and positions of a response whose records are committed. Responses are finished in order.
+    pub(super) fn finish(self: &Rc<Self>, fetcher: &Fetcher, received: Vec<Received>) {
+        for Received { id, news, commit } in received {
+            let leader_epoch = LeaderEpoch(news.leader_epoch);
+            // It may have left meanwhile, and joined again at another position.
+            let Some(told) = fetcher.position(id, leader_epoch) else { continue };
+            let committed = self.shard.store.end_offsets(id).map_or(told.end, |ends| ends.committed.0);
+            let end = match commit {
+                Some(Ok((end, last_epoch))) if (told.end..=committed).contains(&end.0) => {
+                    LogEnd { leader_epoch, end: end.0, last_epoch }
+                }
+                Some(Ok(_)) | None => told,
+                Some(Err(error)) => {
+                    self.try_again(fetcher, id, &news, &error);
+                    continue;
+                }
+            };
+            self.take_offsets(id, &news);
+            let taken = news.records.len() as u64;
+            if taken > 0 && fetcher.purpose == Purpose::KeepUp {
+                fetcher.following.borrow_mut().put(id, end);
+            } else if taken > 0 || news.lag_bytes >= 0 {
+                self.go_on(fetcher, id, end, (taken, u64::try_from(news.lag_bytes).unwrap_or(0)));
+            }
+        }
     }
 
     /// Fetches a partition again after a while, because the records of an answer could not be appended.
@@ -387,8 +359,13 @@ impl<R: Runtime> Replication<R> {
         if error.code == ErrorCode::KafkaStorageError && self.shard.store.disk_is_full() {
             self.lacks_room(id);
         }
-        let refused = self.refused(id, news, error.code);
         fetcher.remove(id);
+        if error.code == ErrorCode::OffsetNotAvailable {
+            // Streamed records begin after the log end. Only the other connection can tell whether compaction is the cause.
+            let epoch = LeaderEpoch(news.leader_epoch);
+            return self.spawn("join a leader", Rc::clone(self).join(id, fetcher.leader, epoch, Purpose::CatchUp));
+        }
+        let refused = self.refused(id, news, error.code);
         self.spawn("align with a leader", Rc::clone(self).align(id, fetcher.leader, refused));
     }
 
@@ -471,6 +448,6 @@ impl<R: Runtime> Replication<R> {
             }
             self.shard.runtime.sleep(RECONNECT).await;
         }
-        self.join(id, leader, epoch).await;
+        self.join(id, leader, epoch, Purpose::KeepUp).await;
     }
 }

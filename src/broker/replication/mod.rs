@@ -11,6 +11,7 @@
 //! | `stalled_followers`, `follower_watch` | finds followers that stall producers |
 //! | `core_check` | measurements for the node's check for stalls; the followers' proof of leadership |
 //! | `following` | fetches from one core of a leader |
+//! | `keeping_up` | fetches new records, also while earlier ones are being committed |
 //! | `catching_up` | fetches partitions that are far behind, a few at a time |
 //! | `throttles` | limits what is sent and taken in for replicas that are not in sync |
 //! | `damaged` | partitions whose files are damaged here |
@@ -27,6 +28,7 @@ mod follower_watch;
 mod following;
 mod full_disk_leaves_isr;
 mod guarded_truncation;
+mod keeping_up;
 mod lag_report;
 mod leading;
 mod log_reports;
@@ -92,6 +94,8 @@ pub struct Replication<R: Runtime> {
     /// Consumers read from followers: these must know a new high watermark at once. Otherwise they get it with the next
     /// records, or once they have waited for long enough, which costs nothing.
     tells_offsets_at_once: bool,
+    /// True from level 1 of `coreline.replication.version` on: leaders send while they write, followers receive while they do.
+    overlaps_fsyncs: Cell<bool>,
     thresholds: Thresholds,
     /// The longest time between a fetch and its response, if both brokers are healthy.
     silence_max: Duration,
@@ -130,6 +134,7 @@ impl<R: Runtime> Replication<R> {
             has_candidates: Notify::default(),
             seen: RefCell::default(),
             seen_changes: Cell::default(),
+            overlaps_fsyncs: Cell::new(false),
             tells_offsets_at_once: shard.config.selects_nearest_replica(),
         });
         let (committed, moved) = (Rc::downgrade(&this), Rc::downgrade(&this));
@@ -209,7 +214,7 @@ impl<R: Runtime> Replication<R> {
         if image.index == seen.index && seen.index > 0 && has_same_settings {
             return;
         }
-        if image.features.level(REPLICATION_VERSION) >= 1 {
+        if image.features.level(REPLICATION_VERSION) >= 1 && !self.overlaps_fsyncs.replace(true) {
             self.offer_uncommitted();
         }
         self.throttles.borrow_mut().update(&seen, &image, self.shard.node_id());

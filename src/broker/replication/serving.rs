@@ -85,10 +85,12 @@ impl Serving {
 }
 
 impl<R: Runtime> Replication<R> {
-    /// Notes that a request of `peer` has arrived, and ends the wait of the one before. The returned future answers it.
+    /// Notes that a request of `peer` has arrived, and ends the wait of the one before. The returned future answers it;
+    /// the caller completes the futures of a connection in order. `streams` applies to a new session.
     pub fn serve(
         self: &Rc<Self>,
         request: ReplicaFetchRequest,
+        streams: bool,
         peer: SocketAddr,
     ) -> impl Future<Output = Served> + 'static {
         let key = (BrokerId(request.replica), request.session);
@@ -98,7 +100,7 @@ impl<R: Runtime> Replication<R> {
             let serving = Rc::new(Serving {
                 follower: (key.0, request.replica_epoch),
                 peer,
-                session: RefCell::default(),
+                session: RefCell::new(FetchSession::new(streams)),
                 throttled: RefCell::default(),
                 woken: Notify::default(),
                 newest: Cell::new(0),
@@ -118,7 +120,6 @@ impl<R: Runtime> Replication<R> {
         drop(sessions);
         if let Some(serving) = &serving {
             serving.heard.set(self.now());
-            serving.acknowledgements.borrow_mut().arrived(serving.heard.get());
             serving.newest.set(request.number);
             serving.wake();
         }
@@ -139,6 +140,11 @@ impl<R: Runtime> Replication<R> {
             max_bytes: usize::try_from(request.max_bytes).unwrap_or(0),
             lag_bytes_max: u64::try_from(request.lag_bytes_max).ok(),
         };
+        // A follower whose disk hangs may still ask for more records.
+        let has_progress = !request.positions.is_empty() || !request.dropped.is_empty();
+        if has_progress || !serving.session.borrow().awaits_acknowledgement() {
+            serving.acknowledgements.borrow_mut().arrived(self.now());
+        }
         let id = |(topic, index)| PartitionId { topic: TopicId(topic), index: PartitionIndex(index) };
         request.dropped.into_iter().for_each(|partition| serving.session.borrow_mut().drop(id(partition)));
         // Logs that are not loaded yet load together.
@@ -156,6 +162,9 @@ impl<R: Runtime> Replication<R> {
         loop {
             let woken = serving.woken.notified();
             self.read_due(serving, limits, &mut news).await;
+            if serving.session.borrow().awaits_acknowledgement() {
+                self.expect_acknowledgement(serving, self.now());
+            }
             if self.tells_offsets_at_once {
                 self.add_offsets(serving, &mut news);
             }
@@ -170,8 +179,9 @@ impl<R: Runtime> Replication<R> {
                 runtime.yield_now().await;
             }
         }
-        if serving.newest.get() == request.number && news.iter().any(|(_, records)| !records.is_empty()) {
-            self.expect_acknowledgement(serving, self.now());
+        // Not earlier: a response has at most `replica.fetch.max.bytes` of a partition that has more.
+        for (news, _) in news.iter().filter(|(news, _)| news.lag_bytes > 0) {
+            serving.session.borrow_mut().has_records(id((news.topic, news.index)));
         }
         self.add_offsets(serving, &mut news);
         Ok(news)
@@ -291,7 +301,7 @@ impl<R: Runtime> Replication<R> {
                 current_leader_epoch: Some(position.leader_epoch),
             };
             let mut found = news_of(id, position);
-            let records = match self.shard.store.read(id, request).await {
+            let (records, end) = match self.shard.store.read(id, request).await {
                 Ok(read) if read.records.is_empty() && (read.available > 0 || read.behind) => {
                     // There is no room for its first batch.
                     return serving.session.borrow_mut().put_back(id);
@@ -303,14 +313,14 @@ impl<R: Runtime> Replication<R> {
                 Ok(read) => {
                     (found.high_watermark, found.log_start) = (read.high_watermark.0, read.log_start_offset.0);
                     found.lag_bytes = lag_after(lag_bytes, &read.records);
-                    read.records
+                    (read.records, read.end.0)
                 }
                 Err(error) => {
                     found.error_code = error.code.code();
                     if let Some(ends) = error.offsets {
                         (found.high_watermark, found.log_start) = (ends.high_watermark.0, ends.log_start.0);
                     }
-                    Vec::new()
+                    (Vec::new(), position.end)
                 }
             };
             let sent: usize = records.iter().map(Bytes::len).sum();
@@ -320,7 +330,10 @@ impl<R: Runtime> Replication<R> {
                 self.throttles.borrow_mut().sent.passed(self.now(), sent as u64);
             }
             let offsets = SentOffsets { high_watermark: found.high_watermark, log_start: found.log_start };
-            serving.session.borrow_mut().answered(id, offsets);
+            match sent {
+                0 => serving.session.borrow_mut().answered(id, offsets),
+                _ => serving.session.borrow_mut().sent(id, end, offsets),
+            }
             news.push((found, records));
         }
     }

@@ -323,7 +323,7 @@ static APIS: &[Api] = &[
     api(ApiKey::MovePartition, 0, 0, 1, schema::MOVE_PARTITION),
     api(ApiKey::DescribeNode, 0, 0, 1, schema::DESCRIBE_NODE),
     api(ApiKey::NodeCall, 0, 0, 1, schema::NODE_CALL),
-    api(ApiKey::ReplicaFetch, 0, 0, 1, schema::REPLICA_FETCH),
+    api(ApiKey::ReplicaFetch, 0, 1, 2, schema::REPLICA_FETCH),
     api(ApiKey::Forward, 0, 0, 1, schema::FORWARD),
     api(ApiKey::DescribeLoad, 0, 0, 1, schema::DESCRIBE_LOAD),
     api(ApiKey::DescribeHealth, 0, 0, 1, schema::DESCRIBE_HEALTH),

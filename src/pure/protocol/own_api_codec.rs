@@ -247,7 +247,7 @@ macro_rules! own_api {
 }
 pub(super) use own_api;
 
-/// Connects a structure to the codec crate, as a message that has only version 0.
+/// Connects a structure to the codec crate, as a message whose versions all have the fields of version 0.
 macro_rules! message {
     ($name:ident, header version $header:literal) => {
         impl ::kafka_protocol::protocol::Message for $name {

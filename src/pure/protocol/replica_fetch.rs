@@ -15,6 +15,11 @@
 //! has the next number, and names only those whose position has changed. A position is the end of what the follower has
 //! committed on its disk, so it is an acknowledgement, too. The response has only partitions with news.
 //!
+//! Version 1 has the same fields, but [streams](STREAMING). In version 0, a partition gets no more records until its next
+//! position arrives. In version 1, each response continues where the previous one ended, so a follower can receive while it
+//! syncs. If such records do not continue its log, it cannot tell a gap of compaction from a lost response, and fetches
+//! them with version 0.
+//!
 //! A follower may have two sessions with a core of a leader. One is for partitions near the end of the leader's log,
 //! and says so by `lag bytes max`. The other one is for those that are far behind.
 //!
@@ -29,6 +34,10 @@ use uuid::Uuid;
 
 /// The last epoch of an empty log that asks for the producers. Leaders that cannot tell them take it for -1.
 pub const LACKS_PRODUCERS: i32 = -2;
+
+/// The version from which records are sent without waiting for the acknowledgement of earlier ones. The first request of a
+/// session decides.
+pub const STREAMING: i16 = 1;
 
 /// Asks for new records.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -103,7 +112,7 @@ pub struct ReplicaNews {
     pub diverged_end: i64,
     /// About how many bytes the follower lacks besides `records`; -1 if there are only new offsets, or an error.
     pub lag_bytes: i64,
-    /// Whole batches from the follower's position on.
+    /// Whole batches from the follower's position on, or from the end of those that were streamed before.
     pub records: Bytes,
 }
 

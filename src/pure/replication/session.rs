@@ -28,13 +28,21 @@ pub struct SentOffsets {
 #[derive(Debug)]
 struct Fetched {
     position: Position,
+    /// The end of the records that were sent; never below the position.
+    sent_end: i64,
     offsets: SentOffsets,
-    /// The follower was sent something, and has not told its new position yet.
+    /// The follower gets nothing more until it has told its new position.
     answered: bool,
     /// It is in `due`.
     queued: bool,
     /// It is in `quiet`.
     has_offsets: bool,
+}
+
+impl Fetched {
+    fn is_unacknowledged(&self) -> bool {
+        self.position.end < self.sent_end
+    }
 }
 
 /// Returns the number of the request after the one with this number. Only the first one of a session has number 0.
@@ -46,6 +54,10 @@ pub fn number_after(number: i32) -> i32 {
 /// See the [module](self).
 #[derive(Debug, Default)]
 pub struct FetchSession {
+    /// Records are sent without waiting for the acknowledgement of earlier ones.
+    streams: bool,
+    /// The number of partitions with records that are sent and not acknowledged.
+    unacknowledged: usize,
     next_number: i32,
     partitions: HashMap<PartitionId, Fetched>,
     /// Partitions that may have records for the follower. Those that it has dropped stay for a while.
@@ -55,6 +67,18 @@ pub struct FetchSession {
 }
 
 impl FetchSession {
+    /// Creates a session that [streams](crate::protocol::replica_fetch::STREAMING) records, or one that does not.
+    #[must_use]
+    pub fn new(streams: bool) -> Self {
+        Self { streams, ..Self::default() }
+    }
+
+    /// Returns true if the follower has not acknowledged all records that it was sent.
+    #[must_use]
+    pub const fn awaits_acknowledgement(&self) -> bool {
+        self.unacknowledged > 0
+    }
+
     /// Accepts a request with this number. Returns false if the request does not continue the session.
     pub fn continues(&mut self, number: i32) -> bool {
         let is_next = number == self.next_number;
@@ -69,9 +93,14 @@ impl FetchSession {
             self.due.retain(|id| self.partitions.contains_key(id) && found.insert(*id));
         }
         let offsets = SentOffsets { high_watermark: -1, log_start: -1 };
-        let new = Fetched { position, offsets, answered: false, queued: false, has_offsets: false };
+        let new =
+            Fetched { position, sent_end: position.end, offsets, answered: false, queued: false, has_offsets: false };
         let fetched = self.partitions.entry(id).or_insert(new);
+        self.unacknowledged -= usize::from(fetched.is_unacknowledged());
+        let continues = self.streams && !fetched.answered && fetched.position.leader_epoch == position.leader_epoch;
+        fetched.sent_end = if continues { fetched.sent_end.max(position.end) } else { position.end };
         (fetched.position, fetched.answered) = (position, false);
+        self.unacknowledged += usize::from(fetched.is_unacknowledged());
         self.has_records(id);
     }
 
@@ -83,7 +112,8 @@ impl FetchSession {
 
     /// Forgets a partition.
     pub fn drop(&mut self, id: PartitionId) {
-        self.partitions.remove(&id);
+        self.unacknowledged -=
+            usize::from(self.partitions.remove(&id).is_some_and(|fetched| fetched.is_unacknowledged()));
     }
 
     /// Notes that there may be new records in a partition. Returns true if the follower may be waiting for them.
@@ -105,13 +135,13 @@ impl FetchSession {
         }
     }
 
-    /// Takes the next partition that may have records.
+    /// Takes the next partition that may have records, and the offset from which to read them.
     pub fn next_due(&mut self) -> Option<(PartitionId, Position)> {
         while let Some(id) = self.due.pop_front() {
             if let Some(fetched) = self.partitions.get_mut(&id) {
                 fetched.queued = false;
                 if !fetched.answered {
-                    return Some((id, fetched.position));
+                    return Some((id, Position { end: fetched.sent_end, ..fetched.position }));
                 }
             }
         }
@@ -127,7 +157,15 @@ impl FetchSession {
         }
     }
 
-    /// Notes that the follower gets records or an error for a partition. It tells its position again.
+    /// Notes that the follower gets the records of a partition up to `end`.
+    pub fn sent(&mut self, id: PartitionId, end: i64, offsets: SentOffsets) {
+        let Some(fetched) = self.partitions.get_mut(&id) else { return };
+        self.unacknowledged -= usize::from(fetched.is_unacknowledged());
+        (fetched.sent_end, fetched.answered, fetched.offsets) = (end, !self.streams, offsets);
+        self.unacknowledged += usize::from(fetched.is_unacknowledged());
+    }
+
+    /// Notes that the follower gets an answer without records, such as an error. It tells its position again.
     pub fn answered(&mut self, id: PartitionId, offsets: SentOffsets) {
         if let Some(fetched) = self.partitions.get_mut(&id) {
             (fetched.answered, fetched.offsets) = (true, offsets);
@@ -275,7 +313,7 @@ mod tests {
                     left -= to - end;
                     records.insert(which, to);
                     let offsets = SentOffsets { high_watermark: self.high_watermarks[which], log_start: 0 };
-                    self.session.answered(id, offsets);
+                    self.session.sent(id, to, offsets);
                 } else {
                     self.session.has_offsets(id);
                 }
@@ -376,6 +414,38 @@ mod tests {
         session.lacks_log_start(id);
         assert_eq!(session.take_quiet(), [(id, position(3))]);
         assert!(session.tell(id, offsets));
+    }
+
+    #[test]
+    fn only_a_streaming_session_sends_more_before_an_acknowledgement() {
+        for streams in [false, true] {
+            let (mut session, id) = (FetchSession::new(streams), partition(0));
+            session.put(id, position(3));
+            assert_eq!(session.next_due(), Some((id, position(3))));
+            session.sent(id, 5, SentOffsets::default());
+            assert_eq!(session.has_records(id), streams);
+            assert_eq!(session.next_due(), streams.then_some((id, position(5))));
+            assert!(session.awaits_acknowledgement());
+            session.put(id, position(5));
+            assert!(!session.awaits_acknowledgement());
+        }
+    }
+
+    #[test]
+    fn a_stream_begins_again_only_after_a_drop_an_error_or_a_new_epoch() {
+        let id = partition(0);
+        let resumes_at = |event: &dyn Fn(&mut FetchSession), leader_epoch: i32| {
+            let mut session = FetchSession::new(true);
+            session.put(id, position(3));
+            session.sent(id, 9, SentOffsets::default());
+            event(&mut session);
+            session.put(id, Position { leader_epoch: LeaderEpoch(leader_epoch), end: 5 });
+            (session.next_due().map(|(_, position)| position.end), session.awaits_acknowledgement())
+        };
+        assert_eq!(resumes_at(&|_| {}, 1), (Some(9), true));
+        assert_eq!(resumes_at(&|_| {}, 2), (Some(5), false));
+        assert_eq!(resumes_at(&|session| session.drop(id), 1), (Some(5), false));
+        assert_eq!(resumes_at(&|session| session.answered(id, SentOffsets::default()), 1), (Some(5), false));
     }
 
     #[test]

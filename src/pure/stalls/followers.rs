@@ -1,7 +1,7 @@
 //! A leader compares its followers, on one core and for all partitions together.
 //!
-//! A follower sends its next request as soon as it has committed the records of the last response. So the time from new
-//! records to the next request measures its network, core and disk, and does not grow with a backlog. A follower is
+//! A follower tells its new positions as soon as it has committed the records of a response. So the time from new
+//! records to the next acknowledgement measures its network, core and disk, and does not grow with a backlog. A follower is
 //! stalled if that time exceeds both the threshold and 3 times what the leader and the other followers have needed lately:
 //!
 //! ```text
@@ -37,7 +37,7 @@ impl Acknowledgements {
         self.owed_since.get_or_insert(now);
     }
 
-    /// Notes that the follower's next request has arrived.
+    /// Notes that the follower's next acknowledgement has arrived.
     pub fn arrived(&mut self, now: Duration) {
         if let Some(since) = self.owed_since.take() {
             self.slowest.record(now.saturating_sub(since), now);

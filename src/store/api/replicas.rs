@@ -2,7 +2,7 @@
 
 use crate::LogStore;
 use crate::replicas::Diverged;
-use crate::types::{AppendError, ReadError};
+use crate::types::{AppendError, LeadingGap, ReadError};
 use bytes::Bytes;
 use coreline_io::Runtime;
 use coreline_io::sync::Notified;
@@ -99,7 +99,31 @@ impl<R: Runtime> LogStore<R> {
         leader_epoch: LeaderEpoch,
         records: Bytes,
     ) -> impl Future<Output = Result<(Offset, LeaderEpoch), AppendError>> + 'static {
-        self.replicas.append_fetched(id, leader_epoch, records)
+        let received = self.receive_fetched(id, leader_epoch, records, LeadingGap::Accept);
+        async move { received.await?.await }
+    }
+
+    /// As [`Self::append_fetched`], in two steps: once the batches are in the log, returns the future of their commit. The
+    /// next batches may be received before that is complete.
+    ///
+    /// # Errors
+    /// As [`Self::append_fetched`]; `OFFSET_NOT_AVAILABLE` for a gap that is refused.
+    pub fn receive_fetched(
+        &self,
+        id: PartitionId,
+        leader_epoch: LeaderEpoch,
+        records: Bytes,
+        gap: LeadingGap,
+    ) -> impl Future<
+        Output = Result<impl Future<Output = Result<(Offset, LeaderEpoch), AppendError>> + use<R>, AppendError>,
+    > + use<R> {
+        Rc::clone(&self.replicas).receive_fetched(id, leader_epoch, records, gap)
+    }
+
+    /// Returns true if new batches would wait for a group commit that is in progress.
+    #[must_use]
+    pub fn is_committing(&self) -> bool {
+        self.commits.is_busy()
     }
 
     /// Waits until nothing of a log is uncommitted. Returns its end, and the leader epoch of its last record, which is

@@ -8,8 +8,7 @@ use coreline_pure::log::index::TimeEntry;
 
 /// What a read finds in memory: the result, or where to look on disk.
 pub(crate) enum ReadPlan {
-    /// The result, and the offset after its last record.
-    Done(ReadResult, Offset),
+    Done(ReadResult),
     Cold(ColdRead),
     /// Segment files are being renamed: plan again when that is done.
     Wait,
@@ -52,11 +51,11 @@ impl Log {
             ..ReadResult::default()
         };
         if offset >= limit.0 {
-            return Ok(ReadPlan::Done(result, request.offset));
+            return Ok(ReadPlan::Done(result));
         }
         if request.max_bytes == 0 && !request.at_least_one {
             // The size of the next batch is not worth a read from the disk.
-            return Ok(ReadPlan::Done(ReadResult { behind: true, ..result }, request.offset));
+            return Ok(ReadPlan::Done(ReadResult { behind: true, ..result }));
         }
         let segment = match after {
             None => Some(self.segments.holding(offset)),
@@ -68,7 +67,7 @@ impl Log {
         if let Some(from) = self.tail.find(offset).or(resident.map(|_| 0)) {
             return Ok(self.read_tail(request, from, limit.0, result));
         }
-        let Some(segment) = segment else { return Ok(ReadPlan::Done(result, request.offset)) };
+        let Some(segment) = segment else { return Ok(ReadPlan::Done(result)) };
         if self.is_renaming() {
             return Ok(ReadPlan::Wait);
         }
@@ -106,7 +105,8 @@ impl Log {
         result.behind = self.tail.get(from).is_some_and(|first| self.is_behind(first.base, limit));
         result.available = gathered.bytes + left_out;
         result.records = gathered.parts;
-        ReadPlan::Done(result, Offset(end))
+        result.end = Offset(end);
+        ReadPlan::Done(result)
     }
 
     /// Returns true if the last record before `limit` is in a later segment than `offset`.

@@ -180,8 +180,8 @@ impl<R: Runtime> Reader<R> {
                 plan
             })?;
             match plan? {
-                ReadPlan::Done(result, end) => {
-                    if let Some(result) = self.with_aborted(&partition, request, result, end).await? {
+                ReadPlan::Done(result) => {
+                    if let Some(result) = self.with_aborted(&partition, request, result).await? {
                         return Ok((result, None));
                     }
                     after = None;
@@ -197,10 +197,10 @@ impl<R: Runtime> Reader<R> {
                         continue;
                     }
                     match read {
-                        Ok(Some((result, end, has_records))) => {
-                            if let Some(result) = self.with_aborted(&partition, request, result, end).await? {
-                                let is_empty = !has_records && !result.records.is_empty();
-                                return Ok((result, is_empty.then_some(end)));
+                        Ok(Some((result, has_records))) => {
+                            if let Some(result) = self.with_aborted(&partition, request, result).await? {
+                                let empty_to = (!has_records && !result.records.is_empty()).then_some(result.end);
+                                return Ok((result, empty_to));
                             }
                             after = None;
                         }
@@ -232,32 +232,32 @@ impl<R: Runtime> Reader<R> {
         is_news
     }
 
-    /// Adds the aborted transactions between the requested offset and `end`, if the request is `read_committed`.
+    /// Adds the aborted transactions of a result, if the request is `read_committed`.
     /// Returns `None` if the caller must read again, because segments changed or a transaction index was not available.
     async fn with_aborted(
         self: &Rc<Self>,
         partition: &Rc<Partition>,
         request: &ReadRequest,
         mut result: ReadResult,
-        end: Offset,
     ) -> Result<Option<ReadResult>, ReadError> {
         if request.isolation != Isolation::ReadCommitted || result.records.is_empty() {
             return Ok(Some(result));
         }
-        let Some(found) = self.indexes.aborted_between(partition, request.offset, end).await? else { return Ok(None) };
+        let aborted = self.indexes.aborted_between(partition, request.offset, result.end).await?;
+        let Some(found) = aborted else { return Ok(None) };
         let of = |txn: &AbortedTxn| AbortedTransaction { producer_id: txn.producer_id, first_offset: txn.first_offset };
         result.aborted = found.iter().map(of).collect();
         Ok(Some(result))
     }
 
-    /// Reads from one segment. Returns the result, the offset after it, and whether one of its batches has records.
+    /// Reads from one segment. Returns the result, and whether one of its batches has records.
     /// Returns `None` if the segment has no batches from the requested offset on.
     async fn read_cold(
         self: &Rc<Self>,
         partition: &Rc<Partition>,
         request: &ReadRequest,
         cold: ColdRead,
-    ) -> Result<Option<(ReadResult, Offset, bool)>, ReadError> {
+    ) -> Result<Option<(ReadResult, bool)>, ReadError> {
         let offset = request.offset.0;
         let (position, is_hint) = match cold.hint {
             Some(position) => (position, true),
@@ -295,6 +295,7 @@ impl<R: Runtime> Reader<R> {
         let end_position = found.position + found.end as u64;
         let mut result = cold.result;
         result.records = found.rope.slices(start, found.end);
+        result.end = Offset(found.next_offset);
         result.available = found.end - start + found.left_out;
         if found.end > start {
             let hint = Hint { segment: cold.segment, offset: found.next_offset, position: end_position };
@@ -309,7 +310,7 @@ impl<R: Runtime> Reader<R> {
             let behind = partition.with(|log| log.segments.bytes_from(cold.segment, found.position));
             self.cache.batches().missed(found.end - start, behind.unwrap_or(u64::MAX));
         }
-        Ok(Some((result, Offset(found.next_offset), found.has_records)))
+        Ok(Some((result, found.has_records)))
     }
 
     /// Reads a segment from the position of `found` on, until the result is complete. After an error, `found` has the

@@ -4,7 +4,7 @@ use crate::partition::pending_appends::{AnswerSender, AppendResult};
 use crate::partition::tail::OWNED_BYTES_MIN;
 use crate::partition::{Log, Partition};
 use crate::replicas::Replicas;
-use crate::types::{AppendError, Appended, PartitionSpec, Role};
+use crate::types::{AppendError, Appended, LeadingGap, PartitionSpec, Role};
 use bytes::Bytes;
 use coreline_io::sync::{OneshotReceiver, oneshot};
 use coreline_io::{Monotonic, Runtime};
@@ -31,33 +31,27 @@ struct Added {
 }
 
 impl<R: Runtime> Replicas<R> {
-    /// See [`crate::LogStore::append_fetched`].
-    pub(crate) fn append_fetched(
-        self: &Rc<Self>,
+    /// See [`crate::LogStore::receive_fetched`].
+    pub(crate) async fn receive_fetched(
+        self: Rc<Self>,
         id: PartitionId,
         leader_epoch: LeaderEpoch,
         records: Bytes,
-    ) -> impl Future<Output = Result<(Offset, LeaderEpoch), AppendError>> + 'static {
-        let this = Rc::clone(self);
-        async move { this.take_fetched(id, leader_epoch, &records).await }
-    }
-
-    async fn take_fetched(
-        self: &Rc<Self>,
-        id: PartitionId,
-        leader_epoch: LeaderEpoch,
-        records: &Bytes,
-    ) -> Result<(Offset, LeaderEpoch), AppendError> {
+        gap: LeadingGap,
+    ) -> Result<impl Future<Output = Result<(Offset, LeaderEpoch), AppendError>> + 'static, AppendError> {
         // An answer may have records of thousands of partitions.
         self.rt.yield_if_due().await;
         let partition = self.loader.loaded(id).await?;
-        let batches = whole_batches(records)?;
-        let Fetched { committed, end, last_epoch, start } = self.add_fetched(&partition, leader_epoch, &batches)?;
-        committed.await.unwrap_or_else(|| Err(AppendError::stopped()))?;
-        if let Some(start) = start {
-            self.take_over_start(&partition, start).await?;
-        }
-        Ok((end, last_epoch))
+        let batches = whole_batches(&records)?;
+        let Fetched { committed, end, last_epoch, start } =
+            self.add_fetched(&partition, leader_epoch, &batches, gap)?;
+        Ok(async move {
+            committed.await.unwrap_or_else(|| Err(AppendError::stopped()))?;
+            if let Some(start) = start {
+                self.take_over_start(&partition, start).await?;
+            }
+            Ok((end, last_epoch))
+        })
     }
 
     /// Adds the batches to the log that it lacks.
@@ -66,6 +60,7 @@ impl<R: Runtime> Replicas<R> {
         partition: &Rc<Partition>,
         leader_epoch: LeaderEpoch,
         batches: &[(RecordBatchHeader, Bytes)],
+        gap: LeadingGap,
     ) -> Result<Fetched, AppendError> {
         let spec = partition.spec.borrow().clone();
         if spec.role != Role::Follower || spec.leader_epoch != leader_epoch {
@@ -78,7 +73,7 @@ impl<R: Runtime> Replicas<R> {
         let (sender, committed) = oneshot();
         let now_ms = self.rt.wall_ms();
         let added = partition.with(|log| {
-            let (added, start) = add_to_log(log, &spec, batches, now_ms)?;
+            let (added, start) = add_to_log(log, &spec, batches, gap, now_ms)?;
             let end = Offset(log.end());
             let appended = Appended { base_offset: end, log_append_time_ms: -1, log_start_offset: Offset(log.start()) };
             log.wait_for(end.0, appended, Monotonic::default(), false, AnswerSender::new(sender, None));
@@ -90,7 +85,7 @@ impl<R: Runtime> Replicas<R> {
             stats.bytes += added.bytes as u64;
         });
         self.activity.was_used(partition.id, added.bytes, 0);
-        // The leader has grouped these batches already, and sends no more before they are committed.
+        // The leader has grouped these batches already, and producers wait for them.
         if added.bytes > 0 {
             self.commits.hurry_commit();
         }
@@ -117,11 +112,15 @@ fn add_to_log(
     log: &mut Log,
     spec: &PartitionSpec,
     batches: &[(RecordBatchHeader, Bytes)],
+    gap: LeadingGap,
     now_ms: i64,
 ) -> Result<(Added, Option<i64>), AppendError> {
     if !log.end_is_told() {
         let message = "the log was truncated after these records were requested";
         return Err(AppendError::new(ErrorCode::OffsetOutOfRange, message));
+    }
+    if gap == LeadingGap::Refuse && batches.first().is_some_and(|(first, _)| first.base_offset.0 > log.end()) {
+        return Err(AppendError::new(ErrorCode::OffsetNotAvailable, "the records do not continue the log"));
     }
     let missing = &batches[batches.partition_point(|(header, _)| header.last_offset().0 < log.end())..];
     check_order(missing, log.epochs().latest().filter(|latest| *latest <= spec.leader_epoch))?;

@@ -2,11 +2,14 @@
 
 use crate::cluster::ClusterPlan;
 use crate::nemesis::{hang, ms};
+use crate::records::{self, Codec, RecordId};
 use crate::run::within;
 use crate::scenario::Scenario;
-use crate::small_cluster::{ALL, Cluster, scenario, with_cluster_of};
+use crate::small_cluster::{ALL, Cluster, produce_to, scenario, with_cluster_of};
 use crate::topics::ServerNumber;
 use coreline_io::sim::{DiskFaults, DiskOp, SimRng};
+use coreline_io::{Clock, TaskGroup, Tasks};
+use std::rc::Rc;
 use std::time::Duration;
 
 const FSYNC: Duration = Duration::from_millis(40);
@@ -34,6 +37,46 @@ fn a_write_waits_for_the_fsync_of_each_replica_but_only_once() {
             let fsyncs = cluster.world.handle.now().since(begun).div_duration_f64(FSYNC);
             assert!((1.0..1.2).contains(&fsyncs), "with slow disks on {slow:?}, a write took {fsyncs} fsyncs");
             slow.iter().for_each(|server| cluster.machine(*server).disk_faults(DiskFaults::clear));
+        }
+    });
+}
+
+/// Keeps the journals of all cores busy, until the run ends.
+async fn start_other_producers(cluster: &mut Cluster) {
+    const PARTITIONS: i32 = 12;
+    cluster.create("other", PARTITIONS, &[]).await;
+    // Each server gets requests for each partition, and refuses those that it does not lead.
+    for (server, index) in (0..3).flat_map(|server| (0..PARTITIONS).map(move |index| (server, index))) {
+        let world = Rc::clone(&cluster.world);
+        let id = RecordId { producer: 1, number: 0 };
+        let batch = records::encode(0, id, &[100], false, world.client.wall_ms(), Codec::None, None);
+        drop(cluster.world.client.spawn(TaskGroup::Requests, "other producer", async move {
+            loop {
+                if produce_to(&world, server, ("other", index), 1, batch.clone()).await.is_err() {
+                    world.handle.sleep(ms(500)).await;
+                }
+            }
+        }));
+    }
+}
+
+/// A record waits for the group commit in progress, and then for its own.
+#[test]
+fn followers_receive_records_while_they_sync_earlier_ones() {
+    let cluster = Some(ClusterPlan::of_three_with_a_controller(&SimRng::new(1)).with_default_timeouts());
+    // The start of another journal file would add fsyncs.
+    with_cluster_of(Scenario { cluster, journal_file_bytes: 8 << 20, ..scenario() }, &[], async |cluster| {
+        let leader = cluster.leader().await;
+        cluster.write(1).await;
+        (0..3).for_each(|server| cluster.machine(server).disk_faults(|faults| faults.slow(DiskOp::Sync, "", FSYNC)));
+        start_other_producers(cluster).await;
+        cluster.hosts.pass(ms(2000)).await;
+        for _ in 0..20 {
+            cluster.hosts.pass(ms(cluster.rng.below(40))).await;
+            let begun = cluster.world.handle.now();
+            assert!(cluster.try_write(leader, ALL).await);
+            let fsyncs = cluster.world.handle.now().since(begun).div_duration_f64(FSYNC);
+            assert!(fsyncs < 2.2, "a write took {fsyncs} fsyncs");
         }
     });
 }

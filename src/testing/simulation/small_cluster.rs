@@ -95,7 +95,8 @@ pub(crate) fn with_seeded_cluster(
     sim.block_on(async {
         cluster.hosts.start(&cluster.rng);
         cluster.hosts.wait_until_ready().await;
-        cluster.create(topic_settings).await;
+        cluster.create(TOPIC, 1, topic_settings).await;
+        cluster.all_in_sync().await;
         test(&mut cluster).await;
     });
 }
@@ -152,7 +153,8 @@ impl Cluster {
         }
     }
 
-    async fn create(&mut self, settings: &[(&str, &str)]) {
+    /// Creates a topic with 3 replicas.
+    pub(crate) async fn create(&mut self, name: &str, partitions: i32, settings: &[(&str, &str)]) {
         self.until("create the topic", async |world| {
             let settings: BTreeMap<&str, &str> =
                 [("min.insync.replicas", "2")].iter().chain(settings).copied().collect();
@@ -160,8 +162,8 @@ impl Cluster {
                 .iter()
                 .map(|(key, value)| CreatableTopicConfig::default().with_name(text(key)).with_value(Some(text(value))));
             let topic = CreatableTopic::default()
-                .with_name(TopicName(text(TOPIC)))
-                .with_num_partitions(1)
+                .with_name(TopicName(text(name)))
+                .with_num_partitions(partitions)
                 .with_replication_factor(3)
                 .with_configs(settings.collect());
             let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(1000);
@@ -174,7 +176,6 @@ impl Cluster {
             }
         })
         .await;
-        self.all_in_sync().await;
     }
 
     /// Waits until a server tells the partition so that it is `right`.
@@ -382,8 +383,19 @@ pub(crate) async fn produce(
     acks: i16,
     batch: bytes::Bytes,
 ) -> Result<i64, String> {
-    let data = PartitionProduceData::default().with_index(0).with_records(Some(batch));
-    let topic = TopicProduceData::default().with_name(TopicName(text(TOPIC))).with_partition_data(vec![data]);
+    produce_to(world, leader, (TOPIC, 0), acks, batch).await
+}
+
+/// As [`produce`], for any partition.
+pub(crate) async fn produce_to(
+    world: &World,
+    leader: ServerNumber,
+    (topic, index): (&str, i32),
+    acks: i16,
+    batch: bytes::Bytes,
+) -> Result<i64, String> {
+    let data = PartitionProduceData::default().with_index(index).with_records(Some(batch));
+    let topic = TopicProduceData::default().with_name(TopicName(text(topic))).with_partition_data(vec![data]);
     let request = ProduceRequest::default().with_acks(acks).with_timeout_ms(2000).with_topic_data(vec![topic]);
     let connection = Connection::open_to(world, "producer", leader).await.map_err(lost)?;
     let answer = connection.call(9, &request, REQUEST_TIMEOUT).await.map_err(lost)?;

@@ -1,0 +1,162 @@
+//! Fetches new records from one core of a leader, on one connection.
+//!
+//! A position is an acknowledgement, so a request follows each commit. If a request is already waiting at the leader, the
+//! leader answers it as soon as it sees the next one.
+//!
+//! An idle follower sends nothing else: one request and one response for each commit. A busy one also asks for more as soon as
+//! a response arrives, so that its next group commit has all records up to then. That needs a leader that
+//! [streams](STREAMING).
+
+use super::Replication;
+use super::following::{End, Fetcher, Received};
+use crate::peers::Connection;
+use coreline_io::Runtime;
+use coreline_pure::protocol::replica_fetch::{ReplicaFetchResponse, STREAMING};
+use coreline_store::LeadingGap;
+use futures_util::future::LocalBoxFuture;
+use std::collections::VecDeque;
+use std::future::poll_fn;
+use std::pin::pin;
+use std::rc::Rc;
+use std::task::{Context, Poll};
+
+/// The most responses whose records are being committed. With `replica.fetch.response.max.bytes`, it bounds the memory that
+/// a hung disk holds.
+const COMMITS_MAX: usize = 256;
+
+/// A response whose records are being committed.
+struct Commit {
+    done: LocalBoxFuture<'static, Vec<Received>>,
+    bytes: usize,
+}
+
+enum Event {
+    Committed(Vec<Received>),
+    Response(Result<ReplicaFetchResponse, End>),
+    /// A request is due.
+    Request,
+    /// A partition has joined.
+    Joined,
+}
+
+/// What is in progress on a connection, oldest first.
+#[derive(Default)]
+struct InFlight<'a> {
+    /// At most 2.
+    requests: VecDeque<LocalBoxFuture<'a, Result<ReplicaFetchResponse, End>>>,
+    commits: VecDeque<Commit>,
+    streams: bool,
+    /// No request is sent while so many bytes are being committed.
+    bytes_max: usize,
+    /// The last response had to wait for another commit, or the leader had more than it could send.
+    is_busy: bool,
+}
+
+impl InFlight<'_> {
+    /// Returns true if the next response is handled when it arrives. Only a stream continues after uncommitted records.
+    fn awaits_response(&self) -> bool {
+        !self.requests.is_empty() && (self.streams || self.commits.is_empty())
+    }
+
+    fn request_is_due(&self, has_changes: bool) -> bool {
+        let bytes = || self.commits.iter().map(|commit| commit.bytes).sum::<usize>();
+        let has_room =
+            self.commits.is_empty() || self.streams && self.commits.len() < COMMITS_MAX && bytes() < self.bytes_max;
+        has_room
+            && match self.requests.len() {
+                0 => has_changes || self.commits.is_empty() || self.is_busy,
+                1 => has_changes,
+                _ => false,
+            }
+    }
+
+    /// Completed work comes before the next request. Otherwise, while producers write, two requests would take turns for ever.
+    fn poll_event(&mut self, has_changes: bool, cx: &mut Context<'_>) -> Option<Event> {
+        if let Some(Poll::Ready(received)) = self.commits.front_mut().map(|commit| commit.done.as_mut().poll(cx)) {
+            self.commits.pop_front();
+            return Some(Event::Committed(received));
+        }
+        if self.awaits_response()
+            && let Poll::Ready(response) = self.requests[0].as_mut().poll(cx)
+        {
+            self.requests.pop_front();
+            return Some(Event::Response(response));
+        }
+        self.request_is_due(has_changes).then_some(Event::Request)
+    }
+}
+
+impl<R: Runtime> Replication<R> {
+    /// Fetches on one connection until it ends, or nothing is left to fetch.
+    pub(super) async fn keep_up_on(self: &Rc<Self>, fetcher: &Fetcher, connection: &Connection<R>) -> Result<(), End> {
+        fetcher.following.borrow_mut().begin();
+        fetcher.heard.replace(connection.heard());
+        let bytes_max = self.setting("replica.fetch.response.max.bytes").unsigned_abs() as usize;
+        let mut in_flight = InFlight { streams: self.overlaps_fsyncs.get(), bytes_max, ..InFlight::default() };
+        let ended = self.exchange(fetcher, connection, &mut in_flight).await;
+        // The next connection tells the leader all positions.
+        for commit in in_flight.commits {
+            fetcher.waits_since.set(None);
+            self.finish(fetcher, commit.done.await);
+        }
+        ended
+    }
+
+    async fn exchange<'a>(
+        self: &Rc<Self>,
+        fetcher: &Fetcher,
+        connection: &'a Connection<R>,
+        in_flight: &mut InFlight<'a>,
+    ) -> Result<(), End> {
+        let (version, gap) = if in_flight.streams { (STREAMING, LeadingGap::Refuse) } else { (0, LeadingGap::Accept) };
+        in_flight.requests.push_back(Box::pin(self.request(fetcher, connection, version)));
+        loop {
+            let since = || fetcher.waits_since.get().unwrap_or_else(|| self.shard.runtime.now());
+            fetcher.waits_since.set(in_flight.awaits_response().then(since));
+            let mut joined = pin!(fetcher.joined.notified());
+            let event = poll_fn(|cx| match in_flight.poll_event(fetcher.following.borrow().has_changes(), cx) {
+                Some(event) => Poll::Ready(event),
+                None => joined.as_mut().poll(cx).map(|()| Event::Joined),
+            });
+            match event.await {
+                Event::Committed(received) => self.finish(fetcher, received),
+                Event::Response(response) => match self.begin_commit(fetcher, response?, gap, in_flight).await {
+                    Err(End::Moved) => {
+                        // A second request has gone to the right core, but does not begin a session.
+                        for request in in_flight.requests.drain(..) {
+                            let _ = request.await;
+                        }
+                        fetcher.following.borrow_mut().begin();
+                    }
+                    begun => begun?,
+                },
+                Event::Request => {
+                    let is_outdated = connection.is_used_up() || in_flight.streams != self.overlaps_fsyncs.get();
+                    if is_outdated || fetcher.following.borrow().is_empty() {
+                        return Ok(());
+                    }
+                    in_flight.requests.push_back(Box::pin(self.request(fetcher, connection, version)));
+                }
+                Event::Joined => {}
+            }
+        }
+    }
+
+    async fn begin_commit(
+        self: &Rc<Self>,
+        fetcher: &Fetcher,
+        response: ReplicaFetchResponse,
+        gap: LeadingGap,
+        in_flight: &mut InFlight<'_>,
+    ) -> Result<(), End> {
+        let bytes = response.partitions.iter().map(|news| news.records.len()).sum();
+        in_flight.is_busy =
+            self.shard.store.is_committing() || response.partitions.iter().any(|news| news.lag_bytes > 0);
+        let has_news = !response.partitions.is_empty();
+        let done = self.receive(fetcher, response, gap).await?;
+        if has_news {
+            in_flight.commits.push_back(Commit { done: Box::pin(done), bytes });
+        }
+        Ok(())
+    }
+}
