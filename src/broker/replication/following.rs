@@ -29,6 +29,11 @@ const AGAIN: Duration = Duration::from_millis(50);
 const RECONNECT: Duration = Duration::from_millis(200);
 /// The pause before a partition is tried again that a disk refuses, of the leader or of this broker.
 const DISK_AGAIN: Duration = Duration::from_secs(1);
+/// So much of a response is added without a yield. During one, a group commit could begin without the rest, and the producer
+/// would wait for 2 fsyncs.
+const UNINTERRUPTED_BYTES: usize = 256 << 10;
+/// A partition takes about as long as this many bytes of records.
+const PARTITION_BYTES: usize = 4 << 10;
 
 /// What a connection to a core of a leader is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -293,8 +298,13 @@ impl<R: Runtime> Replication<R> {
         if response.error_code != 0 {
             return Err(End::Failed(format!("the leader returned error {}", response.error_code)));
         }
-        let mut commits = Vec::new();
+        let (mut commits, mut work) = (Vec::new(), 0);
         for news in response.partitions {
+            if work >= UNINTERRUPTED_BYTES {
+                work = 0;
+                self.shard.runtime.yield_if_due().await;
+            }
+            work += news.records.len() + PARTITION_BYTES;
             let id = PartitionId { topic: TopicId(news.topic), index: PartitionIndex(news.index) };
             let epoch = LeaderEpoch(news.leader_epoch);
             if fetcher.position(id, epoch).is_none() {

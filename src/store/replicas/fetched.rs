@@ -39,8 +39,6 @@ impl<R: Runtime> Replicas<R> {
         records: Bytes,
         gap: LeadingGap,
     ) -> Result<impl Future<Output = Result<(Offset, LeaderEpoch), AppendError>> + 'static, AppendError> {
-        // An answer may have records of thousands of partitions.
-        self.rt.yield_if_due().await;
         let partition = self.loader.loaded(id).await?;
         let batches = whole_batches(&records)?;
         let Fetched { committed, end, last_epoch, start } =

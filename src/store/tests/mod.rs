@@ -19,6 +19,7 @@
 //! | `marks` | loads that do not read the flushed part of a segment |
 //! | `states` | loads that do not read the partition's directory; repeated flushes; stops; lost segments; directories without a topic |
 //! | `moves` | partitions that move between shards |
+//! | `offers` | batches that a leader offers, and a follower receives, while a commit is in progress |
 //! | `packed_logs` | idle logs that take little memory |
 //! | `reading` | reads from disk |
 //! | `replicas` | logs that have other replicas: who may append, what consumers see, how a follower follows |
@@ -58,6 +59,7 @@ mod indexes;
 mod joined;
 mod marks;
 mod moves;
+mod offers;
 mod packed_logs;
 mod producer_expiry;
 mod reading;
