@@ -2,7 +2,6 @@
 //!
 //! Each rejected append asks again, so a failed request needs no retry of its own.
 
-use super::leading::CHANGES_MAX;
 use crate::Shard;
 use coreline_io::Runtime;
 use coreline_io::sync::Notify;
@@ -11,6 +10,9 @@ use coreline_pure::ids::{LeaderEpoch, PartitionId};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
+
+/// The largest number of partitions in one command.
+const RENEWALS_MAX: usize = 10_000;
 
 /// The leader epochs of one shard that must end.
 #[derive(Default)]
@@ -30,7 +32,7 @@ impl EpochRenewals {
         let leader = shard.node_id();
         loop {
             let became_due = self.became_due.notified();
-            let partitions: Vec<_> = self.due.take().into_iter().take(CHANGES_MAX).collect();
+            let partitions: Vec<_> = self.due.take().into_iter().take(RENEWALS_MAX).collect();
             let Some(epoch) = shard.image().last_epoch_of(leader).filter(|_| !partitions.is_empty()) else {
                 became_due.await;
                 continue;
