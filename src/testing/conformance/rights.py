@@ -22,7 +22,7 @@ import login  # noqa: E402
 from kafka_messages import NO_ID, Protocol, has  # noqa: E402
 from raw_probe import TIMEOUT_S, Connection, Reader, batch  # noqa: E402
 
-TABLE = Path(__file__).parents[2] / "security/required_rights.rs"
+TABLE = Path(__file__).parents[2] / "pure/security/required_rights.rs"
 OPERATIONS = dict(All=2, Read=3, Write=4, Create=5, Delete=6, Alter=7, Describe=8, ClusterAction=9, DescribeConfigs=10, AlterConfigs=11,
                   IdempotentWrite=12, CreateTokens=13, DescribeTokens=14, TwoPhaseCommit=15)
 KINDS = dict(Topic=2, Group=3, Cluster=4, TransactionalId=5, DelegationToken=6, User=7)
