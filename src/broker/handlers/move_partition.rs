@@ -33,16 +33,14 @@ pub(super) async fn move_or_list<R: Runtime>(
     shard: &Rc<Shard<R>>,
     request: MovePartitionRequest,
 ) -> MovePartitionResponse {
-    let moved = match u16::try_from(request.to_core) {
+    let found = match u16::try_from(request.to_core) {
         Ok(to) => move_one(shard, &request, to).await,
-        Err(_) if request.to_core == ONLY_LIST => Ok(()),
+        Err(_) if request.to_core == ONLY_LIST => placed(shard, &shard.image(), &request),
         Err(_) => {
             let message = format!("core {} does not exist", request.to_core);
             Err(CommandError::new(ErrorCode::InvalidRequest, message))
         }
     };
-    let image = shard.image();
-    let found = moved.and_then(|()| placed(shard, &image, &request));
     let (code, error_message, partitions) = match found {
         Ok(partitions) => (ErrorCode::None, None, partitions),
         Err(error) => (error.code, Some(error.message), Vec::new()),
@@ -51,18 +49,20 @@ pub(super) async fn move_or_list<R: Runtime>(
     MovePartitionResponse { error_code: code.code(), error_message, cores, partitions }
 }
 
+/// Returns the new place of the partition. The metadata of this shard may not show it: a stopping shard gets no more.
 async fn move_one<R: Runtime>(
     shard: &Rc<Shard<R>>,
     request: &MovePartitionRequest,
     to: u16,
-) -> Result<(), CommandError> {
+) -> Result<Vec<PlacedPartition>, CommandError> {
     let image = shard.image();
     let topic = request.topic.as_ref().and_then(|name| image.topic(name));
     let Some(topic) = topic.filter(|topic| topic.partition(request.partition).is_some()) else {
         return Err(unknown(request));
     };
     let partition = PartitionId { topic: topic.id, index: PartitionIndex(request.partition) };
-    move_partition(shard, partition, to).await
+    move_partition(shard, partition, to).await?;
+    Ok(vec![PlacedPartition { topic: topic.name.to_string(), index: request.partition, core: to.into() }])
 }
 
 /// Lists the partitions that were asked for, as far as they are on this node.
