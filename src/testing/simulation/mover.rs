@@ -11,6 +11,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 const WHO: &str = "mover";
+const SHUTDOWN_SECONDS_MAX: u32 = 120;
 
 /// Moves random partitions to random cores until the last fault.
 pub(crate) async fn moves(world: Rc<World>, pause_us_max: u64) {
@@ -47,10 +48,9 @@ async fn one(world: &World, connection: &Connection, rng: &SimRng) -> Result<(),
     world.trace(|| format!("{topic}-{index} from core {core} to {to_core}: {answer:?}"));
     match ErrorCode::from_code(answer.error_code) {
         Some(ErrorCode::None) => {
-            let there = PlacedPartition { topic, index, core: to_core };
             // If topics are created again, there may already be another partition of this name.
-            if answer.partitions != [there] && world.scenario.topics.iter().all(|plan| plan.lives == 1) {
-                fail(format!("{connection:?}: a partition that was moved to core {to_core} is elsewhere: {answer:?}"));
+            if world.scenario.topics.iter().all(|plan| plan.lives == 1) {
+                expect_listed(world, connection, PlacedPartition { topic, index, core: to_core }).await?;
             }
             Ok(())
         }
@@ -64,4 +64,16 @@ async fn one(world: &World, connection: &Connection, rng: &SimRng) -> Result<(),
         Some(ErrorCode::NotLeaderOrFollower) if world.is_cluster() => Ok(()),
         code => fail(format!("{connection:?}: a move of {topic}-{index}: {code:?}")),
     }
+}
+
+/// A node that is shutting down gets no more metadata, so it may list the old core until it closes the connection.
+async fn expect_listed(world: &World, connection: &Connection, moved: PlacedPartition) -> Result<(), Lost> {
+    let request = MovePartitionRequest { topic: Some(moved.topic.clone()), partition: moved.index, to_core: -1 };
+    for _ in 0..SHUTDOWN_SECONDS_MAX {
+        if connection.call(0, &request, REQUEST_TIMEOUT).await?.partitions.contains(&moved) {
+            return Ok(());
+        }
+        world.client.sleep(Duration::from_secs(1)).await;
+    }
+    fail(format!("{connection:?}: a partition is not listed where it was moved: {moved:?}"))
 }
