@@ -127,7 +127,12 @@ impl<R: Runtime> RefusedRecords<R> {
             return Ok(false);
         }
         let found = match self.read(id).await {
-            Err(StoreError::Io { source, .. }) if source.kind == IoErrorKind::Device => None,
+            // A read error may pass, so the next load tries again. But records that are still in the journal cannot stay there.
+            Err(StoreError::Io { source, .. })
+                if source.kind == IoErrorKind::Device && self.contents.with(id, |_| ()).is_some() =>
+            {
+                None
+            }
             // It could not be written, or the partition was on another shard, which has removed it since startup.
             Err(StoreError::Io { source, .. }) if source.kind == IoErrorKind::NotFound => {
                 self.names.borrow_mut().remove(&file_name(id));

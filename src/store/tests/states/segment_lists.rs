@@ -5,6 +5,7 @@ use super::{WRAPS, segment, wrap_journal};
 use crate::tests::compaction::{of_one_key, ten_batches_a_segment};
 use crate::tests::harness::*;
 use crate::*;
+use coreline_io::Clock;
 use coreline_io::sim::{DiskOp, SimNode, SimWorld};
 use coreline_pure::error_code::ErrorCode;
 use coreline_pure::ids::{LeaderEpoch, Offset};
@@ -267,6 +268,22 @@ fn the_journal_goes_on_without_an_unreadable_partition() {
     node.disk_faults(|f| f.clear());
     restart(&node);
     served(&world, &node, 0, RECORDS as i64 + 3);
+}
+
+#[test]
+fn a_partition_is_served_again_after_read_errors_that_also_hit_its_part_of_the_journal() {
+    let (world, node) = filled_beyond_segments(70);
+    remove_states(&node);
+    world.block_on(async {
+        let store = open(&node, &Fatals::default(), 2, 0).await;
+        node.disk_faults(|f| f.fail_every(DiskOp::Read, ""));
+        for _ in 0..2 {
+            store.load_end_offsets(id(0)).await.expect_err("EIO");
+            node.runtime().sleep(Duration::from_secs(10)).await;
+        }
+        node.disk_faults(|f| f.clear());
+        assert_eq!(store.load_end_offsets(id(0)).await.map(|ends| ends.log_end), Ok(Offset(RECORDS as i64 + 3)));
+    });
 }
 
 /// The file with the journal's part of a refused partition is damaged, too. The journal may still have some of it, and
