@@ -146,7 +146,14 @@ impl Partitions {
         f: impl FnOnce(&mut Log, LeaderEpoch) -> T,
     ) -> Result<T, ReadError> {
         let epoch = partition.spec.borrow().leader_epoch;
-        partition.with(|log| f(log, epoch)).ok_or_else(|| self.unknown_partition(partition.id).into())
+        partition.with(|log| f(log, epoch)).ok_or_else(|| match self.get_active(partition.id) {
+            // The request has waited, and meanwhile this broker has become a follower that begins its log again.
+            Some(_) => ReadError::new(
+                ErrorCode::NotLeaderOrFollower,
+                format!("partition {} is being loaded again", partition.id),
+            ),
+            None => self.unknown_partition(partition.id).into(),
+        })
     }
 
     /// See [`crate::LogStore::bytes_from`].

@@ -610,3 +610,14 @@ fn an_idle_partition_is_small() {
     let index = size_of::<crate::partition::index_builder::IndexBuilder>();
     assert!(sizes.iter().sum::<usize>() + index < 1200, "{sizes:?} {index}");
 }
+
+#[test]
+fn a_request_that_outlives_the_log_of_a_partition_is_sent_to_its_leader() {
+    let (world, node) = world(1);
+    with_store(&world, &node, async |store| {
+        // Not loaded, as while a follower begins its log again.
+        let partition = store.partitions.get(id(0)).expect("assigned");
+        let code = store.partitions.with_log(&partition, |_, _| ()).map_err(|error| error.code);
+        assert_eq!(code, Err(ErrorCode::NotLeaderOrFollower));
+    });
+}
