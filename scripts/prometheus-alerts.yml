@@ -197,3 +197,13 @@ groups:
         annotations:
           summary: "{{ $labels.topic }}-{{ $labels.partition }} on {{ $labels.instance }} cannot be compacted"
           description: "The partition keeps growing. The broker logs the reason."
+
+      - alert: CorelineObjectiveUnreachable
+        # A node tries throttling again every minute, so the state is not constant.
+        expr: avg_over_time(coreline_objective_state{state="unreachable"}[10m]) > 0.5
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} cannot meet its latency objective"
+          description: "Throttling heavy producers does not help. coreline latency shows which stage of a request is slow."

@@ -35,6 +35,12 @@ counters! {
     send_calls,
     /// Bytes sent.
     send_bytes,
+    /// Bytes that the network card has read from the buffers of the process.
+    lent_direct_bytes,
+    /// Bytes that were lent for that, but which the kernel has copied.
+    lent_copied_bytes,
+    /// Bytes that are lent at the moment; not a total.
+    lent_bytes,
     /// Connections accepted.
     accepted,
     /// Times the shard took events from its epoll set.

@@ -60,6 +60,12 @@ pub trait Stream: 'static {
     /// avoid it. After an error an unknown number of bytes was sent: only closing the stream makes sense.
     fn write_all(&self, parts: &mut VecDeque<Bytes>) -> impl Future<Output = IoResult<()>>;
 
+    /// Sends as [`Stream::write_all`] does, but may lend large parts to the kernel instead of having them copied. The stream
+    /// then holds references to them after the call, and even after it is dropped.
+    fn lend_all(&self, parts: &mut VecDeque<Bytes>) -> impl Future<Output = IoResult<()>> {
+        self.write_all(parts)
+    }
+
     /// Closes both directions now; a pending read returns 0 or an error.
     fn shutdown(&self);
 

@@ -5,6 +5,7 @@ pub mod latencies;
 
 use coreline_client::groups::Lags;
 use coreline_pure::protocol::describe_load::{CoreRow, DescribeLoadResponse, TopicRow};
+use coreline_pure::protocol::describe_objective::DescribeObjectiveResponse;
 use latencies::Latencies;
 use std::borrow::Borrow;
 use std::collections::{BTreeMap, VecDeque};
@@ -147,6 +148,8 @@ pub struct History {
     pub topic_lags: Timeline<(String, String)>,
     /// How long requests took.
     pub latencies: Latencies,
+    /// By broker: the state of its latency objective. Empty if this node has none.
+    pub objectives: BTreeMap<i32, DescribeObjectiveResponse>,
     loads: BTreeMap<i32, DescribeLoadResponse>,
 }
 
@@ -159,6 +162,7 @@ impl Default for History {
             lags: Timeline::new(GROUPS_MAX),
             topic_lags: Timeline::new(GROUPS_MAX),
             latencies: Latencies::default(),
+            objectives: BTreeMap::new(),
             loads: BTreeMap::new(),
         }
     }

@@ -10,6 +10,7 @@ use coreline_client::now_ms;
 use coreline_connection::{Client, ClientResult};
 use coreline_pure::protocol::describe_latency::{DescribeLatencyRequest, DescribeLatencyResponse};
 use coreline_pure::protocol::describe_load::{DescribeLoadRequest, DescribeLoadResponse};
+use coreline_pure::protocol::describe_objective::{DescribeObjectiveRequest, DescribeObjectiveResponse};
 use futures_util::future::join;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,10 +25,12 @@ const PARTS: u32 = 4;
 /// Measures until the future is dropped.
 pub(super) async fn run(app: Arc<App>) {
     let brokers = repeat(async || {
-        let found = app.on_thread(Asker::Node, ask_brokers).await?;
+        let has_objective = app.config.latency_objective.is_some();
+        let found = app.on_thread(Asker::Node, move |work: &Work| ask_brokers(work, has_objective)).await?;
         let mut history = app.history();
         history.note_loads(now_ms(), found.loads);
         history.latencies.note(now_ms(), found.latencies);
+        history.objectives = found.objectives;
         Ok(())
     });
     let groups = repeat(async || {
@@ -59,24 +62,29 @@ fn pause_after(took: Duration) -> Duration {
 struct Answers {
     loads: BTreeMap<i32, DescribeLoadResponse>,
     latencies: BTreeMap<i32, DescribeLatencyResponse>,
+    objectives: BTreeMap<i32, DescribeObjectiveResponse>,
 }
 
-fn ask_brokers(work: &Work) -> Result<Answers, String> {
+fn ask_brokers(work: &Work, has_objective: bool) -> Result<Answers, String> {
     let access = &work.access;
-    let ask = |address: &str| -> ClientResult<(DescribeLoadResponse, DescribeLatencyResponse)> {
+    let ask = |address: &str| -> ClientResult<_> {
         let mut client = Client::connect(address, &access.options)?;
         let load = client.call_version(&DescribeLoadRequest { with_topics: true }, 0)?;
         let latencies = DescribeLatencyRequest { since_start: false, by_shard: true, slowest: SLOWEST };
-        Ok((load, client.call_version(&latencies, 0)?))
+        let latencies = client.call_version(&latencies, 0)?;
+        // Last, because an older broker closes the connection.
+        let objective = has_objective.then(|| client.call_version(&DescribeObjectiveRequest, 0).ok());
+        Ok((load, latencies, objective.flatten()))
     };
     let mut found = Answers::default();
     for node in Client::connect(&access.servers, &access.options)?.metadata(Some(&[]))?.nodes {
         if !work.may_go_on() {
             break;
         }
-        if let Ok((load, latencies)) = ask(&node.address) {
+        if let Ok((load, latencies, objective)) = ask(&node.address) {
             found.loads.insert(node.id, load);
             found.latencies.insert(node.id, latencies);
+            found.objectives.extend(objective.map(|objective| (node.id, objective)));
         }
     }
     Ok(found)

@@ -10,6 +10,7 @@
 //! | `open_listeners` | the sockets on which a node listens |
 //! | `fatal` | exit codes |
 //! | `lease` | whether this broker can be sure that it still leads a partition |
+//! | `objective` | throttles heavy producers, so that light ones meet the latency objective |
 //! | `http_link` | requests of the HTTP side of the node, which has threads of its own |
 //! | `net` | listener, connections, frames, request memory, the timeline of a request |
 //! | `cores` | messages between cores, requests to a partition's core, moves of connections and partitions |
@@ -36,6 +37,7 @@ pub mod lease;
 mod line_limit;
 pub mod metrics;
 pub mod net;
+pub mod objective;
 mod open_controller;
 mod open_listeners;
 pub mod peers;

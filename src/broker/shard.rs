@@ -7,6 +7,7 @@ use super::cores::partition_gate::PartitionGate;
 use super::lease::Lease;
 use super::metrics::{Latencies, Meters};
 use super::net::timeline::CurrentRequest;
+use super::objective::ShardObjective;
 use super::peers::Peers;
 use super::security::ServerSecurity;
 use super::store::LogStore;
@@ -15,6 +16,7 @@ use coreline_io::sync::Semaphore;
 use coreline_pure::config::{BrokerConfig, Endpoint};
 use coreline_pure::controller::{ClusterImage, PartitionImage};
 use coreline_pure::ids::{BrokerId, PartitionId};
+use coreline_pure::protocol::describe_objective::DescribeObjectiveResponse;
 use coreline_pure::stalls::self_check::Symptom;
 use coreline_shards::{Mesh, ShardId, Shutdown};
 use std::cell::Cell;
@@ -50,6 +52,8 @@ pub struct Shard<R: Runtime> {
     pub latencies: Rc<Latencies>,
     /// Counters of connections and handlers.
     pub meters: Rc<Meters>,
+    /// Present if `coreline.latency.objective.ms` is set.
+    pub objective: Option<ShardObjective>,
     /// The timeline of the request whose handler is being polled.
     pub current_request: CurrentRequest,
     /// Holds back requests for a partition that moves to another shard.
@@ -88,6 +92,17 @@ impl<R: Runtime> Shard<R> {
         let (image, own) = (self.image(), &self.config.listeners[self.config.registered_listener.0]);
         let (host, port) = image.brokers.get(&broker)?.address_for_broker(&own.name);
         Some(Endpoint { host: host.to_owned(), port })
+    }
+
+    /// Returns the state of the node's latency objective, and the model of its disk.
+    #[must_use]
+    pub fn describe_objective(&self) -> DescribeObjectiveResponse {
+        let (model, now) = (self.store.disk().model(), self.runtime.now());
+        DescribeObjectiveResponse {
+            disk_fixed_nanos: i64::try_from(model.fixed_time.as_nanos()).unwrap_or(i64::MAX),
+            disk_bytes_per_second: i64::try_from(model.bytes_per_second).unwrap_or(i64::MAX),
+            ..self.objective.as_ref().map(|objective| objective.describe(now)).unwrap_or_default()
+        }
     }
 
     /// Returns the log sizes of partitions of this shard, in bytes. Partitions that cannot be read are left out.

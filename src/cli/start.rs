@@ -15,10 +15,12 @@ use coreline_broker::metrics::ProcessUsage;
 use coreline_broker::peers::NameLookups;
 use coreline_broker::server::{Node, Ready, linux};
 use coreline_io::linux::{
-    Backend, HostProblem, LinuxOptions, Polling, check_directory, expect_growth, give_back_freed_memory,
+    Backend, HostProblem, LinuxOptions, Polling, ZeroCopy, check_directory, expect_growth, give_back_freed_memory,
     keep_freed_memory, put_code_on_huge_pages, raise_open_files,
 };
-use coreline_pure::config::{BrokerConfig, CoreChoice, Endpoint, IoChoice, MemoryPlan, PollChoice, parse_override};
+use coreline_pure::config::{
+    BrokerConfig, CoreChoice, Endpoint, IoChoice, MemoryPlan, PollChoice, ZeroCopyChoice, parse_override,
+};
 use coreline_pure::log::log_config::Durability;
 use coreline_shards::threads::{ShardsError, ShardsOptions};
 use coreline_shards::{Blocking, CoreSelection, ShutdownHandle, install_panic_hook, signals};
@@ -255,6 +257,8 @@ fn serve(
         PollChoice::Adaptive => Polling::Adaptive,
         PollChoice::Dedicated => Polling::Dedicated,
     };
+    let even_if_copied = config.zero_copy == ZeroCopyChoice::Always;
+    let zero_copy = ZeroCopy { lent_bytes_max: config.lent_bytes_of_shard(shards), even_if_copied };
     let options = ShardsOptions {
         cores,
         shards: fixed_shards,
@@ -262,7 +266,7 @@ fn serve(
         shutdown,
         // While operations are pending in its rings, glommio itself waits for them, so it must also poll.
         spin: (polling == Polling::Dedicated).then_some(DEDICATED_SPIN),
-        runtime: LinuxOptions { allow_buffered, data_dir: Some(config.data_dir.clone()), polling },
+        runtime: LinuxOptions { allow_buffered, data_dir: Some(config.data_dir.clone()), polling, zero_copy },
         ..ShardsOptions::default()
     };
     let (link, link_to_cores) = http_link();

@@ -31,6 +31,7 @@ pages! {
     cores: "cores.md",
     differences: "differences.md",
     durability: "durability.md",
+    fair_share: "fair-share.md",
     getting_started: "getting-started.md",
     install: "install.md",
     log: "log.md",

@@ -6,6 +6,7 @@ pub mod controller;
 pub mod coordinator;
 pub mod cow_map;
 pub mod error_code;
+pub mod fair_share;
 pub mod groups;
 pub mod id_map;
 pub mod ids;

@@ -123,6 +123,7 @@ pub use recovery::power_loss::{may_lack_unsynced, note_start_of_machine};
 pub use replicas::Diverged;
 pub use shared::checkpoint_numbers::CheckpointNumbers;
 pub use shared::late_deletions::LateDeletions;
+pub use shared::shared_disk::SharedDisk;
 use std::rc::Rc;
 pub use types::*;
 

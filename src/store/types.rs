@@ -2,6 +2,7 @@
 
 use crate::shared::checkpoint_numbers::CheckpointNumbers;
 use crate::shared::late_deletions::LateDeletions;
+use crate::shared::shared_disk::SharedDisk;
 use bytes::Bytes;
 use coreline_io::Monotonic;
 use coreline_pure::error_code::ErrorCode;
@@ -66,6 +67,8 @@ pub struct StoreOptions {
     /// A partition with this many waiting bytes is written directly to its segment, without the journal. Half as many
     /// may be enough if nothing else waits.
     pub direct_bytes_min: usize,
+    /// An upper limit on the disk's [window](SharedDisk::window). For simulations, whose writes are small.
+    pub window_bytes_max: usize,
     /// Number of unflushed bytes at which a partition is flushed to its segment. Each partition has its own limit
     /// between half and one and a half times this.
     pub flush_bytes: usize,
@@ -105,6 +108,8 @@ pub struct StoreOptions {
     pub late_deletions: LateDeletions,
     /// The numbers of the checkpoints of high watermarks. All shards of a node have the same.
     pub checkpoint_numbers: CheckpointNumbers,
+    /// The state of the disk. All shards of a node have the same.
+    pub disk: SharedDisk,
     /// Helper threads for work that would block the shard's thread too long, such as recompressing batches.
     pub helpers: Blocking,
     /// Returns freed memory to the operating system. Called on a helper thread after a recovery, and when many batches
@@ -157,6 +162,7 @@ impl StoreOptions {
             reserve_bytes: 0,
             group_bytes_max: 1 << 20,
             direct_bytes_min: 128 << 10,
+            window_bytes_max: usize::MAX,
             flush_bytes: 512 << 10,
             flush_pace_bytes: 512 << 10,
             shared_sync_partitions: 16,
@@ -174,6 +180,7 @@ impl StoreOptions {
             schemas: KnownSchemas::default(),
             late_deletions: LateDeletions::default(),
             checkpoint_numbers: CheckpointNumbers::default(),
+            disk: SharedDisk::default(),
             helpers: Blocking::inline(),
             give_back_memory: None,
             fatal,

@@ -31,6 +31,7 @@ tests:
       - {series: 'coreline_group_lag{job="coreline", instance="a", group="g", topic="t"}', values: '10000+10x420'}
       - {series: 'kafka_server_replicamanager_partitionswithlatetransactionscount{job="coreline", instance="a", shard="0"}', values: '1x420'}
       - {series: 'coreline_uncleanable_partition{job="coreline", instance="a", topic="t", partition="0"}', values: '1x420'}
+      - {series: 'coreline_objective_state{job="coreline", instance="a", state="unreachable"}', values: '1x420'}
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 7h
@@ -57,6 +58,7 @@ tests:
           - {labels: '{alertname="CorelineGroupFallsBehind"}', value: 1}
           - {labels: '{alertname="CorelineLateTransactions"}', value: 1}
           - {labels: '{alertname="CorelineNotCompacted"}', value: 1}
+          - {labels: '{alertname="CorelineObjectiveUnreachable"}', value: 1}
     alert_rule_test:
       - alertname: CorelineDiskFillsUp
         eval_time: 7h
@@ -89,6 +91,8 @@ tests:
       - {series: 'coreline_stalls_total{job="coreline", instance="a", shard="0"}', values: '5x420'}
       - {series: 'coreline_core_cpu_seconds_total{job="coreline", instance="a", shard="0"}', values: '0+30x420'}
       - {series: 'coreline_group_lag{job="coreline", instance="a", group="g", topic="t"}', values: '20000-10x420'}
+      - {series: 'coreline_objective_state{job="coreline", instance="a", state="throttling"}', values: '1x420'}
+      - {series: 'coreline_objective_state{job="coreline", instance="a", state="unreachable"}', values: '0x420'}
     promql_expr_test:
       - expr: sum_over_time(ALERTS{alertstate="firing"}[7h])
         eval_time: 7h

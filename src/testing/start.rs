@@ -7,6 +7,8 @@
 mod backends;
 #[path = "start/balance.rs"]
 mod balance;
+#[path = "start/benchmarks.rs"]
+mod benchmarks;
 #[path = "start/cluster.rs"]
 mod cluster;
 #[path = "start/cluster_script.rs"]

@@ -35,6 +35,7 @@ const PURE_EDGES: &[(&str, &[&str])] = &[
     ("id_map", &["ids"]),
     ("error_code", &[]),
     ("cow_map", &[]),
+    ("fair_share", &[]),
     ("latency", &[]),
     ("metrics", &[]),
     ("protocol", &["ids", "error_code"]),
@@ -55,6 +56,7 @@ const BROKER_EDGES: &[(&str, &[&str])] = &[
     ("fatal", &[]),
     ("lease", &[]),
     ("line_limit", &[]),
+    ("objective", &[]),
     (
         "shard",
         &[
@@ -65,6 +67,7 @@ const BROKER_EDGES: &[(&str, &[&str])] = &[
             "lease",
             "metrics",
             "net/timeline",
+            "objective",
             "peers",
             "security",
         ],
@@ -78,7 +81,10 @@ const BROKER_EDGES: &[(&str, &[&str])] = &[
         &["controller/handle", "controller/settings", "controller/status", "cores/messages", "security", "shard"],
     ),
     ("cores", &["controller/handle", "controller/settings", "fatal", "lease", "metrics", "shard"]),
-    ("net", &["cores/connection_hand_over", "cores/connection_steering", "line_limit", "metrics", "security"]),
+    (
+        "net",
+        &["cores/connection_hand_over", "cores/connection_steering", "line_limit", "metrics", "objective", "security"],
+    ),
     ("replication", &["controller/settings", "lease", "peers", "shard"]),
     ("coordinator", &["controller/settings", "cores", "line_limit", "net/timeline", "shard"]),
     (
@@ -112,6 +118,7 @@ const BROKER_EDGES: &[(&str, &[&str])] = &[
             "lease",
             "metrics",
             "net",
+            "objective",
             "open_controller",
             "open_listeners",
             "peers",

@@ -87,7 +87,8 @@ impl EpollRuntime {
     pub fn new(options: LinuxOptions) -> io::Result<Self> {
         let (now, ready, counters) = (Instant::now(), Ready::new()?, Rc::<CounterCells>::default());
         let slice = Slice::begin(now);
-        let sockets = Sockets::new(ready.event(), Rc::clone(&counters), Box::new(Rc::clone(&slice)))?;
+        let sockets =
+            Sockets::new(ready.event(), Rc::clone(&counters), Box::new(Rc::clone(&slice)), options.zero_copy)?;
         Ok(Self(Rc::new(Inner {
             spin: Cell::new(Spin::new(options.polling)),
             options,

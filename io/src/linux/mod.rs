@@ -25,6 +25,7 @@ mod runtime;
 mod sockets;
 mod stalls;
 mod streams;
+mod zero_copy;
 
 pub use durable::DurableWrites;
 pub use file::LinuxFile;
@@ -40,6 +41,7 @@ pub use options::{Backend, LinuxOptions};
 pub use runtime::LinuxRuntime;
 pub use stalls::STALL;
 pub use streams::{LinuxListener, LinuxParcel, LinuxStream};
+pub use zero_copy::ZeroCopy;
 
 pub(crate) use entropy::EntropyPool;
 pub(crate) use event::WakeEvent;

@@ -2,6 +2,7 @@
 
 use super::host::HostProblem;
 use super::idle_polling::Polling;
+use super::zero_copy::ZeroCopy;
 use crate::error::{IoError, IoResult};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -38,6 +39,8 @@ pub struct LinuxOptions {
     pub data_dir: Option<PathBuf>,
     /// Whether the core polls or sleeps while no task is ready.
     pub polling: Polling,
+    /// Sends without a copy; off by default.
+    pub zero_copy: ZeroCopy,
 }
 
 impl LinuxOptions {

@@ -6,13 +6,22 @@
 //! The set is edge-triggered: an event reports a change since the last one. A reader tries first. It waits only after
 //! `EAGAIN` or a short read, which both mean that no bytes are left. One thread does all of it, so no event can be lost
 //! between the attempt and the wait.
+//!
+//! Large transfers take turns, and the set is checked between them. So a small request waits for 1 or 2 of them, however many
+//! connections have megabytes to move.
 
 use super::event::WakeEvent;
-use crate::counters::CounterCells;
+use super::zero_copy::{Loans, ZeroCopy};
+use crate::counters::{CounterCells, add};
 use crate::error::{IoError, IoResult};
+use crate::sync::Semaphore;
+use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
+use socket2::SockRef;
 use std::cell::{Cell, RefCell};
+use std::collections::VecDeque;
 use std::io;
+use std::net::Shutdown;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, FromRawFd, OwnedFd, RawFd};
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
@@ -20,6 +29,12 @@ use std::time::Duration;
 
 /// Events taken from the kernel by one call; the next call takes the rest.
 const EVENTS_MAX: usize = 256;
+/// A transfer of this size is large.
+const LARGE_BYTES: usize = 32 << 10;
+/// After this many bytes of large transfers, about 100 µs of work, other connections get a turn.
+const TURN_BYTES: usize = 256 << 10;
+/// A closed socket with lent buffers is reset if its peer takes nothing for this long.
+const LINGERS_FOR: Duration = Duration::from_secs(10);
 
 /// Returns a buffer for the events of one call.
 pub(crate) fn event_buffer() -> Vec<libc::epoll_event> {
@@ -40,6 +55,12 @@ pub(crate) struct Sockets {
     slots: RefCell<Slots>,
     counters: Rc<CounterCells>,
     turns: Box<dyn Turns>,
+    /// The bytes of large transfers since other connections last had a turn.
+    turn_bytes: Cell<usize>,
+    /// The line of large transfers that wait for a turn. Its first one holds the only permit, and uses these events.
+    line: Rc<Semaphore>,
+    line_events: RefCell<Vec<libc::epoll_event>>,
+    zero_copy: ZeroCopy,
 }
 
 #[derive(Default)]
@@ -61,6 +82,11 @@ struct State {
     writable: Side,
     /// The peer ended the stream, or an error is pending: after a short read there may be more to read.
     hung_up: Cell<bool>,
+    /// The socket's descriptor, for reading its completions.
+    raw_fd: RawFd,
+    loans: RefCell<Loans>,
+    /// The socket, if its owner has dropped it while buffers were lent. Completions can be read only while it is open.
+    lingering: RefCell<Option<OwnedFd>>,
 }
 
 /// Something that a task waits for.
@@ -96,7 +122,7 @@ impl Side {
 
 /// A socket in the epoll set. Dropping it closes the socket and removes it from the set.
 pub(crate) struct Registered {
-    /// `None` only after [`Registered::into_fd`].
+    /// `None` only after [`Registered::into_parts`].
     fd: Option<OwnedFd>,
     state: Rc<State>,
     slot: u32,
@@ -111,22 +137,30 @@ impl std::fmt::Debug for Registered {
 
 impl Sockets {
     /// Creates the epoll set of a shard, which reports `event`, too.
-    pub(crate) fn new(event: &WakeEvent, counters: Rc<CounterCells>, turns: Box<dyn Turns>) -> io::Result<Rc<Self>> {
+    pub(crate) fn new(
+        event: &WakeEvent,
+        counters: Rc<CounterCells>,
+        turns: Box<dyn Turns>,
+        zero_copy: ZeroCopy,
+    ) -> io::Result<Rc<Self>> {
         // SAFETY: a call without pointers.
         #[allow(unsafe_code)]
         let epoll = check(unsafe { libc::epoll_create1(libc::EPOLL_CLOEXEC) })?;
         // SAFETY: the kernel just created this descriptor, and nothing else owns it.
         #[allow(unsafe_code)]
         let epoll = unsafe { OwnedFd::from_raw_fd(epoll) };
-        let sockets = Rc::new(Self { epoll, slots: RefCell::default(), counters, turns });
+        let (slots, turn_bytes, line, line_events) =
+            (RefCell::default(), Cell::new(0), Semaphore::new(1), event_buffer().into());
+        let sockets = Rc::new(Self { epoll, slots, counters, turns, turn_bytes, line, line_events, zero_copy });
         // The event is not a socket: its token belongs to no slot.
         sockets.add(event.as_raw_fd(), libc::EPOLLIN | libc::EPOLLET, u64::MAX)?;
         Ok(sockets)
     }
 
-    /// Adds a socket to the set.
-    pub(crate) fn register(self: &Rc<Self>, fd: OwnedFd) -> IoResult<Registered> {
-        let state = Rc::new(State::default());
+    /// Adds a socket to the set. It has `loans` if it comes from another shard.
+    pub(super) fn register(self: &Rc<Self>, fd: OwnedFd, loans: Loans) -> IoResult<Registered> {
+        add(&self.counters.lent_bytes, loans.bytes());
+        let state = Rc::new(State { raw_fd: fd.as_raw_fd(), loans: loans.into(), ..State::default() });
         state.readable.ready.set(true);
         state.writable.ready.set(true);
         let (slot, generation) = self.slots.borrow_mut().take(&state);
@@ -158,11 +192,30 @@ impl Sockets {
         };
         for event in &events[..count] {
             let (what, token) = (event.events, event.u64);
-            if let Some(state) = self.slots.borrow().find(token) {
-                state.deliver(what);
+            let Some(state) = self.slots.borrow().find(token) else { continue };
+            state.deliver(what);
+            if what & libc::EPOLLERR as u32 != 0 && self.collect_loans(&state) && state.lingering.take().is_some() {
+                self.slots.borrow_mut().release(token as u32);
             }
         }
+        if !wait.is_zero() {
+            self.turn_bytes.set(0);
+        }
         count
+    }
+
+    /// Releases the buffers that the kernel is done with. Returns true if the socket has lent no others.
+    fn collect_loans(&self, state: &State) -> bool {
+        let mut loans = state.loans.borrow_mut();
+        let returned = loans.collect(state.raw_fd, self.zero_copy);
+        self.uncount_lent(returned.bytes);
+        add(&self.counters.lent_direct_bytes, returned.bytes - returned.copied_bytes);
+        add(&self.counters.lent_copied_bytes, returned.copied_bytes);
+        loans.is_empty()
+    }
+
+    fn uncount_lent(&self, bytes: usize) {
+        self.counters.lent_bytes.set(self.counters.lent_bytes.get() - bytes as u64);
     }
 
     fn wait(&self, events: &mut [libc::epoll_event], wait: Duration) -> io::Result<i32> {
@@ -210,6 +263,29 @@ impl Sockets {
         let _interrupted_or_not = unsafe { libc::ppoll(&raw mut set, 1, &raw const wait, std::ptr::null()) };
     }
 
+    /// Waits until a transfer of up to `bytes` has its turn, if it is large. [`Self::transferred`] must follow.
+    pub(super) async fn wait_for_turn(&self, bytes: usize) {
+        if bytes >= LARGE_BYTES && (self.turn_bytes.get() >= TURN_BYTES || self.line.available() == 0) {
+            // In a box: most connections never come here.
+            Box::pin(self.wait_in_line()).await;
+        }
+    }
+
+    async fn wait_in_line(&self) {
+        let _first = self.line.acquire(1).await;
+        if self.turn_bytes.get() >= TURN_BYTES {
+            self.deliver(&mut self.line_events.borrow_mut(), Duration::ZERO);
+            self.turns.end().await;
+            self.turn_bytes.set(0);
+        }
+    }
+
+    pub(super) fn transferred(&self, bytes: usize) {
+        if bytes >= LARGE_BYTES {
+            self.turn_bytes.set(self.turn_bytes.get() + bytes);
+        }
+    }
+
     /// Lets other tasks run if the current one has used up its time slice.
     pub(super) async fn yield_if_slice_is_over(&self) {
         if self.turns.is_over() {
@@ -253,13 +329,15 @@ impl Slots {
 impl State {
     fn deliver(&self, events: u32) {
         let has = |flags: i32| events & flags as u32 != 0;
-        if has(libc::EPOLLRDHUP | libc::EPOLLHUP | libc::EPOLLERR) {
+        // Completions of lent buffers raise EPOLLERR, too. A real error ends the connection, which raises EPOLLHUP as well.
+        let error = if self.loans.borrow().were_used() { 0 } else { libc::EPOLLERR };
+        if has(libc::EPOLLRDHUP | libc::EPOLLHUP | error) {
             self.hung_up.set(true);
         }
-        if has(libc::EPOLLIN | libc::EPOLLRDHUP | libc::EPOLLHUP | libc::EPOLLERR) {
+        if has(libc::EPOLLIN | libc::EPOLLRDHUP | libc::EPOLLHUP | error) {
             self.readable.set_ready();
         }
-        if has(libc::EPOLLOUT | libc::EPOLLHUP | libc::EPOLLERR) {
+        if has(libc::EPOLLOUT | libc::EPOLLHUP | error) {
             self.writable.set_ready();
         }
     }
@@ -328,19 +406,44 @@ impl Registered {
         self.state.writable.set_ready();
     }
 
+    /// Returns true if a send of `bytes` in `parts` pieces should lend them to the kernel.
+    pub(super) fn should_lend(&self, bytes: usize, parts: usize) -> bool {
+        self.counters().lent_bytes.get() + bytes as u64 <= self.sockets.zero_copy.lent_bytes_max as u64
+            && self.state.loans.borrow_mut().are_worth_it(self.raw_fd(), bytes, parts)
+    }
+
+    /// Keeps the first `sent` bytes of `parts` until the kernel is done with them.
+    pub(super) fn lent(&self, parts: &VecDeque<Bytes>, sent: usize) {
+        self.state.loans.borrow_mut().add(parts, sent);
+        add(&self.counters().lent_bytes, sent);
+    }
+
+    pub(super) fn has_loans(&self) -> bool {
+        !self.state.loans.borrow().is_empty()
+    }
+
     /// Removes the socket from the set.
-    pub(super) fn into_fd(mut self) -> OwnedFd {
+    pub(super) fn into_parts(mut self) -> (OwnedFd, Loans) {
         let (epoll, socket) = (self.sockets.as_raw_fd(), self.raw_fd());
         // SAFETY: both descriptors are open; DEL takes no event.
         #[allow(unsafe_code)]
         let removed = unsafe { libc::epoll_ctl(epoll, libc::EPOLL_CTL_DEL, socket, std::ptr::null_mut()) };
         assert_eq!(removed, 0, "removing a registered socket from its epoll set: {}", io::Error::last_os_error());
-        self.fd.take().expect("there until now")
+        let loans = self.state.loans.take();
+        self.sockets.uncount_lent(loans.bytes());
+        (self.fd.take().expect("there until now"), loans)
     }
 }
 
 impl Drop for Registered {
     fn drop(&mut self) {
+        if let Some(fd) = self.fd.take_if(|_| !self.sockets.collect_loans(&self.state)) {
+            // The peer sees the same as after a close. Both calls fail only if the connection has ended already.
+            let _ = SockRef::from(&fd).set_tcp_user_timeout(Some(LINGERS_FOR));
+            let _ = SockRef::from(&fd).shutdown(Shutdown::Both);
+            self.state.lingering.replace(Some(fd));
+            return;
+        }
         // Closing the only descriptor of a socket removes it from the set.
         self.sockets.slots.borrow_mut().release(self.slot);
     }

@@ -2,6 +2,7 @@
 
 use super::runtime::LinuxRuntime;
 use super::sockets::{Registered, Sockets};
+use super::zero_copy::Loans;
 use crate::counters::add;
 use crate::error::{IoError, IoErrorKind, IoResult};
 use crate::net::{ListenOptions, Listener, Net, Stream};
@@ -41,12 +42,17 @@ pub struct LinuxListener {
 #[derive(Debug)]
 pub struct LinuxParcel {
     fd: OwnedFd,
+    loans: Loans,
     peer: SocketAddr,
 }
 
 impl LinuxStream {
     fn new(sockets: &Rc<Sockets>, fd: OwnedFd, peer: SocketAddr) -> IoResult<Self> {
-        Ok(Self { socket: sockets.register(fd)?, peer, low_water: Cell::new(1) })
+        Self::attach(sockets, LinuxParcel { fd, loans: Loans::default(), peer })
+    }
+
+    fn attach(sockets: &Rc<Sockets>, LinuxParcel { fd, loans, peer }: LinuxParcel) -> IoResult<Self> {
+        Ok(Self { socket: sockets.register(fd, loans)?, peer, low_water: Cell::new(1) })
     }
 
     /// Makes the socket readable once the kernel holds `bytes` unread bytes; at once if it already does.
@@ -94,15 +100,52 @@ impl LinuxStream {
             buf.advance_mut(got);
         }
         add(&counters.recv_bytes, got);
+        self.socket.sockets().transferred(got);
         if got > 0 && got < room {
             self.socket.drained();
         }
         Ok(got)
     }
 
+    /// Sends all parts. With `may_lend`, large ones may be lent to the kernel.
+    async fn send_all(&self, parts: &mut VecDeque<Bytes>, may_lend: bool) -> IoResult<()> {
+        advance(parts, 0);
+        while !parts.is_empty() {
+            self.socket.writable().await;
+            let (bytes, count) = next_send(parts);
+            self.socket.sockets().wait_for_turn(bytes).await;
+            let lends = may_lend && self.socket.should_lend(bytes, count);
+            match if lends { self.lend(parts) } else { self.send(parts, 0) } {
+                Ok(sent) => {
+                    advance(parts, sent);
+                    if !parts.is_empty() {
+                        self.socket.sockets().yield_if_slice_is_over().await;
+                    }
+                }
+                Err(error) if error.kind() == ErrorKind::WouldBlock => self.socket.not_writable(),
+                Err(error) if error.kind() == ErrorKind::Interrupted => {}
+                Err(error) => return Err(IoError::new("sendmsg", error)),
+            }
+        }
+        Ok(())
+    }
+
+    /// As [`Self::send`], without a copy if the kernel allows it.
+    fn lend(&self, parts: &VecDeque<Bytes>) -> io::Result<usize> {
+        match self.send(parts, libc::MSG_ZEROCOPY) {
+            Ok(sent) => {
+                self.socket.lent(parts, sent);
+                Ok(sent)
+            }
+            // The limit on locked memory, or that on the socket's pending completions (`net.core.optmem_max`).
+            Err(error) if error.raw_os_error() == Some(libc::ENOBUFS) => self.send(parts, 0),
+            Err(error) => Err(error),
+        }
+    }
+
     /// Sends as many of the first parts as one call takes; returns the number of bytes sent.
-    fn send(&self, parts: &VecDeque<Bytes>) -> io::Result<usize> {
-        let flags = libc::MSG_NOSIGNAL | libc::MSG_DONTWAIT;
+    fn send(&self, parts: &VecDeque<Bytes>, flags: libc::c_int) -> io::Result<usize> {
+        let flags = flags | libc::MSG_NOSIGNAL | libc::MSG_DONTWAIT;
         if let (1, Some(only)) = (parts.len(), parts.front()) {
             let len = only.len().min(SEND_BYTES_MAX);
             // SAFETY: pointer and length are within a live part, which the kernel only reads.
@@ -139,8 +182,32 @@ impl LinuxStream {
         add(&counters.send_calls, 1);
         let Ok(sent) = usize::try_from(sent) else { return Err(io::Error::last_os_error()) };
         add(&counters.send_bytes, sent);
+        self.socket.sockets().transferred(sent);
         Ok(sent)
     }
+
+    /// Resets the connection now. Unlike a close, this keeps the descriptor, which reports the completions of lent buffers.
+    fn disconnect(&self) {
+        let nowhere = libc::sockaddr { sa_family: libc::AF_UNSPEC as libc::sa_family_t, sa_data: [0; 14] };
+        // SAFETY: pointer and length describe a live address, which the kernel only reads. If the call fails, the connection
+        // ends as after a shutdown.
+        #[allow(unsafe_code)]
+        unsafe {
+            libc::connect(self.socket.raw_fd(), &raw const nowhere, size_of_val(&nowhere) as libc::socklen_t);
+        }
+    }
+}
+
+/// Returns the bytes and the number of parts that the next send offers to the kernel.
+fn next_send(parts: &VecDeque<Bytes>) -> (usize, usize) {
+    let (mut bytes, mut count) = (0, 0);
+    while bytes < SEND_BYTES_MAX
+        && count < PARTS_MAX
+        && let Some(part) = parts.get(count)
+    {
+        (bytes, count) = (bytes + part.len(), count + 1);
+    }
+    (bytes.min(SEND_BYTES_MAX), count)
 }
 
 /// Removes the first `count` bytes, and parts that were sent completely.
@@ -172,6 +239,7 @@ impl Stream for LinuxStream {
                 self.set_low_water(least)?;
             }
             self.socket.readable().await;
+            self.socket.sockets().wait_for_turn(least).await;
             match self.receive(buf) {
                 Ok(got) => return Ok(got),
                 Err(error) if error.kind() == ErrorKind::WouldBlock => self.socket.not_readable(),
@@ -201,23 +269,12 @@ impl Stream for LinuxStream {
         Ok(self.unread()? >= least)
     }
 
-    async fn write_all(&self, parts: &mut VecDeque<Bytes>) -> IoResult<()> {
-        advance(parts, 0);
-        while !parts.is_empty() {
-            self.socket.writable().await;
-            match self.send(parts) {
-                Ok(sent) => {
-                    advance(parts, sent);
-                    if !parts.is_empty() {
-                        self.socket.sockets().yield_if_slice_is_over().await;
-                    }
-                }
-                Err(error) if error.kind() == ErrorKind::WouldBlock => self.socket.not_writable(),
-                Err(error) if error.kind() == ErrorKind::Interrupted => {}
-                Err(error) => return Err(IoError::new("sendmsg", error)),
-            }
-        }
-        Ok(())
+    fn write_all(&self, parts: &mut VecDeque<Bytes>) -> impl Future<Output = IoResult<()>> {
+        self.send_all(parts, false)
+    }
+
+    fn lend_all(&self, parts: &mut VecDeque<Bytes>) -> impl Future<Output = IoResult<()>> {
+        self.send_all(parts, true)
     }
 
     fn shutdown(&self) {
@@ -229,6 +286,9 @@ impl Stream for LinuxStream {
     fn abort(&self) {
         // When a socket with this option is closed, the kernel drops what it has not delivered.
         let _ = SockRef::from(&self.socket.fd()).set_linger(Some(Duration::ZERO));
+        if self.socket.has_loans() {
+            self.disconnect();
+        }
         self.shutdown();
     }
 }
@@ -271,7 +331,7 @@ impl Net for LinuxRuntime {
 
     async fn listen(&self, address: SocketAddr, options: ListenOptions) -> IoResult<LinuxListener> {
         let (socket, bound) = bind(address, options).map_err(|cause| on_address("listen", address, &cause))?;
-        Ok(LinuxListener { socket: self.sockets()?.register(socket.into())?, address: bound })
+        Ok(LinuxListener { socket: self.sockets()?.register(socket.into(), Loans::default())?, address: bound })
     }
 
     async fn connect(&self, address: SocketAddr) -> IoResult<LinuxStream> {
@@ -309,11 +369,12 @@ impl Net for LinuxRuntime {
             // With the wrong low-water mark the next owner might wait for ever.
             stream.shutdown();
         }
-        LinuxParcel { fd: stream.socket.into_fd(), peer: stream.peer }
+        let (fd, loans) = stream.socket.into_parts();
+        LinuxParcel { fd, loans, peer: stream.peer }
     }
 
     fn unpack(&self, parcel: LinuxParcel) -> IoResult<LinuxStream> {
-        LinuxStream::new(&self.sockets()?, parcel.fd, parcel.peer)
+        LinuxStream::attach(&self.sockets()?, parcel)
     }
 }
 

@@ -204,6 +204,12 @@ impl Idle {
     /// checked, and `None` if there was no notification.
     pub(super) fn take_notification(&self) -> Option<bool> {
         self.shared.wait_state.compare_exchange(NOTIFIED, RUNNING, Ordering::SeqCst, Ordering::SeqCst).ok()?;
+        self.wake_listed();
+        Some(self.shared.check_rings.swap(false, Ordering::SeqCst))
+    }
+
+    /// Makes the tasks ready that other threads woke.
+    pub(super) fn wake_listed(&self) {
         let mut woken = self.spare.take();
         std::mem::swap(&mut woken, &mut *self.shared.woken());
         for task in woken.drain(..) {
@@ -214,7 +220,6 @@ impl Idle {
             }
         }
         self.spare.replace(woken);
-        Some(self.shared.check_rings.swap(false, Ordering::SeqCst))
     }
 
     /// Returns true while operations are in progress in the rings: they would not end an idle wait.

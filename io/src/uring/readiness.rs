@@ -39,6 +39,8 @@ impl Turns for UringRuntime {
     }
 
     fn end(&self) -> LocalBoxFuture<'_, ()> {
+        // Otherwise a completed write would wait until glommio checks its rings.
+        self.0.idle.wake_listed();
         Box::pin(self.yield_now())
     }
 }
@@ -49,7 +51,12 @@ impl UringRuntime {
         if let Some(readiness) = &*self.0.readiness.borrow() {
             return Ok(Rc::clone(&readiness.sockets));
         }
-        let sockets = Sockets::new(self.0.idle.event(), Rc::clone(&self.0.counters), Box::new(self.clone()))?;
+        let sockets = Sockets::new(
+            self.0.idle.event(),
+            Rc::clone(&self.0.counters),
+            Box::new(self.clone()),
+            self.0.options.zero_copy,
+        )?;
         let readiness = Rc::new(Readiness { sockets: Rc::clone(&sockets) });
         *self.0.readiness.borrow_mut() = Some(Rc::clone(&readiness));
         self.spawn_own(TaskGroup::Requests, "socket readiness", watch(self.clone(), Rc::clone(&readiness)));

@@ -5,6 +5,7 @@ mod disk;
 mod idle;
 mod net;
 mod tasks;
+mod zero_copy;
 
 use crate::BACKEND;
 use coreline_io::epoll::EpollRuntime;

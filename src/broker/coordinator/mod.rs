@@ -422,8 +422,9 @@ impl<R: Runtime, K: Kind> Coordinators<R, K> {
             for write in writes {
                 let guard = write.transaction.and_then(|transaction| transaction.guard);
                 let txn = TxnAppend { guard, by_coordinator: true };
-                let (appended, append) =
-                    (self.shard.runtime.now(), store.append_timed(hosted.id, write.records, origin, txn));
+                let appended = self.shard.runtime.now();
+                store.favour(hosted.id, appended);
+                let append = store.append_timed(hosted.id, write.records, origin, txn);
                 appends.push(async move {
                     append.await.map(|(_, times)| CommitTimes { entered: times.entered.max(appended), ..times })
                 });

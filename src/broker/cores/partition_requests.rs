@@ -47,13 +47,16 @@ pub(crate) fn append<R: Runtime>(
     arrived: Monotonic,
     until_committed: Option<UntilCommitted>,
 ) -> impl Future<Output = AppendReply> + 'static {
-    let AppendRequest { acks, now_ms, batches, within } = request;
+    let AppendRequest { acks, now_ms, batches, within, is_light } = request;
     let (store, runtime, lease, shard) = (&shard.store, &shard.runtime, &shard.lease, shard.id);
     let origin = AppendOrigin { acks, now_ms };
     let mut batches = batches.into_iter();
     let appends = (0..batches.len()).map(move |done| {
         store.prefetch(done, batches.as_slice().iter().map(|(id, ..)| *id));
         let (id, batch, guard) = batches.next().expect("they were counted");
+        if is_light {
+            store.favour(id, arrived);
+        }
         (id, batch, TxnAppend { guard, by_coordinator: false })
     });
     let outcomes = match within {

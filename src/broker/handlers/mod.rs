@@ -46,6 +46,7 @@ mod describe_latency;
 mod describe_load;
 mod describe_log_dirs;
 mod describe_node;
+mod describe_objective;
 mod describe_producers;
 mod describe_quorum;
 mod describe_topic_partitions;
@@ -355,6 +356,7 @@ impl<R: Runtime> Handlers<R> {
             }
             ApiKey::DescribeHealth => call.respond(&describe_health::handle(shard, context, call.decode()?).await),
             ApiKey::DescribeLatency => call.respond(&describe_latency::handle(shard, context, call.decode()?).await),
+            ApiKey::DescribeObjective => call.respond(&describe_objective::handle(shard, context, call.decode()?)),
             ApiKey::DescribeLoad => call.respond(&describe_load::handle(shard, context, call.decode()?).await),
             ApiKey::DescribeLogDirs => call.respond(&describe_log_dirs::handle(shard, context, call.decode()?).await),
             ApiKey::Produce | ApiKey::OffsetCommit | ApiKey::ReplicaFetch | ApiKey::Forward => {

@@ -6,6 +6,7 @@
 
 use super::support::batch_memory::separate_batches;
 use super::support::current_leaders::tell_producer;
+use super::support::producer_weight::Weight;
 use super::support::sequence_gaps::GapCheck;
 use crate::Shard;
 use crate::controller::settings::topic_config;
@@ -86,6 +87,8 @@ pub(super) struct AckRule {
     pub(super) acks: i16,
     /// How long the other replicas may take.
     pub(super) timeout: Duration,
+    /// The producer is a light client.
+    pub(super) is_light: bool,
 }
 
 impl AckRule {
@@ -93,7 +96,7 @@ impl AckRule {
     pub(super) fn request(self, target: Target, now_ms: i64, batches: Batches) -> AppendRequest {
         // With acks=0 there is no response, but the memory of the records must count until the disk has them.
         let acks = if self.acks == ACKS_ALL { Acks::All } else { Acks::Local };
-        AppendRequest { acks, now_ms, batches, within: target.waits.then_some(self.timeout) }
+        AppendRequest { acks, now_ms, batches, within: target.waits.then_some(self.timeout), is_light: self.is_light }
     }
 }
 
@@ -198,7 +201,8 @@ impl<R: Runtime> ProduceHandler<R> {
         copied.set(copied.get() + separate_batches(&mut produce, request_bytes) as u64);
         let transactional_id = produce.transactional_id.take();
         let (acks, timeout_ms) = (produce.acks, u64::try_from(produce.timeout_ms).unwrap_or(0));
-        let rule = AckRule { acks, timeout: Duration::from_millis(timeout_ms) };
+        let weight = Weight::of(&self.shard, &mut session.borrow_mut(), &request, request_bytes);
+        let rule = AckRule { acks, timeout: Duration::from_millis(timeout_ms), is_light: weight.is_light() };
         let checks = Checks {
             version: request.header.api_version,
             acks,
@@ -223,7 +227,7 @@ impl<R: Runtime> ProduceHandler<R> {
             }
             None => self.append(rule, routed, &mut timeline).await,
         };
-        let client = (Rc::clone(&self.shard), listener, gaps);
+        let client = (Rc::clone(&self.shard), listener, gaps, weight);
         Ok(Handled::Pending(Box::pin(respond(client, request, acks, outcomes, appends, timeline))))
     }
 
@@ -470,7 +474,7 @@ fn is_zstd(batch: &[u8]) -> bool {
 
 /// Waits for all appends and builds the response.
 async fn respond<R: Runtime>(
-    (shard, listener, gaps): (Rc<Shard<R>>, ListenerId, GapCheck),
+    (shard, listener, gaps, weight): (Rc<Shard<R>>, ListenerId, GapCheck, Weight),
     request: protocol::Request,
     acks: i16,
     mut outcomes: Vec<TopicOutcome>,
@@ -504,7 +508,9 @@ async fn respond<R: Runtime>(
     }
     if acks != 0 {
         let leaders = tell_producer(&shard, listener, request.header.api_version, &mut outcomes);
-        return Ok(TimedResponse { frame: produce::encode(&request, &outcomes, &leaders), timeline });
+        let mut frame = produce::encode(&request, &outcomes, &leaders);
+        weight.settle(&shard, &request, &mut frame);
+        return Ok(TimedResponse { frame, timeline });
     }
     // With acks=0 there is no response: closing the connection is the only way to report an error.
     let mut failed = outcomes.iter().flat_map(|t| t.partitions.iter().map(move |p| (t, p)));

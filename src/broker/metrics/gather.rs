@@ -31,6 +31,7 @@ pub async fn gather<R: Runtime>(shard: &Shard<R>, handlers: HandlerStats, pause:
         intake: std::mem::take(&mut survey.intake),
         offline: survey.failed_leaders,
         idle: idle_share(shard, &counters),
+        objective: shard.describe_objective(),
         ..ShardReport::default()
     };
     let samples = &mut report.samples;
@@ -194,6 +195,10 @@ fn copied_bytes<R: Runtime>(shard: &Shard<R>, survey: &Survey, counters: &Counte
 fn runtime<R: Runtime>(shard: &Shard<R>, counters: &Counters, samples: &mut Samples) {
     samples.whole(Family::ReceivedBytes, counters.recv_bytes);
     samples.whole(Family::SentBytes, counters.send_bytes);
+    for (result, bytes) in [("direct", counters.lent_direct_bytes), ("copied", counters.lent_copied_bytes)] {
+        samples.put(Family::ZeroCopyBytes, &[("result", result)], Value::Whole(bytes));
+    }
+    samples.whole(Family::LentBytes, counters.lent_bytes);
     samples.whole(Family::Accepted, counters.accepted);
     let calls = [
         ("recv", counters.recv_calls),

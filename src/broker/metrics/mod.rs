@@ -12,6 +12,7 @@
 //! | `core_load` | a few counters of one core |
 //! | `node_report`, `write_page` | the page: samples of all shards, and those of the node |
 //! | `request_times`, `topic_metrics`, `group_lag`, `replica_lag` | parts of the page about several shards |
+//! | `fair_share` | the part of the page about the disk's model and the latency objective |
 //! | `history` | what happened to partitions and brokers since the start |
 //! | `endpoint`, `health` | responses to scrapes and health checks; whether the node is ready |
 //! | `problems` | what is wrong with this node: a stopped core, a hung or full disk, fencing |
@@ -19,6 +20,7 @@
 
 mod core_load;
 pub mod endpoint;
+mod fair_share;
 mod gather;
 mod group_lag;
 mod health;

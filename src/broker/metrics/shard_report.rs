@@ -6,6 +6,7 @@ use coreline_pure::ids::TopicId;
 use coreline_pure::latency::{Row, Totals};
 use coreline_pure::metrics::Samples;
 use coreline_pure::protocol::describe_load::CoreRow;
+use coreline_pure::protocol::describe_objective::DescribeObjectiveResponse;
 use coreline_pure::replication::leading::lag_metrics::Lags;
 use coreline_store::{LogsById, TopicIntake};
 use std::collections::BTreeMap;
@@ -29,6 +30,8 @@ pub struct HandlerStats {
 /// What one shard reports for a scrape.
 #[derive(Debug, Default)]
 pub struct ShardReport {
+    /// The latency objective and the disk, which are the same for all shards.
+    pub objective: DescribeObjectiveResponse,
     /// The shard's number.
     pub shard: u16,
     /// Samples that get the shard's label.

@@ -1,6 +1,7 @@
 //! Writes a page: the samples of all shards, and the metrics of the whole node. This is done in short steps on the core
 //! of the endpoint: another thread would take a core from its shard for longer.
 
+use super::fair_share::put_fair_share;
 use super::group_lag::put_lags;
 use super::node_report::NodeReport;
 use super::problems::Problem;
@@ -56,6 +57,9 @@ fn put_node(page: &mut Page, node: &NodeReport) {
         page.whole(Family::NodeProblem, &[("cause", cause)], u64::from(is_found));
     }
     put_cluster(page, node);
+    if let Some(shard) = node.shards.first() {
+        put_fair_share(page, &shard.objective);
+    }
     if let Some(process) = node.process {
         page.real(Family::CpuSeconds, &[], process.cpu_seconds);
     }

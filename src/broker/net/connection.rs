@@ -440,7 +440,8 @@ impl<S: Stream> Connection<S> {
             }
             Handled::Pending(response) => self.push_response(shard, response, info, memory).await?,
         }
-        Ok(usage.wait())
+        let throttled = self.session.borrow_mut().throttled_for.take().map(|wait| (QuotaKey::ProducerByteRate, wait));
+        Ok(usage.wait().into_iter().chain(throttled).max_by_key(|(_, wait)| *wait))
     }
 
     /// Writes a response. No other one may be pending.
@@ -463,7 +464,7 @@ impl<S: Stream> Connection<S> {
         let mut parts = VecDeque::from(frame.parts);
         while !parts.is_empty() {
             let mut piece = next_piece(&mut parts);
-            usage.measure(runtime, pin!(self.stream.write_all(&mut piece))).await.map_err(FrameError::Io)?;
+            usage.measure(runtime, pin!(self.stream.lend_all(&mut piece))).await.map_err(FrameError::Io)?;
             usage.count_late_time(runtime);
             if !parts.is_empty() {
                 self.last_active.set(runtime.now());

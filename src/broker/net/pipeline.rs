@@ -141,7 +141,7 @@ impl Pipeline {
                 let mut at = now();
                 ready.mark(Stage::Ready, at);
                 if !ready.parts.is_empty() {
-                    stream.write_all(&mut ready.parts).await?;
+                    stream.lend_all(&mut ready.parts).await?;
                     at = now();
                     ready.mark(Stage::Send, at);
                 }

@@ -3,9 +3,11 @@
 use super::recent_refusals::RecentRefusals;
 use super::timeline::RequestClient;
 use crate::cores::connection_steering::Touched;
+use crate::objective::HeavyUse;
 use crate::security::quota_usage::Usage;
 use crate::security::sasl_gate::LoggedIn;
 use coreline_pure::config::ListenerId;
+use coreline_pure::fair_share::load_meter::LoadMeter;
 use coreline_pure::latency::Timeline;
 use coreline_pure::protocol::Request;
 use coreline_pure::security::{Identity, Rights};
@@ -14,6 +16,7 @@ use std::cell::RefCell;
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// Fetch sessions that a connection remembers.
 const FETCH_SESSIONS_MAX: usize = 8;
@@ -45,6 +48,12 @@ pub struct Session {
     pub touched: Touched,
     /// The partitions that have just refused a batch.
     pub refusals: RecentRefusals,
+    /// Tells whether the client is a light producer.
+    pub load: LoadMeter,
+    /// What it has produced as a heavy one. Counted only for a latency objective.
+    pub heavy_use: HeavyUse,
+    /// How long the connection must wait after the current request, for the latency objective.
+    pub throttled_for: Option<Duration>,
 }
 
 impl Session {
@@ -67,6 +76,9 @@ impl Session {
             fetch_sessions,
             touched,
             refusals,
+            load: LoadMeter::default(),
+            heavy_use: HeavyUse::default(),
+            throttled_for: None,
         }
     }
 

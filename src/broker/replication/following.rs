@@ -331,7 +331,7 @@ impl<R: Runtime> Replication<R> {
         Ok(join_all(commits))
     }
 
-    /// Takes over the offsets and positions of a response whose records are committed. Responses are finished in order.
+    /// Takes over the offsets and positions of a response whose records are committed. A later one may have come first.
     pub(super) fn finish(self: &Rc<Self>, fetcher: &Fetcher, received: Vec<Received>) {
         for Received { id, news, commit } in received {
             let leader_epoch = LeaderEpoch(news.leader_epoch);

@@ -76,6 +76,14 @@ impl<S: Stream> Stream for Transport<S> {
         }
     }
 
+    async fn lend_all(&self, parts: &mut VecDeque<Bytes>) -> IoResult<()> {
+        match self {
+            Self::Plain(stream) => stream.lend_all(parts).await,
+            // Encrypted records are in the processor's cache, and their buffer is used again at once.
+            Self::Tls(tls) => Box::pin(tls.write_all(parts)).await,
+        }
+    }
+
     fn shutdown(&self) {
         match self {
             Self::Plain(stream) => stream.shutdown(),

@@ -6,12 +6,13 @@ use crate::http_link::HttpLinkToCores;
 use crate::metrics::ProcessUsage;
 use crate::net::ConnectionSlots;
 use crate::net::request_memory::OverLimit;
+use crate::objective::NodeObjective;
 use crate::peers::NameLookups;
 use crate::security::ServerSecurity;
 use coreline_pure::config::{BrokerConfig, Listener};
 use coreline_pure::controller::core_balancing::BalanceRules;
 use coreline_shards::Blocking;
-use coreline_store::{CheckpointNumbers, LateDeletions, StoreOptions};
+use coreline_store::{CheckpointNumbers, LateDeletions, SharedDisk, StoreOptions};
 use std::any::Any;
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
@@ -59,6 +60,8 @@ pub struct Node {
     pub(super) over_limit: OverLimit,
     pub(super) late_deletions: LateDeletions,
     pub(super) checkpoint_numbers: CheckpointNumbers,
+    pub(super) disk: SharedDisk,
+    pub(super) objective: Option<NodeObjective>,
     /// The lock on the data directory, which shard 0 takes. It is held as long as any shard has a clone of the node: after
     /// shard 0 has returned, others may still write.
     pub lock: Arc<OnceLock<Box<dyn Any + Send + Sync>>>,
@@ -86,6 +89,8 @@ impl Node {
             over_limit: OverLimit::default(),
             late_deletions: LateDeletions::default(),
             checkpoint_numbers: CheckpointNumbers::default(),
+            disk: SharedDisk::new(config.latency_objective),
+            objective: config.latency_objective.map(NodeObjective::new),
             lock: Arc::default(),
             config,
             fatal,

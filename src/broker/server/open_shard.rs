@@ -10,6 +10,7 @@ use crate::fatal::ExitReason;
 use crate::lease::Lease;
 use crate::metrics::{Latencies, Meters};
 use crate::net::timeline::{CurrentRequest, RequestClient};
+use crate::objective::ShardObjective;
 use crate::peers::Peers;
 use crate::security::outgoing::Outgoing;
 use crate::shard::Shard;
@@ -48,6 +49,7 @@ pub(super) fn store_options<R: Runtime>(ctx: &ShardContext<R, BrokerMesh>, node:
         schemas: node.http.as_ref().map(|http| http.schemas.clone()).unwrap_or_default(),
         late_deletions: node.late_deletions.clone(),
         checkpoint_numbers: node.checkpoint_numbers.clone(),
+        disk: node.disk.clone(),
         helpers: node.helpers.clone(),
         ..StoreOptions::new(&config.data_dir, ctx.shard.0, on_fatal)
     };
@@ -83,6 +85,9 @@ pub(super) async fn open<R: Runtime>(
     let is_here = |id: &PartitionId| image.partition(*id).is_some_and(|partition| partition.is_on(me));
     store.disown(others.into_iter().filter(is_here)).await.map_err(|e| store_error(&e))?;
     store.keep_reserve();
+    if node.config.preallocates_journal {
+        store.preallocate_journal();
+    }
     store.count_activity(node.balance.is_some());
     let latencies = Rc::new(Latencies::new(ctx.shard.0));
     latencies.record_stages(node.config.latency);
@@ -109,6 +114,7 @@ pub(super) async fn open<R: Runtime>(
         shutdown: ctx.shutdown.clone(),
         latencies,
         meters: Rc::<Meters>::default(),
+        objective: node.objective.clone().map(ShardObjective::new),
         current_request,
         gate: PartitionGate::default(),
         move_lock: Semaphore::new(1),

@@ -44,6 +44,18 @@ pub enum PollChoice {
     Dedicated,
 }
 
+/// Whether large responses are sent without a copy (`coreline.socket.zerocopy`).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum ZeroCopyChoice {
+    /// On each connection until the kernel reports that it had to copy.
+    #[default]
+    Auto,
+    /// Also after such a report.
+    Always,
+    /// Never.
+    Off,
+}
+
 /// How files are read and written (`coreline.io.backend`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum IoChoice {
@@ -170,6 +182,8 @@ pub struct BrokerConfig {
     pub io_backend: IoChoice,
     /// `coreline.poll`.
     pub poll: PollChoice,
+    /// `coreline.socket.zerocopy`.
+    pub zero_copy: ZeroCopyChoice,
     /// `coreline.durability`, the default for topics.
     pub durability: Durability,
     /// `coreline.journal.bytes`.
@@ -178,6 +192,10 @@ pub struct BrokerConfig {
     pub recovery_max: Duration,
     /// `coreline.commit.pause.max.us`.
     pub commit_pause_max: Duration,
+    /// `coreline.latency.objective.ms`; `None` if it is 0.
+    pub latency_objective: Option<Duration>,
+    /// `coreline.journal.preallocate`.
+    pub preallocates_journal: bool,
     /// `coreline.cache.bytes`.
     pub cache_bytes: usize,
     /// The size to which the cache may grow by itself. It does not if this is less than `cache_bytes`.

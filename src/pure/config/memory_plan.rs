@@ -2,7 +2,7 @@
 //!
 //! The plan only provides defaults: settings of the user always take precedence.
 
-use super::BrokerConfig;
+use super::{BrokerConfig, ZeroCopyChoice};
 
 const MIB: u64 = 1 << 20;
 const GIB: u64 = 1 << 30;
@@ -84,11 +84,19 @@ impl BrokerConfig {
         self.queued_request_bytes.map_or(REQUESTS_MAX as usize, |all| all.div_ceil(shards))
     }
 
+    /// Returns the bytes of responses that each of `shards` shards may have lent to the kernel for sends without a copy.
+    #[must_use]
+    pub fn lent_bytes_of_shard(&self, shards: usize) -> usize {
+        let bytes = self.request_bytes_of_shard(shards).min(REQUESTS_MAX as usize) / 4;
+        if self.zero_copy == ZeroCopyChoice::Off { 0 } else { bytes }
+    }
+
     /// Returns the total bytes that the settings allow for data, over all shards.
     #[must_use]
     pub fn planned_bytes(&self, shards: usize) -> u64 {
         let of_shard = (self.cache_bytes as u64).saturating_add(self.unflushed_bytes as u64);
-        of_shard.saturating_add(self.request_bytes_of_shard(shards) as u64).saturating_mul(shards as u64)
+        let of_sockets = self.request_bytes_of_shard(shards).saturating_add(self.lent_bytes_of_shard(shards));
+        of_shard.saturating_add(of_sockets as u64).saturating_mul(shards as u64)
     }
 }
 
@@ -135,7 +143,7 @@ mod tests {
         assert_eq!((config.queued_request_bytes, config.cache_bytes), (Some(1_000_000), 2_000_000_000));
         assert_eq!(config.cache_bytes_grown, 0, "it keeps the size that was asked for");
         assert_eq!(config.unflushed_bytes as u64, 25 * MIB);
-        assert_eq!(config.planned_bytes(1), 2_001_000_000 + 25 * MIB);
+        assert_eq!(config.planned_bytes(1), 2_001_250_000 + 25 * MIB);
         let cleaner = |config: &BrokerConfig| crate::config::resolve_cleaner(config, Default::default());
         assert_eq!(cleaner(&config).dedupe_buffer_bytes, 3_000_000);
         let mut config = BrokerConfig::default();

@@ -41,7 +41,7 @@ mod value;
 mod variables;
 
 pub use alter::{AlterOperation, Scope, alter};
-pub use broker::{BrokerConfig, CoreChoice, IoChoice, Override, PollChoice, ThisHost, parse_override};
+pub use broker::{BrokerConfig, CoreChoice, IoChoice, Override, PollChoice, ThisHost, ZeroCopyChoice, parse_override};
 pub use broker_defaults::BROKER_KEYS;
 pub use cleaner::{CleanerConfig, resolve_cleaner};
 pub use connection_settings::{ConnectionRules, ListenerRules};

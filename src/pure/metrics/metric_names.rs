@@ -88,7 +88,7 @@ families! {
     NotReauthenticated Counter "kafka_server_socketservermetrics_failed_reauthentication" ["shard"]
         "Connections closed because re-authentication failed.";
     MutedProducers Gauge "kafka_server_produce_queue_size" ["shard"]
-        "Connections throttled by the producer_byte_rate quota.";
+        "Connections throttled by the producer_byte_rate quota or for the latency objective.";
     MutedConsumers Gauge "kafka_server_fetch_queue_size" ["shard"]
         "Connections throttled by the consumer_byte_rate quota.";
     MutedByTime Gauge "kafka_server_request_queue_size" ["shard"]
@@ -107,6 +107,26 @@ families! {
         "Bytes received from sockets.";
     SentBytes Counter "coreline_sent_bytes" ["shard"]
         "Bytes sent to sockets.";
+    ZeroCopyBytes Counter "coreline_zero_copy_sent_bytes" ["shard" "result"]
+        "Bytes sent with MSG_ZEROCOPY, by whether the network card read them in place (direct) or the kernel copied them after all (copied).";
+    LentBytes Gauge "coreline_zero_copy_lent_bytes" ["shard"]
+        "Bytes sent with MSG_ZEROCOPY whose buffers the kernel has not released yet.";
+    DiskFixedSeconds Gauge "coreline_disk_model_fixed_seconds" []
+        "Estimated duration of a durable write apart from its bytes. Present once light and heavy producers have shared the disk.";
+    DiskBandwidth Gauge "coreline_disk_model_bytes_per_second" []
+        "Estimated write bandwidth of the disk. Present once light and heavy producers have shared the disk.";
+    ObjectiveSeconds Gauge "coreline_objective_seconds" []
+        "The value of coreline.latency.objective.ms. The metrics of the objective are present only if it is set.";
+    ObjectiveState Gauge "coreline_objective_state" ["state"]
+        "1 for the current state of the latency objective, otherwise 0: met, throttling or unreachable.";
+    ObjectiveLimit Gauge "coreline_objective_limit_bytes_per_second" []
+        "The rate to which each heavy connection is throttled for the latency objective; 0 if there is no limit.";
+    ObjectiveRequests Counter "coreline_objective_requests" []
+        "Produce requests of light clients.";
+    ObjectiveLateRequests Counter "coreline_objective_late_requests" []
+        "Produce requests of light clients that took longer than the latency objective.";
+    ObjectiveThrottled Gauge "coreline_objective_throttled_bytes_per_second" ["principal" "client_id" "host"]
+        "The rate of a connection of each of the 10 heaviest clients that were throttled for the latency objective in the last 30 seconds.";
     DiskFull Gauge "coreline_disk_full" []
         "1 while writes or metadata changes are rejected because the disk of the data directory is full, otherwise 0.";
     NodeProblem Gauge "coreline_node_problem" ["cause"]

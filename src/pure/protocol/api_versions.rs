@@ -104,6 +104,8 @@ pub enum ApiKey {
     DescribeLoad = OWN_KEYS_FROM + 7,
     /// Coreline's own API, see [`super::describe_health`].
     DescribeHealth = OWN_KEYS_FROM + 8,
+    /// Coreline's own API, see [`super::describe_objective`].
+    DescribeObjective = OWN_KEYS_FROM + 9,
 }
 
 impl ApiKey {
@@ -195,6 +197,7 @@ impl ApiKey {
             Self::Forward => "Forward",
             Self::DescribeLoad => "DescribeLoad",
             Self::DescribeHealth => "DescribeHealth",
+            Self::DescribeObjective => "DescribeObjective",
         }
     }
 
@@ -327,6 +330,7 @@ static APIS: &[Api] = &[
     api(ApiKey::Forward, 0, 0, 1, schema::FORWARD),
     api(ApiKey::DescribeLoad, 0, 0, 1, schema::DESCRIBE_LOAD),
     api(ApiKey::DescribeHealth, 0, 0, 1, schema::DESCRIBE_HEALTH),
+    api(ApiKey::DescribeObjective, 0, 0, 1, schema::DESCRIBE_OBJECTIVE),
 ];
 
 impl Api {

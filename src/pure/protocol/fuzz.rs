@@ -114,6 +114,7 @@ fn decodes(request: &Request, body: BytesMut) -> bool {
         ApiKey::Forward => by_codec::<super::forward::ForwardRequest>(request, body),
         ApiKey::DescribeLoad => by_codec::<super::describe_load::DescribeLoadRequest>(request, body),
         ApiKey::DescribeHealth => by_codec::<super::describe_health::DescribeHealthRequest>(request, body),
+        ApiKey::DescribeObjective => by_codec::<super::describe_objective::DescribeObjectiveRequest>(request, body),
         ApiKey::DescribeNode => by_codec::<super::describe_node::DescribeNodeRequest>(request, body),
         ApiKey::DescribeLatency => by_codec::<super::describe_latency::DescribeLatencyRequest>(request, body),
     }

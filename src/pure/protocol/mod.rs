@@ -13,6 +13,7 @@ pub mod describe_health;
 pub mod describe_latency;
 pub mod describe_load;
 pub mod describe_node;
+pub mod describe_objective;
 pub mod fetch;
 pub mod fetch_session;
 pub mod forward;

@@ -156,6 +156,7 @@ pub const REQUIRED_RIGHTS: &[RequiredRight] = &[
     needs("DescribeLatency", O::Describe, R::Cluster, Refused),
     needs("DescribeHealth", O::Describe, R::Cluster, Refused),
     needs("DescribeLoad", O::Describe, R::Cluster, Refused),
+    needs("DescribeObjective", O::Describe, R::Cluster, Refused),
     needs("MovePartition", O::Alter, R::Cluster, Refused).when("it moves a partition"),
     needs("MovePartition", O::Describe, R::Cluster, Refused).when("it only asks"),
     needs("NodeCall", O::ClusterAction, R::Cluster, Refused),

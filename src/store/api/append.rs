@@ -8,8 +8,8 @@ use crate::types::{
     TxnAppend, TxnMarker, TxnState, UntilCommitted,
 };
 use bytes::BytesMut;
-use coreline_io::Runtime;
 use coreline_io::sync::{Gathering, oneshot};
+use coreline_io::{Monotonic, Runtime};
 use coreline_pure::error_code::ErrorCode;
 use coreline_pure::ids::{Offset, PartitionId, ProducerEpoch, ProducerId};
 use coreline_pure::log::transaction_verification::{TxnProducer, VerificationGuard};
@@ -69,6 +69,12 @@ impl<R: Runtime> LogStore<R> {
         let sender = AnswerSender::new(sender, until_committed);
         self.appender.submit_with(sender, id, Payload::Batch(records, txn), origin);
         async move { receiver.await.unwrap_or_else(|| Err(AppendError::stopped())) }
+    }
+
+    /// Announces that the next append to a partition is that of a light client. It is committed before those of others, and
+    /// heavy clients of the whole node leave room at the disk for a while.
+    pub fn favour(&self, id: PartitionId, now: Monotonic) {
+        self.commits.favour(id, now);
     }
 
     /// Makes appends to many partitions cheaper. Call this before each: `done` of them were made, and `next` are the

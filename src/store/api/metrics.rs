@@ -3,6 +3,7 @@
 
 use crate::LogStore;
 use crate::partition::Log;
+use crate::shared::shared_disk::SharedDisk;
 use crate::types::{Role, StoreStats, TopicIntake};
 use coreline_io::Runtime;
 use coreline_pure::controller::core_balancing::PartitionLoad;
@@ -153,6 +154,12 @@ impl<R: Runtime> LogStore<R> {
     #[must_use]
     pub fn write_times(&self) -> &WriteTimes {
         self.commits.write_times()
+    }
+
+    /// Returns what the stores of this node know about their disk.
+    #[must_use]
+    pub fn disk(&self) -> &SharedDisk {
+        &self.options.disk
     }
 
     /// Returns the store's counters.

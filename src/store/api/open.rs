@@ -279,4 +279,9 @@ impl<R: Runtime> LogStore<R> {
             flusher,
         }))
     }
+
+    /// Writes the files of a new journal in the background, if the disk has plenty of space.
+    pub fn preallocate_journal(&self) {
+        self.commits.preallocate_journal();
+    }
 }

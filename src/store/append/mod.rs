@@ -84,6 +84,9 @@ impl<R: Runtime> Appender<R> {
             sender.send(Err(AppendError::stopping()));
             return;
         }
+        if matches!(payload, Payload::Marker(_)) {
+            self.commits.favour(id, self.rt.now());
+        }
         self.validate(partition, payload, origin, sender);
     }
 

@@ -4,9 +4,10 @@
 //! and that of a growing file also writes the file system's metadata.
 
 use crate::commit::Committer;
+use crate::commit::fair_share::{AtDevice, Share};
 use crate::flush_queue::queue::Limit;
 use crate::lifecycle::DISK_FULL_CODE;
-use crate::partition::{Log, Partition};
+use crate::partition::{Lane, Log, Partition};
 use crate::types::CommitTimes;
 use coreline_io::{IoErrorKind, Runtime, TaskGroup};
 use coreline_pure::log::log_config::Durability;
@@ -14,7 +15,8 @@ use std::rc::Rc;
 
 impl<R: Runtime> Committer<R> {
     /// Returns true if the `waiting` bytes of a partition should be written directly. Half of the usual amount is enough
-    /// if a group commit would have nothing else (`is_alone`), and the append need not wait for more than its own write.
+    /// if they would delay light clients, or if a group commit would have nothing else (`is_alone`), and the append need not
+    /// wait for more than its own write.
     pub(super) fn is_better_direct(
         &self,
         partition: &Partition,
@@ -26,25 +28,33 @@ impl<R: Runtime> Committer<R> {
         let is_in_use = |log: &Log| log.journaled_bytes() > 0 || !partition.has_checkpoint.get();
         waiting >= least
             || waiting >= least / 2
-                && is_alone()
-                && !self.flush_queue.has_direct_write()
+                && (self.share().is_some() || is_alone() && !self.flush_queue.has_direct_write())
                 && partition.spec.borrow().config.durability == Durability::Durable
                 && partition.with(|log| is_in_use(log) && log.lacks_only_batches()) == Some(true)
     }
 
-    /// Commits the waiting batches of a partition in its segment.
-    pub(super) fn start_direct(self: &Rc<Self>, partition: Rc<Partition>) {
-        let Some((end, bytes)) = partition.with(|log| log.submit_directly()) else { return };
+    /// Commits waiting batches of a partition in its segment: all of them, or one write of a share. The flag tells whether they
+    /// have waited for it.
+    pub(super) fn start_direct(self: &Rc<Self>, partition: Rc<Partition>, share: Option<(Share, bool)>) {
+        let bytes_max = share.map_or(usize::MAX, |(share, _)| share.write_bytes());
+        let submitted = partition.with(|log| (log.submit_directly(bytes_max), log.end(), log.lacks_only_batches()));
+        let Some(((end, bytes), log_end, begins_at_once)) = submitted else { return };
+        partition.has_light_batches.set(false);
+        // A write that waits for a flush or for other files must not block the window meanwhile.
+        let at_device = share.filter(|_| begins_at_once).map(|(share, has_waited)| {
+            self.queue.direct_bytes.set(self.queue.direct_bytes.get() + bytes);
+            self.at_device(share, bytes, has_waited || end < log_end)
+        });
         self.counters.count(|s| s.direct_writes += 1);
         self.states.needs_checkpoint(&partition);
         let this = self.clone();
         drop(self.rt.spawn(TaskGroup::Replication, "direct write", async move {
-            this.direct(&partition, end, bytes).await;
+            this.direct(&partition, end, bytes, at_device).await;
         }));
     }
 
     /// Writes a partition's batches below `end` directly to its segment, then answers the appends.
-    async fn direct(self: &Rc<Self>, partition: &Rc<Partition>, end: i64, bytes: usize) {
+    async fn direct(self: &Rc<Self>, partition: &Rc<Partition>, end: i64, bytes: usize, at_device: Option<AtDevice>) {
         let (sync, committed) = {
             let spec = partition.spec.borrow().clone();
             partition.with(|log| (log.needs_sync(&spec, end), log.ends().committed.0)).unwrap_or((true, end))
@@ -53,6 +63,12 @@ impl<R: Runtime> Committer<R> {
         let result = self.segments.write_out(partition, Limit::To(end), sync).await;
         let (done, partitions, bytes_written) = (self.rt.now(), 1, bytes as u64);
         let times = CommitTimes { began, done, partitions, bytes: bytes_written, ..CommitTimes::default() };
+        if let Some(at_device) = at_device {
+            self.queue.direct_bytes.set(self.queue.direct_bytes.get() - bytes);
+            if sync && result.is_ok() {
+                at_device.synced(began, done);
+            }
+        }
         let progress = match result {
             Ok(()) => {
                 if !sync {
@@ -74,6 +90,15 @@ impl<R: Runtime> Committer<R> {
         self.arm_age_flush();
         partition.changed.notify_all();
         self.lifecycle.progressed();
+        // The journal's writer may be busy with a group commit, and the window must not stay empty until then.
+        let waiting = partition.with(|log| if log.is_idle() { log.bytes_to_submit() } else { 0 });
+        let is_large =
+            waiting.is_some_and(|waiting| waiting > 0 && self.is_better_direct(partition, waiting, || false));
+        if is_large && partition.lane.get().is_none() && self.share().is_some() {
+            partition.lane.set(Some(Lane::Direct));
+            self.queue.direct.borrow_mut().push_back(Rc::clone(partition));
+        }
         self.queue_commit(partition);
+        self.start_queued_direct(true);
     }
 }

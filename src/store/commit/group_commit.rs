@@ -6,19 +6,26 @@
 
 use crate::checkpoints::states::Invalidated;
 use crate::commit::Committer;
+use crate::commit::fair_share::Share;
 use crate::commit::queue::{Control, FLUSHED_PART};
 use crate::journal::ring::Live;
 use crate::lifecycle::{DISK_FULL_CODE, storage_full};
-use crate::partition::{Partition, Progress, Submitted, prefetch};
+use crate::partition::{Lane, Partition, Progress, Submitted, prefetch};
 use crate::types::{CommitTimes, FatalReason, Role};
 use coreline_io::sync::oneshot;
-use coreline_io::{IoErrorKind, Runtime, WriteSyncError};
+use coreline_io::{IoErrorKind, Monotonic, Runtime, TaskGroup, WriteSyncError};
 use coreline_pure::error_code::ErrorCode;
 use coreline_pure::ids::{Offset, PartitionId};
 use coreline_pure::log::journal::{Entry, FrameBuilder};
 use futures_util::future::{Either, select};
 use std::pin::pin;
 use std::rc::Rc;
+use std::time::Duration;
+
+/// How often the writer checks whether heavy clients are still held back. Nothing notifies it when light clients have left.
+const HELD_BACK_CHECK: Duration = Duration::from_millis(100);
+/// While heavy clients wait, light ones leave them this fraction (a quarter) of a group.
+const HEAVY_PART: usize = 4;
 
 /// A group commit.
 #[derive(Default)]
@@ -27,6 +34,8 @@ pub(crate) struct Group {
     members: Vec<Member>,
     control: Vec<Control>,
     sync: bool,
+    /// The share of heavy clients, if it has kept batches out of this group.
+    limited_by: Option<Share>,
     /// Times, number and size of its write.
     times: CommitTimes,
 }
@@ -58,11 +67,26 @@ impl<R: Runtime> Committer<R> {
         }
     }
 
+    /// Starts to [preallocate](crate::journal::Journal::preallocate) the journal in the background.
+    pub(crate) fn preallocate_journal(self: &Rc<Self>) {
+        let (this, other) = (Rc::clone(self), Rc::clone(self));
+        drop(self.rt.spawn(TaskGroup::Background, "journal preallocation", async move {
+            if let Err(error) = this.journal.preallocate(&this.lifecycle, move |e| other.fill_failed(&e)).await {
+                this.fill_failed(&error);
+            }
+        }));
+    }
+
     /// Queues a partition for the journal's writer if it has uncommitted batches.
     pub(crate) fn queue_commit(&self, partition: &Rc<Partition>) {
-        let ready = partition.with(|log| log.bytes_to_submit() > 0);
-        if ready == Some(true) && !partition.commit_queued.replace(true) {
-            self.queue.partitions.borrow_mut().push_back(partition.clone());
+        let (lane, queue) = match (partition.lane.get(), partition.has_light_batches.get()) {
+            (None | Some(Lane::Heavy), true) => (Lane::Light, &self.queue.light),
+            (None, false) => (Lane::Heavy, &self.queue.heavy),
+            _ => return,
+        };
+        if partition.with(|log| log.bytes_to_submit() > 0) == Some(true) {
+            partition.lane.set(Some(lane));
+            queue.borrow_mut().push_back(partition.clone());
             self.queue.wake.notify_all();
         }
     }
@@ -151,19 +175,30 @@ impl<R: Runtime> Committer<R> {
 
     pub(crate) fn has_work(&self) -> bool {
         let writer = &self.queue;
-        !writer.partitions.borrow().is_empty() || !writer.control.borrow().is_empty() || !writer.joined.is_empty()
+        !writer.light.borrow().is_empty()
+            || !writer.control.borrow().is_empty()
+            || !writer.joined.is_empty()
+            || !writer.heavy.borrow().is_empty() && !self.holds_back_heavy()
     }
 
     async fn wait_for_work(&self) {
         while !self.has_work() && self.lifecycle.is_running() {
             let woken = self.queue.wake.notified();
-            let Some(due) = self.queue.sync_due.get() else {
+            let is_held_back = !self.queue.heavy.borrow().is_empty();
+            let Some(due) = self.queue.sync_due.get().or(is_held_back.then_some(Monotonic { nanos: u64::MAX })) else {
                 woken.await;
                 continue;
             };
             let now = self.rt.now();
             if due <= now {
                 return;
+            }
+            if is_held_back {
+                let progress = self.lifecycle.next_progress();
+                self.flush_queue.start_pass(|last| self.journal.oldest_live_after(last));
+                let timer = self.rt.sleep(due.since(now).min(HELD_BACK_CHECK));
+                select(select(pin!(woken), pin!(progress)), pin!(timer)).await;
+                continue;
             }
             let timer = self.rt.sleep(due.since(now));
             if let Either::Right(_) = select(pin!(woken), pin!(timer)).await {
@@ -193,22 +228,9 @@ impl<R: Runtime> Committer<R> {
         let alone = self.lifecycle.disk_is_full() && !self.queue.control.borrow().is_empty();
         if !alone {
             self.take_joined(&mut group);
+            self.take_waiting(&mut group);
         }
-        let mut taken = 0;
-        while !alone && group.frame.bytes() < self.options.group_bytes_max {
-            let Some(partition) = self.next_to_commit(taken) else { break };
-            taken += 1;
-            partition.commit_queued.set(false);
-            let waiting = partition.with(|log| (log.bytes_to_submit(), log.needs_direct_write()));
-            let Some((waiting, direct)) = waiting.filter(|w| w.0 > 0) else { continue };
-            let is_alone = || taken == 1 && group.frame.is_empty() && !self.has_work();
-            if direct || self.is_better_direct(&partition, waiting, is_alone) {
-                self.start_direct(partition);
-            } else {
-                self.add_member(&mut group, partition, i64::MAX);
-            }
-        }
-        if self.queue.partitions.borrow().is_empty() {
+        if self.queue.light.borrow().is_empty() && self.queue.heavy.borrow().is_empty() {
             self.queue.pace.borrow_mut().all_taken();
         }
         let mut control = self.queue.control.borrow_mut();
@@ -228,9 +250,49 @@ impl<R: Runtime> Committer<R> {
         group
     }
 
-    /// Takes the next partition from the queue, after `taken` others for the same group.
-    fn next_to_commit(&self, taken: usize) -> Option<Rc<Partition>> {
-        let mut queue = self.queue.partitions.borrow_mut();
+    /// Takes partitions from the queues until the group is full: first those of light clients.
+    fn take_waiting(self: &Rc<Self>, group: &mut Group) {
+        let full = self.options.group_bytes_max;
+        if self.queue.heavy.borrow().is_empty() {
+            return self.take_lane(group, Lane::Light, full);
+        }
+        // Light clients leave some room: together they may be heavy, too, and must not starve the others.
+        self.take_lane(group, Lane::Light, full - full / HEAVY_PART);
+        if !self.holds_back_heavy() {
+            let share = self.share();
+            let room = share.map_or(full, Share::group_bytes);
+            self.take_lane(group, Lane::Heavy, full.min(group.frame.bytes() + room));
+            group.limited_by = share.filter(|_| !self.queue.heavy.borrow().is_empty());
+        }
+    }
+
+    /// Takes partitions from one queue until the group has `bytes_max`.
+    fn take_lane(self: &Rc<Self>, group: &mut Group, lane: Lane, bytes_max: usize) {
+        let mut taken = 0;
+        while group.frame.bytes() < bytes_max
+            && let Some(partition) = self.next_to_commit(lane, taken)
+        {
+            taken += 1;
+            if partition.lane.get() != Some(lane) {
+                continue;
+            }
+            partition.lane.set(None);
+            let waiting = partition.with(|log| (log.bytes_to_submit(), log.needs_direct_write()));
+            let Some((waiting, direct)) = waiting.filter(|w| w.0 > 0) else { continue };
+            let is_alone = || taken == 1 && group.frame.is_empty() && !self.has_work();
+            if self.is_better_direct(&partition, waiting, is_alone) {
+                self.queue_direct(partition);
+            } else if direct {
+                self.start_direct(partition, None);
+            } else {
+                self.add_member(group, partition, i64::MAX);
+            }
+        }
+    }
+
+    /// Takes the next partition from a queue, after `taken` others for the same group.
+    fn next_to_commit(&self, lane: Lane, taken: usize) -> Option<Rc<Partition>> {
+        let mut queue = if lane == Lane::Light { &self.queue.light } else { &self.queue.heavy }.borrow_mut();
         if prefetch::is_due(taken, queue.len()) {
             prefetch::first_of(queue.iter().map(Rc::as_ref));
         }
@@ -248,6 +310,7 @@ impl<R: Runtime> Committer<R> {
             (bytes, end)
         });
         let Some((bytes, end)) = taken else { return };
+        partition.has_light_batches.set(false);
         group.members.push(Member { partition, bytes, end });
     }
 
@@ -255,7 +318,7 @@ impl<R: Runtime> Committer<R> {
         if let Err(error) = self.make_room(&group).await {
             return self.group_failed(group, error);
         }
-        let Group { mut frame, members, control, sync, .. } = group;
+        let Group { mut frame, members, control, sync, limited_by, .. } = group;
         if self.journal.at_start() {
             frame.push(&self.journal.start_of_lap());
             self.journal.plan_recovery();
@@ -263,6 +326,7 @@ impl<R: Runtime> Committer<R> {
         let (lap, sequence) = self.journal.next_frame();
         let frame = frame.finish(lap, sequence);
         let (began, len) = (self.rt.now(), frame.bytes.len() as u64);
+        let at_device = limited_by.map(|share| self.at_device(share, frame.bytes.len(), true));
         let written = self.flush_queue.write_frame(&frame.bytes, sync).await;
         self.queue.keep(frame);
         let times = CommitTimes {
@@ -273,7 +337,10 @@ impl<R: Runtime> Committer<R> {
             bytes: len,
             ..CommitTimes::default()
         };
-        let group = Group { frame: FrameBuilder::default(), members, control, sync, times };
+        if let Some(at_device) = at_device.filter(|_| sync && written.is_ok()) {
+            at_device.synced(times.began, times.done);
+        }
+        let group = Group { frame: FrameBuilder::default(), members, control, sync, limited_by, times };
         if let Err(error) = written {
             return self.group_failed(group, error);
         }

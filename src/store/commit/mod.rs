@@ -6,6 +6,7 @@
 //! | `offers` | lets followers fetch batches that are still being committed |
 //! | `queue`, `group_commit`, `pause` | the task that writes the journal, its work, and its pace |
 //! | `direct_write` | large writes that bypass the journal |
+//! | `fair_share` | how light and heavy clients share the disk |
 //! | `joint_commit` | appends to several partitions that are committed together |
 //! | `unsynced_records` | timers for records that are not synced or not flushed yet |
 //! | `hold` | blocks the commits of a partition |
@@ -13,6 +14,7 @@
 
 mod append;
 mod direct_write;
+mod fair_share;
 mod group_commit;
 mod hold;
 mod hooks;

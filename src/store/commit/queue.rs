@@ -22,7 +22,14 @@ pub(super) const FLUSHED_PART: usize = 8;
 /// Work for the journal's writer.
 #[derive(Debug, Default)]
 pub(super) struct CommitQueue {
-    pub(super) partitions: RefCell<VecDeque<Rc<Partition>>>,
+    /// Partitions with batches of light clients.
+    pub(super) light: RefCell<VecDeque<Rc<Partition>>>,
+    /// The other partitions with waiting batches.
+    pub(super) heavy: RefCell<VecDeque<Rc<Partition>>>,
+    /// Partitions that wait for room in the disk's window.
+    pub(super) direct: RefCell<VecDeque<Rc<Partition>>>,
+    /// The bytes of direct writes in that window.
+    pub(super) direct_bytes: Cell<usize>,
     pub(super) control: RefCell<VecDeque<Control>>,
     /// Partitions whose log start is being moved: the entry waits or is in the current group.
     pub(super) starts: RefCell<Vec<PartitionId>>,

@@ -71,10 +71,12 @@ impl<R: Runtime> FlushScheduler<R> {
     /// long for a fast recovery, or the store is closing. Otherwise the flushers run one round at a time, with pauses,
     /// because clients wait for the group commits that share the device.
     pub(crate) fn is_urgent(&self) -> bool {
-        !self.lifecycle.is_open()
-            || self.journal.pending().unflushed() > self.options.unflushed_bytes_max / 4 * 3
-            || self.journal.is_pressed()
-            || self.journal.is_too_long()
+        !self.lifecycle.is_open() || self.is_short_of_space() || self.journal.is_too_long()
+    }
+
+    /// Returns true if appends wait for memory or for space in the journal, or soon will.
+    pub(crate) fn is_short_of_space(&self) -> bool {
+        self.journal.pending().unflushed() > self.options.unflushed_bytes_max / 4 * 3 || self.journal.is_pressed()
     }
 
     /// Pauses the flushers to leave the device to other I/O. The pause ends early when flushes must hurry.

@@ -10,7 +10,8 @@
 //! Beside large group commits they write more: up to twice as much as these, so that the flush of a busy partition ends
 //! and the journal can free its files.
 //!
-//! The pace holds while nobody waits for the flushers. Otherwise they write as fast as they can.
+//! The pace holds while nobody waits for the flushers. Otherwise they write as fast as they can, or, beside light clients, one
+//! [window](coreline_pure::fair_share::disk_window) at a time.
 
 use crate::flush_queue::FlushScheduler;
 use crate::flush_queue::queue::Limit;
@@ -24,6 +25,8 @@ use std::time::Duration;
 
 /// The pace holds for this time after a group commit, because the next one may come soon.
 const NEXT_COMMIT_WITHIN: Duration = Duration::from_millis(20);
+/// The time for which a window is assumed to occupy a device that has not been measured yet.
+const WINDOW_TIME_MIN: Duration = Duration::from_millis(1);
 
 /// A task that waits for the flushers, until this is dropped.
 #[derive(Debug)]
@@ -59,8 +62,10 @@ impl<R: Runtime> FlushScheduler<R> {
         let bytes = frame.len().saturating_sub(BLOCK);
         pace.beside_large.set((earlier + bytes).min(PIECE_BYTES_MAX));
         if sync {
-            pace.unsynced.set(pace.unsynced.get() - covered);
-            pace.holds_until.set(self.rt.now().plus(NEXT_COMMIT_WITHIN));
+            let now = self.rt.now();
+            pace.unsynced.set(pace.unsynced.get().saturating_sub(covered));
+            pace.caught_up.set(now);
+            pace.holds_until.set(now.plus(NEXT_COMMIT_WITHIN));
             pace.changed.notify_all();
         }
         written
@@ -68,9 +73,18 @@ impl<R: Runtime> FlushScheduler<R> {
 
     /// Returns the number of bytes that flushers may write between two group commits.
     fn paced_bytes(&self) -> usize {
-        let pace = &self.queue.pace;
-        let holds = pace.waiting.get() == 0 && self.rt.now() < pace.holds_until.get() && !self.is_urgent();
-        if holds { pace.beside_large.get().max(self.options.flush_pace_bytes) } else { usize::MAX }
+        let (pace, now) = (&self.queue.pace, self.rt.now());
+        if now >= pace.holds_until.get() || !self.lifecycle.is_open() {
+            usize::MAX
+        } else if self.is_awaited() {
+            self.options.disk.window(now).unwrap_or(usize::MAX)
+        } else {
+            pace.beside_large.get().max(self.options.flush_pace_bytes)
+        }
+    }
+
+    fn is_awaited(&self) -> bool {
+        self.queue.pace.waiting.get() > 0 || self.is_urgent()
     }
 
     /// Returns the limit on the bytes of the next write to a segment.
@@ -87,7 +101,18 @@ impl<R: Runtime> FlushScheduler<R> {
         // A batch that is larger than the pace allows is written alone.
         while pace.unsynced.get() > 0 && pace.unsynced.get() + bytes > self.paced_bytes() {
             // Look again after a while: nothing notifies when flushes must hurry, or when no group commit comes.
-            select(pin!(pace.changed.notified()), pin!(self.rt.sleep(NEXT_COMMIT_WITHIN))).await;
+            let mut wait = NEXT_COMMIT_WITHIN;
+            if self.is_awaited() {
+                // Group commits may be rare, and the device does not wait for them.
+                let (now, window_time) = (self.rt.now(), self.options.disk.model().write_time);
+                wait = pace.caught_up.get().plus(window_time.clamp(WINDOW_TIME_MIN, wait)).since(now);
+                if wait.is_zero() {
+                    pace.unsynced.set(0);
+                    pace.caught_up.set(now);
+                    break;
+                }
+            }
+            select(pin!(pace.changed.notified()), pin!(self.rt.sleep(wait))).await;
         }
         pace.unsynced.set(pace.unsynced.get() + bytes);
     }

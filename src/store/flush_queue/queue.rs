@@ -43,6 +43,8 @@ pub(super) struct FlushQueue {
     pub(super) is_paused: Cell<bool>,
     /// A direct write has a clone while a thread of the shard makes it durable.
     direct_write: Rc<()>,
+    /// The same for a second one: the disk's window may have room for several.
+    second_direct_write: Rc<()>,
     /// The same for a large one, so that small ones do not wait for it.
     large_direct_write: Rc<()>,
     /// The same for a flush.
@@ -60,6 +62,8 @@ pub(super) struct FlushPace {
     pub(super) beside_large: Cell<usize>,
     /// Unlimited while a group commit is being synced.
     pub(super) holds_until: Cell<Monotonic>,
+    /// When the device has last caught up with the flushers, as far as that is known.
+    pub(super) caught_up: Cell<Monotonic>,
     /// Number of tasks that wait for the flushers.
     pub(super) waiting: Cell<usize>,
     /// Notified when flushers may write more: a group commit was synced, or a task waits for them.
@@ -73,6 +77,7 @@ impl FlushQueue {
     pub(super) fn take_thread(&self, limit: Limit, bytes: usize) -> Option<Rc<()>> {
         let turn = match limit {
             Limit::Committed if bytes <= THREAD_BYTES_MAX => &self.flush,
+            Limit::To(_) if bytes <= THREAD_BYTES_MAX && self.has_direct_write() => &self.second_direct_write,
             Limit::To(_) if bytes <= THREAD_BYTES_MAX => &self.direct_write,
             Limit::To(_) if bytes <= LARGE_THREAD_BYTES_MAX => &self.large_direct_write,
             _ => return None,
@@ -80,7 +85,7 @@ impl FlushQueue {
         (Rc::strong_count(turn) == 1).then(|| Rc::clone(turn))
     }
 
-    /// Returns true while a direct write has its thread: another one would go without.
+    /// Returns true while a direct write has a thread.
     pub(super) fn has_direct_write(&self) -> bool {
         Rc::strong_count(&self.direct_write) > 1
     }
@@ -146,14 +151,16 @@ mod tests {
         let kinds = [
             (Limit::Committed, THREAD_BYTES_MAX),
             (Limit::To(1), THREAD_BYTES_MAX),
+            (Limit::To(1), THREAD_BYTES_MAX),
             (Limit::To(1), LARGE_THREAD_BYTES_MAX),
         ];
         let mut taken: Vec<_> = kinds.iter().map(|(limit, bytes)| queue.take_thread(*limit, *bytes)).collect();
         assert!(taken.iter().all(Option::is_some));
         for (at, (limit, bytes)) in kinds.into_iter().enumerate() {
-            assert!(queue.take_thread(limit, bytes).is_none(), "{bytes} bytes {limit:?}: one at a time");
+            assert!(queue.take_thread(limit, bytes).is_none(), "{bytes} bytes {limit:?}: all are taken");
             taken[at] = None;
-            assert!(queue.take_thread(limit, bytes).is_some(), "{bytes} bytes {limit:?}: it is free again");
+            taken[at] = queue.take_thread(limit, bytes);
+            assert!(taken[at].is_some(), "{bytes} bytes {limit:?}: it is free again");
         }
         // These are divided into several writes, or nobody waits for them.
         assert!(queue.take_thread(Limit::To(1), LARGE_THREAD_BYTES_MAX + BLOCK).is_none());

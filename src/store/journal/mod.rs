@@ -4,12 +4,14 @@
 //! | module | purpose |
 //! | --- | --- |
 //! | `ring` | laps, writing frames, reusing files |
+//! | `preallocation` | writes the files of a new journal in advance |
 //! | `last_lap` | a record of the newest lap, which reveals missing files |
 //! | `size_limit`, `recovery_estimate` | how long the journal may be, so that recovery stays fast |
 //! | `pending_bytes` | acknowledged bytes that are not durable in segments yet |
 
 pub(crate) mod last_lap;
 mod pending_bytes;
+mod preallocation;
 mod recovery_estimate;
 pub(crate) mod ring;
 mod size_limit;
@@ -28,7 +30,7 @@ use coreline_pure::ids::{Offset, PartitionId};
 use coreline_pure::log::journal::{ENTRY_HEADER_LEN, Entry, FrameBuilder};
 use coreline_pure::log::recovery_time::RecoveryCosts;
 use coreline_pure::log::segment_mark::{MARK_LEN_MAX, SegmentMark};
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
@@ -42,6 +44,8 @@ pub(crate) struct Journal<R: Runtime> {
     state: RefCell<ring::State<R::File>>,
     /// Notified when a lap is freed, when a slice is filled, and when a write finds the disk full.
     changed: Rc<Notify>,
+    /// The disk has space to fill a file with zeros at once, instead of just ahead of the writer.
+    fills_whole_files: Cell<bool>,
     size_limit: SizeLimit,
     pending: PendingBytes,
     /// Offsets up to which partitions were flushed and synced since the journal last recorded this. The next group
@@ -62,6 +66,7 @@ impl<R: Runtime> Journal<R> {
             options,
             state: RefCell::new(ring::State::new(ring)),
             changed: Rc::default(),
+            fills_whole_files: Cell::new(false),
             size_limit: SizeLimit::new(costs),
             pending: PendingBytes::default(),
             flushed: RefCell::default(),

@@ -144,7 +144,7 @@ pub(crate) fn parse_file_name(name: &str) -> Option<usize> {
 }
 
 impl<R: Runtime> Journal<R> {
-    fn path(&self, index: usize) -> PathBuf {
+    pub(super) fn path(&self, index: usize) -> PathBuf {
         self.dir.join(file_name(index))
     }
 
@@ -240,6 +240,21 @@ impl<R: Runtime> Journal<R> {
         let index = state.next_file;
         state.next_file += 1;
         Some(index)
+    }
+
+    /// Returns the number of a new file if the ring lacks one. No lap begins in it before [`Self::add_free_file`].
+    pub(super) fn take_missing_file(&self) -> Option<usize> {
+        let mut state = self.state.borrow_mut();
+        // Numbers are not reused, so only a ring that has never been complete lacks files.
+        let index = Some(state.next_file).filter(|index| *index < self.options.journal_files)?;
+        state.next_file += 1;
+        Some(index)
+    }
+
+    /// Adds a file that has never had a lap.
+    pub(super) fn add_free_file(&self, index: usize) {
+        self.state.borrow_mut().free.push_front(index);
+        self.changed.notify_all();
     }
 
     /// Returns the oldest lap that is needed, or `next` if there is none. Also takes free files that the ring does
@@ -381,9 +396,8 @@ impl<R: Runtime> Journal<R> {
 
     fn wants_fill(&self, current: &Current<R::File>) -> bool {
         let filled = current.filled.get();
-        !current.closed.get()
-            && filled < self.file_bytes
-            && filled < current.position.get() + self.options.journal_fill_bytes * FILL_AHEAD_SLICES
+        let ahead = current.position.get() + self.options.journal_fill_bytes * FILL_AHEAD_SLICES;
+        !current.closed.get() && filled < self.file_bytes && (filled < ahead || self.fills_whole_files.get())
     }
 
     async fn fill(&self, current: &Current<R::File>) -> Result<(), WriteSyncError> {

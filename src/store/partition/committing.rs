@@ -99,12 +99,17 @@ impl Log {
         self.journaled_bytes
     }
 
-    /// Hands all waiting batches to a direct write. Returns the offset after them, and their bytes.
-    pub(crate) fn submit_directly(&mut self) -> (i64, usize) {
+    /// Hands the first waiting batches to a direct write: at most `bytes_max`, or 1 batch. Returns the offset after them, and
+    /// their bytes.
+    pub(crate) fn submit_directly(&mut self, bytes_max: usize) -> (i64, usize) {
         assert_eq!(self.commit, Commit::IDLE, "a log has one commit at a time, and joined batches go to the journal");
-        self.commit = Commit::Direct;
-        self.submitted_end = self.log_end;
-        (self.submitted_end, self.waiting_bytes)
+        let (end, bytes) = if self.waiting_bytes <= bytes_max {
+            (self.log_end, self.waiting_bytes)
+        } else {
+            self.tail.first_from(self.committed_end, bytes_max).expect("what is not committed is resident")
+        };
+        (self.commit, self.submitted_end) = (Commit::Direct, end);
+        (end, bytes)
     }
 
     /// Counts a direct write up to `end` that was not synced. Returns the unsynced bytes in segments; 0 if another sync

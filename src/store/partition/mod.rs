@@ -88,8 +88,10 @@ pub(super) struct Partition {
     pub(super) retention_due_ms: Cell<i64>,
     /// True while the partition is in the flusher's queue.
     pub(super) flush_queued: Cell<bool>,
-    /// True while the partition is in the journal writer's queue.
-    pub(super) commit_queued: Cell<bool>,
+    /// The queue in which the partition waits for a commit. Entries in other queues are obsolete.
+    pub(super) lane: Cell<Option<Lane>>,
+    /// True if a light client has appended since the last commit began.
+    pub(super) has_light_batches: Cell<bool>,
     /// True if the file of [partition states](crate::checkpoints::states) may have a state of
     /// this partition.
     pub(super) has_checkpoint: Cell<bool>,
@@ -101,6 +103,17 @@ pub(super) struct Partition {
 /// `an_idle_partition_is_small` reports the sizes.
 const _: () =
     assert!(size_of::<Partition>() + size_of::<Log>() + size_of::<Segment>() + size_of::<IndexBuilder>() < 1200);
+
+/// A queue of partitions that wait for a commit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Lane {
+    /// For the next group commit.
+    Light,
+    /// For a group commit that has room.
+    Heavy,
+    /// For a direct write.
+    Direct,
+}
 
 #[derive(Debug)]
 pub(super) enum Phase {
@@ -122,7 +135,8 @@ impl Partition {
             load_error: Seldom::default(),
             retention_due_ms: Cell::new(i64::MIN),
             flush_queued: Cell::new(false),
-            commit_queued: Cell::new(false),
+            lane: Cell::new(None),
+            has_light_batches: Cell::new(false),
             has_checkpoint: Cell::new(false),
             leaving: Cell::new(false),
         }

@@ -258,6 +258,18 @@ impl Tail {
         Some((start..start + count, bytes))
     }
 
+    /// Returns the offset after the batches from offset `from` on that fit into `bytes_max`, and their bytes. Takes at least 1.
+    pub(super) fn first_from(&self, from: i64, bytes_max: usize) -> Option<(i64, usize)> {
+        let mut bytes = 0;
+        let fitting = self.batches.range(self.find(from)?..).take_while(|batch| {
+            let fits = bytes == 0 || bytes + batch.len as usize <= bytes_max;
+            bytes += if fits { batch.len as usize } else { 0 };
+            fits
+        });
+        let end = fitting.last()?.last + 1;
+        Some((end, bytes))
+    }
+
     /// Passes the bytes of the batches with these indexes to `put`, in order. Batches that are adjacent in memory are
     /// one piece.
     pub(super) fn pieces(&self, batches: Range<usize>, mut put: impl FnMut(&[u8])) {

@@ -2,3 +2,4 @@
 
 pub(crate) mod checkpoint_numbers;
 pub(crate) mod late_deletions;
+pub(crate) mod shared_disk;

@@ -50,6 +50,7 @@ pub(super) fn small_options(shard: u16, fatals: &Fatals) -> StoreOptions {
     options.journal_fill_bytes = 8 << 10;
     options.group_bytes_max = 12 << 10;
     options.direct_bytes_min = 24 << 10;
+    options.window_bytes_max = 16 << 10;
     options.flush_bytes = 8 << 10;
     options.shared_sync_partitions = 2;
     options.unflushed_bytes_max = 128 << 10;

@@ -49,6 +49,7 @@ mod compaction_on_demand;
 mod compaction_rounds;
 mod compression;
 mod direct_writes;
+mod fair_share;
 mod faults;
 mod flush_pace;
 mod follower_truncation;

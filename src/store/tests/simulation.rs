@@ -351,6 +351,9 @@ impl Client {
         for _ in 0..1 + self.rng.below(6) {
             let (count, size) = self.shape();
             let numbers = self.model.borrow_mut().numbers(self.n, count);
+            if self.n == 0 && size < 100 {
+                self.store.favour(id(self.n), self.rt.now());
+            }
             let answer = self.store.append(id(self.n), batch_of(&numbers, size), LOCAL);
             waiting.push((numbers, answer));
         }

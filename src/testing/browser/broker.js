@@ -15,6 +15,7 @@ exports.start = async (binary, directory) => {
     'coreline.cores': 2,
     'coreline.journal.bytes': 256 << 20,
     'group.initial.rebalance.delay.ms': 0,
+    'coreline.latency.objective.ms': 60_000,
   }
   const overrides = Object.entries(settings).flatMap(([name, value]) => ['--override', `${name}=${value}`])
   const log = join(directory, 'browser.log')

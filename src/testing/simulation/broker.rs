@@ -145,6 +145,8 @@ impl Host {
             // Fill each file in several steps, so that frames are written in between.
             options.journal_fill_bytes = journal as u64 / 16;
             options.direct_bytes_min = direct_bytes_min.min(journal / 4 - 4096);
+            // Direct writes often wait for their turn, and take only some of the waiting batches.
+            options.window_bytes_max = flush_bytes;
             options.flush_bytes = flush_bytes;
             // Flushes often wait for a group commit.
             options.flush_pace_bytes = flush_bytes / 4;

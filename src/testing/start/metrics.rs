@@ -44,7 +44,7 @@ fn page(address: &str, accept: &str) -> (String, String) {
     (head.to_owned(), body.to_owned())
 }
 
-fn scrape(address: &str) -> Scrape {
+pub(super) fn scrape(address: &str) -> Scrape {
     let (head, body) = page(address, PROMETHEUS);
     assert!(head.contains("application/openmetrics-text; version=1.0.0"), "{head}");
     assert!(body.ends_with("\n# EOF\n"), "{body}");
@@ -52,7 +52,7 @@ fn scrape(address: &str) -> Scrape {
 }
 
 /// Returns the sum of all samples of a metric that have these labels.
-fn sum(scrape: &Scrape, metric: &str, labels: &[(&str, &str)]) -> f64 {
+pub(super) fn sum(scrape: &Scrape, metric: &str, labels: &[(&str, &str)]) -> f64 {
     let (of_quantile, others): (Vec<_>, Vec<_>) = labels.iter().copied().partition(|(name, _)| *name == "quantile");
     let quantile = of_quantile.first().map(|(_, value)| value.parse::<f64>().expect("a number"));
     let fits = |s: &&Sample| s.metric == metric && others.iter().all(|(name, value)| s.labels.get(name) == Some(value));

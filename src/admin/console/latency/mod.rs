@@ -8,6 +8,7 @@
 //! ```
 
 mod heat_map;
+mod objective;
 mod slow;
 
 use super::page_elements::{Mood, address, moment, notice, number, time};
@@ -45,6 +46,7 @@ pub(super) fn page(app: &App, asked: &Asked, rest: &[&str]) -> Result<Page, Refu
     let newest = history.latencies.newest.get(&node.unwrap_or(app.config.node_id));
     let content = html! {
         (over_time(&history.latencies, node, stage, query))
+        (objective::section(&history.objectives, node))
         section {
             h2 { "Request stages" }
             @if newest.is_none() { (notice(Mood::Plain, "No data yet, or this broker did not respond to the last query.")) }

@@ -21,6 +21,8 @@ pub struct AppendRequest {
     pub batches: Vec<(PartitionId, BytesMut, Option<VerificationGuard>)>,
     /// How long the answer may wait for other replicas. `None` if it need not: no timer runs then.
     pub within: Option<Duration>,
+    /// The batches come from a light client, and go before those of others.
+    pub is_light: bool,
 }
 
 /// A read of one partition.

@@ -17,6 +17,7 @@ pub(crate) mod metadata_access;
 pub(super) mod missing_topics;
 pub(super) mod nearest_replica;
 pub(super) mod produce_txn;
+pub(super) mod producer_weight;
 pub(super) mod quorum_voters;
 pub(super) mod repeated_names;
 pub(super) mod report;

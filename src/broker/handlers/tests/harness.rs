@@ -354,6 +354,7 @@ impl Node {
                     shutdown: ctx.shutdown.clone(),
                     latencies: Rc::clone(&latencies),
                     meters: Rc::clone(&meters),
+                    objective: None,
                     current_request: CurrentRequest::default(),
                     gate: PartitionGate::default(),
                     move_lock: Semaphore::new(1),

@@ -1,6 +1,8 @@
 //! Reads the settings of a broker from their texts, and checks those that depend on each other.
 
-use super::{BrokerConfig, CLIENT_AUTH, CoreChoice, IoChoice, PollChoice, Texts, ThisHost, parse_durability};
+use super::{
+    BrokerConfig, CLIENT_AUTH, CoreChoice, IoChoice, PollChoice, Texts, ThisHost, ZeroCopyChoice, parse_durability,
+};
 use crate::config::acl_keys::authorizer;
 use crate::config::broker_defaults::BROKER_KEYS;
 use crate::config::group::validate_broker;
@@ -132,6 +134,14 @@ impl Reader<'_> {
             durability: parse_durability(self.text("coreline.durability").as_deref()),
             journal_bytes: self.integer("coreline.journal.bytes") as u64,
             commit_pause_max: Duration::from_micros(self.integer("coreline.commit.pause.max.us") as u64),
+            latency_objective: Some(Duration::from_millis(self.integer("coreline.latency.objective.ms") as u64))
+                .filter(|objective| !objective.is_zero()),
+            preallocates_journal: self.text("coreline.journal.preallocate").as_deref() == Some("on"),
+            zero_copy: match self.text("coreline.socket.zerocopy").as_deref() {
+                Some("always") => ZeroCopyChoice::Always,
+                Some("off") => ZeroCopyChoice::Off,
+                _ => ZeroCopyChoice::Auto,
+            },
             recovery_max: Duration::from_millis(self.integer("coreline.recovery.max.ms") as u64),
             cache_bytes: self.size("coreline.cache.bytes"),
             cache_bytes_grown: 0,

@@ -1,0 +1,19 @@
+//! DescribeObjective, an API of Coreline: whether this broker meets its latency objective, and which clients it throttles.
+
+use crate::Shard;
+use crate::net::RequestContext;
+use coreline_io::Runtime;
+use coreline_pure::protocol::describe_objective::{DescribeObjectiveRequest, DescribeObjectiveResponse};
+use coreline_pure::security::Resource;
+use coreline_pure::security::acl::Operation;
+
+pub(super) fn handle<R: Runtime>(
+    shard: &Shard<R>,
+    context: &RequestContext,
+    _request: DescribeObjectiveRequest,
+) -> DescribeObjectiveResponse {
+    match context.rights.check(Operation::Describe, Resource::Cluster) {
+        Ok(()) => shard.describe_objective(),
+        Err(error) => DescribeObjectiveResponse { error_code: error.code(), ..DescribeObjectiveResponse::default() },
+    }
+}

@@ -1,0 +1,124 @@
+//! Keeps heavy clients from delaying light ones, while the node has both.
+//!
+//! | heavy clients | light clients |
+//! | --- | --- |
+//! | Their direct writes take turns in the [window](coreline_pure::fair_share::disk_window). | |
+//! | A group commit has half a window of their batches. | Their batches go first. |
+//! | They wait as soon as the journal is getting full. | They use the space that is left. |
+
+use crate::commit::Committer;
+use crate::partition::{Lane, PIECE_BYTES_MAX, Partition};
+use crate::shared::shared_disk::SharedDisk;
+use coreline_io::{Monotonic, Runtime};
+use coreline_pure::fair_share::disk_window::{Phase, Write};
+use coreline_pure::ids::PartitionId;
+use std::rc::Rc;
+
+/// The share of the disk that heavy clients of this shard have at the moment.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Share {
+    phase: Phase,
+    window: usize,
+}
+
+impl Share {
+    /// Returns the limit on one direct write. One large write is better than several small ones: each needs an fsync, and a
+    /// group commit may have to wait for all of them.
+    pub(super) fn write_bytes(self) -> usize {
+        self.window.min(PIECE_BYTES_MAX)
+    }
+
+    /// Returns the limit on the batches of heavy clients in a group commit. Their flush needs as much again.
+    pub(super) fn group_bytes(self) -> usize {
+        self.window / 2
+    }
+}
+
+/// A write of heavy clients. It counts as being at the device until this is dropped.
+#[derive(Debug)]
+pub(super) struct AtDevice {
+    disk: SharedDisk,
+    phase: Phase,
+    bytes: usize,
+    /// The bytes at the device when it began. `None` if the window has not limited it, so that it says nothing about the window.
+    beside: Option<usize>,
+}
+
+impl AtDevice {
+    /// Tells the model that the write was made durable between 2 times.
+    pub(super) fn synced(mut self, began: Monotonic, done: Monotonic) {
+        let at_end = self.disk.write_ends(std::mem::take(&mut self.bytes));
+        if let Some(at_start) = self.beside {
+            let bytes_at_device = usize::midpoint(at_start, at_end);
+            self.disk.observe(Write { phase: self.phase, bytes_at_device, took: done.since(began) });
+        }
+    }
+}
+
+impl Drop for AtDevice {
+    fn drop(&mut self) {
+        if self.bytes > 0 {
+            self.disk.write_ends(self.bytes);
+        }
+    }
+}
+
+impl<R: Runtime> Committer<R> {
+    /// See [`crate::LogStore::favour`].
+    pub(crate) fn favour(&self, id: PartitionId, now: Monotonic) {
+        if let Some(partition) = self.partitions.get_active(id) {
+            partition.has_light_batches.set(true);
+            self.options.disk.note_light_client(now);
+        }
+    }
+
+    /// Returns `None` if heavy clients may use the disk as they like.
+    pub(super) fn share(&self) -> Option<Share> {
+        let now = self.rt.now();
+        let window = self.options.disk.window(now).filter(|_| self.lifecycle.is_open())?;
+        let phase = Phase::at(now.since_start());
+        Some(Share { phase, window: phase.of(window.min(self.options.window_bytes_max)) })
+    }
+
+    /// Counts a write of heavy clients. `is_limited`: it would have been larger or earlier without the window.
+    pub(super) fn at_device(&self, share: Share, bytes: usize, is_limited: bool) -> AtDevice {
+        let disk = self.options.disk.clone();
+        let beside = Some(disk.write_begins(bytes)).filter(|_| is_limited);
+        AtDevice { disk, phase: share.phase, bytes, beside }
+    }
+
+    /// Returns true if heavy clients must wait for flushes. Otherwise they would fill the journal, and all clients would wait.
+    pub(super) fn holds_back_heavy(&self) -> bool {
+        // On a full disk no flush frees anything, and a ring that may grow needs none.
+        self.flush_queue.is_short_of_space()
+            && !self.lifecycle.disk_is_full()
+            && !self.journal.has_earned_file()
+            && self.share().is_some()
+    }
+
+    /// Writes the waiting batches of a partition directly to its segment, when it is their turn.
+    pub(super) fn queue_direct(self: &Rc<Self>, partition: Rc<Partition>) {
+        partition.lane.set(Some(Lane::Direct));
+        self.queue.direct.borrow_mut().push_back(partition);
+        self.start_queued_direct(false);
+    }
+
+    /// Starts the direct writes that fit into the window. If some do not, another write is in progress, and calls this again
+    /// with `have_waited`.
+    pub(super) fn start_queued_direct(self: &Rc<Self>, have_waited: bool) {
+        while self.lifecycle.is_running() {
+            let (share, busy) = (self.share(), self.queue.direct_bytes.get());
+            let fits = |partition: &mut Rc<Partition>| {
+                let Some(share) = share else { return true };
+                busy + partition.with(|log| log.bytes_to_submit()).unwrap_or(0).min(share.write_bytes()) <= share.window
+            };
+            let Some(partition) = self.queue.direct.borrow_mut().pop_front_if(fits) else { return };
+            partition.lane.set(None);
+            // Meanwhile the log may have been truncated, held, or joined with others.
+            match partition.with(|log| if log.is_idle() { log.bytes_to_submit() } else { 0 }) {
+                None | Some(0) => self.queue_commit(&partition),
+                Some(_) => self.start_direct(partition, share.map(|share| (share, have_waited))),
+            }
+        }
+    }
+}
