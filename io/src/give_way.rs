@@ -1,4 +1,5 @@
-//! Threads that let others go first on a processor that they share, such as those that make pages for a browser.
+//! Threads that share a processor: those that let others go first, such as those that make pages for a browser, and those that
+//! must wake up on time.
 
 /// The priority of such a thread. Beside a thread that never sleeps, it gets a tenth of the processor; with a lower
 /// priority, it would get next to nothing.
@@ -38,6 +39,31 @@ pub fn give_way() {
         if libc::syscall(libc::SYS_sched_setattr, 0, &raw const wanted, 0) != 0 {
             // Some sandboxes know only the older call.
             libc::setpriority(libc::PRIO_PROCESS, 0, nice);
+        }
+    }
+}
+
+/// Lets the calling thread wake up on time, for a load generator that must not measure its own delays. It gets no more of the
+/// processor than before, and needs no permission. Where the kernel refuses, nothing changes.
+pub fn be_punctual() {
+    const SHORTEST_SLICE_NANOS: u64 = 100_000;
+    let wanted = libc::sched_attr {
+        size: size_of::<libc::sched_attr>() as u32,
+        sched_policy: libc::SCHED_OTHER as u32,
+        sched_flags: 0,
+        sched_nice: priority(),
+        sched_priority: 0,
+        sched_runtime: SHORTEST_SLICE_NANOS,
+        sched_deadline: 0,
+        sched_period: 0,
+    };
+    // SAFETY: the calls concern the calling thread (0). The kernel reads `wanted`, which is live and tells its size.
+    #[allow(unsafe_code)]
+    unsafe {
+        // By default a sleep may end 50 µs late.
+        libc::prctl(libc::PR_SET_TIMERSLACK, 1 as libc::c_ulong);
+        if libc::sched_getscheduler(0) == libc::SCHED_OTHER {
+            libc::syscall(libc::SYS_sched_setattr, 0, &raw const wanted, 0);
         }
     }
 }

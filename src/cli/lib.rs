@@ -2,6 +2,7 @@
 //! command line tools. What works with a cluster is in `coreline_client`.
 
 mod base64;
+pub mod bench_suite;
 mod client_security;
 pub mod config;
 pub mod consume;
@@ -135,6 +136,7 @@ enum Command {
     Manual(manual::ManualArgs),
     /// Benchmark any Kafka-compatible broker, and print latency and throughput.
     Bench(Box<Load<Workload>>),
+    BenchSuite(Box<bench_suite::SuiteArgs>),
     /// Benchmark group coordinators with heartbeats, one large rebalance, or offset commits.
     BenchGroups(Box<Load<load::GroupsWorkload>>),
     /// Print a Markdown table of results from bench --json.
@@ -207,6 +209,7 @@ pub fn main() -> ExitCode {
         Command::Import(args) => import::run(&args),
         Command::Tls(args) => tls::run(&args),
         Command::Manual(args) => manual::run(&args),
+        Command::BenchSuite(args) => bench_suite::run(&args),
         Command::BenchGroups(args) => run_groups(*args),
         Command::BenchTable { files } => load::read_results(&files).map(|results| load::markdown_table(&results)),
         Command::BenchPage { files, note } => {

@@ -24,6 +24,18 @@ fn system_and_work(label: &str) -> (&str, &str) {
     label.split_once(": ").unwrap_or(("", label))
 }
 
+/// Returns the beginning of a page, up to its notes.
+pub(super) fn page_start(notes: &[String]) -> String {
+    let mut html = format!(
+        "<!doctype html>\n<html lang=\"en\"><head><meta charset=\"utf-8\"><meta name=\"viewport\" content=\"width=device-width\">\
+         <title>Broker benchmark</title><style>{STYLE}</style></head><body>\n<h1>Broker benchmark</h1>\n"
+    );
+    for note in notes {
+        let _ = writeln!(html, "<p class=\"note\">{}</p>", escape(note));
+    }
+    html
+}
+
 /// Renders the page. `notes` are lines about the runs, shown at the top.
 #[must_use]
 pub fn html_page(results: &[RunResult], notes: &[String]) -> String {
@@ -38,13 +50,7 @@ pub fn html_page(results: &[RunResult], notes: &[String]) -> String {
             works.push(work);
         }
     }
-    let mut html = format!(
-        "<!doctype html>\n<html lang=\"en\"><head><meta charset=\"utf-8\"><meta name=\"viewport\" content=\"width=device-width\">\
-         <title>Broker benchmark</title><style>{STYLE}</style></head><body>\n<h1>Broker benchmark</h1>\n"
-    );
-    for note in notes {
-        let _ = writeln!(html, "<p class=\"note\">{}</p>", escape(note));
-    }
+    let mut html = page_start(notes);
     for work in works {
         let runs: Vec<&RunResult> = results.iter().filter(|r| system_and_work(&r.label).1 == work).collect();
         section(&mut html, work, &systems, &runs);
@@ -185,7 +191,7 @@ const COLUMNS: &[Column] = &[
 ];
 
 /// Returns properties of the machine that renders the page.
-fn environment() -> Vec<(&'static str, String)> {
+pub(super) fn environment() -> Vec<(&'static str, String)> {
     let read = |path: &str| std::fs::read_to_string(path).unwrap_or_default();
     let after = |text: &str, key: &str| {
         let line = text.lines().find(|line| line.starts_with(key));

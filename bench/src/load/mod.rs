@@ -12,8 +12,8 @@
 //! In the open loop, latency counts from the *intended* send time. So a broker that stalls cannot improve its figures by
 //! delaying the load.
 //!
-//! Two loads are separate: `groups` for group coordinators, and `records`, which sends a number of records as a normal
-//! producer does.
+//! Three loads are separate: `groups` for group coordinators; `records`, which sends a number of records as a normal
+//! producer does; and [`suite`], which compares clusters over whole sets of workloads.
 
 mod batch;
 mod broker_counters;
@@ -33,6 +33,7 @@ mod probe;
 mod produce;
 mod records;
 mod results;
+pub mod suite;
 mod svg_charts;
 mod timeline;
 

@@ -153,6 +153,10 @@ pub(super) fn run(
 fn connection(schedule: &Schedule<'_>) -> Result<Outcome, LoadError> {
     let connection = Connection::open(&schedule.share.address, &schedule.workload.connection())?;
     let pending = PendingRequests::default();
+    if schedule.workload.rate > 0 {
+        // The receiver inherits it.
+        coreline_io::be_punctual();
+    }
     std::thread::scope(|scope| {
         let receiver = scope.spawn(|| receive_all(schedule, &connection, &pending));
         let sent = if schedule.workload.rate > 0 {

@@ -167,6 +167,27 @@ pub(super) fn latency_chart(end: f64, series: &[Series]) -> String {
     canvas.end()
 }
 
+/// Draws latency against throughput; points are (MB/s, microseconds). Each curve is labelled at its start with the end of its name.
+pub(super) fn throughput_chart(series: &[Series]) -> String {
+    let (low, high) = decades(series);
+    let axis = Linear::whole(series.iter().flat_map(|s| &s.points).map(|p| p.0).fold(0.0, f64::max));
+    let mut canvas = Canvas::new(HEIGHT, "latency against throughput");
+    canvas.logarithmic(low, high);
+    for step in 0..=(axis.end / axis.step).round() as u32 {
+        let value = (f64::from(step) * axis.step * 1e6).round() / 1e6;
+        canvas.upright(axis.x_of(value), &format!("{value} MB/s"));
+    }
+    canvas.curves(series, |rate| axis.x_of(rate), |us| y_of(us, low, high, HEIGHT));
+    for (one, (rate, us)) in series.iter().filter_map(|one| Some((one, one.points.first()?))) {
+        let (x, y) = (axis.x_of(*rate) - 6.0, y_of(*us, low, high, HEIGHT) + 4.0);
+        let label = escape(one.name.rsplit(' ').next().unwrap_or_default());
+        let style = "text-anchor=\"end\" style=\"fill:currentColor\"";
+        let _ =
+            writeln!(canvas.svg, "<text class=\"c{}\" x=\"{x:.1}\" y=\"{y:.1}\" {style}>{label}</text>", one.colour);
+    }
+    canvas.end()
+}
+
 /// Draws any other value over time, on an axis up to `end` seconds; points are (seconds, value).
 pub(super) fn over_time_chart(what: &str, end: f64, series: &[Series]) -> String {
     let axis = Linear::new(end);

@@ -1,4 +1,8 @@
 // Walks through the console of a broker with a real browser: node main.js CHROMIUM CORELINE DATA_DIRECTORY SCREENSHOTS [--long].
+const { execFile } = require('node:child_process')
+const { resolve } = require('node:path')
+const { pathToFileURL } = require('node:url')
+const { promisify } = require('node:util')
 const { chromium } = require('playwright-core')
 const broker = require('./broker')
 const data = require('./data')
@@ -18,6 +22,7 @@ const PAGES = [
 // Finds a minute with requests in the heat map of latencies: the page shows what they waited for.
 const minuteOf = async ({ page }, site) => {
   await page.goto(`${site}/console/latency`)
+  await page.getByText('meets its objective').waitFor()
   const cell = page.locator('.map a[href*="at="]').last()
   return new URL(await cell.getAttribute('href'), `${site}/console/latency`).href
 }
@@ -51,6 +56,14 @@ const watch = async ({ page }, site, send) => {
   await page.getByText('written while somebody looks').waitFor({ timeout: 60_000 })
 }
 
+// Runs a small workload with `coreline bench-suite`, and returns the address of its page.
+const benchmarkPage = async ({ clients }) => {
+  const page = resolve(screenshots, 'benchmark.html')
+  const options = ['--bootstrap-server', clients, '--output', page, '--warmup', '0', '--seconds', '0.2', '--note', '<script>alert(1)</script>']
+  await promisify(execFile)(binary, ['bench-suite', resolve(__dirname, 'workload.yaml'), ...options])
+  return pathToFileURL(page).href
+}
+
 const main = async () => {
   const [problems, node] = [[], await broker.start(binary, directory)]
   let browser
@@ -69,6 +82,7 @@ const main = async () => {
     await useKeys(windows[0], node.site)
     await watch(windows[0], node.site, filled.send)
     await filled.end()
+    await walk.visit(windows, await benchmarkPage(node), addresses.length + 1)
   } finally {
     await browser?.close()
     await node.stop()

@@ -3,6 +3,39 @@
 use super::commands::spawn;
 use super::metrics::{ANY_PORT, endpoint, scrape, sum};
 use super::{Node, directory, text};
+use serde_json::Value;
+
+const WORKLOAD: &str = "name: <small>\ntopics: 3\npartitionsPerTopic: 2\nmessageSize: 2000\nproducersPerTopic: 2\n\
+    subscriptionsPerTopic: 2\nconsumerPerSubscription: 2\nproducerRate: 600\ntestDurationMinutes: 5\npayloadFile: x\n";
+
+#[test]
+fn a_suite_compares_two_clusters_and_leaves_no_topics() {
+    let dirs = [directory(), directory()];
+    let [first, second] = dirs.each_ref().map(|dir| Node::start(dir.path(), &["coreline.cores=1", "num.partitions=7"]));
+    let [workload, page] = ["w.yaml", "page.html"].map(|name| dirs[0].path().join(name).display().to_string());
+    std::fs::write(&workload, WORKLOAD).expect("written");
+    let arguments = ["bench-suite", &workload, "--seconds", "1", "--warmup", "0", "--threads", "2", "--output", &page];
+    let report =
+        first.json(&[&arguments[..], &["--json", "--compare", &second.address, "--compare-name", "other"]].concat());
+    let steps = report["workloads"][0]["steps"].as_array().expect("steps");
+    assert_eq!(steps.iter().map(|step| &step["cluster"]).collect::<Vec<_>>(), [&first.address, "other"]);
+    for step in steps {
+        let count = |kind: &str| step[kind]["count"].as_u64().expect("a count");
+        assert!(count("produce") > 0 && count("end_to_end") > 0 && step["unread_records"] == 0, "{step}");
+    }
+    let html = std::fs::read_to_string(&page).expect("a page");
+    for expected in
+        ["&lt;small&gt;", "payloadFile has no effect", "End-to-end latency by percentile", "num.partitions: 7"]
+    {
+        assert!(html.contains(expected), "{expected}: {html}");
+    }
+    let said = first.fails(&[&arguments[..], &["--replication-factor", "2"]].concat(), "");
+    assert!(said.contains("failed: create topic") && said.contains("1 of the steps failed"), "{said}");
+    for node in [first, second] {
+        assert_eq!(node.json(&["topic", "list", "--json"]), Value::Array(Vec::new()));
+        node.stop();
+    }
+}
 
 #[test]
 fn a_heavy_producer_is_throttled_and_named_when_a_light_one_misses_the_objective() {

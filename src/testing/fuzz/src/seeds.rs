@@ -356,6 +356,12 @@ pub(crate) fn group_values() -> Vec<Vec<u8>> {
     fields.map(from_hex).collect()
 }
 
+pub(crate) fn workloads() -> Vec<Vec<u8>> {
+    let text = "name: 'a: b'\ntopics: &n 1\npartitionsPerTopic: 16\nmessageSize: 100 # bytes\nkeyDistributor: \"NO_KEY\"\n\
+        producersPerTopic: 4\nsubscriptionsPerTopic: 1\nproducerRate: 50_000\nconsumerBacklogSizeGB: 1\ntestDurationMinutes: 5\n";
+    vec![text.into()]
+}
+
 fn from_hex(text: &str) -> Vec<u8> {
     let digits: Vec<u32> = text.chars().filter_map(|c| c.to_digit(16)).collect();
     digits.chunks_exact(2).map(|pair| (pair[0] * 16 + pair[1]) as u8).collect()

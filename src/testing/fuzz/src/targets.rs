@@ -74,7 +74,13 @@ pub(crate) const TARGETS: &[Target] = &[
     Target { name: "security_texts", run: security::texts, seeds: security::text_seeds },
     Target { name: "avro", run: schemas::avro, seeds: schemas::avro_seeds },
     Target { name: "protobuf", run: schemas::protobuf, seeds: schemas::protobuf_seeds },
+    Target { name: "workload", run: workload, seeds: seeds::workloads },
 ];
+
+/// Parses a workload file of `coreline bench-suite`.
+fn workload(bytes: &[u8]) {
+    let _ = coreline::cli::bench_suite::parse_workload(&String::from_utf8_lossy(bytes), "file");
+}
 
 /// Decodes a request frame of any API and version: size, header and body.
 fn request_frame(data: &[u8]) {

@@ -1,0 +1,181 @@
+//! A cluster under test: its settings, and the topics of one step.
+
+use super::report::ClusterFacts;
+use crate::load::{LoadError, TIMEOUT};
+use coreline_connection::{Client, ConnectOptions, OffsetSpec, Security, topic_name};
+use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use kafka_protocol::messages::{CreateTopicsRequest, DeleteTopicsRequest, DescribeConfigsRequest};
+use kafka_protocol::protocol::StrBytes;
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+const BROKER_RESOURCE: i8 = 4;
+/// The `config_source` of a setting that nobody has set.
+const DEFAULT_CONFIG: i8 = 5;
+/// These decide what an acknowledgement means, so they are shown even at their defaults.
+const ALWAYS_SHOWN: [&str; 3] = ["coreline.durability", "log.flush.interval.messages", "min.insync.replicas"];
+/// Kafka's controller refuses requests that write more than 10,000 records.
+const PARTITIONS_PER_REQUEST: usize = 4_000;
+/// Version 5 is the last one that names topics without a list of ids.
+const DELETE_TOPICS_VERSION: i16 = 5;
+const RETRY: Duration = Duration::from_millis(50);
+
+/// The partitions that each broker leads, by its address: the number of the topic, and the partition's index.
+pub(super) type Leaders = BTreeMap<String, Vec<(usize, i32)>>;
+
+/// A cluster.
+#[derive(Clone, Debug)]
+pub struct Target {
+    /// Its name in reports.
+    pub name: String,
+    /// Its bootstrap servers.
+    pub servers: String,
+    /// How to connect.
+    pub security: Security,
+}
+
+impl Target {
+    pub(super) fn options(&self) -> ConnectOptions {
+        ConnectOptions { security: self.security.clone(), ..TIMEOUT.into() }
+    }
+
+    fn connect(&self) -> Result<Client, LoadError> {
+        Ok(Client::connect(&self.servers, self.options())?)
+    }
+
+    /// Returns the brokers, and the settings of one of them that differ from their defaults. Secrets are never sent.
+    pub(super) fn describe(&self) -> Result<ClusterFacts, LoadError> {
+        let nodes = self.connect()?.metadata(Some(&[]))?.nodes;
+        let mut settings = BTreeMap::new();
+        if let Some(node) = nodes.first() {
+            let resource =
+                DescribeConfigsResource::default().with_resource_type(BROKER_RESOURCE).with_configuration_keys(None);
+            let resource = resource.with_resource_name(StrBytes::from_string(node.id.to_string()));
+            let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
+            // Without the permission, the response has no settings, and the page says so.
+            let response = Client::connect(&node.address, self.options())?.call(&request)?;
+            let all = response.results.into_iter().flat_map(|result| result.configs);
+            let shown = all
+                .filter(|c| !c.is_sensitive && (c.config_source != DEFAULT_CONFIG || ALWAYS_SHOWN.contains(&&*c.name)));
+            settings.extend(shown.filter_map(|config| Some((config.name.to_string(), config.value?.to_string()))));
+        }
+        Ok(ClusterFacts {
+            name: self.name.clone(),
+            brokers: nodes.into_iter().map(|node| node.address).collect(),
+            settings,
+        })
+    }
+}
+
+/// The topics of one step. Dropping this deletes them.
+#[derive(Debug)]
+pub(super) struct Topics<'a> {
+    target: &'a Target,
+    /// Those that have been created. A topic that existed before is never among them.
+    pub(super) names: Vec<String>,
+}
+
+impl<'a> Topics<'a> {
+    /// Creates `count` topics with new names.
+    pub(super) fn create(
+        target: &'a Target,
+        (count, partitions): (usize, usize),
+        replication_factor: i16,
+        configs: &[(String, String)],
+    ) -> Result<Self, LoadError> {
+        let run = std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_micros();
+        let config = |(name, value): &(String, String)| {
+            CreatableTopicConfig::default().with_name(name.clone().into()).with_value(Some(value.clone().into()))
+        };
+        let topic = |number| {
+            CreatableTopic::default()
+                .with_name(topic_name(&format!("bench-suite-{run:x}-{number}")))
+                .with_num_partitions(partitions as i32)
+                .with_replication_factor(replication_factor)
+                .with_configs(configs.iter().map(config).collect())
+        };
+        let (mut client, mut topics) = (target.connect()?, Self { target, names: Vec::new() });
+        let per_request = (PARTITIONS_PER_REQUEST / (partitions + 1 + configs.len())).max(1);
+        for first in (0..count).step_by(per_request) {
+            let wanted = (first..count.min(first + per_request)).map(topic).collect();
+            let response = client.call(&CreateTopicsRequest::default().with_topics(wanted).with_timeout_ms(60_000))?;
+            topics.names.extend(response.topics.iter().filter(|t| t.error_code == 0).map(|t| t.name.to_string()));
+            if let Some(refused) = response.topics.iter().find(|topic| topic.error_code != 0) {
+                let what = format!(
+                    "create topic {} ({})",
+                    *refused.name,
+                    refused.error_message.as_deref().unwrap_or("no reason")
+                );
+                return Err(LoadError::Refused { what, code: refused.error_code });
+            }
+        }
+        Ok(topics)
+    }
+
+    /// Waits until each partition has a leader that serves it.
+    pub(super) fn leaders(&self) -> Result<Leaders, LoadError> {
+        let (mut client, deadline) = (self.target.connect()?, Instant::now() + TIMEOUT);
+        while Instant::now() < deadline {
+            if let Some(leaders) = self.named_leaders(&mut client)?
+                && self.are_served(&leaders)?
+            {
+                return Ok(leaders);
+            }
+            std::thread::sleep(RETRY);
+        }
+        Err(LoadError::Workload("some partitions still have no leader after a minute".to_owned()))
+    }
+
+    fn named_leaders(&self, client: &mut Client) -> Result<Option<Leaders>, LoadError> {
+        let cluster = client.metadata(Some(&self.names.iter().map(String::as_str).collect::<Vec<_>>()))?;
+        let mut leaders = Leaders::new();
+        for (number, name) in self.names.iter().enumerate() {
+            let Some(topic) = cluster.topics.get(name).filter(|topic| !topic.leaders.is_empty()) else {
+                return Ok(None);
+            };
+            for (index, leader) in (0..).zip(&topic.leaders) {
+                let Some(address) = cluster.address_of(*leader) else { return Ok(None) };
+                leaders.entry(address.to_owned()).or_default().push((number, index));
+            }
+        }
+        Ok(Some(leaders))
+    }
+
+    /// Metadata may name a leader that has not taken over yet.
+    fn are_served(&self, leaders: &Leaders) -> Result<bool, LoadError> {
+        for (address, led) in leaders {
+            let mut client = Client::connect(address, self.target.options())?;
+            for of_topic in led.chunk_by(|a, b| a.0 == b.0) {
+                let indexes: Vec<i32> = of_topic.iter().map(|(_, index)| *index).collect();
+                let found = client.list_offsets(&self.names[of_topic[0].0], &indexes, OffsetSpec::Latest)?;
+                if found.into_iter().any(|(_, offset)| offset.is_err()) {
+                    return Ok(false);
+                }
+            }
+        }
+        Ok(true)
+    }
+
+    /// Deletes the topics.
+    pub(super) fn delete(&mut self) -> Result<(), LoadError> {
+        let names = std::mem::take(&mut self.names);
+        for some in names.chunks(PARTITIONS_PER_REQUEST) {
+            let request =
+                DeleteTopicsRequest::default().with_topic_names(some.iter().map(|name| topic_name(name)).collect());
+            let response =
+                self.target.connect()?.call_version(&request.with_timeout_ms(60_000), DELETE_TOPICS_VERSION)?;
+            if let Some(refused) = response.responses.iter().find(|topic| topic.error_code != 0) {
+                return Err(LoadError::Refused { what: format!("delete topic {}", some[0]), code: refused.error_code });
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Drop for Topics<'_> {
+    fn drop(&mut self) {
+        // Only after a step has failed, and that error is the one to report.
+        let _ = self.delete();
+    }
+}
