@@ -17,10 +17,13 @@ Result = dict[str, Any]
 CORELINE, KAFKA, KAFKA_FSYNC = "coreline", "kafka", "kafka flushed"
 STARTUP, BUSY, LIGHT = "exec to first answer", "5,000/s over 100 partitions", "500/s, 1 partition"
 BATCHES, LARGE_BATCHES = "1 KiB, 1 partition, 128 KiB batches", "1 KiB, 1 partition, batches of 1 MB"
+BESIDE_HEAVY, HEAVY = "light beside heavy", "heavy beside light"
 COLD_READ, WARM_READ = "consume 1 KiB", "consume 1 KiB, the next time"
 TITLES = {
     BUSY: "5,000 records/s over 100 partitions",
     LIGHT: "500 records/s to 1 partition",
+    BESIDE_HEAVY: "1,000 records/s beside 4 producers at full speed",
+    HEAVY: "Those 4 producers",
     BATCHES: "Produce in 128 KiB batches",
     LARGE_BATCHES: "Produce in 1 MB batches",
     COLD_READ: "Consume the first backlog",
@@ -63,10 +66,12 @@ Rows = dict[str, list[Measure]]
 ALL_ROWS: Rows = {
     BUSY: [P50, P99, P999, P9999, MAXIMUM, RATE, CPU_PER_RECORD, MEMORY],
     LIGHT: [P50, P99, P999, CPU_PER_REQUEST],
+    BESIDE_HEAVY: [P50, P99],
+    HEAVY: [THROUGHPUT],
     **{workload: [THROUGHPUT, CPU_PER_GIB] for workload in (BATCHES, LARGE_BATCHES, COLD_READ, WARM_READ)},
     STARTUP: [FIRST_RESPONSE, MEMORY],
 }
-SUMMARY_ROWS: Rows = {BUSY: [P50, P99, P9999, CPU_PER_RECORD], LIGHT: [P50, P99], LARGE_BATCHES: [THROUGHPUT, CPU_PER_GIB]}
+SUMMARY_ROWS: Rows = {BUSY: [P50, P99, P9999, CPU_PER_RECORD], LIGHT: [P50, P99], BESIDE_HEAVY: [P99], LARGE_BATCHES: [THROUGHPUT, CPU_PER_GIB]}
 
 
 class Results:
@@ -99,7 +104,7 @@ class Results:
         backlog_gib = self._result(CORELINE, COLD_READ)["bytes"] / 2**30
         return (
             f"- **Durations:** {busy['seconds']:g} s at 5,000 records/s after {busy['warmup']:g} s of warm-up, {light['seconds']:g} s at 500 records/s,"
-            f" and {full['seconds']:g} s for each batch size. Each backlog has {backlog_gib:.2g} GiB."
+            f" and {full['seconds']:g} s for each of the other produce workloads. Each backlog has {backlog_gib:.2g} GiB."
         )
 
     def section(self, notes: str) -> str:
