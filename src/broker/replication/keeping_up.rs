@@ -29,8 +29,8 @@ use std::task::{Context, Poll};
 const COMMITS_MAX: usize = 256;
 /// The most requests that go ahead. With 1 MiB of a partition in each response, they fill 20 ms at 400 MB/s.
 const AHEAD_MAX: usize = 8;
-/// A follower does not know the clients. A partition counts as light if a response has at most this much of it.
-const LIGHT_PARTITION_BYTES: usize = 16 << 10;
+/// Many small partitions together are a heavy client, too: none of them is light if a response has more than this of them.
+const LIGHT_RESPONSE_BYTES: usize = 2 * LIGHT_REQUEST_BYTES;
 
 /// A response whose records are being committed.
 struct Commit {
@@ -182,10 +182,11 @@ impl<R: Runtime> Replication<R> {
             (record_bytes(&response.partitions), response.partitions.iter().any(|news| news.lag_bytes > 0));
         in_flight.is_busy = self.shard.store.is_committing() || has_more;
         in_flight.note_response(bytes, has_more);
-        // Many small partitions together are a heavy client, too.
-        let is_small = |news: &ReplicaNews| (1..=LIGHT_PARTITION_BYTES).contains(&news.records.len());
+        // A follower does not know the clients. With a lower limit, one delay would make a light partition heavy, and the
+        // backlog of each further delay would keep it so.
+        let is_small = |news: &ReplicaNews| (1..=LIGHT_REQUEST_BYTES).contains(&news.records.len());
         let small = || response.partitions.iter().filter(|news| is_small(news));
-        if record_bytes(small()) <= LIGHT_REQUEST_BYTES {
+        if record_bytes(small()) <= LIGHT_RESPONSE_BYTES {
             let now = self.shard.runtime.now();
             for news in small() {
                 self.shard
