@@ -78,6 +78,8 @@ impl Phase {
 pub struct Write {
     /// The phase in which it began.
     pub phase: Phase,
+    /// Its own bytes. They can exceed the window, because batches are never split.
+    pub bytes: usize,
     /// The bytes that all shards had at the device meanwhile, with its own.
     pub bytes_at_device: usize,
     /// Its duration, with its fsync.
@@ -132,6 +134,8 @@ pub struct DiskWindow {
     duration_max: Duration,
     full: Series,
     halved: Series,
+    /// The writes of this step that were larger than the halved window.
+    oversized: u32,
     model: DeviceModel,
 }
 
@@ -142,7 +146,7 @@ impl DiskWindow {
         // A light request waits for the current group commit and for its own, and also needs the core.
         let duration_max = objective.map_or(Duration::MAX, |objective| objective / 3);
         let (full, halved) = Default::default();
-        Self { bytes: WINDOW_BYTES_FIRST, duration_max, full, halved, model: DeviceModel::default() }
+        Self { bytes: WINDOW_BYTES_FIRST, duration_max, full, halved, oversized: 0, model: DeviceModel::default() }
     }
 
     /// Returns the full window in bytes.
@@ -161,13 +165,15 @@ impl DiskWindow {
     pub fn observe(&mut self, write: Write) {
         let series = if write.phase == Phase::Full { &mut self.full } else { &mut self.halved };
         series.add(write.bytes_at_device as f64, write.took.as_secs_f64());
+        self.oversized += u32::from(write.phase == Phase::Halved && write.bytes > Phase::Halved.of(self.bytes));
         if self.full.writes.min(self.halved.writes) < WRITES_PER_STEP {
             return;
         }
+        let batches_fit = std::mem::take(&mut self.oversized) < self.halved.writes / 2;
         let (full, halved) = (self.full.end_step(), self.halved.end_step());
         self.model.write_time = Duration::from_secs_f64(full.1);
         let fixed_share = (full.0 >= halved.0 * SPREAD_MIN && full.1 > 0.0).then(|| self.fit_line(full, halved));
-        let factor = self.step(fixed_share);
+        let factor = self.step(fixed_share, batches_fit);
         self.bytes = ((self.bytes as f64 * factor) as usize).clamp(WINDOW_BYTES_MIN, WINDOW_BYTES_MAX);
     }
 
@@ -183,7 +189,7 @@ impl DiskWindow {
     }
 
     /// Returns the factor by which the window changes.
-    fn step(&self, fixed_share: Option<f64>) -> f64 {
+    fn step(&self, fixed_share: Option<f64>, batches_fit: bool) -> f64 {
         let DeviceModel { write_time, fixed_time, .. } = self.model;
         // If the fixed time alone misses the objective, a small window would cost throughput for nothing.
         if write_time > self.duration_max && fixed_time < self.duration_max {
@@ -192,7 +198,9 @@ impl DiskWindow {
         match fixed_share {
             Some(share) if share > 0.8 && fixed_time > DURATION_MIN => LARGE_STEP,
             Some(share) if share < FIXED_SHARE && write_time > DURATION_MIN => STEP.recip(),
-            // Without a line, one batch fills the window. Only a larger window shows what that costs.
+            // Clients do not fill the window. It must not grow on that: when they do, nothing would limit them.
+            None if batches_fit => STEP.recip(),
+            // Also if one batch fills the window. Only a larger window shows what that costs.
             _ => STEP,
         }
     }
@@ -209,9 +217,17 @@ mod tests {
         megabytes_per_second: f64,
         shards: usize,
         batch_bytes: usize,
+        /// The most batches that the clients of a shard have in flight.
+        batches_max: usize,
     }
 
-    const VIRTUAL: Device = Device { fixed_us: 150.0, megabytes_per_second: 700.0, shards: 1, batch_bytes: 16 << 10 };
+    const VIRTUAL: Device = Device {
+        fixed_us: 150.0,
+        megabytes_per_second: 700.0,
+        shards: 1,
+        batch_bytes: 16 << 10,
+        batches_max: usize::MAX,
+    };
     const NVME: Device = Device { fixed_us: 60.0, megabytes_per_second: 5_000.0, shards: 8, ..VIRTUAL };
     const SLOW_FSYNC: Device = Device { fixed_us: 3_000.0, megabytes_per_second: 500.0, ..VIRTUAL };
 
@@ -223,12 +239,14 @@ mod tests {
         while now < Duration::from_secs(20) {
             random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
             let (phase, dice) = (Phase::at(now), (random >> 33) % 1000);
-            let bytes = (phase.of(window.bytes()) / device.batch_bytes).max(1) * device.batch_bytes * device.shards;
-            let transfer_us = bytes as f64 / device.megabytes_per_second;
+            let bytes =
+                (phase.of(window.bytes()) / device.batch_bytes).clamp(1, device.batches_max) * device.batch_bytes;
+            let bytes_at_device = bytes * device.shards;
+            let transfer_us = bytes_at_device as f64 / device.megabytes_per_second;
             let usual_us = device.fixed_us + transfer_us;
             let noise = if dice < 3 { 10.0 } else { 0.7 + 0.6 * dice as f64 / 1000.0 };
             let took = Duration::from_secs_f64(usual_us * noise / 1e6);
-            (0..device.shards).for_each(|_| window.observe(Write { phase, bytes_at_device: bytes, took }));
+            (0..device.shards).for_each(|_| window.observe(Write { phase, bytes, bytes_at_device, took }));
             now += took;
             if now > Duration::from_secs(10) {
                 (transfer, busy, writes) = (transfer + transfer_us, busy + usual_us, writes + 1.0);
@@ -261,6 +279,17 @@ mod tests {
             assert!(used > 0.72 && ms < ms_max, "{device:?}: {used:.2} of the bandwidth, {ms:.2} ms");
             let found = window.model().bytes_per_second as f64 / 1e6 / device.megabytes_per_second;
             assert!((0.7..1.4).contains(&found), "{:?} of {device:?}", window.model());
+        }
+    }
+
+    #[test]
+    fn the_window_does_not_grow_while_clients_do_not_fill_it() {
+        for device in [VIRTUAL, NVME] {
+            let mut window = DiskWindow::new(None);
+            run(&mut window, Device { batches_max: 20, ..device });
+            assert!(window.bytes() < WINDOW_BYTES_FIRST, "{} bytes for {device:?}", window.bytes());
+            let (used, ms) = run(&mut window, Device { batches_max: 300, ..device });
+            assert!(used > 0.72 && ms < 2.0, "{device:?}: {used:.2} of the bandwidth, {ms:.2} ms");
         }
     }
 

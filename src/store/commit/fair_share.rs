@@ -47,10 +47,11 @@ pub(super) struct AtDevice {
 impl AtDevice {
     /// Tells the model that the write was made durable between 2 times.
     pub(super) fn synced(mut self, began: Monotonic, done: Monotonic) {
-        let at_end = self.disk.write_ends(std::mem::take(&mut self.bytes));
+        let bytes = std::mem::take(&mut self.bytes);
+        let at_end = self.disk.write_ends(bytes);
         if let Some(at_start) = self.beside {
             let bytes_at_device = usize::midpoint(at_start, at_end);
-            self.disk.observe(Write { phase: self.phase, bytes_at_device, took: done.since(began) });
+            self.disk.observe(Write { phase: self.phase, bytes, bytes_at_device, took: done.since(began) });
         }
     }
 }
