@@ -92,6 +92,15 @@ groups:
           summary: "The disk of {{ $labels.instance }} hangs"
           description: "A write has not completed. Other replicas take over if there are any. Check the kernel log and the device; a restart does not help."
 
+      - alert: CorelineOfflineDisk
+        expr: coreline_node_problem{cause="offline_disk"} == 1
+        for: 30s
+        labels:
+          severity: critical
+        annotations:
+          summary: "A log directory of {{ $labels.instance }} is offline"
+          description: "Its disk has failed or is not mounted. Other replicas take over if there are any. Repair or replace the disk, and restart the node."
+
       - alert: CorelineCutOff
         expr: coreline_node_problem{cause="fenced"} == 1
         for: 1m
@@ -128,7 +137,9 @@ groups:
           description: "Writes are rejected; reads continue. Delete topics or records, lower their retention, or remove other files from the disk. If it has free space, check its inodes and the quota."
 
       - alert: CorelineDiskFillsUp
-        expr: coreline_disk_free_bytes < 0.3 * coreline_disk_size_bytes and predict_linear(coreline_disk_free_bytes[6h], 86400) < 0
+        expr: >-
+          (coreline_disk_free_bytes < 0.3 * coreline_disk_size_bytes and predict_linear(coreline_disk_free_bytes[6h], 86400) < 0)
+          or (coreline_log_dir_free_bytes < 0.3 * coreline_log_dir_size_bytes and predict_linear(coreline_log_dir_free_bytes[6h], 86400) < 0)
         for: 30m
         labels:
           severity: warning

@@ -140,6 +140,10 @@ pub trait Disk {
     fn sync_file_system(&self, path: &Path) -> impl Future<Output = IoResult<()>>;
     /// Takes an exclusive lock on the file `path`, or fails with `Locked`.
     fn try_lock(&self, path: &Path) -> IoResult<Self::Lock>;
+    /// Keeps this shard away from a failed disk, while the process goes on with others: operations below `dir` that begin
+    /// from now on never end. Its tasks thus stop as in a crash, and nothing is written whose durability is in doubt. On a
+    /// real machine, `dir` must be one of the runtime's other directories.
+    fn fence(&self, dir: &Path);
     /// Returns how many bytes this process may still write on the file system of `path`.
     fn free_bytes(&self, path: &Path) -> impl Future<Output = IoResult<u64>>;
     /// Returns the size in bytes of the file system of `path`.

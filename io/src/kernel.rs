@@ -92,6 +92,26 @@ pub(crate) fn set_up_ring() -> io::Result<OwnedFd> {
     Ok(unsafe { OwnedFd::from_raw_fd(i32::try_from(ring).expect("a descriptor")) })
 }
 
+/// Sets how many kernel workers may wait for files on behalf of the calling thread. The limit is shared by all its rings.
+pub(crate) fn allow_ring_workers(count: u32) -> io::Result<()> {
+    const IORING_REGISTER_IOWQ_MAX_WORKERS: libc::c_uint = 19;
+    let ring = set_up_ring()?;
+    // The second limit is for sockets, and 0 leaves it as it is.
+    let mut limits = [count, 0];
+    // SAFETY: the kernel reads and writes 2 numbers of 32 bits at the pointer; `limits` has 2.
+    #[allow(unsafe_code)]
+    let set = unsafe {
+        libc::syscall(
+            libc::SYS_io_uring_register,
+            ring.as_raw_fd(),
+            IORING_REGISTER_IOWQ_MAX_WORKERS,
+            limits.as_mut_ptr(),
+            2,
+        )
+    };
+    if set < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
+}
+
 /// Asks io_uring for the operations it supports.
 fn probe() -> io::Result<Probe> {
     const IORING_REGISTER_PROBE: libc::c_uint = 8;

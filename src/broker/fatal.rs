@@ -1,6 +1,7 @@
 //! How the process ends when it cannot go on: one documented exit code per reason (`src/docs/troubleshooting.md`).
 
 pub use coreline_pure::log::salvage_command::salvage_command;
+use coreline_store::FatalReason;
 use std::io::Write as _;
 
 /// Why the process ended, by its exit code. 0 is a clean stop; a panic aborts (SIGABRT).
@@ -38,6 +39,16 @@ impl ExitReason {
     #[must_use]
     pub const fn code(self) -> u8 {
         self as u8
+    }
+}
+
+impl From<FatalReason> for ExitReason {
+    fn from(reason: FatalReason) -> Self {
+        match reason {
+            FatalReason::JournalWrite | FatalReason::JournalSync => Self::JournalFailed,
+            FatalReason::SegmentWrite | FatalReason::SegmentSync => Self::SegmentFailed,
+            FatalReason::Directory => Self::DirectoryFailed,
+        }
     }
 }
 

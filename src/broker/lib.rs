@@ -8,6 +8,7 @@
 //! | `server` | a node's start, run and stop over its cores |
 //! | `open_controller` | the listener for other nodes |
 //! | `open_listeners` | the sockets on which a node listens |
+//! | `disks` | the stores of a shard; several log directories |
 //! | `fatal` | exit codes |
 //! | `lease` | whether this broker can be sure that it still leads a partition |
 //! | `objective` | throttles heavy producers, so that light ones meet the latency objective |
@@ -30,6 +31,7 @@ pub mod controller;
 mod controller_service;
 pub mod coordinator;
 pub mod cores;
+pub mod disks;
 pub mod fatal;
 pub mod handlers;
 pub mod http_link;

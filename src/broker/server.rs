@@ -13,6 +13,7 @@
 //! | file | job |
 //! | --- | --- |
 //! | `node` | what all shards share |
+//! | `open_disks` | finds the log directories, if there are several, and the replicas in them |
 //! | `open_shard` | opens the log of a shard, and puts together what the shard has |
 //! | `shard_count` | places the partitions again if the number of shards has changed |
 //! | `mesh_router` | takes the messages of other shards |
@@ -23,6 +24,7 @@ mod error;
 pub mod linux;
 mod mesh_router;
 mod node;
+mod open_disks;
 mod open_shard;
 mod shard_count;
 #[cfg(test)]
@@ -37,6 +39,7 @@ use super::cores::balancing;
 use super::cores::connection_hand_over::{Arrivals, ConnectionMover};
 use super::cores::connection_steering::SteeringRules;
 use super::cores::messages::{BrokerMesh, Event, Reply, Request};
+use super::disks;
 use super::fatal::ExitReason;
 use super::handlers::Handlers;
 use super::metrics::endpoint::{Endpoint as MetricsEndpoint, GatherReport, ReadQuorum};
@@ -48,7 +51,7 @@ use super::open_controller::serve_nodes;
 use super::open_listeners::{open_listeners, probe_ports};
 use super::shard::Shard;
 use coreline_io::sync::{OneshotReceiver, OneshotSender, oneshot};
-use coreline_io::{IoErrorKind, IoResult, Runtime, TaskGroup};
+use coreline_io::{Runtime, TaskGroup};
 use coreline_pure::config::{BrokerConfig, Endpoint, Listener, ListenerId};
 use coreline_pure::controller::{ClusterImage, NamedAddress};
 use coreline_shards::{ShardContext, ShardId};
@@ -58,7 +61,6 @@ use mesh_router::{MeshRouter, Start, apply};
 use open_shard::open;
 use shard_count::{apply_shard_count, knows_shard_count};
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -77,33 +79,6 @@ pub async fn run_shard<R: Runtime>(ctx: ShardContext<R, BrokerMesh>, node: Node)
     }
 }
 
-/// Creates the data directory and makes its name durable in the parent directory. Otherwise a power loss could remove the whole
-/// directory.
-async fn make_data_dir<R: Runtime>(rt: &R, dir: &Path) -> IoResult<()> {
-    let parent_of = |dir: &Path| match dir.parent() {
-        Some(parent) if parent.as_os_str().is_empty() => Some(PathBuf::from(".")),
-        parent => parent.map(Path::to_path_buf),
-    };
-    // Always sync the parent: an earlier process may have ended between creating the directory and the sync.
-    let mut parents: Vec<PathBuf> = parent_of(dir).into_iter().collect();
-    while let Some(parent) = parents.last() {
-        if rt.list_dir(parent).await.map_err(|e| e.kind) != Err(IoErrorKind::NotFound) {
-            break;
-        }
-        let Some(next) = parent_of(parent) else { break };
-        parents.push(next);
-    }
-    rt.create_dir_all(dir).await?;
-    for parent in parents.iter().rev() {
-        match rt.sync_dir(parent).await {
-            // This user may not read the parent directory, so another user has created and synced the directory.
-            Err(e) if e.kind == IoErrorKind::PermissionDenied => {}
-            result => result?,
-        }
-    }
-    Ok(())
-}
-
 /// Opens the data directory and the metadata in it. From then on, other nodes are answered.
 async fn open_metadata<R: Runtime>(
     ctx: &ShardContext<R, BrokerMesh>,
@@ -112,7 +87,8 @@ async fn open_metadata<R: Runtime>(
     let (rt, config) = (&ctx.runtime, &node.config);
     // First of all: until then, health checks report that core 0 does not respond.
     let observed = start_endpoint(ctx, node);
-    make_data_dir(rt, &config.data_dir).await.map_err(|e| data_dir_error(config, &e))?;
+    disks::check_metadata_dir(rt, config).await?;
+    disks::create_durably(rt, &config.data_dir).await.map_err(|e| data_dir_error(config, &e))?;
     Controller::check_directory(rt, config).await.map_err(|e| controller_error(config, &e))?;
     let lock = rt.try_lock(&config.data_dir.join(".lock")).map_err(|e| data_dir_error(config, &e))?;
     assert!(node.lock.set(Box::new(lock)).is_ok(), "a node starts once");
@@ -150,6 +126,7 @@ async fn run_first<R: Runtime>(
         return run_controller(&ctx, &node, (&controller, handle), &observed).await;
     }
     let ports = probe_ports(rt, config).await?;
+    let disks = open_disks::probe(rt, &node, &controller).await?;
     // Before any shard opens its log: the registration raises the leader epochs, which must not change while partitions
     // and coordinators are in use. It also proves that the metadata are those of this life of the process: older ones may lack
     // new partitions, whose records would be dropped.
@@ -161,6 +138,9 @@ async fn run_first<R: Runtime>(
         }
     }
     observed.endpoint.begins("replaying the journals");
+    if let Some(disks) = disks {
+        open_disks::locate(&ctx, &node, (&controller, &handle.image()), disks).await?;
+    }
     let is_placed = apply_shard_count(&ctx, &node, &handle, controller.epoch()).await?;
     if !(is_placed && knows_shard_count(&ctx, &node, &handle).await) {
         controller.shutdown().await;
@@ -347,6 +327,7 @@ async fn accept<R: Runtime>(
     mover.iter().for_each(|mover| handlers.shard().meters.share_routing(mover.counts()));
     let options = ListenerOptions { limits, idle, slots: node.slots.clone(), mover: mover.clone() };
     handlers.begin_serving();
+    handlers.shard().store.several().into_iter().for_each(|disks| disks.begin_serving());
     let shard = Rc::clone(handlers.shard());
     // Dropping `_end` ends the task.
     let (_end, ended) = oneshot::<()>();

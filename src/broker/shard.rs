@@ -4,13 +4,13 @@ use super::controller::ControllerHandle;
 use super::cores::core_brokers::CoreBrokers;
 use super::cores::messages::BrokerMesh;
 use super::cores::partition_gate::PartitionGate;
+use super::disks::Stores;
 use super::lease::Lease;
 use super::metrics::{Latencies, Meters};
 use super::net::timeline::CurrentRequest;
 use super::objective::ShardObjective;
 use super::peers::Peers;
 use super::security::ServerSecurity;
-use super::store::LogStore;
 use coreline_io::Runtime;
 use coreline_io::sync::Semaphore;
 use coreline_pure::config::{BrokerConfig, Endpoint};
@@ -34,8 +34,8 @@ pub struct Shard<R: Runtime> {
     pub shards: usize,
     /// The configuration that the node was started with.
     pub config: Arc<BrokerConfig>,
-    /// The log of the partitions that this shard owns.
-    pub store: Rc<LogStore<R>>,
+    /// The logs of the partitions that this shard owns.
+    pub store: Rc<Stores<R>>,
     /// The queues to and from the other shards.
     pub mesh: Mesh<BrokerMesh>,
     /// Connections to other brokers.
@@ -97,7 +97,7 @@ impl<R: Runtime> Shard<R> {
     /// Returns the state of the node's latency objective, and the model of its disk.
     #[must_use]
     pub fn describe_objective(&self) -> DescribeObjectiveResponse {
-        let (model, now) = (self.store.disk().model(), self.runtime.now());
+        let (model, now) = (self.store.disk_model(), self.runtime.now());
         DescribeObjectiveResponse {
             disk_fixed_nanos: i64::try_from(model.fixed_time.as_nanos()).unwrap_or(i64::MAX),
             disk_bytes_per_second: i64::try_from(model.bytes_per_second).unwrap_or(i64::MAX),

@@ -128,7 +128,12 @@ pub fn run(args: &StartArgs) -> ExitCode {
         Err(error) => return fail(ExitReason::Configuration, &format!("coreline.cores: {error}")),
     };
     // A controller alone does not read the journals that the node may have from a time when it was a broker, too.
-    let fixed_shards = if config.quorum.is_broker { disk_room::shards_to_keep(&config.data_dir, shards) } else { None };
+    // With several disks, the journals of one do not tell the number of shards.
+    let fixed_shards = if config.quorum.is_broker && config.other_dirs().next().is_none() {
+        disk_room::shards_to_keep(&config.data_dir, shards)
+    } else {
+        None
+    };
     let shards = fixed_shards.unwrap_or(shards);
     share_descriptors(&mut config, raise_open_files(), shards);
     let usable_bytes = plan_memory(&mut config, shards);
@@ -266,7 +271,13 @@ fn serve(
         shutdown,
         // While operations are pending in its rings, glommio itself waits for them, so it must also poll.
         spin: (polling == Polling::Dedicated).then_some(DEDICATED_SPIN),
-        runtime: LinuxOptions { allow_buffered, data_dir: Some(config.data_dir.clone()), polling, zero_copy },
+        runtime: LinuxOptions {
+            allow_buffered,
+            data_dir: Some(config.data_dir.clone()),
+            other_dirs: config.other_dirs().cloned().collect(),
+            polling,
+            zero_copy,
+        },
         ..ShardsOptions::default()
     };
     let (link, link_to_cores) = http_link();
@@ -284,7 +295,7 @@ fn serve(
         service_manager::tell_ready("joining the cluster");
     }
     // Only the end of the process releases the lock on the data directory: a thread may still be in a write until then.
-    std::mem::forget(Arc::clone(&node.lock));
+    std::mem::forget((Arc::clone(&node.lock), Arc::clone(&node.disks)));
     let mut ran = linux::run(options.clone(), node.clone());
     if let Err(error @ ShardsError::Executor { .. }) = &ran
         && (backend, config.io_backend) == (Backend::Uring, IoChoice::Auto)

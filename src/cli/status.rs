@@ -60,7 +60,7 @@ fn gather(args: &StatusArgs) -> Result<Status, String> {
 fn to_json(status: &Status) -> Value {
     let directory = |d: &Directory| {
         let (free, total) = d.bytes.unzip();
-        json!({ "path": d.path, "free_bytes": free, "total_bytes": total })
+        json!({ "path": d.path, "free_bytes": free, "total_bytes": total, "offline": d.is_offline })
     };
     let broker = |b: &Broker| {
         json!({ "id": b.id, "address": b.address, "version": b.version, "io_backend": b.io_backend,
@@ -119,6 +119,7 @@ fn to_text(status: &Status, colours: bool) -> String {
         for directory in &broker.directories {
             let gib = |bytes: i64| bytes as f64 / f64::from(1 << 30);
             let room = directory.bytes.map(|(free, all)| format!(": {:.1} of {:.1} GiB free", gib(free), gib(all)));
+            let room = room.or_else(|| directory.is_offline.then(|| format!(": {}", bad("offline"))));
             let _ = writeln!(out, "            {}{}", directory.path, room.unwrap_or_default());
         }
         if let Some(lag) = status.lag_in_words(broker.id) {

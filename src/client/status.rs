@@ -41,6 +41,8 @@ pub struct Directory {
     pub path: String,
     /// Free and total bytes of its file system; `None` from brokers that do not report them.
     pub bytes: Option<(i64, i64)>,
+    /// True if its disk has failed or is missing.
+    pub is_offline: bool,
 }
 
 /// A broker.
@@ -270,6 +272,7 @@ fn broker(node: &Node, options: &ConnectOptions, missing: &MissingReplicas) -> B
             let directories = answer.results.iter().map(|d| Directory {
                 path: d.log_dir.to_string(),
                 bytes: (d.total_bytes > 0).then_some((d.usable_bytes, d.total_bytes)),
+                is_offline: d.error_code != 0,
             });
             Broker { directories: directories.collect(), problem: own_problem.or(problem), ..found }
         }
@@ -338,7 +341,7 @@ pub mod samples {
 
     /// Returns the status of a cluster that works: one broker, and two controllers.
     pub fn healthy() -> Status {
-        let directory = Directory { path: "/data".into(), bytes: Some((3 << 30, 4 << 30)) };
+        let directory = Directory { path: "/data".into(), bytes: Some((3 << 30, 4 << 30)), is_offline: false };
         let broker = Broker {
             id: 1,
             address: "b:1".into(),

@@ -30,6 +30,7 @@ pages! {
     coordinators: "coordinators.md",
     cores: "cores.md",
     differences: "differences.md",
+    disks: "disks.md",
     durability: "durability.md",
     fair_share: "fair-share.md",
     getting_started: "getting-started.md",

@@ -5,6 +5,7 @@ pub mod config;
 pub mod controller;
 pub mod coordinator;
 pub mod cow_map;
+pub mod disks;
 pub mod error_code;
 pub mod fair_share;
 pub mod groups;

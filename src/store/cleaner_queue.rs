@@ -20,6 +20,8 @@ pub(crate) struct CleanerQueue {
     /// The partition that is being cleaned.
     cleaning: Cell<Option<PartitionId>>,
     cleaned: Notify,
+    /// The partition that is not scheduled, because its files are being copied.
+    paused: Cell<Option<PartitionId>>,
     /// The swap of a cleaned segment waits for free space on the disk, possibly forever.
     waits_for_space: Cell<bool>,
 }
@@ -31,7 +33,7 @@ impl CleanerQueue {
     }
 
     pub(crate) fn mark_at(&self, id: PartitionId, not_before_ms: i64) {
-        if self.uncleanable.borrow().contains_key(&id) {
+        if self.uncleanable.borrow().contains_key(&id) || self.paused.get() == Some(id) {
             return;
         }
         let mut due = self.due.borrow_mut();
@@ -45,6 +47,14 @@ impl CleanerQueue {
     pub(crate) fn postpone(&self, id: PartitionId, not_before_ms: i64) {
         self.due.borrow_mut().remove(&id);
         self.mark_at(id, not_before_ms);
+    }
+
+    /// See [`crate::LogStore::pause_compaction`]. Returns the partition that was paused until now.
+    pub(crate) fn pause(&self, id: Option<PartitionId>) -> Option<PartitionId> {
+        if let Some(id) = id {
+            self.due.borrow_mut().remove(&id);
+        }
+        self.paused.replace(id)
     }
 
     /// Forgets that a partition could not be cleaned, and schedules a check for the next round.

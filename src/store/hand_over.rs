@@ -19,6 +19,7 @@
 
 use crate::cache::BatchCache;
 use crate::checkpoints::segment_lists::SegmentLists;
+use crate::checkpoints::states::Invalidated;
 use crate::cleaner_queue::CleanerQueue;
 use crate::commit::Committer;
 use crate::common::Common;
@@ -26,8 +27,9 @@ use crate::files::PartitionFiles;
 use crate::flush_queue::FlushScheduler;
 use crate::journal::Journal;
 use crate::lifecycle::{Lifecycle, storage_full};
-use crate::partition::carried_state::Handed;
+use crate::partition::carried_state::{Handed, has_retracted};
 use crate::partition::map::Partitions;
+use crate::partition::turns::Turns;
 use crate::partition::{Log, Partition, Phase};
 use crate::recovery::Loader;
 use crate::segment_locks::SegmentLocks;
@@ -48,6 +50,26 @@ const DISOWNED_AT_ONCE: usize = 256;
 /// A partition that is hidden from requests; see [`crate::LogStore::withdraw`].
 #[derive(Debug)]
 pub struct Withdrawn(Rc<Partition>);
+
+impl Withdrawn {
+    /// Returns the partition.
+    #[must_use]
+    pub fn id(&self) -> PartitionId {
+        self.0.id
+    }
+}
+
+/// A partition that has left its store; see [`crate::LogStore::depart`].
+#[derive(Debug)]
+pub struct Departed {
+    pub(crate) partition: Rc<Partition>,
+    pub(crate) handed: Handed,
+    /// `i64::MAX` if the log has no other replicas.
+    pub(crate) high_watermark: i64,
+    pub(crate) invalidated: Invalidated,
+    /// The last [`FlushedSegments::version`](crate::FlushedSegments::version) of its files.
+    pub version: u64,
+}
 
 /// Hands partitions over to other shards of the node, and takes over what they send.
 pub(crate) struct HandOver<R: Runtime> {
@@ -131,19 +153,35 @@ impl<R: Runtime> HandOver<R> {
 
     /// See [`crate::LogStore::hand_over`].
     pub(crate) async fn hand_over(self: &Rc<Self>, withdrawn: Withdrawn) -> Result<Handed, StoreError> {
-        let handed = self.hand_over_partition(&withdrawn.0).await;
-        if handed.is_err() {
-            self.put_back(withdrawn);
-        }
-        handed
-    }
-
-    async fn hand_over_partition(self: &Rc<Self>, partition: &Rc<Partition>) -> Result<Handed, StoreError> {
-        let context = || StoreError::io(format!("hand {} over", partition.dir_name()));
-        if partition.spec.borrow().role != Role::Alone {
+        if withdrawn.0.spec.borrow().role != Role::Alone {
             // Its replicas look for it on this core.
+            self.put_back(withdrawn);
             return Err(StoreError::Refused(ErrorCode::NotLeaderOrFollower));
         }
+        self.leave(withdrawn).await.map(|departed| departed.handed)
+    }
+
+    /// See [`crate::LogStore::depart`].
+    pub(crate) async fn leave_disk(
+        self: &Rc<Self>,
+        withdrawn: Withdrawn,
+        turns: &Turns,
+    ) -> Result<Departed, StoreError> {
+        // A follower may be truncating the log.
+        let _turn = turns.turn(withdrawn.0.id).await;
+        self.leave(withdrawn).await
+    }
+
+    async fn leave(self: &Rc<Self>, withdrawn: Withdrawn) -> Result<Departed, StoreError> {
+        let departed = self.hand_over_partition(&withdrawn.0).await;
+        if departed.is_err() {
+            self.put_back(withdrawn);
+        }
+        departed
+    }
+
+    async fn hand_over_partition(self: &Rc<Self>, partition: &Rc<Partition>) -> Result<Departed, StoreError> {
+        let context = || StoreError::io(format!("hand {} over", partition.dir_name()));
         // The partition takes no requests until this is done.
         let _waiting = self.flush_queue.suspend_pacing();
         // A swap of compacted segments must end first. If it waits for disk space, which may never come, the move
@@ -162,6 +200,10 @@ impl<R: Runtime> HandOver<R> {
             log.undo_uncommitted(ErrorCode::NotLeaderOrFollower, "the partition is moving to another core");
         };
         partition.with(refuse);
+        if partition.with(has_retracted) == Some(true) {
+            self.commits.unhold(partition);
+            return Err(StoreError::Refused(ErrorCode::FencedLeaderEpoch));
+        }
         if let Err(error) = self.finish_held(partition).await {
             self.commits.unhold(partition);
             return Err(context()(error));
@@ -169,30 +211,34 @@ impl<R: Runtime> HandOver<R> {
         // Commits stay blocked, but the segments are unlocked while this waits for the journal: the journal may wait
         // for a flush of this partition. That flush finds nothing to do.
         self.locks.unlock(partition);
-        if let Err(code) = self.commits.journal_deletion(partition.id).await {
+        let invalidated = self.commits.journal_deletion(partition.id).await.map_err(|code| {
             self.commits.resume_commits(partition);
-            return Err(StoreError::Refused(code));
-        }
+            StoreError::Refused(code)
+        })?;
         self.locks.lock(partition).await;
         partition.with(refuse);
         let segments = self.lists.current_list(partition);
-        let (runs, handed) = partition.with_phase(|phase| match std::mem::replace(phase, Phase::Deleted) {
+        let is_alone = partition.spec.borrow().role == Role::Alone;
+        let (runs, departed) = partition.with_phase(|phase| match std::mem::replace(phase, Phase::Deleted) {
             Phase::Ready(log) => {
                 let mut log = log.into_log();
-                Ok((log.take_runs(), Handed::of(*log, segments)))
+                let high_watermark = if is_alone { i64::MAX } else { log.ends().high_watermark.0 };
+                let (runs, version) = (log.take_runs(), log.segments.version());
+                let (partition, handed) = (Rc::clone(partition), Handed::of(*log, segments));
+                Ok((runs, Departed { partition, handed, high_watermark, invalidated, version }))
             }
             _ => Err(StoreError::Stopped),
         })?;
         self.cache.free_runs(runs);
         // In case the partition comes back: its next load here uses this state.
-        self.expect(partition.id, handed.clone());
+        self.expect(partition.id, departed.handed.clone());
         self.journal.release_all(partition.id);
         self.files.forget_dir(&self.files.dir(partition));
         partition.changed.notify_all();
         self.cleaner_queue.has_left(partition.id).await;
         self.partitions.has_departed(Rc::clone(partition));
         self.lifecycle.progressed();
-        Ok(handed)
+        Ok(departed)
     }
 
     /// Waits until all appends are committed or refused, and all moves of the log start are journaled or refused.

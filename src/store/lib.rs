@@ -1,4 +1,4 @@
-//! The storage engine of one shard: appends with group commit, reads, recovery. There is one [`LogStore`] per shard.
+//! The storage engine of one shard: appends with group commit, reads, recovery. There is one [`LogStore`] per shard and disk.
 //!
 //! [`LogStore`] is a facade over parts that own their data. A part holds handles only to parts that come earlier in this table, so
 //! calls go one way. Where a lower part needs work from a higher one, it adds to a queue (`flush_queue`, `cleaner_queue`,
@@ -32,7 +32,7 @@
 //! | 7 | `truncation`, `deletion` | `Truncation`, `Deletion` | truncates logs; deletes partitions |
 //! | 8 | `compaction` | `Compactor` | compaction by key |
 //! | 8 | `replicas` | `Replicas` | what leaders and followers do with their logs |
-//! | 8 | `hand_over`, `shutdown` | `HandOver`, `Shutdown` | moves a partition to another shard; closes the store |
+//! | 8 | `hand_over`, `shutdown` | `HandOver`, `Shutdown` | moves a partition to another shard or disk; closes the store |
 //! | 9 | `api` | [`LogStore`] | the public methods |
 //!
 //! `src/docs/durability.md` describes what an acknowledgement promises and the order of writes that this relies on.
@@ -99,6 +99,7 @@ use crate::indexes::Indexes;
 use crate::journal::Journal;
 use crate::lifecycle::Lifecycle;
 use crate::partition::map::Partitions;
+use crate::partition::turns::Turns;
 use crate::partition_load::Activity;
 use crate::reads::Reader;
 use crate::recovery::Loader;
@@ -114,8 +115,9 @@ use crate::shutdown::Shutdown;
 use crate::truncation::Truncation;
 
 pub use api::metrics::{LogFacts, LogsById, Survey};
+pub use api::relocation::{FlushedSegment, FlushedSegments};
 use coreline_io::Runtime;
-pub use hand_over::Withdrawn;
+pub use hand_over::{Departed, Withdrawn};
 pub use partition::carried_state::Handed;
 pub use partition::tail::OWNED_BYTES_MIN;
 pub use recovery::older_version::remove_outdated_notes;
@@ -135,6 +137,7 @@ pub struct LogStore<R: Runtime> {
     partitions: Rc<Partitions>,
     counters: Rc<Counters>,
     activity: Rc<Activity>,
+    turns: Rc<Turns>,
     reserve: Rc<Reserve>,
     damage: Rc<Damage<R>>,
     cleaner_queue: Rc<CleanerQueue>,

@@ -1,5 +1,5 @@
 //! The state of a store (open, closing, stopped or dead), and the handling of failed writes: on a full disk, appends are
-//! refused until there is free space again; any other failure ends the process.
+//! refused until there is free space again; any other failure ends the store, and with one disk the process.
 //!
 //! All parts of the store report failures here. This module calls none of them: their tasks subscribe to notifications.
 
@@ -130,8 +130,14 @@ impl<R: Runtime> Lifecycle<R> {
         if self.state.replace(StoreState::Dead) == StoreState::Dead {
             return;
         }
-        tracing::error!(?reason, %error, "durability can no longer be guaranteed; stopping the process");
+        tracing::error!(?reason, %error, "durability can no longer be guaranteed");
         (self.options.fatal)(reason, error.to_string());
+        notify(&self.on_stop);
+    }
+
+    /// See [`crate::LogStore::abandon`].
+    pub(crate) fn abandon(&self) {
+        self.state.set(StoreState::Dead);
         notify(&self.on_stop);
     }
 

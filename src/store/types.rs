@@ -6,13 +6,14 @@ use crate::shared::shared_disk::SharedDisk;
 use bytes::Bytes;
 use coreline_io::Monotonic;
 use coreline_pure::error_code::ErrorCode;
-use coreline_pure::ids::{LeaderEpoch, Offset, PartitionId, ProducerEpoch, ProducerId};
+use coreline_pure::ids::{LeaderEpoch, Offset, PartitionId, ProducerEpoch, ProducerId, TopicId};
 pub use coreline_pure::log::append_validation::RecordError;
 use coreline_pure::log::log_config::LogConfig;
 use coreline_pure::log::schema_ids::KnownSchemas;
 pub use coreline_pure::log::transaction_verification::{TxnProducer, VerificationGuard};
 use coreline_shards::Blocking;
 use std::any::Any;
+use std::collections::BTreeMap;
 use std::fmt;
 use std::path::PathBuf;
 use std::rc::Rc;
@@ -34,7 +35,7 @@ pub enum FatalReason {
     Directory,
 }
 
-/// Called once when durability is in doubt. In the server, it ends the process.
+/// Called once when durability is in doubt. In the server, it ends the process, or takes one of several disks offline.
 pub type FatalHook = Rc<dyn Fn(FatalReason, String)>;
 
 /// Returns the number of bytes by which the memory for flushed batches may grow; negative if memory is short, because
@@ -48,6 +49,8 @@ pub struct StoreOptions {
     pub data_dir: PathBuf,
     /// The shard that owns this store. Its number is part of the name of the journal's directory.
     pub shard: u16,
+    /// Whether this store removes what deletions have left in the data directory. One store of each directory does.
+    pub tidies_directory: bool,
     /// Files in the journal's ring, at least 2.
     pub journal_files: usize,
     /// Size of a journal file, rounded down to whole blocks. Files are smaller if `recovery_max` requires it.
@@ -154,6 +157,7 @@ impl StoreOptions {
         Self {
             data_dir: data_dir.into(),
             shard,
+            tidies_directory: shard == 0,
             journal_files: 4,
             journal_file_bytes: 64 << 20,
             journal_fill_bytes: 256 << 10,
@@ -665,6 +669,37 @@ pub struct StoreStats {
     pub uncleanable_partitions: u64,
 }
 
+impl StoreStats {
+    /// Returns the counters of two stores together.
+    #[must_use]
+    pub const fn plus(self, other: Self) -> Self {
+        Self {
+            batches: self.batches + other.batches,
+            bytes: self.bytes + other.bytes,
+            copied_bytes: self.copied_bytes + other.copied_bytes,
+            groups: self.groups + other.groups,
+            journal_bytes: self.journal_bytes + other.journal_bytes,
+            direct_writes: self.direct_writes + other.direct_writes,
+            segment_bytes: self.segment_bytes + other.segment_bytes,
+            cold_bytes: self.cold_bytes + other.cold_bytes,
+            device_read_bytes: self.device_read_bytes + other.device_read_bytes,
+            shared_read_bytes: self.shared_read_bytes + other.shared_read_bytes,
+            not_durable_bytes: self.not_durable_bytes + other.not_durable_bytes,
+            unflushed_bytes: self.unflushed_bytes + other.unflushed_bytes,
+            cache_bytes: self.cache_bytes + other.cache_bytes,
+            open_files: self.open_files + other.open_files,
+            retention_segments: self.retention_segments + other.retention_segments,
+            retention_bytes: self.retention_bytes + other.retention_bytes,
+            set_aside_records: self.set_aside_records + other.set_aside_records,
+            compactions: self.compactions + other.compactions,
+            compacted_records: self.compacted_records + other.compacted_records,
+            compaction_read_bytes: self.compaction_read_bytes + other.compaction_read_bytes,
+            compaction_written_bytes: self.compaction_written_bytes + other.compaction_written_bytes,
+            uncleanable_partitions: self.uncleanable_partitions + other.uncleanable_partitions,
+        }
+    }
+}
+
 /// Bytes and records appended to a topic on this shard since startup.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TopicIntake {
@@ -676,6 +711,25 @@ pub struct TopicIntake {
     pub batches: u64,
     /// Batches that were refused, which the other numbers leave out.
     pub refused: u64,
+}
+
+impl TopicIntake {
+    /// Returns what was appended to two stores together.
+    #[must_use]
+    pub fn merge(one: Vec<(TopicId, Self)>, other: Vec<(TopicId, Self)>) -> Vec<(TopicId, Self)> {
+        if one.is_empty() {
+            return other;
+        }
+        let mut all: BTreeMap<TopicId, Self> = one.into_iter().collect();
+        for (topic, more) in other {
+            let sum = all.entry(topic).or_default();
+            sum.bytes += more.bytes;
+            sum.records += more.records;
+            sum.batches += more.batches;
+            sum.refused += more.refused;
+        }
+        all.into_iter().collect()
+    }
 }
 
 /// The error for appends to a log that takes only what its leader sends.

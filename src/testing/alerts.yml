@@ -16,6 +16,7 @@ tests:
       - {series: 'kafka_server_replicamanager_underreplicatedpartitions{job="coreline", instance="a", shard="0"}', values: '3x420'}
       - {series: 'coreline_node_problem{job="coreline", instance="a", cause="stopped_core"}', values: '1x420'}
       - {series: 'coreline_node_problem{job="coreline", instance="a", cause="hung_disk"}', values: '1x420'}
+      - {series: 'coreline_node_problem{job="coreline", instance="a", cause="offline_disk"}', values: '1x420'}
       - {series: 'coreline_node_problem{job="coreline", instance="a", cause="fenced"}', values: '1x420'}
       - {series: 'coreline_node_problem{job="coreline", instance="a", cause="no_provider_keys"}', values: '1x420'}
       - {series: 'coreline_node_problem{job="coreline", instance="a", cause="slow_disk"}', values: '1x420'}
@@ -46,6 +47,7 @@ tests:
           - {labels: '{alertname="CorelineUnderReplicated"}', value: 1}
           - {labels: '{alertname="CorelineStoppedCore"}', value: 1}
           - {labels: '{alertname="CorelineHungDisk"}', value: 1}
+          - {labels: '{alertname="CorelineOfflineDisk"}', value: 1}
           - {labels: '{alertname="CorelineCutOff"}', value: 1}
           - {labels: '{alertname="CorelineNoProviderKeys"}', value: 1}
           - {labels: '{alertname="CorelineSlowDisk"}', value: 1}
@@ -79,6 +81,7 @@ tests:
       - {series: 'kafka_server_replicamanager_underreplicatedpartitions{job="coreline", instance="a", shard="0"}', values: '0x400 9x3 0x16'}
       - {series: 'coreline_node_problem{job="coreline", instance="a", cause="stopped_core"}', values: '0x420'}
       - {series: 'coreline_node_problem{job="coreline", instance="a", cause="hung_disk"}', values: '0x420'}
+      - {series: 'coreline_node_problem{job="coreline", instance="a", cause="offline_disk"}', values: '0x420'}
       - {series: 'coreline_node_problem{job="coreline", instance="a", cause="fenced"}', values: '0x420'}
       - {series: 'coreline_node_problem{job="coreline", instance="a", cause="no_provider_keys"}', values: '0x420'}
       - {series: 'coreline_node_problem{job="coreline", instance="a", cause="slow_disk"}', values: '0x420'}

@@ -47,6 +47,8 @@ mod security;
 mod settings;
 #[path = "start/setups.rs"]
 mod setups;
+#[path = "start/several_disks.rs"]
+mod several_disks;
 #[path = "start/steering.rs"]
 mod steering;
 

@@ -33,6 +33,7 @@ const PURE: &[&str] = &["src/pure/", "src/registry/"];
 const PURE_EDGES: &[(&str, &[&str])] = &[
     ("ids", &[]),
     ("id_map", &["ids"]),
+    ("disks", &["ids", "id_map"]),
     ("error_code", &[]),
     ("cow_map", &[]),
     ("fair_share", &[]),
@@ -57,6 +58,7 @@ const BROKER_EDGES: &[(&str, &[&str])] = &[
     ("lease", &[]),
     ("line_limit", &[]),
     ("objective", &[]),
+    ("disks", &["fatal"]),
     (
         "shard",
         &[
@@ -64,6 +66,7 @@ const BROKER_EDGES: &[(&str, &[&str])] = &[
             "cores/core_brokers",
             "cores/messages",
             "cores/partition_gate",
+            "disks",
             "lease",
             "metrics",
             "net/timeline",
@@ -75,17 +78,25 @@ const BROKER_EDGES: &[(&str, &[&str])] = &[
     ("advertised_brokers", &["cores/core_brokers", "shard"]),
     ("security", &["line_limit"]),
     ("peers", &["security"]),
-    ("controller", &["cores/messages", "fatal", "peers", "security"]),
+    ("controller", &["cores/messages", "disks/create", "disks/stores", "fatal", "peers", "security"]),
     (
         "metrics",
-        &["controller/handle", "controller/settings", "controller/status", "cores/messages", "security", "shard"],
+        &[
+            "controller/handle",
+            "controller/settings",
+            "controller/status",
+            "cores/messages",
+            "disks",
+            "security",
+            "shard",
+        ],
     ),
-    ("cores", &["controller/handle", "controller/settings", "fatal", "lease", "metrics", "shard"]),
+    ("cores", &["controller/handle", "controller/settings", "disks", "fatal", "lease", "metrics", "shard"]),
     (
         "net",
         &["cores/connection_hand_over", "cores/connection_steering", "line_limit", "metrics", "objective", "security"],
     ),
-    ("replication", &["controller/settings", "lease", "peers", "shard"]),
+    ("replication", &["controller/settings", "disks", "lease", "peers", "shard"]),
     ("coordinator", &["controller/settings", "cores", "line_limit", "net/timeline", "shard"]),
     (
         "handlers",
@@ -96,6 +107,7 @@ const BROKER_EDGES: &[(&str, &[&str])] = &[
             "controller/settings",
             "coordinator",
             "cores",
+            "disks",
             "metrics",
             "net",
             "replication",
@@ -112,6 +124,7 @@ const BROKER_EDGES: &[(&str, &[&str])] = &[
         &[
             "controller",
             "cores",
+            "disks",
             "fatal",
             "handlers",
             "http_link",

@@ -6,7 +6,7 @@ use crate::BLOCK;
 use crate::counters::add;
 use crate::disk::{File, OpenOptions};
 use crate::error::{IoError, IoResult, WriteSyncError};
-use crate::linux::{Parts, check_directory, checked_len, parent_of};
+use crate::linux::{OtherDisk, Parts, check_directory, checked_len, parent_of};
 use bytes::Bytes;
 use std::io;
 use std::os::fd::{AsRawFd, IntoRawFd};
@@ -28,6 +28,8 @@ pub struct EpollFile {
     /// Shared with the calls in progress. `None` only at the end.
     file: Option<Arc<std::fs::File>>,
     path: Rc<Path>,
+    /// `None` on the disk of the data directory.
+    pub(crate) disk: Option<Rc<OtherDisk>>,
 }
 
 /// Opens a file, with O_DIRECT if `direct`.
@@ -63,10 +65,10 @@ impl EpollRuntime {
     /// Implements [`crate::Disk::open`].
     pub(crate) async fn open(&self, path: &Path, options: OpenOptions) -> IoResult<EpollFile> {
         let direct = self.is_direct(parent_of(path)).await?;
-        let owned = path.to_path_buf();
-        let opened = self.run_blocking(move || open(&owned, options, direct)).await;
+        let (owned, disk) = (path.to_path_buf(), self.0.other_disks.of(path).cloned());
+        let opened = self.run_blocking_for(disk.as_ref(), move || open(&owned, options, direct)).await;
         let file = opened.map_err(|cause| IoError::new("open", cause).on(path))?;
-        Ok(EpollFile { runtime: self.clone(), file: Some(Arc::new(file)), path: Rc::from(path) })
+        Ok(EpollFile { runtime: self.clone(), file: Some(Arc::new(file)), path: Rc::from(path), disk })
     }
 
     /// Returns whether files in `directory` are opened with O_DIRECT. The first call for a file system checks it, by a
@@ -79,7 +81,7 @@ impl EpollRuntime {
         }
         let root = self.0.options.root_of(directory);
         let checked = root.clone();
-        let checked = self.run_blocking(move || check_directory(&checked)).await;
+        let checked = self.run_blocking_for(self.0.other_disks.of(&root), move || check_directory(&checked)).await;
         let direct = self.0.options.is_direct(&root, checked)?;
         self.0.prepared.borrow_mut().push((root, direct));
         Ok(direct)
@@ -103,7 +105,7 @@ impl EpollFile {
         call: impl FnOnce(&std::fs::File) -> io::Result<T> + Send + 'static,
     ) -> IoResult<T> {
         let file = self.shared();
-        let called = self.runtime.run_blocking(move || call(&file)).await;
+        let called = self.runtime.run_blocking_for(self.disk.as_ref(), move || call(&file)).await;
         called.map_err(|cause| IoError::new(operation, cause).on(&self.path))
     }
 
@@ -167,7 +169,9 @@ impl File for EpollFile {
         let runtime = &self.runtime.0;
         let len = checked_len(offset, parts);
         let (_held, _helped) = (Held::new(len, &runtime.held), self.runtime.helped());
-        let written = runtime.durable.write(self.shared(), offset, parts, len).await;
+        let threads = self.disk.as_ref().and_then(|disk| disk.threads());
+        let durable = threads.map_or(&runtime.durable, |threads| &threads.durable);
+        let written = durable.write(self.shared(), offset, parts, len).await;
         runtime.counters.count_durable_write(len);
         written.map_err(|failure| failure.at(&self.path, offset))
     }
@@ -193,7 +197,7 @@ impl File for EpollFile {
 
     async fn close(mut self) -> IoResult<()> {
         let Some(file) = self.file.take() else { return Ok(()) };
-        let closed = self.runtime.run_blocking(move || close(file)).await;
+        let closed = self.runtime.run_blocking_for(self.disk.as_ref(), move || close(file)).await;
         closed.map_err(|cause| IoError::new("close", cause).on(&self.path))
     }
 }
@@ -202,7 +206,7 @@ impl Drop for EpollFile {
     fn drop(&mut self) {
         // The last close of a file that was removed frees its blocks, which takes long if there are many.
         if let Some(file) = self.file.take() {
-            self.runtime.0.helpers.start(move || drop(file));
+            self.runtime.helpers_for(self.disk.as_ref()).start(move || drop(file));
         }
     }
 }

@@ -20,7 +20,7 @@ pub use file::EpollFile;
 
 use crate::blocking::Blocking;
 use crate::counters::{CounterCells, add};
-use crate::linux::{DurableWrites, EntropyPool, LinuxOptions, Sockets, Spin, Stalls};
+use crate::linux::{DurableWrites, EntropyPool, LinuxOptions, OtherDisk, OtherDisks, Sockets, Spin, Stalls};
 use executor::Slice;
 use ready::Ready;
 use std::cell::{Cell, RefCell};
@@ -53,6 +53,7 @@ struct Inner {
     /// Calls in progress on helper threads, which run on the same core.
     helped: Cell<usize>,
     durable: DurableWrites,
+    other_disks: OtherDisks,
     /// Bytes in buffers that are in use.
     held: Arc<AtomicUsize>,
     /// Directories whose file system was checked, and whether files below them are opened with O_DIRECT.
@@ -91,6 +92,7 @@ impl EpollRuntime {
             Sockets::new(ready.event(), Rc::clone(&counters), Box::new(Rc::clone(&slice)), options.zero_copy)?;
         Ok(Self(Rc::new(Inner {
             spin: Cell::new(Spin::new(options.polling)),
+            other_disks: OtherDisks::new(&options.other_dirs, HELPERS),
             options,
             ready,
             tasks: RefCell::default(),
@@ -115,11 +117,24 @@ impl EpollRuntime {
         Helped(&self.0.helped)
     }
 
-    /// Runs `job` on a helper thread while other tasks run.
-    pub(crate) async fn run_blocking<T: Send + 'static>(&self, job: impl FnOnce() -> T + Send + 'static) -> T {
+    pub(crate) fn other_disks(&self) -> &OtherDisks {
+        &self.0.other_disks
+    }
+
+    /// Returns the helper threads for a disk; `None` stands for that of the data directory.
+    fn helpers_for<'a>(&'a self, disk: Option<&'a Rc<OtherDisk>>) -> &'a Blocking {
+        disk.and_then(|disk| disk.threads()).map_or(&self.0.helpers, |threads| &threads.helpers)
+    }
+
+    /// Runs `job` on a helper thread for `disk` while other tasks run.
+    pub(crate) async fn run_blocking_for<T: Send + 'static>(
+        &self,
+        disk: Option<&Rc<OtherDisk>>,
+        job: impl FnOnce() -> T + Send + 'static,
+    ) -> T {
         add(&self.0.counters.blocking_jobs, 1);
         let _helped = self.helped();
-        self.0.helpers.run(job).await.expect("calls on files do not panic")
+        self.helpers_for(disk).run(job).await.expect("calls on files do not panic")
     }
 
     /// Returns the number of unfinished tasks.

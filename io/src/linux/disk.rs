@@ -2,6 +2,7 @@
 
 use super::file::LinuxFile;
 use super::file_calls::{self, LinuxLock};
+use super::other_disks::{OtherDisks, unless_fenced};
 use super::runtime::{LinuxRuntime, with_backend};
 use crate::counters::add;
 use crate::disk::{DirContents, DirEntry, Disk, OpenOptions, PickFiles};
@@ -15,9 +16,15 @@ use std::path::{Path, PathBuf};
 const COPIED_AT_ONCE: usize = 128 << 10;
 
 impl LinuxRuntime {
-    /// Runs `job` on a helper thread while other tasks run.
-    async fn run_blocking<T: Send + 'static>(&self, job: impl FnOnce() -> T + Send + 'static) -> T {
-        with_backend!(self, runtime => runtime.run_blocking(job).await)
+    fn other_disks(&self) -> &OtherDisks {
+        with_backend!(self, runtime => runtime.other_disks())
+    }
+
+    /// Runs `job` on a helper thread for the disk of `path`, while other tasks run.
+    async fn run_blocking<T: Send + 'static>(&self, path: &Path, job: impl FnOnce() -> T + Send + 'static) -> T {
+        let disk = self.other_disks().of(path);
+        unless_fenced(disk).await;
+        with_backend!(self, runtime => runtime.run_blocking_for(disk, job).await)
     }
 
     /// Runs a file-system call on a helper thread. Errors name `operation` and `path`.
@@ -28,7 +35,7 @@ impl LinuxRuntime {
         call: impl FnOnce(&Path) -> io::Result<T> + Send + 'static,
     ) -> IoResult<T> {
         let owned = path.to_path_buf();
-        let result = self.run_blocking(move || call(&owned)).await;
+        let result = self.run_blocking(path, move || call(&owned)).await;
         result.map_err(|cause| IoError::new(operation, cause).on(path))
     }
 }
@@ -40,6 +47,7 @@ impl Disk for LinuxRuntime {
     async fn open(&self, path: &Path, options: OpenOptions) -> IoResult<LinuxFile> {
         let makes = options.create || options.create_new || options.truncate;
         assert!(!(options.read_only && makes), "a file opened read-only cannot be created or truncated");
+        unless_fenced(self.other_disks().of(path)).await;
         match self {
             Self::Uring(runtime) => runtime.open(path, options).await.map(LinuxFile::Uring),
             Self::Epoll(runtime) => runtime.open(path, options).await.map(LinuxFile::Epoll),
@@ -74,7 +82,8 @@ impl Disk for LinuxRuntime {
     }
 
     async fn read_dirs(&self, dirs: Vec<PathBuf>, pick: PickFiles) -> Vec<IoResult<DirContents>> {
-        self.run_blocking(move || file_calls::read_dirs(&dirs, pick)).await
+        let first = dirs.first().cloned().unwrap_or_default();
+        self.run_blocking(&first, move || file_calls::read_dirs(&dirs, pick)).await
     }
 
     async fn rename(&self, from: &Path, to: &Path) -> IoResult<()> {
@@ -114,6 +123,10 @@ impl Disk for LinuxRuntime {
 
     fn try_lock(&self, path: &Path) -> IoResult<LinuxLock> {
         file_calls::try_lock(path)
+    }
+
+    fn fence(&self, dir: &Path) {
+        self.other_disks().fence(dir);
     }
 
     async fn free_bytes(&self, path: &Path) -> IoResult<u64> {

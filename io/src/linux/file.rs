@@ -1,5 +1,6 @@
 //! A file of either backend.
 
+use super::other_disks::unless_fenced;
 use crate::disk::File;
 use crate::epoll::EpollFile;
 use crate::error::{IoResult, WriteSyncError};
@@ -25,28 +26,41 @@ macro_rules! with_file {
     };
 }
 
+impl LinuxFile {
+    /// Never returns if the file's disk is [fenced](crate::Disk::fence).
+    async fn unless_fenced(&self) {
+        unless_fenced(with_file!(self, file => file.disk.as_ref())).await;
+    }
+}
+
 impl File for LinuxFile {
     async fn read_at(&self, offset: u64, len: usize) -> IoResult<Bytes> {
+        self.unless_fenced().await;
         with_file!(self, file => file.read_at(offset, len).await)
     }
 
     async fn write_at(&self, offset: u64, parts: &[Bytes]) -> IoResult<()> {
+        self.unless_fenced().await;
         with_file!(self, file => file.write_at(offset, parts).await)
     }
 
     async fn write_and_sync(&self, offset: u64, parts: &[Bytes]) -> Result<(), WriteSyncError> {
+        self.unless_fenced().await;
         with_file!(self, file => file.write_and_sync(offset, parts).await)
     }
 
     async fn sync_data(&self) -> IoResult<()> {
+        self.unless_fenced().await;
         with_file!(self, file => file.sync_data().await)
     }
 
     async fn truncate(&self, len: u64) -> IoResult<()> {
+        self.unless_fenced().await;
         with_file!(self, file => file.truncate(len).await)
     }
 
     async fn reserve(&self, len: u64) -> IoResult<()> {
+        self.unless_fenced().await;
         with_file!(self, file => file.reserve(len).await)
     }
 

@@ -37,6 +37,8 @@ pub struct LinuxOptions {
     /// The data directory. The first open of a file below it decides for the whole directory whether files are opened
     /// with O_DIRECT.
     pub data_dir: Option<PathBuf>,
+    /// Directories on further disks. The same holds for each of them, and a call on one never waits for a call on another.
+    pub other_dirs: Vec<PathBuf>,
     /// Whether the core polls or sleeps while no task is ready.
     pub polling: Polling,
     /// Sends without a copy; off by default.
@@ -47,10 +49,8 @@ impl LinuxOptions {
     /// Returns the directory whose check decides how files in `directory` are opened: the data directory, for
     /// everything below it.
     pub(crate) fn root_of(&self, directory: &Path) -> PathBuf {
-        match &self.data_dir {
-            Some(data_dir) if directory.starts_with(data_dir) => data_dir.clone(),
-            _ => directory.to_path_buf(),
-        }
+        let mut roots = self.data_dir.iter().chain(&self.other_dirs);
+        roots.find(|root| directory.starts_with(root)).map_or(directory, PathBuf::as_path).to_path_buf()
     }
 
     /// Returns whether files below `root` are opened with O_DIRECT. `checked` is the result of

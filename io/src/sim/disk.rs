@@ -33,6 +33,8 @@ pub(super) struct DiskState {
     stuck: RefCell<Vec<Box<dyn FnOnce()>>>,
     /// The locks by path. Each is held until its [`SimLock`] is dropped.
     locks: RefCell<BTreeMap<PathBuf, Weak<()>>>,
+    /// The directories in which a processor of the current process begins no operation any more.
+    fenced: RefCell<Vec<(usize, PathBuf)>>,
     in_flight_bytes: Cell<usize>,
     read_bytes: Cell<u64>,
     /// True once a task has received the error of a failed sync. The process must stop in the same step.
@@ -48,6 +50,7 @@ impl DiskState {
             unreadable: RefCell::default(),
             stuck: RefCell::default(),
             locks: RefCell::default(),
+            fenced: RefCell::default(),
             in_flight_bytes: Cell::new(0),
             read_bytes: Cell::new(0),
             sync_failure_seen: Cell::new(false),
@@ -73,6 +76,7 @@ impl DiskState {
     pub(super) fn crash(&self, kind: CrashKind) {
         self.drop_stuck();
         self.locks.borrow_mut().clear();
+        self.fenced.borrow_mut().clear();
         self.in_flight_bytes.set(0);
         self.sync_failure_seen.set(false);
         match kind {
@@ -140,8 +144,14 @@ impl DiskState {
         self.read_bytes.get()
     }
 
-    fn used_bytes(&self) -> u64 {
-        self.root.files().iter().map(|(_, file)| file.size().next_multiple_of(BLOCK as u64)).sum()
+    /// Returns the files on the file system of `path`.
+    fn files_beside(&self, path: &Path) -> impl Iterator<Item = Rc<FileImage>> {
+        let files = self.root.files().into_iter();
+        files.filter(move |(other, _)| mount_of(other) == mount_of(path)).map(|(_, file)| file)
+    }
+
+    fn used_bytes(&self, path: &Path) -> u64 {
+        self.files_beside(path).map(|file| file.size().next_multiple_of(BLOCK as u64)).sum()
     }
 
     fn total_bytes(&self) -> u64 {
@@ -149,19 +159,24 @@ impl DiskState {
         capacity.unwrap_or(UNLIMITED)
     }
 
-    fn free_bytes(&self) -> u64 {
-        self.total_bytes().saturating_sub(self.used_bytes())
+    fn free_bytes(&self, path: &Path) -> u64 {
+        self.total_bytes().saturating_sub(self.used_bytes(path))
     }
 
     /// Returns how many blocks the device lacks for a file to grow from `size` to `end`.
-    fn blocks_missing(&self, size: u64, end: u64) -> u64 {
+    fn blocks_missing(&self, path: &Path, size: u64, end: u64) -> u64 {
         let block = BLOCK as u64;
         let growth = end.next_multiple_of(block).saturating_sub(size.next_multiple_of(block));
         if growth == 0 || self.faults.borrow().capacity().is_none() {
             return 0;
         }
-        growth.saturating_sub(self.free_bytes()).div_ceil(block)
+        growth.saturating_sub(self.free_bytes(path)).div_ceil(block)
     }
+}
+
+/// Returns the name of the further disk that holds `path`; see [`SimNode::MOUNTS`].
+fn mount_of(path: &Path) -> Option<std::path::Component<'_>> {
+    path.strip_prefix(SimNode::MOUNTS).ok()?.components().next()
 }
 
 fn error(operation: &'static str, path: &Path, cause: Error) -> IoError {
@@ -222,6 +237,17 @@ impl SimRuntime {
         &self.node.disk
     }
 
+    /// Never returns if `path` is [fenced](Disk::fence).
+    async fn unless_fenced(&self, path: &Path) {
+        if self.is_fenced(path) {
+            std::future::pending::<()>().await;
+        }
+    }
+
+    fn is_fenced(&self, path: &Path) -> bool {
+        self.disk().fenced.borrow().iter().any(|(processor, dir)| *processor == self.processor && path.starts_with(dir))
+    }
+
     /// Returns a random duration for an operation, in nanoseconds.
     fn latency(&self, op: DiskOp) -> u64 {
         let options = &self.core.options;
@@ -249,6 +275,7 @@ impl SimRuntime {
         // Sometimes other events happen between the effect of an operation and its completion.
         let report_after = if self.disk().rng.one_in(4) { self.disk().rng.below(total + 1) } else { 0 };
         let (sender, receiver) = oneshot();
+        let is_fenced = self.is_fenced(path);
         let (rt, path) = (self.clone(), path.to_path_buf());
         let run = move || {
             if !rt.is_alive() {
@@ -268,7 +295,7 @@ impl SimRuntime {
         };
         let core = self.core.clone();
         let start: Box<dyn FnOnce()> = Box::new(move || core.after(total - report_after, run));
-        if !self.is_alive() {
+        if !self.is_alive() || is_fenced {
             drop(start);
         } else if stuck {
             self.disk().stuck.borrow_mut().push(start);
@@ -276,7 +303,12 @@ impl SimRuntime {
             start();
         }
         let rt = self.clone();
-        async move { receiver.await.unwrap_or_else(|| Err(rt.dead(operation))) }
+        async move {
+            if is_fenced {
+                std::future::pending::<()>().await;
+            }
+            receiver.await.unwrap_or_else(|| Err(rt.dead(operation)))
+        }
     }
 
     fn open_now(&self, path: &Path, options: OpenOptions) -> Result<Rc<FileImage>, Error> {
@@ -365,6 +397,7 @@ impl Disk for SimRuntime {
     }
 
     async fn rename(&self, from: &Path, to: &Path) -> IoResult<()> {
+        assert_eq!(mount_of(from), mount_of(to), "rename {} to another file system", from.display());
         let to = to.to_path_buf();
         self.submit(DiskOp::Meta, "rename", from, move |e| e.of(|| e.root().rename(e.path, &to))).await
     }
@@ -422,9 +455,10 @@ impl Disk for SimRuntime {
 
     async fn sync_file_system(&self, path: &Path) -> IoResult<()> {
         // Writes and changes of names that take effect after this call are not covered.
-        let points: Vec<_> =
-            self.disk().root.files().into_iter().map(|(_, image)| (image.sync_point(), image)).collect();
-        let names = self.disk().root.sync_points();
+        let points: Vec<_> = self.disk().files_beside(path).map(|image| (image.sync_point(), image)).collect();
+        let mount =
+            mount_of(path).and_then(|name| self.disk().root.find_dir(&Path::new(SimNode::MOUNTS).join(name)).ok());
+        let names = mount.as_ref().unwrap_or(&self.disk().root).sync_points();
         let synced = self.submit(DiskOp::Sync, "syncfs", path, move |e| {
             if e.fail {
                 points.iter().for_each(|(point, image)| image.fail_shared_sync(*point));
@@ -457,11 +491,15 @@ impl Disk for SimRuntime {
         Ok(SimLock { _held: held })
     }
 
+    fn fence(&self, dir: &Path) {
+        self.disk().fenced.borrow_mut().push((self.processor, dir.to_path_buf()));
+    }
+
     async fn free_bytes(&self, path: &Path) -> IoResult<u64> {
         self.submit(DiskOp::Meta, "statvfs", path, |e| {
             e.of(|| {
                 e.root().find(e.path)?;
-                Ok(e.rt.disk().free_bytes())
+                Ok(e.rt.disk().free_bytes(e.path))
             })
         })
         .await
@@ -516,7 +554,7 @@ impl SimRuntime {
         contents: Vec<u8>,
     ) -> impl Future<Output = IoResult<()>> + 'static {
         self.submit(DiskOp::Write, "write", path, move |e| {
-            if e.rt.disk().blocks_missing(target.size(), contents.len() as u64) > 0 {
+            if e.rt.disk().blocks_missing(e.path, target.size(), contents.len() as u64) > 0 {
                 return Err(enospc(e.operation, e.path));
             }
             e.of(|| {
@@ -609,6 +647,7 @@ impl File for SimFile {
             self.path.display()
         );
         assert!(len.is_multiple_of(BLOCK), "write {} of {len} bytes: not a multiple of {BLOCK}", self.path.display());
+        self.rt.unless_fenced(&self.path).await;
         self.check_writable("write")?;
         if len == 0 {
             return Ok(());
@@ -619,7 +658,7 @@ impl File for SimFile {
         self.rt
             .submit(DiskOp::Write, "write", &self.path, move |e| {
                 drop(in_flight);
-                let missing = e.rt.disk().blocks_missing(image.size(), offset + len as u64);
+                let missing = e.rt.disk().blocks_missing(e.path, image.size(), offset + len as u64);
                 if e.fail {
                     image.fail_write(id, usize::MAX >> 1, &e.rt.disk().rng);
                     Err(eio(e.operation, e.path))
@@ -632,7 +671,7 @@ impl File for SimFile {
                 } else if missing > 0 {
                     let (disk, room) = (e.rt.disk(), (len / BLOCK).saturating_sub(missing as usize));
                     // Only once, and only one block: otherwise the files would outgrow the device.
-                    let is_nearly_there = missing == 1 && disk.used_bytes() <= disk.total_bytes();
+                    let is_nearly_there = missing == 1 && disk.used_bytes(e.path) <= disk.total_bytes();
                     if is_nearly_there && disk.rng.one_in(4) {
                         // All data was written, but there was no space for the metadata.
                         image.finish_write(id);
@@ -656,11 +695,12 @@ impl File for SimFile {
     }
 
     async fn truncate(&self, len: u64) -> IoResult<()> {
+        self.rt.unless_fenced(&self.path).await;
         self.check_writable("truncate")?;
         let image = self.image.clone();
         self.rt
             .submit(DiskOp::Write, "truncate", &self.path, move |e| {
-                if e.rt.disk().blocks_missing(image.size(), len) > 0 {
+                if e.rt.disk().blocks_missing(e.path, image.size(), len) > 0 {
                     return Err(enospc(e.operation, e.path));
                 }
                 e.of(|| {
@@ -673,11 +713,12 @@ impl File for SimFile {
     }
 
     async fn reserve(&self, len: u64) -> IoResult<()> {
+        self.rt.unless_fenced(&self.path).await;
         self.check_writable("reserve")?;
         let image = self.image.clone();
         self.rt
             .submit(DiskOp::Write, "reserve", &self.path, move |e| {
-                let missing = e.rt.disk().blocks_missing(image.size(), len);
+                let missing = e.rt.disk().blocks_missing(e.path, image.size(), len);
                 if missing > 0 { Err(enospc(e.operation, e.path)) } else { e.of(|| Ok(())) }
             })
             .await

@@ -167,6 +167,9 @@ impl SimNode {
     /// The data directory. It exists on every node, durably.
     pub const DATA_DIR: &'static str = "/data";
 
+    /// Each directory in this one is a file system of its own, with the same capacity as that of the data directory.
+    pub const MOUNTS: &'static str = "/mnt";
+
     /// Returns the node's name.
     #[must_use]
     pub fn name(&self) -> &str {

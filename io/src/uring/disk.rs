@@ -7,17 +7,13 @@ use super::file::{Handle, UringFile, cause_of};
 use crate::counters::add;
 use crate::disk::OpenOptions;
 use crate::error::{IoError, IoResult};
-use crate::linux::{check_directory, parent_of};
+use crate::linux::{OtherDisk, check_directory, parent_of};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use template::Template;
-
-/// The most files that are opened at the same time. Callers may request thousands at once while few descriptors are
-/// free.
-pub(super) const OPENS_IN_FLIGHT_MAX: usize = 16;
 
 /// How files below a directory are opened.
 #[derive(Clone, Debug)]
@@ -42,6 +38,18 @@ impl UringRuntime {
         }
     }
 
+    /// As [`Self::run_blocking`], on the thread for `disk` if there is one.
+    pub(crate) async fn run_blocking_for<T: Send + 'static>(
+        &self,
+        disk: Option<&Rc<OtherDisk>>,
+        job: impl FnOnce() -> T + Send + 'static,
+    ) -> T {
+        let Some(threads) = disk.and_then(|disk| disk.threads()) else { return self.run_blocking(job).await };
+        add(&self.0.counters.blocking_jobs, 1);
+        let _helped = self.0.idle.in_helper();
+        threads.helpers.run(job).await.expect("calls on files do not panic")
+    }
+
     /// Returns how files in `directory` are opened. The first call for a file system checks it, by a write to an
     /// unnamed file.
     async fn mode_of(&self, directory: &Path) -> IoResult<Mode> {
@@ -53,7 +61,7 @@ impl UringRuntime {
         }
         let (root, options) = (self.0.options.root_of(directory), &self.0.options);
         let checked = root.clone();
-        let checked = self.run_blocking(move || check_directory(&checked)).await;
+        let checked = self.run_blocking_for(self.0.other_disks.of(&root), move || check_directory(&checked)).await;
         let mode = if options.is_direct(&root, checked)? {
             let template = self.0.abandoned.run(Template::new()).await;
             Mode::Direct(Rc::new(template.map_err(|cause| IoError::new("open", cause).on(&root))?))
@@ -69,7 +77,7 @@ impl UringRuntime {
         let _under_way = self.0.idle.in_ring();
         self.0.lender.free_returned();
         let mode = self.mode_of(parent_of(path)).await?;
-        let _turn = self.0.opening.acquire(1).await;
+        let _turn = self.0.other_disks.of(path).map_or(&self.0.opening, |disk| &disk.opening).acquire(1).await;
         match self.0.abandoned.run(open_file(path.to_path_buf(), options, mode)).await {
             Ok(handle) => Ok(UringFile::new(self.clone(), handle, path)),
             Err(cause) => Err(IoError::new("open", cause).on(path)),

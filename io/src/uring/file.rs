@@ -6,7 +6,7 @@ use crate::BLOCK;
 use crate::counters::add;
 use crate::disk::File;
 use crate::error::{IoError, IoResult, WriteSyncError};
-use crate::linux::{Parts, checked_len};
+use crate::linux::{OtherDisk, Parts, checked_len};
 use bytes::{Bytes, BytesMut};
 use futures_util::StreamExt;
 use glommio::GlommioError;
@@ -32,6 +32,8 @@ pub struct UringFile {
     runtime: UringRuntime,
     handle: Handle,
     path: Rc<Path>,
+    /// `None` on the disk of the data directory.
+    pub(crate) disk: Option<Rc<OtherDisk>>,
     /// Dropped after the handle: glommio closes the handle's descriptor when it next checks its rings.
     _check_rings: CheckRingsOnDrop,
 }
@@ -94,7 +96,8 @@ impl Handle {
 impl UringFile {
     pub(super) fn new(runtime: UringRuntime, handle: Handle, path: &Path) -> Self {
         let _check_rings = runtime.check_rings_on_drop();
-        Self { runtime, handle, path: Rc::from(path), _check_rings }
+        let disk = runtime.0.other_disks.of(path).cloned();
+        Self { runtime, handle, path: Rc::from(path), disk, _check_rings }
     }
 
     /// Returns the file for a helper thread: a duplicate of the descriptor, which the thread may hold longer than this
@@ -297,7 +300,9 @@ impl File for UringFile {
         let len = checked_len(offset, parts);
         let _held = runtime.lender.count_held(len);
         let _helped = runtime.idle.in_helper();
-        let written = runtime.durable.write(Arc::new(file), offset, parts, len).await;
+        let threads = self.disk.as_ref().and_then(|disk| disk.threads());
+        let durable = threads.map_or(&runtime.durable, |threads| &threads.durable);
+        let written = durable.write(Arc::new(file), offset, parts, len).await;
         runtime.counters.count_durable_write(len);
         written.map_err(|failure| failure.at(&self.path, offset))
     }
@@ -313,6 +318,11 @@ impl File for UringFile {
     }
 
     async fn truncate(&self, len: u64) -> IoResult<()> {
+        // glommio truncates on its one thread, which a disk that hangs must not occupy.
+        if let Some(Ok(file)) = self.disk.as_ref().map(|_| self.duplicate()) {
+            let truncated = self.runtime.run_blocking_for(self.disk.as_ref(), move || file.set_len(len)).await;
+            return truncated.map_err(|cause| self.error("truncate", cause).at(len));
+        }
         let _under_way = self.runtime.0.idle.in_ring();
         let truncated = self.runtime.0.abandoned.run(self.handle.clone().truncate(len)).await;
         truncated.map_err(|cause| self.error("truncate", cause).at(len))

@@ -24,7 +24,7 @@ mod tasks;
 pub use file::UringFile;
 
 use crate::counters::CounterCells;
-use crate::linux::{DurableWrites, EntropyPool, LinuxOptions, Stalls};
+use crate::linux::{DurableWrites, EntropyPool, LinuxOptions, OPENS_IN_FLIGHT_MAX, OtherDisks, Stalls};
 use crate::sync::Semaphore;
 use std::cell::RefCell;
 use std::path::PathBuf;
@@ -33,6 +33,9 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
+
+/// More than the operations that a shard has in its rings for one disk. The kernel starts a worker only when it needs one.
+const WORKERS_OF_DISK: u32 = 128;
 
 /// All I/O of a shard, on glommio. A handle that stays on its executor.
 #[derive(Clone)]
@@ -56,6 +59,7 @@ pub(crate) struct Inner {
     /// The executor is about to end: glommio's thread begins no more jobs.
     is_ending: Arc<AtomicBool>,
     durable: DurableWrites,
+    other_disks: OtherDisks,
     /// Created with the first socket.
     readiness: RefCell<Option<Rc<readiness::Readiness>>>,
 }
@@ -72,7 +76,13 @@ impl UringRuntime {
     #[must_use]
     pub fn new(options: LinuxOptions, durable: DurableWrites) -> Self {
         let idle = idle::Idle::new(options.polling).expect("an eventfd for a new executor");
+        if !options.other_dirs.is_empty() {
+            // Without it, a few operations on a disk that hangs would occupy all workers. Kernels before 5.15 refuse it.
+            let _ = crate::kernel::allow_ring_workers(WORKERS_OF_DISK * (options.other_dirs.len() as u32 + 1));
+        }
         let runtime = Self(Rc::new(Inner {
+            // One thread, as glommio has for the data directory.
+            other_disks: OtherDisks::new(&options.other_dirs, 1),
             options,
             queues: tasks::Queues::create(),
             tasks: tasks::Registry::default(),
@@ -82,7 +92,7 @@ impl UringRuntime {
             entropy: EntropyPool::default(),
             counters: Rc::default(),
             prepared: RefCell::default(),
-            opening: Semaphore::new(disk::OPENS_IN_FLIGHT_MAX),
+            opening: Semaphore::new(OPENS_IN_FLIGHT_MAX),
             lender: loan::Lender::new(),
             abandoned: abandoned::Abandoned::default(),
             is_ending: Arc::default(),
@@ -121,6 +131,10 @@ impl UringRuntime {
     /// Returns the number of unfinished tasks.
     pub(crate) fn tasks(&self) -> usize {
         self.0.tasks.len()
+    }
+
+    pub(crate) fn other_disks(&self) -> &OtherDisks {
+        &self.0.other_disks
     }
 
     pub(crate) fn stalls(&self) -> &Stalls {

@@ -1,18 +1,17 @@
 //! Applies a new metadata image to the log of one shard: partitions are added, deleted, and get new settings.
 //! Partitions of other brokers do not concern it.
 
-use super::handle::CONTROLLER_SHARD;
 use super::settings::{dynamic_values, topic_config};
+use crate::disks::Stores;
 use coreline_io::{BLOCK, Runtime};
 use coreline_pure::config::{BrokerConfig, resolve_cleaner};
 use coreline_pure::controller::{ClusterImage, PartitionImage, TopicImage};
-use coreline_pure::ids::{BrokerId, PartitionId};
+use coreline_pure::ids::{BrokerId, PartitionId, PartitionIndex};
 use coreline_pure::log::log_config::LogConfig;
 use coreline_shards::ShardId;
-use coreline_store::{CleanerOptions, LogStore, PartitionSpec, Role};
+use coreline_store::{CleanerOptions, PartitionSpec, Role};
 use futures_util::stream::{self, StreamExt};
 use std::cell::Cell;
-use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,7 +21,7 @@ const DELETIONS_AT_ONCE: usize = 256;
 /// Applies `new` to the log of a shard that has applied `old`.
 pub async fn apply_image<R: Runtime>(
     runtime: &R,
-    store: &Rc<LogStore<R>>,
+    store: &Stores<R>,
     config: &BrokerConfig,
     shard: ShardId,
     old: &ClusterImage,
@@ -38,7 +37,10 @@ pub async fn apply_image<R: Runtime>(
         announce_partitions(store, here, new);
     }
     let difference = difference(config, old, new);
-    store.topics_deleted(difference.deleted.iter().map(|topic| topic.id));
+    if old.index == 0 || difference.broker_changed {
+        store.configure_disks(config, dynamic_values(new, node));
+    }
+    store.topics_deleted(&difference.deleted.iter().map(|topic| topic.id).collect::<Vec<_>>());
     // A new topic may have the name, and so the directory, of a deleted one: delete first.
     let gone = difference.deleted.iter();
     let deleted = gone.flat_map(|topic| here.partitions_of(topic).map(|(id, _)| (&*topic.name, id)));
@@ -84,6 +86,10 @@ pub async fn apply_image<R: Runtime>(
         }
         runtime.yield_if_due().await;
     }
+    // At startup, the journals must first be rid of what they have of earlier replicas.
+    if old.index > 0 {
+        store.place().await;
+    }
 }
 
 /// Returns false if `new` does not know the process of this node that `old` knows: another one has the node id, or the
@@ -97,7 +103,7 @@ pub fn is_for_same_process(old: &ClusterImage, new: &ClusterImage, node: BrokerI
 /// Gives the log of a shard new settings from the node's file, which topics inherit.
 pub async fn apply_settings<R: Runtime>(
     runtime: &R,
-    store: &Rc<LogStore<R>>,
+    store: &Stores<R>,
     config: &BrokerConfig,
     shard: ShardId,
     image: &ClusterImage,
@@ -105,6 +111,7 @@ pub async fn apply_settings<R: Runtime>(
     let node = BrokerId(config.node_id);
     let here = Here { node, shard, shards: image.shards_of(node) };
     store.configure_cleaner(cleaner_options(config, image));
+    store.configure_disks(config, dynamic_values(image, node));
     for topic in image.topics() {
         let mut settings: Option<Arc<LogConfig>> = None;
         for (id, _) in here.partitions_of(topic) {
@@ -169,20 +176,19 @@ pub fn role_of(partition: &PartitionImage, node: BrokerId) -> Role {
 
 /// Tells the store at the start which partitions this node has according to the metadata. The disk may hold others:
 /// also those that the metadata give to another broker are kept until somebody decides.
-fn announce_partitions<R: Runtime>(store: &Rc<LogStore<R>>, here: Here, image: &ClusterImage) {
+fn announce_partitions<R: Runtime>(store: &Stores<R>, here: Here, image: &ClusterImage) {
     let is_here = move |partition: &PartitionImage| partition.is_on(here.node);
     // The partitions of a topic come one after the other, and to find a topic takes longer than all the rest.
     let last: Cell<Option<&TopicImage>> = Cell::new(None);
-    store.keep_unknown(|id| {
+    let has_id = |id: PartitionId| {
         last.set(last.get().filter(|topic| topic.id == id.topic).or_else(|| image.topic_by_id(id.topic).map(|t| &**t)));
         last.get().and_then(|topic| topic.partition(id.index.0)).is_some_and(is_here)
+    };
+    let image = image.clone();
+    store.announce(has_id, move |topic, index| {
+        let topic = image.topic(topic).filter(|topic| topic.partition(index).is_some_and(is_here))?;
+        Some(PartitionId { topic: topic.id, index: PartitionIndex(index) })
     });
-    if here.shard == CONTROLLER_SHARD {
-        let image = image.clone();
-        store.partitions_known(move |topic, index| {
-            image.topic(topic).and_then(|topic| topic.partition(index)).is_some_and(is_here)
-        });
-    }
 }
 
 /// Returns the compaction settings of one shard. The node's limits on memory and bandwidth are divided among its
@@ -231,7 +237,7 @@ fn difference<'a>(config: &BrokerConfig, old: &'a ClusterImage, new: &'a Cluster
 }
 
 /// Deletes partitions concurrently: each deletion is a journal record, and concurrent ones share a group commit.
-async fn delete<R: Runtime>(store: &Rc<LogStore<R>>, partitions: impl Iterator<Item = (&str, PartitionId)>) {
+async fn delete<R: Runtime>(store: &Stores<R>, partitions: impl Iterator<Item = (&str, PartitionId)>) {
     let one = async |(topic, id): (&str, PartitionId)| {
         if let Err(error) = store.delete(id).await {
             tracing::error!(topic, index = id.index.0, "failed to delete the partition's files: {error}");
@@ -246,11 +252,12 @@ mod tests {
     use bytes::BytesMut;
     use coreline_io::sim::{CrashKind, SimNode, SimOptions, SimWorld};
     use coreline_pure::controller::{Member, MetadataRecord};
-    use coreline_pure::ids::{LeaderEpoch, Offset, PartitionIndex, TopicId};
+    use coreline_pure::ids::{LeaderEpoch, Offset, TopicId};
     use coreline_pure::log::batch::BatchBuilder;
     use coreline_pure::log::partition_state::segment_list::{self, SegmentList};
-    use coreline_store::{Acks, AppendOrigin, StoreOptions};
+    use coreline_store::{Acks, AppendOrigin, LogStore, StoreOptions, TxnAppend};
     use std::path::Path;
+    use std::rc::Rc;
     use uuid::Uuid;
 
     fn create(image: &mut ClusterImage, id: u128, name: &str) {
@@ -349,9 +356,9 @@ mod tests {
             let fatal = Rc::new(|reason, message| panic!("{reason:?}: {message}"));
             let mut options = StoreOptions::new(SimNode::DATA_DIR, 0, fatal);
             options.journal_file_bytes = 4 << 20;
-            let store = LogStore::open(runtime.clone(), options).await.expect("the store opens");
+            let store = Stores::one(LogStore::open(runtime.clone(), options).await.expect("the store opens"));
             apply_image(&runtime, &store, &config, ShardId(0), &ClusterImage::default(), &before).await;
-            store.assignments_complete();
+            store.complete_assignments(|_| false).await.expect("nothing to write");
             apply_image(&runtime, &store, &config, ShardId(0), &before, &after).await;
             assert_eq!(store.committed_end(id).await, Ok((Offset(0), LeaderEpoch(-1))));
         });
@@ -378,9 +385,9 @@ mod tests {
             let fatal = Rc::new(|reason, message| panic!("{reason:?}: {message}"));
             let mut options = StoreOptions::new(SimNode::DATA_DIR, 0, fatal);
             options.journal_file_bytes = 4 << 20;
-            let store = LogStore::open(node.runtime(), options).await.expect("the store opens");
+            let store = Stores::one(LogStore::open(node.runtime(), options).await.expect("the store opens"));
             apply_image(&node.runtime(), &store, &config, ShardId(0), &ClusterImage::default(), image).await;
-            store.assignments_complete();
+            store.complete_assignments(|_| false).await.expect("nothing to write");
             store
         };
         world.block_on(async {
@@ -388,7 +395,10 @@ mod tests {
             let mut batch = BatchBuilder::default();
             batch.push(0, None, Some(b"v"));
             let batch = BytesMut::from(&batch.build(Offset(0), LeaderEpoch(-1))[..]);
-            store.append(id, batch, AppendOrigin { acks: Acks::Local, now_ms: 0 }).await.expect("acked");
+            store
+                .append_timed(id, batch, AppendOrigin { acks: Acks::Local, now_ms: 0 }, TxnAppend::default())
+                .await
+                .expect("acked");
         });
         node.crash_by(CrashKind::Kill);
         node.restart();

@@ -378,6 +378,7 @@ fn is_vital(waiting: &Waiting) -> bool {
                 | Command::ChangeShards { .. }
                 | Command::AlterIsr { .. }
                 | Command::LoseRecords { .. }
+                | Command::LoseReplicas { .. }
                 | Command::ReportLogs { .. }
                 | Command::ElectLongestLogs { .. }
                 | Command::RefuseTruncations { .. }

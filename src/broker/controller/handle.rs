@@ -238,6 +238,7 @@ fn is_single(command: &Command) -> bool {
         command,
         Command::AlterIsr { .. }
             | Command::LoseRecords { .. }
+            | Command::LoseReplicas { .. }
             | Command::ReportLogs { .. }
             | Command::RefuseTruncations { .. }
             | Command::RenewLeaderEpochs { .. }

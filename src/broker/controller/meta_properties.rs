@@ -58,6 +58,13 @@ pub(super) fn check_cluster(
 ) -> Result<(), ControllerError> {
     let (path, theirs) = (config.data_dir.join(NAME), &properties.cluster_id);
     let refuse = |what: String| Err(ControllerError::Damaged(format!("{}: {what}", path.display())));
+    if cluster_id.is_empty() && properties.is_one_of_several {
+        return refuse(
+            "this is one of several log directories of its node, and it has no metadata log: list all of them in log.dirs, \
+             and name the one with the metadata in metadata.log.dir"
+                .to_owned(),
+        );
+    }
     if cluster_id.is_empty() {
         return refuse(format!(
             "cluster.id is {theirs}, but the metadata log is empty: restore the directory __cluster_metadata-0 from a \

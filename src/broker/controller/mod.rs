@@ -34,6 +34,7 @@
 //! | `helper_threads` | the threads for blocking work |
 //! | `handle` | what a shard has of all this |
 //! | `status` | how far this node is behind, and what else the metrics show of it |
+//! | `log_dirs` | what the metadata directory knows of the other directories |
 //! | `apply_image`, `settings` | what an image means for the log of a shard |
 
 mod answer;
@@ -53,6 +54,7 @@ mod helper_threads;
 mod leader_watch;
 mod log;
 mod log_comparison;
+mod log_dirs;
 mod log_writer;
 mod lost_records;
 pub(crate) mod meta_properties;
@@ -172,6 +174,8 @@ pub struct Controller<R: Runtime> {
     settled_changed: Notify,
     /// The epoch of this process's registration as a broker; `None` before it.
     epoch: Cell<Option<i64>>,
+    /// The directories that have journals, as far as they are online.
+    log_dirs: RefCell<Vec<std::path::PathBuf>>,
     /// What the heartbeats of this broker tell about its disk.
     disk: Cell<DiskState>,
     /// True once clients are sent elsewhere, because this broker stops.

@@ -115,6 +115,7 @@ impl<R: Runtime> Controller<R> {
             settled: Cell::new(0),
             settled_changed: Notify::default(),
             epoch: Cell::new(None),
+            log_dirs: RefCell::new(vec![config.data_dir.clone()]),
             disk: Cell::default(),
             leaves: Cell::new(false),
             leaving: Notify::default(),
@@ -183,7 +184,9 @@ impl<R: Runtime> Controller<R> {
         let lacks_epoch = self.properties.borrow().as_ref().is_some_and(|found| found.broker_epoch.is_none());
         let Some(last) = last.filter(|_| lacks_epoch) else { return Ok(()) };
         // The metadata prove nothing by themselves: a node with an empty disk has got them from the others.
-        let has_served = meta_properties::has_journals(&self.runtime, &self.config.data_dir).await?;
+        let is_one_of_several = self.properties.borrow().as_ref().is_some_and(|found| found.is_one_of_several);
+        let has_served =
+            is_one_of_several || meta_properties::has_journals(&self.runtime, &self.config.data_dir).await?;
         if let Some(properties) = self.properties.borrow_mut().as_mut().filter(|_| has_served) {
             properties.broker_epoch = Some(last.epoch);
         }
@@ -279,6 +282,7 @@ impl<R: Runtime> Controller<R> {
             directory_id: Some(self.random_id()),
             broker_epoch: None,
             voter_id: None,
+            is_one_of_several: false,
         };
         meta_properties::write(&self.runtime, &self.config.data_dir, &properties).await?;
         self.directory.set(properties.directory_id.as_deref().and_then(parse_directory_id).unwrap_or_default());

@@ -17,6 +17,7 @@ use coreline_pure::log::journal::salvage::{LEFT_FILE, LogEnd, LogEnds};
 use coreline_pure::log::log_config::Durability;
 use coreline_store::{may_lack_unsynced, note_start_of_machine, remove_outdated_notes};
 use futures_util::future::{Either, select};
+use std::path::Path;
 use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
@@ -118,7 +119,10 @@ impl<R: Runtime> Controller<R> {
                 let why = "this data directory predates the last startup of the broker, and may lack records";
                 self.let_others_lead(Risk::OlderCopy, why).await;
             }
-            self.leave_salvaged().await;
+            let dirs = self.log_dirs.borrow().clone();
+            for dir in &dirs {
+                self.leave_salvaged(dir).await;
+            }
             self.leave_unsynced().await;
         }
         if let Err(error) = self.note_registration().await {
@@ -137,6 +141,7 @@ impl<R: Runtime> Controller<R> {
         if !self.properties.borrow().as_ref().is_some_and(is_outdated) {
             return;
         }
+        // Older versions know only this directory.
         if let Err(error) = remove_outdated_notes(&self.runtime, &self.config.data_dir).await {
             tracing::warn!(
                 "failed to remove outdated segment lists and journal markers; files that an older version deleted may \
@@ -171,26 +176,30 @@ impl<R: Runtime> Controller<R> {
     /// power: the broker may lack records that it has acknowledged. It is fenced until its first heartbeat, so nobody
     /// has elected it since. Where no other replica can lead, it stays.
     async fn leave_unsynced(&self) {
-        let data_dir = &self.config.data_dir;
-        let may_lack = may_lack_unsynced(&self.runtime, data_dir).await.unwrap_or_else(|error| {
-            tracing::warn!("failed to determine whether the machine lost power; assuming that it did: {error}");
-            true
-        });
+        let (dirs, mut may_lack) = (self.log_dirs.borrow().clone(), false);
+        for dir in &dirs {
+            may_lack |= may_lack_unsynced(&self.runtime, dir).await.unwrap_or_else(|error| {
+                tracing::warn!("failed to determine whether the machine lost power; assuming that it did: {error}");
+                true
+            });
+        }
         let why =
             "this machine lost power, and its replicas of topics with coreline.durability=written may lack records";
         if may_lack && !self.let_others_lead(Risk::PowerLoss, why).await {
             return;
         }
-        if let Err(error) = note_start_of_machine(&self.runtime, data_dir).await {
-            tracing::warn!("failed to record the boot ID; the next startup will assume a power loss: {error}");
+        for dir in &dirs {
+            if let Err(error) = note_start_of_machine(&self.runtime, dir).await {
+                tracing::warn!("failed to record the boot ID; the next startup will assume a power loss: {error}");
+            }
         }
     }
 
     /// The same after a journal was salvaged, for all partitions that other brokers have, too. Waits until one of them can
     /// lead each partition: if this broker did, the others would remove what it lacks. If the others wait, too, the one
     /// whose log reaches furthest has no more to wait for, because they leave the partition to it.
-    async fn leave_salvaged(&self) {
-        let mark = self.config.data_dir.join("journal").join(LEFT_FILE);
+    async fn leave_salvaged(&self, log_dir: &Path) {
+        let mark = log_dir.join("journal").join(LEFT_FILE);
         let mut warned = false;
         while let Ok(file) = self.runtime.read_file(&mark).await {
             // Without the ends of its logs, as an earlier version has left it, this broker waits for all others.

@@ -231,7 +231,7 @@ pub(crate) async fn carry_out<R: Runtime>(
             // that state.
             drop(store.load_end_offsets(partition).await);
         }
-        MoveStep::Expect(partition, state) => store.expect(partition, *state),
+        MoveStep::Expect(partition, state) => store.expect(partition, *state).await,
         MoveStep::TakeOver(partition) => drop(store.load_end_offsets(partition).await),
         MoveStep::Open(partition) => {
             store.move_is_over(partition);

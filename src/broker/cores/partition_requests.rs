@@ -6,6 +6,7 @@ use super::messages::{
     PartitionRequest, Reply, Request,
 };
 use crate::Shard;
+use crate::disks::Stores;
 use crate::lease::IN_DOUBT;
 use coreline_io::{Monotonic, Runtime, TaskGroup};
 use coreline_pure::error_code::ErrorCode;
@@ -14,8 +15,8 @@ use coreline_pure::latency::Stage;
 use coreline_pure::security::time_quota::TimeQuota;
 use coreline_shards::{ReplyTo, ShardId};
 use coreline_store::{
-    AppendError, AppendOrigin, CommitTimes, LogStore, OffsetFound, OffsetQuery, ReadError, ReadRequest, ReadResult,
-    TxnAppend, TxnMarker, TxnProducer, TxnState, UntilCommitted,
+    AppendError, AppendOrigin, CommitTimes, OffsetFound, OffsetQuery, ReadError, ReadRequest, ReadResult, TxnAppend,
+    TxnMarker, TxnProducer, TxnState, UntilCommitted,
 };
 use futures_util::future::{Either, join_all, ready, select};
 use futures_util::{FutureExt, StreamExt, stream};
@@ -230,10 +231,7 @@ fn found_at_once(lookups: &[OffsetLookup], gives_way: bool) -> usize {
     }
 }
 
-async fn find_offset<R: Runtime>(
-    store: &Rc<LogStore<R>>,
-    lookup: OffsetLookup,
-) -> Result<Option<OffsetFound>, ReadError> {
+async fn find_offset<R: Runtime>(store: &Stores<R>, lookup: OffsetLookup) -> Result<Option<OffsetFound>, ReadError> {
     let found = store.list_offset(lookup.id, lookup.query, lookup.current_leader_epoch).await?;
     if matches!(lookup.query, OffsetQuery::Earliest | OffsetQuery::Latest(_)) {
         return Ok(found);

@@ -1,11 +1,15 @@
-//! AlterReplicaLogDirs: moves partitions between the directories of `log.dirs` (KIP-113). There is one directory, so a
-//! partition is either there already or cannot move.
+//! AlterReplicaLogDirs: requests moves of replicas between the directories of `log.dirs` (KIP-113). The shards that own
+//! them carry them out.
 
-use super::describe_log_dirs::data_dir;
 use crate::Shard;
+use crate::controller::settings::dynamic_values;
+use crate::disks::absolute;
 use crate::net::RequestContext;
 use coreline_io::Runtime;
+use coreline_pure::config::is_same_path;
+use coreline_pure::controller::ClusterImage;
 use coreline_pure::error_code::ErrorCode;
+use coreline_pure::ids::{PartitionId, PartitionIndex};
 use coreline_pure::security::Resource;
 use coreline_pure::security::acl::Operation;
 use kafka_protocol::messages::alter_replica_log_dirs_response::{
@@ -13,6 +17,7 @@ use kafka_protocol::messages::alter_replica_log_dirs_response::{
 };
 use kafka_protocol::messages::{AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse, TopicName};
 use std::collections::BTreeMap;
+use std::path::Path;
 
 pub(super) fn handle<R: Runtime>(
     shard: &Shard<R>,
@@ -20,23 +25,20 @@ pub(super) fn handle<R: Runtime>(
     request: AlterReplicaLogDirsRequest,
 ) -> AlterReplicaLogDirsResponse {
     let refusal = context.rights.check(Operation::Alter, Resource::Cluster).err();
-    let (image, here) = (shard.image(), data_dir(shard));
+    let image = shard.image();
     // If a request names a partition twice, the last directory counts, as in Kafka.
-    let mut codes: BTreeMap<String, BTreeMap<i32, ErrorCode>> = BTreeMap::new();
+    let mut wanted: BTreeMap<(&str, i32), Result<u16, ErrorCode>> = BTreeMap::new();
     for dir in &request.dirs {
+        let disk = find_disk(shard, &image, Path::new(dir.path.as_str()));
         for topic in &dir.topics {
-            let partitions = codes.entry(topic.name.0.to_string()).or_default();
-            let found = image.topic(&topic.name);
-            partitions.extend(topic.partitions.iter().map(|index| {
-                let code = match found.and_then(|topic| topic.partition(*index)) {
-                    _ if dir.path.as_str() != here => ErrorCode::LogDirNotFound,
-                    None => ErrorCode::UnknownTopicOrPartition,
-                    Some(partition) if partition.replicas.contains(&shard.node_id()) => ErrorCode::None,
-                    Some(_) => ErrorCode::ReplicaNotAvailable,
-                };
-                (*index, refusal.unwrap_or(code))
-            }));
+            wanted.extend(topic.partitions.iter().map(|index| ((topic.name.0.as_str(), *index), disk)));
         }
+    }
+    let mut codes: BTreeMap<String, BTreeMap<i32, ErrorCode>> = BTreeMap::new();
+    for ((topic, index), disk) in wanted {
+        let code = refusal
+            .unwrap_or_else(|| request_move(shard, &image, (topic, index), disk).err().unwrap_or(ErrorCode::None));
+        codes.entry(topic.to_owned()).or_default().insert(index, code);
     }
     let partition = |(index, code): (i32, ErrorCode)| {
         AlterReplicaLogDirPartitionResult::default().with_partition_index(index).with_error_code(code.code())
@@ -47,4 +49,36 @@ pub(super) fn handle<R: Runtime>(
             .with_partitions(partitions.into_iter().map(partition).collect())
     };
     AlterReplicaLogDirsResponse::default().with_results(codes.into_iter().map(topic).collect())
+}
+
+/// Returns the index of the log directory with this absolute path, if it can take replicas.
+fn find_disk<R: Runtime>(shard: &Shard<R>, image: &ClusterImage, path: &Path) -> Result<u16, ErrorCode> {
+    let is_named = |(_, dir): &(u16, &std::path::PathBuf)| is_same_path(Path::new(&absolute(dir)), path);
+    let (disk, dir) = (0..).zip(shard.config.log_dirs()).find(is_named).ok_or(ErrorCode::LogDirNotFound)?;
+    if shard.store.several().is_some_and(|own| !own.disks.dir(disk).is_online()) {
+        return Err(ErrorCode::KafkaStorageError);
+    }
+    if shard.config.is_cordoned(dynamic_values(image, shard.node_id()), dir) {
+        return Err(ErrorCode::InvalidReplicaAssignment);
+    }
+    Ok(disk)
+}
+
+fn request_move<R: Runtime>(
+    shard: &Shard<R>,
+    image: &ClusterImage,
+    (topic, index): (&str, i32),
+    disk: Result<u16, ErrorCode>,
+) -> Result<(), ErrorCode> {
+    let (disk, topic) = (disk?, image.topic(topic).ok_or(ErrorCode::UnknownTopicOrPartition)?);
+    let partition = topic.partition(index).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+    if let Some(own) = shard.store.several() {
+        let id = PartitionId { topic: topic.id, index: PartitionIndex(index) };
+        if own.disks.disk_of(id).is_some_and(|now| !own.disks.dir(now).is_online()) {
+            return Err(ErrorCode::KafkaStorageError);
+        }
+        // As in Kafka, a replica that a reassignment is about to add is then created there.
+        own.disks.request_move(id, disk);
+    }
+    if partition.is_on(shard.node_id()) { Ok(()) } else { Err(ErrorCode::ReplicaNotAvailable) }
 }

@@ -1,9 +1,12 @@
-//! DescribeLogDirs: the data directory of this node, its free space, and the sizes of the partitions in it.
+//! DescribeLogDirs: the log directories of this node, their free space, and the sizes of the replicas in them.
 
 use crate::Shard;
 use crate::cores::messages::{Reply, Request};
+use crate::disks::space::{DiskSpace, disk_space};
+use crate::disks::{LogDir, Move, absolute};
 use crate::net::RequestContext;
 use coreline_io::Runtime;
+use coreline_pure::error_code::ErrorCode;
 use coreline_pure::ids::{PartitionId, PartitionIndex};
 use coreline_pure::protocol::codec::text;
 use coreline_pure::security::Resource;
@@ -49,34 +52,54 @@ pub(super) async fn handle<R: Runtime>(
         // There may be thousands.
         shard.runtime.yield_if_due().await;
     }
-    let mut topics: BTreeMap<&str, Vec<DescribeLogDirsPartition>> = BTreeMap::new();
+    let disks = shard.store.several().map(|own| &*own.disks);
+    let mut by_disk: BTreeMap<u16, ByTopic<'_>> = BTreeMap::new();
     for (owner, ids) in by_shard {
         for (id, size) in sizes(shard, owner, ids).await {
-            if let Some(topic) = image.topic_by_id(id.topic) {
-                topics.entry(&topic.name).or_default().push(partition(id.index, size));
+            let Some(topic) = image.topic_by_id(id.topic) else { continue };
+            let mut add = |disk, found| by_disk.entry(disk).or_default().entry(&topic.name).or_default().push(found);
+            // The request first: a move that ends in between must not appear on neither disk.
+            let wish = disks.and_then(|disks| disks.move_of(id));
+            let disk = disks.and_then(|disks| disks.disk_of(id)).unwrap_or(0);
+            add(disk, partition(id.index, size));
+            if let Some(Move { to, copied_bytes, lag }) = wish.filter(|wish| wish.to != disk) {
+                add(to, partition(id.index, copied_bytes).with_offset_lag(lag).with_is_future_key(true));
             }
         }
     }
+    let mut describe = |disk, name: &str, space| describe(name, by_disk.remove(&disk).unwrap_or_default(), space);
+    let results = match disks {
+        Some(disks) => {
+            let result = |(disk, dir): (u16, &LogDir)| match dir.is_online() {
+                true => describe(disk, &dir.name, dir.space()),
+                false => offline(&dir.name),
+            };
+            disks.configured().map(result).collect()
+        }
+        None => {
+            let directory = &shard.config.data_dir;
+            vec![describe(0, &absolute(directory), disk_space(&shard.runtime, directory).await)]
+        }
+    };
+    DescribeLogDirsResponse::default().with_results(results)
+}
+
+type ByTopic<'a> = BTreeMap<&'a str, Vec<DescribeLogDirsPartition>>;
+
+fn describe(name: &str, topics: ByTopic<'_>, space: Option<DiskSpace>) -> DescribeLogDirsResult {
     let topic = |(name, partitions): (&str, Vec<DescribeLogDirsPartition>)| {
         DescribeLogDirsTopic::default().with_name(TopicName(text(name))).with_partitions(partitions)
     };
-    let directory = &shard.config.data_dir;
-    let bytes = |b: coreline_io::IoResult<u64>| b.map_or(-1, |b| i64::try_from(b).unwrap_or(i64::MAX));
-    let free = bytes(shard.runtime.free_bytes(directory).await);
-    let total = bytes(shard.runtime.total_bytes(directory).await);
-    let result = DescribeLogDirsResult::default()
-        .with_log_dir(text(&data_dir(shard)))
+    let bytes = |of: fn(DiskSpace) -> u64| space.map_or(-1, |space| i64::try_from(of(space)).unwrap_or(i64::MAX));
+    DescribeLogDirsResult::default()
+        .with_log_dir(text(name))
         .with_topics(topics.into_iter().map(topic).collect())
-        .with_usable_bytes(free)
-        .with_total_bytes(total);
-    DescribeLogDirsResponse::default().with_results(vec![result])
+        .with_usable_bytes(bytes(|space| space.free_bytes))
+        .with_total_bytes(bytes(|space| space.size_bytes))
 }
 
-/// Returns the absolute path of the data directory, as in Kafka: clients do not know this process's working directory.
-pub(super) fn data_dir<R: Runtime>(shard: &Shard<R>) -> String {
-    let directory = &shard.config.data_dir;
-    let path = std::path::absolute(directory).unwrap_or_else(|_| directory.clone());
-    path.to_string_lossy().into_owned()
+fn offline(name: &str) -> DescribeLogDirsResult {
+    describe(name, ByTopic::new(), None).with_error_code(ErrorCode::KafkaStorageError.code())
 }
 
 fn partition(index: PartitionIndex, size: u64) -> DescribeLogDirsPartition {

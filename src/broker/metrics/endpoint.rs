@@ -4,9 +4,7 @@
 use super::health;
 use super::history::History;
 use super::node_report::{NodeReport, ProcessUsage};
-use super::problems::{
-    Problem, RESPONSE_MAX, accepts_data, disk_space, problems_of_broker, problems_of_cores, problems_of_node, within,
-};
+use super::problems::{Problem, RESPONSE_MAX, problems_of_broker, problems_of_cores, problems_of_node};
 use super::questions::{EndpointPage, Question};
 use super::shard_report::ShardReport;
 use super::steps::Steps;
@@ -15,6 +13,8 @@ use super::write_page::write_page;
 use crate::Shard;
 use crate::controller::{ControllerHandle, QuorumStatus};
 use crate::cores::messages::{Reply, Request};
+use crate::disks::Disks;
+use crate::disks::space::{accepts_data, disk_space, within};
 use crate::security::ServerSecurity;
 use bytes::Bytes;
 use coreline_io::sync::{Notify, Semaphore};
@@ -232,8 +232,7 @@ impl<R: Runtime> Endpoint<R> {
         if serving.broker.as_ref().is_some_and(|broker| broker.shard.shutdown.is_requested()) {
             return Err("the node is shutting down".to_owned());
         }
-        // When all disks are slow alike, a load balancer must not drop all nodes.
-        if let Some(problem) = serving.problems().await.into_iter().find(|problem| *problem != Problem::SlowDisk) {
+        if let Some(problem) = serving.problems().await.into_iter().find(Problem::stops_serving) {
             return Err(problem.message(&serving.config.data_dir));
         }
         if !for_restart {
@@ -273,11 +272,15 @@ impl<R: Runtime> Endpoint<R> {
         let disk = within(&self.runtime, limit, disk_space(&self.runtime, &config.data_dir)).await.flatten();
         let (image, quorum) = (serving.metadata.image(), (serving.quorum)());
         // A controller alone has no shards, but it must store the metadata.
-        let disk_is_full = problems.contains(&Problem::FullDisk)
+        let disk_is_full = problems.iter().any(|problem| problem.cause() == Problem::FullDisk.cause())
             || quorum.disk_is_full
                 && within(&self.runtime, limit, accepts_data(&self.runtime, &config.data_dir)).await != Some(true);
         let isr_changes = self.history.isr_changes();
+        let several = serving.broker.as_ref().and_then(|broker| broker.shard.store.several());
+        let troubles = |disks: &Disks| disks.dirs.iter().map(|dir| dir.trouble(self.runtime.now())).collect();
+        let log_dirs = several.map(|shard| (Arc::clone(&shard.disks), troubles(&shard.disks)));
         let report = NodeReport {
+            log_dirs,
             shards,
             image,
             quorum,

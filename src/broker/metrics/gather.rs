@@ -21,7 +21,8 @@ pub async fn gather<R: Runtime>(shard: &Shard<R>, handlers: HandlerStats, pause:
     // The newest image each time: the counters of a topic that is created meanwhile must not be dropped.
     let known = |id| shard.image().topic_by_id(id).is_some();
     let late_before_ms = shard.runtime.wall_ms() - shard.config.integer("transaction.max.timeout.ms") - LATE_MS;
-    let mut survey = shard.store.survey(late_before_ms, known, pause).await;
+    let leads = |id| shard.image().partition(id).is_some_and(|partition| partition.leader == shard.node_id());
+    let mut survey = shard.store.survey(late_before_ms, (known, leads), pause).await;
     pause().await;
     let counters = shard.runtime.counters();
     let mut report = ShardReport {

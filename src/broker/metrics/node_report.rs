@@ -4,14 +4,13 @@ use super::history::IsrChanges;
 use super::problems::Problem;
 use super::shard_report::ShardReport;
 use crate::controller::QuorumStatus;
+use crate::disks::space::DiskSpace;
+use crate::disks::{Disks, Trouble};
 use coreline_pure::config::BrokerConfig;
 use coreline_pure::controller::{ClusterImage, PartitionImage};
 use coreline_pure::ids::{BrokerId, PartitionId};
 use coreline_store::LogFacts;
 use std::sync::Arc;
-
-/// Free bytes with which a disk that was full has room again, although no write has succeeded since.
-const ROOM_BYTES: u64 = 16 << 20;
 
 /// Resources that the process uses.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -24,22 +23,6 @@ pub struct ProcessUsage {
     pub open_fds: u64,
     /// Bytes read from and written to disks; `None` if the system does not report them.
     pub disk_bytes: Option<(u64, u64)>,
-}
-
-/// The disk of the data directory.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct DiskSpace {
-    /// Bytes that can still be written.
-    pub(super) free_bytes: u64,
-    /// Size of the disk.
-    pub(super) size_bytes: u64,
-}
-
-impl DiskSpace {
-    /// Returns true if the disk has room for writes.
-    pub(super) fn has_room(self) -> bool {
-        self.free_bytes >= ROOM_BYTES
-    }
 }
 
 /// The input of a page.
@@ -59,6 +42,8 @@ pub(super) struct NodeReport {
     pub(super) process: Option<ProcessUsage>,
     /// The disk of the data directory; `None` if the system does not report it.
     pub(super) disk: Option<DiskSpace>,
+    /// The log directories of a node that has several, with the trouble of each.
+    pub(super) log_dirs: Option<(Arc<Disks>, Vec<Option<Trouble>>)>,
     /// True if records or changes of the metadata are refused because the disk is full.
     pub(super) disk_is_full: bool,
     /// What is wrong with the node.

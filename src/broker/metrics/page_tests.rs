@@ -1,11 +1,12 @@
 //! Pages made of reports that the tests write.
 
 use super::history::IsrChanges;
-use super::node_report::{DiskSpace, NodeReport, ProcessUsage};
+use super::node_report::{NodeReport, ProcessUsage};
 use super::shard_report::ShardReport;
 use super::topic_metrics::OtherTopics;
 use super::write_page::write_page;
 use crate::controller::QuorumStatus;
+use crate::disks::space::DiskSpace;
 use crate::metrics::TopicFetches;
 use coreline_pure::config::BrokerConfig;
 use coreline_pure::controller::{ClusterImage, ConfigResource, Member, MetadataRecord, PartitionImage};
@@ -60,6 +61,7 @@ fn node(image: ClusterImage, settings: &[(&str, &str)], shards: Vec<ShardReport>
         config,
         process: None,
         disk: None,
+        log_dirs: None,
         disk_is_full: false,
         problems: Vec::new(),
         is_stopping: false,

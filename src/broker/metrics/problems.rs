@@ -1,26 +1,22 @@
 //! Finds what is wrong with this node. Health checks, metrics and DescribeHealth all report these findings, so they agree.
 
-use super::node_report::DiskSpace;
 use crate::Shard;
 use crate::cores::messages::{Reply, Request};
+use crate::disks::space::{accepts_data, within};
+use crate::disks::{Disks, Trouble};
 use crate::security::ServerSecurity;
-use coreline_io::{File, IoErrorKind, OpenOptions, Runtime};
+use coreline_io::{Monotonic, Runtime};
 use coreline_pure::protocol::describe_health::SLOW_DISK;
 use coreline_pure::stalls::self_check::Symptom;
 use coreline_pure::stalls::{THRESHOLD_KEY, Thresholds};
 use coreline_shards::ShardId;
-use futures_util::future::{Either, join_all, select};
+use futures_util::future::join_all;
 use std::path::Path;
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 /// How long a core may take to respond. One that takes longer does not serve its clients either.
 pub(super) const RESPONSE_MAX: Duration = Duration::from_secs(1);
-/// The file with which a node tests whether its disk accepts new data.
-const PROBE_FILE: &str = ".space-probe";
-/// The space that the test reserves: about that of a large group commit.
-const PROBE_BYTES: u64 = 4 << 20;
 
 /// Something that is wrong with a node, from the most severe to the least.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -39,24 +35,34 @@ pub enum Problem {
     NoProviderKeys(String),
     /// Writes are slow. Those of the other nodes may be, too.
     SlowDisk,
+    /// One of several log directories has this trouble.
+    LogDir {
+        /// What is wrong with it.
+        trouble: Trouble,
+        /// The same in words, with the next step.
+        message: String,
+        /// No other directory accepts writes either.
+        is_last: bool,
+    },
 }
 
 impl Problem {
     /// All values of [`Self::cause`].
-    pub(super) const CAUSES: [&str; 6] =
-        ["stopped_core", "hung_disk", "fenced", "full_disk", "no_provider_keys", SLOW_DISK];
+    pub(super) const CAUSES: [&str; 7] =
+        ["stopped_core", "hung_disk", "fenced", "full_disk", "no_provider_keys", SLOW_DISK, "offline_disk"];
 
     /// Returns the label of the problem in metrics.
     #[must_use]
     pub const fn cause(&self) -> &'static str {
-        let [stopped_core, hung_disk, fenced, full_disk, no_provider_keys, slow_disk] = Self::CAUSES;
+        let [stopped_core, hung_disk, fenced, full_disk, no_provider_keys, slow_disk, offline_disk] = Self::CAUSES;
         match self {
             Self::StoppedCore(_) => stopped_core,
-            Self::HungDisk => hung_disk,
+            Self::HungDisk | Self::LogDir { trouble: Trouble::Hung, .. } => hung_disk,
             Self::Fenced | Self::CutOff => fenced,
-            Self::FullDisk => full_disk,
+            Self::FullDisk | Self::LogDir { trouble: Trouble::Full, .. } => full_disk,
             Self::NoProviderKeys(_) => no_provider_keys,
-            Self::SlowDisk => slow_disk,
+            Self::SlowDisk | Self::LogDir { trouble: Trouble::Slow, .. } => slow_disk,
+            Self::LogDir { trouble: Trouble::Offline, .. } => offline_disk,
         }
     }
 
@@ -82,15 +88,30 @@ impl Problem {
                      quota"
                 )
             }
-            Self::NoProviderKeys(message) => message.clone(),
+            Self::NoProviderKeys(message) | Self::LogDir { message, .. } => message.clone(),
             Self::SlowDisk => format!("writes to {directory} are slow; check the disk, and what else uses it"),
         }
     }
 
     /// Returns true if requests to cores or to the disk may never complete.
     pub(super) const fn is_stall(&self) -> bool {
-        matches!(self, Self::StoppedCore(_) | Self::HungDisk)
+        matches!(self, Self::StoppedCore(_) | Self::HungDisk | Self::LogDir { trouble: Trouble::Hung, .. })
     }
+
+    /// Returns true if clients should not be sent to the node. When all disks are slow alike, a load balancer must not drop
+    /// all nodes.
+    pub(super) const fn stops_serving(&self) -> bool {
+        !matches!(self, Self::SlowDisk | Self::LogDir { is_last: false, .. })
+    }
+}
+
+/// Returns the problems of a node's log directories.
+fn problems_of_disks(disks: &Disks, now: Monotonic) -> impl Iterator<Item = Problem> {
+    let is_last = disks.online().all(|(_, dir)| matches!(dir.trouble(now), Some(Trouble::Hung | Trouble::Full)));
+    disks.dirs.iter().filter(|dir| dir.is_configured() || dir.replicas() > 0).filter_map(move |dir| {
+        let trouble = dir.trouble(now)?;
+        Some(Problem::LogDir { trouble, message: dir.describe(trouble), is_last })
+    })
 }
 
 /// Returns the problems that need no cores to be found. `symptom` is from the node's last check for stalls, which includes
@@ -111,6 +132,8 @@ pub(super) fn problems_of_node(symptom: Option<Symptom>, security: &[Arc<ServerS
 pub async fn problems_of_broker<R: Runtime>(shard: &Shard<R>) -> Vec<Problem> {
     let mut problems = problems_of_cores(shard).await;
     problems.extend(problems_of_node(shard.symptom.get(), &shard.security));
+    problems
+        .extend(shard.store.several().into_iter().flat_map(|own| problems_of_disks(&own.disks, shard.runtime.now())));
     if !shard.image().is_active(shard.node_id()) {
         problems.push(Problem::Fenced);
     }
@@ -124,7 +147,7 @@ pub async fn problems_of_broker<R: Runtime>(shard: &Shard<R>) -> Vec<Problem> {
     problems
 }
 
-/// Returns true if the node refuses writes because its disk is full.
+/// Returns true if the node refuses writes because its disk is full, or all of them.
 ///
 /// # Errors
 /// A core does not respond.
@@ -132,7 +155,12 @@ pub async fn has_full_disk<R: Runtime>(shard: &Shard<R>) -> Result<bool, String>
     let problems = problems_of_broker(shard).await;
     match problems.first() {
         Some(stopped @ Problem::StoppedCore(_)) => Err(stopped.message(&shard.config.data_dir)),
-        _ => Ok(problems.contains(&Problem::FullDisk)),
+        _ => {
+            let is_full = |found: &Problem| {
+                matches!(found, Problem::FullDisk | Problem::LogDir { trouble: Trouble::Full, is_last: true, .. })
+            };
+            Ok(problems.iter().any(is_full))
+        }
     }
 }
 
@@ -151,36 +179,4 @@ pub(super) async fn problems_of_cores<R: Runtime>(shard: &Shard<R>) -> Vec<Probl
         None => [Some(Problem::StoppedCore(core)), None, None],
     };
     join_all(ShardId::all(shard.shards).map(ask)).await.into_iter().flatten().flatten().collect()
-}
-
-/// Returns true if a disk that has refused writes accepts new data again. Free blocks alone do not prove that: the file
-/// system may lack inodes, or this user may have reached a quota. So a file is created and given space.
-pub(super) async fn accepts_data<R: Runtime>(runtime: &R, directory: &Path) -> bool {
-    if !disk_space(runtime, directory).await.is_some_and(DiskSpace::has_room) {
-        return false;
-    }
-    let path = directory.join(PROBE_FILE);
-    let reserved = async {
-        let file = runtime.open(&path, OpenOptions { create: true, ..OpenOptions::default() }).await?;
-        // Removed first, so that no error or cancellation leaves the space in use.
-        drop(runtime.remove_file(&path).await);
-        file.reserve(PROBE_BYTES).await?;
-        file.close().await
-    };
-    !reserved.await.is_err_and(|error| error.kind == IoErrorKind::StorageFull)
-}
-
-/// Returns the space on the disk of a directory; `None` if the system does not report it.
-pub(super) async fn disk_space<R: Runtime>(runtime: &R, directory: &Path) -> Option<DiskSpace> {
-    let free_bytes = runtime.free_bytes(directory).await.ok()?;
-    let size_bytes = runtime.total_bytes(directory).await.ok()?;
-    Some(DiskSpace { free_bytes, size_bytes })
-}
-
-/// Returns the output of a future, or `None` if it takes longer than `limit`.
-pub(super) async fn within<R: Runtime, T>(runtime: &R, limit: Duration, future: impl Future<Output = T>) -> Option<T> {
-    match select(pin!(future), pin!(runtime.sleep(limit))).await {
-        Either::Left((output, _)) => Some(output),
-        Either::Right(_) => None,
-    }
 }

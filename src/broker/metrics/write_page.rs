@@ -9,6 +9,7 @@ use super::replica_lag::put_replica_lags;
 use super::request_times::put_request_times;
 use super::shard_report::ShardReport;
 use super::topic_metrics::{OtherTopics, put_topics};
+use crate::disks::{LogDir, Trouble};
 use coreline_pure::metrics::{Family, Page};
 use smallvec::SmallVec;
 use std::cell::RefCell;
@@ -47,7 +48,9 @@ fn put_node(page: &mut Page, node: &NodeReport) {
     }
     let is_full = u64::from(node.disk_is_full);
     whole(Family::DiskFull, is_full);
-    whole(Family::OfflineDirectories, is_full);
+    let is_unusable =
+        |problem: &&Problem| matches!(problem, Problem::LogDir { trouble: Trouble::Offline | Trouble::Full, .. });
+    whole(Family::OfflineDirectories, (node.problems.iter().filter(is_unusable).count() as u64).max(is_full));
     if let Some(disk) = node.disk {
         whole(Family::DiskFreeBytes, disk.free_bytes);
         whole(Family::DiskBytes, disk.size_bytes);
@@ -55,6 +58,9 @@ fn put_node(page: &mut Page, node: &NodeReport) {
     for cause in Problem::CAUSES {
         let is_found = node.problems.iter().any(|problem| problem.cause() == cause);
         page.whole(Family::NodeProblem, &[("cause", cause)], u64::from(is_found));
+    }
+    if let Some((disks, troubles)) = &node.log_dirs {
+        disks.configured().zip(troubles).for_each(|((_, dir), trouble)| put_log_dir(page, dir, *trouble));
     }
     put_cluster(page, node);
     if let Some(shard) = node.shards.first() {
@@ -68,6 +74,20 @@ fn put_node(page: &mut Page, node: &NodeReport) {
         let mean = idle.iter().sum::<f64>() / idle.len() as f64;
         page.real(Family::NetworkIdle, &[], mean);
         page.real(Family::HandlerIdle, &[], mean);
+    }
+}
+
+fn put_log_dir(page: &mut Page, dir: &LogDir, trouble: Option<Trouble>) {
+    let label = [("directory", dir.name.as_str())];
+    for state in [None, Some(Trouble::Offline), Some(Trouble::Hung), Some(Trouble::Full), Some(Trouble::Slow)] {
+        page.whole(Family::LogDirState, &[label[0], ("state", Trouble::state(state))], u64::from(state == trouble));
+    }
+    page.whole(Family::LogDirReplicas, &label, dir.replicas());
+    page.whole(Family::LogDirWrittenBytes, &label, dir.written_bytes());
+    page.whole(Family::LogDirCordoned, &label, u64::from(dir.is_cordoned()));
+    if let Some(space) = dir.space() {
+        page.whole(Family::LogDirFreeBytes, &label, space.free_bytes);
+        page.whole(Family::LogDirBytes, &label, space.size_bytes);
     }
 }
 

@@ -18,7 +18,7 @@ impl<R: Runtime> Replication<R> {
             let in_doubt: Vec<_> = self.watched.borrow().iter().copied().filter(|id| !self.is_followed(*id)).collect();
             in_doubt.into_iter().for_each(|id| shard.store.refuse_waiting(id, IN_DOUBT));
         }
-        let writes = shard.store.write_times().sample(now.since_start());
+        let writes = shard.store.write_times().map(|times| times.sample(now.since_start())).unwrap_or_default();
         self.follower_watch.standings.borrow_mut().leader_took(writes.finished, now.since_start());
         let fetchers = self.fetchers.borrow();
         let keeping_up = fetchers.values().filter(|fetcher| fetcher.purpose == Purpose::KeepUp && !fetcher.is_empty());

@@ -269,7 +269,7 @@ impl<R: Runtime> Replication<R> {
             replica: self.shard.config.node_id,
             replica_epoch: self.shard.image().brokers.get(&self.shard.node_id()).map_or(-1, |broker| broker.epoch),
             core: fetcher.leader.core.into(),
-            session,
+            session: fetcher.leader.session(session),
             number,
             max_wait_ms,
             max_bytes,
@@ -366,7 +366,7 @@ impl<R: Runtime> Replication<R> {
             // The store has logged that the disk is full. Other errors come with a new leader epoch.
             tracing::debug!(partition = %id, "records of the leader are not appended: {error}");
         }
-        if error.code == ErrorCode::KafkaStorageError && self.shard.store.disk_is_full() {
+        if error.code == ErrorCode::KafkaStorageError && self.shard.store.disk_is_full_for(id) {
             self.lacks_room(id);
         }
         fetcher.remove(id);

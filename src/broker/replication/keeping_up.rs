@@ -180,7 +180,7 @@ impl<R: Runtime> Replication<R> {
     ) -> Result<(), End> {
         let (bytes, has_more) =
             (record_bytes(&response.partitions), response.partitions.iter().any(|news| news.lag_bytes > 0));
-        in_flight.is_busy = self.shard.store.is_committing() || has_more;
+        in_flight.is_busy = self.shard.store.is_committing(fetcher.leader.disk) || has_more;
         in_flight.note_response(bytes, has_more);
         // A follower does not know the clients. With a lower limit, one delay would make a light partition heavy, and the
         // backlog of each further delay would keep it so.

@@ -66,6 +66,15 @@ impl<R: Runtime> Replication<R> {
         self.move_low_watermark(id);
     }
 
+    /// Tells the store what the followers have, because another store has the partition now.
+    pub(super) fn tell_store_again(&self, id: PartitionId) {
+        if let Some(led) = self.led.borrow_mut().get_mut(&id) {
+            (led.low_watermark, led.followers_begin) = (-1, i64::MAX);
+        }
+        self.move_high_watermark(id);
+        self.move_low_watermark(id);
+    }
+
     /// Has the next looks for late followers include a partition, because something has happened to it.
     fn watch(&self, id: PartitionId, led: &mut Led) {
         if !std::mem::replace(&mut led.is_watched, true) {
@@ -268,7 +277,18 @@ impl<R: Runtime> Replication<R> {
         };
         let ends = self.shard.store.end_offsets(id)?;
         led.leading.leads_from(ends.log_start.0);
-        let rules = IsrRules { min_in_sync: led.min_in_sync, ..rules };
+        let standing_of = |follower: BrokerId| {
+            let newest =
+                led.sessions.iter().rev().find(|session| session.follower.0 == follower && session.fetches(id));
+            match (rules.standing_of)(follower) {
+                Standing::Healthy => Standing::Healthy,
+                _ if newest.is_some_and(|session| self.follower_watch.spares(follower, session.disk)) => {
+                    Standing::Healthy
+                }
+                standing => standing,
+            }
+        };
+        let rules = IsrRules { min_in_sync: led.min_in_sync, standing_of: &standing_of, ..rules };
         let change = led.leading.due_change(led.end, ends.high_watermark.0, now, rules);
         if led.leading.is_at_rest() {
             led.is_watched = false;
@@ -300,6 +320,7 @@ impl<R: Runtime> Replication<R> {
             if let Some(led) = self.led.borrow_mut().get_mut(&id).filter(|led| led.leading.epoch() == epoch) {
                 let mut standings = self.follower_watch.standings.borrow_mut();
                 for follower in led.leading.refused().into_iter().filter(|_| code == ErrorCode::ReplicaNotAvailable) {
+                    self.follower_watch.stalled_disks.borrow_mut().remove(&follower.0);
                     standings.refused_by_controller(follower, self.now());
                 }
             }

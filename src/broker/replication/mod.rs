@@ -16,6 +16,7 @@
 //! | `throttles` | limits what is sent and taken in for replicas that are not in sync |
 //! | `damaged` | partitions whose files are damaged here |
 //! | `full_disk_leaves_isr` | leaves the in-sync replicas while the disk has no room |
+//! | `sick_disks` | gives up the replicas of one of several disks that has failed, hangs, or is full |
 //! | `guarded_truncation`, `log_reports` | keep a leader that has lost records from deleting those of other replicas |
 //! | `epoch_renewals` | new leader epochs, after a full disk has rejected batches that followers may have |
 //! | `lag_report` | how far followers are behind, for metrics |
@@ -33,6 +34,7 @@ mod lag_report;
 mod leading;
 mod log_reports;
 mod serving;
+mod sick_disks;
 mod stalled_followers;
 mod throttles;
 
@@ -58,11 +60,22 @@ use std::sync::Arc;
 use std::time::Duration;
 use throttles::Throttles;
 
-/// A core of a leader.
+/// A core of a leader, as one disk of this broker follows it. Each disk has connections of its own, because responses are
+/// committed in their order: a slow disk would hold up the others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct LeaderCore {
     broker: BrokerId,
     core: u16,
+    disk: u16,
+}
+
+impl LeaderCore {
+    /// In the number of a session, the follower's disk stands above its core and the purpose.
+    const DISK_SHIFT: u32 = 17;
+
+    fn session(self, of_core: i32) -> i32 {
+        i32::from(self.disk) << Self::DISK_SHIFT | of_core
+    }
 }
 
 /// The replication of one shard. Lives as long as the shard.
@@ -154,6 +167,10 @@ impl<R: Runtime> Replication<R> {
         this.spawn("replicas", Rc::clone(&this).follow_images());
         this.spawn("in-sync replicas", Rc::clone(&this).keep_isr());
         this.spawn("damaged replicas", Rc::clone(&this).replace_damaged());
+        if let Some(disks) = shard.store.several() {
+            this.spawn("routes to disks", Rc::clone(&this).follow_routes(Rc::clone(disks)));
+            this.spawn("sick disks", Rc::clone(&this).leave_sick_disks(Rc::clone(disks)));
+        }
         this.spawn("log reports", Rc::clone(&this).report_logs());
         this.spawn("refused truncations", Rc::clone(&this.truncations).report_refusals(Rc::clone(shard)));
         this.spawn("new leader epochs", Rc::clone(&this.renewals).run(Rc::clone(shard)));
@@ -269,7 +286,11 @@ impl<R: Runtime> Replication<R> {
         match leader.filter(|_| image.shards_of(partition.leader) > 0) {
             Some(broker) => {
                 let core = partition.core(image.shards_of(broker));
-                self.follow(id, LeaderCore { broker, core }, partition.leader_epoch);
+                self.follow(
+                    id,
+                    LeaderCore { broker, core, disk: self.shard.store.disk_of(id) },
+                    partition.leader_epoch,
+                );
             }
             None => self.stop_following(id),
         }

@@ -42,6 +42,8 @@ struct Limits {
 pub(super) struct Serving {
     /// The follower, and the epoch of its registration.
     pub(super) follower: (BrokerId, i64),
+    /// The follower's disk that this connection is for.
+    pub(super) disk: i32,
     /// The follower's end of the connection.
     peer: SocketAddr,
     session: RefCell<FetchSession>,
@@ -99,6 +101,7 @@ impl<R: Runtime> Replication<R> {
         if request.number == 0 && is_known {
             let serving = Rc::new(Serving {
                 follower: (key.0, request.replica_epoch),
+                disk: request.session >> super::LeaderCore::DISK_SHIFT,
                 peer,
                 session: RefCell::new(FetchSession::new(streams)),
                 throttled: RefCell::default(),

@@ -7,6 +7,7 @@ use super::serving::Serving;
 use coreline_io::Runtime;
 use coreline_pure::controller::commands::IsrChange;
 use coreline_pure::ids::{BrokerId, PartitionId};
+use coreline_pure::stalls::Standing;
 use coreline_pure::stalls::followers::Process;
 use std::rc::Rc;
 use std::time::Duration;
@@ -53,6 +54,14 @@ impl<R: Runtime> Replication<R> {
                 continue;
             }
             if self.is_awaited(session, since) {
+                let mut disks = watch.stalled_disks.borrow_mut();
+                let disks = disks.entry(session.follower.0).or_default();
+                if !stalled.contains(&session.follower)
+                    && watch.standings.borrow().of(session.follower, now) == Standing::Healthy
+                {
+                    disks.clear();
+                }
+                disks.insert(session.disk);
                 stalled.push(session.follower);
             } else {
                 session.acknowledgements.borrow_mut().cancel();

@@ -14,6 +14,7 @@ use coreline_shards::{MeshHandler, ReplyTo, ShardId};
 use std::cell::{OnceCell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// A `Start` request, for the main function of the shard.
 pub(super) struct Start {
@@ -127,9 +128,13 @@ impl<R: Runtime> MeshHandler<BrokerMesh> for MeshRouter<R> {
             }
             (Request::Health, Some(handlers)) => {
                 let store = &handlers.shard().store;
-                let unfinished_write = store.write_times().unfinished(self.runtime.now().since_start());
+                let unfinished_write = store
+                    .write_times()
+                    .map_or(Duration::ZERO, |times| times.unfinished(self.runtime.now().since_start()));
+                // Each of several disks has a state of its own.
+                let disk_is_full = store.several().is_none() && store.disk_is_full();
                 let may_be_replaced = handlers.replication().may_be_replaced();
-                reply.send(Reply::Health { disk_is_full: store.disk_is_full(), unfinished_write, may_be_replaced });
+                reply.send(Reply::Health { disk_is_full, unfinished_write, may_be_replaced });
             }
             (Request::Check { lease, symptom }, Some(handlers)) => {
                 handlers.shard().symptom.set(symptom);

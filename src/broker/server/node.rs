@@ -1,6 +1,7 @@
 //! What all shards of a node share, and what the node reports.
 
 use crate::cores::connection_steering::SteeringRules;
+use crate::disks::Disks;
 use crate::fatal::{ExitReason, FatalHandler};
 use crate::http_link::HttpLinkToCores;
 use crate::metrics::ProcessUsage;
@@ -65,6 +66,8 @@ pub struct Node {
     /// The lock on the data directory, which shard 0 takes. It is held as long as any shard has a clone of the node: after
     /// shard 0 has returned, others may still write.
     pub lock: Arc<OnceLock<Box<dyn Any + Send + Sync>>>,
+    /// The disks of a node that has several, once shard 0 has found the replicas on them. They are locked in the same way.
+    pub disks: Arc<OnceLock<Arc<Disks>>>,
     /// Guards the listeners for clients.
     pub(super) security: Arc<ServerSecurity>,
     /// Guards the listener for other nodes.
@@ -92,6 +95,7 @@ impl Node {
             disk: SharedDisk::new(config.latency_objective),
             objective: config.latency_objective.map(NodeObjective::new),
             lock: Arc::default(),
+            disks: Arc::default(),
             config,
             fatal,
             on_ready,

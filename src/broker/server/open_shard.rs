@@ -6,6 +6,7 @@ use crate::controller::{ControllerHandle, Requester, apply_image};
 use crate::cores::core_brokers::CoreBrokers;
 use crate::cores::messages::BrokerMesh;
 use crate::cores::partition_gate::PartitionGate;
+use crate::disks::{self, Stores};
 use crate::fatal::ExitReason;
 use crate::lease::Lease;
 use crate::metrics::{Latencies, Meters};
@@ -17,10 +18,12 @@ use crate::shard::Shard;
 use coreline_io::sync::Semaphore;
 use coreline_io::{Runtime, TaskGroup};
 use coreline_pure::config::ListenerId;
-use coreline_pure::controller::ClusterImage;
+use coreline_pure::controller::{ClusterImage, PartitionImage};
+use coreline_pure::disks::choice::homes;
 use coreline_pure::ids::{BrokerId, PartitionId};
+use coreline_pure::stalls::{THRESHOLD_KEY, Thresholds};
 use coreline_shards::ShardContext;
-use coreline_store::{FatalReason, LogStore, StoreOptions};
+use coreline_store::{FatalReason, LogStore, StoreError, StoreOptions};
 use std::cell::Cell;
 use std::rc::Rc;
 
@@ -33,7 +36,7 @@ const RESERVE_BYTES: u64 = 1 << 20;
 pub(super) fn store_options<R: Runtime>(ctx: &ShardContext<R, BrokerMesh>, node: &Node) -> StoreOptions {
     let config = &node.config;
     let fatal = node.fatal.clone();
-    let on_fatal = Rc::new(move |reason: FatalReason, message: String| fatal(exit_reason(reason), &message));
+    let on_fatal = Rc::new(move |reason: FatalReason, message: String| fatal(reason.into(), &message));
     let mut options = StoreOptions {
         journal_files: JOURNAL_FILES,
         reserve_bytes: RESERVE_BYTES,
@@ -59,13 +62,26 @@ pub(super) fn store_options<R: Runtime>(ctx: &ShardContext<R, BrokerMesh>, node:
     options
 }
 
-/// Returns the exit reason for a fatal error of the store.
-const fn exit_reason(reason: FatalReason) -> ExitReason {
-    match reason {
-        FatalReason::JournalWrite | FatalReason::JournalSync => ExitReason::JournalFailed,
-        FatalReason::SegmentWrite | FatalReason::SegmentSync => ExitReason::SegmentFailed,
-        FatalReason::Directory => ExitReason::DirectoryFailed,
-    }
+async fn open_stores<R: Runtime>(
+    ctx: &ShardContext<R, BrokerMesh>,
+    node: &Node,
+    image: &ClusterImage,
+) -> Result<Rc<Stores<R>>, StoreError> {
+    let options = store_options(ctx, node);
+    let Some(disks) = node.disks.get() else {
+        return LogStore::open(ctx.runtime.clone(), options).await.map(Stores::one);
+    };
+    // From the configured disks, not from those that are online: a failure must not give the shards new journals.
+    let homes = homes(&vec![None; ctx.shards], &disks.configured().map(|_| None).collect::<Vec<_>>());
+    let me = BrokerId(node.config.node_id);
+    let shards = image.shards_of(me);
+    let owned = image.topics().flat_map(|topic| {
+        let is_owned =
+            move |(_, found): &(usize, &PartitionImage)| found.core(shards) == ctx.shard.0 && found.is_on(me);
+        topic.partitions.iter().enumerate().filter(is_owned).map(|(index, _)| topic.partition_id(index))
+    });
+    let thresholds = Thresholds::from_millis(node.config.integer(THRESHOLD_KEY));
+    Ok(Stores::of_several(disks::start(&ctx.runtime, disks, (options, thresholds), &homes, owned).await))
 }
 
 /// Opens the log of a shard with the newest metadata. `ports` are those of the node's listeners.
@@ -77,13 +93,12 @@ pub(super) async fn open<R: Runtime>(
 ) -> Result<Rc<Shard<R>>, ServerError> {
     let cores = CoreBrokers::from_config(&node.config, ctx.shards)
         .map_err(|message| ServerError::new(ExitReason::Configuration, message))?;
-    let store = LogStore::open(ctx.runtime.clone(), store_options(ctx, node)).await.map_err(|e| store_error(&e))?;
     let image = controller.image();
+    let store = open_stores(ctx, node, &image).await.map_err(|e| store_error(&e))?;
     apply_image(&ctx.runtime, &store, &node.config, ctx.shard, &ClusterImage::default(), &image).await;
-    let others = store.assignments_complete();
     let me = BrokerId(node.config.node_id);
     let is_here = |id: &PartitionId| image.partition(*id).is_some_and(|partition| partition.is_on(me));
-    store.disown(others.into_iter().filter(is_here)).await.map_err(|e| store_error(&e))?;
+    store.complete_assignments(is_here).await.map_err(|e| store_error(&e))?;
     store.keep_reserve();
     if node.config.preallocates_journal {
         store.preallocate_journal();

@@ -41,10 +41,12 @@ pub(super) async fn apply_shard_count<R: Runtime>(
         tracing::info!(from = before, to = shards, "the number of shards has changed: flushing all journals");
     }
     // Also where the metadata have no number: after `coreline quorum recover`, they may not know the broker.
-    let options = store_options(ctx, node);
-    let spec = |id: PartitionId| spec_of(&node.config, &image, id);
-    let drained = LogStore::drain_journals(&ctx.runtime, &options, &spec).await;
-    drained.map_err(|e| store_error(&e))?;
+    // With several disks, `open_disks` has done it.
+    if node.disks.get().is_none() {
+        let spec = |id: PartitionId| spec_of(&node.config, &image, id);
+        let drained = LogStore::drain_journals(&ctx.runtime, &store_options(ctx, node), &spec).await;
+        drained.map_err(|e| store_error(&e))?;
+    }
     let broker = (!node.config.quorum.is_alone()).then_some(id);
     let command = Command::ChangeShards { broker, epoch, shards };
     // The active controller has changed, or there is none, or its disk is full and it hands over to another one. To ask
@@ -91,7 +93,7 @@ pub(super) async fn knows_shard_count<R: Runtime>(
     unless_stopped(ctx, is_known).await.is_some()
 }
 
-fn spec_of(config: &BrokerConfig, image: &ClusterImage, id: PartitionId) -> Option<PartitionSpec> {
+pub(super) fn spec_of(config: &BrokerConfig, image: &ClusterImage, id: PartitionId) -> Option<PartitionSpec> {
     let topic = image.topic_by_id(id.topic)?;
     let partition = topic.partition(id.index.0).filter(|partition| partition.is_on(BrokerId(config.node_id)))?;
     let (log, _) = topic_config(config, image, topic);

@@ -4,11 +4,13 @@ use super::*;
 use crate::fatal::FatalHandler;
 use crate::http_link::http_link;
 use coreline_io::Disk;
+use coreline_io::IoErrorKind;
 use coreline_io::sim::{DiskOp, SimNode, SimOptions, SimWorld};
 use coreline_pure::metrics::Format;
 use coreline_pure::metrics::http::{OK, Resource};
 use coreline_shards::sim::{SimShards, start};
 use std::cell::RefCell;
+use std::path::Path;
 
 /// Returns the settings of a node at 10.0.0.1.
 pub(crate) fn config() -> Arc<BrokerConfig> {

@@ -3,11 +3,13 @@
 
 use super::this_host::this_host;
 use crate::kerberos_environment::files_of_node;
+use crate::log::data_dir::{METADATA, names};
 use coreline_broker::security::secret_files::warn_if_open;
 use coreline_pure::config::{
     BrokerConfig, ConfigError, Mistyped, Origin, Override, Property, Setting, VariableSource, add_variables,
     is_password, is_value_used, read_properties, replace_variables,
 };
+use coreline_pure::controller::raft_log::has_log;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
@@ -71,7 +73,7 @@ pub(crate) fn load(
     let config = replaced.and_then(|()| config_of(settings.iter().map(|s| (s.key.clone(), s.value.clone()))));
     let home = ThisProcess.environment("HOME");
     let mistyped: Vec<_> = settings.iter().filter_map(|s| Mistyped::find(&s.key, &s.value, home.as_deref())).collect();
-    let config = config.and_then(|config| check_data_dir(&config, &mistyped).map(|()| config));
+    let config = config.and_then(|config| check_data_dir(&config, &mistyped).map(|()| config)).map(find_metadata);
     let of_kerberos = config.as_ref().map(files_of_node).unwrap_or_default();
     open_secrets.extend(of_kerberos.iter().filter_map(|file| warn_if_open(file, "Kerberos keys or tickets")));
     Ok(Loaded { settings, config, other_variables, open_secrets, mistyped })
@@ -80,6 +82,15 @@ pub(crate) fn load(
 /// Returns true if a directory is the data directory of a node.
 pub(crate) fn is_formatted(directory: &Path) -> bool {
     directory.join("meta.properties").exists()
+}
+
+/// Older versions ignored `metadata.log.dir`. A node that they started with it has its metadata in its only log directory.
+fn find_metadata(mut config: BrokerConfig) -> BrokerConfig {
+    let has_metadata = |dir: &Path| names(&dir.join(METADATA)).is_ok_and(|files| has_log(&files));
+    if config.only_log_dir_apart().is_some_and(has_metadata) && !has_metadata(&config.data_dir) {
+        config.ignore_metadata_dir();
+    }
+    config
 }
 
 /// Refuses a mistyped data directory that is new, if the one that was meant has data. Otherwise a warning is enough.

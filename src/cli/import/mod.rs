@@ -34,6 +34,7 @@ use crate::log::data_dir::{METADATA, random_bytes};
 use crate::parallel::in_parallel;
 use copy::Job;
 use coreline_client::in_words::counted;
+use coreline_pure::config::BrokerConfig;
 use coreline_pure::controller::MetadataRecord;
 use coreline_pure::controller::meta_properties::{MetaProperties, new_id};
 use coreline_pure::controller::security::SecurityChange;
@@ -62,9 +63,10 @@ pub struct ImportArgs {
     /// those of several brokers.
     #[arg(required = true, value_name = "DIR")]
     directories: Vec<PathBuf>,
-    /// The new data directory.
-    #[arg(long, value_name = "DIR")]
-    to: PathBuf,
+    /// The new data directory. Repeat it for a node with several disks: the partitions of Kafka's first log directory go to
+    /// the first one, which also gets the metadata, those of the second to the second, and so on in rotation.
+    #[arg(long, value_name = "DIR", required = true)]
+    to: Vec<PathBuf>,
     /// The node.id of the new node. By default that of the first directory.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i32).range(0..))]
     node_id: Option<i32>,
@@ -80,6 +82,13 @@ pub struct ImportArgs {
     json: bool,
 }
 
+impl ImportArgs {
+    /// Returns the value of `log.dirs` for the new node.
+    fn log_dirs(&self) -> String {
+        self.to.iter().map(|to| to.to_string_lossy()).collect::<Vec<_>>().join(",")
+    }
+}
+
 /// Runs the command, and returns what to print.
 ///
 /// # Errors
@@ -89,7 +98,11 @@ pub fn run(args: &ImportArgs) -> Result<String, String> {
     let _locks: Vec<_> = args.directories.iter().map(|path| keep_kafka_out(path)).collect::<Result<_, _>>()?;
     let directories: Vec<KafkaDirectory> =
         args.directories.iter().map(|path| KafkaDirectory::read(path)).collect::<Result<_, _>>()?;
-    check_apart(&args.to, &args.directories)?;
+    args.to.iter().try_for_each(|to| check_apart(to, &args.directories))?;
+    if args.to.len() > 1 {
+        let checked = BrokerConfig::from_settings([("log.dirs".to_owned(), args.log_dirs())]);
+        checked.map_err(|errors| format!("--to: {}", errors[0]))?;
+    }
     let kafka = newest_metadata(&args.directories)?;
     if kafka.is_none() && directories.iter().all(|found| found.partitions.is_empty()) {
         return Err("none of the directories contains a topic: specify all directories in Kafka's log.dirs".to_owned());
@@ -111,7 +124,9 @@ pub fn run(args: &ImportArgs) -> Result<String, String> {
     let mut plan = Plan::new(&directories, kafka.as_ref(), is_compacted, new_topic_id);
     check_topics(&args.topic_settings, &plan)?;
     check_accepted(args, &plan.losses, &directories)?;
-    let new = NewDirectory::begin(&args.to, cluster_id)?;
+    let new = NewDirectory::begin(&args.to[0], cluster_id)?;
+    let others = args.to[1..].iter().map(|to| NewDirectory::begin_other(to, &new.cluster_id));
+    let others: Vec<NewDirectory> = others.collect::<Result<_, _>>()?;
     let node_id = args.node_id.or_else(|| directories.iter().find_map(|found| found.node)).unwrap_or(1);
     let owner = Owner { cluster_id: &new.cluster_id, node: BrokerId(node_id) };
     let mut notes = std::mem::take(&mut plan.notes);
@@ -121,7 +136,7 @@ pub fn run(args: &ImportArgs) -> Result<String, String> {
         let secret = SecurityChange::UnknownUsersSecret(Secret::new(random_salt()?));
         records.push(MetadataRecord::Security(secret));
     }
-    let jobs = jobs(&plan, &args.to);
+    let jobs = jobs(&plan, &directories, &args.to);
     let (bytes, damaged) = copy_all(&jobs, args.accept_loss)?;
     check_accepted(args, &damaged, &directories)?;
     let properties = MetaProperties {
@@ -130,10 +145,15 @@ pub fn run(args: &ImportArgs) -> Result<String, String> {
         directory_id: Some(new_id(random_bytes)),
         broker_epoch: None,
         voter_id: None,
+        is_one_of_several: args.to.len() > 1,
     };
-    let kept = jobs.iter().map(|job| format!("{}-{}", job.topic, job.index)).collect::<BTreeSet<String>>();
+    let kept: BTreeSet<&Path> = jobs.iter().map(|job| job.to.as_path()).collect();
+    for (other, path) in others.iter().zip(&args.to[1..]) {
+        let finished = other.keep_only(&kept).and_then(|()| other.finish_other(node_id));
+        finished.map_err(|e| format!("{}: {e}", path.display()))?;
+    }
     let finished = new.keep_only(&kept).and_then(|()| new.finish(&records, &properties));
-    finished.map_err(|e| format!("{}: {e}", args.to.display()))?;
+    finished.map_err(|e| format!("{}: {e}", args.to[0].display()))?;
     let lost = plan.losses.iter().chain(&damaged).cloned().collect();
     Ok(Report { topics: plan.topics.len(), partitions: jobs.len(), bytes, lost, notes }.text(args, &properties))
 }
@@ -200,12 +220,15 @@ fn check_accepted(args: &ImportArgs, losses: &[String], directories: &[KafkaDire
     Err(text)
 }
 
-fn jobs<'a>(plan: &'a Plan, to: &Path) -> Vec<Job<'a>> {
+fn jobs<'a>(plan: &'a Plan, from: &[KafkaDirectory], to: &[PathBuf]) -> Vec<Job<'a>> {
+    // A directory that has only Kafka's metadata takes no turn.
+    let from: Vec<&Path> = from.iter().filter(|from| !from.partitions.is_empty()).map(|from| &*from.path).collect();
     let mut jobs = Vec::new();
     for topic in &plan.topics {
         for (index, partition) in (0..).zip(&topic.partitions) {
             if let Some(files) = &partition.files {
-                let to = to.join(format!("{}-{index}", topic.name));
+                let source = from.iter().position(|from| files.path.parent() == Some(from)).unwrap_or(0);
+                let to = to[source % to.len()].join(format!("{}-{index}", topic.name));
                 jobs.push(Job { topic: &topic.name, index, id: topic.id, files, to });
             }
         }
@@ -245,10 +268,10 @@ struct Report {
 impl Report {
     fn text(&self, args: &ImportArgs, properties: &MetaProperties) -> String {
         let Self { topics, partitions, bytes, lost, notes } = self;
-        let (to, node, cluster) = (args.to.display(), properties.node_id, &properties.cluster_id);
+        let (to, node, cluster) = (args.log_dirs(), properties.node_id, &properties.cluster_id);
         if args.json {
             let report = json!({
-                "directory": to.to_string(), "node_id": node, "cluster_id": cluster, "topics": topics,
+                "directory": args.to[0], "directories": args.to, "node_id": node, "cluster_id": cluster, "topics": topics,
                 "partitions": partitions, "bytes": bytes, "lost": lost, "left_out": notes,
             });
             return format!("{report}\n");

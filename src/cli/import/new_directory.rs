@@ -1,6 +1,8 @@
 //! The new data directory: marked while its topics are being copied, and formatted at the end.
 
-use crate::log::data_dir::{META_PROPERTIES, METADATA, lock, names, random_bytes, read_if_there, write_file};
+use crate::log::data_dir::{
+    META_PROPERTIES, METADATA, lock, names, properties_of_any, random_bytes, read_if_there, write_file,
+};
 use coreline_pure::controller::MetadataRecord;
 use coreline_pure::controller::meta_properties::{
     MetaProperties, cluster_of_unfinished_import, new_id, unfinished_import,
@@ -8,6 +10,7 @@ use coreline_pure::controller::meta_properties::{
 use coreline_pure::controller::raft_log::{first_log, log_name};
 use coreline_pure::controller::records::encode_records;
 use coreline_pure::controller::voters::first_voter_id;
+use coreline_pure::disks::METADATA_LINK;
 use coreline_pure::ids::BrokerId;
 use coreline_pure::protocol::topic_name::parse_directory;
 use std::collections::BTreeSet;
@@ -62,10 +65,28 @@ impl NewDirectory {
         Ok(Self { cluster_id, path: path.to_owned(), _lock: lock })
     }
 
-    /// Removes the partitions that an earlier call has copied, and that Kafka has deleted since.
-    pub(super) fn keep_only(&self, partitions: &BTreeSet<String>) -> io::Result<()> {
+    /// As [`Self::begin`], for a directory without the metadata. These are finished first, so an interrupted import may
+    /// have finished it already.
+    pub(super) fn begin_other(path: &Path, cluster_id: &str) -> Result<Self, String> {
+        let found = properties_of_any(path).ok().flatten();
+        let is_unused = !path.join(METADATA_LINK).exists() && !path.join(METADATA).exists();
+        if is_unused && found.is_some_and(|found| found.is_one_of_several && found.cluster_id == cluster_id) {
+            let written = write_file(&path.join(META_PROPERTIES), unfinished_import(cluster_id).as_bytes());
+            written.map_err(|e| format!("{}: {e}", path.display()))?;
+        }
+        Self::begin(path, Some(cluster_id.to_owned()))
+    }
+
+    /// Formats a directory without the metadata.
+    pub(super) fn finish_other(&self, node_id: i32) -> io::Result<()> {
+        let properties = MetaProperties::of_log_dir(node_id, &self.cluster_id, new_id(random_bytes));
+        write_file(&self.path.join(META_PROPERTIES), properties.encode().as_bytes())
+    }
+
+    /// Removes the partitions that an earlier call has copied, and that Kafka has deleted or moved since.
+    pub(super) fn keep_only(&self, partitions: &BTreeSet<&Path>) -> io::Result<()> {
         for name in names(&self.path)? {
-            if name != METADATA && parse_directory(&name).is_some() && !partitions.contains(&name) {
+            if name != METADATA && parse_directory(&name).is_some() && !partitions.contains(&*self.path.join(&name)) {
                 fs::remove_dir_all(self.path.join(name))?;
             }
         }

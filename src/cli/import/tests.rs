@@ -6,6 +6,7 @@ use super::kafka_metadata::{OF_BROKER, OF_TOPIC};
 use super::{ImportArgs, run};
 use crate::log::data_dir::{META_PROPERTIES, METADATA, names, properties, topics};
 use clap::Parser;
+use coreline_pure::controller::meta_properties::unfinished_import;
 use coreline_pure::ids::{LeaderEpoch, Offset, ProducerId, TopicId};
 use coreline_pure::log::batch::BatchBuilder;
 use coreline_pure::log::partition_metadata;
@@ -358,4 +359,24 @@ fn only_a_new_directory_outside_of_kafkas_is_taken() {
     let words = ["import".into(), kafka.new_path().into_os_string(), "--to".into(), kafka.path().into_os_string()];
     let refused = run(&Line::try_parse_from(words).expect("valid flags").args).expect_err("not one of Kafka");
     assert!(refused.contains("is a Coreline data directory"), "{refused}");
+}
+
+#[test]
+fn the_log_directories_of_kafka_stay_apart() {
+    let kafka = Kafka::new();
+    let [second, new_second] = ["second", "new-second"].map(|name| kafka.0.path().join(name));
+    fs::create_dir(&second).expect("a directory");
+    fs::rename(kafka.path().join("payments-0"), second.join("payments-0")).expect("moved");
+    let [from, to] = [&second, &new_second].map(|path| path.to_str().expect("text"));
+    let inside = format!("{}/inside", kafka.new_path().display());
+    assert!(kafka.import(&[from, "--to", &inside]).is_err_and(|e| e.contains("is inside")));
+    kafka.import(&[from, "--to", to]).expect("imported");
+    // As if the command was interrupted before its last step.
+    fs::write(kafka.new_path().join(META_PROPERTIES), unfinished_import("some-cluster")).expect("written");
+    let said = kafka.import(&[from, "--to", to]).expect("resumed");
+    assert!(said.contains(&format!("log.dirs={},{to}\n", kafka.new_path().display())), "{said}");
+    let has = |directory: &Path| ["orders-0", "payments-0", METADATA].map(|name| directory.join(name).is_dir());
+    assert_eq!([has(&kafka.new_path()), has(&new_second)], [[true, false, true], [false, true, false]]);
+    let found = properties(&new_second).expect("readable").expect("formatted");
+    assert_eq!((found.node_id, found.cluster_id.as_str()), (3, "some-cluster"));
 }

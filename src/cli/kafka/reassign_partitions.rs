@@ -14,7 +14,6 @@ mod throttles;
 
 use super::client_config::connect_options;
 use super::{ToolResult, print, repeated};
-use crate::terminal::note;
 use crate::text_input::read_file;
 use brokers::Brokers;
 use clap::{ArgGroup, Parser};
@@ -24,7 +23,6 @@ use coreline_client::reassignments::{Reassignment, reassign, reassignments};
 use coreline_connection::{Client, ClientError, Topic};
 use coreline_pure::controller::replica_placement::{Candidate, place_replicas};
 use coreline_pure::ids::BrokerId;
-use coreline_pure::protocol::describe_node::DescribeNodeRequest;
 use json_files::{Plan, Replica, Replicas, in_words, parse_topics, plural, to_json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -273,7 +271,6 @@ fn execute(args: &Args, client: &mut Client, brokers: &Brokers, plan: &Plan) -> 
         throttles::throttle_copies(client, brokers, (&going_on, &wanted, &now), rate)?;
     }
     if let Some(rate) = directory_throttle {
-        warn_of_one_directory(&wanted, brokers);
         let ids = plan.directories.keys().map(|(_, id)| *id).collect();
         throttles::throttle_directories(client, brokers, &ids, rate)?;
     }
@@ -286,20 +283,6 @@ fn execute(args: &Args, client: &mut Client, brokers: &Brokers, plan: &Plan) -> 
     let (end, names) = (plural(names.len()), names.join(","));
     print(&format!("Successfully started partition reassignment{end} for {names}\n"));
     begin_moves(args, brokers, plan.directories.clone())
-}
-
-/// Tells that a throttle for moves between data directories has no effect, if the brokers are Coreline's. Kafka's tool
-/// does not, so that goes to standard error.
-fn warn_of_one_directory(wanted: &Replicas, brokers: &Brokers) {
-    let Some(broker) = wanted.values().flatten().next() else { return };
-    // A connection of its own: other brokers close it.
-    let answer = brokers.connect(*broker).ok().flatten().map(|mut client| client.call_version(&DescribeNodeRequest, 0));
-    if matches!(answer, Some(Ok(_))) {
-        note(
-            "WARNING: --replica-alter-log-dirs-throttle has no effect, because each Coreline broker has one data \
-             directory.",
-        );
-    }
 }
 
 /// Formats why partitions stay as they are: one line each.

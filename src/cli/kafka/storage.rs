@@ -4,9 +4,11 @@
 //! | module | job |
 //! | --- | --- |
 //! | `format` | formats a data directory |
+//! | `add_disk` | formats a further log directory |
 //! | `first_users` | who may log in by SCRAM from the first start on |
 //! | `first_voters` | decides what the directory is for, and who the first voters of its cluster are |
 
+mod add_disk;
 mod first_users;
 mod first_voters;
 mod format;
@@ -45,6 +47,8 @@ enum Command {
     },
     /// Format a new data directory for a node of this cluster.
     Format(format::Format),
+    /// Format the directory of a disk that was added to a node, or that replaces a failed one. Then restart the node.
+    AddDisk(add_disk::AddDisk),
     /// Print the levels of all features that belong to a release of Kafka.
     VersionMapping {
         /// The release, such as 4.0 or 4.0-IV3; by default the newest.
@@ -71,12 +75,16 @@ pub(crate) fn run(args: &Args) -> ToolResult {
 /// Returns what to print, and false if that tells of a problem.
 fn output(args: &Args) -> Result<(String, bool), String> {
     let out = match (&args.command, args.json) {
-        (Command::Info { config }, false) => return Ok(info(&read(config)?.data_dir)),
-        (Command::Info { config }, true) => return Ok(info_json(&read(config)?.data_dir)),
+        (Command::Info { config }, false) => return Ok(info(&directories(&read(config)?))),
+        (Command::Info { config }, true) => return Ok(info_json(&directories(&read(config)?))),
+        (Command::AddDisk(flags), json) => {
+            let said = add_disk::add_disk(flags, &read(&flags.config)?)?;
+            if json { info_json(&[&flags.directory]).0 } else { said }
+        }
         (Command::Format(flags), json) => {
             let config = read(&flags.config)?;
             let said = format::format(flags, &config)?;
-            if json { info_json(&config.data_dir).0 } else { said }
+            if json { info_json(&directories(&config)).0 } else { said }
         }
         (Command::VersionMapping { release_version }, false) => mapping(release_version.as_deref())?,
         (Command::VersionMapping { release_version }, true) => mapping_json(release_version.as_deref())?,
@@ -122,44 +130,60 @@ fn dependencies_json(features: &[String]) -> Result<String, String> {
     Ok(format!("{}\n", features.iter().map(describe).collect::<Result<Value, String>>()?))
 }
 
-/// Describes a data directory as [`info`] does, in JSON.
-fn info_json(directory: &Path) -> (String, bool) {
-    let found = match properties(directory) {
-        Ok(None) => Err("the directory is not formatted".to_owned()),
-        Ok(Some(found)) => Ok(found),
-        Err(problem) => Err(problem),
-    };
-    let described = json!({
-        "directory": directory.display().to_string(),
-        "cluster_id": found.as_ref().ok().map(|found| &found.cluster_id),
-        "node_id": found.as_ref().ok().map(|found| found.node_id),
-        "directory_id": found.as_ref().ok().map(|found| &found.directory_id),
-        "problem": found.as_ref().err(),
-    });
-    (format!("{described}\n"), found.is_ok())
+/// Returns the directories of a node, beginning with that of the metadata.
+fn directories(config: &BrokerConfig) -> Vec<&Path> {
+    std::iter::once(&config.data_dir).chain(config.other_dirs()).map(PathBuf::as_path).collect()
 }
 
-/// Describes a data directory. Also returns whether a node could start on it.
-fn info(directory: &Path) -> (String, bool) {
-    let shown = directory.display();
-    if !directory.is_dir() {
-        let what = if directory.exists() { "is not a directory" } else { "does not exist" };
-        return (format!("Found problem:\n  {shown} {what}\n\n"), false);
-    }
-    let out = format!("Found log directory:\n  {shown}\n\n");
-    let problem = match properties(directory) {
-        Ok(Some(found)) => {
-            let id = found.directory_id.map_or_else(String::new, |id| format!("directory.id={id}, "));
-            let (cluster, node) = (found.cluster_id, found.node_id);
-            return (
-                out + &format!("Found metadata: {{cluster.id={cluster}, {id}node.id={node}, version=1}}\n\n"),
-                true,
-            );
-        }
-        Ok(None) => format!("{shown} is not formatted."),
-        Err(problem) => problem,
+/// Describes directories as [`info`] does, in JSON. The first one is also described at the top level.
+fn info_json(directories: &[&Path]) -> (String, bool) {
+    let describe = |directory: &&Path| {
+        let found = properties(directory).and_then(|found| found.ok_or("the directory is not formatted".to_owned()));
+        json!({
+            "directory": directory.display().to_string(),
+            "cluster_id": found.as_ref().ok().map(|found| &found.cluster_id),
+            "node_id": found.as_ref().ok().map(|found| found.node_id),
+            "directory_id": found.as_ref().ok().map(|found| &found.directory_id),
+            "problem": found.as_ref().err(),
+        })
     };
-    (out + &format!("Found problem:\n  {problem}\n\n"), false)
+    let all: Vec<Value> = directories.iter().map(describe).collect();
+    let (mut described, is_good) = (all[0].clone(), all.iter().all(|one| one["problem"].is_null()));
+    described["directories"] = all.into();
+    (format!("{described}\n"), is_good)
+}
+
+/// Describes the directories of a node in Kafka's words. Also returns false if one of them has a problem.
+fn info(directories: &[&Path]) -> (String, bool) {
+    let (mut found, mut metadata, mut problems) = (Vec::new(), None, Vec::new());
+    for directory in directories {
+        let shown = directory.display();
+        if !directory.is_dir() {
+            let what = if directory.exists() { "is not a directory" } else { "does not exist" };
+            problems.push(format!("{shown} {what}"));
+            continue;
+        }
+        found.push(shown.to_string());
+        match (properties(directory), &metadata) {
+            (Ok(Some(own)), None) => metadata = Some(own),
+            (Ok(Some(own)), Some(first)) if (&own.cluster_id, own.node_id) != (&first.cluster_id, first.node_id) => {
+                problems.push(format!("{shown} belongs to node {} of the cluster {}.", own.node_id, own.cluster_id));
+            }
+            (Ok(Some(_)), Some(_)) => {}
+            (Ok(None), _) => problems.push(format!("{shown} is not formatted.")),
+            (Err(problem), _) => problems.push(problem),
+        }
+    }
+    let list = |one: &str, several: &str, lines: &[String]| match lines.len() {
+        0 => String::new(),
+        count => format!("Found {}:\n  {}\n\n", if count == 1 { one } else { several }, lines.join("\n  ")),
+    };
+    let metadata = metadata.map_or_else(String::new, |found| {
+        let id = found.directory_id.map_or_else(String::new, |id| format!("directory.id={id}, "));
+        format!("Found metadata: {{cluster.id={}, {id}node.id={}, version=1}}\n\n", found.cluster_id, found.node_id)
+    });
+    let out = list("log directory", "log directories", &found) + &metadata + &list("problem", "problems", &problems);
+    (out, problems.is_empty())
 }
 
 #[cfg(test)]

@@ -8,12 +8,14 @@
 //! | `stray` | list partition directories without a topic, and adopt their records |
 //! | `compact` | make a running broker compact a topic |
 //! | `data_dir` | read and lock the data directory of a stopped node, and write files there |
+//! | `node_directories` | find all directories of a node with several disks |
 //! | `batch_reader` | read a segment batch by batch |
 
 pub(super) mod batch_reader;
 mod compact;
 pub(super) mod data_dir;
 pub(super) mod dump;
+pub(super) mod node_directories;
 pub(super) mod salvage;
 mod stray;
 #[cfg(test)]
@@ -22,6 +24,7 @@ mod verify;
 
 use crate::CommonArgs;
 use coreline_pure::controller::format::FIRST_USERS;
+use coreline_pure::disks::placement_file;
 use coreline_pure::log::segment::{FileKind, parse_file_name};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -78,7 +81,8 @@ struct CompactArgs {
 
 #[derive(Debug, clap::Args)]
 struct VerifyArgs {
-    /// The directory. No node may be running on it.
+    /// The directory. No node may be running on it. The metadata directory of a node with several disks stands for all
+    /// of them.
     directory: PathBuf,
     /// Print JSON.
     #[arg(long)]
@@ -99,6 +103,7 @@ pub(super) enum Kind {
     Journal,
     MetadataLog,
     MetadataSnapshot,
+    Placement,
 }
 
 /// Returns the kind of a file; `None` if no node writes files with such a name.
@@ -118,6 +123,7 @@ pub(super) fn kind_of(path: &Path) -> Option<Kind> {
         _ if name.strip_prefix("high-watermarks-").is_some_and(|n| all_digits(n, 4)) => Some(Kind::Journal),
         _ if name.strip_suffix(".journal").is_some_and(|n| all_digits(n, 6)) => Some(Kind::Journal),
         _ if name.strip_prefix("log-").is_some_and(|n| all_digits(n, 20)) => Some(Kind::MetadataLog),
+        _ if all_digits(name, 20) && path.parent()?.ends_with(placement_file::DIRECTORY) => Some(Kind::Placement),
         _ => None,
     }
 }

@@ -14,6 +14,7 @@ use super::data_dir::{
     META_PROPERTIES, METADATA, bases_of, lock, names, partitions, read_if_there, sync_dir, topics, write_file,
     write_synced,
 };
+use super::node_directories::{NodeDirectories, is_same};
 use crate::terminal::{self, with_clock};
 use bytes::Bytes;
 use coreline_client::in_words::counted;
@@ -28,8 +29,8 @@ use coreline_pure::log::journal::salvage::{LEFT_FILE, LapPart, LogEnd, LogEnds, 
 use coreline_pure::log::journal::{FrameHeader, Lap, decode_frame};
 use coreline_pure::log::segment::{FileKind, file_name};
 use serde_json::json;
-use std::collections::BTreeMap;
 use std::collections::hash_map::RandomState;
+use std::collections::{BTreeMap, HashMap};
 use std::fs::{self, File};
 use std::hash::BuildHasher;
 use std::io::{self, BufReader, Seek, SeekFrom};
@@ -79,7 +80,7 @@ pub(super) fn run(args: &SalvageArgs) -> Result<bool, String> {
     let parent = path.parent().unwrap_or(&path);
     let is_journal = name(parent) == "journal" && name(&path).starts_with("shard-");
     let data_dir = if is_journal { parent.parent() } else { Some(parent).filter(|_| name(&path) == METADATA) };
-    let Some(data_dir) = data_dir.filter(|dir| dir.join(METADATA).is_dir()) else {
+    let Some(data_dir) = data_dir.filter(|dir| NodeDirectories::of(dir).metadata.join(METADATA).is_dir()) else {
         return Err(format!(
             "{}: expected DIR/journal/shard-NNNN or DIR/{METADATA}, where DIR is the data directory of a node",
             path.display()
@@ -151,7 +152,12 @@ fn journal(data_dir: &Path, dir: &Path) -> io::Result<Report> {
     fs::create_dir_all(dir)?;
     let files = journal_files(dir)?;
     let (laps, begun) = read_laps(&files)?;
-    let (directories, names) = (partitions(data_dir)?, topics(data_dir));
+    let node = NodeDirectories::of(data_dir);
+    let (mut directories, names) = (HashMap::new(), topics(&node.metadata));
+    for log_dir in node.all() {
+        let may_hold = node.may_hold(log_dir);
+        directories.extend(partitions(log_dir)?.into_iter().filter(|(id, _)| may_hold(*id)));
+    }
     let properties = fs::read(data_dir.join(META_PROPERTIES)).unwrap_or_default();
     let owner = MetaProperties::parse(&properties).ok();
     // Where another broker may lead that has everything.
@@ -167,8 +173,8 @@ fn journal(data_dir: &Path, dir: &Path) -> io::Result<Report> {
     let mut left = Salvage::of(laps, end_offset).map_err(io::Error::other)?;
     let left_to_others = left.leave_to_others(is_elsewhere);
     let mut in_journals = left.log_ends();
-    for other in needed_journals(data_dir).iter().filter(|other| *other != dir) {
-        for (id, end) in log_ends(other, end_offset, is_elsewhere)? {
+    for other in node.all().flat_map(needed_journals).filter(|other| !is_same(other, dir)) {
+        for (id, end) in log_ends(&other, end_offset, is_elsewhere)? {
             let known = in_journals.entry(id).or_default();
             *known = end.max(*known);
         }
@@ -336,8 +342,11 @@ fn metadata(data_dir: &Path, dir: &Path) -> io::Result<Report> {
 
 /// Copies the journals, because the next start drops their records of topics that are lost.
 pub(crate) fn copy_journals(data_dir: &Path, aside: &Path) -> io::Result<()> {
-    for shard in needed_journals(data_dir) {
-        let copy = aside.join("journal").join(shard.file_name().unwrap_or_default());
+    let node = NodeDirectories::of(data_dir);
+    let journals = node.all().map(needed_journals).enumerate();
+    for (disk, shard) in journals.flat_map(|(disk, shards)| shards.into_iter().map(move |shard| (disk, shard))) {
+        let name = if disk == 0 { "journal".to_owned() } else { format!("journal-of-disk-{disk}") };
+        let copy = aside.join(name).join(shard.file_name().unwrap_or_default());
         fs::create_dir_all(&copy)?;
         for (path, _) in journal_files(&shard)? {
             let to = copy.join(path.file_name().unwrap_or_default());

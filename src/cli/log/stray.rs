@@ -3,11 +3,12 @@
 
 use super::batch_reader::{BatchReader, Next};
 use super::data_dir::{lock, properties, sync_dir, topics};
+use super::node_directories::NodeDirectories;
 use super::verify::{ended_cleanly, missing_segments};
 use crate::terminal;
 use coreline_client::in_words::counted;
 use coreline_pure::controller::{ClusterImage, PartitionImage};
-use coreline_pure::ids::{BrokerId, TopicId};
+use coreline_pure::ids::{BrokerId, PartitionId, PartitionIndex, TopicId};
 use coreline_pure::log::partition_metadata;
 use coreline_pure::log::segment::{FileKind, parse_file_name};
 use coreline_pure::protocol::topic_name::{
@@ -105,16 +106,18 @@ struct Known {
     image: ClusterImage,
     /// `None` if `meta.properties` is missing or damaged.
     node: Option<BrokerId>,
+    directories: NodeDirectories,
 }
 
 impl Known {
     fn read(directory: &Path) -> Result<Self, String> {
-        let image = topics(directory);
+        let directories = NodeDirectories::of(directory);
+        let image = topics(&directories.metadata);
         if image.cluster_id.is_empty() {
             return Err(format!("{}: expected the data directory of a broker", directory.display()));
         }
         let node = properties(directory).ok().flatten().map(|properties| BrokerId(properties.node_id));
-        Ok(Self { image, node })
+        Ok(Self { image, node, directories })
     }
 
     /// Returns true if the partition is on this node, not on another one of its cluster.
@@ -207,14 +210,17 @@ fn adopt(directory: &Path, stray: &str, partition: Option<&str>) -> Result<Adopt
         )
     })?;
     let target = partition.map_or_else(|| format!("{}-{}", source.of.0, source.of.1), str::to_owned);
-    let id = topic_of_partition(&known, &target)?;
-    let done = adopt_records(directory, &source.name, &target, id);
+    let id = find_partition(&known, &target)?;
+    if let Some(other) = known.directories.directory_of(id).filter(|_| !known.directories.may_hold(directory)(id)) {
+        return Err(format!("{target} is in the log directory {other}: move {stray} there, and adopt it there"));
+    }
+    let done = adopt_records(directory, &source.name, &target, id.topic);
     done.map_err(|e| format!("{stray}: {e}"))
 }
 
-/// Returns the topic id of the partition that gets the records; an error if the partition does not exist, or is on
+/// Returns the partition that gets the records; an error if the partition does not exist, or is on
 /// another node.
-fn topic_of_partition(known: &Known, target: &str) -> Result<TopicId, String> {
+fn find_partition(known: &Known, target: &str) -> Result<PartitionId, String> {
     let (topic, index) = parse_directory(target)
         .filter(|_| !BROKER_ENTRIES.contains(&target))
         .ok_or_else(|| format!("--partition {target}: expected a topic and a partition, such as orders-0"))?;
@@ -227,7 +233,7 @@ fn topic_of_partition(known: &Known, target: &str) -> Result<TopicId, String> {
         )
     })?;
     if known.is_here(partition) {
-        return Ok(id);
+        return Ok(PartitionId { topic: id, index: PartitionIndex(index) });
     }
     Err(format!(
         "partition {index} of topic {topic} is on node {}, and these records are on another node: specify a \

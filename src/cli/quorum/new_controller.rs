@@ -56,8 +56,8 @@ fn in_words(errors: &[ConfigError]) -> String {
     lines.join("\n")
 }
 
-/// Returns the directory with the metadata, if the settings name one. Kafka may have several directories; Coreline has
-/// one, and ignores `metadata.log.dir`.
+/// Returns the directory with the metadata, if the settings name one. A node that an older version has started
+/// has it in its log directory, whatever `metadata.log.dir` says.
 fn metadata_directory(settings: &[Setting]) -> Option<String> {
     let value = |key: &str| {
         let text = settings.iter().rfind(|setting| setting.key == key)?.value.trim();

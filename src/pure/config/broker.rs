@@ -137,8 +137,10 @@ pub struct BrokerConfig {
     pub host: String,
     /// `broker.rack`.
     pub rack: Option<String>,
-    /// `log.dirs` or `log.dir`.
+    /// The directory of the metadata: `metadata.log.dir`, or the first one of `log.dirs` or `log.dir`.
     pub data_dir: PathBuf,
+    /// See [`Self::log_dirs`]. Empty if `data_dir` is the only one.
+    pub(super) several_dirs: Vec<PathBuf>,
     /// `num.partitions`.
     pub num_partitions: i32,
     /// `default.replication.factor`.
@@ -274,6 +276,7 @@ impl BrokerConfig {
         let Recognition { obeyed, unused, mut errors } = recognize_all(&settings);
         match (Reader { explicit: &obeyed }).typed(host) {
             Ok(config) if errors.is_empty() => {
+                config.check_cordoned(config.explicit(super::CORDONED_KEY).unwrap_or_default()).map_err(|e| vec![e])?;
                 let of_security = config.unused_security().into_iter().chain(unused_acl_keys(&config.explicit.0));
                 let unused = unused.into_iter().chain(of_security).chain(config.unused_limits()).collect();
                 Ok(Self { unused, ..config })
@@ -600,10 +603,10 @@ mod tests {
     #[test]
     fn all_invalid_settings_are_reported() {
         let errors =
-            with(&[("num.partition", "1"), ("log.segment.bytes", "many"), ("log.dirs", "a,b")]).expect_err("wrong");
+            with(&[("num.partition", "1"), ("log.segment.bytes", "many"), ("log.dirs", "a,a/b")]).expect_err("wrong");
         let text: Vec<String> = errors.iter().map(ToString::to_string).collect();
         assert_eq!(text.len(), 3, "{text:?}");
-        assert!(text[0].contains("num.partitions") && text[1].contains("many") && text[2].contains("one directory"));
+        assert!(text[0].contains("num.partitions") && text[1].contains("many") && text[2].contains("inside"));
         for wrong in [
             ("listeners", "SSL://a:1"),
             ("listeners", "PLAINTEXT://a"),

@@ -274,7 +274,7 @@ const GENERAL_KEYS: &[Definition] = &[
     throttled_rate("follower.replication.throttled.rate", FOLLOWER_RATE_DOC),
     throttled_rate(
         "replica.alter.log.dirs.io.max.bytes.per.second",
-        "The maximum rate, in bytes per second, of replica moves between data directories. Accepted, but has no effect: a node has one data directory.",
+        "The maximum rate, in bytes per second, at which a node copies replicas between its log directories.",
     ),
     key(
         "broker.session.timeout.ms",
@@ -306,9 +306,25 @@ const GENERAL_KEYS: &[Definition] = &[
         Some("./data"),
         Rule::NotEmpty,
         false,
-        "The data directory. Only one is supported. To use several disks, combine them into one file system.",
+        "The directories that store partitions, usually one on each disk. At most 256, and none may be inside another.",
     ),
     key("log.dir", Kind::String, None, Rule::NotEmpty, false, "The data directory, if log.dirs is not set."),
+    key(
+        "metadata.log.dir",
+        Kind::String,
+        None,
+        Rule::Any,
+        false,
+        "The directory of the metadata log. By default, it is the first one of log.dirs. The node exits if its disk fails.",
+    ),
+    key(
+        "cordoned.log.dirs",
+        Kind::List,
+        Some(""),
+        Rule::Any,
+        true,
+        "Directories of log.dirs that get no new replicas, or * for all. The replicas that they have stay online.",
+    ),
     key(
         "num.partitions",
         Kind::Int,

@@ -84,7 +84,7 @@ fn by_synonym(config: &BrokerConfig, key: &str) -> Option<(&'static str, String)
         "node.id" => config.explicit("broker.id").map(|id| ("broker.id", id.to_owned())),
         "broker.id" => Some(("node.id", config.node_id.to_string())),
         "log.dirs" => config.explicit("log.dir").map(|dir| ("log.dir", dir.to_owned())),
-        "log.dir" => Some(("log.dirs", config.data_dir.display().to_string())),
+        "log.dir" => Some(("log.dirs", config.log_dirs()[0].display().to_string())),
         "advertised.listeners" => {
             let told = config.listeners.iter().chain(&config.quorum.listener).map(|listener| {
                 format!("{}://{}", listener.name, config.advertised_at(listener, listener.address.port))

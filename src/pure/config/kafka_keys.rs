@@ -136,13 +136,15 @@ pub(super) const KEYS_WITHOUT_EFFECT: &[KeysWithoutEffect] = &[
             "log.flush.start.offset.checkpoint.interval.ms",
             "replica.high.watermark.checkpoint.interval.ms",
             "log.initial.task.delay.ms",
-            "log.dir.failure.timeout.ms",
         ],
     ),
     group(
-        "the metadata log is stored in the data directory, and snapshots limit its size",
+        "a node with a failed log directory keeps trying to give up its leaderships",
+        &["log.dir.failure.timeout.ms"],
+    ),
+    group(
+        "snapshots limit the size of the metadata log",
         &[
-            "metadata.log.dir",
             "metadata.log.max.record.bytes.between.snapshots",
             "metadata.log.max.snapshot.interval.ms",
             "metadata.log.segment.bytes",

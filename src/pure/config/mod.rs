@@ -1,7 +1,7 @@
 //! Configuration under Kafka's property names: tables of all keys with their defaults, and typed settings.
 //!
-//! The broker obeys the keys of [`BROKER_KEYS`] and [`TOPIC_KEYS`]. Exceptions are the limit for moves between data
-//! directories, and topic keys about remote storage: the broker stores and returns them, and their description says so.
+//! The broker obeys the keys of [`BROKER_KEYS`] and [`TOPIC_KEYS`]. Exceptions are
+//! topic keys about remote storage: the broker stores and returns them, and their description says so.
 //! `kafka_keys` has Kafka's other keys: each is accepted without effect and named in a warning, or refused with the
 //! reason. Any other key is an error.
 
@@ -20,6 +20,7 @@ mod http_listener;
 mod kafka_keys;
 mod key_definition;
 mod listeners;
+mod log_dirs;
 mod memory_plan;
 mod mistyped;
 mod notices;
@@ -53,6 +54,7 @@ pub use group::{GroupConfig, describe_group, resolve_group, validate_group};
 pub use http_listener::HttpListener;
 pub use key_definition::{Definition, Kind, Rule, TopicDefinition};
 pub use listeners::{Endpoint, Listener, ListenerId};
+pub use log_dirs::{CORDONED_KEY, is_same_path};
 pub use memory_plan::MemoryPlan;
 pub use mistyped::Mistyped;
 pub use properties::{PropertiesError, Property, parse_properties, read_properties};

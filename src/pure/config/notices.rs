@@ -19,12 +19,10 @@ const REPLICA_KEYS: [&str; 5] = [
 const THROTTLE_KEYS: [&str; 2] = ["leader.replication.throttled.rate", "follower.replication.throttled.rate"];
 /// Directories that systems empty: at boot, or of files that nobody has used for some days.
 const EMPTIED_DIRECTORIES: [&str; 2] = ["/tmp", "/var/tmp"];
-/// A setting that never has an effect.
-const DIRECTORY_THROTTLE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
 
-/// Returns true if a setting can only be made at run time, or has no effect at all.
+/// Returns true if a setting can only be made at run time.
 pub(super) fn has_no_effect_in_file(key: &str) -> bool {
-    key == DIRECTORY_THROTTLE || THROTTLE_KEYS.contains(&key)
+    THROTTLE_KEYS.contains(&key)
 }
 
 impl BrokerConfig {
@@ -85,7 +83,7 @@ impl BrokerConfig {
             self.believed_notice(),
             self.open_keys_notice(),
             self.throttle_notice(),
-            self.directory_throttle_notice(),
+            self.metadata_dir_notice(),
             self.heartbeat_notice(),
             self.cores_notice(),
             self.authorizer_notice(),
@@ -96,11 +94,13 @@ impl BrokerConfig {
 
     /// Returns a notice if the system may remove the data, as with the `server.properties` that comes with Kafka.
     fn data_dir_notice(&self) -> Option<String> {
-        let emptied = EMPTIED_DIRECTORIES.into_iter().find(|emptied| self.data_dir.starts_with(emptied))?;
+        let (dir, emptied) = std::iter::once(&self.data_dir)
+            .chain(self.other_dirs())
+            .find_map(|dir| Some((dir, EMPTIED_DIRECTORIES.into_iter().find(|emptied| dir.starts_with(emptied))?)))?;
         Some(format!(
             "the data in {} may be lost, because the system cleans {emptied} at boot or periodically: stop the node, \
              move the directory, and update log.dirs",
-            self.data_dir.display()
+            dir.display()
         ))
     }
 
@@ -248,11 +248,6 @@ impl BrokerConfig {
         })
     }
 
-    fn directory_throttle_notice(&self) -> Option<String> {
-        self.explicit(DIRECTORY_THROTTLE)?;
-        Some(format!("{DIRECTORY_THROTTLE} has no effect, because a node has one data directory"))
-    }
-
     fn heartbeat_notice(&self) -> Option<String> {
         let interval = self.integer("broker.heartbeat.interval.ms");
         let session = self.integer("broker.session.timeout.ms");
@@ -378,7 +373,6 @@ mod tests {
                     "replica.selector.class=com.acme.Nearest is not supported, so consumers fetch from leaders",
                     "replication throttles take effect only if they are set dynamically, with kafka-configs: \
                      follower.replication.throttled.rate",
-                    "replica.alter.log.dirs.io.max.bytes.per.second has no effect, because a node has one data directory",
                 ],
             ),
             (format!("{member} broker.session.timeout.ms=4000"), &[]),

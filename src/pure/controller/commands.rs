@@ -57,6 +57,7 @@ use crate::ids::{BrokerId, LeaderEpoch, PartitionId, TopicId};
 use crate::log::journal::salvage::{LogEnd, LogEnds};
 use crate::security::Acl;
 use crate::stalls::Standing;
+use isr::Loss;
 use reassignments::ReassignmentRules;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -289,6 +290,16 @@ pub enum Command {
         /// versions do not tell it.
         #[serde(default)]
         log_ends: LogEnds,
+    },
+    /// As [`Self::LoseRecords`], after the disk of these replicas was replaced: the broker leaves them even if no other
+    /// replica can lead. Older versions refuse it.
+    LoseReplicas {
+        /// Node id of the broker.
+        broker: BrokerId,
+        /// Epoch of the broker's registration.
+        epoch: i64,
+        /// The partitions.
+        partitions: Vec<PartitionId>,
     },
     /// Elect leaders of these partitions.
     ElectLeaders {
@@ -527,7 +538,10 @@ fn evaluate_alone(image: &ClusterImage, command: &Command, context: &mut Context
         Command::UpdateVoter { voter, levels } => brokers::update_voter(image, voter, levels),
         Command::AlterIsr { leader, epoch, changes } => isr::alter(image, (*leader, *epoch), changes, context),
         Command::LoseRecords { broker, epoch, partitions, .. } => {
-            isr::lose_records(image, (*broker, *epoch), partitions, context)
+            isr::lose_records(image, (*broker, *epoch), partitions, Loss::Possible, context)
+        }
+        Command::LoseReplicas { broker, epoch, partitions } => {
+            isr::lose_records(image, (*broker, *epoch), partitions, Loss::Certain, context)
         }
         Command::ElectLeaders { election, partitions } => leaders::elect(image, *election, partitions, context),
         Command::ElectMissingLeaders => (leaders::elect_missing(image, context), Outcome::Done),

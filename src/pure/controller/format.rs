@@ -88,6 +88,7 @@ impl NewDirectory {
             directory_id: Some(partition_metadata::encode_id(TopicId(self.directory))),
             broker_epoch: None,
             voter_id: Some(voter_id(self.directory)),
+            is_one_of_several: false,
         };
         ("meta.properties".to_owned(), properties.encode().into())
     }

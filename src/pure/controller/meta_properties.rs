@@ -9,6 +9,7 @@
 //! coreline.format=1                  the directory's format level; 1 if the line is missing
 //! coreline.broker.epoch=7            epoch of the last registration under which a node served from the directory
 //! coreline.voter.id=9223372036854    number in Raft; missing if the node began as a cluster of its own
+//! coreline.log.dirs=several          the node has replicas in other directories, too
 //! ```
 
 use super::image::ClusterImage;
@@ -31,12 +32,15 @@ const DIRECTORY_ID: &str = "directory.id";
 const FORMAT: &str = "coreline.format";
 const BROKER_EPOCH: &str = "coreline.broker.epoch";
 const VOTER_ID: &str = "coreline.voter.id";
+/// Older versions do not know this key and refuse to start: they would take the replicas on other disks for empty.
+const LOG_DIRS: &str = "coreline.log.dirs";
 /// Stands in the file while an import into the directory is under way: no version starts on half of the topics.
 const IMPORT: &str = "coreline.import";
 /// The epoch of a registration becomes that of leaders, which has 31 bits and must be able to grow.
 const BROKER_EPOCHS: Range<i64> = 0..i32::MAX as i64;
 /// All keys that may be there. `broker.id` is in files of Kafka before KRaft.
-const KEYS: [&str; 8] = [VERSION, NODE_ID, "broker.id", CLUSTER_ID, DIRECTORY_ID, FORMAT, BROKER_EPOCH, VOTER_ID];
+const KEYS: [&str; 9] =
+    [VERSION, NODE_ID, "broker.id", CLUSTER_ID, DIRECTORY_ID, FORMAT, BROKER_EPOCH, VOTER_ID, LOG_DIRS];
 
 /// Files that Apache Kafka keeps beside its `meta.properties`: the first since its format command, the others since its
 /// first start. Coreline has no files with these names there.
@@ -63,6 +67,8 @@ pub struct MetaProperties {
     /// The directory's number in Raft; `None` for that of a node that began as a cluster of its own, which follows from
     /// the node id.
     pub voter_id: Option<u64>,
+    /// True if the directory is one of several of its node.
+    pub is_one_of_several: bool,
 }
 
 /// Why the file cannot be used.
@@ -136,7 +142,15 @@ impl MetaProperties {
             Some((wrong, _)) => return refuse(format!("{VOTER_ID} is {wrong}, expected a number of at least 1")),
         };
         let directory_id = directory_id.map(str::to_owned);
-        Ok(Self { node_id, cluster_id: cluster_id.to_owned(), directory_id, broker_epoch, voter_id })
+        let is_one_of_several = value(LOG_DIRS).is_some();
+        Ok(Self { node_id, cluster_id: cluster_id.to_owned(), directory_id, broker_epoch, voter_id, is_one_of_several })
+    }
+
+    /// Returns the contents for a new log directory of a node that has its metadata in another one.
+    #[must_use]
+    pub fn of_log_dir(node_id: i32, cluster_id: &str, directory_id: String) -> Self {
+        let (cluster_id, directory_id) = (cluster_id.to_owned(), Some(directory_id));
+        Self { node_id, cluster_id, directory_id, broker_epoch: None, voter_id: None, is_one_of_several: true }
     }
 
     /// Returns the text of the file.
@@ -151,6 +165,9 @@ impl MetaProperties {
         }
         if let Some(id) = self.voter_id {
             text += &format!("{VOTER_ID}={id}\n");
+        }
+        if self.is_one_of_several {
+            text += &format!("{LOG_DIRS}=several\n");
         }
         text
     }
@@ -227,6 +244,7 @@ mod tests {
             directory_id: Some("mdWpEb3pQ7SJIt9W5bKrMg".to_owned()),
             broker_epoch: None,
             voter_id: None,
+            is_one_of_several: false,
         }
     }
 
@@ -323,7 +341,7 @@ mod tests {
             broker_epoch in prop::option::of(BROKER_EPOCHS),
             voter_id in prop::option::of(1..u64::MAX),
         ) {
-            let properties = MetaProperties { node_id, cluster_id, directory_id, broker_epoch, voter_id };
+            let properties = MetaProperties { node_id, cluster_id, directory_id, broker_epoch, voter_id, is_one_of_several: node_id % 2 == 0 };
             prop_assert_eq!(MetaProperties::parse(properties.encode().as_bytes()), Ok(properties));
         }
 

@@ -228,7 +228,14 @@ mod tests {
     /// The `meta.properties` of voter 1, or of a directory that has joined others.
     fn owner(voter_id: Option<u64>) -> MetaProperties {
         let (directory_id, broker_epoch) = (None, None);
-        MetaProperties { node_id: 0, cluster_id: "the cluster".into(), directory_id, broker_epoch, voter_id }
+        MetaProperties {
+            node_id: 0,
+            cluster_id: "the cluster".into(),
+            directory_id,
+            broker_epoch,
+            is_one_of_several: false,
+            voter_id,
+        }
     }
 
     /// Creates one group for each entry.

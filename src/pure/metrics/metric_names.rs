@@ -130,11 +130,23 @@ families! {
     DiskFull Gauge "coreline_disk_full" []
         "1 while writes or metadata changes are rejected because the disk of the data directory is full, otherwise 0.";
     NodeProblem Gauge "coreline_node_problem" ["cause"]
-        "1 while the node has the problem named by the label, otherwise 0: stopped_core, hung_disk, fenced, full_disk, no_provider_keys or slow_disk.";
+        "1 while the node has the problem named by the label, otherwise 0: stopped_core, hung_disk, fenced, full_disk, no_provider_keys, slow_disk or offline_disk.";
     DiskFreeBytes Gauge "coreline_disk_free_bytes" []
         "Free space on the disk of the data directory.";
     DiskBytes Gauge "coreline_disk_size_bytes" []
         "Size of the disk of the data directory.";
+    LogDirState Gauge "coreline_log_dir_state" ["directory" "state"]
+        "1 for the state of a log directory, otherwise 0: online, offline, hung, full or slow. Only a node with several directories has the metrics about them.";
+    LogDirFreeBytes Gauge "coreline_log_dir_free_bytes" ["directory"]
+        "Free space on the disk of a log directory.";
+    LogDirBytes Gauge "coreline_log_dir_size_bytes" ["directory"]
+        "Size of the disk of a log directory.";
+    LogDirReplicas Gauge "coreline_log_dir_replicas" ["directory"]
+        "Replicas in a log directory.";
+    LogDirWrittenBytes Counter "coreline_log_dir_written_bytes_total" ["directory"]
+        "Bytes written to the journals and segments of a log directory.";
+    LogDirCordoned Gauge "coreline_log_dir_cordoned" ["directory"]
+        "1 while a log directory is in cordoned.log.dirs, otherwise 0.";
     Partitions Gauge "kafka_server_replicamanager_partitioncount" ["shard"]
         "Partitions.";
     LoadedPartitions Gauge "coreline_loaded_partitions" ["shard"]
@@ -283,7 +295,7 @@ families! {
     MetadataLag Gauge "kafka_server_brokermetadatametrics_last_applied_record_lag_ms" []
         "Milliseconds since this broker was last caught up with the active controller. Values up to 1,000 are normal, even without metadata changes. The value grows while the broker cannot reach the controller.";
     OfflineDirectories Gauge "kafka_log_logmanager_offlinelogdirectorycount" []
-        "1 while writes or metadata changes are rejected because the disk of the data directory is full, otherwise 0.";
+        "Directories that are offline, or reject writes because their disk is full.";
     ProduceRequests Counter "kafka_server_brokertopicmetrics_totalproducerequests" ["topic"]
         "Batches produced to the partitions of a topic.";
     FailedProduceRequests Counter "kafka_server_brokertopicmetrics_failedproducerequests" ["topic"]

@@ -98,6 +98,12 @@ impl Times {
         self.buckets[BOUNDS_NANOS.partition_point(|bound| *bound < nanos)] += count;
     }
 
+    /// Adds all times of `other`.
+    pub fn merge(&mut self, other: &Self) {
+        self.sum += other.sum;
+        self.buckets.iter_mut().zip(other.buckets).for_each(|(count, more)| *count += more);
+    }
+
     /// Returns the number of times.
     #[must_use]
     pub fn count(&self) -> u64 {

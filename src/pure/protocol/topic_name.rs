@@ -14,8 +14,16 @@ const DIRECTORY_NAME_LEN_MAX: usize = 255;
 
 /// The broker's own files and directories in the data directory. [`is_reserved`] refuses topics whose partitions would use
 /// one of these names. Add new entries here: a test compares this list with the directory of a started broker.
-pub const BROKER_ENTRIES: &[&str] =
-    &[".lock", "__cluster_metadata-0", "journal", "journal-laps", "meta.properties", "segment-lists"];
+pub const BROKER_ENTRIES: &[&str] = &[
+    ".lock",
+    "__cluster_metadata-0",
+    "journal",
+    "journal-laps",
+    "meta.properties",
+    "segment-lists",
+    "future-replicas",
+    "replica-placement",
+];
 
 /// Suffix of the directory of a deleted partition, until it is removed.
 pub const DELETED_SUFFIX: &str = "-delete";

@@ -27,7 +27,7 @@ impl<R: Runtime> LogStore<R> {
         id: PartitionId,
         records: BytesMut,
         origin: AppendOrigin,
-    ) -> impl Future<Output = Result<Appended, AppendError>> + 'static {
+    ) -> impl Future<Output = Result<Appended, AppendError>> + use<R> {
         self.append_transactional(id, records, origin, TxnAppend::default())
     }
 
@@ -39,7 +39,7 @@ impl<R: Runtime> LogStore<R> {
         records: BytesMut,
         origin: AppendOrigin,
         txn: TxnAppend,
-    ) -> impl Future<Output = Result<Appended, AppendError>> + 'static {
+    ) -> impl Future<Output = Result<Appended, AppendError>> + use<R> {
         let appending = self.append_timed(id, records, origin, txn);
         async move { appending.await.map(|(appended, _)| appended) }
     }
@@ -51,7 +51,7 @@ impl<R: Runtime> LogStore<R> {
         records: BytesMut,
         origin: AppendOrigin,
         txn: TxnAppend,
-    ) -> impl Future<Output = Result<(Appended, CommitTimes), AppendError>> + 'static {
+    ) -> impl Future<Output = Result<(Appended, CommitTimes), AppendError>> + use<R> {
         self.append_counted(id, records, origin, txn, None)
     }
 
@@ -64,7 +64,7 @@ impl<R: Runtime> LogStore<R> {
         origin: AppendOrigin,
         txn: TxnAppend,
         until_committed: Option<UntilCommitted>,
-    ) -> impl Future<Output = Result<(Appended, CommitTimes), AppendError>> + 'static {
+    ) -> impl Future<Output = Result<(Appended, CommitTimes), AppendError>> + use<R> {
         let (sender, receiver) = oneshot();
         let sender = AnswerSender::new(sender, until_committed);
         self.appender.submit_with(sender, id, Payload::Batch(records, txn), origin);
@@ -118,7 +118,7 @@ impl<R: Runtime> LogStore<R> {
         self: &Rc<Self>,
         markers: Vec<TxnMarker>,
         now_ms: i64,
-    ) -> impl Future<Output = Vec<Result<Offset, AppendError>>> + 'static {
+    ) -> impl Future<Output = Vec<Result<Offset, AppendError>>> + use<R> {
         self.appender.write_txn_markers(markers, now_ms)
     }
 

@@ -66,6 +66,22 @@ pub struct Survey {
 }
 
 impl Survey {
+    /// Adds the survey of another store of the same shard.
+    pub fn merge(&mut self, other: Self) {
+        self.partitions += other.partitions;
+        other.logs.into_entries().for_each(|(id, facts)| self.logs.insert(id, facts));
+        self.failed += other.failed;
+        self.failed_leaders += other.failed_leaders;
+        self.segments += other.segments;
+        self.open_transactions += other.open_transactions;
+        self.late += other.late;
+        self.intake = TopicIntake::merge(std::mem::take(&mut self.intake), other.intake);
+        self.uncleanable.extend(other.uncleanable);
+        self.compaction_waiting += other.compaction_waiting;
+        self.stats = self.stats.plus(other.stats);
+        self.flush_times.merge(&other.flush_times);
+    }
+
     fn look_at(&mut self, id: PartitionId, log: &Log, is_led: bool, late_before_ms: i64) {
         let segments = log.segments.len() as u64;
         self.segments += segments;

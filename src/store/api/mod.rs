@@ -7,5 +7,6 @@ mod moves;
 mod open;
 mod partitions;
 mod read;
+pub(crate) mod relocation;
 mod replicas;
 mod shutdown;

@@ -233,7 +233,7 @@ impl<R: Runtime> LogStore<R> {
         drop(rt.spawn(TaskGroup::Background, "retention", retention.clone().run()));
         lifecycle.notify_on_stop(high_watermarks.wakeup());
         drop(rt.spawn(TaskGroup::Background, "high watermarks", high_watermarks.clone().run()));
-        if options.shard == 0 {
+        if options.tidies_directory {
             drop(rt.spawn(TaskGroup::Background, "remove leftovers", directories.clone().remove_leftovers()));
         }
 
@@ -245,6 +245,7 @@ impl<R: Runtime> LogStore<R> {
             partitions,
             counters,
             activity,
+            turns,
             reserve,
             damage,
             cleaner_queue,

@@ -137,7 +137,9 @@ impl<R: Runtime> LogStore<R> {
     /// Tells the store which partitions this node has according to the metadata, at startup. The store logs the
     /// directories of other partitions once.
     pub fn partitions_known(&self, is_known: impl Fn(&str, i32) -> bool + 'static) {
-        self.directories.set_known(Box::new(is_known));
+        if self.options.tidies_directory {
+            self.directories.set_known(Box::new(is_known));
+        }
     }
 
     /// Assigns partitions that have records in the journal, but that this node does not have according to the metadata.

@@ -73,9 +73,9 @@ impl<R: Runtime> LogStore<R> {
         if found.is_empty() {
             return Ok(());
         }
-        tracing::info!(journals = found.len(), "the number of cores has changed; flushing the old journals");
+        tracing::info!(journals = found.len(), directory = %options.data_dir.display(), "flushing the old journals");
         for shard in found {
-            let options = StoreOptions { shard, ..options.clone() };
+            let options = StoreOptions { shard, tidies_directory: shard == 0, ..options.clone() };
             let store = LogStore::open(runtime.clone(), options).await?;
             store.lifecycle.set_draining();
             store.keep_unknown(|id| names(id).is_some());

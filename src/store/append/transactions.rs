@@ -38,7 +38,7 @@ impl<R: Runtime> Appender<R> {
         self: &Rc<Self>,
         markers: Vec<TxnMarker>,
         now_ms: i64,
-    ) -> impl Future<Output = Vec<Result<Offset, AppendError>>> + 'static {
+    ) -> impl Future<Output = Vec<Result<Offset, AppendError>>> + use<R> {
         let origin = AppendOrigin { acks: Acks::All, now_ms };
         self.repeat_markers(&markers, origin);
         let waits: Vec<_> = markers.into_iter().map(|m| self.submit(m.partition, Payload::Marker(m), origin)).collect();

@@ -202,8 +202,13 @@ impl<R: Runtime> SegmentLists<R> {
     /// Writes the lists of all partitions of this shard. An error is only logged, because the previous file stays
     /// valid.
     pub(crate) async fn write(&self) {
+        self.try_write().await;
+    }
+
+    /// As [`Self::write`]. Returns false if the file was not written.
+    pub(crate) async fn try_write(&self) -> bool {
         let _turn = self.turn.acquire(1).await;
-        self.write_locked().await;
+        self.write_locked().await
     }
 
     /// Writes the lists after segments were cut: the old list may end later than the log ever will. Once retention has
@@ -248,16 +253,16 @@ impl<R: Runtime> SegmentLists<R> {
         Some(now.or_else(older).unwrap_or_else(|| SegmentList { epoch, ..SegmentList::default() }))
     }
 
-    /// See [`Self::write`]. The caller has the turn.
-    async fn write_locked(&self) {
+    /// See [`Self::try_write`]. The caller has the turn.
+    async fn write_locked(&self) -> bool {
         if self.lifecycle.is_draining() || !self.lifecycle.is_running() {
-            return;
+            return false;
         }
         self.written.set(self.rt.now());
         let reset = self.reset.borrow().clone();
         // Nor may a load after a crash take the high watermark of an earlier replica for that of the new one.
         if !reset.is_empty() && !self.high_watermarks.write().await {
-            return;
+            return false;
         }
         let written = async {
             self.read_locked().await;
@@ -293,6 +298,7 @@ impl<R: Runtime> SegmentLists<R> {
                 }
             }
         }
+        !self.has_failed.get()
     }
 
     /// Reads the files of all shards, unless that has been done.

@@ -15,6 +15,8 @@ pub(crate) struct Segments {
     list: Vec<Segment>,
     /// Changes when bytes that a reader may be using are removed or replaced.
     generation: u64,
+    /// The last generation that began otherwise than with the removal of the oldest segments.
+    version: u64,
     hints: Hints,
     /// Differs between partitions, so that their segments do not all roll at once (`segment.jitter.ms`).
     jitter_salt: u32,
@@ -33,12 +35,12 @@ impl Deref for Segments {
 impl Segments {
     pub(super) fn new(list: Vec<Segment>) -> Self {
         assert!(!list.is_empty(), "a log has a segment");
-        Self { list, generation: 0, hints: Hints::default(), jitter_salt: 0, close_active: false }
+        Self { list, generation: 0, version: 0, hints: Hints::default(), jitter_salt: 0, close_active: false }
     }
 
     /// Ends the load of the log. No log of this shard has had `generation`.
     pub(crate) fn loaded(&mut self, generation: u64) {
-        self.generation = generation;
+        self.reads_outdated(generation);
     }
 
     /// Sets what makes the segments of this log roll at other times than those of others (`segment.jitter.ms`).
@@ -171,7 +173,7 @@ impl Segments {
         let had_index = old.iter().any(|s| s.txn_file != TxnFile::Missing);
         self.list.splice(first..first + bases.len(), [new]);
         self.hints.clear();
-        self.generation = generation;
+        self.reads_outdated(generation);
         (self.list[first + 1].base, had_index)
     }
 
@@ -182,7 +184,12 @@ impl Segments {
 
     /// Notes that files are about to change: reads in progress may get outdated bytes.
     pub(crate) fn reads_outdated(&mut self, generation: u64) {
-        self.generation = generation;
+        (self.generation, self.version) = (generation, generation);
+    }
+
+    /// Returns a number that changes when flushed bytes of a segment that stays are replaced.
+    pub(crate) fn version(&self) -> u64 {
+        self.version
     }
 
     /// Returns the position of the batch that holds `offset` in the segment at `base`, if a read stopped there.

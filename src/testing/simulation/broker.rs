@@ -6,12 +6,13 @@ use crate::topics::ServerNumber;
 use crate::world::{PORT, World, fail, server_name};
 use coreline::broker::cores::connection_steering::SteeringRules;
 use coreline::broker::cores::messages::BrokerMesh;
+use coreline::broker::disks::{Disks, Trouble};
 use coreline::broker::fatal::ExitReason;
 use coreline::broker::server::{Node, ServerError, run_shard};
 use coreline::config::BrokerConfig;
 use coreline::controller::core_balancing::BalanceRules;
 use coreline::controller::format::NewFile;
-use coreline::controller::meta_properties::MetaProperties;
+use coreline::controller::meta_properties::{MetaProperties, new_id};
 use coreline_io::Monotonic;
 use coreline_io::sim::{CrashKind, NodeExit, SimNode, SimRng, exit_node};
 use coreline_shards::ShutdownHandle;
@@ -19,11 +20,12 @@ use coreline_shards::sim::{SimShardError, start};
 use std::cell::RefCell;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-const DATA_DIR: &str = "/data/coreline";
+/// The directory with the metadata.
+pub(crate) const DATA_DIR: &str = "/data/coreline";
 /// Files in the ring of a shard's journal.
 const JOURNAL_FILES: usize = 4;
 /// The longest start, in virtual time. Disk operations take tens of microseconds.
@@ -44,6 +46,7 @@ struct Process {
     config: Arc<BrokerConfig>,
     shutdown: ShutdownHandle,
     ready: Arc<AtomicBool>,
+    disks: Arc<OnceLock<Arc<Disks>>>,
     /// The result of the shards' main functions, once they have returned.
     ended: Ended,
 }
@@ -58,6 +61,9 @@ pub(crate) struct Host {
     /// Further reasons for which they may end a process that is still starting.
     pub(crate) may_not_start: Vec<ExitReason>,
     pub(crate) shards: usize,
+    pub(crate) log_dirs: Vec<&'static str>,
+    /// A process with an offline disk goes on. Otherwise it is restarted, as an operator would do after a repair.
+    pub(crate) keeps_offline_disks: bool,
     /// [`Hosts::pass`] does not start a process before this time.
     starts_at: Monotonic,
     /// The settings name no other server, although there may be some.
@@ -83,7 +89,8 @@ fn config(scenario: &Scenario, host: &Host) -> BrokerConfig {
     ]);
     let cleaner = &scenario.cleaner;
     let cleaner = [
-        ("log.dirs", DATA_DIR.to_owned()),
+        ("log.dirs", host.log_dirs.join(",")),
+        ("metadata.log.dir", DATA_DIR.to_owned()),
         ("log.cleaner.backoff.ms", cleaner.backoff_ms.to_string()),
         ("log.cleaner.dedupe.buffer.size", cleaner.dedupe_buffer_bytes.to_string()),
         ("log.cleaner.io.buffer.size", cleaner.io_buffer_bytes.to_string()),
@@ -100,7 +107,6 @@ fn config(scenario: &Scenario, host: &Host) -> BrokerConfig {
     config.open_files = scenario.open_files;
     config.retention_check_interval = Duration::from_millis(scenario.cleaner.retention_check_ms);
     config.num_partitions = 1 + shards as i32 % NUM_PARTITIONS_MAX;
-    config.data_dir = PathBuf::from(DATA_DIR);
     (host.tune)(&mut config);
     config
 }
@@ -110,7 +116,21 @@ impl Host {
         let shards = world.scenario.cluster.as_ref().map_or(world.scenario.shards, |c| c.servers[server].shards);
         let (may_exit_with, may_not_start, starts_at) = (Vec::new(), Vec::new(), Monotonic::default());
         let (world, process, is_alone, added) = (world.clone(), None, false, Vec::new());
-        Self { world, server, process, may_exit_with, may_not_start, shards, starts_at, is_alone, added, tune: |_| () }
+        let (log_dirs, keeps_offline_disks) = (world.scenario.log_dirs.to_vec(), false);
+        Self {
+            world,
+            server,
+            process,
+            may_exit_with,
+            may_not_start,
+            shards,
+            log_dirs,
+            keeps_offline_disks,
+            starts_at,
+            is_alone,
+            added,
+            tune: |_| (),
+        }
     }
 
     pub(crate) fn node(&self) -> &SimNode {
@@ -162,6 +182,7 @@ impl Host {
         let interval = Duration::from_millis(if self.world.is_cluster() { 100 } else { 10 });
         let (stay, busy) = (Duration::from_millis(50), Duration::ZERO);
         node.balance = scenario.balances().then_some(BalanceRules { interval, stay, busy });
+        let disks = node.disks.clone();
         let shards = start::<BrokerMesh, _, _, _>(self.node(), self.shards, move |ctx| run_shard(ctx, node.clone()));
         let shutdown = shards.shutdown.clone();
         let ended: Ended = Rc::default();
@@ -170,7 +191,7 @@ impl Host {
             let result = shards.join().await;
             end.replace(Some(result));
         }));
-        self.process = Some(Process { config, shutdown, ready, ended });
+        self.process = Some(Process { config, shutdown, ready, disks, ended });
     }
 
     /// Adds a setting to the server's file. A process that runs reads the file again, as SIGHUP has it do.
@@ -253,6 +274,7 @@ impl Host {
             self.node().restart();
             return;
         }
+        self.check_disks();
         let ended = self.process.as_ref().and_then(|p| p.ended.take());
         let Some(result) = ended else { return };
         if let Err(error) = &result {
@@ -262,6 +284,23 @@ impl Host {
         }
         self.end(CrashKind::Kill);
         self.node().restart();
+    }
+
+    /// Returns what is wrong with the first configured disk that is offline.
+    pub(crate) fn offline_disk(&self) -> Option<String> {
+        let dirs = &self.process.as_ref()?.disks.get()?.dirs;
+        dirs.iter().find(|dir| dir.is_configured() && !dir.is_online()).map(|dir| dir.describe(Trouble::Offline))
+    }
+
+    /// Fails the run if a disk is offline although no fault may end the process.
+    fn check_disks(&self) {
+        let Some(process) = self.process.as_ref().filter(|_| !self.keeps_offline_disks) else { return };
+        if let Some(why) = self.offline_disk().filter(|_| !process.shutdown.is_requested()) {
+            if self.may_exit_with.is_empty() && self.may_not_start.is_empty() {
+                fail(format!("{}: {why}", self.name()));
+            }
+            self.ask_to_stop();
+        }
     }
 
     fn exited(&self, code: i32, message: &str) {
@@ -281,8 +320,28 @@ impl Host {
         self.node().files().into_iter().filter_map(copy).collect()
     }
 
-    /// Replaces the data directory by a newly formatted one, or by a copy. No process may run.
+    /// Replaces the data directory by a newly formatted one, or by a copy, and all other disks by new ones. No process may run.
     pub(crate) fn replace_directory(&self, files: Vec<NewFile>) {
+        self.replace_metadata(files);
+        self.other_dirs().for_each(|dir| self.replace_disk(dir));
+    }
+
+    /// Returns the log directories apart from that of the metadata.
+    pub(crate) fn other_dirs(&self) -> impl Iterator<Item = &'static str> {
+        self.log_dirs.iter().copied().filter(|dir| *dir != DATA_DIR)
+    }
+
+    /// Mounts an empty disk, and does what `coreline storage add-disk` does.
+    pub(crate) fn replace_disk(&self, dir: &str) {
+        let (owner, rng) = (self.properties(), self.world.rng());
+        let id = new_id(|| std::array::from_fn(|_| rng.below(256) as u8));
+        let file = MetaProperties::of_log_dir(owner.node_id, &owner.cluster_id, id).encode();
+        self.node().remove_path(dir);
+        self.node().put_file(Path::new(dir).join("meta.properties"), file.as_bytes());
+    }
+
+    /// Replaces only the directory with the metadata.
+    pub(crate) fn replace_metadata(&self, files: Vec<NewFile>) {
         assert!(self.process.is_none(), "a running server has its directory locked");
         self.node().remove_path(DATA_DIR);
         for (path, contents) in files {
@@ -292,10 +351,14 @@ impl Host {
 
     /// Returns the id of the cluster to which the data directory belongs.
     pub(crate) fn cluster_id(&self) -> String {
+        self.properties().cluster_id
+    }
+
+    pub(crate) fn properties(&self) -> MetaProperties {
         let file = self.node().file_contents(Path::new(DATA_DIR).join("meta.properties"));
         let properties = file.map(|file| MetaProperties::parse(&file));
         match properties {
-            Some(Ok(properties)) => properties.cluster_id,
+            Some(Ok(properties)) => properties,
             other => fail(format!("{}: meta.properties: {other:?}", self.name())),
         }
     }
@@ -303,7 +366,7 @@ impl Host {
     /// Removes the directory of a partition, as a damaged file system may do. No process may run.
     pub(crate) fn lose_partition(&self, directory: &str) {
         assert!(self.process.is_none(), "a running server has its directory locked");
-        let is_removed = self.node().remove_path(Path::new(DATA_DIR).join(directory));
+        let is_removed = self.log_dirs.iter().any(|dir| self.node().remove_path(Path::new(dir).join(directory)));
         assert!(is_removed, "{} has no {directory}", self.name());
     }
 
@@ -316,11 +379,18 @@ impl Host {
         }
     }
 
-    /// Comes back with an empty disk, formatted for the same cluster.
+    /// Comes back with an empty disk, formatted for the same cluster. Of several disks, it loses all or any one.
     pub(crate) fn lose_disk(&mut self, rng: &SimRng, down: Duration) {
         let cluster_id = self.cluster_id();
         self.crash_for(false, down);
-        self.replace_directory(later_directory(self.server, &cluster_id, rng));
+        let others: Vec<&str> = self.other_dirs().collect();
+        let lost = if others.is_empty() { 0 } else { rng.index(others.len() + 2) };
+        self.world.trace(|| format!("{} loses number {lost} of: all disks, the metadata, {others:?}", self.name()));
+        match lost {
+            0 => self.replace_directory(later_directory(self.server, &cluster_id, rng)),
+            1 => self.replace_metadata(later_directory(self.server, &cluster_id, rng)),
+            other => self.replace_disk(others[other - 2]),
+        }
     }
 }
 

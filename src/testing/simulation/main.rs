@@ -38,6 +38,8 @@ mod committed;
 mod consumer;
 mod consumer_member;
 mod cycles;
+mod disk_tests;
+mod disks;
 mod epochs;
 mod failover;
 mod finale;

@@ -1,7 +1,8 @@
 //! Causes the faults of a scenario, one after another. In a cluster, each happens to a random server, and what affects the
 //! network, a process or a clock may last until the next fault is over.
 
-use crate::broker::{Host, Hosts};
+use crate::broker::{DATA_DIR, Host, Hosts};
+use crate::disks::Sickness;
 use crate::replicas;
 use crate::scenario::{Fault, pick};
 use crate::topics::ServerNumber;
@@ -172,6 +173,7 @@ impl Nemesis {
                 }
             }
             Fault::Grow => self.hosts.grow(&self.rng).await,
+            Fault::OneDisk(sickness) => self.one_disk(at, sickness).await,
         }
     }
 
@@ -221,6 +223,28 @@ impl Nemesis {
         self.host(at).node().disk_faults(DiskFaults::clear);
         // Slow operations that have begun still take their time.
         self.hosts.pass(ms(2000)).await;
+        self.world.reached_again();
+    }
+
+    /// Only the last online log directory may end the process. It may also crash, and start without the disk.
+    async fn one_disk(&mut self, at: ServerNumber, sickness: Sickness) {
+        let dir = pick(&self.rng, &self.host(at).other_dirs().collect::<Vec<_>>());
+        self.world.cut_off();
+        self.hosts.all[at].keeps_offline_disks = true;
+        // The first startup needs all disks.
+        self.hosts.all[at].may_not_start = vec![ExitReason::DataDirectory];
+        self.host(at).node().disk_faults(|faults| sickness.cause(faults, dir));
+        self.pass_a_while().await;
+        if self.rng.one_in(3) {
+            self.crash(at, !self.world.scenario.written && self.rng.one_in(2)).await;
+            self.change_shards(at);
+            self.pass_a_while().await;
+        }
+        self.host(at).node().disk_faults(DiskFaults::clear);
+        self.hosts.pass(ms(2000)).await;
+        self.hosts.all[at].keeps_offline_disks = false;
+        self.hosts.pass(ms(1)).await;
+        self.hosts.all[at].may_not_start.clear();
         self.world.reached_again();
     }
 
@@ -354,7 +378,10 @@ impl Nemesis {
     }
 
     fn used(&self, at: ServerNumber) -> u64 {
-        self.host(at).node().files().iter().map(|(_, len)| *len).sum()
+        let files = self.host(at).node().files();
+        let on = |dir: &str| files.iter().filter(|(path, _)| path.starts_with(dir)).map(|(_, len)| *len).sum();
+        // All disks have the same capacity.
+        self.host(at).other_dirs().map(on).fold(on(DATA_DIR), u64::max)
     }
 
     async fn has_room(&mut self, at: ServerNumber) {
@@ -388,7 +415,7 @@ impl Nemesis {
         let until = self.world.handle.now().plus(ms(10 + self.rng.below(200)));
         while self.world.handle.now() < until {
             self.hosts.all[at].check_exit();
-            if !self.host(at).is_ready() {
+            if !self.host(at).is_ready() || self.host(at).offline_disk().is_some() {
                 // A broker that starts again reads more, and other partitions may be affected.
                 self.world.only_unreadable.set(None);
             }

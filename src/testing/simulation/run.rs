@@ -5,6 +5,7 @@ use crate::auditor;
 use crate::broker::Hosts;
 use crate::committed;
 use crate::consumer::{Consumer, Until};
+use crate::disks;
 use crate::finale::{self, Finale};
 use crate::group_oracle::GroupOracle;
 use crate::groups;
@@ -73,6 +74,7 @@ impl fmt::Display for Summary {
 pub(crate) fn scenario(seed: u64) -> Scenario {
     let choice = choice();
     let scenario = without_finale(seed, choice);
+    let scenario = disks::choose(seed, scenario, choice.disks);
     let has_event_times = SimRng::new(seed ^ OF_EVENT_TIMES).one_in(EVENT_TIMES_ONE_IN);
     Scenario { finale: Finale::choose(seed, &scenario, choice.finale), has_event_times, ..scenario }
 }
@@ -96,6 +98,8 @@ struct Choice {
     clusters: bool,
     /// Partitions have several replicas in all clusters with several brokers.
     replicas: bool,
+    /// All servers have several disks.
+    disks: bool,
     /// All seeds have this finale.
     finale: Option<Finale>,
 }
@@ -108,13 +112,14 @@ fn choice() -> Choice {
             "none" => choice.faults = Some(Bias::None),
             "recovery" => choice.faults = Some(Bias::Recovery),
             "disk" => choice.faults = Some(Bias::Disk),
+            "jbod" => choice.disks = true,
             "cluster" => choice.clusters = true,
             "replicas" => (choice.clusters, choice.replicas) = (true, true),
             _ => match Finale::named(name) {
                 Some(finale) => choice.finale = Some(finale),
                 None => panic!(
-                    "CORELINE_BIAS={names}: expected none, recovery or disk; cluster or replicas; or a finale, such as \
-                     kills; or one of each"
+                    "CORELINE_BIAS={names}: expected none, recovery or disk; cluster or replicas; jbod; or a finale, such \
+                     as kills; or one of each"
                 ),
             },
         }
@@ -212,6 +217,10 @@ async fn play(world: &Rc<World>, transaction_oracle: &Rc<RefCell<TransactionOrac
             for number in 0..world.scenario.half_sent {
                 world.doing(&format!("half-sent-{number}"), "starting");
                 spawn(Box::pin(half_sent::sends(world.clone(), number)));
+            }
+            if let Some(pause_us_max) = world.scenario.disk_moves_us_max {
+                world.doing(disks::MOVER, "starting");
+                spawn(Box::pin(disks::moves(world.clone(), pause_us_max)));
             }
             if let Some(pause_us_max) = world.scenario.moves_us_max {
                 world.doing("mover", "starting");

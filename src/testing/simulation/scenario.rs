@@ -1,8 +1,10 @@
 //! The choices of one seed: the size of the broker, its settings, the topics, the clients, the faults. `cluster` has those
 //! that only clusters need.
 
+use crate::broker::DATA_DIR;
 use crate::cleanup::Cleanup;
 use crate::cluster::ClusterPlan;
+use crate::disks::Sickness;
 use crate::finale::Finale;
 use crate::groups::GroupPlan;
 use crate::records::Codec;
@@ -57,18 +59,20 @@ pub(crate) enum Fault {
     EmptyDisk,
     /// A server that was a cluster of its own gets others beside it.
     Grow,
+    /// One of several disks, other than that of the metadata, is sick for a while.
+    OneDisk(Sickness),
 }
 
 impl Fault {
     /// Returns true if the fault may affect all files.
     pub(crate) fn is_of_whole_disk(self) -> bool {
-        let fails = matches!(self, Self::FailingDisk { .. } | Self::FailingReads { .. });
+        let fails = matches!(self, Self::FailingDisk { .. } | Self::FailingReads { .. } | Self::OneDisk(_));
         fails || matches!(self, Self::FullDisk | Self::AlmostFullDisk | Self::NoInodes)
     }
 
     /// Returns true if a server, or a part of it, stands still for a while.
     pub(crate) fn is_stall(self) -> bool {
-        matches!(self, Self::Pause | Self::HungDisk | Self::VerySlowDisk | Self::StoppedCore)
+        matches!(self, Self::Pause | Self::HungDisk | Self::VerySlowDisk | Self::StoppedCore | Self::OneDisk(_))
     }
 }
 
@@ -199,6 +203,10 @@ pub(crate) struct Scenario {
     pub(crate) cluster: Option<ClusterPlan>,
     /// What happens after the last fault, if there is more.
     pub(crate) finale: Option<Finale>,
+    /// The value of `log.dirs` on every server.
+    pub(crate) log_dirs: &'static [&'static str],
+    /// The longest pause between two moves of replicas to other disks; `None` if there are none.
+    pub(crate) disk_moves_us_max: Option<u64>,
 }
 
 pub(crate) fn pick<T: Copy>(rng: &SimRng, of: &[T]) -> T {
@@ -246,6 +254,8 @@ impl Scenario {
             request_bytes: pick(rng, &[None, Some(100_000), Some(10 << 20)]),
             cluster: None,
             finale: None,
+            log_dirs: &[DATA_DIR],
+            disk_moves_us_max: None,
         }
     }
 }

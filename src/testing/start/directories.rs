@@ -47,7 +47,9 @@ fn topics_cannot_use_the_names_of_the_brokers_own_files() {
         assert!(said.contains("UNKNOWN_TOPIC_OR_PARTITION"), "{said}");
     }
     node.stop();
-    assert_eq!(own(), known, "after a clean stop");
+    let unused: Vec<String> = known.difference(&own()).cloned().collect();
+    assert_eq!(unused, ["future-replicas", "replica-placement"], "only a node with several disks has these");
+    assert!(own().is_subset(&known), "after a clean stop: {:?}", own());
 }
 
 #[test]

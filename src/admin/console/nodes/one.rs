@@ -43,6 +43,7 @@ fn about(node: &Node<'_>) -> Markup {
         known.extend(told.directories.iter().map(|directory| {
             let size = |count: i64| bytes(u64::try_from(count).unwrap_or(0));
             let room = directory.bytes.map(|(free, total)| format!(": {} of {} free", size(free), size(total)));
+            let room = room.or_else(|| directory.is_offline.then(|| ": offline".to_owned()));
             ("Log directory", html! { span.mono { (directory.path) } (room.unwrap_or_default()) })
         }));
     }

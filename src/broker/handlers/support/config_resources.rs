@@ -4,7 +4,8 @@ use super::metadata_access::MetadataAccess;
 use crate::controller::settings::dynamic_values;
 use coreline_io::Runtime;
 use coreline_pure::config::{
-    ConfigError, Described, Source, describe_broker, describe_group, describe_topic, validate_effective, validate_group,
+    CORDONED_KEY, ConfigError, Described, Source, describe_broker, describe_group, describe_topic, validate_effective,
+    validate_group,
 };
 use coreline_pure::controller::ClusterImage;
 use coreline_pure::controller::commands::ResourceRef;
@@ -179,6 +180,19 @@ pub(in crate::handlers) fn validate_change<R: Runtime>(
         ResourceRef::Topic(_) => {
             validate_effective(node.config, dynamic_values(image, node.node_id()), &own).map_err(invalid)
         }
-        ResourceRef::Broker(_) => Ok(()),
+        // A controller does not know the directories of other brokers.
+        ResourceRef::Broker(id) => match (own.get(CORDONED_KEY), id) {
+            (Some(_), None) => refuse(
+                ErrorCode::InvalidRequest,
+                format!(
+                    "Cannot update these configs at default cluster level, broker id must be specified: Set({CORDONED_KEY})"
+                ),
+            ),
+            (Some(value), Some(id)) if *id == node.node_id() => node
+                .config
+                .check_cordoned(value)
+                .map_err(|error| CommandError::new(ErrorCode::InvalidRequest, error.to_string())),
+            _ => Ok(()),
+        },
     }
 }

@@ -5,7 +5,7 @@ use coreline_io::{Clock, TaskGroup, Tasks};
 use coreline_pure::error_code::ErrorCode;
 use coreline_pure::ids::{Offset, PartitionId, PartitionIndex};
 use coreline_pure::protocol::codec::text;
-use coreline_store::{Isolation, LogStore, ReadRequest};
+use coreline_store::{Isolation, ReadRequest};
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
 use kafka_protocol::messages::{FetchRequest, FetchResponse};
 use std::rc::Rc;
@@ -199,7 +199,7 @@ fn min_bytes_counts_records_beyond_the_size_limits() {
 }
 
 /// Returns the first partition of the topic, and the store that has it.
-fn first_partition(node: &Node) -> (PartitionId, Rc<LogStore<SimRuntime>>) {
+fn first_partition(node: &Node) -> (PartitionId, Rc<crate::disks::Stores<SimRuntime>>) {
     let id = node.image().topic("t").unwrap().partition_id(0);
     let cores = node.handlers.borrow();
     let mut stores = cores.iter().map(|core| &core.shard().store);
@@ -233,7 +233,7 @@ fn a_fetch_that_waits_for_more_holds_no_records() {
             ReadRequest { offset: Offset(0), max_bytes: 1 << 20, at_least_one: true, isolation, current_leader_epoch };
         let records = store.read(id, all).await.unwrap().records;
         // The log frees what it has in memory.
-        store.truncate(id, Offset(1)).await.unwrap();
+        store.store_of(id).truncate(id, Offset(1)).await.unwrap();
         let free = records.iter().filter(|records| records.is_unique()).count();
         assert_eq!((free, records.len()), (2, 2), "only this test holds them");
         assert_eq!(node.waiting_fetches(), 1);

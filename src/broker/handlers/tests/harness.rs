@@ -342,7 +342,7 @@ impl Node {
                     id: ctx.shard,
                     shards: ctx.shards,
                     config,
-                    store,
+                    store: crate::disks::Stores::one(store),
                     mesh: ctx.mesh.clone(),
                     peers: Peers::new(runtime.clone(), Blocking::inline(), format!("broker-{id}")),
                     controller,

@@ -42,7 +42,7 @@ async fn append(node: &Node, value: &str, producer: Option<(i64, i32)>) {
     let records = BytesMut::from(&builder.build(Offset(0), LeaderEpoch(-1))[..]);
     let origin = AppendOrigin { acks: Acks::Local, now_ms: TIME };
     let txn = TxnAppend { guard, by_coordinator: false };
-    store.append_transactional(partition, records, origin, txn).await.expect("appended");
+    store.append_timed(partition, records, origin, txn).await.expect("appended");
 }
 
 async fn end(client: &mut Client, topic: &str, producer: i64, coordinator_epoch: i32, commit: bool) -> i16 {

@@ -1,13 +1,15 @@
 //! Formats the data directory of a node: one that is a cluster of its own, or one of several.
 
+use super::add_disk::format_log_dir;
 use super::first_users::first_users;
 use super::first_voters::{Flags, Purpose, purpose};
 use crate::kafka::ToolResult;
 use crate::kafka::release_versions::{find, level_name, levels, parse_level};
 use crate::log::data_dir::{META_PROPERTIES, METADATA, lock, names, properties, random_bytes, topics, write_file};
+use crate::log::node_directories::NodeDirectories;
 use crate::secret_text::SecretText;
 use bytes::Bytes;
-use coreline_pure::config::BrokerConfig;
+use coreline_pure::config::{BrokerConfig, is_same_path};
 use coreline_pure::controller::MetadataRecord;
 use coreline_pure::controller::features::{FEATURES, Feature, FeatureLevels, KRAFT_VERSION, METADATA_VERSION};
 use coreline_pure::controller::format::{FIRST_USERS, NewDirectory, NewFile, first_users_file};
@@ -16,6 +18,7 @@ use coreline_pure::controller::raft_log::{decode_snapshot, first_log, has_log, i
 use coreline_pure::controller::records::encode_records;
 use coreline_pure::controller::security::SecurityChange;
 use coreline_pure::controller::voters::{first_voter_id, parse_directory_id};
+use coreline_pure::disks::METADATA_LINK;
 use coreline_pure::ids::BrokerId;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -68,10 +71,16 @@ pub(super) fn format(args: &Format, config: &BrokerConfig) -> Result<String, Str
     // Before the lock, which is a file: the directory may be one of Apache Kafka.
     properties(directory)?;
     let _lock = lock(directory)?;
+    let version = level_name(METADATA_VERSION, levels.level(METADATA_VERSION));
     if let Some(found) = properties(directory)? {
         check(&found, &directory.join(META_PROPERTIES), config, id)?;
         if args.ignore_formatted {
-            return Ok("All of the log directories are already formatted.\n".to_owned());
+            let said = format_others(config, id, &version)?;
+            return Ok(if said.is_empty() {
+                "All of the log directories are already formatted.\n".to_owned()
+            } else {
+                said
+            });
         }
         return Err(format!(
             "Log directory {} is already formatted. Use --ignore-formatted to ignore this directory and format the \
@@ -79,7 +88,16 @@ pub(super) fn format(args: &Format, config: &BrokerConfig) -> Result<String, Str
             directory.display()
         ));
     }
+    if let Some(used) = config.other_dirs().find(|other| other.join(METADATA_LINK).exists()) {
+        return Err(format!(
+            "{shown} is not formatted, but the node has used the log directory {}. If the disk of {shown} is not \
+             mounted, mount it. If it was replaced, run `coreline storage add-disk --config FILE {shown}`",
+            used.display(),
+            shown = directory.display()
+        ));
+    }
     let has_metadata = keeps_metadata(directory, &purpose, id)?;
+    let others = format_others(config, id, &version)?;
     if !users.is_empty() && !config.quorum.is_controller {
         tracing::warn!(
             "--add-scram has no effect here: initial credentials come from the controllers that bootstrap the cluster"
@@ -94,8 +112,33 @@ pub(super) fn format(args: &Format, config: &BrokerConfig) -> Result<String, Str
         fs::create_dir_all(parent).and_then(|()| write_file(&path, &contents)).map_err(failed)?;
     }
     let kind = args.flags.kind_of(&purpose);
-    let version = level_name(METADATA_VERSION, levels.level(METADATA_VERSION));
-    Ok(format!("Formatting {kind} {} with {METADATA_VERSION} {version}.\n", directory.display()))
+    Ok(format!("Formatting {kind} {} with {METADATA_VERSION} {version}.\n{others}", directory.display()))
+}
+
+/// Formats the log directories that do not hold the metadata, and returns what to print. Unlike Kafka, it skips those that
+/// the node has used: startup scripts run the command, and the directory may be a mount point without its disk.
+fn format_others(config: &BrokerConfig, cluster_id: &str, version: &str) -> Result<String, String> {
+    let (node, mut new, mut said) = (NodeDirectories::of(&config.data_dir), Vec::new(), String::new());
+    for directory in config.other_dirs() {
+        let absolute = std::path::absolute(directory).unwrap_or_else(|_| directory.clone());
+        let is_known = node.others().any(|(known, _)| is_same_path(known, &absolute));
+        match properties(directory) {
+            Ok(Some(found)) => check(&found, &directory.join(META_PROPERTIES), config, cluster_id)?,
+            Ok(None) if !is_known => new.push(directory),
+            Err(problem) if !is_known => return Err(problem),
+            _ => {
+                said += &format!(
+                    "Skipping {}, whose disk is missing. If it was replaced, run `coreline storage add-disk`.\n",
+                    directory.display()
+                );
+            }
+        }
+    }
+    for directory in new {
+        format_log_dir(directory, config.node_id, cluster_id)?;
+        said += &format!("Formatting data directory {} with {METADATA_VERSION} {version}.\n", directory.display());
+    }
+    Ok(said)
 }
 
 /// Returns the files of the directory. `meta.properties` comes last: without it, the directory is not formatted.
@@ -112,7 +155,14 @@ fn new_files(
         Purpose::Alone => {
             let log = first_log(first_voter_id(node), first_records(cluster_id, levels, users));
             let (cluster_id, directory_id) = (cluster_id.to_owned(), Some(directory_id));
-            let properties = MetaProperties { node_id, cluster_id, directory_id, broker_epoch: None, voter_id: None };
+            let properties = MetaProperties {
+                node_id,
+                cluster_id,
+                directory_id,
+                broker_epoch: None,
+                voter_id: None,
+                is_one_of_several: false,
+            };
             return vec![
                 (format!("{METADATA}/{}", log_name(0)), log),
                 (META_PROPERTIES.to_owned(), properties.encode().into()),
@@ -307,7 +357,7 @@ mod tests {
     fn a_directory_is_formatted_once() {
         let root = tempfile::tempdir().expect("a directory");
         let directory = root.path().join("data");
-        assert_eq!(info(&directory).0, format!("Found problem:\n  {} does not exist\n\n", directory.display()));
+        assert_eq!(info(&[&directory]).0, format!("Found problem:\n  {} does not exist\n\n", directory.display()));
         let done = formatted(&directory, "-t my-cluster --standalone").expect("formats");
         let shown = directory.display();
         let kind = "dynamic metadata voter directory";
@@ -315,7 +365,7 @@ mod tests {
         assert_eq!(files(&directory), [".lock", METADATA, META_PROPERTIES]);
         let image = topics(&directory);
         assert_eq!((image.cluster_id.as_str(), image.features), ("my-cluster", FeatureLevels::default()));
-        let (out, is_good) = info(&directory);
+        let (out, is_good) = info(&[&directory]);
         let id = properties(&directory).expect("whole").expect("there").directory_id.expect("an id");
         let metadata = format!("{{cluster.id=my-cluster, directory.id={id}, node.id=3, version=1}}");
         assert_eq!(out, format!("Found log directory:\n  {shown}\n\nFound metadata: {metadata}\n\n"));
@@ -336,7 +386,7 @@ mod tests {
         let other = formatted(root.path(), "-t b").expect_err("there is metadata");
         assert!(other.contains("another cluster"), "{other}");
         formatted(root.path(), "-t a").expect("formats");
-        assert!(info(root.path()).1);
+        assert!(info(&[root.path()]).1);
     }
 
     #[test]
@@ -347,7 +397,7 @@ mod tests {
         assert_eq!(done, format!("Formatting metadata directory {} with metadata.version 4.2-IV1.\n", one.display()));
         assert_eq!(files(&one.join(METADATA)), [log_name(0)], "it has no metadata yet");
         let found = properties(&one).expect("whole").expect("there");
-        assert!(found.voter_id.is_some() && info(&one).1, "{found:?}");
+        assert!(found.voter_id.is_some() && info(&[&one]).1, "{found:?}");
 
         let id = "JEXY6aqzQY-32P5TStzaFg";
         let list = format!("-t a -I 3@c3:9093:{id},4@c4:9093:MvDxzVmcRsaTz33bUuRU6A");
@@ -427,7 +477,7 @@ mod tests {
         let refused = formatted(root.path(), "-t a -g").expect_err("a directory of Kafka");
         assert!(refused.contains("a data directory of Apache Kafka"), "{refused}");
         assert_eq!(files(root.path()), ["bootstrap.checkpoint", META_PROPERTIES]);
-        let (out, is_good) = info(root.path());
+        let (out, is_good) = info(&[root.path()]);
         assert!(out.contains("a data directory of Apache Kafka") && !is_good, "{out}");
     }
 

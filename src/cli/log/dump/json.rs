@@ -40,6 +40,7 @@ pub(in crate::log) fn file(
     let items = match kind {
         Some(Kind::Partition(base, kind)) if options.with_index_entries() => of_partition(path, base, kind, &bytes)?,
         Some(Kind::Journal) => of_journal(&bytes),
+        Some(Kind::Placement) => super::placements::items(&bytes),
         Some(Kind::MetadataLog) => of_metadata_log(&bytes),
         Some(Kind::MetadataSnapshot) => decode_snapshot(bytes).map_or_else(
             |_| Vec::new(),

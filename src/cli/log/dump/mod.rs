@@ -6,6 +6,7 @@ mod indexes;
 pub(super) mod journal;
 pub(super) mod json;
 mod metadata;
+mod placements;
 mod producer_snapshot;
 mod segment;
 
@@ -147,6 +148,7 @@ pub(super) fn file(path: &Path, options: &Options, out: &mut impl Write, problem
         Some(Kind::Journal) => journal::print(&read()?, options, out, problems),
         Some(Kind::MetadataLog) => metadata::print_log(&read()?, out, problems),
         Some(Kind::MetadataSnapshot) => metadata::print_snapshot(read()?, out, problems),
+        Some(Kind::Placement) => placements::print(&read()?, out, problems),
         Some(kind @ (Kind::LeaderEpochs | Kind::TopicId | Kind::LogStart)) => {
             checkpoints::print(&read()?, kind, out, problems)
         }

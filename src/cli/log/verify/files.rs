@@ -8,6 +8,7 @@ use bytes::Bytes;
 use coreline_pure::controller::raft_log::{decode_snapshot, group_after, replay};
 use coreline_pure::controller::raft_wire::entry_records;
 use coreline_pure::controller::records::decode_records;
+use coreline_pure::disks::placement_file::PlacementFile;
 use coreline_pure::ids::Offset;
 use coreline_pure::log::batch;
 use coreline_pure::log::journal::{BLOCK, Entry, FrameHeader, decode_frame};
@@ -87,6 +88,11 @@ fn check_kind(unit: &Unit, done: &AtomicU64, checked: &mut Checked) -> io::Resul
         Some(Kind::MetadataLog) => check_metadata_log(path, &bytes, checked),
         Some(Kind::MetadataSnapshot) => {
             if let Err(e) = decode_snapshot(bytes).and_then(|s| decode_records(s.records)) {
+                checked.report(path, 0, true, e.to_string());
+            }
+        }
+        Some(Kind::Placement) => {
+            if let Err(e) = PlacementFile::decode(&bytes) {
                 checked.report(path, 0, true, e.to_string());
             }
         }

@@ -5,6 +5,7 @@ use super::files::Finding;
 use crate::log::data_dir::{bases_of, names, properties_of_any, topics};
 use crate::log::dump::checkpoints::log_start;
 use crate::log::dump::journal::frames;
+use crate::log::node_directories::NodeDirectories;
 use bytes::Bytes;
 use coreline_pure::ids::{BrokerId, PartitionId};
 use coreline_pure::log::journal::Entry;
@@ -25,7 +26,8 @@ pub(super) fn missing(directory: &Path, ends: &BTreeMap<PathBuf, i64>) -> Vec<Fi
     if !directory.join("segment-lists").is_dir() {
         return Vec::new();
     }
-    let (image, properties) = (topics(directory), properties_of_any(directory).ok().flatten());
+    let directories = NodeDirectories::of(directory);
+    let (image, properties) = (topics(&directories.metadata), properties_of_any(&directories.metadata).ok().flatten());
     if properties.as_ref().is_some_and(|properties| properties.may_follow_older_version(&image)) {
         // The next start removes the lists.
         return Vec::new();
@@ -34,7 +36,8 @@ pub(super) fn missing(directory: &Path, ends: &BTreeMap<PathBuf, i64>) -> Vec<Fi
     let core_of = |id: PartitionId| Some(image.partition(id)?.core(image.shards_of(node?)));
     let lists = lists(directory, core_of);
     let (mut findings, mut journaled) = (Vec::new(), None);
-    for (id, list) in lists {
+    let may_hold = directories.may_hold(directory);
+    for (id, list) in lists.into_iter().filter(|(id, _)| may_hold(*id)) {
         let Some(topic) = image.topic_by_id(id.topic) else { continue };
         let partition = directory.join(format!("{}-{}", topic.name, id.index));
         let interpret = |journaled: i64| interpret(&partition, id, &list, journaled, ends.get(&partition).copied());

@@ -6,10 +6,13 @@ mod files;
 pub(super) mod missing_segments;
 pub(super) mod segment;
 
+use super::data_dir::META_PROPERTIES;
+use super::node_directories::NodeDirectories;
 use super::{Kind, VerifyArgs, kind_of};
 use crate::parallel::in_parallel;
 use crate::terminal;
 use coreline_client::in_words::counted;
+use coreline_pure::disks::FUTURE_DIRECTORY;
 use coreline_pure::log::compaction::Swap;
 use coreline_pure::log::segment::FileKind;
 use coreline_pure::protocol::topic_name::{DAMAGED_SUFFIX, DELETED_SUFFIX, STRAY_SUFFIX, TRUNCATED_SUFFIX};
@@ -47,16 +50,35 @@ pub(super) struct Report {
 }
 
 impl Report {
+    fn add(&mut self, other: Self) {
+        self.files += other.files;
+        self.bytes += other.bytes;
+        self.batches += other.batches;
+        self.records += other.records;
+        self.findings.extend(other.findings);
+    }
+
     pub(super) fn is_whole(&self) -> bool {
         !self.findings.iter().any(|f| f.damage)
     }
 }
 
 pub(super) fn run(args: &VerifyArgs) -> Result<bool, String> {
-    let _lock = lock_shared(&args.directory)?;
+    let node = NodeDirectories::of(&args.directory);
+    let is_whole_node = node.metadata == args.directory;
+    let directories: Vec<&Path> = if is_whole_node { node.all().collect() } else { vec![&args.directory] };
+    let _locks: Vec<_> = directories.iter().map(|directory| lock_shared(directory)).collect::<Result<_, _>>()?;
     let threads = args.threads.or_else(|| std::thread::available_parallelism().ok().map(usize::from)).unwrap_or(1);
-    let report = verify(&args.directory, threads.max(1))?;
-    let text = if args.json { to_json(&args.directory, &report) } else { to_text(&report) };
+    let mut report = Report::default();
+    for directory in &directories {
+        report.add(verify(directory, threads.max(1))?);
+    }
+    for (path, _) in node.others().filter(|(_, is_there)| is_whole_node && !is_there) {
+        let what =
+            "this log directory of the node was not checked: it is missing, or belongs to another copy".to_owned();
+        report.findings.push(Finding { file: path.to_owned(), byte: 0, damage: false, what });
+    }
+    let text = if args.json { to_json(&directories, &report) } else { to_text(&directories, &report) };
     terminal::print(&text)?;
     Ok(report.is_whole())
 }
@@ -75,7 +97,7 @@ fn lock_shared(directory: &Path) -> Result<Option<fs::File>, String> {
 /// Checks everything below `directory`. Shows the progress on a terminal.
 pub(super) fn verify(directory: &Path, threads: usize) -> Result<Report, String> {
     let units = units(directory).map_err(|e| format!("{}: {e}", directory.display()))?;
-    if units.is_empty() {
+    if units.is_empty() && !directory.join(META_PROPERTIES).exists() {
         return Err(format!("{}: expected a data directory or the directory of a partition", directory.display()));
     }
     let total: u64 = units.iter().map(|u| u.bytes).sum();
@@ -128,8 +150,8 @@ fn units(directory: &Path) -> std::io::Result<Vec<Unit>> {
         let clean_shutdown = clean_shutdown && !dir.to_string_lossy().ends_with(STRAY_SUFFIX);
         for entry in fs::read_dir(&dir)? {
             let (entry, name) = entry.map(|e| (e.path(), e.file_name()))?;
-            // Nothing reads these directories any more.
-            let is_unused = [DELETED_SUFFIX, DAMAGED_SUFFIX, TRUNCATED_SUFFIX]
+            // Nothing reads these directories any more. A move between disks begins again after a restart.
+            let is_unused = [DELETED_SUFFIX, DAMAGED_SUFFIX, TRUNCATED_SUFFIX, FUTURE_DIRECTORY]
                 .iter()
                 .any(|end| name.to_string_lossy().ends_with(end));
             let metadata = fs::symlink_metadata(&entry)?;
@@ -183,8 +205,11 @@ pub(super) fn ended_cleanly(directory: &Path) -> bool {
     !marks.is_empty() && marks.iter().all(|mark| *mark)
 }
 
-fn to_text(report: &Report) -> String {
+fn to_text(directories: &[&Path], report: &Report) -> String {
     let mut text = String::new();
+    for directory in directories.iter().filter(|_| directories.len() > 1) {
+        text += &format!("checked: {}\n", directory.display());
+    }
     for finding in &report.findings {
         let grade = if finding.damage { "corrupt" } else { "note" };
         text += &format!("{grade}: {}: byte {}: {}\n", finding.file.display(), finding.byte, finding.what);
@@ -201,14 +226,15 @@ fn to_text(report: &Report) -> String {
     text + &format!("{files}, {} MiB, {batches} and {records} in segments: {verdict}\n", bytes >> 20)
 }
 
-fn to_json(directory: &Path, report: &Report) -> String {
+fn to_json(directories: &[&Path], report: &Report) -> String {
     let findings: Vec<_> = report
         .findings
         .iter()
         .map(|f| json!({ "file": f.file, "byte": f.byte, "damage": f.damage, "what": f.what }))
         .collect();
     let all = json!({
-        "directory": directory,
+        "directory": directories[0],
+        "directories": directories,
         "files": report.files,
         "bytes": report.bytes,
         "batches": report.batches,

@@ -88,6 +88,7 @@ impl Reader<'_> {
         authorizer(self.explicit)?;
         let http_listener = self.http_listener(&listeners)?;
         let queued = positive(self.integer("queued.max.request.bytes")).and_then(|n| usize::try_from(n).ok());
+        let (data_dir, several_dirs) = self.directories()?;
         Ok(BrokerConfig {
             node_id,
             listeners: listeners.open,
@@ -99,7 +100,8 @@ impl Reader<'_> {
             quorum,
             host: host.address.clone().unwrap_or_else(|| "localhost".to_owned()),
             rack: self.text("broker.rack").filter(|rack| !rack.is_empty()),
-            data_dir: self.data_dir()?,
+            data_dir,
+            several_dirs,
             num_partitions: self.integer("num.partitions") as i32,
             default_replication_factor: i16::try_from(self.integer("default.replication.factor")).unwrap_or(i16::MAX),
             auto_create_topics: self.boolean("auto.create.topics.enable"),
@@ -194,23 +196,12 @@ impl Reader<'_> {
         )))
     }
 
-    fn data_dir(&self) -> Result<PathBuf, ConfigError> {
+    fn directories(&self) -> Result<(PathBuf, Vec<PathBuf>), ConfigError> {
         let named = match (self.explicit.get("log.dirs"), self.text("log.dir")) {
             (None, Some(dir)) => vec![dir],
             _ => self.list("log.dirs").expect("log.dirs has a default"),
         };
-        match named.as_slice() {
-            [one] => Ok(PathBuf::from(one)),
-            many => Err(ConfigError::Invalid {
-                key: "log.dirs".to_owned(),
-                value: many.join(","),
-                expected: format!(
-                    "expected one directory, found {}: a node supports only one data directory. To use several disks, \
-                     combine them into one file system (RAID 0, LVM)",
-                    many.len()
-                ),
-            }),
-        }
+        crate::config::log_dirs::read(&named, self.text("metadata.log.dir"))
     }
 
     /// Reads the settings about listeners and controllers.

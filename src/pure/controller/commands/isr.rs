@@ -26,17 +26,29 @@ pub(super) fn alter(
     })
 }
 
+/// How sure a broker is that it lacks records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Loss {
+    /// It may be the best that is left, so it stays where no other replica can lead.
+    Possible,
+    /// It has none of them.
+    Certain,
+}
+
 /// Takes a broker out of the replicas that may lead partitions, one by one, because it may lack records of them.
 pub(super) fn lose_records(
     image: &ClusterImage,
     (broker, epoch): (BrokerId, i64),
     partitions: &[PartitionId],
+    loss: Loss,
     context: &Context<'_>,
 ) -> Evaluated {
     if let Some(refused) = refuse_stale(image, (broker, epoch), partitions.len()) {
         return refused;
     }
-    ChangedPartitions::one_by_one(partitions, |changed, id| (*id, lose_one(image, changed, broker, *id, context)))
+    ChangedPartitions::one_by_one(partitions, |changed, id| {
+        (*id, lose_one(image, changed, (broker, loss), *id, context))
+    })
 }
 
 /// Returns a partition without a broker among the replicas that may lead. It begins another leader epoch also if the
@@ -44,7 +56,7 @@ pub(super) fn lose_records(
 fn lose_one(
     image: &ClusterImage,
     changed: &ChangedPartitions,
-    broker: BrokerId,
+    (broker, loss): (BrokerId, Loss),
     id: PartitionId,
     context: &Context<'_>,
 ) -> Result<PartitionImage, CommandError> {
@@ -54,7 +66,7 @@ fn lose_one(
     let is_active = |other| other != broker && image.is_active(other);
     let others = || partition.isr.iter().chain(&partition.eligible).filter(|other| **other != broker);
     let is_there = others().any(|other| is_active(*other) && !(context.may_have_ended)(*other));
-    if !is_there && !is_behind_salvaged(partition, (broker, id), context) {
+    if loss == Loss::Possible && !is_there && !is_behind_salvaged(partition, (broker, id), context) {
         return if others().any(|other| (context.may_serve_soon)(*other, id)) {
             let message = "another replica with all records may become available soon".to_owned();
             refuse(ErrorCode::LeaderNotAvailable, message)

@@ -305,6 +305,17 @@ const PROVIDERS: &str = "config.providers=e,f\n\
     config.providers.f.class=org.apache.kafka.common.config.provider.FileConfigProvider\n\
     broker.rack=${e:RACK}-${f:/a:/a}\n";
 
+pub(crate) fn placements() -> Vec<Vec<u8>> {
+    use coreline::disks::placement_file::{Encoder, KnownDisk, Placement};
+    let disk =
+        |id| KnownDisk { id: uuid::Uuid::from_u128(id), path: "/d".into(), needs_drain: true, is_replaced: false };
+    let mut encoder = Encoder::new(7, &[disk(0), disk(1)]);
+    encoder.push(Default::default(), Placement { disk: 1, number: 3 });
+    let file = encoder.finish();
+    // The second one is the part after the checksum.
+    vec![file.clone(), file[10..].to_vec()]
+}
+
 pub(crate) fn properties() -> Vec<Vec<u8>> {
     let mut seeds: Vec<Vec<u8>> = [
         "node.id=1\nlog.dirs=/tmp/x\n",

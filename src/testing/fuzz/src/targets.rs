@@ -15,6 +15,7 @@ use coreline::controller::node_messages::{self as messages, NodeRequest, NodeRes
 use coreline::controller::raft_log::{SnapshotFile, decode_snapshot, encode_snapshot, group_after, replay};
 use coreline::controller::raft_wire::{decode_message, encode_message};
 use coreline::controller::records::{decode_records, encode_image, encode_records};
+use coreline::disks::placement_file::{Encoder, PlacementFile};
 use coreline::groups::records::{GroupMetadataValue, Key, OffsetCommitValue};
 use coreline::groups::records_consumer::{
     ConsumerGroupCurrentMemberAssignmentValue, ConsumerGroupMemberMetadataValue, ConsumerGroupMetadataValue,
@@ -60,6 +61,7 @@ pub(crate) const TARGETS: &[Target] = &[
     Target { name: "checkpoints", run: checkpoints, seeds: seeds::checkpoints },
     Target { name: "metadata", run: metadata, seeds: seeds::metadata },
     Target { name: "node_messages", run: node_messages, seeds: seeds::node_messages },
+    Target { name: "placements", run: placements, seeds: seeds::placements },
     Target { name: "properties", run: properties, seeds: seeds::properties },
     Target { name: "txn_index", run: transaction_index, seeds: seeds::txn_indexes },
     Target { name: "compaction", run: compaction, seeds: seeds::batches },
@@ -325,6 +327,17 @@ fn node_messages(data: &[u8]) {
     };
     let outcomes = known(data);
     assert_eq!(known(&messages::encode_outcomes(&outcomes)), outcomes);
+}
+
+/// Decodes a file of `replica-placement/`, with and without its checksum.
+fn placements(data: &[u8]) {
+    let _ = PlacementFile::decode(data);
+    let Ok(found) = PlacementFile::decode_contents(data) else { return };
+    let mut encoder = Encoder::new(found.number, &found.disks);
+    found.entries.clone().into_entries().for_each(|(id, placement)| encoder.push(id, placement));
+    let again = PlacementFile::decode(&encoder.finish()).expect("it was encoded");
+    assert_eq!((&again.disks, again.entries.len()), (&found.disks, found.entries.len()));
+    assert_eq!(PlacementFile::merge(vec![found, again.clone()]).entries.len(), again.entries.len());
 }
 
 /// Returns a metadata log whose first group has the input as payload, with a correct checksum.

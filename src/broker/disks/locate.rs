@@ -1,0 +1,231 @@
+//! The second step of startup with several disks, before any shard opens a store: brings the recorded placements in line with
+//! the metadata and with what is on the disks.
+//!
+//! The record usually has it right. The directories decide where it does not: the node has just gained a disk, or was
+//! imported, or has a new metadata directory, or an operator has moved partition directories while it was stopped.
+
+use super::copy::{FutureReplica, remove_directory};
+use super::log_dir::Trouble;
+use super::node_disks::Disks;
+use super::probe::{Refusal, has_journals};
+use crate::fatal::ExitReason;
+use coreline_io::{IoErrorKind, IoResult, Runtime};
+use coreline_pure::controller::ClusterImage;
+use coreline_pure::disks::FUTURE_DIRECTORY;
+use coreline_pure::disks::placement_file::Placement;
+use coreline_pure::disks::recognition::Presence;
+use coreline_pure::id_map::IdMap;
+use coreline_pure::ids::{BrokerId, PartitionId, PartitionIndex};
+use coreline_pure::log::partition_metadata;
+use coreline_pure::protocol::topic_name::parse_directory;
+use coreline_store::{LogStore, PartitionSpec, StoreOptions};
+use smallvec::SmallVec;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+
+/// For each partition of the node, the disks that have a directory with its name.
+type Listing = IdMap<SmallVec<[u16; 4]>>;
+
+struct Locator<'a, R> {
+    rt: &'a R,
+    disks: &'a Arc<Disks>,
+    image: &'a ClusterImage,
+    node: BrokerId,
+    options: &'a StoreOptions,
+    spec_of: &'a dyn Fn(PartitionId) -> Option<PartitionSpec>,
+}
+
+/// See the [module](self). `spec_of` returns the spec of a partition that is on this node. With `drains_all`, the journals of
+/// all disks are emptied, because the number of shards changes.
+pub(crate) async fn locate<R: Runtime>(
+    rt: &R,
+    disks: &Arc<Disks>,
+    (image, node): (&ClusterImage, BrokerId),
+    (options, spec_of): (&StoreOptions, &dyn Fn(PartitionId) -> Option<PartitionSpec>),
+    drains_all: bool,
+) -> Result<(), Refusal> {
+    let this = Locator { rt, disks, image, node, options, spec_of };
+    let (is_recorded, is_saved) = disks.record_at_startup;
+    let before = disks.placements.with(|known, entries| {
+        entries.retain(|id, _| this.is_here(id));
+        known.clone()
+    });
+    for (disk, _) in disks.online() {
+        this.on_disk(disk, this.settle_moves(disk)).await;
+        if drains_all || before[usize::from(disk)].needs_drain {
+            this.drain(disk).await;
+        }
+    }
+    let has_moved = if is_recorded { this.follow_directories().await? } else { this.record_first().await? };
+    disks.placements.with(|known, entries| {
+        for placement in entries.values() {
+            disks.dir(placement.disk).replicas.fetch_add(1, Relaxed);
+        }
+        known.iter_mut().zip(&disks.dirs).for_each(|(known, dir)| known.needs_drain = !dir.is_online());
+        // The indexes of the others must not change, so an absent disk is forgotten only if it is the last one.
+        while disks.dirs[..known.len()].last().is_some_and(|dir| !dir.is_configured() && dir.replicas() == 0) {
+            known.pop();
+        }
+    });
+    for dir in
+        disks.dirs.iter().filter(|dir| dir.presence != Presence::Online && (dir.is_configured() || dir.replicas() > 0))
+    {
+        tracing::warn!("{}", dir.describe(Trouble::Offline));
+    }
+    let is_unchanged = is_saved && !has_moved && disks.placements.with(|known, _| *known == before);
+    match disks.placements.write_all(rt).await {
+        Err(error) if !is_unchanged => {
+            Err((ExitReason::DataDirectory, format!("failed to record the disks of this node: {error}")))
+        }
+        // A full disk must not prevent a start.
+        _ => Ok(()),
+    }
+}
+
+impl<R: Runtime> Locator<'_, R> {
+    fn is_here(&self, id: PartitionId) -> bool {
+        self.image.partition(id).is_some_and(|partition| partition.is_on(self.node))
+    }
+
+    /// Does something on a disk, which goes offline if that fails.
+    async fn on_disk<T, E: ToString>(&self, disk: u16, work: impl Future<Output = Result<T, E>>) -> Option<T> {
+        let done = self.disks.unless_offline(self.rt, disk, work).await?;
+        done.map_err(|error| self.disks.fail(self.rt, disk, ExitReason::Damaged, &error.to_string())).ok()
+    }
+
+    /// Moves the records of a disk's journals to segments.
+    async fn drain(&self, disk: u16) {
+        let options = self.disks.store_options(self.rt, disk, self.options, || ());
+        let is_on_disk = |id: &PartitionId| self.disks.disk_of(*id).is_none_or(|recorded| recorded == disk);
+        let spec_of = |id: PartitionId| Some(id).filter(is_on_disk).and_then(self.spec_of);
+        self.on_disk(disk, LogStore::drain_journals(self.rt, &options, &spec_of)).await;
+    }
+
+    /// Completes the moves to a disk that were recorded, and has the others begin again.
+    async fn settle_moves(&self, disk: u16) -> IoResult<()> {
+        let root = &self.disks.dir(disk).path;
+        let entries = match self.rt.list_dir(&root.join(FUTURE_DIRECTORY)).await {
+            Err(error) if error.kind == IoErrorKind::NotFound => return Ok(()),
+            entries => entries?,
+        };
+        for (id, number) in entries.iter().filter_map(|entry| FutureReplica::parse(&entry.name)) {
+            let (future, name) = (FutureReplica::new(root, id, number), self.image.partition_name(id));
+            match self.disks.placements.get(id) {
+                Some(recorded) if recorded == (Placement { disk, number }) => {
+                    future.put_in_place(self.rt, &root.join(&name)).await?;
+                    for (other, dir) in self.disks.online().filter(|(other, _)| *other != disk) {
+                        if self.holds(other, id).await {
+                            self.on_disk(other, remove_directory(self.rt, &dir.path, &name)).await;
+                        }
+                    }
+                }
+                Some(recorded) if recorded.number < number => self.disks.request_move(id, disk),
+                _ => {}
+            }
+            future.remove(self.rt).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns true if a disk has the directory of a partition, and not that of an earlier topic with the same name.
+    async fn holds(&self, disk: u16, id: PartitionId) -> bool {
+        let path = self.disks.dir(disk).path.join(self.image.partition_name(id)).join("partition.metadata");
+        let file = self.disks.unless_offline(self.rt, disk, self.rt.read_file(&path)).await;
+        file.and_then(Result::ok)
+            .is_some_and(|file| partition_metadata::decode(&String::from_utf8_lossy(&file)) == Some(id.topic))
+    }
+
+    async fn list(&self) -> Listing {
+        let mut found = Listing::default();
+        for (disk, dir) in self.disks.online() {
+            for entry in self.on_disk(disk, self.rt.list_dir(&dir.path)).await.unwrap_or_default() {
+                let id = parse_directory(&entry.name).and_then(|(topic, index)| {
+                    Some(PartitionId { topic: self.image.topic(topic)?.id, index: PartitionIndex(index) })
+                });
+                id.filter(|id| self.is_here(*id)).into_iter().for_each(|id| found.get_or_default(id).push(disk));
+                self.rt.yield_if_due().await;
+            }
+        }
+        found
+    }
+
+    /// Returns the partitions that have no directory on their recorded disk but one on another disk, with that disk.
+    async fn misplaced(&self) -> Result<Vec<(PartitionId, u16)>, Refusal> {
+        let mut misplaced = Vec::new();
+        for (id, listed) in self.list().await.into_entries() {
+            if self.disks.disk_of(id).is_some_and(|disk| listed.contains(&disk) || !self.disks.dir(disk).is_online()) {
+                continue;
+            }
+            let mut holders = Vec::new();
+            for disk in listed {
+                holders.extend(self.holds(disk, id).await.then_some(disk));
+            }
+            if let [one, other, ..] = holders[..] {
+                let (name, [one, other]) =
+                    (self.image.partition_name(id), [one, other].map(|at| &self.disks.dir(at).name));
+                let message = format!(
+                    "the directory {name} is in both {one} and {other}, and there is no record of which is current: \
+                     compare them with `coreline log dump`, and move the older one out of the log directories"
+                );
+                return Err((ExitReason::DataDirectory, message));
+            }
+            misplaced.extend(holders.first().map(|disk| (id, *disk)));
+        }
+        Ok(misplaced)
+    }
+
+    fn place(&self, all: impl IntoIterator<Item = (PartitionId, u16)>) {
+        let number = self.disks.placements.next_number();
+        for (id, disk) in all {
+            self.disks.placements.insert(id, Placement { disk, number });
+        }
+    }
+
+    /// Records the disks of partitions whose directories are elsewhere than recorded. Returns true if there are any.
+    async fn follow_directories(&self) -> Result<bool, Refusal> {
+        let misplaced = self.misplaced().await?;
+        if misplaced.is_empty() {
+            return Ok(false);
+        }
+        // A replica has no directory while all its records are in the journal. The other directory is then an outdated one.
+        let recorded: BTreeSet<u16> = misplaced.iter().filter_map(|(id, _)| self.disks.disk_of(*id)).collect();
+        for disk in recorded {
+            self.drain(disk).await;
+        }
+        let misplaced = self.misplaced().await?;
+        for (id, disk) in &misplaced {
+            let (name, dir) = (self.image.partition_name(*id), &self.disks.dir(*disk).name);
+            tracing::info!("the directory {name} is now in {dir}");
+        }
+        self.place(misplaced);
+        Ok(true)
+    }
+
+    /// Records the disks of all partitions, on a node that has no record yet.
+    async fn record_first(&self) -> Result<bool, Refusal> {
+        let mut used: BTreeSet<u16> = self.list().await.values().flatten().copied().collect();
+        for (disk, dir) in self.disks.online() {
+            used.extend(has_journals(self.rt, &dir.path).await.then_some(disk));
+        }
+        if let (1, Some(only)) = (used.len(), used.first()) {
+            // Without a drain, which needs space: a full disk is a common reason for a second one.
+            let all =
+                self.image.topics().flat_map(|topic| (0..topic.partitions.len()).map(|at| topic.partition_id(at)));
+            self.place(all.filter(|id| self.is_here(*id)).map(|id| (id, *only)));
+        } else {
+            for disk in used {
+                self.drain(disk).await;
+            }
+            self.place(self.misplaced().await?);
+        }
+        match self.disks.dirs.iter().find(|dir| !dir.is_online()) {
+            None => Ok(true),
+            Some(dir) => {
+                let why = dir.failure.get().map_or("", String::as_str);
+                let message = format!("failed to find out which replicas are in {}: {why}", dir.name);
+                Err((ExitReason::DataDirectory, message))
+            }
+        }
+    }
+}

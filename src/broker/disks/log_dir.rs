@@ -1,0 +1,186 @@
+//! The state of one log directory. Any shard reports to it and reads it, and none ever waits for another one here.
+
+use super::space::DiskSpace;
+use coreline_io::Monotonic;
+use coreline_pure::disks::recognition::Presence;
+use coreline_store::{LateDeletions, SharedDisk};
+use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::time::Duration;
+
+/// What is wrong with a disk, from the most severe to the least.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Trouble {
+    /// It has failed, or is missing. It is not used again before a restart.
+    Offline,
+    /// A write has not finished for seconds.
+    Hung,
+    /// It refuses writes for lack of space.
+    Full,
+    /// Several writes were slow.
+    Slow,
+}
+
+impl Trouble {
+    /// Returns the state of a disk in a word, for metrics.
+    #[must_use]
+    pub const fn state(trouble: Option<Self>) -> &'static str {
+        match trouble {
+            None => "online",
+            Some(Self::Offline) => "offline",
+            Some(Self::Hung) => "hung",
+            Some(Self::Full) => "full",
+            Some(Self::Slow) => "slow",
+        }
+    }
+}
+
+/// Returns the absolute path of a directory, as in Kafka: clients do not know this process's working directory.
+#[must_use]
+pub fn absolute(dir: &Path) -> String {
+    let path = std::path::absolute(dir).unwrap_or_else(|_| dir.to_path_buf());
+    path.components().collect::<PathBuf>().to_string_lossy().into_owned()
+}
+
+/// One disk of the node: a directory of `log.dirs`, or one that was there and still has replicas.
+#[derive(Debug)]
+pub struct LogDir {
+    /// The path as it is configured.
+    pub path: PathBuf,
+    /// The absolute path, as clients are told.
+    pub name: String,
+    /// What startup has found.
+    pub presence: Presence,
+    /// The node cannot go on without it.
+    pub(super) holds_metadata: bool,
+    pub(super) model: SharedDisk,
+    pub(super) late_deletions: LateDeletions,
+    pub(super) failure: OnceLock<String>,
+    /// Until when each of hung, full and slow holds, unless a shard reports it again; in nanoseconds.
+    until: [AtomicU64; 3],
+    /// A test has found space, although a store has refused its last write.
+    pub(super) has_room: AtomicBool,
+    free_bytes: AtomicU64,
+    size_bytes: AtomicU64,
+    pub(super) replicas: AtomicU64,
+    pub(super) written_bytes: AtomicU64,
+    /// Bytes per second that were written lately.
+    pub(super) load: AtomicU64,
+    pub(super) is_cordoned: AtomicBool,
+}
+
+impl LogDir {
+    pub(super) fn new(path: PathBuf, presence: Presence, holds_metadata: bool, objective: Option<Duration>) -> Self {
+        let failure = match &presence {
+            Presence::Online => OnceLock::new(),
+            Presence::Offline(why) => why.clone().into(),
+            Presence::Removed => "it is no longer in log.dirs".to_owned().into(),
+            Presence::Replaced => "it was replaced".to_owned().into(),
+        };
+        Self {
+            name: absolute(&path),
+            path,
+            presence,
+            holds_metadata,
+            model: SharedDisk::new(objective),
+            late_deletions: LateDeletions::default(),
+            failure,
+            until: Default::default(),
+            has_room: AtomicBool::default(),
+            free_bytes: AtomicU64::default(),
+            size_bytes: AtomicU64::default(),
+            replicas: AtomicU64::default(),
+            written_bytes: AtomicU64::default(),
+            load: AtomicU64::default(),
+            is_cordoned: AtomicBool::default(),
+        }
+    }
+
+    /// Returns true unless the disk has failed or is missing.
+    #[must_use]
+    pub fn is_online(&self) -> bool {
+        self.failure.get().is_none()
+    }
+
+    /// Returns true if it is in `log.dirs`.
+    #[must_use]
+    pub const fn is_configured(&self) -> bool {
+        matches!(self.presence, Presence::Online | Presence::Offline(_))
+    }
+
+    /// Returns true if it is in `cordoned.log.dirs`.
+    #[must_use]
+    pub fn is_cordoned(&self) -> bool {
+        self.is_cordoned.load(Relaxed)
+    }
+
+    /// Returns the number of replicas that it holds.
+    #[must_use]
+    pub fn replicas(&self) -> u64 {
+        self.replicas.load(Relaxed)
+    }
+
+    /// Returns the bytes that were written to its journals and segments since startup.
+    #[must_use]
+    pub fn written_bytes(&self) -> u64 {
+        self.written_bytes.load(Relaxed)
+    }
+
+    /// Returns its space as of the last second; `None` while it is offline.
+    #[must_use]
+    pub fn space(&self) -> Option<DiskSpace> {
+        let space = DiskSpace { free_bytes: self.free_bytes.load(Relaxed), size_bytes: self.size_bytes.load(Relaxed) };
+        self.is_online().then_some(space)
+    }
+
+    pub(super) fn set_space(&self, space: DiskSpace) {
+        self.free_bytes.store(space.free_bytes, Relaxed);
+        self.size_bytes.store(space.size_bytes, Relaxed);
+    }
+
+    /// Notes a passing trouble.
+    pub(super) fn report(&self, trouble: Trouble, until: Monotonic) {
+        self.until[trouble as usize - 1].fetch_max(until.nanos, Relaxed);
+    }
+
+    pub(super) fn is_reported(&self, trouble: Trouble, now: Monotonic) -> bool {
+        now.nanos < self.until[trouble as usize - 1].load(Relaxed)
+    }
+
+    /// Returns the most severe trouble.
+    #[must_use]
+    pub fn trouble(&self, now: Monotonic) -> Option<Trouble> {
+        if !self.is_online() {
+            return Some(Trouble::Offline);
+        }
+        let holds = |trouble: &Trouble| {
+            self.is_reported(*trouble, now) && !(*trouble == Trouble::Full && self.has_room.load(Relaxed))
+        };
+        [Trouble::Hung, Trouble::Full, Trouble::Slow].into_iter().find(holds)
+    }
+
+    /// Returns what is wrong, and the next step.
+    #[must_use]
+    pub fn describe(&self, trouble: Trouble) -> String {
+        let (name, replicas) = (&self.name, self.replicas());
+        let why = self.failure.get().map_or("", String::as_str);
+        match trouble {
+            Trouble::Offline if self.is_configured() => format!(
+                "the log directory {name} is offline, with {replicas} replicas: {why}. Repair and mount its disk, or \
+                 format a new one with `coreline storage add-disk`; then restart the node"
+            ),
+            Trouble::Offline => format!(
+                "{replicas} replicas are offline, because they were in {name} and {why}. They are made again on other \
+                 disks once other brokers lead their partitions"
+            ),
+            Trouble::Hung => format!("a write to {name} hangs; check the disk and the kernel log"),
+            Trouble::Full => format!(
+                "writes to {name} are rejected because its disk is full; free space or inodes, or move replicas to \
+                 another log directory"
+            ),
+            Trouble::Slow => format!("writes to {name} are slow; check the disk, and what else uses it"),
+        }
+    }
+}

@@ -1,0 +1,40 @@
+//! Several log directories (JBOD), one on each disk. A node with one directory runs nothing of this but [`Stores`].
+//!
+//! A shard has a store, with a journal of its own, for each disk that it uses. A failed disk takes only its stores offline.
+//! Which disk holds a replica is recorded in the metadata directory before anything of the replica is written.
+//!
+//! | file | job |
+//! | --- | --- |
+//! | `log_dir` | the state of one disk, which all shards share |
+//! | `placements` | the durable record of each replica's disk |
+//! | `node_disks` | all disks of the node, and the moves that are requested |
+//! | `create`, `probe`, `locate` | startup: creates and recognizes the directories, and finds the replicas in them |
+//! | `stores` | the stores of one shard: routes each call to the store of its partition |
+//! | `shard_disks`, `alarm` | the routes of a shard with several disks; ends waits for a disk that has failed or hangs |
+//! | `placing` | gives new replicas a disk |
+//! | `watch`, `space` | notices failed, hung, slow and full disks |
+//! | `moves`, `copy` | moves replicas between disks |
+
+mod alarm;
+mod copy;
+mod create;
+mod locate;
+mod log_dir;
+mod moves;
+mod node_disks;
+mod placements;
+mod placing;
+mod probe;
+mod shard_disks;
+pub(crate) mod space;
+mod stores;
+mod watch;
+
+pub(crate) use create::create_durably;
+pub(crate) use locate::locate;
+pub use log_dir::{LogDir, Trouble, absolute};
+pub use node_disks::{Disks, Move};
+pub(crate) use probe::{check_metadata_dir, probe};
+pub use shard_disks::{Absence, ShardDisks};
+pub use stores::Stores;
+pub(crate) use watch::start;

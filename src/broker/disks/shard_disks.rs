@@ -1,0 +1,297 @@
+//! The stores of a shard with several disks, and the route of each of its partitions.
+//!
+//! A partition is *routed* to a store, or *parked*: it has no disk yet, or its disk was offline at startup, or the shard has
+//! not opened a store on that disk yet. One whose disk fails later stays routed to the dead store.
+
+use super::alarm::{Alarm, Patience};
+use super::log_dir::Trouble;
+use super::node_disks::{Disks, Name};
+use crate::fatal::ExitReason;
+use coreline_io::sync::{Notify, Semaphore};
+use coreline_io::{Runtime, TaskGroup};
+use coreline_pure::disks::recognition::Presence;
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::id_map::{IdMap, walk};
+use coreline_pure::ids::PartitionId;
+use coreline_store::{CleanerOptions, LogStore, PartitionSpec, ReadError, StoreError, StoreOptions};
+use std::cell::{Cell, OnceCell, RefCell};
+use std::collections::BTreeSet;
+use std::pin::pin;
+use std::rc::Rc;
+use std::sync::Arc;
+
+/// Something that is done with each store of a shard, also with those that open later.
+pub(super) type Setup<R> = Rc<dyn Fn(&Rc<LogStore<R>>)>;
+
+/// A disk, as one shard uses it.
+pub(super) struct Slot<R: Runtime> {
+    pub(super) store: OnceCell<Rc<LogStore<R>>>,
+    pub(super) alarm: Rc<Alarm>,
+    opening: Rc<Semaphore>,
+}
+
+/// A partition without a store.
+pub(super) struct Parked {
+    pub(super) spec: PartitionSpec,
+    /// Tells this assignment from an earlier or later one of the same partition.
+    pub(super) serial: u64,
+}
+
+/// The end of a move between disks: appends go to the destination already.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Switch {
+    pub(super) id: PartitionId,
+    pub(super) from: u16,
+    pub(super) to: u16,
+}
+
+/// Why a replica is offline.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Absence {
+    /// Its disk has failed or is missing, and may return.
+    Waiting,
+    /// Its disk is no longer configured. It can be [made again](ShardDisks::make_again) once it does not count as a copy.
+    Removed,
+    /// Its disk was replaced, so its records are lost.
+    Lost,
+}
+
+/// See the [module](self).
+pub struct ShardDisks<R: Runtime> {
+    pub(super) rt: R,
+    /// The disks of the node.
+    pub disks: Arc<Disks>,
+    /// The options of a store that has the whole shard.
+    options: StoreOptions,
+    pub(super) homes: Vec<u16>,
+    /// The disks that this shard probes and tidies for the whole node.
+    pub(super) kept: Vec<u16>,
+    /// One for each disk of the node.
+    pub(super) slots: Vec<Slot<R>>,
+    pub(super) setups: RefCell<Vec<Setup<R>>>,
+    pub(super) cleaner: RefCell<Option<CleanerOptions>>,
+    pub(super) routes: RefCell<IdMap<u16>>,
+    pub(super) parked: RefCell<IdMap<Parked>>,
+    pub(super) serials: Cell<u64>,
+    /// Parked partitions that are to get a store.
+    pub(super) unplaced: RefCell<BTreeSet<PartitionId>>,
+    /// Parked partitions that begin empty, although a disk may have traces of an earlier replica.
+    pub(super) anew: RefCell<BTreeSet<PartitionId>>,
+    /// Held while partitions are placed.
+    pub(super) placing: Rc<Semaphore>,
+    pub(super) switch: Cell<Option<Switch>>,
+    /// False until all shards have dropped what their journals had of partitions of other stores. Nothing moves before that.
+    pub(super) is_serving: Cell<bool>,
+    pub(super) is_closed: Cell<bool>,
+    /// Partitions that have got a store, or another one, since [`Self::take_rerouted`].
+    rerouted: RefCell<BTreeSet<PartitionId>>,
+    /// Notified when there is a new one of these, when a switch ends, and when the trouble of a disk changes.
+    pub changed: Rc<Notify>,
+}
+
+impl<R: Runtime> ShardDisks<R> {
+    /// Opens the stores that a shard needs from the start: those of its home disks, of disks on which it has a journal, and of
+    /// the disks of its partitions. `homes` are those of all shards.
+    pub(super) async fn open(
+        rt: &R,
+        disks: &Arc<Disks>,
+        options: StoreOptions,
+        homes: &[Vec<u16>],
+        partitions: impl Iterator<Item = PartitionId>,
+    ) -> Rc<Self> {
+        let shard = usize::from(options.shard);
+        let is_kept_here = |disk: &u16| homes.iter().position(|homes| homes.contains(disk)) == Some(shard);
+        let slot = |dir: &super::LogDir| {
+            let alarm = Rc::new(Alarm::new(dir.name.clone()));
+            alarm.set((!dir.is_online()).then_some(Trouble::Offline));
+            Slot { store: OnceCell::new(), alarm, opening: Semaphore::new(1) }
+        };
+        let this = Rc::new(Self {
+            rt: rt.clone(),
+            disks: Arc::clone(disks),
+            options,
+            homes: homes[shard].clone(),
+            kept: homes[shard].iter().copied().filter(is_kept_here).collect(),
+            slots: disks.dirs.iter().map(slot).collect(),
+            setups: RefCell::default(),
+            cleaner: RefCell::default(),
+            routes: RefCell::default(),
+            parked: RefCell::default(),
+            serials: Cell::new(0),
+            unplaced: RefCell::default(),
+            anew: RefCell::default(),
+            placing: Semaphore::new(1),
+            switch: Cell::new(None),
+            is_serving: Cell::new(false),
+            is_closed: Cell::new(false),
+            rerouted: RefCell::default(),
+            changed: Rc::default(),
+        });
+        let mut used: BTreeSet<u16> = partitions.filter_map(|id| disks.disk_of(id)).collect();
+        used.extend(&this.homes);
+        for (disk, dir) in disks.online() {
+            let journal = dir.path.join(format!("journal/shard-{shard:04}"));
+            let listed = disks.unless_offline(rt, disk, rt.list_dir(&journal)).await;
+            used.extend(listed.is_some_and(|listed| listed.is_ok()).then_some(disk));
+        }
+        used.retain(|disk| disks.dir(*disk).is_online());
+        let opening = used.iter().map(async |disk| {
+            let opened = disks.unless_offline(rt, *disk, this.open_store(*disk, used.len())).await;
+            if let Some(Err(error)) = opened {
+                // Its journal may have records that other stores of the disk must not contradict.
+                this.fail(*disk, &format!("its journal cannot be opened: {error}"));
+            }
+        });
+        futures_util::future::join_all(opening).await;
+        this
+    }
+
+    /// Opens a store that gets one of `shares` equal parts of the shard's memory and open files.
+    async fn open_store(&self, disk: u16, shares: usize) -> Result<&Rc<LogStore<R>>, StoreError> {
+        let (slot, all) = (self.slot(disk), &self.options);
+        let (alarm, changed) = (Rc::clone(&slot.alarm), Rc::clone(&self.changed));
+        let on_failure = move || {
+            alarm.set(Some(Trouble::Offline));
+            changed.notify_all();
+        };
+        let options = StoreOptions {
+            tidies_directory: self.kept.contains(&disk),
+            unflushed_bytes_max: all.unflushed_bytes_max / shares,
+            cache_bytes_max: all.cache_bytes_max / shares,
+            cache_bytes_grown: all.cache_bytes_grown / shares,
+            open_files_max: all.open_files_max.div_ceil(shares),
+            ..self.disks.store_options(&self.rt, disk, all, on_failure)
+        };
+        let store = LogStore::open(self.rt.clone(), options).await?;
+        Ok(slot.store.get_or_init(|| store))
+    }
+
+    /// Returns the store on a disk, which is opened if necessary. Returns `None` if the disk is offline, hangs or is full.
+    pub(super) async fn store_on(self: &Rc<Self>, disk: u16) -> Option<&Rc<LogStore<R>>> {
+        let slot = self.slot(disk);
+        if slot.store.get().is_none() {
+            let this = Rc::clone(self);
+            // A task of its own, which goes on if the caller gives up.
+            let opening =
+                self.rt.spawn(TaskGroup::Requests, "open a store", async move { this.open_later(disk).await });
+            slot.alarm.watch(Patience::UntilHung, pin!(opening)).await.ok()?;
+        }
+        self.live(disk)
+    }
+
+    async fn open_later(&self, disk: u16) {
+        let _turn = self.slot(disk).opening.acquire(1).await;
+        if self.slot(disk).store.get().is_some() || self.is_closed.get() || !self.disks.dir(disk).is_online() {
+            return;
+        }
+        match self.open_store(disk, self.stores().count() + 1).await {
+            Ok(store) => {
+                // It has no journal from an earlier process: the shard opens all of these at startup.
+                store.assignments_complete();
+                self.cleaner.borrow().iter().for_each(|options| store.configure_cleaner(options.clone()));
+                let setups = self.setups.borrow().clone();
+                setups.iter().for_each(|setup| setup(store));
+            }
+            Err(error) if error.is_full() => tracing::debug!("no journal on a full disk: {error}"),
+            Err(error) => self.fail(disk, &format!("a journal cannot be created: {error}")),
+        }
+    }
+
+    /// Lets moves begin, now that all shards have opened their stores.
+    pub fn begin_serving(&self) {
+        self.is_serving.set(true);
+    }
+
+    /// Takes a disk offline for the whole node.
+    pub(super) fn fail(&self, disk: u16, why: &str) {
+        self.disks.fail(&self.rt, disk, ExitReason::Damaged, why);
+        self.follow_trouble(disk);
+    }
+
+    /// Takes over what the node knows of a disk.
+    pub(super) fn follow_trouble(&self, disk: u16) {
+        let (slot, dir) = (self.slot(disk), self.disks.dir(disk));
+        let trouble = dir.trouble(self.rt.now());
+        if !slot.alarm.set(trouble) {
+            return;
+        }
+        if trouble == Some(Trouble::Offline) {
+            self.rt.fence(&dir.path);
+            slot.store.get().into_iter().for_each(|store| store.abandon());
+        }
+        self.changed.notify_all();
+    }
+
+    pub(super) fn slot(&self, disk: u16) -> &Slot<R> {
+        &self.slots[usize::from(disk)]
+    }
+
+    /// Returns the store on a disk that is online.
+    pub(super) fn live(&self, disk: u16) -> Option<&Rc<LogStore<R>>> {
+        self.slot(disk).store.get().filter(|_| self.disks.dir(disk).is_online())
+    }
+
+    /// Returns the stores on the disks that are online.
+    pub(super) fn stores(&self) -> impl Iterator<Item = (u16, &Rc<LogStore<R>>)> {
+        (0..).zip(&self.slots).filter_map(|(disk, _)| Some((disk, self.live(disk)?)))
+    }
+
+    /// Returns the disk whose store has a partition.
+    #[must_use]
+    pub fn route(&self, id: PartitionId) -> Option<u16> {
+        self.routes.borrow().get(&id).copied()
+    }
+
+    pub(super) fn reroute(&self, id: PartitionId, disk: u16) {
+        self.routes.borrow_mut().insert(id, disk);
+        self.rerouted.borrow_mut().insert(id);
+        self.changed.notify_all();
+    }
+
+    /// Returns the partitions that have got a store, or another one, since the last call.
+    pub fn take_rerouted(&self) -> BTreeSet<PartitionId> {
+        self.rerouted.take()
+    }
+
+    /// Returns the error for a partition that has no store on a disk that is online.
+    pub(super) fn refusal(&self, id: PartitionId) -> ReadError {
+        let is_parked = self.parked.borrow().contains_key(&id);
+        let disk = self.route(id).or_else(|| self.disks.disk_of(id).filter(|_| is_parked));
+        if let Some(dir) = disk.map(|disk| self.disks.dir(disk)).filter(|dir| !dir.is_online()) {
+            ReadError::new(ErrorCode::KafkaStorageError, format!("the log directory {} is offline", dir.name))
+        } else if is_parked {
+            ReadError::new(ErrorCode::NotLeaderOrFollower, format!("partition {id} has no log directory yet"))
+        } else if self.slots.iter().filter_map(|slot| slot.store.get()).any(|store| store.has_moved_away(id)) {
+            ReadError::new(ErrorCode::NotLeaderOrFollower, format!("partition {id} has left this shard"))
+        } else {
+            ReadError::new(ErrorCode::UnknownTopicOrPartition, format!("partition {id} is not on this shard"))
+        }
+    }
+
+    /// Returns the partitions of this shard whose disks are offline. The caller may pause between them.
+    pub fn offline(&self) -> impl Iterator<Item = (PartitionId, Absence)> {
+        let failed = (0..).zip(&self.slots).filter(|(disk, _)| !self.disks.dir(*disk).is_online());
+        let failed =
+            failed.filter_map(|(disk, slot)| Some((disk, slot.store.get()?))).flat_map(move |(disk, store)| {
+                store.partition_ids().filter(move |id| self.route(*id) == Some(disk)).map(|id| (id, Absence::Waiting))
+            });
+        let parked = walk(|last| self.parked.borrow().after(last)).filter(|id| !self.anew.borrow().contains(id));
+        failed.chain(parked.filter_map(|id| {
+            let dir = Some(self.disks.dir(self.disks.disk_of(id)?)).filter(|dir| !dir.is_online())?;
+            Some(match dir.presence {
+                Presence::Removed => (id, Absence::Removed),
+                Presence::Replaced => (id, Absence::Lost),
+                Presence::Online | Presence::Offline(_) => (id, Absence::Waiting),
+            })
+        }))
+    }
+
+    /// Returns the trouble of each disk on which this shard has a store.
+    pub fn troubles(&self) -> impl Iterator<Item = (u16, Option<Trouble>)> {
+        self.stores().map(|(disk, _)| (disk, self.slot(disk).alarm.trouble()))
+    }
+
+    pub(super) fn name_of(spec: &PartitionSpec) -> Name {
+        (Arc::clone(&spec.topic), spec.id.index.0)
+    }
+}

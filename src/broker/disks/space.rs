@@ -1,0 +1,55 @@
+//! The free space of a disk.
+
+use coreline_io::{File, IoErrorKind, OpenOptions, Runtime};
+use futures_util::future::{Either, select};
+use std::path::Path;
+use std::pin::pin;
+use std::time::Duration;
+
+/// Free bytes with which a disk that was full has room again, although no write has succeeded since.
+const ROOM_BYTES: u64 = 16 << 20;
+/// The file with which a node tests whether its disk accepts new data.
+const PROBE_FILE: &str = ".space-probe";
+/// The space that the test reserves: about that of a large group commit.
+const PROBE_BYTES: u64 = 4 << 20;
+
+/// The disk of a directory.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct DiskSpace {
+    /// Bytes that can still be written.
+    pub free_bytes: u64,
+    /// Size of the disk.
+    pub size_bytes: u64,
+}
+
+/// Returns true if a disk that has refused writes accepts new data again. Free blocks alone do not prove that: the file
+/// system may lack inodes, or this user may have reached a quota. So a file is created and given space.
+pub(crate) async fn accepts_data<R: Runtime>(runtime: &R, directory: &Path) -> bool {
+    if disk_space(runtime, directory).await.is_none_or(|space| space.free_bytes < ROOM_BYTES) {
+        return false;
+    }
+    let path = directory.join(PROBE_FILE);
+    let reserved = async {
+        let file = runtime.open(&path, OpenOptions { create: true, ..OpenOptions::default() }).await?;
+        // Removed first, so that no error or cancellation leaves the space in use.
+        drop(runtime.remove_file(&path).await);
+        file.reserve(PROBE_BYTES).await?;
+        file.close().await
+    };
+    !reserved.await.is_err_and(|error| error.kind == IoErrorKind::StorageFull)
+}
+
+/// Returns the space on the disk of a directory; `None` if the system does not report it.
+pub(crate) async fn disk_space<R: Runtime>(runtime: &R, directory: &Path) -> Option<DiskSpace> {
+    let free_bytes = runtime.free_bytes(directory).await.ok()?;
+    let size_bytes = runtime.total_bytes(directory).await.ok()?;
+    Some(DiskSpace { free_bytes, size_bytes })
+}
+
+/// Returns the output of a future, or `None` if it takes longer than `limit`.
+pub(crate) async fn within<R: Runtime, T>(runtime: &R, limit: Duration, future: impl Future<Output = T>) -> Option<T> {
+    match select(pin!(future), pin!(runtime.sleep(limit))).await {
+        Either::Left((output, _)) => Some(output),
+        Either::Right(_) => None,
+    }
+}

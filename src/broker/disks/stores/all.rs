@@ -1,0 +1,202 @@
+//! Calls that concern all stores of a shard: hooks, metrics, corrupt replicas and shutdown.
+
+use super::assignment::patiently;
+use super::requests::routed;
+use super::{Layout, Stores};
+use crate::disks::alarm::Patience;
+use coreline_io::Runtime;
+use coreline_pure::controller::core_balancing::PartitionLoad;
+use coreline_pure::fair_share::disk_window::DeviceModel;
+use coreline_pure::ids::{PartitionId, TopicId};
+use coreline_pure::stalls::write_times::WriteTimes;
+use coreline_store::{
+    CommitHook, HighWatermarkHook, LogStore, MarkerHook, OfferHook, ReadError, StoreError, StoreStats, Survey,
+    TopicIntake,
+};
+use futures_util::future::{FutureExt, LocalBoxFuture, join_all, select_all};
+use std::rc::Rc;
+use std::time::Duration;
+
+/// Defines methods that call each store, also those that open later.
+macro_rules! for_each_store {
+    ($(fn $name:ident($($argument:ident: $type:ty)?);)*) => {$(
+        #[doc = concat!("See [`LogStore::", stringify!($name), "`].")]
+        pub fn $name(&self $(, $argument: $type)?) {
+            self.set_up(move |store| store.$name($(Clone::clone(&$argument))?));
+        }
+    )*};
+}
+
+impl<R: Runtime> Stores<R> {
+    for_each_store! {
+        fn on_marker(hook: MarkerHook);
+        fn on_commit(hook: CommitHook);
+        fn on_high_watermark(hook: HighWatermarkHook);
+        fn offer_uncommitted(hook: OfferHook);
+        fn count_activity(counted: bool);
+        fn keep_reserve();
+        fn preallocate_journal();
+    }
+
+    routed! { of:
+        fn is_given_up(id) -> bool;
+        fn give_up_damaged(id, is_given_up: bool);
+    }
+
+    /// See [`LogStore::forget_low_watermark`]. A store that the partition has left may have it, too.
+    pub fn forget_low_watermark(&self, id: PartitionId) {
+        self.all().for_each(|(store, _)| store.forget_low_watermark(id));
+    }
+
+    /// See [`LogStore::low_watermarks`].
+    #[cfg(test)]
+    pub fn low_watermarks(&self) -> usize {
+        self.all().map(|(store, _)| store.low_watermarks()).sum()
+    }
+
+    /// See [`LogStore::damaged`].
+    #[must_use]
+    pub fn damaged(&self) -> Vec<PartitionId> {
+        self.all().flat_map(|(store, _)| store.damaged()).collect()
+    }
+
+    /// See [`LogStore::damage_found`]. It also ends when the shard may have another store.
+    pub fn damage_found(&self) -> LocalBoxFuture<'_, ()> {
+        let found = self.all().map(|(store, _)| store.damage_found());
+        select_all(found.chain(self.several().map(|shard| shard.changed.notified()))).map(drop).boxed_local()
+    }
+
+    /// See [`LogStore::set_damaged_aside`].
+    ///
+    /// # Errors
+    /// As there.
+    pub async fn set_damaged_aside(
+        &self,
+        id: PartitionId,
+        is_in_sync: impl Fn(&str, i32) -> bool + 'static,
+    ) -> Result<(), ReadError> {
+        let Some((store, alarm)) = self.of(id) else { return Ok(()) };
+        patiently(alarm, Patience::UntilOffline, store.set_damaged_aside(id, is_in_sync)).await.unwrap_or(Ok(()))
+    }
+
+    /// See [`LogStore::look_into_failed_read`].
+    pub async fn look_into_failed_read(
+        &self,
+        can_spare: impl Fn(PartitionId) -> bool,
+        is_in_sync: impl Fn(&str, i32) -> bool,
+    ) -> bool {
+        let mut has_more = false;
+        for (store, alarm) in self.all() {
+            let looking = store.look_into_failed_read(&can_spare, &is_in_sync);
+            has_more |= patiently(alarm, Patience::UntilOffline, looking).await == Some(true);
+        }
+        has_more
+    }
+
+    /// See [`LogStore::find_stuck_follower`].
+    pub async fn find_stuck_follower(&self, can_lead: impl Fn(PartitionId) -> bool) -> Option<PartitionId> {
+        for (store, alarm) in self.all() {
+            if let Some(Some(id)) = patiently(alarm, Patience::UntilOffline, store.find_stuck_follower(&can_lead)).await
+            {
+                return Some(id);
+            }
+        }
+        None
+    }
+
+    /// See [`LogStore::survey`]. Replicas on disks that are offline count as partitions that failed to load. `leads` tells
+    /// whether this broker leads one of them.
+    pub async fn survey(
+        &self,
+        late_before_ms: i64,
+        (known, leads): (impl Fn(TopicId) -> bool, impl Fn(PartitionId) -> bool),
+        pause: &impl AsyncFn(),
+    ) -> Survey {
+        let shard = match &self.0 {
+            Layout::One(store) => return store.survey(late_before_ms, known, pause).await,
+            Layout::Several(shard) => shard,
+        };
+        let mut all = Survey::default();
+        for (disk, slot) in (0..).zip(&shard.slots) {
+            match (slot.store.get(), shard.disks.dir(disk).is_online()) {
+                (Some(store), true) => all.merge(store.survey(late_before_ms, &known, pause).await),
+                // Counters must not decrease.
+                (Some(store), false) => {
+                    let intake = store.intake(&known, pause).await;
+                    all.merge(Survey { stats: store.stats(), intake, ..Survey::default() });
+                }
+                (None, _) => {}
+            }
+        }
+        for (id, _) in shard.offline() {
+            all.partitions += 1;
+            all.failed += 1;
+            all.failed_leaders += u64::from(leads(id));
+            shard.rt.yield_if_due().await;
+        }
+        all
+    }
+
+    /// See [`LogStore::intake`].
+    pub async fn intake(&self, known: impl Fn(TopicId) -> bool, pause: &impl AsyncFn()) -> Vec<(TopicId, TopicIntake)> {
+        let mut all = Vec::new();
+        for (store, _) in self.all() {
+            all = TopicIntake::merge(all, store.intake(&known, pause).await);
+        }
+        all
+    }
+
+    /// See [`LogStore::partition_count`].
+    #[must_use]
+    pub fn partition_count(&self) -> usize {
+        self.all().map(|(store, _)| store.partition_count()).sum()
+    }
+
+    /// See [`LogStore::take_activity`].
+    #[must_use]
+    pub fn take_activity(&self) -> Vec<(PartitionId, PartitionLoad)> {
+        self.all().flat_map(|(store, _)| store.take_activity()).collect()
+    }
+
+    /// See [`LogStore::stats`].
+    #[must_use]
+    pub fn stats(&self) -> StoreStats {
+        self.all().map(|(store, _)| store.stats()).fold(StoreStats::default(), StoreStats::plus)
+    }
+
+    /// Returns the times of the writes by which the whole node is judged; `None` if each disk is judged by itself.
+    #[must_use]
+    pub fn write_times(&self) -> Option<&WriteTimes> {
+        if let Layout::One(store) = &self.0 { Some(store.write_times()) } else { None }
+    }
+
+    /// Returns true if some disk of the shard [is full](LogStore::disk_is_full).
+    #[must_use]
+    pub fn disk_is_full(&self) -> bool {
+        self.all().any(|(store, _)| store.disk_is_full())
+    }
+
+    /// Returns the model of the node's disk; of several, that of the one whose writes take longest.
+    #[must_use]
+    pub fn disk_model(&self) -> DeviceModel {
+        match &self.0 {
+            Layout::One(store) => store.disk().model(),
+            Layout::Several(shard) => {
+                let models = shard.disks.online().map(|(_, dir)| dir.model.model());
+                models.max_by_key(|model| model.write_time).unwrap_or_default()
+            }
+        }
+    }
+
+    /// See [`LogStore::shutdown_within`]. A disk that is offline does not make the shutdown fail.
+    ///
+    /// # Errors
+    /// As there.
+    pub async fn shutdown_within(&self, time: Duration) -> Result<(), StoreError> {
+        self.several().into_iter().for_each(|shard| shard.is_closed.set(true));
+        let close = async |(store, alarm): (&Rc<LogStore<R>>, _)| {
+            patiently(alarm, Patience::UntilOffline, store.shutdown_within(time)).await.unwrap_or(Ok(()))
+        };
+        join_all(self.all().map(close)).await.into_iter().collect()
+    }
+}

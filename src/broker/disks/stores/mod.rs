@@ -1,0 +1,113 @@
+//! The stores of one shard. Each method is that of [`LogStore`], for the store of the partition or for all stores. With one
+//! log directory, a call goes straight to the only store.
+//!
+//! | file | methods about |
+//! | --- | --- |
+//! | `requests` | appends, reads and replication |
+//! | `assignment` | which partitions the shard has |
+//! | `all` | all stores: hooks, metrics, corrupt replicas, shutdown |
+
+mod all;
+mod assignment;
+mod requests;
+
+use super::alarm::Alarm;
+use super::shard_disks::ShardDisks;
+use coreline_io::Runtime;
+use coreline_pure::ids::PartitionId;
+use coreline_store::{LogStore, ReadError};
+use std::rc::Rc;
+
+/// See the [module](self). Owned by the shard, and lives as long as the shard.
+pub struct Stores<R: Runtime>(Layout<R>);
+
+enum Layout<R: Runtime> {
+    One(Rc<LogStore<R>>),
+    Several(Rc<ShardDisks<R>>),
+}
+
+/// The store of a partition, and the alarm of its disk if that is one of several.
+type Routed<'a, R> = (&'a Rc<LogStore<R>>, Option<&'a Rc<Alarm>>);
+
+impl<R: Runtime> std::fmt::Debug for Stores<R> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_list().entries(self.all().map(|(store, _)| store)).finish()
+    }
+}
+
+impl<R: Runtime> Stores<R> {
+    /// Creates the stores of a shard on a node with one log directory.
+    #[must_use]
+    pub fn one(store: Rc<LogStore<R>>) -> Rc<Self> {
+        Rc::new(Self(Layout::One(store)))
+    }
+
+    pub(crate) fn of_several(disks: Rc<ShardDisks<R>>) -> Rc<Self> {
+        Rc::new(Self(Layout::Several(disks)))
+    }
+
+    /// Returns the disks of the shard; `None` on a node with one log directory.
+    #[must_use]
+    pub const fn several(&self) -> Option<&Rc<ShardDisks<R>>> {
+        match &self.0 {
+            Layout::One(_) => None,
+            Layout::Several(shard) => Some(shard),
+        }
+    }
+
+    /// Returns the index of the disk whose store has a partition; 0 if there is none.
+    #[must_use]
+    pub fn disk_of(&self, id: PartitionId) -> u16 {
+        self.several().and_then(|shard| shard.route(id)).unwrap_or(0)
+    }
+
+    #[cfg(test)]
+    pub(crate) fn store_of(&self, id: PartitionId) -> &Rc<LogStore<R>> {
+        self.of(id).expect("its disk is online").0
+    }
+
+    /// Returns the store of a partition, unless its disk is offline.
+    #[inline]
+    fn of(&self, id: PartitionId) -> Option<Routed<'_, R>> {
+        match &self.0 {
+            Layout::One(store) => Some((store, None)),
+            Layout::Several(shard) => shard.routed(shard.route(id)?),
+        }
+    }
+
+    /// As [`Self::of`], for appends: at the end of a move, they change stores first.
+    #[inline]
+    fn appending(&self, id: PartitionId) -> Option<Routed<'_, R>> {
+        match self.several().and_then(|shard| Some((shard, shard.switch.get().filter(|switch| switch.id == id)?))) {
+            Some((shard, switch)) => shard.routed(switch.to),
+            None => self.of(id),
+        }
+    }
+
+    /// Returns the error for a partition without a store.
+    fn refusal(&self, id: PartitionId) -> ReadError {
+        self.several().expect("the only store answers for all partitions").refusal(id)
+    }
+
+    /// Returns the stores whose disks are online.
+    fn all(&self) -> impl Iterator<Item = Routed<'_, R>> {
+        let only = if let Layout::One(store) = &self.0 { Some((store, None)) } else { None };
+        let several =
+            self.several().into_iter().flat_map(|shard| shard.stores().filter_map(|(disk, _)| shard.routed(disk)));
+        only.into_iter().chain(several)
+    }
+
+    /// Does something with each store, also with those that open later.
+    fn set_up(&self, setup: impl Fn(&Rc<LogStore<R>>) + 'static) {
+        self.all().for_each(|(store, _)| setup(store));
+        if let Some(shard) = self.several() {
+            shard.setups.borrow_mut().push(Rc::new(setup));
+        }
+    }
+}
+
+impl<R: Runtime> ShardDisks<R> {
+    fn routed(&self, disk: u16) -> Option<Routed<'_, R>> {
+        Some((self.live(disk)?, Some(&self.slot(disk).alarm)))
+    }
+}

@@ -1,0 +1,107 @@
+//! Watches the disks of a shard. Each shard measures its own writes, and one shard probes each disk for the whole node.
+
+use super::log_dir::Trouble;
+use super::node_disks::Disks;
+use super::probe::PROPERTIES;
+use super::shard_disks::ShardDisks;
+use super::space::{accepts_data, disk_space};
+use coreline_io::{IoErrorKind, Runtime, TaskGroup};
+use coreline_pure::ids::PartitionId;
+use coreline_pure::stalls::Thresholds;
+use coreline_pure::stalls::self_check::{SelfCheck, Symptom};
+use coreline_store::StoreOptions;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+/// The pause between two probes of a disk.
+const PROBE_INTERVAL: Duration = Duration::from_secs(1);
+/// A report holds for this many check intervals.
+const REPORT_CHECKS: u32 = 2;
+
+/// Opens the stores of a shard, and starts its tasks. `homes` are the home disks of all shards, and `partitions` those that
+/// this one owns.
+pub(crate) async fn start<R: Runtime>(
+    rt: &R,
+    disks: &Arc<Disks>,
+    (options, thresholds): (StoreOptions, Thresholds),
+    homes: &[Vec<u16>],
+    partitions: impl Iterator<Item = PartitionId>,
+) -> Rc<ShardDisks<R>> {
+    let shard = ShardDisks::open(rt, disks, options, homes, partitions).await;
+    drop(rt.spawn(TaskGroup::Cluster, "disk checks", Rc::clone(&shard).check(thresholds)));
+    for disk in &shard.kept {
+        drop(rt.spawn(TaskGroup::Background, "disk probes", Rc::clone(&shard).probe(*disk)));
+    }
+    shard
+}
+
+impl<R: Runtime> ShardDisks<R> {
+    /// Never waits for a disk. Also starts the work that is due.
+    async fn check(self: Rc<Self>, thresholds: Thresholds) {
+        let mut checks = vec![(SelfCheck::new(thresholds), 0); self.slots.len()];
+        let moving = coreline_io::sync::Semaphore::new(1);
+        while !self.is_closed.get() {
+            let now = self.rt.now();
+            let until = now.plus(thresholds.check_interval() * REPORT_CHECKS);
+            for (disk, store) in self.stores() {
+                let (dir, (check, counted)) = (self.disks.dir(disk), &mut checks[usize::from(disk)]);
+                match check.check(store.write_times().sample(now.since_start()), &[], now.since_start()).symptom {
+                    Some(Symptom::HungDisk) => dir.report(Trouble::Hung, until),
+                    Some(Symptom::SlowDisk) => dir.report(Trouble::Slow, until),
+                    Some(Symptom::StoppedCore(_)) | None => {}
+                }
+                if store.disk_is_full() {
+                    dir.report(Trouble::Full, until);
+                }
+                let stats = store.stats();
+                let written = stats.journal_bytes + stats.segment_bytes;
+                dir.written_bytes.fetch_add(written - std::mem::replace(counted, written), Relaxed);
+            }
+            (0..).zip(&self.slots).for_each(|(disk, _)| self.follow_trouble(disk));
+            if self.is_serving.get() && !self.unplaced.borrow().is_empty() && self.placing.available() > 0 {
+                let this = Rc::clone(&self);
+                drop(self.rt.spawn(TaskGroup::Requests, "place replicas", async move { this.place_all().await }));
+            }
+            if let Some(turn) = moving.try_acquire(1).filter(|_| self.is_serving.get() && self.disks.has_moves()) {
+                let this = Rc::clone(&self);
+                drop(self.rt.spawn(TaskGroup::Flush, "move replicas between disks", async move {
+                    this.move_requested().await;
+                    drop(turn);
+                }));
+            }
+            self.rt.sleep(thresholds.check_interval()).await;
+        }
+    }
+
+    /// Measures the space and the load of a disk, and notices if it fails or is unmounted while nothing is written to it.
+    async fn probe(self: Rc<Self>, disk: u16) {
+        let (rt, dir) = (&self.rt, self.disks.dir(disk));
+        let (mut written, mut told) = (0, None);
+        while !self.is_closed.get() && dir.is_online() {
+            match rt.read_file(&dir.path.join(PROPERTIES)).await {
+                Err(error)
+                    if matches!(error.kind, IoErrorKind::Device | IoErrorKind::NotFound) && !dir.holds_metadata =>
+                {
+                    return self.fail(disk, &error.to_string());
+                }
+                _ => {}
+            }
+            disk_space(rt, &dir.path).await.into_iter().for_each(|space| dir.set_space(space));
+            // A store that has refused a write learns of free space only from its next one.
+            let has_room = dir.is_reported(Trouble::Full, rt.now()) && accepts_data(rt, &dir.path).await;
+            dir.has_room.store(has_room, Relaxed);
+            let more = dir.written_bytes() - std::mem::replace(&mut written, dir.written_bytes());
+            // An average over about 10 s.
+            dir.load.store((dir.load.load(Relaxed) * 9 + more) / 10, Relaxed);
+            rt.sleep(PROBE_INTERVAL).await;
+            match dir.trouble(rt.now()) {
+                same if std::mem::replace(&mut told, same) == same => {}
+                Some(Trouble::Offline) => {}
+                Some(trouble) => tracing::warn!("{}", dir.describe(trouble)),
+                None => tracing::info!("the log directory {} works normally again", dir.name),
+            }
+        }
+    }
+}

@@ -1,0 +1,53 @@
+//! Startup of a node with several log directories, on shard 0.
+
+use super::error::ServerError;
+use super::node::Node;
+use super::open_shard::store_options;
+use super::shard_count::spec_of;
+use crate::controller::Controller;
+use crate::cores::messages::BrokerMesh;
+use crate::disks::{self, Disks};
+use crate::fatal::ExitReason;
+use coreline_io::Runtime;
+use coreline_pure::controller::ClusterImage;
+use coreline_pure::ids::BrokerId;
+use coreline_shards::ShardContext;
+use std::sync::Arc;
+
+/// Finds the disks before the broker registers, so that it never joins the cluster with settings that it refuses.
+pub(super) async fn probe<R: Runtime>(
+    rt: &R,
+    node: &Node,
+    controller: &Controller<R>,
+) -> Result<Option<Arc<Disks>>, ServerError> {
+    let found = disks::probe(rt, &node.config, &controller.properties(), node.fatal.clone()).await?;
+    if let Some(found) = &found {
+        controller.use_log_dirs(found.online().map(|(_, dir)| dir.path.clone()).collect());
+    }
+    Ok(found)
+}
+
+/// Finds the replicas on the disks, and gives these to the shards. `image` must contain this process's registration.
+pub(super) async fn locate<R: Runtime>(
+    ctx: &ShardContext<R, BrokerMesh>,
+    node: &Node,
+    (controller, image): (&Controller<R>, &ClusterImage),
+    found: Arc<Disks>,
+) -> Result<(), ServerError> {
+    let (config, me) = (&node.config, BrokerId(node.config.node_id));
+    let spec = |id| spec_of(config, image, id);
+    let shards_change = usize::from(image.shards_of(me)) != ctx.shards;
+    disks::locate(&ctx.runtime, &found, (image, me), (&store_options(ctx, node), &spec), shards_change).await?;
+    // A node that is back to one directory can be downgraded again.
+    let has_several = config.other_dirs().next().is_some() || found.dirs[1..].iter().any(|dir| dir.replicas() > 0);
+    controller.note_several_dirs(has_several).await.map_err(|error| {
+        ServerError::new(
+            ExitReason::DataDirectory,
+            format!("failed to record that the node has several disks: {error}"),
+        )
+    })?;
+    if has_several {
+        assert!(node.disks.set(found).is_ok(), "a node starts once");
+    }
+    Ok(())
+}

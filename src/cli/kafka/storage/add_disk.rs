@@ -1,0 +1,84 @@
+//! Formats the log directories of a node that has several: all of a new node, or that of a new or replaced disk.
+
+use crate::log::data_dir::{META_PROPERTIES, lock, names, properties, random_bytes, write_file};
+use crate::log::node_directories::is_same;
+use coreline_pure::config::{BrokerConfig, is_same_path};
+use coreline_pure::controller::format::NewDirectory;
+use coreline_pure::controller::meta_properties::{MetaProperties, new_id};
+use coreline_pure::controller::voters::parse_directory_id;
+use coreline_pure::ids::BrokerId;
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+#[derive(Debug, clap::Args)]
+pub(super) struct AddDisk {
+    /// The configuration file of the node.
+    #[arg(short, long, value_name = "FILE")]
+    pub(super) config: PathBuf,
+    /// An empty directory on the new disk, which must be mounted. It must be in log.dirs, or be metadata.log.dir.
+    #[arg(value_name = "DIR")]
+    pub(super) directory: PathBuf,
+}
+
+/// What may be in an empty directory: that of a file system, and what an interrupted command has left.
+const OF_NOBODY: [&str; 3] = ["lost+found", ".lock", "meta.tmp"];
+
+/// Formats the directory of a new disk, and returns what to print.
+pub(super) fn add_disk(args: &AddDisk, config: &BrokerConfig) -> Result<String, String> {
+    let (shown, file) = (args.directory.display(), args.config.display());
+    let all = || std::iter::once(&config.data_dir).chain(config.other_dirs());
+    let directory = all().find(|dir| is_same_path(dir, &args.directory) || is_same(dir, &args.directory));
+    let directory = directory.ok_or_else(|| format!("{shown} is not in log.dirs: add it to {file} first"))?;
+    if properties(directory)?.is_some() {
+        return Err(format!("Log directory {shown} is already formatted."));
+    }
+    let owner = all().find_map(|dir| properties(dir).ok().flatten()).ok_or_else(|| {
+        format!("no directory of this node is formatted: mount its disks, or run `coreline storage format -c {file}`")
+    })?;
+    if owner.node_id != config.node_id {
+        let (theirs, ours) = (owner.node_id, config.node_id);
+        return Err(format!("the other directories belong to node {theirs}, but node.id in {file} is {ours}"));
+    }
+    if *directory == config.data_dir {
+        replace_metadata(config, owner.cluster_id)?;
+    } else {
+        format_log_dir(directory, config.node_id, &owner.cluster_id)?;
+    }
+    Ok(format!("Formatting data directory {shown}. Node {} uses it from its next startup.\n", config.node_id))
+}
+
+/// Formats a log directory that does not hold the metadata.
+pub(super) fn format_log_dir(directory: &Path, node_id: i32, cluster_id: &str) -> Result<(), String> {
+    let file = MetaProperties::of_log_dir(node_id, cluster_id, new_id(random_bytes)).encode();
+    let _lock = lock_empty(directory)?;
+    write_file(&directory.join(META_PROPERTIES), file.as_bytes()).map_err(|e| format!("{}: {e}", directory.display()))
+}
+
+/// Formats a metadata directory with which the node joins its cluster anew.
+fn replace_metadata(config: &BrokerConfig, cluster_id: String) -> Result<(), String> {
+    let root = &config.data_dir;
+    if !config.quorum.needs_others() {
+        return Err(format!(
+            "{} holds the metadata, and no other node has a copy of it: restore the directory from a backup, or see \
+             \"Replace the disk with the metadata\" in the manual",
+            root.display()
+        ));
+    }
+    let _lock = lock_empty(root)?;
+    let directory = parse_directory_id(&new_id(random_bytes)).expect("a new id");
+    for (name, contents) in (NewDirectory { node: BrokerId(config.node_id), cluster_id, directory }).joining() {
+        let path = root.join(name);
+        let written = fs::create_dir_all(path.parent().unwrap_or(root)).and_then(|()| write_file(&path, &contents));
+        written.map_err(|e| format!("{}: {e}", path.display()))?;
+    }
+    Ok(())
+}
+
+fn lock_empty(directory: &Path) -> Result<fs::File, String> {
+    let failed = |e: io::Error| format!("{}: {e}", directory.display());
+    if let Some(name) = names(directory).map_err(failed)?.iter().find(|name| !OF_NOBODY.contains(&name.as_str())) {
+        return Err(format!("{}: expected an empty directory, found {name} in it", directory.display()));
+    }
+    fs::create_dir_all(directory).map_err(failed)?;
+    lock(directory)
+}

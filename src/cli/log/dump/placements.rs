@@ -1,0 +1,32 @@
+//! Prints a file of `replica-placement/`, which records the log directory of each replica.
+
+use coreline_pure::disks::placement_file::{Placement, PlacementFile};
+use coreline_pure::ids::PartitionId;
+use serde_json::{Value, json};
+use std::io::{self, Write};
+
+fn entries(file: &PlacementFile) -> Vec<(PartitionId, &str, u64)> {
+    let entry = |(id, Placement { disk, number }): (PartitionId, Placement)| {
+        (id, file.disks[usize::from(disk)].path.as_str(), number)
+    };
+    let mut all: Vec<_> = file.entries.clone().into_entries().map(entry).collect();
+    all.sort_unstable();
+    all
+}
+
+pub(super) fn print(bytes: &[u8], out: &mut impl Write, problems: &mut Vec<String>) -> io::Result<()> {
+    match PlacementFile::decode(bytes) {
+        Err(error) => problems.push(error.to_string()),
+        Ok(file) => {
+            for (id, directory, number) in entries(&file) {
+                writeln!(out, "topicId: {} partition: {} number: {number} logDir: {directory}", id.topic, id.index)?;
+            }
+        }
+    }
+    Ok(())
+}
+
+pub(super) fn items(bytes: &[u8]) -> Vec<Value> {
+    let item = |(id, directory, number): (PartitionId, &str, u64)| json!({ "topic_id": id.topic.to_string(), "partition": id.index.0, "number": number, "log_dir": directory });
+    entries(&PlacementFile::decode(bytes).unwrap_or_default()).into_iter().map(item).collect()
+}

@@ -1,0 +1,18 @@
+//! Decisions of a node with several log directories (JBOD). `broker/disks` drives them.
+//!
+//! A replica's disk is local to its node: the cluster metadata does not know it, and it does not depend on the replica's core.
+//!
+//! | file | job |
+//! | --- | --- |
+//! | `placement_file` | the durable record of which disk holds each replica |
+//! | `recognition` | matches the configured directories with the disks that the node knows |
+//! | `choice` | which disks a core uses, and where a new replica goes |
+
+pub mod choice;
+pub mod placement_file;
+pub mod recognition;
+
+/// The file in a log directory that has the path of its node's metadata directory. Only offline tools read it.
+pub const METADATA_LINK: &str = ".metadata-dir";
+/// The directory, in a log directory, for replicas that are being copied to it.
+pub const FUTURE_DIRECTORY: &str = "future-replicas";

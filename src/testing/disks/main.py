@@ -1,0 +1,32 @@
+"""main.py HOME BINARY PART…: see scripts/disk-test, which runs this in network and mount namespaces of its own."""
+
+from __future__ import annotations
+
+import signal
+import sys
+from contextlib import ExitStack
+from pathlib import Path
+
+import faults
+import slow
+import tools
+from machine import run
+
+
+def main(home: Path, binary: Path, parts: list[str]) -> None:
+    # A frozen file system must be thawed, however the test ends.
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    run("ip", "link", "set", "lo", "up")
+    for part in parts:
+        (home / part).mkdir()
+        with ExitStack() as stack:
+            if part == "slow":
+                slow.measure(stack, binary, home / part)
+            elif part == "tools":
+                tools.compare(stack, binary, home / part)
+            else:
+                faults.play(stack, binary, home / part, part)
+
+
+if __name__ == "__main__":
+    main(Path(sys.argv[1]), Path(sys.argv[2]), sys.argv[3:])

@@ -1,0 +1,80 @@
+"""Runs Kafka's own tools against Coreline and against Kafka, each with 2 log directories, and compares what they print."""
+
+from __future__ import annotations
+
+import difflib
+import json
+import os
+import re
+import subprocess
+from contextlib import ExitStack
+from pathlib import Path
+
+from machine import PATIENCE_S, Node, eventually, run
+
+KAFKA = Path(__file__).resolve().parents[3] / "scripts" / "kafka"
+REASSIGN = "org.apache.kafka.tools.reassign.ReassignPartitionsCommand"
+
+
+class Observer:
+    def __init__(self, address: str, root: Path) -> None:
+        self._address, self._root = address, root
+        self.lines: list[str] = []
+
+    def _tool(self, name: str, *arguments: str | Path) -> str:
+        command = [KAFKA, "tool", name, "--bootstrap-server", self._address, *arguments]
+        done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=PATIENCE_S)
+        # Only the class of an exception: the sentence beside an error code is each broker's own.
+        errors = sorted(set(re.findall(r"errors\.(\w+Exception)", done.stdout + done.stderr)))
+        return (f"exit code {done.returncode}: {errors}" if done.returncode else done.stdout).replace(str(self._root), "")
+
+    def _note(self, name: str, *arguments: str | Path) -> None:
+        self.lines += self._tool(name, *arguments).splitlines()
+
+    def _replicas(self, topic: str) -> list[tuple[str, list[str]]]:
+        [broker] = json.loads(self._tool("log-dirs", "--describe", "--topic-list", topic).splitlines()[-1])["brokers"]
+        return sorted((one["logDir"], [f"future: {found['isFuture']}" for found in one["partitions"]]) for one in broker["logDirs"])
+
+    def _note_replicas(self, topic: str, count: int) -> None:
+        eventually("the replicas exist", lambda: sum(len(found) for _, found in self._replicas(topic)) == count)
+        self.lines.append(f"{topic}: {self._replicas(topic)}")
+
+    def _move(self, topic: str, directory: str) -> Path:
+        plan = self._root / "plan.json"
+        partition = {"topic": topic, "partition": 0, "replicas": [1], "log_dirs": [str(self._root / directory)]}
+        plan.write_text(json.dumps({"version": 1, "partitions": [partition]}))
+        self._note(REASSIGN, "--reassignment-json-file", plan, "--execute", "--replica-alter-log-dirs-throttle", "1000000", "--timeout", "2000")
+        return plan
+
+    def _cordon(self, *change: str) -> None:
+        self._note("configs", "--alter", "--entity-type", "brokers", "--entity-name", "1", *change)
+
+    def observe(self) -> list[str]:
+        self._note("topics", "--create", "--topic", "spread", "--partitions", "4")
+        self._note_replicas("spread", 4)
+        self._cordon("--add-config", f"cordoned.log.dirs={self._root / 'c'}")
+        self._cordon("--add-config", f"cordoned.log.dirs={self._root / 'a'}")
+        self._note("topics", "--create", "--topic", "t", "--partitions", "2")
+        self._note_replicas("t", 2)
+        self._move("t", "a")
+        self._move("t", "c")
+        self._cordon("--delete-config", "cordoned.log.dirs")
+        plan = self._move("t", "a")
+        eventually("the move ends", lambda: "successfully" in self._tool(REASSIGN, "--reassignment-json-file", plan, "--verify", "--preserve-throttles"))
+        self._note(REASSIGN, "--reassignment-json-file", plan, "--verify")
+        self._note_replicas("t", 2)
+        return self.lines
+
+
+def compare(stack: ExitStack, binary: Path, home: Path) -> None:
+    ours, theirs = home / "coreline", home / "kafka"
+    node = Node(stack, binary, home, 1, 1, [ours / "a", ours / "b"])
+    node.start()
+    node.wait_until_ready()
+    os.environ.update(KAFKA_NODE="disk-test", KAFKA_QUICK="1")
+    stack.callback(run, KAFKA, "stop", check=False)
+    run(KAFKA, "start", "9292", f"log.dirs={theirs / 'a'},{theirs / 'b'}")
+    expected, found = Observer("127.0.0.1:9292", theirs).observe(), Observer(node.address, ours).observe()
+    if expected != found:
+        raise RuntimeError("\n".join(difflib.unified_diff(expected, found, "Kafka", "Coreline", lineterm="", n=20)))
+    print(f"Kafka's tools print the same {len(found)} lines for Kafka {run(KAFKA, 'version').strip()} and for Coreline", flush=True)

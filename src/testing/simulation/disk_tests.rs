@@ -1,0 +1,293 @@
+//! Three brokers with two log directories each, and the metadata on a third disk. Each test causes one chain of faults.
+
+use crate::client::Connection;
+use crate::cluster::{ClusterPlan, later_directory};
+use crate::disks::{DISK_A, DISK_B, Sickness, describe, request_move};
+use crate::nemesis::ms;
+use crate::records::{self, Codec, RecordId};
+use crate::replicas;
+use crate::scenario::Scenario;
+use crate::small_cluster::{ALL, Cluster, TOPIC, lost, produce_to, scenario, with_cluster, with_cluster_of};
+use crate::topics::ServerNumber;
+use coreline::broker::fatal::ExitReason;
+use coreline::error_code::ErrorCode;
+use coreline_io::Clock;
+use coreline_io::sim::{DiskFaults, DiskOp};
+use std::time::Duration;
+
+/// A topic with partitions on all disks.
+const OTHER: &str = "other";
+
+fn with_disks(test: impl AsyncFnOnce(&mut Cluster)) {
+    let plain = scenario();
+    let cluster = plain.cluster.clone().map(ClusterPlan::with_default_timeouts);
+    with_cluster_of(Scenario { log_dirs: &[DISK_A, DISK_B], cluster, ..plain }, &[("segment.ms", "50")], test);
+}
+
+fn other_than(dir: &str) -> &'static str {
+    if dir == DISK_A { DISK_B } else { DISK_A }
+}
+
+/// Returns the directories that list a replica, each with whether it is only being copied there.
+async fn listed(cluster: &mut Cluster, server: ServerNumber, (topic, index): (&str, i32)) -> Vec<(String, bool)> {
+    let ask = async |world: &_| {
+        describe(&Connection::open_to(world, "admin", server).await.map_err(lost)?).await.map_err(lost)
+    };
+    let mut found = Vec::new();
+    for dir in cluster.until("describe the log directories", ask).await {
+        let partitions = dir.topics.iter().filter(|t| t.name.as_str() == topic).flat_map(|t| &t.partitions);
+        found.extend(
+            partitions.filter(|p| p.partition_index == index).map(|p| (dir.log_dir.to_string(), p.is_future_key)),
+        );
+    }
+    found
+}
+
+async fn disk_of(cluster: &mut Cluster, server: ServerNumber) -> String {
+    listed(cluster, server, (TOPIC, 0)).await.into_iter().find(|(_, is_future)| !is_future).expect("a replica").0
+}
+
+async fn ask_to_move(cluster: &mut Cluster, server: ServerNumber, replica: (&str, i32), to: &str) -> Option<ErrorCode> {
+    let connection = Connection::open_to(&cluster.world, "admin", server).await.expect("the server is up");
+    request_move(&connection, replica, to).await.expect("a response")
+}
+
+async fn wait_until_on(cluster: &mut Cluster, server: ServerNumber, replica: (&str, i32), dir: &str) {
+    for _ in 0..500 {
+        if listed(cluster, server, replica).await == [(dir.to_owned(), false)] {
+            return;
+        }
+        cluster.hosts.pass(ms(20)).await;
+    }
+    panic!("{replica:?} is not only in {dir}: {:?}", listed(cluster, server, replica).await);
+}
+
+/// Returns a partition of another topic that `server` leads, after moving it to `dir`.
+async fn neighbor(cluster: &mut Cluster, server: ServerNumber, dir: &str) -> i32 {
+    cluster.create(OTHER, 3, &[]).await;
+    let find = async |world: &_| {
+        let connection = Connection::open_to(world, "observer", server).await.map_err(lost)?;
+        let all = replicas::partitions(world, &connection).await.map_err(lost)?;
+        let led = all.iter().find(|p| p.topic.0.as_str() == OTHER && p.leader == Some(server) && p.in_sync.len() == 3);
+        led.map(|partition| partition.index).ok_or_else(|| format!("{all:?}"))
+    };
+    let index = cluster.until("a partition of the server", find).await;
+    cluster.hosts.pass(ms(100)).await;
+    assert_eq!(ask_to_move(cluster, server, (OTHER, index), dir).await, Some(ErrorCode::None));
+    wait_until_on(cluster, server, (OTHER, index), dir).await;
+    index
+}
+
+/// Writes to that partition through `server`, without a retry, and returns how long it took.
+async fn write_neighbor(cluster: &Cluster, server: ServerNumber, index: i32) -> Duration {
+    let (id, begun) = (RecordId { producer: 1, number: 0 }, cluster.world.handle.now());
+    let batch = records::encode(0, id, &[100], false, cluster.world.client.wall_ms(), Codec::None, None);
+    produce_to(&cluster.world, server, (OTHER, index), ALL, batch).await.expect("the other disk works");
+    cluster.world.handle.now().since(begun)
+}
+
+fn processes(cluster: &Cluster, server: ServerNumber) -> u64 {
+    cluster.world.servers[server].processes.get().into()
+}
+
+async fn restart(cluster: &mut Cluster, server: ServerNumber) {
+    cluster.hosts.all[server].stop().await;
+    cluster.start(&[server]);
+    cluster.hosts.wait_until_ready().await;
+}
+
+#[test]
+fn a_sick_disk_loses_its_leaderships_within_2_s_and_the_other_disk_does_not_notice() {
+    for sickness in [Sickness::Dead, Sickness::Hung, Sickness::Full] {
+        with_disks(async |cluster| {
+            cluster.write(5).await;
+            let leader = cluster.leader().await;
+            let sick = disk_of(cluster, leader).await;
+            let index = neighbor(cluster, leader, other_than(&sick)).await;
+            write_neighbor(cluster, leader, index).await;
+            cluster.hosts.all[leader].keeps_offline_disks = true;
+            cluster.machine(leader).disk_faults(|faults| sickness.cause(faults, &sick));
+            let (begun, world) = (cluster.world.handle.now(), cluster.world.clone());
+            let batch = records::encode(0, RecordId { producer: 2, number: 0 }, &[100], false, 1, Codec::None, None);
+            let refused = cluster
+                .world
+                .handle
+                .spawn("producer", async move { produce_to(&world, leader, (TOPIC, 0), ALL, batch).await });
+            while cluster.world.handle.now().since(begun) < ms(1950) {
+                let took = write_neighbor(cluster, leader, index).await;
+                assert!(took < ms(20), "{sickness:?}: {took:?}");
+                cluster.hosts.pass(ms(10)).await;
+            }
+            assert_ne!(cluster.leader().await, leader, "{sickness:?}");
+            drop(refused.await);
+            cluster.write(5).await;
+            cluster.hosts.pass(ms(20_000)).await;
+            write_neighbor(cluster, leader, index).await;
+            assert_eq!(processes(cluster, leader), 1);
+            assert_eq!(cluster.hosts.all[leader].offline_disk().is_some(), sickness == Sickness::Dead);
+            cluster.machine(leader).disk_faults(DiskFaults::clear);
+            if sickness == Sickness::Dead {
+                restart(cluster, leader).await;
+            }
+            cluster.check_all().await;
+        });
+    }
+}
+
+#[test]
+fn a_node_starts_without_a_disk_and_does_not_use_its_empty_mount_point() {
+    with_disks(async |cluster| {
+        cluster.write(5).await;
+        let leader = cluster.leader().await;
+        let missing = disk_of(cluster, leader).await;
+        let index = neighbor(cluster, leader, other_than(&missing)).await;
+        cluster.kill(&[leader]);
+        let machine = cluster.machine(leader).clone();
+        let on_disk = || machine.files().into_iter().map(|(path, _)| path).filter(|path| path.starts_with(&missing));
+        let unmounted: Vec<_> = on_disk().map(|path| (machine.file_contents(&path).expect("a file"), path)).collect();
+        machine.remove_path(&missing);
+        cluster.hosts.all[leader].keeps_offline_disks = true;
+        cluster.start(&[leader]);
+        cluster.hosts.wait_until_ready().await;
+        cluster.write(5).await;
+        cluster.create("later", 4, &[]).await;
+        cluster.hosts.pass(ms(15_000)).await;
+        assert!(cluster.hosts.all[leader].offline_disk().is_some_and(|why| why.contains("no meta.properties")));
+        assert_eq!(on_disk().count(), 0);
+        assert_eq!(listed(cluster, leader, (TOPIC, 0)).await, []);
+        assert_eq!(listed(cluster, leader, (OTHER, index)).await.len(), 1);
+        assert_eq!(listed(cluster, leader, ("later", 3)).await, [(other_than(&missing).to_owned(), false)]);
+        assert!(!cluster.partition("the partition", |_| true).await.in_sync.contains(&leader));
+        cluster.hosts.all[leader].stop().await;
+        unmounted.iter().for_each(|(contents, path)| machine.put_file(path, contents));
+        cluster.start(&[leader]);
+        cluster.check_all().await;
+        assert_eq!(disk_of(cluster, leader).await, missing);
+    });
+}
+
+#[test]
+fn a_replaced_disk_is_filled_from_other_brokers_also_if_it_had_the_metadata() {
+    for has_metadata in [false, true] {
+        with_disks(async |cluster| {
+            cluster.write(20).await;
+            let leader = cluster.leader().await;
+            let dir = disk_of(cluster, leader).await;
+            cluster.kill(&[leader]);
+            let host = &cluster.hosts.all[leader];
+            match has_metadata {
+                true => host.replace_metadata(later_directory(leader, &host.cluster_id(), &cluster.rng)),
+                false => host.replace_disk(&dir),
+            }
+            // At once: the controller still takes it for the leader.
+            cluster.start(&[leader]);
+            cluster.write(5).await;
+            cluster.hosts.wait_until_ready().await;
+            cluster.hosts.pass(ms(5000)).await;
+            cluster.check_all().await;
+        });
+    }
+}
+
+#[test]
+fn the_last_in_sync_replica_is_not_replaced_by_an_empty_one() {
+    with_disks(async |cluster| {
+        cluster.write(5).await;
+        let leader = cluster.leader().await;
+        let dir = disk_of(cluster, leader).await;
+        cluster.kill(&[0, 1, 2]);
+        cluster.hosts.all[leader].replace_disk(&dir);
+        // The two are a quorum, and one of them has all records.
+        cluster.start(&[leader, (leader + 1) % 3]);
+        cluster.write(5).await;
+        cluster.start(&[(leader + 2) % 3]);
+        cluster.hosts.pass(ms(5000)).await;
+        cluster.check_all().await;
+    });
+}
+
+#[test]
+fn a_node_gains_a_disk_and_gives_it_up_again() {
+    with_cluster(async |cluster| {
+        cluster.write(5).await;
+        let leader = cluster.leader().await;
+        let first = disk_of(cluster, leader).await;
+        cluster.kill(&[leader]);
+        cluster.hosts.all[leader].log_dirs.push(DISK_A);
+        cluster.hosts.all[leader].may_not_start = vec![ExitReason::DataDirectory];
+        cluster.start(&[leader]);
+        cluster.hosts.pass(ms(3000)).await;
+        assert!(!cluster.hosts.all[leader].is_ready(), "nobody has formatted the directory");
+        cluster.hosts.all[leader].replace_disk(DISK_A);
+        cluster.hosts.wait_until_ready().await;
+        assert_eq!(disk_of(cluster, leader).await, first);
+        for dir in [DISK_A, &first] {
+            cluster.all_in_sync().await;
+            assert_eq!(ask_to_move(cluster, leader, (TOPIC, 0), dir).await, Some(ErrorCode::None));
+            wait_until_on(cluster, leader, (TOPIC, 0), dir).await;
+            cluster.write(5).await;
+        }
+        assert!(cluster.hosts.all[leader].properties().is_one_of_several);
+        cluster.hosts.all[leader].log_dirs.pop();
+        restart(cluster, leader).await;
+        assert!(!cluster.hosts.all[leader].properties().is_one_of_several, "older versions can start again");
+        cluster.check_all().await;
+    });
+}
+
+/// All brokers move their replica and lose power together, so none can make up for what another loses.
+#[test]
+fn a_move_survives_a_power_loss_at_any_step() {
+    with_disks(async |cluster| {
+        let mut has_moved = [0, 0];
+        for step in (0..60).step_by(3) {
+            cluster.write(3).await;
+            let mut targets = Vec::new();
+            for server in 0..3 {
+                let to = other_than(&disk_of(cluster, server).await);
+                assert_eq!(ask_to_move(cluster, server, (TOPIC, 0), to).await, Some(ErrorCode::None));
+                targets.push(to);
+            }
+            cluster.write(step % 2).await;
+            cluster.hosts.pass(Duration::from_micros(u64::from(step * step) * 100)).await;
+            for (server, to) in targets.iter().enumerate() {
+                let is_there = |(path, _): &(std::path::PathBuf, u64)| path.starts_with(format!("{to}/{TOPIC}-0"));
+                has_moved[usize::from(cluster.machine(server).files().iter().any(is_there))] += 1;
+            }
+            cluster.hosts.restart_all(Some(true)).await;
+            cluster.hosts.wait_until_ready().await;
+            cluster.check_all().await;
+            for server in 0..3 {
+                let to =
+                    listed(cluster, server, (TOPIC, 0)).await.into_iter().max_by_key(|found| found.1).expect("one").0;
+                wait_until_on(cluster, server, (TOPIC, 0), &to).await;
+            }
+        }
+        assert!(has_moved.iter().all(|count| *count > 6), "power losses before and after the switch: {has_moved:?}");
+    });
+}
+
+#[test]
+fn a_move_is_throttled_and_a_failed_target_leaves_the_replica_where_it_is() {
+    with_disks(async |cluster| {
+        let leader = cluster.leader().await;
+        cluster.hosts.all[leader].set("replica.alter.log.dirs.io.max.bytes.per.second", "10000");
+        restart(cluster, leader).await;
+        cluster.all_in_sync().await;
+        cluster.write(300).await;
+        let from = disk_of(cluster, leader).await;
+        let to = other_than(&from);
+        assert_eq!(ask_to_move(cluster, leader, (TOPIC, 0), "/mnt/c").await, Some(ErrorCode::LogDirNotFound));
+        assert_eq!(ask_to_move(cluster, leader, (TOPIC, 0), to).await, Some(ErrorCode::None));
+        cluster.hosts.pass(ms(2000)).await;
+        let mut during = listed(cluster, leader, (TOPIC, 0)).await;
+        during.sort_by_key(|found| found.1);
+        assert_eq!(during, [(from.clone(), false), (to.to_owned(), true)], "50 KB take 5 s");
+        cluster.hosts.all[leader].keeps_offline_disks = true;
+        cluster.machine(leader).disk_faults(|faults| faults.fail_every(DiskOp::Write, to));
+        cluster.hosts.pass(ms(10_000)).await;
+        assert_eq!(listed(cluster, leader, (TOPIC, 0)).await, [(from, false)]);
+        cluster.write(5).await;
+        cluster.check_all().await;
+    });
+}
