@@ -379,6 +379,7 @@ fn is_vital(waiting: &Waiting) -> bool {
                 | Command::AlterIsr { .. }
                 | Command::LoseRecords { .. }
                 | Command::LoseReplicas { .. }
+                | Command::DemoteReplicas { .. }
                 | Command::ReportLogs { .. }
                 | Command::ElectLongestLogs { .. }
                 | Command::RefuseTruncations { .. }

@@ -239,6 +239,7 @@ fn is_single(command: &Command) -> bool {
         Command::AlterIsr { .. }
             | Command::LoseRecords { .. }
             | Command::LoseReplicas { .. }
+            | Command::DemoteReplicas { .. }
             | Command::ReportLogs { .. }
             | Command::RefuseTruncations { .. }
             | Command::RenewLeaderEpochs { .. }

@@ -260,7 +260,7 @@ impl<R: Runtime> ShardDisks<R> {
         if let Some(dir) = disk.map(|disk| self.disks.dir(disk)).filter(|dir| !dir.is_online()) {
             ReadError::new(ErrorCode::KafkaStorageError, format!("the log directory {} is offline", dir.name))
         } else if is_parked {
-            ReadError::new(ErrorCode::NotLeaderOrFollower, format!("partition {id} has no log directory yet"))
+            ReadError::new(ErrorCode::KafkaStorageError, format!("partition {id} has no log directory yet"))
         } else if self.slots.iter().filter_map(|slot| slot.store.get()).any(|store| store.has_moved_away(id)) {
             ReadError::new(ErrorCode::NotLeaderOrFollower, format!("partition {id} has left this shard"))
         } else {
@@ -284,6 +284,18 @@ impl<R: Runtime> ShardDisks<R> {
                 Presence::Online | Presence::Offline(_) => (id, Absence::Waiting),
             })
         }))
+    }
+
+    /// Returns true if the disk of a partition hangs.
+    #[must_use]
+    pub fn hangs(&self, id: PartitionId) -> bool {
+        self.route(id).is_some_and(|disk| self.slot(disk).alarm.trouble() == Some(Trouble::Hung))
+    }
+
+    /// Returns the partitions of this shard whose disks hang. The caller may pause between them.
+    pub fn hung(&self) -> impl Iterator<Item = PartitionId> {
+        let hung = self.stores().filter(|(disk, _)| self.slot(*disk).alarm.trouble() == Some(Trouble::Hung));
+        hung.flat_map(|(_, store)| store.partition_ids()).filter(|id| self.hangs(*id))
     }
 
     /// Returns the trouble of each disk on which this shard has a store.

@@ -152,6 +152,11 @@ impl<R: Runtime> Replication<R> {
     /// Fetches a partition from the end of its log on, once that is known. It begins on the connection for `purpose`.
     async fn join(self: Rc<Self>, id: PartitionId, leader: LeaderCore, leader_epoch: LeaderEpoch, purpose: Purpose) {
         while self.follows(id, leader, leader_epoch) {
+            // It would rejoin the ISR of an idle partition at once, and hold up the next write.
+            if self.shard.store.several().is_some_and(|disks| disks.hangs(id)) {
+                self.shard.runtime.sleep(pause_after(ErrorCode::KafkaStorageError.code())).await;
+                continue;
+            }
             match self.shard.store.committed_end(id).await {
                 Ok((end, last_epoch)) if self.follows(id, leader, leader_epoch) => {
                     return self.begin(id, leader, LogEnd { leader_epoch, end: end.0, last_epoch }, purpose);

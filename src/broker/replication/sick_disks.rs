@@ -2,7 +2,8 @@
 //!
 //! | disk | reaction |
 //! | --- | --- |
-//! | hung, full or slow | other in-sync replicas take over the leaderships; the leaders remove followers that hold them up |
+//! | full or slow | other in-sync replicas take over the leaderships; the leaders remove followers that hold them up |
+//! | hung | the same, but its replicas leave the ISR themselves: a new leader cannot time a follower that never fetches |
 //! | offline | its replicas also leave the ISR and the ELR, unless no other replica has all records |
 //! | removed, replaced | the same; then they begin empty on other disks |
 
@@ -56,6 +57,7 @@ impl<R: Runtime> Replication<R> {
         loop {
             let changed = disks.changed.notified();
             self.hand_over_leaderships(&disks, &mut hand_overs).await;
+            self.demote_hung(&disks).await;
             // There may be 100,000 replicas, and nothing changes for them without new metadata or another failure.
             let state = Some((self.shard.image().index, disks.disks.online().count()));
             if settled_at != state && self.leave_offline(&disks).await {
@@ -71,10 +73,12 @@ impl<R: Runtime> Replication<R> {
 
     async fn hand_over_leaderships(&self, disks: &ShardDisks<R>, hand_overs: &mut HandOvers) {
         let now = self.now();
-        let troubled: Vec<_> = disks.troubles().filter_map(|(disk, trouble)| Some((disk, trouble?))).collect();
+        let is_alive = |trouble: &Trouble| *trouble > Trouble::Hung;
+        let troubled: Vec<_> =
+            disks.troubles().filter_map(|(disk, trouble)| Some((disk, trouble.filter(is_alive)?))).collect();
         for (disk, trouble) in troubled {
             let last = hand_overs.get(&disk).copied().filter(|(at, pause)| now < *at + *pause + PAUSE_MAX);
-            let pause = last.map_or(Duration::ZERO, |(_, pause)| if trouble == Trouble::Hung { AGAIN } else { pause });
+            let pause = last.map_or(Duration::ZERO, |(_, pause)| pause);
             if last.is_some_and(|(at, _)| now < at + pause) {
                 continue;
             }
@@ -92,6 +96,19 @@ impl<R: Runtime> Replication<R> {
                 let election = Election::InPlaceOf(self.shard.node_id());
                 self.submit_for(Command::ElectLeaders { election, partitions: partitions.to_vec() }).await;
             }
+        }
+    }
+
+    async fn demote_hung(&self, disks: &ShardDisks<R>) {
+        let (image, broker, mut in_sync) = (self.shard.image(), self.shard.node_id(), Vec::new());
+        for id in disks.hung() {
+            let isr = image.partition(id).map(|partition| &partition.isr);
+            in_sync.extend(isr.is_some_and(|isr| isr.len() > 1 && isr.contains(&broker)).then_some(id));
+            self.shard.runtime.yield_if_due().await;
+        }
+        let epoch = image.last_epoch_of(broker).unwrap_or(-1);
+        for partitions in in_sync.chunks(CHANGES_MAX).map(<[_]>::to_vec) {
+            self.submit_for(Command::DemoteReplicas { broker, epoch, partitions }).await;
         }
     }
 

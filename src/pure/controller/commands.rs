@@ -301,6 +301,15 @@ pub enum Command {
         /// The partitions.
         partitions: Vec<PartitionId>,
     },
+    /// Treat a broker as stalled in these partitions only, because the disk of its replicas hangs. Older versions refuse it.
+    DemoteReplicas {
+        /// Node id of the broker.
+        broker: BrokerId,
+        /// Epoch of the broker's registration.
+        epoch: i64,
+        /// The partitions.
+        partitions: Vec<PartitionId>,
+    },
     /// Elect leaders of these partitions.
     ElectLeaders {
         /// The kind of the elections.
@@ -542,6 +551,9 @@ fn evaluate_alone(image: &ClusterImage, command: &Command, context: &mut Context
         }
         Command::LoseReplicas { broker, epoch, partitions } => {
             isr::lose_records(image, (*broker, *epoch), partitions, Loss::Certain, context)
+        }
+        Command::DemoteReplicas { broker, epoch, partitions } => {
+            stalled_brokers::demote_replicas(image, (*broker, *epoch), partitions, context)
         }
         Command::ElectLeaders { election, partitions } => leaders::elect(image, *election, partitions, context),
         Command::ElectMissingLeaders => (leaders::elect_missing(image, context), Outcome::Done),

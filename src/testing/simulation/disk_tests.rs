@@ -121,6 +121,8 @@ fn a_sick_disk_loses_its_leaderships_within_2_s_and_the_other_disk_does_not_noti
             assert_ne!(cluster.leader().await, leader, "{sickness:?}");
             drop(refused.await);
             cluster.write(5).await;
+            let resumed = cluster.world.handle.now().since(begun);
+            assert!(resumed < ms(2500), "{sickness:?}: {resumed:?}");
             cluster.hosts.pass(ms(20_000)).await;
             write_neighbor(cluster, leader, index).await;
             assert_eq!(processes(cluster, leader), 1);

@@ -9,12 +9,15 @@
 //! stalled       1        1       ──▶  1        1
 //! ```
 
-use super::Context;
+use super::isr::refuse_stale;
+use super::leaders::ChangedPartitions;
+use super::{CommandError, Context, Evaluated};
 use crate::controller::broker_sessions::DiskState;
 use crate::controller::elections::{ElectionRules, ElectionSettings};
 use crate::controller::image::{ClusterImage, PartitionImage, TopicImage};
 use crate::controller::records::MetadataRecord;
-use crate::ids::{BrokerId, PartitionIndex};
+use crate::error_code::ErrorCode;
+use crate::ids::{BrokerId, LeaderEpoch, PartitionId, PartitionIndex};
 use crate::stalls::Standing;
 
 /// Returns the records that take leadership away from slow and stalled brokers, and the latter out of the ISR.
@@ -25,12 +28,36 @@ pub(super) fn demote(image: &ClusterImage, context: &Context<'_>) -> Vec<Metadat
         let settings = context.elections.of_topic(image, topic);
         let numbered = (0..).map(PartitionIndex).zip(&topic.partitions);
         let affected = numbered.filter(|(_, partition)| partition.isr.iter().any(|id| demoted.contains(id)));
-        let changed =
-            affected.filter_map(|(index, before)| Some((index, demote_in(image, before, settings, context)?)));
+        let changed = affected.filter_map(|(index, before)| {
+            Some((index, demote_in(image, before, settings, context.standing_of, context)?))
+        });
         let partitions: Vec<_> = changed.collect();
         (!partitions.is_empty()).then_some(MetadataRecord::PartitionsChanged { topic: topic.id, partitions })
     };
     image.topics().filter_map(|topic| of_topic(topic)).collect()
+}
+
+/// Demotes a broker in single partitions. Each change begins a leader epoch, so that the leader forgets how far the broker was.
+pub(super) fn demote_replicas(
+    image: &ClusterImage,
+    (broker, epoch): (BrokerId, i64),
+    partitions: &[PartitionId],
+    context: &Context<'_>,
+) -> Evaluated {
+    if let Some(refused) = refuse_stale(image, (broker, epoch), partitions.len()) {
+        return refused;
+    }
+    let standing_of = |id| if id == broker { Standing::Stalled } else { (context.standing_of)(id) };
+    ChangedPartitions::one_by_one(partitions, |changed, id| {
+        let after = changed.find(image, *id).and_then(|(topic, before)| {
+            let after = demote_in(image, before, context.elections.of_topic(image, topic), &standing_of, context)?;
+            let leader_epoch = after.leader_epoch.max(LeaderEpoch(before.leader_epoch.0.saturating_add(1)));
+            Some(PartitionImage { leader_epoch, ..after })
+        });
+        let is_needed =
+            || CommandError::new(ErrorCode::ElectionNotNeeded, "the partition needs this replica".to_owned());
+        (*id, after.ok_or_else(is_needed))
+    })
 }
 
 /// Returns what becomes of one partition, or `None` if it stays as it is.
@@ -38,9 +65,10 @@ fn demote_in(
     image: &ClusterImage,
     partition: &PartitionImage,
     settings: ElectionSettings,
+    standing_of: &dyn Fn(BrokerId) -> Standing,
     context: &Context<'_>,
 ) -> Option<PartitionImage> {
-    let (leader, Context { standing_of, may_have_ended, disk_of, .. }) = (image.leader_of(partition)?, context);
+    let (leader, Context { may_have_ended, disk_of, .. }) = (image.leader_of(partition)?, context);
     let is_active = |id| image.is_active(id);
     let works = |id: &BrokerId| {
         partition.isr.contains(id) && is_active(*id) && !may_have_ended(*id) && standing_of(*id) < Standing::Slow
