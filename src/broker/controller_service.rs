@@ -4,6 +4,7 @@
 use super::controller::{Controller, ControllerHandle, Requester};
 use super::handlers::support::metadata_access::MetadataAccess;
 use super::handlers::{api_versions, support::controller_apis};
+use super::metrics::PageSource;
 use super::net::request_memory::Reservation;
 use super::net::timeline::{CurrentRequest, RequestClient, RequestTimeline};
 use super::net::{Close, Handled, RequestContext, Service, Session, TimedResponse};
@@ -34,15 +35,17 @@ pub(super) struct ControllerService<R: Runtime> {
     /// The request of a tool that is being handled. The log names its client.
     current_request: CurrentRequest,
     names_clients: Cell<bool>,
+    metrics_page: PageSource,
 }
 
 impl<R: Runtime> ControllerService<R> {
-    pub(super) fn new(runtime: R, controller: Rc<Controller<R>>) -> Rc<Self> {
+    pub(super) fn new(runtime: R, controller: Rc<Controller<R>>, metrics_page: PageSource) -> Rc<Self> {
         Rc::new(Self {
             runtime,
             controller,
             current_request: CurrentRequest::default(),
             names_clients: Cell::default(),
+            metrics_page,
         })
     }
 
@@ -133,7 +136,7 @@ impl<R: Runtime> Service for ControllerService<R> {
                 let node = MetadataAccess::of_controller(&self.runtime, self.controller.config(), &handle, &context);
                 let timeline = RequestTimeline::new(context.timeline, Stage::Handle, context.client());
                 // Boxed: the futures of the handlers are large, and a connection is idle most of the time.
-                let handler = Box::pin(controller_apis::handle(&node, &context.request, body));
+                let handler = Box::pin(controller_apis::handle(&node, &self.metrics_page, &context.request, body));
                 self.current_request.run(&timeline, handler).await?
             }
         };

@@ -21,6 +21,8 @@
 //! | `replication` | the driver of replication: answers followers, and fetches from leaders |
 //! | `security` | TLS, SASL, rights and quotas of connections |
 //! | `metrics` | counters and the metrics endpoint |
+//! | `diagnostics` | log levels, and the files of a debug bundle |
+//! | `self_test` | measures disks, and the network to other brokers |
 //! | `line_limit` | rate limit for log messages |
 //!
 //! `src/testing/tidy.rs` holds the table of imports that are allowed between them.
@@ -30,6 +32,7 @@ pub mod controller;
 mod controller_service;
 pub mod coordinator;
 pub mod cores;
+pub mod diagnostics;
 pub mod fatal;
 pub mod handlers;
 pub mod http_link;
@@ -43,6 +46,7 @@ mod open_listeners;
 pub mod peers;
 pub mod replication;
 pub mod security;
+pub mod self_test;
 pub mod server;
 pub mod shard;
 

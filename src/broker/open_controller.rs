@@ -2,7 +2,7 @@
 
 use super::controller::Controller;
 use super::controller_service::ControllerService;
-use super::metrics::{Latencies, Meters};
+use super::metrics::{Latencies, Meters, PageSource};
 use super::net::ConnectionSlots;
 use super::net::connection::ConnectionLimits;
 use super::net::listener::{self, ListenerOptions, OpenListener};
@@ -24,16 +24,18 @@ const CONNECTIONS_MAX: usize = 10_000;
 /// partitions.
 const REQUEST_BYTES: usize = 1 << 30;
 
-/// Opens the controller listener, if the node has one. It serves other nodes until this one stops.
+/// Opens the controller listener, if the node has one. It serves other nodes until this one stops. Returns where the
+/// listener expects the metrics of the node.
 pub(super) async fn serve_nodes<R: Runtime>(
     runtime: &R,
     shard: ShardId,
     config: &BrokerConfig,
     controller: &Rc<Controller<R>>,
     security: Arc<ServerSecurity>,
-) -> Result<(), Refused> {
+) -> Result<PageSource, Refused> {
+    let metrics_page = PageSource::default();
     let opened = open_controller_listener(runtime, config).await?;
-    let (Some(socket), Some(configured)) = (opened, &config.quorum.listener) else { return Ok(()) };
+    let (Some(socket), Some(configured)) = (opened, &config.quorum.listener) else { return Ok(metrics_page) };
     let address = config.advertised_at(configured, socket.local_addr().port());
     controller.listens_at(NamedAddress { name: configured.name.clone(), host: address.host, port: address.port });
     let limits = ConnectionLimits {
@@ -51,11 +53,11 @@ pub(super) async fn serve_nodes<R: Runtime>(
     let windows = config.quota_windows().clients;
     let rules = ConnectionRules { listeners, windows, ..ConnectionRules::up_to(connections) };
     let options = ListenerOptions { limits, idle: None, slots: ConnectionSlots::limited(rules), mover: None };
-    let service = ControllerService::new(runtime.clone(), Rc::clone(controller));
+    let service = ControllerService::new(runtime.clone(), Rc::clone(controller), metrics_page.clone());
     let listener = OpenListener { socket, id: ListenerId(0), core: None };
     // Others still need this node while it stops: its vote, and the answers to their commands.
     let stop = Rc::clone(controller).has_stopped();
     let serving = listener::serve(runtime.clone(), vec![listener], service, options, stop);
     drop(runtime.spawn(TaskGroup::Cluster, "controller listener", serving));
-    Ok(())
+    Ok(metrics_page)
 }

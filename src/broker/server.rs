@@ -46,6 +46,7 @@ use super::net::listener::{self, ListenerOptions, OpenListener};
 use super::net::request_memory::RequestMemory;
 use super::open_controller::serve_nodes;
 use super::open_listeners::{open_listeners, probe_ports};
+use super::self_test;
 use super::shard::Shard;
 use coreline_io::sync::{OneshotReceiver, OneshotSender, oneshot};
 use coreline_io::{IoErrorKind, IoResult, Runtime, TaskGroup};
@@ -125,7 +126,8 @@ async fn open_metadata<R: Runtime>(
     let controller = Controller::open(rt.clone(), config.clone(), node.fatal.clone(), helpers)
         .await
         .map_err(|e| controller_error(config, &e))?;
-    serve_nodes(rt, ctx.shard, config, &controller, Arc::clone(&node.controller_security)).await?;
+    let metrics_page = serve_nodes(rt, ctx.shard, config, &controller, Arc::clone(&node.controller_security)).await?;
+    observed.endpoint.share_page(&metrics_page);
     Ok((controller, observed))
 }
 
@@ -246,6 +248,9 @@ async fn serve_clients<R: Runtime>(
         metrics: node.metrics_address.clone().unwrap_or_default(),
     };
     observed.endpoint.serves(shard.clone(), gather_report(handlers.clone()), read_quorum(controller));
+    observed.endpoint.share_page(handlers.metrics_page());
+    let leftovers = self_test::remove_leftovers(rt.clone(), self_test::directories(&node.config));
+    rt.spawn(TaskGroup::Background, "leftovers of a self-test", leftovers);
     if let Some(rules) = node.balance.clone() {
         rt.spawn(TaskGroup::Background, "balance", async move {
             let stop = shard.shutdown.clone();

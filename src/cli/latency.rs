@@ -2,6 +2,7 @@
 //! they waited for.
 
 use super::CommonArgs;
+use super::terminal::CLEAR;
 use coreline_client::call_coreline;
 use coreline_client::in_words::{counted, time};
 use coreline_client::slow_requests::{Bar, api_name, reasons, stage_name, title, total, waterfall};
@@ -17,8 +18,6 @@ use std::time::Duration;
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// The width of a waterfall chart, in characters.
 const WIDTH: usize = 60;
-/// Clears the terminal, and moves the cursor to its upper left corner.
-const CLEAR: &str = "\x1b[2J\x1b[H";
 
 /// Print the latency of requests by stage.
 #[derive(Debug, clap::Args)]
@@ -83,7 +82,7 @@ fn micros(nanos: i64) -> Value {
     json!(nanos as f64 / 1e3)
 }
 
-fn to_json(found: &DescribeLatencyResponse) -> Value {
+pub(super) fn to_json(found: &DescribeLatencyResponse) -> Value {
     let row = |row: &LatencyRow| {
         let [mean, p50, p90, p99, p999, max] = row.nanos.map(micros);
         let shard = (row.shard >= 0).then_some(row.shard);

@@ -1,14 +1,17 @@
 //! The command line of the binary `coreline`: a file or folder for each subcommand. `kafka` replaces Kafka's own
 //! command line tools. What works with a cluster is in `coreline_client`.
 
+pub mod acl;
 mod base64;
 pub mod bench_suite;
 mod client_security;
 pub mod config;
 pub mod consume;
+pub mod debug_bundle;
 #[cfg(feature = "uring")]
 pub mod demo;
 pub mod group;
+mod host_facts;
 pub mod import;
 mod internal_records;
 mod json_records;
@@ -18,29 +21,37 @@ mod kerberos_environment;
 pub mod latency;
 mod line_sender;
 pub mod log;
+pub mod log_level;
 mod log_messages;
 pub mod manual;
 mod parallel;
 pub mod partition;
 pub mod produce;
 pub mod quorum;
+pub mod quota;
 mod record_printer;
 pub mod registry;
 pub mod schema;
 mod secret_text;
+pub mod self_test;
 #[cfg(feature = "uring")]
 pub mod start;
 pub mod status;
+mod table;
 mod terminal;
 mod text_input;
 pub mod tls;
+pub mod top;
 pub mod topic;
 pub mod transaction;
+pub mod tune;
+pub mod user;
 
 use clap::error::{ContextKind, ContextValue};
 use clap::{Parser, Subcommand};
 use client_security::ConfigArgs;
 use coreline_bench::load::{self, Mode, Workload};
+use coreline_client::ClusterAccess;
 use coreline_connection::{ConnectOptions, Security};
 use std::process::ExitCode;
 use std::time::Duration;
@@ -76,6 +87,11 @@ impl CommonArgs {
     /// Returns the settings of all connections, see [`ConfigArgs::options`].
     fn options(&self, timeout: Duration) -> Result<ConnectOptions, String> {
         self.config.options(timeout)
+    }
+
+    /// Returns the brokers to ask first, with the settings of all connections.
+    fn access(&self, timeout: Duration) -> Result<ClusterAccess, String> {
+        Ok(ClusterAccess { servers: self.bootstrap_server.clone(), options: self.options(timeout)? })
     }
 }
 
@@ -120,6 +136,9 @@ enum Command {
     Group(group::GroupArgs),
     /// List and describe transactions, and find and abort hanging ones.
     Transaction(transaction::TransactionArgs),
+    User(user::UserArgs),
+    Acl(Box<acl::AclArgs>),
+    Quota(quota::QuotaArgs),
     Produce(produce::ProduceArgs),
     /// Print the records of a topic.
     Consume(consume::ConsumeArgs),
@@ -128,6 +147,11 @@ enum Command {
     Registry(registry::RegistryArgs),
     /// Print request latency by stage, and what the slowest requests waited for.
     Latency(latency::LatencyArgs),
+    Top(top::TopArgs),
+    LogLevel(log_level::LogLevelArgs),
+    DebugBundle(debug_bundle::DebugBundleArgs),
+    SelfTest(self_test::SelfTestArgs),
+    Tune(tune::TuneArgs),
     Import(import::ImportArgs),
     /// Dump, verify and repair the files of a data directory, and compact topics.
     Log(log::LogArgs),
@@ -189,6 +213,9 @@ pub fn main() -> ExitCode {
         Command::Config(args) => return config::run(&args),
         Command::Log(args) => return log::run(&args),
         Command::Status(args) => return status::run(&args),
+        Command::LogLevel(args) => return log_level::run(&args),
+        Command::SelfTest(args) => return self_test::run(&args),
+        Command::Tune(args) => return tune::run(&args),
         #[cfg(feature = "uring")]
         Command::Storage(args) => match kafka::storage::run(&args) {
             // It has printed the problem.
@@ -201,6 +228,11 @@ pub fn main() -> ExitCode {
         Command::Partition(args) => terminal::with_clock(None, || partition::run(&args)),
         Command::Group(args) => terminal::with_clock(None, || group::run(&args)),
         Command::Transaction(args) => terminal::with_clock(None, || transaction::run(&args)),
+        Command::DebugBundle(args) => terminal::with_clock(None, || debug_bundle::run(&args)),
+        Command::User(args) => user::run(&args),
+        Command::Acl(args) => acl::run(&args),
+        Command::Quota(args) => quota::run(&args),
+        Command::Top(args) => top::run(&args),
         Command::Latency(args) => latency::run(&args),
         Command::Produce(args) => produce::run(&args),
         Command::Consume(args) => consume::run(&args),

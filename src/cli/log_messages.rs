@@ -1,8 +1,18 @@
 //! Log messages go to standard error, as text or as JSON. Environment variables decide, because messages may come
-//! before the configuration is read.
+//! before the configuration is read. Clients of a node can change its levels later, and read its newest messages.
 
+mod levels;
+mod recent_lines;
+
+use coreline_broker::diagnostics::{LevelChange, Process, install_process};
+use coreline_pure::config::BrokerConfig;
+use levels::Levels;
+use recent_lines::{RecentLines, Tee};
 use std::ffi::OsStr;
-use tracing_subscriber::EnvFilter;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use tracing_subscriber::layer::SubscriberExt;
+use tracing_subscriber::util::SubscriberInitExt;
+use tracing_subscriber::{EnvFilter, Registry, reload};
 
 /// Filters messages, in the syntax of `tracing`: `info`, `coreline=debug`, …
 const FILTER: &str = "CORELINE_LOG";
@@ -10,17 +20,56 @@ const FILTER_DEFAULT: &str = "info";
 /// `text` or `json`.
 const FORMAT: &str = "CORELINE_LOG_FORMAT";
 
+static RECENT: RecentLines = RecentLines::new();
+
+/// The log and the host of this process, for the node that it may run.
+struct ThisProcess {
+    levels: Mutex<Levels>,
+    filter: reload::Handle<EnvFilter, Registry>,
+}
+
+impl ThisProcess {
+    fn levels(&self) -> MutexGuard<'_, Levels> {
+        self.levels.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Process for ThisProcess {
+    fn log_levels(&self) -> Vec<(&'static str, &'static str)> {
+        self.levels().effective()
+    }
+
+    fn set_log_levels(&self, changes: &[LevelChange]) -> Result<(), String> {
+        let mut levels = self.levels();
+        let changed = levels.clone().with(changes);
+        let filter = EnvFilter::try_new(changed.filter()).map_err(|error| error.to_string())?;
+        self.filter.reload(filter).map_err(|error| error.to_string())?;
+        *levels = changed;
+        Ok(())
+    }
+
+    fn files(&self, config: &BrokerConfig) -> Vec<(String, String)> {
+        let levels = self.log_levels().iter().map(|(logger, level)| format!("{logger}={level}\n")).collect();
+        let log = [("log.txt".to_owned(), RECENT.text()), ("log-levels.properties".to_owned(), levels)];
+        log.into_iter().chain(super::host_facts::files(config)).collect()
+    }
+}
+
 /// Sends log messages to standard error.
 pub(super) fn to_stderr() {
     let (filter, wrong_filter) = filter(std::env::var_os(FILTER).as_deref());
     let (json, wrong_format) = is_json(std::env::var_os(FORMAT).as_deref());
+    let levels = Mutex::new(Levels::new(filter.to_string()));
+    let (filter, handle) = reload::Layer::new(filter);
+    let filtered = tracing_subscriber::registry().with(filter);
     // By default, a message that cannot be written makes `tracing` report that on standard error, which would panic.
-    let log = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).log_internal_errors(false);
+    let log = tracing_subscriber::fmt::layer().with_writer(|| Tee(&RECENT)).log_internal_errors(false);
     if json {
-        log.json().flatten_event(true).with_current_span(false).with_span_list(false).init();
+        filtered.with(log.json().flatten_event(true).with_current_span(false).with_span_list(false)).init();
     } else {
-        log.with_ansi(super::terminal::has_colours(&std::io::stderr())).init();
+        filtered.with(log.with_ansi(super::terminal::has_colours(&std::io::stderr()))).init();
     }
+    install_process(Box::leak(Box::new(ThisProcess { levels, filter: handle })));
     for problem in [wrong_filter, wrong_format].into_iter().flatten() {
         tracing::warn!("{problem}");
     }

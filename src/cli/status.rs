@@ -57,7 +57,7 @@ fn gather(args: &StatusArgs) -> Result<Status, String> {
     })
 }
 
-fn to_json(status: &Status) -> Value {
+pub(super) fn to_json(status: &Status) -> Value {
     let directory = |d: &Directory| {
         let (free, total) = d.bytes.unzip();
         json!({ "path": d.path, "free_bytes": free, "total_bytes": total })

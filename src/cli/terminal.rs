@@ -1,6 +1,7 @@
 //! What the commands need to know of the terminal: colours, progress, and whether somebody still reads the output.
 
 use rustix::event::{PollFd, PollFlags, poll};
+use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 use std::ffi::OsStr;
 use std::fmt::Display;
 use std::io::{ErrorKind, IsTerminal, Write};
@@ -10,6 +11,8 @@ use std::time::{Duration, Instant};
 /// Shorter work shows no progress.
 const PROGRESS_AFTER: Duration = Duration::from_secs(1);
 const PROGRESS_EVERY: Duration = Duration::from_millis(200);
+/// Clears the terminal, and moves the cursor to its upper left corner.
+pub(super) const CLEAR: &str = "\x1b[2J\x1b[H";
 
 /// Prints a line to standard error. Ignores errors, at which `eprintln!` would panic: nobody may read it any more.
 pub(super) fn note(line: impl Display) {
@@ -25,6 +28,21 @@ pub(super) fn print(text: &str) -> Result<(), String> {
         }
         _ => Ok(()),
     }
+}
+
+/// Asks for a line on the terminal that is standard input, without showing what is typed.
+pub(super) fn read_hidden(prompt: &str) -> Result<String, String> {
+    let read = || -> std::io::Result<String> {
+        let (stdin, mut line) = (std::io::stdin(), String::new());
+        let usual = tcgetattr(&stdin)?;
+        let mut hidden = usual.clone();
+        hidden.local_modes = usual.local_modes.difference(LocalModes::ECHO).union(LocalModes::ECHONL);
+        tcsetattr(&stdin, OptionalActions::Now, &hidden)?;
+        let result = write!(std::io::stderr(), "{prompt}").and_then(|()| stdin.read_line(&mut line));
+        tcsetattr(&stdin, OptionalActions::Now, &usual)?;
+        result.map(|_| line)
+    };
+    read().map_err(|cause| format!("failed to read from the terminal: {cause}"))
 }
 
 /// The colour of a word. The numbers are those of the terminal.

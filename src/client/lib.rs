@@ -21,6 +21,8 @@
 //! | `slow_requests` | say what slow requests waited for |
 //! | `in_words` | durations and sizes as people read them |
 //! | `status` | find out whether the cluster works |
+//! | `each_node` | ask several nodes at once |
+//! | `traffic` | the load by client, user, topic, core and disk |
 //! | `partition_survey` | find out which partitions are available and in sync |
 //! | `advice` | the next step for an operator |
 //! | `record_sender`, `record_batch`, `broker_threads` | send records to a topic |
@@ -31,6 +33,7 @@
 pub mod advice;
 mod broker_threads;
 pub mod coordinators;
+pub mod each_node;
 pub mod fetched_records;
 pub mod group_member;
 pub mod group_reader;
@@ -52,6 +55,7 @@ pub mod settings;
 pub mod slow_requests;
 pub mod status;
 pub mod topic_partitions;
+pub mod traffic;
 pub mod transactions;
 
 use coreline_connection::{Client, ClientError, ConnectOptions};

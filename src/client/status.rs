@@ -193,7 +193,7 @@ impl Status {
 }
 
 /// Asks a broker for the cluster's id and all brokers.
-fn describe(client: &mut Client) -> Result<DescribeClusterResponse, String> {
+pub(super) fn describe(client: &mut Client) -> Result<DescribeClusterResponse, String> {
     let with_fenced = client.version_of::<DescribeClusterRequest>()? >= WITH_FENCED;
     Ok(client.call(&DescribeClusterRequest::default().with_include_fenced_brokers(with_fenced))?)
 }

@@ -116,7 +116,8 @@ def packages(top: Path, program: Path, directory: Path, version: str, written: i
     coreline = Package(work / "coreline", "coreline", version, written)
     tools = Package(work / "coreline-kafka-tools", "coreline-kafka-tools", version, written)
     coreline.add("usr/bin/coreline", program.read_bytes(), 0o755)
-    coreline.add("usr/lib/systemd/system/coreline.service", (HERE / "debian/coreline.service").read_bytes())
+    for unit in ("coreline.service", "coreline-tune.service"):
+        coreline.add(f"usr/lib/systemd/system/{unit}", (HERE / "debian" / unit).read_bytes())
     coreline.add("etc/coreline/server.properties", (HERE / "debian/server.properties").read_bytes())
     for name in ("postinst", "prerm", "postrm"):
         coreline.add(f"DEBIAN/{name}", (HERE / "debian" / name).read_bytes(), 0o755)

@@ -17,4 +17,5 @@ pub mod protocol;
 pub mod replication;
 pub mod security;
 pub mod stalls;
+pub mod traffic;
 pub mod transactions;

@@ -35,6 +35,8 @@ mod memory;
 mod metrics;
 #[path = "start/moves.rs"]
 mod moves;
+#[path = "start/on_call.rs"]
+mod on_call;
 #[path = "start/quorum.rs"]
 mod quorum;
 #[path = "start/registry.rs"]
@@ -49,6 +51,8 @@ mod settings;
 mod setups;
 #[path = "start/steering.rs"]
 mod steering;
+#[path = "start/tune.rs"]
+mod tune;
 
 use serde_json::Value;
 use std::io::{BufRead, BufReader, Write};

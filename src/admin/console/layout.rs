@@ -10,7 +10,7 @@ const ICON: &str = "data:image/svg+xml,%3Csvg xmlns='http://www.w3.org/2000/svg'
 
 /// What can be done without a mouse.
 const KEYS: [(&str, &str); 6] = [
-    ("1 … 7", "open a section of the console"),
+    ("1 … 8", "open a section of the console"),
     ("/", "go to the filter"),
     ("j, k", "go to the next or previous row"),
     ("Enter", "open the selected row"),
@@ -20,8 +20,16 @@ const KEYS: [(&str, &str); 6] = [
 
 impl Tab {
     /// All parts, in the order of the menu.
-    const ALL: [Self; 7] =
-        [Self::Overview, Self::Nodes, Self::Topics, Self::Groups, Self::Transactions, Self::Latency, Self::Schemas];
+    const ALL: [Self; 8] = [
+        Self::Overview,
+        Self::Nodes,
+        Self::Topics,
+        Self::Groups,
+        Self::Transactions,
+        Self::Latency,
+        Self::Schemas,
+        Self::Load,
+    ];
 
     /// Returns the label and the path.
     const fn label_and_path(self) -> (&'static str, &'static str) {
@@ -33,6 +41,7 @@ impl Tab {
             Self::Transactions => ("Transactions", "/console/transactions"),
             Self::Latency => ("Latency", "/console/latency"),
             Self::Schemas => ("Schemas", "/console/schemas"),
+            Self::Load => ("Load", "/console/load"),
         }
     }
 }

@@ -23,6 +23,7 @@ mod indent;
 mod latency;
 mod layout;
 mod live;
+mod load;
 mod nodes;
 mod overview;
 pub mod page_elements;
@@ -58,6 +59,8 @@ pub enum Tab {
     Latency,
     /// The schema registry.
     Schemas,
+    /// The load by client, user, topic, core and disk.
+    Load,
 }
 
 /// A page without what is around it.
@@ -103,6 +106,7 @@ async fn page(app: &Arc<App>, asked: &Asked) -> Result<Page, Refusal> {
         ["groups", rest @ ..] => groups::page(app, asked, rest).await,
         ["transactions", rest @ ..] => transactions::page(app, asked, rest).await,
         ["latency", rest @ ..] => latency::page(app, asked, rest),
+        ["load", rest @ ..] => load::page(app, asked, rest).await,
         ["schemas", rest @ ..] => schemas::page(app, asked, rest).await,
         _ => Err(Refusal::not_found(asked.head.path.join("/"))),
     }

@@ -1,6 +1,8 @@
-//! DescribeConfigs: the settings of topics, brokers and groups, with their sources, types and documentation.
+//! DescribeConfigs: the settings of topics, brokers and groups, with their sources, types and documentation, and the log
+//! levels of this node.
 
-use super::support::config_resources::{BROKER, check_rights, describe, resource};
+use super::support::broker_loggers;
+use super::support::config_resources::{BROKER, BROKER_LOGGER, check_rights, describe, resource};
 use super::support::metadata_access::MetadataAccess;
 use super::support::repeated_names::remove_repeated;
 use coreline_io::Runtime;
@@ -28,21 +30,23 @@ pub(super) async fn handle<R: Runtime>(
             .with_resource_type(wanted.resource_type)
             .with_resource_name(wanted.resource_name.clone());
         let (kind, name) = (wanted.resource_type, wanted.resource_name.as_str());
-        let found = check_rights(node, Operation::DescribeConfigs, kind, name)
-            .and_then(|()| resource(node, kind, name))
-            .and_then(|resource| describe(node, &image, &resource));
+        let is_wanted = |key: &str| match &wanted.configuration_keys {
+            Some(keys) if !keys.is_empty() => keys.iter().any(|k| k.as_str() == key),
+            _ => true,
+        };
+        let found = check_rights(node, Operation::DescribeConfigs, kind, name).and_then(|()| {
+            if kind == BROKER_LOGGER {
+                let loggers = broker_loggers::describe(node, name)?;
+                return Ok(loggers.into_iter().filter(|logger| is_wanted(&logger.name)).collect());
+            }
+            let entries = describe(node, &image, &resource(node, kind, name)?)?;
+            Ok(entries.iter().filter(|d| is_wanted(d.name)).map(|d| entry(&asked, d)).collect())
+        });
         match found {
             Err(CommandError { code, message }) => {
                 result.with_error_code(code.code()).with_error_message(Some(text(&message)))
             }
-            Ok(entries) => {
-                let is_wanted = |d: &Described| match &wanted.configuration_keys {
-                    Some(keys) if !keys.is_empty() => keys.iter().any(|k| k.as_str() == d.name),
-                    _ => true,
-                };
-                let configs = entries.iter().filter(|d| is_wanted(d)).map(|d| entry(&asked, d)).collect();
-                result.with_configs(configs)
-            }
+            Ok(configs) => result.with_configs(configs),
         }
     };
     // Encoded one by one: there may be thousands, each with dozens of settings.
@@ -57,7 +61,7 @@ pub(super) async fn handle<R: Runtime>(
 /// Returns what tells a resource from others: its type and name. The names of brokers are numbers: `01` is `1`.
 fn identity(resource: &DescribeConfigsResource) -> (i8, Result<i32, StrBytes>) {
     let (kind, name) = (resource.resource_type, &resource.resource_name);
-    let number = if kind == BROKER { name.parse::<i32>().ok() } else { None };
+    let number = if matches!(kind, BROKER | BROKER_LOGGER) { name.parse::<i32>().ok() } else { None };
     (kind, number.ok_or_else(|| name.clone()))
 }
 

@@ -1,6 +1,10 @@
-//! IncrementalAlterConfigs: sets, deletes, appends to and subtracts from single settings (KIP-339).
+//! IncrementalAlterConfigs: sets, deletes, appends to and subtracts from single settings (KIP-339), and changes log
+//! levels (KIP-412).
 
-use super::support::config_resources::{changed_resource, own_values, repeated, validate_change};
+use super::support::broker_loggers;
+use super::support::config_resources::{
+    BROKER_LOGGER, changed_resource, check_change, own_values, repeated, validate_change,
+};
 use super::support::metadata_access::MetadataAccess;
 use coreline_io::Runtime;
 use coreline_pure::config::{AlterOperation, alter};
@@ -21,13 +25,19 @@ pub(super) async fn handle<R: Runtime>(
     let resources = &request.resources;
     let repeated = repeated(resources.iter().map(|r| (r.resource_type, r.resource_name.as_str())));
     let mut changes = Vec::with_capacity(resources.len());
-    for resource in resources {
+    for resource in resources.iter().filter(|resource| resource.resource_type != BROKER_LOGGER) {
         changes.push(check(node, resource, &repeated));
         // MirrorMaker sends all settings of all topics in one request.
         node.runtime.yield_if_due().await;
     }
-    let outcomes = commit(node, changes, request.validate_only).await;
-    let answer = |(r, outcome): (&AlterConfigsResource, Result<(), CommandError>)| {
+    let mut outcomes = commit(node, changes, request.validate_only).await.into_iter();
+    let answer = |r: &AlterConfigsResource| {
+        let outcome = match r.resource_type {
+            // Log levels need no controller, so they can be changed while there is none.
+            BROKER_LOGGER => check_change(node, BROKER_LOGGER, &r.resource_name, &repeated)
+                .and_then(|()| broker_loggers::alter(node, &r.resource_name, &r.configs, request.validate_only)),
+            _ => outcomes.next().expect("one outcome for each change"),
+        };
         let answer = AlterConfigsResourceResponse::default()
             .with_resource_type(r.resource_type)
             .with_resource_name(r.resource_name.clone());
@@ -36,7 +46,7 @@ pub(super) async fn handle<R: Runtime>(
             Err(error) => answer.with_error_code(error.code.code()).with_error_message(Some(text(&error.message))),
         }
     };
-    IncrementalAlterConfigsResponse::default().with_responses(resources.iter().zip(outcomes).map(answer).collect())
+    IncrementalAlterConfigsResponse::default().with_responses(resources.iter().map(answer).collect())
 }
 
 fn check<R: Runtime>(

@@ -13,9 +13,6 @@ use kafka_protocol::messages::{ListConfigResourcesRequest, ListConfigResourcesRe
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-/// Types of resources that exist in Kafka but not here.
-const EMPTY_KINDS: [i8; 2] = [BROKER_LOGGER, CLIENT_METRICS];
-
 /// Lists the resources. Version 0 is ListClientMetricsResources and asks for client metrics only.
 pub(super) async fn handle<R: Runtime>(
     shard: &Rc<Shard<R>>,
@@ -38,13 +35,14 @@ pub(super) async fn handle<R: Runtime>(
     for kind in kinds {
         let names: Vec<String> = match kind {
             TOPIC => image.topics().map(|t| t.name.to_string()).collect(),
-            BROKER => shard
+            BROKER | BROKER_LOGGER => shard
                 .advertised_brokers(&image, context.listener(), false)
                 .iter()
                 .map(|broker| broker.id.0.to_string())
                 .collect(),
             GROUP => image.group_configs.keys().map(ToString::to_string).collect(),
-            other if EMPTY_KINDS.contains(&other) => Vec::new(),
+            // They exist in Kafka, but not here.
+            CLIENT_METRICS => Vec::new(),
             _ => return ListConfigResourcesResponse::default().with_error_code(ErrorCode::UnsupportedVersion.code()),
         };
         let one = |name: String| ConfigResource::default().with_resource_name(text(&name)).with_resource_type(kind);

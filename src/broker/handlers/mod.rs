@@ -40,6 +40,7 @@ mod describe_client_quotas;
 mod describe_cluster;
 mod describe_configs;
 mod describe_delegation_token;
+mod describe_diagnostics;
 mod describe_groups;
 mod describe_health;
 mod describe_latency;
@@ -50,6 +51,7 @@ mod describe_objective;
 mod describe_producers;
 mod describe_quorum;
 mod describe_topic_partitions;
+mod describe_traffic;
 mod describe_transactions;
 mod describe_user_scram_credentials;
 mod elect_leaders;
@@ -79,6 +81,7 @@ mod renew_delegation_token;
 mod replica_fetch;
 mod sasl_authenticate;
 mod sasl_handshake;
+mod self_test;
 pub(crate) mod support;
 mod sync_group;
 mod txn_offset_commit;
@@ -91,11 +94,12 @@ use crate::coordinator::groups::{self, Groups};
 use crate::coordinator::transactions::{self, Transactions};
 use crate::cores::messages::Event;
 use crate::cores::remote_appends;
-use crate::metrics::{ShardReport, Steps, gather};
+use crate::metrics::{PageSource, ShardReport, Steps, gather};
 use crate::net::request_memory::Reservation;
 use crate::net::timeline::RequestTimeline;
 use crate::net::{Close, Handled, RequestContext, Service, Session, TimedResponse};
 use crate::replication::Replication;
+use crate::self_test::SelfTests;
 use bytes::{Bytes, BytesMut};
 use coreline_io::Runtime;
 use coreline_pure::controller::ClusterImage;
@@ -131,6 +135,8 @@ pub struct Handlers<R: Runtime> {
     transactions: Rc<Transactions<R>>,
     heavy: HeavyRequests,
     replication: Rc<Replication<R>>,
+    self_tests: SelfTests,
+    metrics_page: PageSource,
 }
 
 impl<R: Runtime> Handlers<R> {
@@ -149,6 +155,8 @@ impl<R: Runtime> Handlers<R> {
             transactions,
             heavy: HeavyRequests::default(),
             replication: Replication::start(&shard),
+            self_tests: SelfTests::default(),
+            metrics_page: PageSource::default(),
             shard,
         })
     }
@@ -163,6 +171,16 @@ impl<R: Runtime> Handlers<R> {
     #[must_use]
     pub fn replication(&self) -> &Replication<R> {
         &self.replication
+    }
+
+    /// Returns the self-tests of the node. Only the last shard runs them.
+    pub(crate) fn self_tests(&self) -> &SelfTests {
+        &self.self_tests
+    }
+
+    /// Returns the source of the node's metrics. Only that of shard 0 has a page.
+    pub(crate) fn metrics_page(&self) -> &PageSource {
+        &self.metrics_page
     }
 
     /// Gets ready for clients. Call this before the first connection is accepted.
@@ -358,6 +376,14 @@ impl<R: Runtime> Handlers<R> {
             ApiKey::DescribeLatency => call.respond(&describe_latency::handle(shard, context, call.decode()?).await),
             ApiKey::DescribeObjective => call.respond(&describe_objective::handle(shard, context, call.decode()?)),
             ApiKey::DescribeLoad => call.respond(&describe_load::handle(shard, context, call.decode()?).await),
+            ApiKey::DescribeTraffic => call.respond(&describe_traffic::handle(shard, context, call.decode()?).await),
+            ApiKey::SelfTest => {
+                call.respond(&self_test::handle(shard, &self.self_tests, context, call.decode()?).await)
+            }
+            ApiKey::DescribeDiagnostics => {
+                let metrics = describe_diagnostics::metrics_page(shard, &self.metrics_page);
+                call.respond(&describe_diagnostics::handle(node, metrics, call.decode()?).await)
+            }
             ApiKey::DescribeLogDirs => call.respond(&describe_log_dirs::handle(shard, context, call.decode()?).await),
             ApiKey::Produce | ApiKey::OffsetCommit | ApiKey::ReplicaFetch | ApiKey::Forward => {
                 unreachable!("handled before the codec")
@@ -406,6 +432,8 @@ impl<R: Runtime> Service for Handlers<R> {
         let stage = match context.request.api.key {
             // These requests wait for the other members of the group.
             ApiKey::JoinGroup | ApiKey::SyncGroup => Stage::Wait,
+            // A measurement lasts seconds on purpose, and must not displace the slowest requests.
+            ApiKey::SelfTest => Stage::Wait,
             _ => Stage::Handle,
         };
         if matches!(context.request.api.key, ApiKey::Fetch | ApiKey::JoinGroup | ApiKey::SyncGroup) {

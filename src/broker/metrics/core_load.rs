@@ -7,7 +7,8 @@ use coreline_io::Runtime;
 use coreline_pure::config::PollChoice;
 use coreline_pure::protocol::describe_load::CoreRow;
 
-fn signed(number: u64) -> i64 {
+/// Converts a counter to the protocol's type.
+pub(crate) fn signed(number: u64) -> i64 {
     i64::try_from(number).unwrap_or(i64::MAX)
 }
 

@@ -4,6 +4,7 @@
 use super::health;
 use super::history::History;
 use super::node_report::{NodeReport, ProcessUsage};
+use super::page_source::PageSource;
 use super::problems::{
     Problem, RESPONSE_MAX, accepts_data, disk_space, problems_of_broker, problems_of_cores, problems_of_node, within,
 };
@@ -148,6 +149,19 @@ impl<R: Runtime> Endpoint<R> {
     fn begin_serving(&self, serving: Serving<R>) {
         assert!(self.serving.set(serving).is_ok(), "a node begins to serve once");
         self.began.notify_all();
+    }
+
+    /// Lets `source` read the page of metrics, whether or not the node has a listener for it.
+    pub fn share_page(self: &Rc<Self>, source: &PageSource) {
+        // Weak, because the endpoint holds the handlers, which hold the source.
+        let endpoint = Rc::downgrade(self);
+        source.set(Box::new(move || {
+            let endpoint = endpoint.upgrade();
+            Box::pin(async move {
+                let endpoint = endpoint?;
+                Some(endpoint.page(endpoint.serving.get()?, Format::Text).await.concat().into())
+            })
+        }));
     }
 
     /// Answers the HTTP side of the node until the future is dropped.

@@ -1,5 +1,6 @@
 //! Gathers the report of one shard, in short steps.
 
+use super::client_metrics::CANDIDATES;
 use super::shard_report::{HandlerStats, ShardReport};
 use crate::Shard;
 use coreline_io::{Counters, Runtime};
@@ -44,6 +45,8 @@ pub async fn gather<R: Runtime>(shard: &Shard<R>, handlers: HandlerStats, pause:
     samples.whole(Family::ReplicationBytesIn, shard.peers.fetched_bytes());
     samples.whole(Family::ReplicationBytesOut, shard.meters.replicated_bytes.get());
     (report.groups, report.lags) = (handlers.groups, handlers.lags);
+    pause().await;
+    report.clients = shard.meters.heaviest_clients(shard.runtime.now(), CANDIDATES);
     pause().await;
     fetches(shard, &mut report, known, pause).await;
     latencies(shard, &mut report, pause).await;

@@ -21,18 +21,21 @@ pub struct RequestInfo {
     pub correlation_id: i32,
     /// The client's name for itself.
     pub client_id: Option<Arc<str>>,
+    /// The size of the request on the wire.
+    pub bytes: usize,
 }
 
 impl RequestInfo {
-    /// Copies the header fields of `request`.
+    /// Copies the header fields of `request`, which took `bytes` on the wire.
     #[must_use]
-    pub fn of(request: &Request) -> Self {
+    pub fn of(request: &Request, bytes: usize) -> Self {
         let header = &request.header;
         Self {
             key: request.api.key,
             version: header.api_version,
             correlation_id: header.correlation_id,
             client_id: header.client_id.clone(),
+            bytes,
         }
     }
 }
@@ -80,7 +83,7 @@ impl Latencies {
         timeline: &Timeline,
         stall: impl FnOnce() -> Option<Stall>,
     ) {
-        let RequestInfo { key, version, correlation_id, client_id } = info;
+        let RequestInfo { key, version, correlation_id, client_id, .. } = info;
         *self.answered.borrow_mut().entry(key).or_default() += 1;
         if !self.stages.get() {
             return;

@@ -5,6 +5,7 @@ use coreline_pure::error_code::ErrorCode;
 use coreline_pure::ids::TopicId;
 use coreline_pure::protocol::ApiKey;
 use coreline_pure::security::quota::QuotaKey;
+use coreline_pure::traffic::{Client, ClientTable, Slot, Summary};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, HashMap};
 use std::rc::Rc;
@@ -68,6 +69,8 @@ pub struct Meters {
     errors: RefCell<Errors>,
     /// What Fetch requests have read.
     fetches: RefCell<HashMap<TopicId, TopicFetches>>,
+    /// The recent traffic of each client.
+    clients: RefCell<ClientTable>,
     /// The shared counts of requests and moves; `None` if connections do not move between shards.
     routing: RefCell<Option<Rc<Cell<RoutingCounts>>>>,
 }
@@ -82,6 +85,17 @@ impl Meters {
     #[must_use]
     pub fn errors(&self) -> Vec<(ApiKey, &'static str, u64)> {
         self.errors.borrow().iter().map(|((api, _), (name, count))| (*api, *name, *count)).collect()
+    }
+
+    /// Counts a completed request, with the bytes received and sent. See [`ClientTable::count`].
+    pub fn count_request(&self, now: Monotonic, slot: Slot, client: Client<'_>, bytes: (u64, u64)) -> Slot {
+        self.clients.borrow_mut().count(now.nanos, slot, client, bytes)
+    }
+
+    /// Returns the `most` heaviest clients and users of the last seconds.
+    #[must_use]
+    pub fn heaviest_clients(&self, now: Monotonic, most: usize) -> Summary {
+        self.clients.borrow().summary(now.nanos, most)
     }
 
     /// Counts reads of partitions of one topic.

@@ -9,16 +9,19 @@
 //! | --- | --- |
 //! | `meters`, `latencies` | what connections and handlers count |
 //! | `gather`, `shard_report` | the report of one shard |
-//! | `core_load` | a few counters of one core |
+//! | `core_load`, `core_traffic` | a few counters of one core; its load by client, topic and disk |
 //! | `node_report`, `write_page` | the page: samples of all shards, and those of the node |
-//! | `request_times`, `topic_metrics`, `group_lag`, `replica_lag` | parts of the page about several shards |
+//! | `request_times`, `client_metrics`, `topic_metrics`, `group_lag`, `replica_lag` | parts of the page about several shards |
 //! | `fair_share` | the part of the page about the disk's model and the latency objective |
 //! | `history` | what happened to partitions and brokers since the start |
 //! | `endpoint`, `health` | responses to scrapes and health checks; whether the node is ready |
 //! | `problems` | what is wrong with this node: a stopped core, a hung or full disk, fencing |
 //! | `questions` | what the HTTP side of the node asks the endpoint |
+//! | `page_source` | the page, for request handlers |
 
+mod client_metrics;
 mod core_load;
+mod core_traffic;
 pub mod endpoint;
 mod fair_share;
 mod gather;
@@ -28,6 +31,7 @@ mod history;
 mod latencies;
 mod meters;
 mod node_report;
+mod page_source;
 #[cfg(test)]
 mod page_tests;
 mod problems;
@@ -40,11 +44,15 @@ mod topic_metrics;
 mod write_page;
 
 pub use core_load::core_load;
+pub(crate) use core_load::signed;
+pub use core_traffic::{LISTED_CLIENTS_MAX, core_traffic};
 pub use gather::gather;
 pub use latencies::{Latencies, RequestInfo};
 pub use meters::{Meters, RoutingCounts, TopicFetches};
 pub use node_report::ProcessUsage;
+pub use page_source::PageSource;
+pub(crate) use problems::within;
 pub use problems::{Problem, has_full_disk, problems_of_broker};
 pub use questions::{EndpointPage, Question};
-pub use shard_report::{CoreLoad, HandlerStats, ShardReport};
+pub use shard_report::{CoreLoad, CoreTraffic, HandlerStats, ShardReport};
 pub use steps::Steps;

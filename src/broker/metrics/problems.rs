@@ -178,7 +178,7 @@ pub(super) async fn disk_space<R: Runtime>(runtime: &R, directory: &Path) -> Opt
 }
 
 /// Returns the output of a future, or `None` if it takes longer than `limit`.
-pub(super) async fn within<R: Runtime, T>(runtime: &R, limit: Duration, future: impl Future<Output = T>) -> Option<T> {
+pub(crate) async fn within<R: Runtime, T>(runtime: &R, limit: Duration, future: impl Future<Output = T>) -> Option<T> {
     match select(pin!(future), pin!(runtime.sleep(limit))).await {
         Either::Left((output, _)) => Some(output),
         Either::Right(_) => None,

@@ -1,4 +1,4 @@
-//! What one shard reports for a scrape, and for DescribeLoad: plain data.
+//! What one shard reports for a scrape, and for DescribeLoad and DescribeTraffic: plain data.
 
 use super::meters::TopicFetches;
 use coreline_pure::groups::GroupSurvey;
@@ -7,7 +7,9 @@ use coreline_pure::latency::{Row, Totals};
 use coreline_pure::metrics::Samples;
 use coreline_pure::protocol::describe_load::CoreRow;
 use coreline_pure::protocol::describe_objective::DescribeObjectiveResponse;
+use coreline_pure::protocol::describe_traffic::DiskTotals;
 use coreline_pure::replication::leading::lag_metrics::Lags;
+use coreline_pure::traffic::Summary;
 use coreline_store::{LogsById, TopicIntake};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -44,6 +46,8 @@ pub struct ShardReport {
     pub intake: Vec<(TopicId, TopicIntake)>,
     /// Reads of Fetch requests, by topic.
     pub fetches: Vec<(TopicId, TopicFetches)>,
+    /// The heaviest clients and users.
+    pub clients: Summary,
     /// The loaded logs.
     pub logs: LogsById,
     /// Partitions led here that could not be loaded.
@@ -65,4 +69,17 @@ pub struct CoreLoad {
     pub row: CoreRow,
     /// What was appended to each topic on this core; empty if nobody has asked for it.
     pub topics: Vec<(TopicId, TopicIntake)>,
+}
+
+/// The load of one core by client, topic and disk.
+#[derive(Debug, Default)]
+pub struct CoreTraffic {
+    /// The counters of the core, and what was appended to each topic.
+    pub load: CoreLoad,
+    /// The heaviest clients and users.
+    pub clients: Summary,
+    /// Reads of Fetch requests, by topic; empty if nobody has asked for topics.
+    pub fetches: Vec<(TopicId, TopicFetches)>,
+    /// The I/O of this core in each log directory.
+    pub disks: Vec<DiskTotals>,
 }

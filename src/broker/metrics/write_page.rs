@@ -1,6 +1,7 @@
 //! Writes a page: the samples of all shards, and the metrics of the whole node. This is done in short steps on the core
 //! of the endpoint: another thread would take a core from its shard for longer.
 
+use super::client_metrics::put_clients;
 use super::fair_share::put_fair_share;
 use super::group_lag::put_lags;
 use super::node_report::NodeReport;
@@ -27,6 +28,7 @@ pub(super) async fn write_page(
         pause().await;
     }
     put_request_times(page, &mut node.shards, pause).await;
+    put_clients(page, &mut node.shards, pause).await;
     put_lags(page, &mut node, pause).await;
     if node.config.quorum.is_broker {
         put_replica_lags(page, &node.shards);

@@ -34,11 +34,13 @@ use bytes::{Bytes, BytesMut};
 use coreline_io::{JoinHandle, Monotonic, Runtime, Stream};
 use coreline_pure::config::ListenerId;
 use coreline_pure::latency::{Stage, Timeline};
+use coreline_pure::protocol::frame::SIZE_LEN;
 use coreline_pure::protocol::{ApiKey, Request};
 use coreline_pure::security::Rights;
 use coreline_pure::security::quota::QuotaKey;
 use coreline_pure::security::server_login::{Expected, Turn};
 use coreline_pure::security::time_quota::on_core;
+use coreline_pure::traffic::{Client, Slot};
 use coreline_shards::ShardId;
 use futures_util::future::{Either, select};
 use std::cell::{Cell, RefCell};
@@ -95,6 +97,8 @@ pub struct Connection<S> {
     writer: RefCell<Option<JoinHandle<()>>>,
     /// The API of the last request whose response could wait while others were read.
     previous: Cell<Option<ApiKey>>,
+    /// Where the shard counts the traffic of this connection's client.
+    traffic_slot: Cell<Slot>,
 }
 
 impl<S: Stream> Connection<S> {
@@ -115,6 +119,7 @@ impl<S: Stream> Connection<S> {
             closing: Cell::new(false),
             writer: RefCell::default(),
             previous: Cell::new(None),
+            traffic_slot: Cell::default(),
         })
     }
 
@@ -401,7 +406,7 @@ impl<S: Stream> Connection<S> {
             return Box::pin(self.log_in(shard, gate, message)).await.map(|()| None);
         }
         let request = Request::parse(&mut bytes).map_err(Close::because)?;
-        let (key, info) = (request.api.key, RequestInfo::of(&request));
+        let (key, info) = (request.api.key, RequestInfo::of(&request, SIZE_LEN + size));
         // Responses of different APIs are not pipelined together: each API sees the effects of the requests before.
         let same_api = key.is_pipelined() && self.previous.replace(Some(key)) == Some(key);
         let pipelined = same_api && !shard.memory.is_full();
@@ -473,8 +478,18 @@ impl<S: Stream> Connection<S> {
         let now = runtime.now();
         self.last_active.set(now);
         timeline.mark(Stage::Send, now.nanos);
+        self.count_traffic(&shard.meters, now, &info, len);
         shard.latencies.record(info, self.peer(), &timeline, || longest_stall(runtime, &timeline));
         Ok(())
+    }
+
+    /// Attributes a completed request, and the `sent_bytes` of its response, to their client.
+    fn count_traffic(&self, meters: &Meters, now: Monotonic, info: &RequestInfo, sent_bytes: usize) {
+        let Session { identity, peer, .. } = &*self.session.borrow();
+        let id = info.client_id.as_deref().unwrap_or_default();
+        let client = Client { principal: &identity.principal, id, host: peer.ip() };
+        let bytes = (info.bytes as u64, sent_bytes as u64);
+        self.traffic_slot.set(meters.count_request(now, self.traffic_slot.get(), client, bytes));
     }
 
     /// Answers a client that authenticates, and remembers who it is. The request's memory is returned already: a client
@@ -516,10 +531,10 @@ impl<S: Stream> Connection<S> {
         if self.writer.borrow().is_none() {
             let connection = Rc::clone(self);
             let (runtime, latencies) = (shard.runtime.clone(), Rc::clone(&shard.latencies));
-            let security = Arc::clone(&shard.security);
+            let (meters, security) = (Rc::clone(&shard.meters), Arc::clone(&shard.security));
             // The task ends when the pipeline is closed.
             let writer = shard.runtime.spawn(V::GROUP, "connection-writer", async move {
-                connection.write_responses(runtime, latencies, security).await;
+                connection.write_responses(runtime, latencies, meters, security).await;
             });
             self.writer.replace(Some(writer));
         }
@@ -530,12 +545,14 @@ impl<S: Stream> Connection<S> {
         self: Rc<Self>,
         runtime: R,
         latencies: Rc<Latencies>,
+        meters: Rc<Meters>,
         security: Arc<ServerSecurity>,
     ) {
         let on_written = |now, sent: Vec<Sent>| {
             self.last_active.set(now);
             let peer = self.peer();
-            for Sent { info, timeline } in sent {
+            for Sent { info, timeline, bytes } in sent {
+                self.count_traffic(&meters, now, &info, bytes);
                 latencies.record(info, peer, &timeline, || longest_stall(&runtime, &timeline));
             }
         };

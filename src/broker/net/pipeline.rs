@@ -26,6 +26,8 @@ pub struct Sent {
     pub info: RequestInfo,
     /// All latency stages.
     pub timeline: Timeline,
+    /// The size of the response on the wire.
+    pub bytes: usize,
 }
 
 struct Pending {
@@ -224,7 +226,8 @@ struct Ready {
 
 impl Ready {
     fn push(&mut self, response: TimedResponse, info: RequestInfo) -> Result<(), Close> {
-        self.bytes += response.checked_len(&info)?;
+        let bytes = response.checked_len(&info)?;
+        self.bytes += bytes;
         let TimedResponse { frame, timeline } = response;
         if self.parts.is_empty() {
             // The usual case. This takes over the memory of the list.
@@ -232,7 +235,7 @@ impl Ready {
         } else {
             self.parts.extend(frame.parts);
         }
-        self.sent.push(Sent { info, timeline });
+        self.sent.push(Sent { info, timeline, bytes });
         Ok(())
     }
 
@@ -267,7 +270,7 @@ mod tests {
         let waker = Waker::from(Arc::clone(&count));
         let (mut cx, woken) = (Context::from_waker(&waker), || count.0.load(Ordering::Relaxed));
         let push = |response: PendingResponse| {
-            let info = RequestInfo { key: ApiKey::Produce, version: 7, correlation_id: 1, client_id: None };
+            let info = RequestInfo { key: ApiKey::Produce, version: 7, correlation_id: 1, client_id: None, bytes: 10 };
             assert_eq!(pipeline.push(response, info, memory.reserve_small(10)).now_or_never(), Some(true));
         };
         let answer = || -> Result<TimedResponse, Close> {

@@ -5,7 +5,7 @@ use crate::cores::connection_hand_over::Arrivals;
 use crate::cores::messages::{BrokerMesh, Event, Reply, Request};
 use crate::cores::{partition_moves, partition_requests};
 use crate::handlers::Handlers;
-use crate::metrics::core_load;
+use crate::metrics::{core_load, core_traffic};
 use crate::shard::Shard;
 use coreline_io::sync::{OneshotReceiver, OneshotSender, oneshot};
 use coreline_io::{Runtime, TaskGroup};
@@ -123,6 +123,25 @@ impl<R: Runtime> MeshHandler<BrokerMesh> for MeshRouter<R> {
                 let shard = handlers.shard().clone();
                 self.runtime.spawn(TaskGroup::Background, "load", async move {
                     reply.send(Reply::Load(Box::new(core_load(&shard, with_topics).await)));
+                });
+            }
+            (Request::Traffic { with_topics }, Some(handlers)) => {
+                let shard = handlers.shard().clone();
+                self.runtime.spawn(TaskGroup::Background, "traffic", async move {
+                    reply.send(Reply::Traffic(Box::new(core_traffic(&shard, with_topics).await)));
+                });
+            }
+            (Request::SelfTest { step, target, duration }, Some(handlers)) => {
+                let handlers = handlers.clone();
+                self.runtime.spawn(TaskGroup::Requests, "self-test", async move {
+                    let measured = handlers.self_tests().measure(handlers.shard(), step, target, duration).await;
+                    reply.send(Reply::SelfTest(measured));
+                });
+            }
+            (Request::MetricsPage, Some(handlers)) => {
+                let source = handlers.metrics_page().clone();
+                self.runtime.spawn(TaskGroup::Background, "metrics", async move {
+                    reply.send(Reply::MetricsPage(source.read().await));
                 });
             }
             (Request::Health, Some(handlers)) => {

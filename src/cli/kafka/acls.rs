@@ -1,6 +1,7 @@
-//! `kafka-acls`: creates, deletes and prints ACLs. What the flags stand for is in `bindings`.
+//! `kafka-acls`: creates, deletes and prints ACLs. What the flags stand for is in `bindings`. `coreline acl` has the
+//! same flags, and sends the same requests.
 
-mod bindings;
+pub(crate) mod bindings;
 
 use super::client_config::connect_options;
 use super::java_exceptions::in_words;
@@ -44,6 +45,21 @@ pub(super) struct Args {
     /// List ACLs; without a resource, all ACLs of the cluster.
     #[arg(long)]
     list: bool,
+    #[command(flatten)]
+    resources: ResourceFlags,
+    #[command(flatten)]
+    entries: EntryFlags,
+    /// With --list: only the ACLs of this principal; may be repeated.
+    #[arg(long, value_name = "PRINCIPAL")]
+    principal: Vec<String>,
+    /// Remove without asking for confirmation.
+    #[arg(long)]
+    force: bool,
+}
+
+// The flags that name resources.
+#[derive(Debug, clap::Args)]
+pub(crate) struct ResourceFlags {
     /// A topic, or * for all; may be repeated.
     #[arg(long)]
     topic: Vec<String>,
@@ -64,10 +80,15 @@ pub(super) struct Args {
     #[arg(long, value_name = "PRINCIPAL")]
     user_principal: Vec<String>,
     /// The resource pattern type. literal matches the exact name, and prefixed matches all names that start with it.
-    /// With --list or --remove, also: any selects patterns of both types with exactly this name, and match selects all
+    /// To list or remove, also: any selects patterns of both types with exactly this name, and match selects all
     /// patterns that apply to the resource.
     #[arg(long, value_enum, ignore_case = true, default_value = "literal", value_name = "TYPE")]
     resource_pattern_type: Pattern,
+}
+
+// The flags that say who may do what with them.
+#[derive(Debug, clap::Args)]
+pub(crate) struct EntryFlags {
     /// The operation to allow or deny: All, Read, Write, Create, Delete, Alter, Describe, ClusterAction,
     /// DescribeConfigs, AlterConfigs, IdempotentWrite, CreateTokens, DescribeTokens or TwoPhaseCommit; All by default.
     /// May be repeated.
@@ -86,9 +107,6 @@ pub(super) struct Args {
     /// The address from which --deny-principal may not connect, or a CIDR range; by default * for any. May be repeated.
     #[arg(long, value_name = "HOST")]
     deny_host: Vec<String>,
-    /// With --list: only the ACLs of this principal; may be repeated.
-    #[arg(long, value_name = "PRINCIPAL")]
-    principal: Vec<String>,
     /// The permissions that a producer needs: Write, Describe and Create on --topic, Write and Describe on
     /// --transactional-id.
     #[arg(long)]
@@ -99,14 +117,14 @@ pub(super) struct Args {
     /// With --producer: also IdempotentWrite on the cluster, which older producers need.
     #[arg(long)]
     idempotent: bool,
-    /// Remove without asking for confirmation.
-    #[arg(long)]
-    force: bool,
 }
+
+/// Formats the error code and message of a response.
+type Explain = fn(i16, Option<&str>) -> String;
 
 /// Why the tool has failed.
 #[derive(Debug, PartialEq, Eq)]
-enum Failure {
+pub(crate) enum Failure {
     /// The flags are wrong. Printed to standard error.
     Usage(String),
     /// Anything else. Kafka's tool prints it to standard output.
@@ -134,18 +152,18 @@ fn execute(args: &Args) -> Result<(), Failure> {
     let (brokers, controllers) = (args.bootstrap_server.as_deref(), args.bootstrap_controller.as_deref());
     let connect = || connect_to_any(brokers, controllers, &connect_options(args.command_config.as_deref())?);
     if args.list {
-        let (wanted, principals) = (resources(args), parse_principals(&args.principal)?);
-        print(&listed(&describe(&mut connect()?, &wanted)?, &principals));
+        let (wanted, principals) = (resources(&args.resources, false), parse_principals(&args.principal)?);
+        print(&listed(&describe(&mut connect()?, &wanted, in_words)?, &principals));
         return Ok(());
     }
-    let wanted = entries_by_resource(args)?;
+    let wanted = entries_by_resource(&args.resources, &args.entries, args.add)?;
     let mut client = connect()?;
     let done = if args.add { add(&mut client, wanted) } else { remove(&mut client, wanted, args.force) };
     Ok(done?)
 }
 
 /// Returns the ACLs of some resources; of all if none is named.
-fn describe(client: &mut Client, wanted: &BTreeSet<Resource>) -> Result<Bindings, String> {
+pub(crate) fn describe(client: &mut Client, wanted: &BTreeSet<Resource>, explain: Explain) -> Result<Bindings, String> {
     let all = DescribeAclsRequest::default()
         .with_resource_type_filter(ANY)
         .with_resource_name_filter(None)
@@ -165,7 +183,7 @@ fn describe(client: &mut Client, wanted: &BTreeSet<Resource>) -> Result<Bindings
     for request in requests {
         let response = client.call(&request)?;
         if response.error_code != 0 {
-            return Err(in_words(response.error_code, response.error_message.as_deref()));
+            return Err(explain(response.error_code, response.error_message.as_deref()));
         }
         for described in response.resources {
             let name = described.resource_name.to_string();
@@ -206,65 +224,88 @@ fn shown(found: &Bindings, principal: Option<&str>) -> String {
 
 fn add(client: &mut Client, wanted: Bindings) -> Result<(), String> {
     for (resource, entries) in wanted {
-        let known = describe(client, &BTreeSet::from([resource.clone()]))?.remove(&resource).unwrap_or_default();
+        let known =
+            describe(client, &BTreeSet::from([resource.clone()]), in_words)?.remove(&resource).unwrap_or_default();
         for entry in entries.intersection(&known) {
             print(&format!("Acl (pattern={resource}, entry={entry}) already exists.\n"));
         }
-        let new: Vec<&Entry> = entries.difference(&known).collect();
-        if new.is_empty() {
-            continue;
-        }
-        print(&format!("Adding ACLs for resource `{resource}`: \n {}\n\n", lines(new.iter().copied())));
-        let creation = |entry: &&Entry| {
-            AclCreation::default()
-                .with_resource_type(resource.kind)
-                .with_resource_name(str_bytes(&resource.name))
-                .with_resource_pattern_type(resource.pattern)
-                .with_principal(str_bytes(&entry.principal))
-                .with_host(str_bytes(&entry.host))
-                .with_operation(entry.operation)
-                .with_permission_type(entry.permission)
-        };
-        let request = CreateAclsRequest::default().with_creations(new.iter().map(creation).collect());
-        let response = client.call(&request)?;
-        if let Some(refused) = response.results.iter().find(|result| result.error_code != 0) {
-            return Err(in_words(refused.error_code, refused.error_message.as_deref()));
+        let new = &entries - &known;
+        if !new.is_empty() {
+            print(&format!("Adding ACLs for resource `{resource}`: \n {}\n\n", lines(new.iter())));
+            create(client, &resource, &new, in_words)?;
         }
     }
     Ok(())
 }
 
+/// Creates ACLs of one resource.
+pub(crate) fn create(
+    client: &mut Client,
+    resource: &Resource,
+    entries: &BTreeSet<Entry>,
+    explain: Explain,
+) -> Result<(), String> {
+    let creation = |entry: &Entry| {
+        AclCreation::default()
+            .with_resource_type(resource.kind)
+            .with_resource_name(str_bytes(&resource.name))
+            .with_resource_pattern_type(resource.pattern)
+            .with_principal(str_bytes(&entry.principal))
+            .with_host(str_bytes(&entry.host))
+            .with_operation(entry.operation)
+            .with_permission_type(entry.permission)
+    };
+    let response = client.call(&CreateAclsRequest::default().with_creations(entries.iter().map(creation).collect()))?;
+    let refused = response.results.iter().find(|result| result.error_code != 0);
+    refused.map_or(Ok(()), |refused| Err(explain(refused.error_code, refused.error_message.as_deref())))
+}
+
 fn remove(client: &mut Client, wanted: Bindings, is_forced: bool) -> Result<(), String> {
     for (resource, entries) in wanted {
-        if !is_forced && !confirm(&question(&resource, &entries), &mut std::io::stdin().lock())? {
-            continue;
-        }
-        let filter = DeleteAclsFilter::default()
-            .with_resource_type_filter(resource.kind)
-            .with_resource_name_filter(Some(str_bytes(&resource.name)))
-            .with_pattern_type_filter(resource.pattern)
-            .with_operation(ANY)
-            .with_permission_type(ANY);
-        let of = |entry: &Entry| {
-            filter
-                .clone()
-                .with_principal_filter(Some(str_bytes(&entry.principal)))
-                .with_host_filter(Some(str_bytes(&entry.host)))
-                .with_operation(entry.operation)
-                .with_permission_type(entry.permission)
-        };
-        let all = || filter.clone().with_principal_filter(None).with_host_filter(None);
-        let filters = if entries.is_empty() { vec![all()] } else { entries.iter().map(of).collect() };
-        let response = client.call(&DeleteAclsRequest::default().with_filters(filters))?;
-        let mut results = response.filter_results.iter().flat_map(|result| {
-            let acls = result.matching_acls.iter().map(|acl| (acl.error_code, acl.error_message.as_ref()));
-            std::iter::once((result.error_code, result.error_message.as_ref())).chain(acls)
-        });
-        if let Some((code, message)) = results.find(|(code, _)| *code != 0) {
-            return Err(in_words(code, message.map(StrBytes::as_str)));
+        if is_forced || confirm(&question(&resource, &entries), &mut std::io::stdin().lock())? {
+            delete(client, &resource, &entries, in_words)?;
         }
     }
     Ok(())
+}
+
+/// Deletes ACLs of the resources that `resource` selects; all of them if `entries` is empty. Returns those that existed.
+pub(crate) fn delete(
+    client: &mut Client,
+    resource: &Resource,
+    entries: &BTreeSet<Entry>,
+    explain: Explain,
+) -> Result<Vec<(Resource, Entry)>, String> {
+    let filter = DeleteAclsFilter::default()
+        .with_resource_type_filter(resource.kind)
+        .with_resource_name_filter(Some(str_bytes(&resource.name)))
+        .with_pattern_type_filter(resource.pattern)
+        .with_operation(ANY)
+        .with_permission_type(ANY);
+    let of = |entry: &Entry| {
+        filter
+            .clone()
+            .with_principal_filter(Some(str_bytes(&entry.principal)))
+            .with_host_filter(Some(str_bytes(&entry.host)))
+            .with_operation(entry.operation)
+            .with_permission_type(entry.permission)
+    };
+    let all = || filter.clone().with_principal_filter(None).with_host_filter(None);
+    let filters = if entries.is_empty() { vec![all()] } else { entries.iter().map(of).collect() };
+    let check =
+        |code, message: &Option<StrBytes>| if code == 0 { Ok(()) } else { Err(explain(code, message.as_deref())) };
+    let mut deleted = Vec::new();
+    for result in client.call(&DeleteAclsRequest::default().with_filters(filters))?.filter_results {
+        check(result.error_code, &result.error_message)?;
+        for acl in result.matching_acls {
+            check(acl.error_code, &acl.error_message)?;
+            let (name, principal, host) =
+                (acl.resource_name.to_string(), acl.principal.to_string(), acl.host.to_string());
+            let entry = Entry { principal, host, operation: acl.operation, permission: acl.permission_type };
+            deleted.push((Resource { kind: acl.resource_type, name, pattern: acl.pattern_type }, entry));
+        }
+    }
+    Ok(deleted)
 }
 
 fn lines<'a>(entries: impl Iterator<Item = &'a Entry>) -> String {

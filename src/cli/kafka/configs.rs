@@ -6,8 +6,8 @@
 //! | `entities` | whom or what a command is about |
 //! | `clients` | quotas and credentials |
 
-mod clients;
-mod entities;
+pub(crate) mod clients;
+pub(crate) mod entities;
 
 use super::client_config::{NodesArgs, connect_options, read_properties};
 use super::{ToolResult, print};
@@ -72,13 +72,13 @@ pub(super) struct Args {
 }
 
 /// What a command changes.
-struct Changes {
-    set: BTreeMap<String, String>,
-    delete: Vec<String>,
+pub(crate) struct Changes {
+    pub(crate) set: BTreeMap<String, String>,
+    pub(crate) delete: Vec<String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Kind {
+pub(crate) enum Kind {
     Topic,
     Broker,
     BrokerLogger,

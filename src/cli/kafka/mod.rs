@@ -6,11 +6,11 @@
 //! `date_format` to `kafka-consumer-perf-test`, and `release_versions` to `kafka-features` and `kafka-storage`;
 //! `java_exceptions` names errors as Java does.
 
-mod acls;
+pub(super) mod acls;
 mod broker_api_versions;
 pub(super) mod client_config;
 mod cluster;
-mod configs;
+pub(super) mod configs;
 mod console_consumer;
 mod console_producer;
 mod consumer_config;

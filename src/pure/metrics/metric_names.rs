@@ -66,6 +66,14 @@ families! {
         "Completed requests, by API.";
     Errors Counter "kafka_network_requestmetrics_errors" ["shard" "request" "error"]
         "Errors in Produce and Fetch responses, counted per partition.";
+    ClientRequests Gauge "coreline_client_requests_per_second" ["principal" "client_id" "host"]
+        "The request rate of each of the 10 heaviest clients over the last 5 to 10 seconds.";
+    ClientBytes Gauge "coreline_client_bytes_per_second" ["principal" "client_id" "host" "direction"]
+        "The rate of request bytes (in) and response bytes (out) of the same clients.";
+    UserRequests Gauge "coreline_user_requests_per_second" ["principal"]
+        "The request rate of each of the 10 heaviest users over the last 5 to 10 seconds.";
+    UserBytes Gauge "coreline_user_bytes_per_second" ["principal" "direction"]
+        "The rate of request bytes (in) and response bytes (out) of the same users.";
     RequestSeconds Histogram "coreline_request_seconds" ["request"]
         "Request latency on all shards, from receiving the last byte of a request to writing its response to the \
          socket.";

@@ -106,6 +106,12 @@ pub enum ApiKey {
     DescribeHealth = OWN_KEYS_FROM + 8,
     /// Coreline's own API, see [`super::describe_objective`].
     DescribeObjective = OWN_KEYS_FROM + 9,
+    /// Coreline's own API, see [`super::describe_traffic`].
+    DescribeTraffic = OWN_KEYS_FROM + 10,
+    /// Coreline's own API, see [`super::self_test`].
+    SelfTest = OWN_KEYS_FROM + 11,
+    /// Coreline's own API, see [`super::describe_diagnostics`].
+    DescribeDiagnostics = OWN_KEYS_FROM + 12,
 }
 
 impl ApiKey {
@@ -198,6 +204,9 @@ impl ApiKey {
             Self::DescribeLoad => "DescribeLoad",
             Self::DescribeHealth => "DescribeHealth",
             Self::DescribeObjective => "DescribeObjective",
+            Self::DescribeTraffic => "DescribeTraffic",
+            Self::SelfTest => "SelfTest",
+            Self::DescribeDiagnostics => "DescribeDiagnostics",
         }
     }
 
@@ -331,6 +340,9 @@ static APIS: &[Api] = &[
     api(ApiKey::DescribeLoad, 0, 0, 1, schema::DESCRIBE_LOAD),
     api(ApiKey::DescribeHealth, 0, 0, 1, schema::DESCRIBE_HEALTH),
     api(ApiKey::DescribeObjective, 0, 0, 1, schema::DESCRIBE_OBJECTIVE),
+    api(ApiKey::DescribeTraffic, 0, 0, 1, schema::DESCRIBE_TRAFFIC),
+    api(ApiKey::SelfTest, 0, 0, 1, schema::SELF_TEST),
+    api(ApiKey::DescribeDiagnostics, 0, 0, 1, schema::DESCRIBE_DIAGNOSTICS),
 ];
 
 impl Api {

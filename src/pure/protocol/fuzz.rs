@@ -115,6 +115,11 @@ fn decodes(request: &Request, body: BytesMut) -> bool {
         ApiKey::DescribeLoad => by_codec::<super::describe_load::DescribeLoadRequest>(request, body),
         ApiKey::DescribeHealth => by_codec::<super::describe_health::DescribeHealthRequest>(request, body),
         ApiKey::DescribeObjective => by_codec::<super::describe_objective::DescribeObjectiveRequest>(request, body),
+        ApiKey::DescribeTraffic => by_codec::<super::describe_traffic::DescribeTrafficRequest>(request, body),
+        ApiKey::SelfTest => by_codec::<super::self_test::SelfTestRequest>(request, body),
+        ApiKey::DescribeDiagnostics => {
+            by_codec::<super::describe_diagnostics::DescribeDiagnosticsRequest>(request, body)
+        }
         ApiKey::DescribeNode => by_codec::<super::describe_node::DescribeNodeRequest>(request, body),
         ApiKey::DescribeLatency => by_codec::<super::describe_latency::DescribeLatencyRequest>(request, body),
     }

@@ -49,6 +49,7 @@ numbers! {
     i16: put_i16, get_i16;
     i32: put_i32, get_i32;
     i64: put_i64, get_i64;
+    f64: put_f64, get_f64;
 }
 
 impl Field for bool {

@@ -563,6 +563,13 @@ pub(super) const FORWARD: Schema = &[text("principal"), text("address"), field("
 
 pub(super) const DESCRIBE_LOAD: Schema = &[int8("with_topics")];
 
+pub(super) const DESCRIBE_TRAFFIC: Schema = &[int8("with_topics")];
+
+pub(super) const SELF_TEST: Schema =
+    &[int8("step"), int32("target"), int32("duration_ms"), field("payload", Kind::Blob)];
+
+pub(super) const DESCRIBE_DIAGNOSTICS: Schema = &[];
+
 pub(super) const DESCRIBE_LATENCY: Schema = &[int8("since_start"), int8("by_shard"), int32("slowest")];
 
 pub(super) const OFFSET_FOR_LEADER_EPOCH: Schema = &[

@@ -17,6 +17,7 @@ if (isLong) LOOKS.push({ width: 1280, colorScheme: 'dark' }, { width: 390, color
 const PAGES = [
   '', 'nodes', 'nodes/*', 'topics', 'topics/*', 'topics/*/groups', 'topics/*/records', 'topics/*/records/*/*', 'groups', 'groups/one',
   'groups/reset', 'transactions', 'transactions/one', 'transactions/end', 'transactions/hanging', 'latency', 'schemas', 'schemas/subject',
+  'load',
 ]
 
 // Finds a minute with requests in the heat map of latencies: the page shows what they waited for.

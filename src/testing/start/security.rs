@@ -18,6 +18,8 @@ mod key_stores;
 mod logins;
 #[path = "security/manual.rs"]
 mod manual;
+#[path = "security/on_call.rs"]
+mod on_call;
 #[path = "security/schemas.rs"]
 mod schemas;
 #[path = "security/secrets.rs"]

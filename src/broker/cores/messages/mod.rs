@@ -10,13 +10,15 @@ pub use partitions::{
 };
 
 use crate::fatal::ExitReason;
-use crate::metrics::{CoreLoad, ShardReport};
+use crate::metrics::{CoreLoad, CoreTraffic, ShardReport};
+use bytes::Bytes;
 use coreline_io::Monotonic;
 use coreline_pure::controller::core_balancing::PartitionLoad;
 use coreline_pure::controller::node_messages::{QuorumAnswer, QuorumCall};
 use coreline_pure::controller::{ClusterImage, Command, CommandError, Outcome};
 use coreline_pure::ids::{Offset, PartitionId};
 use coreline_pure::latency::{Snapshot, Span};
+use coreline_pure::protocol::self_test::{Measurement, Step};
 use coreline_pure::security::time_quota::TimeQuota;
 use coreline_pure::stalls::self_check::{CoreSample, Symptom};
 use coreline_shards::{HandOff, MeshProtocol, ShardId};
@@ -78,6 +80,22 @@ pub enum Request {
         /// Whether to add what was appended to each topic.
         with_topics: bool,
     },
+    /// The receiver's load by client, topic and disk.
+    Traffic {
+        /// Whether to add the topics.
+        with_topics: bool,
+    },
+    /// To the last shard: one measurement of a self-test.
+    SelfTest {
+        /// What to measure.
+        step: Step,
+        /// The index of a directory, or the id of a broker.
+        target: i32,
+        /// How long to measure.
+        duration: Duration,
+    },
+    /// To shard 0: the metrics of the whole node, as text.
+    MetricsPage,
     /// The receiver's part of the metrics.
     Report,
     /// Whether the receiver serves clients.
@@ -119,6 +137,12 @@ pub enum Reply {
     PartitionLoads(Vec<(PartitionId, PartitionLoad)>),
     /// To `Load`.
     Load(Box<CoreLoad>),
+    /// To `Traffic`.
+    Traffic(Box<CoreTraffic>),
+    /// To `SelfTest`.
+    SelfTest(Result<Measurement, CommandError>),
+    /// To `MetricsPage`; `None` while the node starts or stops.
+    MetricsPage(Option<Bytes>),
     /// To `Report`.
     Report(Box<ShardReport>),
     /// To `Health`, as soon as the sender is ready to serve.

@@ -68,10 +68,9 @@ pub(in crate::handlers) fn resource<R: Runtime>(
             refuse(ErrorCode::InvalidRequest, "Default group resources are not allowed.".to_owned())
         }
         GROUP => Ok(ResourceRef::Group(name.to_owned())),
+        // The other APIs have handled them before.
         BROKER_LOGGER => {
-            let message = "Broker loggers are not supported: set the log level with the environment variable \
-                           CORELINE_LOG.";
-            refuse(ErrorCode::InvalidRequest, message.to_owned())
+            refuse(ErrorCode::InvalidRequest, "Log levels can be changed only by IncrementalAlterConfigs.".to_owned())
         }
         CLIENT_METRICS => {
             refuse(ErrorCode::InvalidRequest, "Client metrics are not supported: no broker collects them.".to_owned())
@@ -80,18 +79,28 @@ pub(in crate::handlers) fn resource<R: Runtime>(
     }
 }
 
-/// As [`resource`], for a change. Refuses the resources in `repeated`, which the request names more than once, and
-/// those whose settings the client may not change.
+/// Refuses a change of the resources in `repeated`, which the request names more than once, and of those whose settings
+/// the client may not change.
+pub(in crate::handlers) fn check_change<R: Runtime>(
+    node: &MetadataAccess<'_, R>,
+    kind: i8,
+    name: &str,
+    repeated: &BTreeSet<(i8, &str)>,
+) -> Result<(), CommandError> {
+    if repeated.contains(&(kind, name)) {
+        return refuse(ErrorCode::InvalidRequest, "Each resource must appear at most once.".to_owned());
+    }
+    check_rights(node, Operation::AlterConfigs, kind, name)
+}
+
+/// As [`resource`], for a change that passes [`check_change`].
 pub(in crate::handlers) fn changed_resource<R: Runtime>(
     node: &MetadataAccess<'_, R>,
     kind: i8,
     name: &str,
     repeated: &BTreeSet<(i8, &str)>,
 ) -> Result<ResourceRef, CommandError> {
-    if repeated.contains(&(kind, name)) {
-        return refuse(ErrorCode::InvalidRequest, "Each resource must appear at most once.".to_owned());
-    }
-    check_rights(node, Operation::AlterConfigs, kind, name)?;
+    check_change(node, kind, name, repeated)?;
     if kind == TOPIC && name.is_empty() {
         return refuse(ErrorCode::InvalidRequest, "Default topic resources are not allowed.".to_owned());
     }

@@ -6,10 +6,12 @@ use super::metadata_access::MetadataAccess;
 use crate::handlers::{
     add_raft_voter, alter_client_quotas, alter_configs, alter_partition_reassignments, alter_user_scram_credentials,
     create_acls, create_delegation_token, create_partitions, create_topics, delete_acls, delete_topics, describe_acls,
-    describe_cluster, describe_configs, describe_delegation_token, describe_quorum, describe_user_scram_credentials,
-    elect_leaders, expire_delegation_token, incremental_alter_configs, list_partition_reassignments, remove_raft_voter,
-    renew_delegation_token, sasl_authenticate, sasl_handshake, unregister_broker, update_features,
+    describe_cluster, describe_configs, describe_delegation_token, describe_diagnostics, describe_quorum,
+    describe_user_scram_credentials, elect_leaders, expire_delegation_token, incremental_alter_configs,
+    list_partition_reassignments, remove_raft_voter, renew_delegation_token, sasl_authenticate, sasl_handshake,
+    unregister_broker, update_features,
 };
+use crate::metrics::PageSource;
 use crate::net::Close;
 use bytes::Bytes;
 use coreline_io::Runtime;
@@ -45,6 +47,7 @@ const SERVED: &[ApiKey] = &[
     ApiKey::UnregisterBroker,
     ApiKey::AddRaftVoter,
     ApiKey::RemoveRaftVoter,
+    ApiKey::DescribeDiagnostics,
 ];
 
 /// Returns true if controller listeners serve this API, or answer ApiVersions.
@@ -58,6 +61,7 @@ pub(crate) fn is_served(key: ApiKey) -> bool {
 /// The API is not for controller listeners, or the request is malformed. The connection is then closed.
 pub(crate) async fn handle<R: Runtime>(
     node: &MetadataAccess<'_, R>,
+    metrics_page: &PageSource,
     request: &Request,
     body: Bytes,
 ) -> Result<ResponseFrame, Close> {
@@ -106,6 +110,10 @@ pub(crate) async fn handle<R: Runtime>(
         }
         ApiKey::ListPartitionReassignments => {
             codec::encode(request, &list_partition_reassignments::handle(node, decode(request, body)?).await)
+        }
+        ApiKey::DescribeDiagnostics => {
+            let asked = decode(request, body)?;
+            codec::encode(request, &describe_diagnostics::handle(node, metrics_page.read(), asked).await)
         }
         _ => return handle_security(node, request, body).await,
     })

@@ -2,6 +2,7 @@
 
 pub(super) mod acl_filters;
 pub(super) mod batch_memory;
+pub(super) mod broker_loggers;
 pub(super) mod change_quota;
 pub(super) mod client_view;
 pub(super) mod cluster_rights;

@@ -102,7 +102,9 @@ fn configurations_in_every_version() {
         for (kind, name, code) in table {
             assert_eq!(describe(&mut client, 4, kind, name, None).await.error_code, code.code(), "{kind} {name}");
         }
-        for (kind, name, reason) in [(8, "1", "CORELINE_LOG"), (16, "m", "Client metrics are not supported")] {
+        for (kind, name, reason) in
+            [(8, "2", "expected 1 but received 2"), (16, "m", "Client metrics are not supported")]
+        {
             let refused = describe(&mut client, 4, kind, name, None).await;
             assert!(refused.error_message.is_some_and(|why| why.contains(reason)), "{kind} {name}");
         }
@@ -299,7 +301,7 @@ fn resources_are_listed() {
         type Listed = (i16, &'static [i8], &'static [(&'static str, i8)]);
         let table: [Listed; 5] = [
             (0, &[], &[]),
-            (1, &[], &[("t", TOPIC), ("1", BROKER)]),
+            (1, &[], &[("t", TOPIC), ("1", BROKER), ("1", 8)]),
             (1, &[BROKER], &[("1", BROKER)]),
             (1, &[TOPIC, TOPIC], &[("t", TOPIC)]),
             (1, &[16], &[]),

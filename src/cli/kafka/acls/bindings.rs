@@ -1,6 +1,6 @@
 //! The ACLs that the flags of `kafka-acls` stand for, with Kafka's rules and messages.
 
-use super::{Args, Failure};
+use super::{Args, EntryFlags, Failure, ResourceFlags};
 use coreline_pure::security::acl::{CLUSTER_NAME, Operation, Permission, ResourceKind, WILDCARD};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -25,40 +25,54 @@ impl Pattern {
 
 /// Resources, by the numbers of the protocol: a newer broker may know further kinds.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Resource {
-    pub(super) kind: i8,
-    pub(super) name: String,
-    pub(super) pattern: i8,
+pub(crate) struct Resource {
+    pub(crate) kind: i8,
+    pub(crate) name: String,
+    pub(crate) pattern: i8,
+}
+
+impl Resource {
+    /// Returns Kafka's names of the resource type and of the pattern type, and the name.
+    pub(crate) fn names(&self) -> [&str; 3] {
+        let kind = ResourceKind::from_code(self.kind).map_or("UNKNOWN", ResourceKind::name);
+        [kind, Pattern::name_of(self.pattern), &self.name]
+    }
 }
 
 impl fmt::Display for Resource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let kind = ResourceKind::from_code(self.kind).map_or("UNKNOWN", ResourceKind::name);
-        let (name, pattern) = (&self.name, Pattern::name_of(self.pattern));
+        let [kind, pattern, name] = self.names();
         write!(f, "ResourcePattern(resourceType={kind}, name={name}, patternType={pattern})")
     }
 }
 
 /// What an ACL says of its resources, by the numbers of the protocol.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Entry {
-    pub(super) principal: String,
-    pub(super) host: String,
-    pub(super) operation: i8,
-    pub(super) permission: i8,
+pub(crate) struct Entry {
+    pub(crate) principal: String,
+    pub(crate) host: String,
+    pub(crate) operation: i8,
+    pub(crate) permission: i8,
+}
+
+impl Entry {
+    /// Returns the principal, the host, and Kafka's names of the permission and of the operation.
+    pub(crate) fn names(&self) -> [&str; 4] {
+        let operation = Operation::from_code(self.operation).map_or("UNKNOWN", Operation::name);
+        let permission = Permission::from_code(self.permission).map_or("UNKNOWN", Permission::name);
+        [&self.principal, &self.host, permission, operation]
+    }
 }
 
 impl fmt::Display for Entry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { principal, host, .. } = self;
-        let operation = Operation::from_code(self.operation).map_or("UNKNOWN", Operation::name);
-        let permission = Permission::from_code(self.permission).map_or("UNKNOWN", Permission::name);
+        let [principal, host, permission, operation] = self.names();
         write!(f, "(principal={principal}, host={host}, operation={operation}, permissionType={permission})")
     }
 }
 
 /// ACLs by their resources.
-pub(super) type Bindings = BTreeMap<Resource, BTreeSet<Entry>>;
+pub(crate) type Bindings = BTreeMap<Resource, BTreeSet<Entry>>;
 
 /// Checks which flags are used together.
 pub(super) fn check(args: &Args) -> Result<(), Failure> {
@@ -69,8 +83,19 @@ pub(super) fn check(args: &Args) -> Result<(), Failure> {
     if [args.add, args.remove, args.list].iter().filter(|is_set| **is_set).count() != 1 {
         return wrong("Command must include exactly one action: --list, --add, --remove. ");
     }
+    if args.list {
+        let others = ["producer", "consumer", "allow-host", "allow-principal", "deny-host", "deny-principal"];
+        check_excluded(&args.entries, "list", &others)?;
+    }
+    if !args.principal.is_empty() && !args.list {
+        return wrong("The --principal option is only available if --list is set");
+    }
+    check_flags(&args.resources, &args.entries)
+}
+
+/// Refuses the flags in `others`, because `flag` is set.
+fn check_excluded(args: &EntryFlags, flag: &str, others: &[&str]) -> Result<(), Failure> {
     let has = |flag: &str| match flag {
-        "list" => args.list,
         "producer" => args.producer,
         "consumer" => args.consumer,
         "operation" => !args.operation.is_empty(),
@@ -79,21 +104,20 @@ pub(super) fn check(args: &Args) -> Result<(), Failure> {
         "deny-host" => !args.deny_host.is_empty(),
         _ => !args.deny_principal.is_empty(),
     };
-    let excluded: [(&str, &[&str]); 3] = [
-        ("list", &["producer", "consumer", "allow-host", "allow-principal", "deny-host", "deny-principal"]),
-        ("producer", &["operation", "deny-principal", "deny-host"]),
-        ("consumer", &["operation", "deny-principal", "deny-host"]),
-    ];
-    for (flag, others) in excluded.into_iter().filter(|(flag, _)| has(flag)) {
-        if let Some(other) = others.iter().find(|other| has(other)) {
-            return wrong(&format!("Option \"[{flag}]\" can't be used with option \"[{other}]\""));
-        }
+    match others.iter().find(|other| has(other)) {
+        Some(other) => Err(Failure::Usage(format!("Option \"[{flag}]\" can't be used with option \"[{other}]\""))),
+        None => Ok(()),
     }
-    let (no_topic, no_group) = (args.topic.is_empty(), args.group.is_empty());
-    let has_others = !args.producer && (args.cluster || !args.transactional_id.is_empty());
-    if !args.principal.is_empty() && !args.list {
-        return wrong("The --principal option is only available if --list is set");
+}
+
+/// Checks that the flags about resources and those about their ACLs fit together.
+pub(crate) fn check_flags(named: &ResourceFlags, args: &EntryFlags) -> Result<(), Failure> {
+    let wrong = |why: &str| Err(Failure::Usage(why.to_owned()));
+    for (role, _) in [("producer", args.producer), ("consumer", args.consumer)].iter().filter(|(_, is_set)| *is_set) {
+        check_excluded(args, role, &["operation", "deny-principal", "deny-host"])?;
     }
+    let (no_topic, no_group) = (named.topic.is_empty(), named.group.is_empty());
+    let has_others = !args.producer && (named.cluster || !named.transactional_id.is_empty());
     if args.producer && no_topic {
         return wrong("With --producer you must specify a --topic");
     }
@@ -109,8 +133,8 @@ pub(super) fn check(args: &Args) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Returns the resources that the flags name.
-pub(super) fn resources(args: &Args) -> BTreeSet<Resource> {
+/// Returns the resources that the flags name. An idempotent producer also needs the cluster.
+pub(crate) fn resources(args: &ResourceFlags, is_idempotent: bool) -> BTreeSet<Resource> {
     let pattern = args.resource_pattern_type as i8;
     let named = [
         (ResourceKind::Topic, &args.topic),
@@ -124,7 +148,7 @@ pub(super) fn resources(args: &Args) -> BTreeSet<Resource> {
         names.iter().map(resource).collect::<Vec<_>>()
     };
     let mut found: BTreeSet<Resource> = named.into_iter().flat_map(of).collect();
-    if args.resource_pattern_type == Pattern::Literal && (args.cluster || args.idempotent) {
+    if args.resource_pattern_type == Pattern::Literal && (args.cluster || is_idempotent) {
         found.insert(cluster());
     }
     found
@@ -139,15 +163,19 @@ fn cluster() -> Resource {
 }
 
 /// Returns the ACLs to add or to remove. Resources without any are those of which all are removed.
-pub(super) fn entries_by_resource(args: &Args) -> Result<Bindings, Failure> {
+pub(crate) fn entries_by_resource(
+    named: &ResourceFlags,
+    args: &EntryFlags,
+    is_added: bool,
+) -> Result<Bindings, Failure> {
     use Operation::{Create, Describe, IdempotentWrite, Read, Write};
-    let pattern = args.resource_pattern_type;
-    if args.add && !matches!(pattern, Pattern::Literal | Pattern::Prefixed) {
+    let pattern = named.resource_pattern_type;
+    if is_added && !matches!(pattern, Pattern::Literal | Pattern::Prefixed) {
         let pattern = Pattern::name_of(pattern as i8);
         let why = format!("A '--resource-pattern-type' value of '{pattern}' is not valid when adding acls.");
         return Err(Failure::Usage(why));
     }
-    let resources = resources(args);
+    let resources = resources(named, args.idempotent);
     if resources.is_empty() {
         let why = "You must provide at least one resource: --topic <topic> or --cluster or --group <group> or \
                    --delegation-token <Delegation Token ID>";
@@ -184,7 +212,7 @@ pub(super) fn entries_by_resource(args: &Args) -> Result<Bindings, Failure> {
         }
     }
     check_operations(&found)?;
-    if args.add && found.values().any(BTreeSet::is_empty) {
+    if is_added && found.values().any(BTreeSet::is_empty) {
         let why = "You must specify one of: --allow-principal, --deny-principal when trying to add ACLs.";
         return Err(Failure::Usage(why.to_owned()));
     }
@@ -198,7 +226,7 @@ fn operation(name: &str) -> i8 {
 }
 
 /// Returns what the flags say of some operations: for each principal, host and operation.
-fn entries(args: &Args, operations: &[i8]) -> Result<BTreeSet<Entry>, String> {
+fn entries(args: &EntryFlags, operations: &[i8]) -> Result<BTreeSet<Entry>, String> {
     let mut found = BTreeSet::new();
     for (principals, hosts, permission) in [
         (&args.allow_principal, &args.allow_host, Permission::Allow),
@@ -221,7 +249,7 @@ fn entries(args: &Args, operations: &[i8]) -> Result<BTreeSet<Entry>, String> {
 }
 
 /// Checks that principals have a type and a name.
-pub(super) fn parse_principals(texts: &[String]) -> Result<BTreeSet<String>, String> {
+pub(crate) fn parse_principals(texts: &[String]) -> Result<BTreeSet<String>, String> {
     let parse = |text: &String| match text.trim() {
         text if text.contains(':') => Ok(text.to_owned()),
         text => Err(format!("expected a string in format principalType:principalName but got {text}")),
@@ -257,7 +285,7 @@ mod tests {
         let args = args(line);
         check(&args)?;
         let mut found = Vec::new();
-        for (resource, entries) in entries_by_resource(&args)? {
+        for (resource, entries) in entries_by_resource(&args.resources, &args.entries, args.add)? {
             let kind = ResourceKind::from_code(resource.kind).expect("known").name();
             let resource = format!("{kind} {} {}", resource.name, Pattern::name_of(resource.pattern));
             if entries.is_empty() {

@@ -1,5 +1,6 @@
 //! Quotas of users, clients and addresses, and the credentials with which users log in by SCRAM. Output and messages
-//! are Kafka's. Passwords are salted and hashed here: they are neither sent nor shown.
+//! are Kafka's. Passwords are salted and hashed here: they are neither sent nor shown. `coreline user` and `coreline quota`
+//! send the same requests.
 
 use super::Changes;
 use super::entities::{Entities, EntityType};
@@ -42,7 +43,7 @@ pub(super) fn scram_hash(key: &str) -> Option<ScramHash> {
 }
 
 /// Returns the name of a part of an entity in the protocol, and in the tool's output.
-const fn part(kind: EntityType) -> (&'static str, &'static str) {
+pub(crate) const fn part(kind: EntityType) -> (&'static str, &'static str) {
     match kind {
         EntityType::User => ("user", "user-principal"),
         EntityType::Client => ("client-id", "client-id"),
@@ -52,40 +53,63 @@ const fn part(kind: EntityType) -> (&'static str, &'static str) {
 
 /// Prints quotas, and the credentials of users.
 pub(super) fn describe(client: &mut Client, entities: &Entities) -> ToolResult {
-    let quotas = quotas_of(client, entities)?;
+    let quotas = quotas_of(client, entities, true)?;
     print(&quotas.iter().map(quota_line).collect::<String>());
     let names = &entities.names;
     if !entities.types.contains(&EntityType::User) || entities.types.len() > 1 || names.iter().any(String::is_empty) {
         return Ok(());
     }
-    let users = names.iter().map(|name| UserName::default().with_name(str_bytes(name))).collect();
-    let request = DescribeUserScramCredentialsRequest::default().with_users(Some(users).filter(|_| !names.is_empty()));
-    let response = client.call(&request)?;
-    check_code(response.error_code, response.error_message.as_ref())?;
     let mut out = String::new();
-    for found in response.results.iter().filter(|found| found.error_code != ErrorCode::ResourceNotFound.code()) {
-        let user = found.user.as_str();
-        let _ = if found.error_code == 0 {
-            let credentials = found.credential_infos.iter().map(|info| {
-                let name = ScramHash::from_code(info.mechanism).map_or("UNKNOWN", ScramHash::name);
-                format!("{name}=iterations={}", info.iterations)
-            });
-            let credentials = credentials.collect::<Vec<_>>().join(", ");
-            writeln!(out, "SCRAM credential configs for user-principal '{user}' are {credentials}")
-        } else {
-            let why = in_words(found.error_code, found.error_message.as_deref());
-            writeln!(
-                out,
-                "Error retrieving SCRAM credential configs for user-principal '{user}': ExecutionException: {why}"
-            )
+    for (user, found) in credentials_of(client, names)? {
+        let _ = match found {
+            Ok(credentials) => {
+                let credentials = credentials.iter().map(|(hash, iterations)| {
+                    format!("{}=iterations={iterations}", hash.map_or("UNKNOWN", ScramHash::name))
+                });
+                let credentials = credentials.collect::<Vec<_>>().join(", ");
+                writeln!(out, "SCRAM credential configs for user-principal '{user}' are {credentials}")
+            }
+            Err((code, message)) => {
+                let why = in_words(code, message.as_deref());
+                writeln!(
+                    out,
+                    "Error retrieving SCRAM credential configs for user-principal '{user}': ExecutionException: {why}"
+                )
+            }
         };
     }
     print(&out);
     Ok(())
 }
 
-/// Returns the quotas of exactly these entities.
-fn quotas_of(client: &mut Client, Entities { types, names }: &Entities) -> Result<Vec<Described>, String> {
+/// The hash function and the iterations of each credential of a user. A newer broker may know other functions.
+pub(crate) type Credentials = Vec<(Option<ScramHash>, i32)>;
+
+/// A user with its credentials, or with an error code and a message.
+pub(crate) type DescribedUser = (String, Result<Credentials, (i16, Option<String>)>);
+
+/// Returns the credentials of those of these users that exist; of all users if none is named.
+pub(crate) fn credentials_of(client: &mut Client, names: &[String]) -> Result<Vec<DescribedUser>, String> {
+    let users = names.iter().map(|name| UserName::default().with_name(str_bytes(name))).collect();
+    let request = DescribeUserScramCredentialsRequest::default().with_users(Some(users).filter(|_| !names.is_empty()));
+    let response = client.call(&request)?;
+    check_code(response.error_code, response.error_message.as_ref())?;
+    let existing = response.results.iter().filter(|found| found.error_code != ErrorCode::ResourceNotFound.code());
+    let users = existing.map(|found| {
+        let credentials =
+            found.credential_infos.iter().map(|info| (ScramHash::from_code(info.mechanism), info.iterations));
+        let error = || (found.error_code, found.error_message.as_deref().map(str::to_owned));
+        (found.user.to_string(), if found.error_code == 0 { Ok(credentials.collect()) } else { Err(error()) })
+    });
+    Ok(users.collect())
+}
+
+/// Returns the quotas of these entities. Unless `is_strict`, also those of entities that have further parts.
+pub(crate) fn quotas_of(
+    client: &mut Client,
+    Entities { types, names }: &Entities,
+    is_strict: bool,
+) -> Result<Vec<Described>, String> {
     let names = names.iter().map(Some).chain(std::iter::repeat(None));
     let component = |(kind, name): (&EntityType, Option<&String>)| {
         let (match_type, name) = match name.map(String::as_str) {
@@ -97,7 +121,7 @@ fn quotas_of(client: &mut Client, Entities { types, names }: &Entities) -> Resul
     };
     let components = types.iter().zip(names).map(component).collect();
     let response =
-        client.call(&DescribeClientQuotasRequest::default().with_components(components).with_strict(true))?;
+        client.call(&DescribeClientQuotasRequest::default().with_components(components).with_strict(is_strict))?;
     check_code(response.error_code, response.error_message.as_ref())?;
     Ok(response.entries.unwrap_or_default())
 }
@@ -175,8 +199,9 @@ fn check_keys(Entities { types, names }: &Entities, Changes { set, delete }: &Ch
     Ok(())
 }
 
-fn alter_quotas(client: &mut Client, entities: &Entities, Changes { set, delete }: &Changes) -> ToolResult {
-    let known = quotas_of(client, entities)?;
+/// Sets and deletes quotas of one entity.
+pub(crate) fn alter_quotas(client: &mut Client, entities: &Entities, Changes { set, delete }: &Changes) -> ToolResult {
+    let known = quotas_of(client, entities, true)?;
     let is_known =
         |key: &&String| known.iter().flat_map(|entry| &entry.values).any(|value| value.key.as_str() == **key);
     let unknown: Vec<&str> = delete.iter().filter(|key| !is_known(key)).map(String::as_str).collect();
@@ -201,12 +226,25 @@ fn alter_quotas(client: &mut Client, entities: &Entities, Changes { set, delete 
 }
 
 fn alter_credentials(client: &mut Client, user: &str, Changes { set, delete }: &Changes) -> ToolResult {
-    let mut upsertions = Vec::with_capacity(set.len());
-    for (key, text) in set {
-        let hash = scram_hash(key).expect("the keys are checked");
+    let credential = |(key, text): (&String, &String)| {
         let (iterations, password) = parse_credential(key, text)?;
+        Ok((scram_hash(key).expect("the keys are checked"), iterations, password))
+    };
+    let set = set.iter().map(credential).collect::<Result<Vec<_>, String>>()?;
+    change_credentials(client, user, &set, &delete.iter().filter_map(|key| scram_hash(key)).collect::<Vec<_>>())
+}
+
+/// Sets and deletes credentials of a user. Each new one has its iterations and its password.
+pub(crate) fn change_credentials(
+    client: &mut Client,
+    user: &str,
+    set: &[(ScramHash, NonZeroU32, Secret)],
+    delete: &[ScramHash],
+) -> ToolResult {
+    let mut upsertions = Vec::with_capacity(set.len());
+    for (hash, iterations, password) in set {
         let salt = random_salt()?;
-        let salted = salted_password(hash, &password, &salt, iterations);
+        let salted = salted_password(*hash, password, &salt, *iterations);
         let upsertion = ScramCredentialUpsertion::default()
             .with_name(str_bytes(user))
             .with_mechanism(hash.code())
@@ -217,7 +255,7 @@ fn alter_credentials(client: &mut Client, user: &str, Changes { set, delete }: &
     }
     let deletion =
         |hash: ScramHash| ScramCredentialDeletion::default().with_name(str_bytes(user)).with_mechanism(hash.code());
-    let deletions = delete.iter().filter_map(|key| scram_hash(key)).map(deletion).collect();
+    let deletions = delete.iter().copied().map(deletion).collect();
     let request = AlterUserScramCredentialsRequest::default().with_deletions(deletions).with_upsertions(upsertions);
     let response = client.call(&request)?;
     response.results.iter().try_for_each(|r| check_code(r.error_code, r.error_message.as_ref()))

@@ -6,7 +6,7 @@ use std::net::{IpAddr, ToSocketAddrs};
 
 /// A type of entities.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum EntityType {
+pub(crate) enum EntityType {
     /// Client ids.
     Client,
     User,
@@ -56,10 +56,10 @@ impl EntityType {
 /// The entities of a command. The first name is for the first type; types without a name stand for all of their
 /// entities. The empty name stands for those without settings of their own.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Entities {
+pub(crate) struct Entities {
     /// One, or users and clients.
-    pub(super) types: Vec<EntityType>,
-    pub(super) names: Vec<String>,
+    pub(crate) types: Vec<EntityType>,
+    pub(crate) names: Vec<String>,
 }
 
 /// The flags that name them.

@@ -366,3 +366,14 @@ fn from_hex(text: &str) -> Vec<u8> {
     let digits: Vec<u32> = text.chars().filter_map(|c| c.to_digit(16)).collect();
     digits.chunks_exact(2).map(|pair| (pair[0] * 16 + pair[1]) as u8).collect()
 }
+
+/// Returns files of `/sys` and `/proc`, as `coreline tune` reads them.
+pub(crate) fn kernel_texts() -> Vec<Vec<u8>> {
+    let texts = [
+        "0-3,8,10-11\n",
+        "none [mq-deadline] kyber\n",
+        "Max open files            1024                 524288               files\n",
+        "28 1 254:0 / / rw,relatime - ext4 /dev/vda rw\n30 28 8:1 / /var/lib rw shared:1 - xfs /dev/sda1 rw\n",
+    ];
+    texts.map(Vec::from).to_vec()
+}

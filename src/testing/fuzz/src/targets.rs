@@ -75,6 +75,7 @@ pub(crate) const TARGETS: &[Target] = &[
     Target { name: "avro", run: schemas::avro, seeds: schemas::avro_seeds },
     Target { name: "protobuf", run: schemas::protobuf, seeds: schemas::protobuf_seeds },
     Target { name: "workload", run: workload, seeds: seeds::workloads },
+    Target { name: "kernel_text", run: coreline::cli::tune::fuzz_kernel_text, seeds: seeds::kernel_texts },
 ];
 
 /// Parses a workload file of `coreline bench-suite`.

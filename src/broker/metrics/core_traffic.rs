@@ -1,0 +1,42 @@
+//! The load of one core by client, topic and disk, for DescribeTraffic.
+
+use super::core_load::{core_load, signed};
+use super::shard_report::CoreTraffic;
+use super::steps::Steps;
+use crate::Shard;
+use coreline_io::Runtime;
+use coreline_pure::protocol::describe_traffic::DiskTotals;
+use coreline_store::StoreStats;
+use std::path::Path;
+
+/// The most clients and users that a broker lists.
+pub const LISTED_CLIENTS_MAX: usize = 250;
+/// Topics in one step of the work.
+const STEP: usize = 32;
+
+/// Reads the counters of a core. The topics are read in short steps.
+pub async fn core_traffic<R: Runtime>(shard: &Shard<R>, with_topics: bool) -> CoreTraffic {
+    let load = core_load(shard, with_topics).await;
+    let steps = Steps::begin(&shard.runtime, &shard.meters.longest_scrape_step);
+    let clients = shard.meters.heaviest_clients(shard.runtime.now(), LISTED_CLIENTS_MAX);
+    let (topics, mut fetches) = (if with_topics { shard.meters.fetched_topics() } else { Vec::new() }, Vec::new());
+    for step in topics.chunks(STEP) {
+        steps.pause().await;
+        fetches.extend(step.iter().filter_map(|id| Some((*id, shard.meters.fetches_of(*id)?))));
+    }
+    CoreTraffic { load, clients, fetches, disks: disks(shard) }
+}
+
+/// Returns the I/O of this core in each log directory that it uses.
+fn disks<R: Runtime>(shard: &Shard<R>) -> Vec<DiskTotals> {
+    vec![disk_totals(&shard.config.data_dir, &shard.store.stats())]
+}
+
+fn disk_totals(directory: &Path, stats: &StoreStats) -> DiskTotals {
+    DiskTotals {
+        directory: std::path::absolute(directory).as_deref().unwrap_or(directory).display().to_string(),
+        commits: signed(stats.groups + stats.direct_writes),
+        written_bytes: signed(stats.journal_bytes + stats.segment_bytes + stats.compaction_written_bytes),
+        read_bytes: signed(stats.device_read_bytes + stats.compaction_read_bytes),
+    }
+}

@@ -1,0 +1,123 @@
+//! `coreline acl`: lists, adds and removes ACLs. It has the flags of `kafka-acls`, and prints a table or JSON.
+
+use super::CommonArgs;
+use super::kafka::acls::bindings::{Bindings, check_flags, entries_by_resource, parse_principals, resources};
+use super::kafka::acls::{EntryFlags, Failure, ResourceFlags, create, delete, describe};
+use super::table::table;
+use coreline_client::error_reason;
+use coreline_connection::Client;
+use serde_json::Value;
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+const TIMEOUT: Duration = Duration::from_secs(30);
+/// The name in JSON and the heading of each column.
+const COLUMNS: [(&str, &str); 7] = [
+    ("principal", "Principal"),
+    ("host", "Host"),
+    ("permission", "Permission"),
+    ("operation", "Operation"),
+    ("resource_type", "Resource"),
+    ("pattern_type", "Pattern"),
+    ("resource_name", "Name"),
+];
+
+/// List, add and remove ACLs.
+#[derive(Debug, clap::Args)]
+pub struct AclArgs {
+    #[command(flatten)]
+    common: CommonArgs,
+    #[command(subcommand)]
+    action: Action,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum Action {
+    /// List all ACLs, or those of some resources or principals.
+    List {
+        #[command(flatten)]
+        resources: ResourceFlags,
+        /// Only the ACLs of this principal, such as User:alice; may be repeated.
+        #[arg(long)]
+        principal: Vec<String>,
+    },
+    /// Add ACLs, and print them. Adding one that exists is not an error.
+    Add {
+        #[command(flatten)]
+        resources: ResourceFlags,
+        #[command(flatten)]
+        entries: EntryFlags,
+    },
+    /// Remove ACLs, and print them. It is an error if none matches.
+    Remove {
+        #[command(flatten)]
+        resources: ResourceFlags,
+        #[command(flatten)]
+        entries: EntryFlags,
+        /// Remove all ACLs of the resources, whatever their principals and operations.
+        #[arg(long, conflicts_with = "EntryFlags")]
+        all: bool,
+    },
+}
+
+/// Runs the command. Returns its output.
+///
+/// # Errors
+/// Returns a message for the user if an argument is invalid, or if the broker cannot be reached or returns an error.
+pub fn run(args: &AclArgs) -> Result<String, String> {
+    let connect = || Ok::<_, String>(Client::connect(&args.common.bootstrap_server, args.common.options(TIMEOUT)?)?);
+    let (done, acls) = match &args.action {
+        Action::List { resources: flags, principal } => {
+            let principals = parse_principals(principal)?;
+            let mut found = describe(&mut connect()?, &resources(flags, false), error_reason)?;
+            for entries in found.values_mut().filter(|_| !principals.is_empty()) {
+                entries.retain(|entry| principals.contains(&entry.principal));
+            }
+            ("", found)
+        }
+        Action::Add { resources, entries } => {
+            let (wanted, mut client) = (wanted(resources, entries, true)?, connect()?);
+            wanted.iter().try_for_each(|(resource, entries)| create(&mut client, resource, entries, error_reason))?;
+            ("Added:\n", wanted)
+        }
+        Action::Remove { resources, entries, all } => {
+            let wanted = wanted(resources, entries, false)?;
+            if !all && wanted.values().any(BTreeSet::is_empty) {
+                return Err(
+                    "give --allow-principal or --deny-principal, or --all to remove all ACLs of the resources".into()
+                );
+            }
+            ("Removed:\n", remove(&mut connect()?, &wanted)?)
+        }
+    };
+    let rows = acls.iter().flat_map(|(resource, entries)| {
+        entries.iter().map(|entry| entry.names().into_iter().chain(resource.names()).map(str::to_owned).collect())
+    });
+    let mut rows: Vec<Vec<String>> = rows.collect();
+    rows.sort();
+    if args.common.json {
+        let objects = rows.into_iter().map(|row| COLUMNS.iter().map(|(key, _)| *key).zip(row).collect::<Value>());
+        return Ok(format!("{}\n", objects.collect::<Value>()));
+    }
+    Ok(format!("{done}{}", table(&COLUMNS.map(|(_, heading)| heading), 0..0, &rows)))
+}
+
+fn wanted(resources: &ResourceFlags, entries: &EntryFlags, is_added: bool) -> Result<Bindings, String> {
+    let checked = check_flags(resources, entries).and_then(|()| entries_by_resource(resources, entries, is_added));
+    checked.map_err(|(Failure::Usage(why) | Failure::Error(why))| why)
+}
+
+fn remove(client: &mut Client, wanted: &Bindings) -> Result<Bindings, String> {
+    let mut removed = Bindings::new();
+    for (filter, entries) in wanted {
+        for (resource, entry) in delete(client, filter, entries, error_reason)? {
+            removed.entry(resource).or_default().insert(entry);
+        }
+    }
+    if removed.is_empty() {
+        return Err(
+            "no ACL matches: operation, host and pattern type must be those that 'coreline acl list' shows".into()
+        );
+    }
+    Ok(removed)
+}

@@ -1,0 +1,117 @@
+//! `coreline log-level`: prints and changes the log levels of running brokers.
+
+use super::CommonArgs;
+use super::table::{printable, table};
+use coreline_broker::diagnostics::{LOG_LEVELS, ROOT_LOGGER};
+use coreline_client::each_node::{NodeClient, brokers, on_each};
+use coreline_client::settings::change_settings;
+use coreline_client::{error_reason, str_bytes};
+use kafka_protocol::messages::DescribeConfigsRequest;
+use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use serde_json::{Value, json};
+use std::collections::{BTreeMap, BTreeSet};
+use std::process::ExitCode;
+use std::time::Duration;
+
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// The number of log levels among the types of resources.
+const BROKER_LOGGER: i8 = 8;
+
+/// Print or change the log levels of running brokers.
+///
+/// A change lasts until the broker restarts. The exit code is 1 if a broker could not be asked or refused the change.
+#[derive(Debug, clap::Args)]
+pub struct LogLevelArgs {
+    #[command(flatten)]
+    common: CommonArgs,
+    /// New levels, such as coreline.broker.replication=debug. A level without a logger is that of the root logger. The
+    /// levels are off, error, warn, info, debug and trace.
+    #[arg(value_name = "[LOGGER=]LEVEL", value_parser = parse_change)]
+    levels: Vec<(String, String)>,
+    /// Undo the changes of this logger; may be repeated.
+    #[arg(long, value_name = "LOGGER")]
+    reset: Vec<String>,
+    /// Only this broker; may be repeated. By default, all brokers.
+    #[arg(long, value_name = "ID")]
+    broker: Vec<i32>,
+}
+
+fn parse_change(text: &str) -> Result<(String, String), String> {
+    let (logger, level) = text.split_once('=').unwrap_or((ROOT_LOGGER, text));
+    let level = level.trim().to_uppercase();
+    if !LOG_LEVELS.contains(&level.as_str()) {
+        return Err("expected LEVEL or LOGGER=LEVEL, with the level off, error, warn, info, debug or trace".to_owned());
+    }
+    Ok((logger.trim().to_owned(), level))
+}
+
+/// The level of each logger.
+type Levels = BTreeMap<String, String>;
+
+/// Runs the command. It prints the levels after the change.
+#[must_use]
+pub fn run(args: &LogLevelArgs) -> ExitCode {
+    let mut nodes = match args.common.access(TIMEOUT).and_then(|access| brokers(&access, &args.broker)) {
+        Ok(nodes) => nodes,
+        Err(why) => {
+            super::print_error(&why);
+            return ExitCode::FAILURE;
+        }
+    };
+    let results = on_each(&mut nodes, |node| change_and_describe(node, args));
+    let results: Vec<(i32, Result<Levels, String>)> = nodes.iter().map(|node| node.id).zip(results).collect();
+    let mut code = super::print_output(&if args.common.json { to_json(&results) } else { to_text(&results) });
+    for (id, why) in results.iter().filter_map(|(id, result)| Some((id, result.as_ref().err()?))) {
+        super::print_error(&format!("broker {id}: {}", printable(why)));
+        code = ExitCode::FAILURE;
+    }
+    code
+}
+
+fn change_and_describe(node: &mut NodeClient, args: &LogLevelArgs) -> Result<Levels, String> {
+    let (name, client) = (node.id.to_string(), node.client()?);
+    if !args.levels.is_empty() || !args.reset.is_empty() {
+        let set = args.levels.iter().map(|(logger, level)| (logger.as_str(), Some(level.as_str())));
+        let changes = set.chain(args.reset.iter().map(|logger| (logger.as_str(), None)));
+        if let Some(refused) = change_settings(client, BROKER_LOGGER, &name, changes)? {
+            return Err(error_reason(refused.error_code, refused.error_message.as_deref()));
+        }
+    }
+    let resource =
+        DescribeConfigsResource::default().with_resource_type(BROKER_LOGGER).with_resource_name(str_bytes(&name));
+    let mut levels = Levels::new();
+    for result in client.call(&DescribeConfigsRequest::default().with_resources(vec![resource]))?.results {
+        if result.error_code != 0 {
+            return Err(error_reason(result.error_code, result.error_message.as_deref()));
+        }
+        levels.extend(
+            result.configs.iter().map(|c| (c.name.to_string(), c.value.as_deref().unwrap_or_default().to_owned())),
+        );
+    }
+    Ok(levels)
+}
+
+fn to_json(results: &[(i32, Result<Levels, String>)]) -> String {
+    let objects =
+        results.iter().map(|(id, r)| json!({ "broker": id, "levels": r.as_ref().ok(), "error": r.as_ref().err() }));
+    format!("{}\n", objects.collect::<Value>())
+}
+
+/// Prints a row for each logger, and a column for each broker.
+fn to_text(results: &[(i32, Result<Levels, String>)]) -> String {
+    let known: Vec<(String, &Levels)> =
+        results.iter().filter_map(|(id, result)| Some((format!("Broker {id}"), result.as_ref().ok()?))).collect();
+    let loggers: BTreeSet<(bool, &String)> =
+        known.iter().flat_map(|(_, levels)| levels.keys()).map(|logger| (logger != ROOT_LOGGER, logger)).collect();
+    let row = |(_, logger): (bool, &String)| {
+        let levels = known.iter().map(|(_, levels)| levels.get(logger).map_or("-", String::as_str));
+        std::iter::once(logger.as_str()).chain(levels).map(str::to_owned).collect()
+    };
+    let headings: Vec<&str> =
+        std::iter::once("Logger").chain(known.iter().map(|(heading, _)| heading.as_str())).collect();
+    if known.is_empty() {
+        String::new()
+    } else {
+        table(&headings, 0..0, &loggers.into_iter().map(row).collect::<Vec<_>>())
+    }
+}

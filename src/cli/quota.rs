@@ -1,0 +1,236 @@
+//! `coreline quota`: lists, sets and deletes the quotas of users, client ids and IP addresses.
+
+use super::CommonArgs;
+use super::kafka::configs::Changes;
+use super::kafka::configs::clients::{alter_quotas, part, quotas_of};
+use super::kafka::configs::entities::{Entities, EntityType};
+use super::table::table;
+use clap::builder::NonEmptyStringValueParser as NonEmpty;
+use coreline_connection::Client;
+use coreline_pure::security::quota::QuotaKey;
+use kafka_protocol::messages::describe_client_quotas_response::EntryData;
+use serde_json::{Map, Value, json};
+use std::net::IpAddr;
+use std::time::Duration;
+
+const TIMEOUT: Duration = Duration::from_secs(30);
+/// The parts of an entity, with their names in JSON.
+const PARTS: [(EntityType, &str); 3] =
+    [(EntityType::User, "user"), (EntityType::Client, "client_id"), (EntityType::Ip, "ip")];
+
+/// List, set and delete the quotas of users, client ids and IP addresses.
+#[derive(Debug, clap::Args)]
+pub struct QuotaArgs {
+    #[command(flatten)]
+    common: CommonArgs,
+    #[command(subcommand)]
+    action: Action,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum Action {
+    /// List all quotas, or those whose entity has the given user, client id or address.
+    List(EntityArgs),
+    /// Set quotas of a user, a client id, both together, or an IP address.
+    Set {
+        #[command(flatten)]
+        entity: EntityArgs,
+        /// producer_byte_rate, consumer_byte_rate, request_percentage or controller_mutation_rate; for an address,
+        /// connection_creation_rate. Byte rates may end in KiB, MiB, GiB, kB, MB or GB.
+        #[arg(required = true, value_name = "QUOTA=VALUE", value_parser = parse_quota)]
+        quotas: Vec<(QuotaKey, f64)>,
+    },
+    /// Delete quotas.
+    Delete {
+        #[command(flatten)]
+        entity: EntityArgs,
+        /// The quotas to delete; by default, all of this entity.
+        #[arg(value_name = "QUOTA", value_parser = parse_key)]
+        quotas: Vec<QuotaKey>,
+    },
+}
+
+#[derive(Debug, clap::Args)]
+struct EntityArgs {
+    /// The name of a user, without User:.
+    #[arg(long, value_name = "NAME", value_parser = NonEmpty::new())]
+    user: Option<String>,
+    /// Each user that has no quota of its own.
+    #[arg(long, conflicts_with = "user")]
+    default_user: bool,
+    /// A client.id.
+    #[arg(long, value_name = "ID", value_parser = NonEmpty::new())]
+    client_id: Option<String>,
+    /// Each client id that has no quota of its own.
+    #[arg(long, conflicts_with = "client_id")]
+    default_client_id: bool,
+    /// An IP address.
+    #[arg(long, value_name = "ADDRESS", conflicts_with_all = ["user", "default_user", "client_id", "default_client_id"])]
+    ip: Option<IpAddr>,
+    /// Each address that has no quota of its own.
+    #[arg(long, conflicts_with_all = ["ip", "user", "default_user", "client_id", "default_client_id"])]
+    default_ip: bool,
+}
+
+impl EntityArgs {
+    fn entities(&self) -> Entities {
+        // The empty name stands for the default.
+        let names = [
+            self.user.clone().or(self.default_user.then(String::new)),
+            self.client_id.clone().or(self.default_client_id.then(String::new)),
+            self.ip.map(|ip| ip.to_string()).or(self.default_ip.then(String::new)),
+        ];
+        let (types, names) = PARTS.iter().zip(names).filter_map(|((kind, _), name)| Some((*kind, name?))).unzip();
+        Entities { types, names }
+    }
+
+    /// Returns the one entity that a change is about.
+    fn entity(&self) -> Result<Entities, String> {
+        let missing = "name the entity with --user, --client-id or --ip, or with one of the --default flags";
+        Some(self.entities()).filter(|entity| !entity.types.is_empty()).ok_or_else(|| missing.to_owned())
+    }
+}
+
+fn parse_key(text: &str) -> Result<QuotaKey, String> {
+    QuotaKey::parse(text.trim())
+        .ok_or_else(|| format!("expected one of {}", QuotaKey::ALL.map(QuotaKey::name).join(", ")))
+}
+
+fn parse_quota(text: &str) -> Result<(QuotaKey, f64), String> {
+    const UNITS: [(&str, u32); 6] =
+        [("KiB", 1 << 10), ("MiB", 1 << 20), ("GiB", 1 << 30), ("kB", 1000), ("MB", 1_000_000), ("GB", 1_000_000_000)];
+    let (key, value) = text.split_once('=').ok_or("expected QUOTA=VALUE, such as producer_byte_rate=10MiB")?;
+    let key = parse_key(key)?;
+    let is_bytes = matches!(key, QuotaKey::ProducerByteRate | QuotaKey::ConsumerByteRate);
+    let with_unit =
+        UNITS.iter().filter(|_| is_bytes).find_map(|(unit, factor)| Some((value.strip_suffix(unit)?, *factor)));
+    let (number, factor) = with_unit.unwrap_or((value, 1));
+    let value = number.trim().parse::<f64>().map(|number| number * f64::from(factor));
+    // Brokers accept only whole bytes.
+    let value = value.ok().map(|value| if is_bytes { value.round() } else { value });
+    let expected = if is_bytes { "bytes per second, such as 1048576 or 1MiB" } else { "a number above 0" };
+    Ok((key, value.filter(|value| value.is_finite() && *value > 0.0).ok_or_else(|| format!("expected {expected}"))?))
+}
+
+/// Runs the command. Returns its output.
+///
+/// # Errors
+/// Returns a message for the user if an argument is invalid, or if the broker cannot be reached or returns an error.
+pub fn run(args: &QuotaArgs) -> Result<String, String> {
+    let connect = || Ok::<_, String>(Client::connect(&args.common.bootstrap_server, args.common.options(TIMEOUT)?)?);
+    let (done, rows) = match &args.action {
+        Action::List(filter) => {
+            let found = quotas_of(&mut connect()?, &filter.entities(), false)?;
+            ("", found.iter().map(Quotas::described).collect())
+        }
+        Action::Set { entity, quotas } => {
+            let entity = entity.entity()?;
+            let set = quotas.iter().map(|(key, value)| (key.name().to_owned(), value.to_string())).collect();
+            alter_quotas(&mut connect()?, &entity, &Changes { set, delete: Vec::new() })?;
+            let values = quotas.iter().map(|(key, value)| (key.name().to_owned(), *value)).collect();
+            ("Set:\n", vec![Quotas::of(&entity, values)])
+        }
+        Action::Delete { entity, quotas } => ("Deleted:\n", vec![delete(&mut connect()?, &entity.entity()?, quotas)?]),
+    };
+    Ok(if args.common.json { to_json(&rows) } else { format!("{done}{}", to_text(&rows)) })
+}
+
+fn delete(client: &mut Client, entity: &Entities, keys: &[QuotaKey]) -> Result<Quotas, String> {
+    let mut values: Vec<_> =
+        quotas_of(client, entity, true)?.iter().flat_map(|entry| Quotas::described(entry).values).collect();
+    if let Some(key) = keys.iter().find(|key| values.iter().all(|(known, _)| known != key.name())) {
+        return Err(format!("this entity has no {} quota; 'coreline quota list' shows all quotas", key.name()));
+    }
+    values.retain(|(known, _)| keys.is_empty() || keys.iter().any(|key| key.name() == known));
+    if values.is_empty() {
+        return Err("this entity has no quotas; 'coreline quota list' shows all quotas".to_owned());
+    }
+    let delete = values.iter().map(|(key, _)| key.clone()).collect();
+    alter_quotas(client, entity, &Changes { set: Default::default(), delete })?;
+    Ok(Quotas::of(entity, values))
+}
+
+/// The quotas of one entity.
+struct Quotas {
+    /// The name of each of [`PARTS`] that the entity has; empty for the default.
+    names: [Option<String>; 3],
+    values: Vec<(String, f64)>,
+}
+
+impl Quotas {
+    fn of(Entities { types, names }: &Entities, values: Vec<(String, f64)>) -> Self {
+        Self {
+            names: PARTS.map(|(kind, _)| Some(names[types.iter().position(|known| *known == kind)?].clone())),
+            values,
+        }
+    }
+
+    fn described(entry: &EntryData) -> Self {
+        let name = |(kind, _)| {
+            let found = entry.entity.iter().find(|entity| entity.entity_type.as_str() == part(kind).0)?;
+            Some(found.entity_name.as_deref().unwrap_or_default().to_owned())
+        };
+        Self {
+            names: PARTS.map(name),
+            values: entry.values.iter().map(|quota| (quota.key.to_string(), quota.value)).collect(),
+        }
+    }
+}
+
+/// An entity has only the keys of its parts. `null` stands for the default, as in Kafka's protocol.
+fn to_json(all: &[Quotas]) -> String {
+    let object = |Quotas { names, values }: &Quotas| {
+        let parts = PARTS.iter().zip(names).filter_map(|((_, key), name)| {
+            Some(((*key).to_owned(), json!(Some(name.as_ref()?).filter(|name| !name.is_empty()))))
+        });
+        json!({ "entity": parts.collect::<Map<_, _>>(), "quotas": values.iter().cloned().collect::<Value>() })
+    };
+    format!("{}\n", all.iter().map(object).collect::<Value>())
+}
+
+fn to_text(all: &[Quotas]) -> String {
+    let mut rows = Vec::new();
+    for Quotas { names, values } in all {
+        let names = names.each_ref().map(|name| match name.as_deref() {
+            None => "-",
+            Some("") => "(default)",
+            Some(name) => name,
+        });
+        rows.extend(values.iter().map(|(key, value)| {
+            names.into_iter().map(str::to_owned).chain([key.clone(), value.to_string()]).collect::<Vec<_>>()
+        }));
+    }
+    rows.sort();
+    table(&["User", "Client id", "IP", "Quota", "Value"], 4.., &rows)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    #[test]
+    fn byte_rates_may_have_a_unit() {
+        for (text, expected) in [
+            ("producer_byte_rate=1.5MiB", 1_572_864.0),
+            ("consumer_byte_rate=2 MB", 2e6),
+            ("request_percentage=0.5", 0.5),
+        ] {
+            assert_eq!(parse_quota(text).map(|(_, value)| value), Ok(expected), "{text}");
+        }
+        for wrong in
+            ["producer_byte_rate", "producer_byte_rate=1M", "request_percentage=1KiB", "rate=1", "consumer_byte_rate=0"]
+        {
+            assert!(parse_quota(wrong).is_err_and(|why| why.starts_with("expected ")), "{wrong}");
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn every_accepted_value_is_a_positive_number(value in "(inf|NaN|[-0-9.e]{0,6})(GiB|kB)?") {
+            if let Ok((_, value)) = parse_quota(&format!("producer_byte_rate={value}")) {
+                prop_assert!(value.is_finite() && value >= 1.0 && value.fract() == 0.0);
+            }
+        }
+    }
+}

@@ -1,0 +1,116 @@
+//! `coreline top`: prints the current load of a cluster by client, user, topic, core and disk.
+
+use super::CommonArgs;
+use super::table::{printable, table};
+use super::terminal::{self, CLEAR};
+use coreline_client::each_node::brokers;
+use coreline_client::traffic::{Label, Order, Row, Traffic, View};
+use serde_json::{Map, Value, json};
+use std::fmt::Write as _;
+use std::io::IsTerminal;
+use std::time::Duration;
+
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Print the current load by client, user, topic, core and disk, the heaviest first.
+///
+/// Clients and users are averaged over the last 5 to 10 seconds, everything else over the refresh interval. The Describe
+/// permission on the cluster is required.
+#[derive(Debug, clap::Args)]
+pub struct TopArgs {
+    #[command(flatten)]
+    common: CommonArgs,
+    /// Print only these tables, separated by commas.
+    #[arg(long, value_enum, value_delimiter = ',', value_name = "KIND")]
+    by: Vec<View>,
+    /// What to sort the rows by.
+    #[arg(long, value_enum, default_value = "load")]
+    sort: Order,
+    /// The rows of each table. By default, 5 of several tables, 25 of a single one, and all in JSON.
+    #[arg(long, short = 'n', value_name = "ROWS")]
+    limit: Option<usize>,
+    /// Only the load of this broker; may be repeated.
+    #[arg(long, value_name = "ID")]
+    broker: Vec<i32>,
+    /// Print once, as --json does. By default, the output on a terminal is updated until you interrupt it.
+    #[arg(long)]
+    once: bool,
+    /// The refresh interval.
+    #[arg(long, default_value_t = 1, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..=3600))]
+    every: u64,
+}
+
+/// Runs the command and returns its output. On a terminal, without `--json` and `--once`, prints the output again and
+/// again until the terminal is closed.
+///
+/// # Errors
+/// Returns a message for the user if no broker reports its load.
+pub fn run(args: &TopArgs) -> Result<String, String> {
+    let (access, interval) = (args.common.access(TIMEOUT)?, Duration::from_secs(args.every));
+    let views = if args.by.is_empty() { &View::ALL[..] } else { &args.by };
+    let (mut nodes, with_topics) = (brokers(&access, &args.broker)?, views.contains(&View::Topic));
+    let mut traffic = Traffic::measure(&mut nodes, with_topics, interval);
+    if !traffic.has_responses() {
+        return Err(problems(&traffic).trim_end().to_owned());
+    }
+    if args.common.json {
+        return Ok(format!("{}\n", to_json(&traffic, views, args.sort, args.limit.unwrap_or(usize::MAX))));
+    }
+    let limit = args.limit.unwrap_or(if views.len() == 1 { 25 } else { 5 });
+    if args.once || !std::io::stdout().is_terminal() {
+        return Ok(to_text(&traffic, views, args.sort, limit));
+    }
+    // Printing fails once the terminal is closed.
+    while terminal::print(&format!("{CLEAR}{}", to_text(&traffic, views, args.sort, limit))).is_ok() {
+        if traffic.problems().next().is_some() {
+            // A broker may have been fenced, or may be back.
+            nodes = brokers(&access, &args.broker).unwrap_or(nodes);
+        }
+        traffic.measure_again(&mut nodes, with_topics, interval);
+    }
+    Ok(String::new())
+}
+
+fn problems(traffic: &Traffic) -> String {
+    traffic.problems().map(|(id, why)| format!("no data from broker {id}: {}\n", printable(why))).collect()
+}
+
+pub(super) fn to_json(traffic: &Traffic, views: &[View], order: Order, limit: usize) -> Value {
+    let mut all = Map::new();
+    for view in views {
+        let object = |row: Row| -> Value {
+            let label = |label| match label {
+                Label::Text(text) => json!(text),
+                Label::Number(number) => json!(number),
+            };
+            let labels = view.labels().iter().map(|(key, _)| *key).zip(row.labels.into_iter().map(label));
+            let values = view.columns().iter().map(|column| column.key).zip(row.values.into_iter().map(Value::from));
+            labels.chain(values).collect()
+        };
+        all.insert(view.name().0.to_owned(), traffic.rows(*view, order).into_iter().take(limit).map(object).collect());
+    }
+    let errors = traffic.problems().map(|(id, why)| json!({ "broker": id, "error": why }));
+    all.insert("errors".to_owned(), errors.collect());
+    all.into()
+}
+
+fn to_text(traffic: &Traffic, views: &[View], order: Order, limit: usize) -> String {
+    let section = |view: &View| {
+        let rows = traffic.rows(*view, order);
+        let labels = view.labels().iter().map(|(_, heading)| *heading);
+        let headings: Vec<&str> = labels.chain(view.columns().iter().map(|column| column.heading)).collect();
+        let cells = |row: &Row| {
+            let values = view.columns().iter().zip(&row.values).map(|(column, value)| column.unit.format(*value));
+            row.labels.iter().map(Label::to_string).chain(values).collect()
+        };
+        let mut out = table(&headings, view.labels().len().., &rows.iter().take(limit).map(cells).collect::<Vec<_>>());
+        if rows.is_empty() {
+            out.push_str("(no traffic)\n");
+        } else if rows.len() > limit {
+            let _ = writeln!(out, "({} more)", rows.len() - limit);
+        }
+        out
+    };
+    let sections = views.iter().map(section).chain(Some(problems(traffic)).filter(|text| !text.is_empty()));
+    sections.collect::<Vec<_>>().join("\n")
+}

@@ -1,0 +1,110 @@
+//! Formats of files in `/sys` and `/proc`.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+/// Linux supports at most 8,192 CPUs. The limit bounds the memory for a range.
+const CPU_MAX: usize = 1 << 14;
+
+/// CPUs by the kernel's numbers.
+pub(super) type Cpus = BTreeSet<usize>;
+
+/// Parses a list such as `0-3,8`. Malformed parts are left out.
+pub(super) fn parse_cpus(text: &str) -> Cpus {
+    let range = |part: &str| {
+        let (first, last) = part.split_once('-').unwrap_or((part, part));
+        Some(first.trim().parse().ok()?..=last.trim().parse::<usize>().ok().filter(|last| *last < CPU_MAX)?)
+    };
+    text.split(',').filter_map(range).flatten().collect()
+}
+
+/// Formats CPUs as the kernel does.
+pub(super) fn cpu_list(cpus: &Cpus) -> String {
+    let cpus = Vec::from_iter(cpus.iter().copied());
+    let range = |run: &[usize]| match run {
+        [first, .., last] => format!("{first}-{last}"),
+        _ => run[0].to_string(),
+    };
+    cpus.chunk_by(|a, b| a + 1 == *b).map(range).collect::<Vec<_>>().join(",")
+}
+
+/// Returns `kyber` of `none [kyber] bfq`, and all of a text without brackets.
+pub(super) fn selected(text: &str) -> &str {
+    text.split_once('[').and_then(|(_, rest)| rest.split_once(']')).map_or(text, |(selected, _)| selected)
+}
+
+/// Returns the words after `name` in the line that begins with it, as in `status` and `limits` of a process.
+pub(super) fn words_after<'a>(text: &'a str, name: &str) -> Vec<&'a str> {
+    text.lines().find_map(|line| line.strip_prefix(name)).unwrap_or_default().split_whitespace().collect()
+}
+
+/// A line of `mountinfo`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Mount {
+    pub(super) point: String,
+    /// `major:minor`.
+    pub(super) device: String,
+    pub(super) kind: String,
+    /// Those of the mount and of its file system, separated by commas.
+    pub(super) options: String,
+}
+
+/// Returns the mount that holds `path`.
+pub(super) fn mount_of(mountinfo: &str, path: &str) -> Option<Mount> {
+    let mounts = mountinfo.lines().filter_map(|line| {
+        let (place, what) = line.split_once(" - ")?;
+        let (place, what): (Vec<&str>, Vec<&str>) = (place.split(' ').collect(), what.split(' ').collect());
+        let ([_, _, device, _, point, own, ..], [kind, _, shared, ..]) = (&place[..], &what[..]) else { return None };
+        // The kernel escapes exactly these characters.
+        let escapes = [("\\040", " "), ("\\011", "\t"), ("\\012", "\n"), ("\\134", "\\")];
+        let point = escapes.iter().fold((*point).to_owned(), |point, (escape, plain)| point.replace(escape, plain));
+        Some(Mount {
+            point,
+            device: (*device).to_owned(),
+            kind: (*kind).to_owned(),
+            options: format!("{own},{shared}"),
+        })
+    });
+    // Of several mounts at one point, the last one is visible.
+    mounts.filter(|mount| Path::new(path).starts_with(&mount.point)).max_by_key(|mount| mount.point.len())
+}
+
+/// The fuzz target for these formats.
+///
+/// # Panics
+/// If a list of CPUs changes when it is formatted and parsed again.
+pub fn fuzz_kernel_text(bytes: &[u8]) {
+    let text = String::from_utf8_lossy(bytes);
+    let cpus = parse_cpus(&text);
+    assert_eq!(parse_cpus(&cpu_list(&cpus)), cpus);
+    drop((selected(&text), words_after(&text, "Max open files"), mount_of(&text, "/var/lib/coreline")));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    #[test]
+    fn the_innermost_mount_holds_a_path() {
+        let mounts = "28 1 254:0 / / rw,relatime - ext4 /dev/vda rw,discard\n\
+             29 28 0:26 / /my\\040data rw shared:7 - tmpfs none rw\n\
+             30 28 259:1 / /my\\040data rw,noatime shared:1 master:2 - xfs /dev/nvme0n1p1 rw,attr2\n\
+             no mount\n";
+        let found = |path| mount_of(mounts, path).map(|mount| [mount.device, mount.kind, mount.options].join(" "));
+        assert_eq!(found("/my data/log").as_deref(), Some("259:1 xfs rw,noatime,rw,attr2"));
+        assert_eq!(found("/my database").as_deref(), Some("254:0 ext4 rw,relatime,rw,discard"));
+    }
+
+    #[test]
+    fn cpus_are_listed_as_by_the_kernel() {
+        assert_eq!(cpu_list(&parse_cpus("7, 0-1,3,4,5,x,9-99999999999\n")), "0-1,3-5,7");
+    }
+
+    proptest! {
+        #[test]
+        fn any_text_is_parsed_without_a_panic(text in r"([0-9]{1,5}|[-,\[\] \n/é]| - ){0,20}") {
+            fuzz_kernel_text(text.as_bytes());
+        }
+    }
+}

@@ -1,0 +1,217 @@
+//! `coreline user`: lists, creates and deletes the users who authenticate by SCRAM, and changes their passwords.
+
+use super::kafka::configs::clients::{Credentials, DescribedUser, change_credentials, credentials_of};
+use super::table::{printable, table};
+use super::{CommonArgs, terminal, text_input};
+use coreline_connection::Client;
+use coreline_pure::security::Secret;
+use coreline_pure::security::protocol::ScramHash;
+use coreline_pure::security::scram::ITERATIONS;
+use serde_json::{Value, json};
+use std::io::{IsTerminal, Read};
+use std::num::NonZeroU32;
+use std::path::PathBuf;
+use std::time::Duration;
+
+const TIMEOUT: Duration = Duration::from_secs(30);
+/// Anything longer is not a password, but the wrong file.
+const PASSWORD_BYTES_MAX: u64 = 4096;
+
+/// List, create and delete SCRAM users, and change their passwords.
+#[derive(Debug, clap::Args)]
+pub struct UserArgs {
+    #[command(flatten)]
+    common: CommonArgs,
+    #[command(subcommand)]
+    action: Action,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum Action {
+    /// List the users, with their mechanisms.
+    List,
+    /// Create a user. The password is read from the terminal, from standard input or from --password-file.
+    Create(PasswordArgs),
+    /// Change the password of a user. Connections that have already authenticated stay open.
+    SetPassword(PasswordArgs),
+    /// Delete the credentials of a user. Its ACLs and quotas remain.
+    Delete {
+        /// The name of the user, without User:.
+        name: String,
+        /// Delete only the credential for this mechanism; may be repeated.
+        #[arg(long, value_parser = parse_mechanism)]
+        mechanism: Vec<ScramHash>,
+    },
+}
+
+#[derive(Debug, clap::Args)]
+struct PasswordArgs {
+    /// The name of the user, without User:.
+    name: String,
+    /// A file whose only line is the password.
+    #[arg(long, value_name = "FILE")]
+    password_file: Option<PathBuf>,
+    /// SCRAM-SHA-256 or SCRAM-SHA-512; may be repeated. By default, both for a new user, and otherwise those that the
+    /// user has.
+    #[arg(long, value_parser = parse_mechanism)]
+    mechanism: Vec<ScramHash>,
+    /// The iterations of the password hash, from 4096 to 16384. By default, as before, or 4096 for a new credential.
+    #[arg(long, value_parser = parse_iterations)]
+    iterations: Option<NonZeroU32>,
+}
+
+fn parse_mechanism(text: &str) -> Result<ScramHash, String> {
+    let found = ScramHash::ALL.iter().copied().find(|hash| hash.name().eq_ignore_ascii_case(text));
+    found.ok_or_else(|| "expected SCRAM-SHA-256 or SCRAM-SHA-512".to_owned())
+}
+
+fn parse_iterations(text: &str) -> Result<NonZeroU32, String> {
+    let valid = text.parse().ok().filter(|iterations: &NonZeroU32| ITERATIONS.contains(&iterations.get()));
+    valid.ok_or_else(|| format!("expected a number from {} to {}", ITERATIONS.start(), ITERATIONS.end()))
+}
+
+/// Runs the command. Returns its output.
+///
+/// # Errors
+/// Returns a message for the user if an argument is invalid, or if the broker cannot be reached or returns an error.
+pub fn run(args: &UserArgs) -> Result<String, String> {
+    let mut client = Client::connect(&args.common.bootstrap_server, args.common.options(TIMEOUT)?)?;
+    let (name, done, mechanisms) = match &args.action {
+        Action::List => return Ok(listed(&users(&mut client, &[])?, args.common.json)),
+        Action::Create(password) => (&password.name, "Created", set_password(&mut client, password, true)?),
+        Action::SetPassword(password) => {
+            (&password.name, "Changed the password of", set_password(&mut client, password, false)?)
+        }
+        Action::Delete { name, mechanism } => {
+            let known = credentials(&mut client, name)?.ok_or_else(|| unknown(name))?;
+            let deleted = chosen(mechanism, &known);
+            deleted.iter().try_for_each(|hash| change_credentials(&mut client, name, &[], &[*hash]))?;
+            (name, "Deleted", deleted)
+        }
+    };
+    let mechanisms: Vec<&str> = mechanisms.into_iter().map(ScramHash::name).collect();
+    if args.common.json {
+        return Ok(format!("{}\n", json!({ "name": name, "mechanisms": mechanisms })));
+    }
+    Ok(format!("{done} user {} for {}.\n", printable(name), mechanisms.join(" and ")))
+}
+
+fn unknown(name: &str) -> String {
+    format!("user {name:?} does not exist; 'coreline user list' shows all users")
+}
+
+fn users(client: &mut Client, names: &[String]) -> Result<Vec<(String, Credentials)>, String> {
+    let checked = |(name, found): DescribedUser| match found {
+        Ok(credentials) => Ok((name, credentials)),
+        Err((code, message)) => Err(coreline_client::error_reason(code, message.as_deref())),
+    };
+    credentials_of(client, names)?.into_iter().map(checked).collect()
+}
+
+/// Returns the credentials of a user; `None` if there is no such user.
+fn credentials(client: &mut Client, name: &String) -> Result<Option<Credentials>, String> {
+    Ok(users(client, std::slice::from_ref(name))?.pop().map(|(_, credentials)| credentials))
+}
+
+/// Returns the mechanisms of the flags, each once; without any, those of the `known` credentials.
+fn chosen(flags: &[ScramHash], known: &Credentials) -> Vec<ScramHash> {
+    let is_known = |hash: &ScramHash| known.iter().any(|(known, _)| *known == Some(*hash));
+    let is_chosen =
+        |hash: &ScramHash| if flags.is_empty() { known.is_empty() || is_known(hash) } else { flags.contains(hash) };
+    ScramHash::ALL.iter().copied().filter(is_chosen).collect()
+}
+
+/// Returns the mechanisms that have the new password.
+fn set_password(client: &mut Client, args: &PasswordArgs, is_new: bool) -> Result<Vec<ScramHash>, String> {
+    let name = &args.name;
+    if is_new && name.starts_with("User:") {
+        return Err(format!("{name:?} is a principal: give the name of the user without User:"));
+    }
+    let known = match (credentials(client, name)?, is_new) {
+        (Some(_), true) => return Err(format!("user {name:?} already exists; use 'coreline user set-password'")),
+        (None, false) => return Err(unknown(name)),
+        (known, _) => known.unwrap_or_default(),
+    };
+    let (password, mechanisms) = (read_password(args)?, chosen(&args.mechanism, &known));
+    for hash in &mechanisms {
+        let before =
+            known.iter().find(|(known, _)| *known == Some(*hash)).map(|(_, iterations)| iterations.unsigned_abs());
+        let iterations = args.iterations.or(NonZeroU32::new(before.unwrap_or(*ITERATIONS.start())));
+        // Kafka's protocol allows one change of a user in each request.
+        change_credentials(client, name, &[(*hash, iterations.unwrap_or(NonZeroU32::MIN), password.clone())], &[])?;
+    }
+    Ok(mechanisms)
+}
+
+/// There is no flag for the password itself: other users of the machine, and the history of the shell, would see it.
+fn read_password(args: &PasswordArgs) -> Result<Secret, String> {
+    let read = |input: &mut dyn Read| {
+        let mut bytes = Vec::new();
+        input.take(PASSWORD_BYTES_MAX + 1).read_to_end(&mut bytes).map_err(|cause| cause.to_string())?;
+        password_in(&bytes)
+    };
+    match &args.password_file {
+        Some(path) => std::fs::File::open(path)
+            .map_err(|cause| cause.to_string())
+            .and_then(|mut file| read(&mut file))
+            .map_err(|why| format!("{}: {why}", path.display())),
+        None if std::io::stdin().is_terminal() => {
+            let typed = terminal::read_hidden("Password: ")?;
+            if typed != terminal::read_hidden("Password again: ")? {
+                return Err("the two passwords differ".to_owned());
+            }
+            password_in(typed.as_bytes())
+        }
+        None => read(&mut std::io::stdin()).map_err(|why| format!("standard input: {why}")),
+    }
+}
+
+fn password_in(bytes: &[u8]) -> Result<Secret, String> {
+    let text = text_input::decode(bytes);
+    if bytes.len() as u64 > PASSWORD_BYTES_MAX {
+        return Err(format!("expected a password of at most {PASSWORD_BYTES_MAX} bytes"));
+    }
+    match text.split(['\r', '\n']).filter(|line| !line.trim().is_empty()).collect::<Vec<_>>()[..] {
+        [] => Err("expected a password, but found nothing".to_owned()),
+        // Nobody sees such a space in an editor, and the user could then not authenticate.
+        [line] if line != line.trim() => Err("the password begins or ends with white space: remove it".to_owned()),
+        [line] if !line.contains('\0') => Ok(Secret::new(line)),
+        _ => Err("expected one line of text with the password".to_owned()),
+    }
+}
+
+fn listed(users: &[(String, Credentials)], as_json: bool) -> String {
+    let mechanism = |hash: &Option<ScramHash>| hash.map_or("UNKNOWN", ScramHash::name);
+    if as_json {
+        let user = |(name, all): &(String, Credentials)| {
+            let all =
+                all.iter().map(|(hash, iterations)| json!({ "mechanism": mechanism(hash), "iterations": iterations }));
+            json!({ "name": name, "credentials": all.collect::<Value>() })
+        };
+        return format!("{}\n", users.iter().map(user).collect::<Value>());
+    }
+    let rows = users.iter().flat_map(|(name, all)| {
+        all.iter().map(move |(hash, iterations)| vec![name.clone(), mechanism(hash).to_owned(), iterations.to_string()])
+    });
+    table(&["User", "Mechanism", "Iterations"], 2.., &rows.collect::<Vec<_>>())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_password_is_one_line_however_it_was_saved() {
+        for saved in [
+            &b"p\xc3\xa4 ss"[..],
+            b"p\xc3\xa4 ss\r\n \r\n",
+            b"\xef\xbb\xbfp\xc3\xa4 ss\n",
+            b"\xff\xfep\0\xe4\0 \0s\0s\0\n\0",
+        ] {
+            assert!(password_in(saved).is_ok_and(|password| password.is("pä ss".as_bytes())), "{saved:?}");
+        }
+        for wrong in ["", "\n", "hunter2\nhunter3\n", "hunter2 \n", &"hunter2".repeat(1000)] {
+            assert!(password_in(wrong.as_bytes()).is_err_and(|why| !why.contains("hunter")), "{wrong:?}");
+        }
+    }
+}
