@@ -286,6 +286,11 @@ impl<R: Runtime> ShardDisks<R> {
         }))
     }
 
+    /// Returns the counters of each store on a disk that is online.
+    pub fn stats(&self) -> impl Iterator<Item = (&super::LogDir, coreline_store::StoreStats)> {
+        self.stores().map(|(disk, store)| (self.disks.dir(disk), store.stats()))
+    }
+
     /// Returns true if the disk of a partition hangs.
     #[must_use]
     pub fn hangs(&self, id: PartitionId) -> bool {

@@ -49,20 +49,29 @@ class Observer:
     def _cordon(self, *change: str) -> None:
         self._note("configs", "--alter", "--entity-type", "brokers", "--entity-name", "1", *change)
 
-    def observe(self) -> list[str]:
-        self._note("topics", "--create", "--topic", "spread", "--partitions", "4")
-        self._note_replicas("spread", 4)
-        self._cordon("--add-config", f"cordoned.log.dirs={self._root / 'c'}")
-        self._cordon("--add-config", f"cordoned.log.dirs={self._root / 'a'}")
-        self._note("topics", "--create", "--topic", "t", "--partitions", "2")
-        self._note_replicas("t", 2)
-        self._move("t", "a")
-        self._move("t", "c")
-        self._cordon("--delete-config", "cordoned.log.dirs")
-        plan = self._move("t", "a")
+    def _finish(self, plan: Path) -> None:
         eventually("the move ends", lambda: "successfully" in self._tool(REASSIGN, "--reassignment-json-file", plan, "--verify", "--preserve-throttles"))
         self._note(REASSIGN, "--reassignment-json-file", plan, "--verify")
-        self._note_replicas("t", 2)
+
+    def observe(self, can_cordon: bool) -> list[str]:
+        self._note("topics", "--create", "--topic", "spread", "--partitions", "4")
+        self._note_replicas("spread", 4)
+        self._note("topics", "--create", "--topic", "t")
+        # Either directory may have got the replica.
+        self._finish(self._move("t", "b"))
+        del self.lines[2:]
+        self._move("t", "c")
+        self._finish(self._move("t", "a"))
+        self._note_replicas("t", 1)
+        if can_cordon:
+            self._cordon("--add-config", f"cordoned.log.dirs={self._root / 'c'}")
+            self._cordon("--add-config", f"cordoned.log.dirs={self._root / 'b'}")
+            self._note("topics", "--create", "--topic", "later", "--partitions", "3")
+            self._note_replicas("later", 3)
+            self._move("t", "b")
+            self._cordon("--delete-config", "cordoned.log.dirs")
+            self._finish(self._move("t", "b"))
+            self._note_replicas("t", 1)
         return self.lines
 
 
@@ -74,7 +83,9 @@ def compare(stack: ExitStack, binary: Path, home: Path) -> None:
     os.environ.update(KAFKA_NODE="disk-test", KAFKA_QUICK="1")
     stack.callback(run, KAFKA, "stop", check=False)
     run(KAFKA, "start", "9292", f"log.dirs={theirs / 'a'},{theirs / 'b'}")
-    expected, found = Observer("127.0.0.1:9292", theirs).observe(), Observer(node.address, ours).observe()
+    version = run(KAFKA, "version").strip()
+    can_cordon = [int(part) for part in version.split(".")[:2]] >= [4, 3]
+    expected, found = Observer("127.0.0.1:9292", theirs).observe(can_cordon), Observer(node.address, ours).observe(can_cordon)
     if expected != found:
         raise RuntimeError("\n".join(difflib.unified_diff(expected, found, "Kafka", "Coreline", lineterm="", n=20)))
-    print(f"Kafka's tools print the same {len(found)} lines for Kafka {run(KAFKA, 'version').strip()} and for Coreline", flush=True)
+    print(f"Kafka's tools print the same {len(found)} lines for Kafka {version} and for Coreline", flush=True)
