@@ -1,5 +1,6 @@
 //! Selects the cores for the shards: shard `i` runs on the `i`-th core of [`CoreSelection::resolve`].
 
+use crate::Topology;
 use crate::quota::Quota;
 use std::collections::BTreeSet;
 use std::str::FromStr;
@@ -10,7 +11,7 @@ pub enum CoreSelection {
     /// All cores that this process may use, but no more than the CPU quota of its control group allows.
     #[default]
     All,
-    /// This many cores: the first ones that this process may use.
+    /// This many cores: the [best ones](Topology::best_first) that this process may use.
     Count(usize),
     /// These cores, by the kernel's numbers, in this order.
     List(Vec<usize>),
@@ -62,32 +63,39 @@ pub enum CoreError {
 impl CoreSelection {
     /// Returns the selected cores, out of those that this process may use now.
     pub fn resolve(&self) -> Result<Vec<usize>, CoreError> {
+        self.resolve_near(&[])
+    }
+
+    /// Works like [`CoreSelection::resolve`], but prefers cores on these NUMA nodes.
+    pub fn resolve_near(&self, numa_nodes: &[u32]) -> Result<Vec<usize>, CoreError> {
         let mut allowed: Vec<usize> =
             core_affinity::get_core_ids().ok_or(CoreError::Unknown)?.into_iter().map(|core| core.id).collect();
         allowed.sort_unstable();
+        let mut allowed = Topology::of_machine().best_first(&allowed, numa_nodes);
         if let (Self::All, Some(quota)) = (self, Quota::of_process()) {
             allowed.truncate(quota.cores());
         }
         self.resolve_among(&allowed)
     }
 
-    /// Works like [`CoreSelection::resolve`], but selects from `allowed`, which must be in ascending order.
+    /// Works like [`CoreSelection::resolve`], but selects from `allowed`, which has the best cores first.
     pub fn resolve_among(&self, allowed: &[usize]) -> Result<Vec<usize>, CoreError> {
         if allowed.is_empty() {
             return Err(CoreError::Unknown);
         }
+        let sorted = |cores: &[usize]| Vec::from_iter(BTreeSet::from_iter(cores.iter().copied()));
         match self {
-            Self::All => Ok(allowed.to_vec()),
+            Self::All => Ok(sorted(allowed)),
             Self::Count(0) => Err(CoreError::None),
             Self::Count(wanted) => match allowed.get(..*wanted) {
-                Some(cores) => Ok(cores.to_vec()),
-                None => Err(CoreError::TooMany { wanted: *wanted, allowed: allowed.to_vec() }),
+                Some(cores) => Ok(sorted(cores)),
+                None => Err(CoreError::TooMany { wanted: *wanted, allowed: sorted(allowed) }),
             },
             Self::List(cores) => {
                 let mut seen = BTreeSet::new();
                 for &core in cores {
                     if !allowed.contains(&core) {
-                        return Err(CoreError::NotAllowed { core, allowed: allowed.to_vec() });
+                        return Err(CoreError::NotAllowed { core, allowed: sorted(allowed) });
                     }
                     if !seen.insert(core) {
                         return Err(CoreError::Twice { core });
@@ -175,9 +183,9 @@ mod tests {
     }
 
     #[test]
-    fn a_count_selects_the_first_cores_of_this_machine() {
-        let cores = CoreSelection::All.resolve().unwrap();
-        assert_eq!(CoreSelection::Count(1).resolve().unwrap(), cores[..1]);
+    fn a_count_selects_among_the_cores_of_this_machine() {
+        let (all, one) = (CoreSelection::All.resolve().unwrap(), CoreSelection::Count(1).resolve().unwrap());
+        assert!(one.len() == 1 && all.contains(&one[0]), "{one:?} of {all:?}");
     }
 
     proptest! {

@@ -6,6 +6,7 @@
 //!   each other.
 //! * [`HandOff`]: a connection that moves to another shard.
 //! * [`Shutdown`]: a request to stop, seen by all shards. The mesh works until the last shard has stopped.
+//! * [`Topology`]: hyper-threads and NUMA nodes, for the choice of cores.
 //! * [`Blocking`]: helper threads for work that would block a core.
 //!
 //! `src/docs/cores.md` in the repository explains the design.
@@ -22,6 +23,7 @@ pub mod signals;
 pub mod sim;
 #[cfg(feature = "uring")]
 pub mod threads;
+mod topology;
 
 pub use context::ShardContext;
 pub use coreline_io::blocking::{self, Blocking};
@@ -30,6 +32,7 @@ pub use handoff::{Adopted, HandOff};
 pub use mesh::{CallPermit, CallReply, Mesh, MeshClosed, MeshHandler, MeshProtocol, PostPermit, ReplyTo};
 pub use panics::install_panic_hook;
 pub use shutdown::{Shutdown, ShutdownHandle};
+pub use topology::Topology;
 
 /// Identifies a shard: its index among the shards of this process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -24,6 +24,8 @@ use std::time::Duration;
 pub struct ShardsOptions {
     /// The cores to run on.
     pub cores: CoreSelection,
+    /// The NUMA nodes whose cores are preferred, if `cores` leaves a choice: those of the disks.
+    pub near: Vec<u32>,
     /// The number of shards; `None` for one per core. If there are more shards than cores, several share a core.
     pub shards: Option<usize>,
     /// How the shards do their I/O.
@@ -46,6 +48,7 @@ impl Default for ShardsOptions {
     fn default() -> Self {
         Self {
             cores: CoreSelection::All,
+            near: Vec::new(),
             shards: None,
             backend: Backend::default(),
             spin: None,
@@ -54,6 +57,14 @@ impl Default for ShardsOptions {
             shutdown: ShutdownHandle::new(),
             runtime: LinuxOptions::default(),
         }
+    }
+}
+
+impl ShardsOptions {
+    /// Returns the core of each shard.
+    pub fn core_of_each_shard(&self) -> Result<Vec<usize>, CoreError> {
+        let cores = self.cores.resolve_near(&self.near)?;
+        Ok(cores.iter().copied().cycle().take(self.shards.unwrap_or(cores.len())).collect())
     }
 }
 
@@ -107,10 +118,7 @@ where
     Fut: Future<Output = Result<(), E>> + 'static,
     E: Send + 'static,
 {
-    let mut cores = options.cores.resolve()?;
-    if let Some(shards) = options.shards {
-        cores = cores.iter().copied().cycle().take(shards).collect();
-    }
+    let cores = options.core_of_each_shard()?;
     if options.backend == Backend::Uring {
         kernel::check_operations().map_err(ShardsError::Kernel)?;
     }
@@ -195,7 +203,8 @@ impl Executor {
     /// Pins the calling thread to its core, and creates its executor.
     fn create(shard: ShardId, core: usize, io_memory: usize, options: &ShardsOptions) -> Result<Self, StartFailure> {
         // Pin the thread here; threads that it creates inherit this. glommio's own pinning reads the machine's topology
-        // from sysfs and panics if that is not readable.
+        // from sysfs and panics if that is not readable. It comes first, because Linux puts a page on the NUMA node of
+        // the thread that first touches it.
         if !core_affinity::set_for_current(CoreId { id: core }) {
             let cause = std::io::Error::last_os_error();
             return Err((shard, core, format!("cannot pin the thread to its core: {cause}")));

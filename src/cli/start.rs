@@ -23,7 +23,7 @@ use coreline_pure::config::{
 };
 use coreline_pure::log::log_config::Durability;
 use coreline_shards::threads::{ShardsError, ShardsOptions};
-use coreline_shards::{Blocking, CoreSelection, ShutdownHandle, install_panic_hook, signals};
+use coreline_shards::{Blocking, CoreSelection, ShutdownHandle, Topology, install_panic_hook, signals};
 use std::io::Write;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -124,12 +124,14 @@ pub fn run(args: &StartArgs) -> ExitCode {
         CoreChoice::List(cores) => CoreSelection::List(cores.clone()),
     };
     let shards = match cores.resolve() {
-        Ok(cores) => cores.len(),
+        Ok(cores) => config.test_shards.unwrap_or(cores.len()),
         Err(error) => return fail(ExitReason::Configuration, &format!("coreline.cores: {error}")),
     };
     // A controller alone does not read the journals that the node may have from a time when it was a broker, too.
     let fixed_shards = if config.quorum.is_broker { disk_room::shards_to_keep(&config.data_dir, shards) } else { None };
+    let fixed_shards = fixed_shards.or(config.test_shards);
     let shards = fixed_shards.unwrap_or(shards);
+    config.plan_journals(shards);
     share_descriptors(&mut config, raise_open_files(), shards);
     let usable_bytes = plan_memory(&mut config, shards);
     keep_freed_memory(usize::try_from(usable_bytes / 16).unwrap_or(usize::MAX));
@@ -174,6 +176,7 @@ fn plan_memory(config: &mut BrokerConfig, shards: usize) -> u64 {
         cache_mib_a_shard = mib(config.cache_bytes as u64),
         cache_may_grow_to_mib = mib(config.cache_bytes_grown.max(config.cache_bytes) as u64),
         unflushed_mib_a_shard = mib(config.unflushed_bytes as u64),
+        replication_mib_a_shard = mib(config.replication_bytes_of_shard()),
         "memory budget"
     );
     if planned > usable_bytes / 2 {
@@ -197,6 +200,9 @@ const DESCRIPTORS_OF_HTTP: u64 = 320;
 const DESCRIPTORS_FEW: u64 = 8192;
 /// The part of the free descriptors that connections of other nodes get, so that clients cannot keep them out.
 const DESCRIPTORS_FOR_NODES: u64 = 16;
+/// The part of the rest for connections to other brokers, and the least that a shard gets.
+const DESCRIPTORS_TO_BROKERS: u64 = 4;
+const TO_BROKERS_MIN: u64 = 16;
 
 /// Keeps open files and connections below the process's limit of descriptors, because a segment that cannot be opened would stop
 /// the node. Plans each cached file twice: files may still be in use after they leave the cache.
@@ -214,7 +220,12 @@ fn share_descriptors(config: &mut BrokerConfig, limit: u64, shards: usize) {
     if !config.quorum.is_broker {
         return;
     }
-    let free = free - of_nodes;
+    let mut free = free - of_nodes;
+    if !config.quorum.is_alone() {
+        let to_brokers = (free / DESCRIPTORS_TO_BROKERS / shards).max(TO_BROKERS_MIN);
+        config.peer_connections_max = usize::try_from(to_brokers).unwrap_or(usize::MAX);
+        free = free.saturating_sub(to_brokers * shards);
+    }
     let files = (config.open_files as u64).min(free / 3 / shards).max(1);
     let connections = free.saturating_sub(2 * files * shards).max(1);
     if limit < DESCRIPTORS_FEW {
@@ -261,6 +272,7 @@ fn serve(
     let zero_copy = ZeroCopy { lent_bytes_max: config.lent_bytes_of_shard(shards), even_if_copied };
     let options = ShardsOptions {
         cores,
+        near: Vec::from_iter(Topology::of_machine().numa_node_of_directory(&config.data_dir)),
         shards: fixed_shards,
         backend,
         shutdown,
@@ -471,18 +483,31 @@ mod tests {
         let mut broker =
             BrokerConfig::of(&[("listeners", "PLAINTEXT://:1,C://:2"), ("controller.listener.names", "C")]);
         share_descriptors(&mut broker, 4096, 2);
-        // 3904 are free: 244 for nodes, 610 for files of each shard, twice.
-        assert_eq!((broker.controller_connections_max, broker.open_files, broker.connections_max), (244, 610, 1220));
+        // 3904 are free: 244 for connections of nodes, 457 for those of each shard, and 457 for its files, twice.
+        assert_eq!((broker.controller_connections_max, broker.open_files, broker.connections_max), (244, 457, 918));
         let mut two = BrokerConfig::of(&[
             ("listeners", "PLAINTEXT://:1,B://:3,C://:2"),
             ("listener.security.protocol.map", "PLAINTEXT:PLAINTEXT,B:PLAINTEXT,C:PLAINTEXT"),
             ("controller.listener.names", "C"),
         ]);
         share_descriptors(&mut two, 4096, 2);
-        assert_eq!((two.connections_max, two.connections_possible), (1144, 1220));
+        assert_eq!((two.connections_max, two.connections_possible), (861, 918));
         let mut controller = BrokerConfig::of(&CONTROLLER);
         share_descriptors(&mut controller, 1024, 1);
         assert_eq!(controller.controller_connections_max, 896);
+    }
+
+    #[test]
+    fn connections_to_other_brokers_are_in_the_plan() {
+        for (limit, shards, expected) in [(4096, 2, 457), (65_536, 64, 224), (1_048_576, 128, 1904)] {
+            let member = [("process.roles", "broker"), ("listeners", "PLAINTEXT://:1"), CONTROLLER[2], CONTROLLER[3]];
+            let mut config = BrokerConfig::of(&member);
+            share_descriptors(&mut config, limit, shards);
+            let of_shard = 64 + 2 * config.open_files + config.peer_connections_max;
+            let used = 64 + of_shard * shards + config.connections_max;
+            assert!(used as u64 <= limit, "{used} of {limit}");
+            assert!(config.peer_connections_max >= expected, "{} for {limit}", config.peer_connections_max);
+        }
     }
 
     #[test]

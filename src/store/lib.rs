@@ -123,7 +123,9 @@ pub use recovery::power_loss::{may_lack_unsynced, note_start_of_machine};
 pub use replicas::Diverged;
 pub use shared::checkpoint_numbers::CheckpointNumbers;
 pub use shared::late_deletions::LateDeletions;
+pub use shared::shared_cleaner::SharedCleaner;
 pub use shared::shared_disk::SharedDisk;
+pub use shared::startup_reads::StartupReads;
 use std::rc::Rc;
 pub use types::*;
 

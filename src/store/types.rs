@@ -2,7 +2,9 @@
 
 use crate::shared::checkpoint_numbers::CheckpointNumbers;
 use crate::shared::late_deletions::LateDeletions;
+use crate::shared::shared_cleaner::SharedCleaner;
 use crate::shared::shared_disk::SharedDisk;
+use crate::shared::startup_reads::StartupReads;
 use bytes::Bytes;
 use coreline_io::Monotonic;
 use coreline_pure::error_code::ErrorCode;
@@ -108,6 +110,10 @@ pub struct StoreOptions {
     pub late_deletions: LateDeletions,
     /// The numbers of the checkpoints of high watermarks. All shards of a node have the same.
     pub checkpoint_numbers: CheckpointNumbers,
+    /// The memory and the rate for compaction. All stores of a node have the same.
+    pub shared_cleaner: SharedCleaner,
+    /// The checkpoint files that have been read at startup. All stores of a node have the same.
+    pub startup_reads: StartupReads,
     /// The state of the disk. All shards of a node have the same.
     pub disk: SharedDisk,
     /// Helper threads for work that would block the shard's thread too long, such as recompressing batches.
@@ -124,14 +130,15 @@ pub struct StoreOptions {
 pub struct CleanerOptions {
     /// `log.cleaner.backoff.ms`: pause between two rounds of the cleaner.
     pub backoff: Duration,
-    /// This shard's part of `log.cleaner.dedupe.buffer.size`: maximum size of the key map in bytes.
+    /// `log.cleaner.dedupe.buffer.size`: maximum size of a key map in bytes.
     pub dedupe_buffer_bytes: usize,
-    /// This shard's part of `log.cleaner.io.buffer.size`: bytes in one read or write. A larger batch is still read
-    /// whole.
+    /// The key maps of all stores with the same [`SharedCleaner`] together take at most this many buffers.
+    pub dedupe_buffers: usize,
+    /// Half of `log.cleaner.io.buffer.size`: bytes in one read or write. A larger batch is still read whole.
     pub io_buffer_bytes: usize,
     /// `log.cleaner.io.buffer.load.factor`: how full the key map may get, from 0 to 1.
     pub load_factor: f64,
-    /// This shard's part of `log.cleaner.io.max.bytes.per.second`.
+    /// `log.cleaner.io.max.bytes.per.second`, for all stores with the same [`SharedCleaner`] together.
     pub bytes_per_second: f64,
 }
 
@@ -140,6 +147,7 @@ impl Default for CleanerOptions {
         Self {
             backoff: Duration::from_secs(15),
             dedupe_buffer_bytes: 128 << 20,
+            dedupe_buffers: 1,
             io_buffer_bytes: 512 << 10,
             load_factor: 0.9,
             bytes_per_second: f64::MAX,
@@ -180,6 +188,8 @@ impl StoreOptions {
             schemas: KnownSchemas::default(),
             late_deletions: LateDeletions::default(),
             checkpoint_numbers: CheckpointNumbers::default(),
+            shared_cleaner: SharedCleaner::default(),
+            startup_reads: StartupReads::default(),
             disk: SharedDisk::default(),
             helpers: Blocking::inline(),
             give_back_memory: None,

@@ -31,7 +31,7 @@ pub async fn apply_image<R: Runtime>(
     let node = BrokerId(config.node_id);
     let here = Here { node, shard, shards: new.shards_of(node) };
     let cleaner = cleaner_options(config, new);
-    if old.shards_of(node) != here.shards || cleaner != cleaner_options(config, old) {
+    if old.index == 0 || cleaner != cleaner_options(config, old) {
         store.configure_cleaner(cleaner);
     }
     if old.index == 0 {
@@ -185,19 +185,18 @@ fn announce_partitions<R: Runtime>(store: &Rc<LogStore<R>>, here: Here, image: &
     }
 }
 
-/// Returns the compaction settings of one shard. The node's limits on memory and bandwidth are divided among its
-/// shards.
+/// Returns the compaction settings of the node. Its shards share the memory and the bandwidth.
 fn cleaner_options(config: &BrokerConfig, image: &ClusterImage) -> CleanerOptions {
     let id = BrokerId(config.node_id);
     let node = resolve_cleaner(config, dynamic_values(image, id));
-    let shards = u64::from(image.shards_of(id).max(1));
-    let part = |bytes: u64| usize::try_from(bytes / shards).unwrap_or(usize::MAX);
+    let size = |bytes: u64| usize::try_from(bytes).unwrap_or(usize::MAX);
     CleanerOptions {
         backoff: Duration::from_millis(node.backoff_ms),
-        dedupe_buffer_bytes: part(node.dedupe_buffer_bytes),
-        io_buffer_bytes: part(node.io_buffer_bytes / 2).max(BLOCK),
+        dedupe_buffer_bytes: size(node.dedupe_buffer_bytes),
+        dedupe_buffers: node.dedupe_buffers,
+        io_buffer_bytes: size(node.io_buffer_bytes / 2).max(BLOCK),
         load_factor: node.load_factor,
-        bytes_per_second: node.bytes_per_second / shards as f64,
+        bytes_per_second: node.bytes_per_second,
     }
 }
 

@@ -4,7 +4,7 @@ use super::PeerError;
 use crate::security::outgoing::{Outgoing, Secured, refused_certificate};
 use crate::security::transport::Transport;
 use bytes::{Bytes, BytesMut};
-use coreline_io::sync::{Notify, OneshotReceiver, OneshotSender, oneshot};
+use coreline_io::sync::{Notify, OneshotReceiver, OneshotSender, Permit, oneshot};
 use coreline_io::{Monotonic, Runtime, Stream, TaskGroup};
 use coreline_pure::protocol::client_frame::{decode_answer, encode_request, next_answer};
 use coreline_pure::protocol::replica_fetch::ReplicaFetchRequest;
@@ -78,6 +78,8 @@ pub struct Connection<R: Runtime> {
     until: Option<Monotonic>,
     /// Counts the bytes of answers to ReplicaFetch.
     fetched_bytes: Rc<Cell<u64>>,
+    /// Its place among the connections that the shard may have.
+    pub(super) place: Option<Permit>,
 }
 
 impl<R: Runtime> std::fmt::Debug for Connection<R> {
@@ -116,7 +118,7 @@ impl<R: Runtime> Connection<R> {
         drop(runtime.spawn(group, "peer-reader", read(runtime.clone(), Rc::clone(&shared), Rc::clone(security))));
         let client_id = StrBytes::from_string(client_id.to_owned());
         let until = lifetime.map(|lifetime| runtime.now().plus(lifetime));
-        Self { runtime: runtime.clone(), shared, client_id, group, until, fetched_bytes }
+        Self { runtime: runtime.clone(), shared, client_id, group, until, fetched_bytes, place: None }
     }
 
     /// Returns true if no request can be sent any more.

@@ -7,8 +7,8 @@ mod tests;
 
 use crate::security::outgoing::Outgoing;
 pub use connection::Connection;
-use coreline_io::sync::{Notify, Semaphore};
-use coreline_io::{IoError, Runtime, TaskGroup};
+use coreline_io::sync::{Notify, Permit, Semaphore};
+use coreline_io::{IoError, Monotonic, Runtime, TaskGroup};
 use coreline_pure::config::Endpoint;
 use coreline_pure::security::settings::ClientSecurity;
 use coreline_shards::Blocking;
@@ -47,8 +47,10 @@ type Address = (String, u16);
 
 /// How long a connection may take to open. A machine without power does not refuse it.
 const OPEN_WITHIN: Duration = Duration::from_secs(2);
-/// How many calls to one node may have a connection of their own at the same time. Others wait.
-const ALONE_MAX: usize = 64;
+/// How many calls may have a connection of their own at the same time, besides one for each node. Others wait.
+const ALONE_MAX: usize = 63;
+/// The least time between two warnings that a shard may open no more connections.
+const WARNED_EVERY: Duration = Duration::from_secs(60);
 
 /// Returns true if `connect` has failed because the machine refuses connections, or because there is no way to it.
 /// Other errors may be about this node, which may have no file descriptors or memory left.
@@ -61,10 +63,29 @@ fn is_out_of_reach(error: &IoError) -> bool {
     )
 }
 
+fn no_connection_within(to: &Endpoint, timeout: Duration) -> PeerError {
+    PeerError::NoConnection(format!("{to}: no connection within {} ms", timeout.as_millis()))
+}
+
+/// The attempts to open the connection that the calls to one node share.
+struct Opening {
+    /// Held during an attempt.
+    turn: Rc<Semaphore>,
+    failures: Cell<u64>,
+    last_error: RefCell<Option<PeerError>>,
+}
+
+impl Opening {
+    fn new() -> Rc<Self> {
+        Rc::new(Self { turn: Semaphore::new(1), failures: Cell::new(0), last_error: RefCell::default() })
+    }
+}
+
 /// Connections to one node that serve one call at a time.
 struct Pool<R: Runtime> {
     idle: RefCell<Vec<Connection<R>>>,
-    turns: Rc<Semaphore>,
+    /// The node's own turn, which calls to a silent node cannot take away.
+    turn: Rc<Semaphore>,
     /// Notified when a call has got no answer.
     failed: Notify,
 }
@@ -74,6 +95,21 @@ impl<R: Runtime> Pool<R> {
         let mut idle = self.idle.borrow_mut();
         idle.retain(|connection| !connection.is_used_up());
         idle.pop()
+    }
+}
+
+/// How many connections a shard may open.
+struct Limits {
+    /// One permit for each connection.
+    places: Rc<Semaphore>,
+    /// The turns that the pools of all nodes share.
+    shared_turns: Rc<Semaphore>,
+}
+
+impl Limits {
+    fn new(connections: usize) -> Self {
+        // Most connections are left for replication.
+        Self { places: Semaphore::new(connections), shared_turns: Semaphore::new(ALONE_MAX.min(connections / 4)) }
     }
 }
 
@@ -89,7 +125,10 @@ pub struct Peers<R: Runtime> {
     /// Bytes of answers to ReplicaFetch.
     fetched_bytes: Rc<Cell<u64>>,
     open: RefCell<BTreeMap<Address, Rc<Connection<R>>>>,
+    opening: RefCell<BTreeMap<Address, Rc<Opening>>>,
     pools: RefCell<BTreeMap<Address, Rc<Pool<R>>>>,
+    limits: RefCell<Limits>,
+    warned: Cell<Option<Monotonic>>,
 }
 
 impl<R: Runtime> std::fmt::Debug for Peers<R> {
@@ -116,8 +155,27 @@ impl<R: Runtime> Peers<R> {
         client_id: impl Into<String>,
         group: TaskGroup,
     ) -> Rc<Self> {
-        let (open, pools, fetched_bytes) = (RefCell::default(), RefCell::default(), Rc::default());
-        Rc::new(Self { runtime, names, security, client_id: client_id.into(), group, fetched_bytes, open, pools })
+        let (open, opening, pools, fetched_bytes) = Default::default();
+        let (client_id, limits, warned) = (client_id.into(), RefCell::new(Limits::new(usize::MAX)), Cell::default());
+        Rc::new(Self {
+            runtime,
+            names,
+            security,
+            client_id,
+            group,
+            fetched_bytes,
+            open,
+            opening,
+            pools,
+            limits,
+            warned,
+        })
+    }
+
+    /// Limits the number of connections, so that they cannot take the descriptors that are planned for segments. Call this
+    /// before the first one is opened.
+    pub fn limit_connections(&self, connections: usize) {
+        self.limits.replace(Limits::new(connections));
     }
 
     /// Returns how many bytes the leaders of partitions have sent to this shard, which follows them.
@@ -169,7 +227,9 @@ impl<R: Runtime> Peers<R> {
         let pool = self.pool(to);
         // While a node is silent, thousands of calls may wait here, and another node may have taken over by their turn.
         let failed = pool.failed.notified();
-        let _turn = match select(pin!(pool.turns.acquire(1)), failed).await {
+        let shared_turn = self.limits.borrow().shared_turns.acquire(1);
+        let turn = async { select(pin!(pool.turn.acquire(1)), pin!(shared_turn)).await.factor_first().0 };
+        let _turn = match select(pin!(turn), failed).await {
             Either::Left((turn, _)) => turn,
             Either::Right(_) => {
                 return Err(PeerError::NoConnection(format!("{to}: it did not respond to an earlier request")));
@@ -177,7 +237,10 @@ impl<R: Runtime> Peers<R> {
         };
         let connection = match pool.take() {
             Some(connection) => connection,
-            None => self.open(to, timeout).await.inspect_err(|_| pool.failed.notify_all())?,
+            None => {
+                self.close_surplus();
+                self.open(to, timeout).await.inspect_err(|_| pool.failed.notify_all())?
+            }
         };
         let answer = connection.call(version, request, timeout).await;
         if answer.is_err() {
@@ -189,22 +252,64 @@ impl<R: Runtime> Peers<R> {
         answer
     }
 
+    /// Closes an idle connection if there are more of them than free turns. So the pools together never have more
+    /// connections than turns.
+    fn close_surplus(&self) {
+        let (pools, limits) = (self.pools.borrow(), self.limits.borrow());
+        let idle = |pool: &&Rc<Pool<R>>| pool.idle.borrow().len();
+        let free = limits.shared_turns.available() + pools.values().map(|pool| pool.turn.available()).sum::<usize>();
+        if pools.values().map(|pool| idle(&pool)).sum::<usize>() > free
+            && let Some(largest) = pools.values().max_by_key(idle)
+        {
+            largest.idle.borrow_mut().remove(0);
+        }
+    }
+
+    /// Takes the place for one more connection.
+    fn place(&self, to: &Endpoint) -> Result<Permit, PeerError> {
+        self.limits.borrow().places.try_acquire(1).ok_or_else(|| {
+            let why = "this shard has as many connections to other brokers as the file descriptor limit allows";
+            let now = self.runtime.now();
+            if self.warned.get().is_none_or(|warned| now.since(warned) >= WARNED_EVERY) {
+                self.warned.set(Some(now));
+                tracing::warn!(
+                    "cannot connect to {to}: {why}; raise it (`ulimit -Hn` in a shell, LimitNOFILE= in a systemd unit)"
+                );
+            }
+            PeerError::NoConnection(format!("{to}: {why}"))
+        })
+    }
+
     fn pool(&self, to: &Endpoint) -> Rc<Pool<R>> {
-        let new = || {
-            let (idle, turns) = (RefCell::default(), Semaphore::new(ALONE_MAX));
-            Rc::new(Pool { idle, turns, failed: Notify::default() })
-        };
+        let new = || Rc::new(Pool { idle: RefCell::default(), turn: Semaphore::new(1), failed: Notify::default() });
         Rc::clone(self.pools.borrow_mut().entry((to.host.clone(), to.port)).or_insert_with(new))
     }
 
     async fn connection(&self, to: &Endpoint, timeout: Duration) -> Result<Rc<Connection<R>>, PeerError> {
         let key = (to.host.clone(), to.port);
-        let known = self.open.borrow().get(&key).cloned();
-        if let Some(open) = known.filter(|connection| !connection.is_used_up()) {
+        let known = || self.open.borrow().get(&key).cloned().filter(|connection| !connection.is_used_up());
+        if let Some(open) = known() {
             return Ok(open);
         }
-        let opened = Rc::new(self.open(to, timeout).await?);
-        // Another call may have opened one meanwhile: the newer one is kept, and the older one ends with its calls.
+        // Calls that come together share one attempt. With one each, they could take all places of the shard.
+        let opening = Rc::clone(self.opening.borrow_mut().entry(key.clone()).or_insert_with(Opening::new));
+        let failures = opening.failures.get();
+        let _turn = match select(pin!(opening.turn.acquire(1)), pin!(self.runtime.sleep(timeout))).await {
+            Either::Left((turn, _)) => turn,
+            Either::Right(_) => return Err(no_connection_within(to, timeout)),
+        };
+        if let Some(open) = known() {
+            return Ok(open);
+        }
+        if let Some(error) = opening.last_error.borrow().clone().filter(|_| opening.failures.get() != failures) {
+            return Err(error);
+        }
+        // The one that is used up ends with its calls.
+        self.open.borrow_mut().remove(&key);
+        let opened = Rc::new(self.open(to, timeout).await.inspect_err(|error| {
+            opening.failures.set(opening.failures.get() + 1);
+            opening.last_error.replace(Some(error.clone()));
+        })?);
         self.open.borrow_mut().insert(key, Rc::clone(&opened));
         Ok(opened)
     }
@@ -215,11 +320,16 @@ impl<R: Runtime> Peers<R> {
     /// See [`PeerError`].
     pub async fn open(&self, to: &Endpoint, timeout: Duration) -> Result<Connection<R>, PeerError> {
         let (timeout, accepted) = (timeout.min(OPEN_WITHIN), Cell::new(None));
-        let opening = async { self.open_first(to, self.resolve(to).await?, &accepted).await };
+        let place = self.place(to)?;
+        let opening = async {
+            let mut connection = self.open_first(to, self.resolve(to).await?, &accepted).await?;
+            connection.place = Some(place);
+            Ok(connection)
+        };
         match select(pin!(opening), pin!(self.runtime.sleep(timeout))).await {
             Either::Left((opened, _)) => opened,
             Either::Right(_) => Err(match accepted.get() {
-                None => PeerError::NoConnection(format!("{to}: no connection within {} ms", timeout.as_millis())),
+                None => no_connection_within(to, timeout),
                 Some(address) => {
                     let why = format!("authentication did not complete within {} ms", timeout.as_millis());
                     self.security.note_distrust(address, self.runtime.now(), &why);

@@ -8,6 +8,7 @@ use coreline_io::sim::{SimNode, SimOptions, SimRuntime, SimWorld};
 use coreline_io::{Clock, ListenOptions, Listener, Net, Stream, Tasks};
 use coreline_pure::protocol::node_call::{NodeCallRequest, NodeCallResponse};
 use coreline_pure::protocol::replica_fetch::ReplicaFetchRequest;
+use futures_util::future::join_all;
 use rustix::io::Errno;
 use std::collections::VecDeque;
 
@@ -16,9 +17,13 @@ const PORT: u16 = 9093;
 /// Answers each request with its own message, reversed. Closes the connection instead when the message is `close`, and
 /// answers nothing more after `silence`.
 fn serve(node: &SimNode) {
+    serve_at(node, PORT);
+}
+
+fn serve_at(node: &SimNode, port: u16) {
     let runtime = node.runtime();
     drop(node.runtime().spawn(TaskGroup::Requests, "server", async move {
-        let address = SocketAddr::new("10.0.0.1".parse().expect("an address"), PORT);
+        let address = SocketAddr::new("10.0.0.1".parse().expect("an address"), port);
         let listener = runtime.listen(address, ListenOptions::default()).await.expect("the port is free");
         while let Ok(stream) = listener.accept().await {
             drop(runtime.spawn(TaskGroup::Requests, "connection", answer(stream)));
@@ -206,5 +211,65 @@ fn calls_do_not_wait_for_all_that_came_before() {
         assert!(answers.iter().all(|answer| answer.as_ref().is_err_and(may_run)));
         let took = client.runtime().now().since(begun);
         assert!(took < Duration::from_secs(3), "they waited for each other: {took:?}");
+    });
+}
+
+#[test]
+fn a_shard_opens_no_more_connections_than_planned() {
+    let world = SimWorld::new(1, SimOptions::default());
+    let (server, client) = (world.node("server"), world.node("client"));
+    serve(&server);
+    let peers = Peers::new(client.runtime(), Blocking::inline(), "test");
+    peers.limit_connections(2);
+    let to = Endpoint { host: server.ip().to_string(), port: PORT };
+    let open = async || peers.open(&to, Duration::from_secs(1)).await;
+    world.block_on(async {
+        let (first, _second) = (open().await.expect("a place"), open().await.expect("a place"));
+        assert!(matches!(open().await, Err(PeerError::NoConnection(why)) if why.contains("descriptor limit")));
+        drop(first);
+        assert!(open().await.is_ok());
+    });
+}
+
+#[test]
+fn calls_with_connections_of_their_own_share_them_among_all_nodes() {
+    const NODES: u16 = 10;
+    let world = SimWorld::new(1, SimOptions::default());
+    let (server, client) = (world.node("server"), world.node("client"));
+    (0..NODES).for_each(|n| serve_at(&server, PORT + n));
+    let peers = Peers::new(client.runtime(), Blocking::inline(), "test");
+    let to = |n| Endpoint { host: server.ip().to_string(), port: PORT + n };
+    let call = async |n, message: &'static [u8]| {
+        let request = NodeCallRequest { message: Bytes::from_static(message) };
+        peers.call_alone(&to(n), 0, &request, Duration::from_secs(5)).await.is_ok()
+    };
+    world.block_on(async {
+        for n in 0..NODES {
+            assert_eq!(join_all((0..100).map(|_| call(n, b"ab"))).await, [true; 100]);
+        }
+        let open = usize::MAX - peers.limits.borrow().places.available();
+        assert!((ALONE_MAX..=ALONE_MAX + usize::from(NODES)).contains(&open), "{open} connections");
+        let silent = join_all((0..100).map(|_| call(0, b"silence")));
+        let is_first = matches!(select(pin!(silent), pin!(call(1, b"ab"))).await, Either::Right((true, _)));
+        assert!(is_first, "a silent node does not take the turn of another one");
+    });
+}
+
+/// A coordinator sends the markers of many transactions at once.
+#[test]
+fn calls_that_come_together_open_one_connection() {
+    let world = SimWorld::new(1, SimOptions::default());
+    let (server, client) = (world.node("server"), world.node("client"));
+    serve(&server);
+    let peers = Peers::new(client.runtime(), Blocking::inline(), "test");
+    peers.limit_connections(1);
+    let request = NodeCallRequest { message: Bytes::from_static(b"ab") };
+    let calls = async |port| {
+        let to = Endpoint { host: server.ip().to_string(), port };
+        join_all((0..100).map(|_| peers.call(&to, 0, &request, Duration::from_secs(1)))).await
+    };
+    world.block_on(async {
+        assert!(calls(PORT + 1).await.iter().all(|answer| matches!(answer, Err(PeerError::Unreachable(_)))));
+        assert!(calls(PORT).await.iter().all(Result::is_ok));
     });
 }

@@ -81,7 +81,7 @@ impl<R: Runtime> Replication<R> {
     }
 
     pub(super) fn catch_up_terms(&self, fetcher: &Fetcher) -> Terms {
-        let (all, part) = (self.setting("replica.fetch.response.max.bytes"), self.setting("replica.fetch.max.bytes"));
+        let (all, part) = (self.response_bytes_max(), self.setting("replica.fetch.max.bytes"));
         Terms {
             session: SESSIONS_FROM + i32::from(self.shard.id.0),
             max_wait_ms: self.setting("replica.fetch.wait.max.ms").min(WAIT_MS_MAX),

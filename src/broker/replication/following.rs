@@ -13,6 +13,7 @@ use coreline_pure::protocol::replica_fetch::{
 };
 use coreline_pure::replication::catching_up::{CatchingUp, lag_bytes_max};
 use coreline_pure::replication::following::{Changes, Following, LogEnd};
+use coreline_pure::replication::response_size;
 use coreline_store::{AppendError, LeadingGap};
 use futures_util::future::{OptionFuture, join_all};
 use std::cell::{Cell, RefCell};
@@ -201,16 +202,21 @@ impl<R: Runtime> Replication<R> {
                 continue;
             };
             let ended = match self.shard.peers.open(&address, OPEN_WITHIN).await {
-                Ok(connection) => match fetcher.purpose {
-                    Purpose::KeepUp => self.keep_up_on(&fetcher, &connection).await,
-                    Purpose::CatchUp => self.catch_up_on(&fetcher, &connection).await,
-                },
+                Ok(connection) => {
+                    self.fetch_connections.set(self.fetch_connections.get() + 1);
+                    let ended = match fetcher.purpose {
+                        Purpose::KeepUp => self.keep_up_on(&fetcher, &connection).await,
+                        Purpose::CatchUp => self.catch_up_on(&fetcher, &connection).await,
+                    };
+                    self.fetch_connections.set(self.fetch_connections.get() - 1);
+                    ended
+                }
                 Err(error) => Err(End::from(error)),
             };
             match ended {
                 Err(End::Failed(why)) => {
                     tracing::debug!(leader = %fetcher.leader.broker, "the connection to a leader has ended: {why}");
-                    runtime.sleep(RECONNECT).await;
+                    runtime.sleep(self.reconnect_pause()).await;
                 }
                 Err(End::Refused) => {
                     if !std::mem::replace(&mut is_refused, true) {
@@ -220,11 +226,23 @@ impl<R: Runtime> Replication<R> {
                              cluster"
                         );
                     }
-                    runtime.sleep(RECONNECT).await;
+                    runtime.sleep(self.reconnect_pause()).await;
                 }
                 Ok(()) | Err(End::Moved) => is_refused = false,
             }
         }
+    }
+
+    /// Returns a random pause around [`RECONNECT`]: all cores of all followers lose a leader at the same moment.
+    fn reconnect_pause(&self) -> Duration {
+        RECONNECT / 2 + RECONNECT * (self.shard.runtime.next_u64() % 1000) as u32 / 1000
+    }
+
+    /// Returns the most bytes of records that a response may have now.
+    pub(super) fn response_bytes_max(&self) -> i32 {
+        let wanted = self.setting("replica.fetch.response.max.bytes").unsigned_abs() as usize;
+        let (memory, connections) = (self.shard.config.replica_fetch_bytes, self.fetch_connections.get());
+        i32::try_from(response_size::of_follower(memory, connections, wanted)).unwrap_or(i32::MAX)
     }
 
     /// Returns a setting of followers.
@@ -237,7 +255,7 @@ impl<R: Runtime> Replication<R> {
         Terms {
             session: self.shard.id.0.into(),
             max_wait_ms: self.setting("replica.fetch.wait.max.ms"),
-            max_bytes: self.setting("replica.fetch.response.max.bytes"),
+            max_bytes: self.response_bytes_max(),
             lag_bytes_max: i64::try_from(lag_bytes_max(part.into())).unwrap_or(i64::MAX),
         }
     }

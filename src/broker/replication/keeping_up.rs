@@ -120,7 +120,7 @@ impl<R: Runtime> Replication<R> {
     pub(super) async fn keep_up_on(self: &Rc<Self>, fetcher: &Fetcher, connection: &Connection<R>) -> Result<(), End> {
         fetcher.following.borrow_mut().begin();
         fetcher.heard.replace(connection.heard());
-        let bytes_max = self.setting("replica.fetch.response.max.bytes").unsigned_abs() as usize;
+        let bytes_max = self.response_bytes_max().unsigned_abs() as usize;
         let mut in_flight = InFlight { streams: self.overlaps_fsyncs.get(), bytes_max, ..InFlight::default() };
         let ended = self.exchange(fetcher, connection, &mut in_flight).await;
         // The next connection tells the leader all positions.
@@ -181,6 +181,7 @@ impl<R: Runtime> Replication<R> {
         let (bytes, has_more) =
             (record_bytes(&response.partitions), response.partitions.iter().any(|news| news.lag_bytes > 0));
         in_flight.is_busy = self.shard.store.is_committing() || has_more;
+        in_flight.bytes_max = self.response_bytes_max().unsigned_abs() as usize;
         in_flight.note_response(bytes, has_more);
         // A follower does not know the clients. With a lower limit, one delay would make a light partition heavy, and the
         // backlog of each further delay would keep it so.

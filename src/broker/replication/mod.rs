@@ -71,6 +71,10 @@ pub struct Replication<R: Runtime> {
     led: RefCell<BTreeMap<PartitionId, Led>>,
     /// The connections of followers, by the follower and its own number.
     sessions: RefCell<BTreeMap<(BrokerId, i32), Rc<Serving>>>,
+    /// How many of them were in use when they were last counted, and when that was.
+    live_sessions: Cell<Option<(usize, Duration)>>,
+    /// The number of open connections to leaders.
+    fetch_connections: Cell<usize>,
     fetchers: RefCell<BTreeMap<(LeaderCore, Purpose), Rc<Fetcher>>>,
     /// Partitions with another leader: where it is, and in which epoch.
     followed: RefCell<BTreeMap<PartitionId, (LeaderCore, LeaderEpoch)>>,
@@ -122,6 +126,8 @@ impl<R: Runtime> Replication<R> {
             shard: Rc::clone(shard),
             led: RefCell::default(),
             sessions: RefCell::default(),
+            live_sessions: Cell::default(),
+            fetch_connections: Cell::default(),
             fetchers: RefCell::default(),
             followed: RefCell::default(),
             moving_starts: RefCell::default(),

@@ -9,6 +9,7 @@ use coreline_pure::ids::{BrokerId, LeaderEpoch, Offset, PartitionId, PartitionIn
 use coreline_pure::protocol::replica_fetch::{
     LACKS_PRODUCERS, Position as ToldPosition, ReplicaFetchRequest, ReplicaNews,
 };
+use coreline_pure::replication::response_size;
 use coreline_pure::replication::session::{FetchSession, Position, SentOffsets};
 use coreline_pure::stalls::followers::Acknowledgements;
 use coreline_store::{Isolation, ReadRequest};
@@ -21,6 +22,8 @@ use std::time::Duration;
 
 /// How long the partitions of a request wait for those whose logs are not loaded.
 const LOADED_WITHIN: Duration = Duration::from_millis(20);
+/// A session counts as in use for this long after a request. Sessions are counted again after a tenth of this time.
+const LIVE_FOR: Duration = Duration::from_secs(10);
 
 /// What is new in a partition, and its records.
 pub type News = (ReplicaNews, Vec<Bytes>);
@@ -110,6 +113,7 @@ impl<R: Runtime> Replication<R> {
                 acknowledgements: RefCell::default(),
                 awaited_in: Cell::default(),
             });
+            self.live_sessions.set(None);
             if let Some(before) = sessions.insert(key, serving) {
                 before.over.set(true);
                 before.wake();
@@ -133,11 +137,22 @@ impl<R: Runtime> Replication<R> {
         }
     }
 
+    /// Returns the number of connections on which followers fetch from this shard.
+    fn live_sessions(&self) -> usize {
+        let now = self.now();
+        let recent = self.live_sessions.get().filter(|(_, counted)| now < *counted + LIVE_FOR / 10);
+        let count = || self.sessions.borrow().values().filter(|serving| now < serving.heard.get() + LIVE_FOR).count();
+        let live = recent.unwrap_or_else(|| (count(), now));
+        self.live_sessions.set(Some(live));
+        live.0
+    }
+
     async fn answer(&self, serving: &Rc<Serving>, request: ReplicaFetchRequest) -> Served {
         let runtime = &self.shard.runtime;
         let until = runtime.now().plus(Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0)));
+        let wanted = usize::try_from(request.max_bytes).unwrap_or(0);
         let limits = Limits {
-            max_bytes: usize::try_from(request.max_bytes).unwrap_or(0),
+            max_bytes: response_size::of_leader(self.shard.config.replica_fetch_bytes, self.live_sessions(), wanted),
             lag_bytes_max: u64::try_from(request.lag_bytes_max).ok(),
         };
         // A follower whose disk hangs may still ask for more records.

@@ -12,7 +12,7 @@ use crate::security::ServerSecurity;
 use coreline_pure::config::{BrokerConfig, Listener};
 use coreline_pure::controller::core_balancing::BalanceRules;
 use coreline_shards::Blocking;
-use coreline_store::{CheckpointNumbers, LateDeletions, SharedDisk, StoreOptions};
+use coreline_store::{CheckpointNumbers, LateDeletions, SharedCleaner, SharedDisk, StartupReads, StoreOptions};
 use std::any::Any;
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
@@ -56,10 +56,14 @@ pub struct Node {
     /// The address of the metrics listener, or why it cannot be opened. Shard 0 reports that error only after it has locked
     /// the data directory, so that a second process with the same settings exits with the code for the lock.
     pub metrics_address: Result<Option<SocketAddr>, (ExitReason, String)>,
+    /// The NUMA node of each shard's core, where it is known. Empty in a simulation.
+    pub numa_nodes: Vec<Option<u32>>,
     pub(super) slots: ConnectionSlots,
     pub(super) over_limit: OverLimit,
     pub(super) late_deletions: LateDeletions,
     pub(super) checkpoint_numbers: CheckpointNumbers,
+    pub(super) cleaner: SharedCleaner,
+    pub(super) startup_reads: StartupReads,
     pub(super) disk: SharedDisk,
     pub(super) objective: Option<NodeObjective>,
     /// The lock on the data directory, which shard 0 takes. It is held as long as any shard has a clone of the node: after
@@ -89,6 +93,8 @@ impl Node {
             over_limit: OverLimit::default(),
             late_deletions: LateDeletions::default(),
             checkpoint_numbers: CheckpointNumbers::default(),
+            cleaner: SharedCleaner::default(),
+            startup_reads: StartupReads::default(),
             disk: SharedDisk::new(config.latency_objective),
             objective: config.latency_objective.map(NodeObjective::new),
             lock: Arc::default(),
@@ -103,6 +109,7 @@ impl Node {
             process,
             http: None,
             metrics_address: Ok(None),
+            numa_nodes: Vec::new(),
             slots,
         }
     }

@@ -49,6 +49,8 @@ pub(super) fn store_options<R: Runtime>(ctx: &ShardContext<R, BrokerMesh>, node:
         schemas: node.http.as_ref().map(|http| http.schemas.clone()).unwrap_or_default(),
         late_deletions: node.late_deletions.clone(),
         checkpoint_numbers: node.checkpoint_numbers.clone(),
+        shared_cleaner: node.cleaner.clone(),
+        startup_reads: node.startup_reads.clone(),
         disk: node.disk.clone(),
         helpers: node.helpers.clone(),
         ..StoreOptions::new(&config.data_dir, ctx.shard.0, on_fatal)
@@ -100,6 +102,7 @@ pub(super) async fn open<R: Runtime>(
     let outgoing = Outgoing::new(node.config.to_brokers.clone(), node.helpers.clone());
     let name = format!("broker-{}", node.config.node_id);
     let peers = Peers::secure(ctx.runtime.clone(), node.lookups.clone(), outgoing, name, TaskGroup::Replication);
+    peers.limit_connections(node.config.peer_connections_max);
     Ok(Rc::new(Shard {
         runtime: ctx.runtime.clone(),
         id: ctx.shard,

@@ -14,7 +14,7 @@ use coreline_pure::controller::{ClusterImage, Command, Outcome};
 use coreline_pure::error_code::ErrorCode;
 use coreline_pure::ids::{BrokerId, PartitionId};
 use coreline_shards::ShardContext;
-use coreline_store::{LogStore, PartitionSpec};
+use coreline_store::{LogStore, PartitionSpec, StartupReads, StoreOptions};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -41,7 +41,8 @@ pub(super) async fn apply_shard_count<R: Runtime>(
         tracing::info!(from = before, to = shards, "the number of shards has changed: flushing all journals");
     }
     // Also where the metadata have no number: after `coreline quorum recover`, they may not know the broker.
-    let options = store_options(ctx, node);
+    // The stores that open afterwards have the same numbers, and would not share their reads any more.
+    let options = StoreOptions { startup_reads: StartupReads::default(), ..store_options(ctx, node) };
     let spec = |id: PartitionId| spec_of(&node.config, &image, id);
     let drained = LogStore::drain_journals(&ctx.runtime, &options, &spec).await;
     drained.map_err(|e| store_error(&e))?;

@@ -158,6 +158,8 @@ pub struct BrokerConfig {
     pub connections_possible: usize,
     /// The largest number of connections to the controller listener; no limit until descriptors are planned.
     pub controller_connections_max: usize,
+    /// The largest number of connections that each shard opens to other brokers; no limit until descriptors are planned.
+    pub peer_connections_max: usize,
     /// `connections.max.idle.ms`; `None` for no limit.
     pub connection_idle_ms: Option<u64>,
     /// `queued.max.request.bytes`; `None` until memory is planned.
@@ -172,6 +174,8 @@ pub struct BrokerConfig {
     pub retention_check_interval: Duration,
     /// `coreline.cores`. A node that is only a controller has one core.
     pub cores: CoreChoice,
+    /// `coreline.test.shards`; `None` for one shard per core.
+    pub test_shards: Option<usize>,
     /// `coreline.core.port`; `None` if clients do not see each core as a broker.
     pub core_port: Option<u16>,
     /// `coreline.steering`.
@@ -208,6 +212,10 @@ pub struct BrokerConfig {
     pub unflushed_bytes: usize,
     /// Default of `log.cleaner.dedupe.buffer.size` from the memory plan.
     pub dedupe_bytes_planned: Option<u64>,
+    /// How many such buffers the memory plan allows.
+    pub dedupe_buffers_planned: usize,
+    /// The memory of each shard for the records that it fetches from leaders. It has as much for those that it sends.
+    pub replica_fetch_bytes: usize,
     /// `coreline.open.files`.
     pub open_files: usize,
     /// `coreline.huge.code`.

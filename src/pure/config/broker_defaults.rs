@@ -243,7 +243,7 @@ const GENERAL_KEYS: &[Definition] = &[
         Rule::AtLeast(0),
         false,
         "The maximum bytes of all records in a response to a follower. The first batch is returned even if it is \
-         larger.",
+         larger. Responses are smaller if a shard has many connections to other brokers; see sizing.md.",
     ),
     key(
         "replica.selector.class",
@@ -432,7 +432,7 @@ const GENERAL_KEYS: &[Definition] = &[
         Some("134217728"),
         Rule::AtLeast(0),
         true,
-        "The total memory, in bytes, used by all shards to deduplicate keys during compaction. Each key takes 24 bytes, and a partition with more keys than fit is compacted in several passes. If not set, it is 1/16 of the memory available to the process, up to the default.",
+        "The memory, in bytes, used to deduplicate keys during compaction. All shards share it, and one compaction may borrow all of it. Each key takes 24 bytes, and a partition with more keys than fit is compacted in several passes. If not set, it is 1/16 of the memory available to the process, up to the default, and a node with more memory has up to 4 such buffers.",
     ),
     key(
         "log.cleaner.io.buffer.size",
@@ -440,8 +440,8 @@ const GENERAL_KEYS: &[Definition] = &[
         Some("524288"),
         Rule::AtLeast(0),
         true,
-        "The total memory, in bytes, of the compaction I/O buffers of all shards. Half is used for reading and half \
-         for writing.",
+        "The memory, in bytes, of the I/O buffers of each running compaction. Half is used for reading and half for \
+         writing.",
     ),
     key(
         "log.cleaner.io.buffer.load.factor",
@@ -768,7 +768,15 @@ const GENERAL_KEYS: &[Definition] = &[
         Some("all"),
         Rule::NotEmpty,
         false,
-        "The CPU cores to run on, with one shard per core: all, a count, or a list such as 0,2,4. A single number is a count, so add a trailing comma to select one core (0,). A controller without the broker role uses one core.",
+        "The CPU cores to run on, with one shard per core: all, a count, or a list such as 0,2,4. A single number is a count, so add a trailing comma to select one core (0,). A count takes physical cores before hyper-threads. A controller without the broker role uses one core.",
+    ),
+    key(
+        "coreline.test.shards",
+        Kind::Int,
+        None,
+        Rule::Between(1, 1024),
+        false,
+        "For tests only: the number of shards, which may exceed the number of cores. Shards that share a core wait for each other, which increases latency.",
     ),
     key(
         "coreline.core.port",
@@ -834,7 +842,7 @@ const GENERAL_KEYS: &[Definition] = &[
         Some("268435456"),
         Rule::AtLeast(16 << 20),
         false,
-        "The size of each shard's journal (write-ahead log). The journal is replayed at startup, so its size bounds the recovery time. While tens of thousands of partitions are being flushed, it may grow by 4 KiB per partition.",
+        "The size of each shard's journal (write-ahead log). The journal is replayed at startup, so its size bounds the recovery time. While tens of thousands of partitions are being flushed, it may grow by 4 KiB per partition. If not set, the journals of a node with more than 32 shards share 8 GiB, with at least 32 MiB each.",
     ),
     key(
         "coreline.recovery.max.ms",

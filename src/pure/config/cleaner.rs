@@ -5,13 +5,15 @@ use super::describe::DynamicValues;
 use super::find_key::broker_key;
 use super::value::{Value, parse_value};
 
-/// Compaction settings of the whole node. Its shards divide buffers and bandwidth among them.
+/// Compaction settings of the whole node. Its shards share the buffers and the bandwidth.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct CleanerConfig {
     /// `log.cleaner.backoff.ms`.
     pub backoff_ms: u64,
     /// `log.cleaner.dedupe.buffer.size`.
     pub dedupe_buffer_bytes: u64,
+    /// The number of buffers of that size: 1 if the size is set, because it is the total then.
+    pub dedupe_buffers: usize,
     /// `log.cleaner.io.buffer.size`.
     pub io_buffer_bytes: u64,
     /// `log.cleaner.io.buffer.load.factor`.
@@ -44,6 +46,7 @@ pub fn resolve_cleaner(broker: &BrokerConfig, dynamic: DynamicValues<'_>) -> Cle
     CleanerConfig {
         backoff_ms: integer("log.cleaner.backoff.ms"),
         dedupe_buffer_bytes: broker.dedupe_bytes_planned.filter(|_| !is_set).unwrap_or_else(|| integer(dedupe)),
+        dedupe_buffers: if is_set { 1 } else { broker.dedupe_buffers_planned },
         io_buffer_bytes: integer("log.cleaner.io.buffer.size"),
         load_factor: double("log.cleaner.io.buffer.load.factor"),
         bytes_per_second: double("log.cleaner.io.max.bytes.per.second"),

@@ -12,13 +12,19 @@ const GIB: u64 = 1 << 30;
 const REQUESTS_MAX: u64 = 128 * MIB;
 const CACHE_MAX: u64 = 64 * MIB;
 const UNFLUSHED_MAX: u64 = 128 * MIB;
-/// Limit on `log.cleaner.dedupe.buffer.size`, for all shards together.
+pub(super) const REPLICA_FETCH_MAX: u64 = 64 * MIB;
+/// Limit on `log.cleaner.dedupe.buffer.size`, and on the number of such buffers that all shards share.
 const DEDUPE_MAX: u64 = 128 * MIB;
+const DEDUPE_BUFFERS_MAX: u64 = 4;
+/// The disk space for the journals of all shards. A node writes all of it when it first starts.
+const JOURNALS_MAX: u64 = 8 * GIB;
 
 /// A shard does not work well with less than this, so the plan exceeds its share on small machines.
 const REQUESTS_MIN: u64 = 8 * MIB;
 const CACHE_MIN: u64 = MIB;
 const UNFLUSHED_MIN: u64 = 16 * MIB;
+const REPLICA_FETCH_MIN: u64 = 4 * MIB;
+const JOURNAL_MIN: u64 = 32 * MIB;
 
 /// Memory planned for data, in bytes. The process also needs about 20 MiB a shard to run at all, and memory for connections,
 /// metadata, responses that are being sent, one request of up to `socket.request.max.bytes`, and the HTTP side.
@@ -33,13 +39,17 @@ pub struct MemoryPlan {
     pub cache_grown: u64,
     /// `coreline.unflushed.bytes`, for each shard.
     pub unflushed: u64,
-    /// `log.cleaner.dedupe.buffer.size`, for all shards together.
+    /// `log.cleaner.dedupe.buffer.size`: the most that one compaction may borrow.
     pub dedupe: u64,
+    /// The number of such buffers, for all shards together.
+    pub dedupe_buffers: u64,
+    /// The records that each shard of a cluster fetches from leaders. It has as much for those that it sends to followers.
+    pub replica_fetch: u64,
 }
 
 impl MemoryPlan {
     /// Plans for `shards` shards of a process that may use `usable` bytes: they share at most a quarter of the first 2 GiB
-    /// and a sixteenth of the rest.
+    /// and a sixteenth of the rest. Compaction gets up to a sixteenth, and so does each direction of replication.
     #[must_use]
     pub fn new(usable: u64, shards: usize) -> Self {
         let shards = shards.max(1) as u64;
@@ -56,6 +66,8 @@ impl MemoryPlan {
             cache_grown: if half < 2 * CACHE_MAX { cache } else { half },
             unflushed: part(UNFLUSHED_MIN, UNFLUSHED_MAX),
             dedupe: (usable / 16).min(DEDUPE_MAX),
+            dedupe_buffers: (usable / 16 / DEDUPE_MAX).clamp(1, DEDUPE_BUFFERS_MAX.min(shards)),
+            replica_fetch: (usable / 16 / shards / MIB * MIB).clamp(REPLICA_FETCH_MIN, REPLICA_FETCH_MAX),
         }
     }
 }
@@ -75,6 +87,22 @@ impl BrokerConfig {
             self.unflushed_bytes = size(plan.unflushed);
         }
         self.dedupe_bytes_planned = Some(plan.dedupe);
+        self.dedupe_buffers_planned = size(plan.dedupe_buffers);
+        self.replica_fetch_bytes = size(plan.replica_fetch);
+    }
+
+    /// Limits the total size of the journals of `shards` shards, unless the user has set their size.
+    pub fn plan_journals(&mut self, shards: usize) {
+        if self.explicit("coreline.journal.bytes").is_none() {
+            let share = JOURNALS_MAX / shards.max(1) as u64 / MIB * MIB;
+            self.journal_bytes = self.journal_bytes.min(share.max(JOURNAL_MIN));
+        }
+    }
+
+    /// Returns the bytes that each shard may hold of records on their way between brokers, in both directions.
+    #[must_use]
+    pub fn replication_bytes_of_shard(&self) -> u64 {
+        if self.quorum.is_alone() { 0 } else { 2 * self.replica_fetch_bytes as u64 }
     }
 
     /// Returns the number of request bytes that each of `shards` shards may hold in memory.
@@ -95,6 +123,7 @@ impl BrokerConfig {
     #[must_use]
     pub fn planned_bytes(&self, shards: usize) -> u64 {
         let of_shard = (self.cache_bytes as u64).saturating_add(self.unflushed_bytes as u64);
+        let of_shard = of_shard.saturating_add(self.replication_bytes_of_shard());
         let of_sockets = self.request_bytes_of_shard(shards).saturating_add(self.lent_bytes_of_shard(shards));
         of_shard.saturating_add(of_sockets as u64).saturating_mul(shards as u64)
     }
@@ -132,6 +161,37 @@ mod tests {
     }
 
     #[test]
+    fn replication_and_compaction_are_planned_for_the_whole_node() {
+        let member = [
+            ("process.roles", "broker"),
+            ("controller.listener.names", "C"),
+            ("controller.quorum.bootstrap.servers", "a:9093"),
+        ];
+        // usable bytes, shards → MiB for each direction of replication, dedupe buffers
+        let table = [(256 * MIB, 1, (16, 1)), (24 * GIB, 2, (64, 2)), (8 * GIB, 64, (8, 4)), (256 * GIB, 128, (64, 4))];
+        for (usable, shards, expected) in table {
+            let (mut alone, mut member) = (BrokerConfig::default(), BrokerConfig::of(&member));
+            [&mut alone, &mut member].into_iter().for_each(|c| c.plan_memory(MemoryPlan::new(usable, shards)));
+            let buffers = crate::config::resolve_cleaner(&member, Default::default()).dedupe_buffers;
+            assert_eq!((member.replica_fetch_bytes as u64 / MIB, buffers), expected, "{usable} for {shards}");
+            let for_replication = member.planned_bytes(shards) - alone.planned_bytes(shards);
+            assert_eq!(for_replication, 2 * expected.0 * MIB * shards as u64);
+            assert!(member.planned_bytes(shards) <= usable / 2, "{usable} for {shards}");
+        }
+    }
+
+    #[test]
+    fn the_journals_of_many_shards_are_smaller() {
+        let planned = |settings: &[(&str, &str)], shards| {
+            let mut config = BrokerConfig::of(settings);
+            config.plan_journals(shards);
+            config.journal_bytes / MIB
+        };
+        assert_eq!([1, 32, 33, 128, 1024].map(|shards| planned(&[], shards)), [256, 256, 248, 64, 32]);
+        assert_eq!(planned(&[("coreline.journal.bytes", "268435456")], 128), 256);
+    }
+
+    #[test]
     fn settings_of_the_user_take_precedence() {
         let settings = [
             ("queued.max.request.bytes", "1000000"),
@@ -146,6 +206,8 @@ mod tests {
         assert_eq!(config.planned_bytes(1), 2_001_250_000 + 25 * MIB);
         let cleaner = |config: &BrokerConfig| crate::config::resolve_cleaner(config, Default::default());
         assert_eq!(cleaner(&config).dedupe_buffer_bytes, 3_000_000);
+        config.plan_memory(MemoryPlan::new(64 * GIB, 8));
+        assert_eq!(cleaner(&config).dedupe_buffers, 1, "the setting is the total");
         let mut config = BrokerConfig::default();
         config.plan_memory(MemoryPlan::new(256 * MIB, 1));
         assert_eq!(cleaner(&config).dedupe_buffer_bytes, 16 * MIB);

@@ -17,6 +17,7 @@
 //! | `session` | what a leader remembers of the partitions that one connection of a follower fetches |
 //! | `following` | the positions that a follower sends to a leader |
 //! | `catching_up` | the partitions in which a follower is far behind: their turns, and its rests |
+//! | `response_size` | divides the memory for replication among the connections of a core |
 //! | `throttle` | limits the bytes per second for replicas that are not in sync |
 //! | `truncation` | decides whether a follower may remove what its leader does not have |
 
@@ -25,6 +26,7 @@ pub mod following;
 pub mod leading;
 #[cfg(test)]
 mod model_tests;
+pub mod response_size;
 pub mod session;
 pub mod throttle;
 pub mod truncation;

@@ -3,7 +3,7 @@
 use crate::LogStore;
 use crate::append::Appender;
 use crate::cache::BatchCache;
-use crate::checkpoints::high_watermarks::{HighWatermarks, read_checkpoints};
+use crate::checkpoints::high_watermarks::{HighWatermarks, saved_checkpoints};
 use crate::checkpoints::segment_lists::SegmentLists;
 use crate::checkpoints::states::StateCheckpoints;
 use crate::cleaner_queue::CleanerQueue;
@@ -54,7 +54,7 @@ impl<R: Runtime> LogStore<R> {
         if replay.has_states {
             states.recover(replay.is_clean).await?;
         }
-        let saved_high_watermarks = read_checkpoints(rt, &options.data_dir, &options.checkpoint_numbers).await;
+        let saved_high_watermarks = saved_checkpoints(rt, options).await;
 
         // A part gets handles only to parts that exist already, so calls between them cannot form a cycle.
         let contents = Rc::new(replay.contents);

@@ -6,7 +6,7 @@
 //!                                                   watermark was lowered, before a replica that has come back
 //!                                                   takes records, and when the store is closed
 //! ```
-//! Each file has frames in the journal's format, and the number of the checkpoint instead of a lap. Each shard reads
+//! Each file has frames in the journal's format, and the number of the checkpoint instead of a lap. Each shard uses
 //! all files, because a partition may have been on another shard; the newest number counts. Without a checkpoint, the
 //! high watermark is the log start.
 //!
@@ -18,7 +18,7 @@ use crate::common::Common;
 use crate::lifecycle::Lifecycle;
 use crate::partition::Partition;
 use crate::partition::map::Partitions;
-use crate::shared::checkpoint_numbers::CheckpointNumbers;
+use crate::shared::startup_reads::Unclaimed;
 use crate::types::{Role, StoreOptions};
 use bytes::{Buf, Bytes};
 use coreline_io::sync::{Notify, Semaphore};
@@ -30,6 +30,7 @@ use coreline_pure::log::log_config::Durability;
 use std::cell::{Cell, RefCell};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 const DIRECTORY: &str = "high-watermarks";
@@ -61,6 +62,8 @@ pub(crate) struct HighWatermarks<R: Runtime> {
     options: Rc<StoreOptions>,
     lifecycle: Rc<Lifecycle<R>>,
     partitions: Rc<Partitions>,
+    /// What the files said at startup, until all partitions of the shard are assigned.
+    saved: RefCell<Option<Unclaimed<SavedHighWatermarks>>>,
     /// High watermarks of partitions that are not loaded; `i64::MAX` if the log was the only one until then.
     unloaded: RefCell<IdMap<i64>>,
     /// Offsets from which on a high watermark does not prove that the log must have the records: they were not synced, or
@@ -79,14 +82,15 @@ pub(crate) struct HighWatermarks<R: Runtime> {
 }
 
 impl<R: Runtime> HighWatermarks<R> {
-    pub(crate) fn new(common: &Common<R>, saved: SavedHighWatermarks) -> Rc<Self> {
+    pub(crate) fn new(common: &Common<R>, saved: Arc<SavedHighWatermarks>) -> Rc<Self> {
         Rc::new(Self {
             rt: common.rt.clone(),
             options: Rc::clone(&common.options),
             lifecycle: Rc::clone(&common.lifecycle),
             partitions: Rc::clone(&common.partitions),
-            unloaded: RefCell::new(saved.high_watermarks),
-            proof_limits: RefCell::new(saved.proof_limits),
+            saved: RefCell::new(Some(Unclaimed::new(saved))),
+            unloaded: RefCell::default(),
+            proof_limits: RefCell::default(),
             has_changed: Cell::default(),
             wake: Rc::default(),
             writing: Semaphore::new(1),
@@ -205,33 +209,49 @@ impl<R: Runtime> HighWatermarks<R> {
         Offset(if is_alone { i64::MAX } else { self.known(partition.id).unwrap_or(0) })
     }
 
+    /// Copies what the files said of a partition, before its entries are first read or changed.
+    fn claim(&self, id: PartitionId) {
+        let mut saved = self.saved.borrow_mut();
+        let Some(saved) = saved.as_mut().and_then(|saved| saved.claim(id)) else { return };
+        for (from, to) in [(&saved.high_watermarks, &self.unloaded), (&saved.proof_limits, &self.proof_limits)] {
+            from.get(&id).into_iter().for_each(|offset| to.borrow_mut().insert(id, *offset));
+        }
+    }
+
     /// Returns the high watermark of a partition that is not loaded, if it is known.
     pub(crate) fn known(&self, id: PartitionId) -> Option<i64> {
+        self.claim(id);
         self.unloaded.borrow().get(&id).copied()
     }
 
     /// Returns the offset from which on the high watermark of a partition proves nothing, if there is one.
     fn proof_limit(&self, id: PartitionId) -> Option<i64> {
+        self.claim(id);
         self.proof_limits.borrow().get(&id).copied()
     }
 
     fn limit_proof(&self, id: PartitionId, to: i64) {
+        self.claim(id);
         self.proof_limits.borrow_mut().insert(id, to);
     }
 
     /// Returns what is known of a partition that has been loaded or deleted, and forgets it.
     pub(crate) fn take(&self, id: PartitionId) -> Option<i64> {
+        self.claim(id);
         self.proof_limits.borrow_mut().remove(&id);
         self.unloaded.borrow_mut().remove(&id)
     }
 
     /// Remembers the high watermark of a partition that is not loaded any more.
     pub(crate) fn keep(&self, id: PartitionId, high_watermark: i64) {
+        self.claim(id);
         self.unloaded.borrow_mut().insert(id, high_watermark);
     }
 
     /// Forgets the partitions that this shard does not have.
     pub(crate) fn keep_only(&self, is_here: impl Fn(PartitionId) -> bool) {
+        self.partitions.ids().for_each(|id| self.claim(id));
+        self.saved.take();
         self.unloaded.borrow_mut().retain(|id, _| is_here(id));
         self.proof_limits.borrow_mut().retain(|id, _| is_here(id));
     }
@@ -289,6 +309,8 @@ fn decode(mut file: Bytes) -> Option<(u64, Vec<(PartitionId, Checkpoint)>)> {
 pub(crate) struct SavedHighWatermarks {
     high_watermarks: IdMap<i64>,
     proof_limits: IdMap<i64>,
+    /// The largest number of a checkpoint.
+    last_number: u64,
 }
 
 #[cfg(test)]
@@ -298,12 +320,17 @@ impl SavedHighWatermarks {
     }
 }
 
-/// Reads the checkpoints of all shards. Ignores files that cannot be read. Later checkpoints get larger `numbers`.
-pub(crate) async fn read_checkpoints<R: Runtime>(
-    rt: &R,
-    data_dir: &Path,
-    numbers: &CheckpointNumbers,
-) -> SavedHighWatermarks {
+/// Returns the checkpoints of all shards, which the stores of a node read once for all of them.
+pub(crate) async fn saved_checkpoints<R: Runtime>(rt: &R, options: &StoreOptions) -> Arc<SavedHighWatermarks> {
+    let dir = options.data_dir.join("journal").join(DIRECTORY);
+    let read = read_checkpoints(rt, &options.data_dir);
+    let saved = options.startup_reads.get(rt, (&dir, options.shard), read).await;
+    options.checkpoint_numbers.continue_after(saved.last_number);
+    saved
+}
+
+/// Reads the checkpoints of all shards. Ignores files that cannot be read.
+pub(crate) async fn read_checkpoints<R: Runtime>(rt: &R, data_dir: &Path) -> SavedHighWatermarks {
     let dir = data_dir.join("journal").join(DIRECTORY);
     let entries = rt.list_dir(&dir).await.unwrap_or_else(|error| {
         if error.kind != IoErrorKind::NotFound {
@@ -312,6 +339,7 @@ pub(crate) async fn read_checkpoints<R: Runtime>(
         Vec::new()
     });
     let (mut newest, mut limits) = (IdMap::<(u64, i64)>::default(), IdMap::default());
+    let mut last_number = 0;
     // Ignores an unfinished file that a crash left behind.
     let is_checkpoint =
         |name: &str| name.strip_prefix(FILE_PREFIX).is_some_and(|n| n.bytes().all(|b| b.is_ascii_digit()));
@@ -323,7 +351,7 @@ pub(crate) async fn read_checkpoints<R: Runtime>(
             tracing::warn!(path = %path.display(), why, "failed to read the high watermark checkpoint; consumers will see records once the other replicas have confirmed them again");
             continue;
         };
-        numbers.continue_after(number);
+        last_number = last_number.max(number);
         for (id, Checkpoint { high_watermark, proof_limit }) in found {
             let known = newest.get_or_insert_with(id, || (number, high_watermark));
             if known.0 <= number {
@@ -336,7 +364,7 @@ pub(crate) async fn read_checkpoints<R: Runtime>(
         }
     }
     let high_watermarks = newest.into_entries().map(|(id, (_, high_watermark))| (id, high_watermark)).collect();
-    SavedHighWatermarks { high_watermarks, proof_limits: limits }
+    SavedHighWatermarks { high_watermarks, proof_limits: limits, last_number }
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 //! old list stays valid, see [`coreline_pure::log::partition_state::segment_list`].
 //!
 //! Each shard writes a file with the lists of all its partitions when the store is closed, and every few minutes while
-//! it is in use. Each shard reads the files of all shards at its first load that reads a directory, because its
+//! it is in use. Each shard needs the files of all shards at its first load that reads a directory, because its
 //! partitions may have been on another shard. A partition that was not loaded keeps its old list. A partition without a
 //! list is accepted as it is.
 //!
@@ -16,6 +16,7 @@ use crate::common::Common;
 use crate::lifecycle::Lifecycle;
 use crate::partition::Partition;
 use crate::partition::map::Partitions;
+use crate::shared::startup_reads::Unclaimed;
 use crate::types::{StoreError, StoreOptions};
 use coreline_io::sync::Semaphore;
 use coreline_io::{IoErrorKind, IoResult, Monotonic, Runtime};
@@ -23,6 +24,7 @@ use coreline_pure::id_map::{IdMap, walk};
 use coreline_pure::ids::PartitionId;
 use coreline_pure::log::partition_state::segment_list::{Encoder, SegmentList, decode};
 use std::cell::{Cell, RefCell};
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
@@ -39,6 +41,8 @@ pub(crate) struct SegmentLists<R: Runtime> {
     lifecycle: Rc<Lifecycle<R>>,
     partitions: Rc<Partitions>,
     high_watermarks: Rc<HighWatermarks<R>>,
+    /// The lists in the files, from when they are read until the shard has copied those of its partitions.
+    in_files: RefCell<Option<Unclaimed<ListsInFiles>>>,
     /// The lists of partitions that are not loaded yet.
     lists: RefCell<IdMap<SegmentList>>,
     is_read: Cell<bool>,
@@ -65,6 +69,7 @@ impl<R: Runtime> SegmentLists<R> {
             lifecycle: Rc::clone(&common.lifecycle),
             partitions: Rc::clone(&common.partitions),
             high_watermarks: Rc::clone(high_watermarks),
+            in_files: RefCell::default(),
             lists: RefCell::default(),
             is_read: Cell::default(),
             is_complete: Cell::default(),
@@ -77,11 +82,15 @@ impl<R: Runtime> SegmentLists<R> {
         })
     }
 
-    /// Adds a list, unless the known list of the partition has the same rank or a higher one.
-    fn add(&self, id: PartitionId, list: SegmentList) {
+    /// Copies a partition's list from the files, before its entry is first read or changed. A known list with the same rank or
+    /// a higher one stays.
+    fn claim(&self, id: PartitionId) {
+        let mut in_files = self.in_files.borrow_mut();
+        let found = in_files.as_mut().and_then(|files| files.claim(id)?.of(id, self.options.shard));
+        let Some(list) = found.filter(|_| !self.is_reset(id)) else { return };
         let mut lists = self.lists.borrow_mut();
         if lists.get(&id).is_none_or(|known| known.rank() < list.rank()) {
-            lists.insert(id, list);
+            lists.insert(id, list.clone());
         }
     }
 
@@ -92,18 +101,22 @@ impl<R: Runtime> SegmentLists<R> {
 
     /// Drops the lists of partitions that this shard does not have, now that it knows its own.
     pub(crate) fn keep_only(&self, is_here: impl Fn(PartitionId) -> bool) {
+        self.partitions.ids().for_each(|id| self.claim(id));
+        self.in_files.take();
         self.lists.borrow_mut().retain(|id, _| is_here(id));
         self.is_complete.set(true);
     }
 
     /// Drops the list of a partition that was loaded: its log in memory is newer.
     pub(crate) fn is_loaded(&self, id: PartitionId) {
+        self.claim(id);
         self.lists.borrow_mut().remove(&id);
     }
 
     /// Remembers the rewrite number of a listed log that is loaded without reading its directory. Its next list would
     /// not fit the directory otherwise, and a load could check only the first segment.
     pub(crate) fn keep_rewrite(&self, id: PartitionId) {
+        self.claim(id);
         if let Some(list) = self.lists.borrow().get(&id).filter(|list| list.rewrite != 0) {
             self.rewrites.borrow_mut().get_or_insert_with(id, || list.rewrite);
         }
@@ -111,6 +124,7 @@ impl<R: Runtime> SegmentLists<R> {
 
     /// Drops what is known of a replica whose files are gone: if there is another one, it is reset.
     pub(crate) fn forget(&self, id: PartitionId) {
+        self.claim(id);
         self.lists.borrow_mut().remove(&id);
         self.rewrites.borrow_mut().remove(&id);
         self.reset_count.set(self.reset_count.get() + 1);
@@ -132,48 +146,27 @@ impl<R: Runtime> SegmentLists<R> {
         format!("shard-{:04}", self.options.shard)
     }
 
-    /// Reads the lists of this shard's partitions, once. Ignores files that it cannot read: their partitions are
-    /// accepted as they are.
+    /// Reads the lists of this shard's partitions, once.
     async fn read_locked(&self) {
         if self.is_read.get() {
             return;
         }
         let dir = self.dir();
-        let mut entries = self.rt.list_dir(&dir).await.unwrap_or_else(|error| {
-            if error.kind != IoErrorKind::NotFound {
-                tracing::warn!(%error, "failed to list the segment lists; partitions will not be checked for missing segments");
-            }
-            Vec::new()
-        });
-        // This shard's file comes first: of two lists with the same rank, its own is newer.
-        let own = self.file_name();
-        entries.sort_by_key(|entry| entry.name != own);
-        // Ignores an unfinished file that a crash left behind.
-        let is_list = |name: &str| name.strip_prefix("shard-").is_some_and(|n| n.bytes().all(|b| b.is_ascii_digit()));
-        for entry in entries.iter().filter(|e| is_list(&e.name)) {
-            let path = dir.join(&entry.name);
-            let file = self.rt.read_file(&path).await;
-            let Some(lists) = file.as_ref().ok().and_then(|file| decode(file)) else {
-                let why = file.err().map_or_else(|| "checksum mismatch".to_owned(), |error| error.to_string());
-                tracing::warn!(path = %path.display(), why, "failed to read a segment list; its partitions will not be checked for missing segments");
-                continue;
-            };
-            for (id, list) in lists {
-                // The first partitions are loaded while others are still being assigned.
-                let is_needed = self.partitions.contains(id) || !self.is_complete.get();
-                if is_needed && !self.is_reset(id) {
-                    self.add(id, list);
-                }
-                self.rt.yield_if_due().await;
-            }
-        }
+        let read = ListsInFiles::read(&self.rt, &dir);
+        let in_files = self.options.startup_reads.get(&self.rt, (&dir, self.options.shard), read).await;
+        self.in_files.replace(Some(Unclaimed::new(in_files)));
         for id in self.partitions.ids() {
+            self.claim(id);
             // A log in memory is newer than its list.
             if self.partitions.get(id).is_some_and(|partition| partition.is_ready()) {
                 self.keep_rewrite(id);
                 self.is_loaded(id);
             }
             self.rt.yield_if_due().await;
+        }
+        // The first partitions are loaded while others are still being assigned.
+        if self.is_complete.get() {
+            self.in_files.take();
         }
         self.is_read.set(true);
     }
@@ -187,6 +180,7 @@ impl<R: Runtime> SegmentLists<R> {
 
     /// Adds the list of a partition that came from another shard.
     pub(crate) fn insert(&self, id: PartitionId, list: Option<SegmentList>) {
+        self.claim(id);
         if let Some(list) = list {
             self.lists.borrow_mut().insert(id, list);
         }
@@ -261,6 +255,14 @@ impl<R: Runtime> SegmentLists<R> {
         }
         let written = async {
             self.read_locked().await;
+            // While partitions are being assigned, any list may be one that this shard's file must keep.
+            let in_files = self.in_files.borrow().as_ref().map(Unclaimed::contents);
+            if let Some(in_files) = in_files {
+                for id in walk(|last| in_files.best.after(last)) {
+                    self.claim(id);
+                    self.rt.yield_if_due().await;
+                }
+            }
             let mut lists = Encoder::with_capacity(self.partitions.len());
             // One walk through both, because partitions may be assigned during its pauses.
             let after = |last| self.partitions.after(last).into_iter().chain(self.after(last)).min();
@@ -305,6 +307,7 @@ impl<R: Runtime> SegmentLists<R> {
 
     /// Returns the saved list of a partition that is not loaded.
     pub(crate) fn saved(&self, id: PartitionId) -> Option<SegmentList> {
+        self.claim(id);
         self.lists.borrow().get(&id).cloned()
     }
 
@@ -314,10 +317,76 @@ impl<R: Runtime> SegmentLists<R> {
     }
 }
 
+/// The lists in the files of all shards.
+#[derive(Debug, Default)]
+struct ListsInFiles {
+    /// For each partition, the first list with the highest rank.
+    best: IdMap<SegmentList>,
+    /// Lists that had the same rank as an earlier one, with the shard of their file.
+    ties: BTreeMap<(PartitionId, u16), SegmentList>,
+}
+
+impl ListsInFiles {
+    /// Ignores files that it cannot read: their partitions are accepted as they are.
+    async fn read<R: Runtime>(rt: &R, dir: &Path) -> Self {
+        let entries = rt.list_dir(dir).await.unwrap_or_else(|error| {
+            if error.kind != IoErrorKind::NotFound {
+                tracing::warn!(%error, "failed to list the segment lists; partitions will not be checked for missing segments");
+            }
+            Vec::new()
+        });
+        let mut found = Self::default();
+        for entry in entries {
+            // Ignores an unfinished file that a crash left behind.
+            let Some(shard) = entry.name.strip_prefix("shard-").and_then(|n| n.parse().ok()) else { continue };
+            let path = dir.join(&entry.name);
+            let file = rt.read_file(&path).await;
+            let Some(lists) = file.as_ref().ok().and_then(|file| decode(file)) else {
+                let why = file.err().map_or_else(|| "checksum mismatch".to_owned(), |error| error.to_string());
+                tracing::warn!(path = %path.display(), why, "failed to read a segment list; its partitions will not be checked for missing segments");
+                continue;
+            };
+            for (id, list) in lists {
+                found.add(id, shard, list);
+                rt.yield_if_due().await;
+            }
+        }
+        found
+    }
+
+    fn add(&mut self, id: PartitionId, shard: u16, list: SegmentList) {
+        match self.best.get(&id).map(|best| list.rank().cmp(&best.rank())) {
+            None | Some(Ordering::Greater) => self.best.insert(id, list),
+            Some(Ordering::Equal) => drop(self.ties.insert((id, shard), list)),
+            Some(Ordering::Less) => {}
+        }
+    }
+
+    /// Returns the list that counts for a shard. Of two lists with the same rank, its own is newer.
+    fn of(&self, id: PartitionId, shard: u16) -> Option<&SegmentList> {
+        let best = self.best.get(&id)?;
+        Some(self.ties.get(&(id, shard)).filter(|own| own.rank() == best.rank()).unwrap_or(best))
+    }
+}
+
 /// Removes the lists of all shards. Each partition is taken as it is found, until there are new ones.
 pub(crate) async fn remove_lists<R: Runtime>(rt: &R, data_dir: &Path) -> IoResult<()> {
     match rt.remove_dir_all(&data_dir.join(DIRECTORY)).await {
         Err(error) if error.kind == IoErrorKind::NotFound => Ok(()),
         removed => removed,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_highest_rank_counts_and_then_the_own_file() {
+        let (id, mut files) = (PartitionId::default(), ListsInFiles::default());
+        for (shard, end) in [(0, 5), (1, 5), (2, 9), (3, 9), (4, 7)] {
+            files.add(id, shard, SegmentList { end, rewrite: shard.into(), ..SegmentList::default() });
+        }
+        assert_eq!([0, 1, 2, 3, 4].map(|shard| files.of(id, shard).expect("listed").rewrite), [2, 2, 2, 3, 2]);
     }
 }

@@ -68,17 +68,21 @@ impl<R: Runtime> Compactor<R> {
         found: &Assessment,
         generation: u64,
     ) -> Result<(), CleanError> {
-        let job = self.begin(partition, found, generation).await?;
-        match self.clean_segments(&job).await {
+        let mut job = self.begin(partition, found, generation).await?;
+        let records = job.first_uncleanable.saturating_sub(job.first_dirty).max(1) as u64;
+        let (_loan, map) = self.borrow_map(&job, records).await?;
+        // The time for which tombstones stay must not include the wait.
+        job.now_ms = self.rt.wall_ms();
+        match self.clean_segments(&job, map).await {
             // A file could not be read or written because the partition changed meanwhile.
             Err(CleanError::Uncleanable(_)) if self.check_still_valid(&job).is_err() => Err(CleanError::Changed),
             other => other,
         }
     }
 
-    async fn clean_segments(self: &Rc<Self>, job: &Job) -> Result<(), CleanError> {
+    async fn clean_segments(self: &Rc<Self>, job: &Job, mut map: OffsetMap) -> Result<(), CleanError> {
         let partition = &job.partition;
-        let (map, mapped_end) = self.fill_map(job).await?;
+        let mapped_end = self.fill_map(job, &mut map).await?;
         let count = job.segments.partition_point(|s| s.base < mapped_end);
         let end = job.segments.get(count).map_or(job.first_uncleanable, |s| s.base);
         let retention = Retention {
@@ -172,15 +176,8 @@ impl<R: Runtime> Compactor<R> {
         })
     }
 
-    /// Reads the keys of the dirty part into a map. Returns the map and the end offset of the part that it covers.
-    async fn fill_map(&self, job: &Job) -> Result<(OffsetMap, i64), CleanError> {
-        let (bytes, load_factor) = {
-            let options = self.settings.borrow();
-            (options.dedupe_buffer_bytes, options.load_factor)
-        };
-        let records = job.first_uncleanable.saturating_sub(job.first_dirty).max(1) as u64;
-        let seed = (self.rt.next_u64(), self.rt.next_u64());
-        let mut map = OffsetMap::new(bytes, load_factor, records, seed);
+    /// Reads the keys of the dirty part into a map. Returns the end offset of the part that it covers.
+    async fn fill_map(&self, job: &Job, map: &mut OffsetMap) -> Result<i64, CleanError> {
         // Skip records of aborted transactions: they do not replace older records with the same key.
         let mut transactions = Transactions::new(job.aborted.iter().copied());
         let first = job.segments.partition_point(|s| s.base <= job.first_dirty).saturating_sub(1);
@@ -196,12 +193,12 @@ impl<R: Runtime> Compactor<R> {
                 if aborted || header.is_control() || header.last_offset().0 < job.first_dirty {
                     continue;
                 }
-                if let Some(end) = self.read_keys(job, &header, &bytes, &mut map).await? {
-                    return Ok((map, end));
+                if let Some(end) = self.read_keys(job, &header, &bytes, map).await? {
+                    return Ok(end);
                 }
             }
         }
-        Ok((map, job.first_uncleanable))
+        Ok(job.first_uncleanable)
     }
 
     /// Reads the keys of one batch into the map. If the map is full, returns the offset up to which it covers the log.
@@ -257,7 +254,7 @@ impl<R: Runtime> Compactor<R> {
                 }
                 let written = writer.push(&header, &bytes).await.map_err(|e| self.cleaned_write_failed(job, e))?;
                 self.counters.count(|s| s.compaction_written_bytes += written as u64);
-                self.throttle(written).await;
+                self.throttle(job, written).await?;
             }
         }
         let aborted = self.write_cleaned_txn_index(job, segments, &transactions.take_kept()).await?;
@@ -369,9 +366,9 @@ impl<R: Runtime> Compactor<R> {
         let mut read = 0;
         let batch = reader.next(&mut read).await;
         self.counters.count(|s| s.compaction_read_bytes += read as u64);
-        self.throttle(read).await;
+        self.throttle(job, read).await?;
         self.rt.yield_if_due().await;
-        // Not earlier: the throttle may take a minute, and the caller may create a file next.
+        // Not earlier: other tasks may have run, and the caller may create a file next.
         self.check_still_valid(job)?;
         if batch.is_err() {
             self.damage.read_has_failed(&job.partition, reader.expected, false);

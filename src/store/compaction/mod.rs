@@ -5,6 +5,7 @@
 //! | `mod` | chooses the next partition and when to check it; sets aside partitions that cannot be cleaned |
 //! | `clean` | cleans one partition: fills the offset map, copies the segments |
 //! | `files` | reads the batches of a segment, writes a cleaned segment |
+//! | `limits` | waits for the memory and the rate that all cleaners of the node share |
 //! | `on_demand` | compaction on request |
 //! | `swap` | replaces old segments with the cleaned one |
 //!
@@ -12,6 +13,7 @@
 
 mod clean;
 mod files;
+mod limits;
 mod on_demand;
 mod swap;
 
@@ -30,13 +32,14 @@ use crate::recovery::Loader;
 use crate::retention::Retention;
 use crate::segment_locks::SegmentLocks;
 use crate::segments::SegmentWriter;
+use crate::shared::shared_cleaner::SharedCleaner;
 use crate::types::{CleanerOptions, StoreError};
 use coreline_io::{IoErrorKind, Monotonic, Runtime};
 use coreline_pure::log::compaction::{Assessment, CleaningRules, LogView, SegmentView, assess, choose};
 use coreline_pure::log::index::{OFFSET_ENTRY_LEN, TIME_ENTRY_LEN};
 use coreline_pure::log::log_config::LogConfig;
 use futures_util::future::select;
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
@@ -79,8 +82,7 @@ pub(crate) struct Compactor<R: Runtime> {
     loader: Rc<Loader<R>>,
     retention: Rc<Retention<R>>,
     settings: RefCell<CleanerOptions>,
-    /// When the throttle allows the next read or write.
-    free_at: Cell<Monotonic>,
+    shared: SharedCleaner,
 }
 
 impl<R: Runtime> Compactor<R> {
@@ -112,7 +114,7 @@ impl<R: Runtime> Compactor<R> {
             loader: Rc::clone(loader),
             retention: Rc::clone(retention),
             settings: RefCell::new(common.options.cleaner.clone()),
-            free_at: Cell::default(),
+            shared: common.options.shared_cleaner.clone(),
         })
     }
 
@@ -337,18 +339,6 @@ impl<R: Runtime> Compactor<R> {
                 );
                 self.cleaner_queue.mark_uncleanable(partition.id, why);
             }
-        }
-    }
-
-    /// Waits until `bytes` more may be read or written (`log.cleaner.io.max.bytes.per.second`).
-    async fn throttle(&self, bytes: usize) {
-        let rate = self.settings.borrow().bytes_per_second;
-        let now = self.rt.now();
-        let from = self.free_at.get().max(now);
-        self.free_at.set(from.plus(Duration::from_secs_f64((bytes as f64 / rate).clamp(0.0, 60.0))));
-        let wait = from.since(now);
-        if !wait.is_zero() {
-            self.rt.sleep(wait).await;
         }
     }
 

@@ -33,6 +33,7 @@
 //! | `compaction` | the same for compacted topics |
 //! | `compaction_rounds` | what compaction may remove, compared with a model |
 //! | `compaction_on_demand` | the answers to a request for a compaction |
+//! | `shared_cleaner` | stores that share the memory and the rate for compaction |
 //! | `compacted_replicas` | replicas that copy a compacted log |
 //! | `txn` | transactions |
 //! | `txn_simulation`, `txn_compaction` | transactions over crashes and compactions |
@@ -69,6 +70,7 @@ mod replica_simulation;
 mod replicas;
 mod retention;
 mod sealed_indexes;
+mod shared_cleaner;
 mod short_logs;
 mod simulation;
 mod states;

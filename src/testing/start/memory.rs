@@ -75,3 +75,16 @@ fn a_flood_of_unfinished_requests_stays_within_the_limit_and_delays_nobody() {
     drop(flood);
     node.stop();
 }
+
+#[test]
+fn a_test_can_run_more_shards_than_cores() {
+    let dir = directory();
+    let node = Node::start(dir.path(), &["coreline.cores=1", "coreline.test.shards=5"]);
+    node.ok(&["topic", "create", "t", "--partitions", "5"], "");
+    node.ok(&["produce", "t", "--partition", "4"], "a\n");
+    assert!(node.ready.contains(" cores=5 "), "{}", node.ready);
+    node.kill();
+    let node = Node::start(dir.path(), &["coreline.cores=1", "coreline.test.shards=3"]);
+    assert_eq!(node.values("t"), ["a"]);
+    node.stop();
+}

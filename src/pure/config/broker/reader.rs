@@ -8,6 +8,7 @@ use crate::config::broker_defaults::BROKER_KEYS;
 use crate::config::group::validate_broker;
 use crate::config::http_listener::{self, HttpListener, knows_clients, read_certificate};
 use crate::config::listeners::{Endpoint, Listener, ListenerSettings, Listeners, read_listeners};
+use crate::config::memory_plan::REPLICA_FETCH_MAX;
 use crate::config::quorum::{QuorumConfig, QuorumSettings, read_quorum};
 use crate::config::reload::Reloads;
 use crate::config::security_keys::security_default;
@@ -27,6 +28,8 @@ pub(super) const LOGIN: &str = "sasl.jaas.config";
 /// These choose a validator of access tokens by its name.
 const TOKEN_HANDLERS: [&str; 2] =
     ["oauthbearer.sasl.server.callback.handler.class", "sasl.server.callback.handler.class"];
+
+const TEST_SHARDS: &str = "coreline.test.shards";
 
 /// Returns values as they are set, or their defaults.
 pub(super) struct Reader<'a> {
@@ -96,6 +99,7 @@ impl Reader<'_> {
             to_brokers,
             to_controllers,
             cores: if quorum.is_broker { self.cores()? } else { self.cores()?.first() },
+            test_shards: self.value(TEST_SHARDS).filter(|_| quorum.is_broker).map(|_| self.size(TEST_SHARDS)),
             quorum,
             host: host.address.clone().unwrap_or_else(|| "localhost".to_owned()),
             rack: self.text("broker.rack").filter(|rack| !rack.is_empty()),
@@ -109,6 +113,7 @@ impl Reader<'_> {
             connections_max: self.size("max.connections"),
             connections_possible: usize::MAX,
             controller_connections_max: usize::MAX,
+            peer_connections_max: usize::MAX,
             connection_idle_ms: positive(self.integer("connections.max.idle.ms")),
             queued_request_bytes: queued,
             fetch_bytes_max: self.size("fetch.max.bytes"),
@@ -149,6 +154,8 @@ impl Reader<'_> {
             refuses_truncation: true,
             unflushed_bytes: self.size("coreline.unflushed.bytes"),
             dedupe_bytes_planned: None,
+            dedupe_buffers_planned: 1,
+            replica_fetch_bytes: REPLICA_FETCH_MAX as usize,
             open_files: self.size("coreline.open.files"),
             huge_code: self.text("coreline.huge.code").as_deref() == Some("on"),
             latency: self.text("coreline.latency").as_deref() == Some("on"),

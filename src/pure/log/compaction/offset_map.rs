@@ -9,6 +9,7 @@ use std::hash::Hasher;
 /// Bytes of an entry.
 pub const ENTRY_BYTES: usize = size_of::<Entry>();
 const _: () = assert!(ENTRY_BYTES == 24);
+const LOAD_FACTOR_MIN: f64 = 0.01;
 
 /// The hash of a key, and the offset after its last one. An empty entry is all zeros: the allocator has such memory at
 /// once, while filling a large map would hold up the core.
@@ -30,11 +31,16 @@ impl OffsetMap {
     /// (`log.cleaner.io.buffer.load.factor`). There is always room for two keys, so that each cleaning makes progress.
     #[must_use]
     pub fn new(bytes: usize, load_factor: f64, records: u64, seed: (u64, u64)) -> Self {
-        let factor = load_factor.clamp(0.01, 1.0);
-        let wanted = ((records as f64 / factor) as u64).saturating_add(2);
-        let slots = (bytes / ENTRY_BYTES).min(usize::try_from(wanted).unwrap_or(usize::MAX)).max(3);
-        let used_max = ((slots as f64 * factor) as usize).clamp(2, slots - 1);
+        let slots = Self::bytes_needed(bytes, load_factor, records) / ENTRY_BYTES;
+        let used_max = ((slots as f64 * load_factor.clamp(LOAD_FACTOR_MIN, 1.0)) as usize).clamp(2, slots - 1);
         Self { entries: vec![[0; 3]; slots], used: 0, used_max, seed }
+    }
+
+    /// The memory that [`Self::new`] takes with these arguments, in bytes.
+    #[must_use]
+    pub fn bytes_needed(bytes: usize, load_factor: f64, records: u64) -> usize {
+        let wanted = ((records as f64 / load_factor.clamp(LOAD_FACTOR_MIN, 1.0)) as u64).saturating_add(2);
+        (bytes / ENTRY_BYTES).min(usize::try_from(wanted).unwrap_or(usize::MAX)).max(3) * ENTRY_BYTES
     }
 
     /// Number of keys.

@@ -1,0 +1,47 @@
+//! Keeps a cleaning within the memory and the rate that [all cleaners of the node share](crate::SharedCleaner).
+//!
+//! Both waits may be long. They end as soon as the cleaning is outdated, because deletions and moves wait for it.
+
+use crate::compaction::clean::Job;
+use crate::compaction::{CleanError, Compactor};
+use crate::shared::shared_cleaner::Loan;
+use coreline_io::Runtime;
+use coreline_pure::log::compaction::OffsetMap;
+use std::time::Duration;
+
+/// How often a waiting cleaner checks whether it may go on, or must give up.
+const CHECKED_EVERY: Duration = Duration::from_millis(20);
+/// The longest time for which one read or write uses the rate, however low that is.
+const COST_SECONDS_MAX: f64 = 60.0;
+
+impl<R: Runtime> Compactor<R> {
+    /// Waits for the memory of a map for `records` records. The loan must outlive the map.
+    pub(super) async fn borrow_map(&self, job: &Job, records: u64) -> Result<(Loan, OffsetMap), CleanError> {
+        let options = self.settings.borrow().clone();
+        let (buffer, load_factor) = (options.dedupe_buffer_bytes, options.load_factor);
+        let bytes = OffsetMap::bytes_needed(buffer, load_factor, records);
+        let loan = self.shared.request(bytes, buffer.saturating_mul(options.dedupe_buffers));
+        while !loan.is_granted() {
+            self.rt.sleep(CHECKED_EVERY).await;
+            self.check_still_valid(job)?;
+        }
+        let seed = (self.rt.next_u64(), self.rt.next_u64());
+        Ok((loan, OffsetMap::new(buffer, load_factor, records, seed)))
+    }
+
+    /// Counts `bytes` that were read or written, and waits until the rate allows more
+    /// (`log.cleaner.io.max.bytes.per.second`).
+    pub(super) async fn throttle(&self, job: &Job, bytes: usize) -> Result<(), CleanError> {
+        let rate = self.settings.borrow().bytes_per_second;
+        let cost = Duration::from_secs_f64((bytes as f64 / rate).clamp(0.0, COST_SECONDS_MAX));
+        if cost.is_zero() {
+            return Ok(());
+        }
+        let until = self.shared.book(self.rt.now(), cost);
+        while self.rt.now() < until {
+            self.rt.sleep(until.since(self.rt.now()).min(CHECKED_EVERY)).await;
+            self.check_still_valid(job)?;
+        }
+        Ok(())
+    }
+}
