@@ -7,14 +7,15 @@ use super::handlers::{api_versions, support::controller_apis};
 use super::net::request_memory::Reservation;
 use super::net::timeline::{CurrentRequest, RequestClient, RequestTimeline};
 use super::net::{Close, Handled, RequestContext, Service, Session, TimedResponse};
-use bytes::{Bytes, BytesMut};
+use bytes::{BufMut, Bytes, BytesMut};
 use coreline_io::{Runtime, TaskGroup};
 use coreline_pure::controller::node_messages::{self, NodeResponse};
 use coreline_pure::controller::{ClusterImage, CommandError};
 use coreline_pure::error_code::ErrorCode;
 use coreline_pure::latency::Stage;
+use coreline_pure::protocol::frame::{begin_response, finish_response};
 use coreline_pure::protocol::node_call::{NodeCallRequest, NodeCallResponse};
-use coreline_pure::protocol::{ApiKey, codec};
+use coreline_pure::protocol::{ApiKey, Request, ResponseFrame, codec};
 use coreline_pure::security::Resource;
 use coreline_pure::security::acl::Operation;
 use std::cell::Cell;
@@ -25,6 +26,16 @@ use std::time::Duration;
 const STARTED_WITHIN: Duration = Duration::from_secs(5);
 /// The pause before the next look whether the controller has started.
 const LOOK_AGAIN: Duration = Duration::from_millis(50);
+
+/// Encodes a [`NodeCallResponse`] without a copy of the second part of its message.
+fn encode_response(request: &Request, [first, second]: [Bytes; 2]) -> ResponseFrame {
+    let mut buf = begin_response(request.api, 0, request.header.correlation_id, 4 + first.len());
+    // A frame that is too large for its size field is not sent.
+    buf.put_i32(i32::try_from(first.len() + second.len()).unwrap_or(i32::MAX));
+    buf.put_slice(&first);
+    finish_response(&mut buf, second.len());
+    ResponseFrame { parts: [buf.freeze(), second].into_iter().filter(|part| !part.is_empty()).collect() }
+}
 
 /// Handles the requests of a controller listener.
 #[derive(Debug)]
@@ -60,12 +71,13 @@ impl<R: Runtime> ControllerService<R> {
         }
         let (runtime, controller) = (self.runtime.clone(), Rc::clone(&self.controller));
         // Started now, so that commands of one node are committed together.
-        let answer =
-            self.runtime.spawn(TaskGroup::Cluster, "node call", async move { controller.answer(message).await });
+        let answer = self
+            .runtime
+            .spawn(TaskGroup::Cluster, "node call", async move { controller.answer_in_parts(message).await });
         Ok(Handled::Pending(Box::pin(async move {
-            let message = answer.await.map_err(Close::because)?;
+            let parts = answer.await.map_err(Close::because)?;
             timeline.mark_now(Stage::Wait, || runtime.now().nanos);
-            let frame = codec::encode(&request, &NodeCallResponse { message });
+            let frame = encode_response(&request, parts);
             Ok(TimedResponse { frame, timeline })
         })))
     }

@@ -9,6 +9,7 @@ use coreline_pure::controller::raft_node::{Input, RaftNode};
 use coreline_pure::controller::raft_wire::decode_message;
 use coreline_pure::controller::{Command, CommandError};
 use coreline_pure::error_code::ErrorCode;
+use raft::eraftpb::Message;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -18,9 +19,14 @@ impl<R: Runtime> Controller<R> {
     /// # Errors
     /// The message cannot be read. The connection should be closed.
     pub async fn answer(self: &Rc<Self>, message: Bytes) -> Result<Bytes, String> {
+        Ok(self.answer_in_parts(message).await?.concat().into())
+    }
+
+    /// Answers as [`Self::answer`] does, without a copy of a snapshot: see [`node_messages::encode_in_parts`].
+    pub(crate) async fn answer_in_parts(self: &Rc<Self>, message: Bytes) -> Result<[Bytes; 2], String> {
         let (request, attachments) = match node_messages::decode::<NodeRequest>(message) {
             Ok(decoded) => decoded,
-            Err(error) if error.newer => return Ok(node_messages::encode(&self.refuse_unknown(), &[])),
+            Err(error) if error.newer => return Ok(node_messages::encode_in_parts(&self.refuse_unknown(), None)),
             Err(error) => return Err(error.to_string()),
         };
         let (ours, theirs) = (self.cluster_id(), request.cluster_id());
@@ -31,10 +37,10 @@ impl<R: Runtime> Controller<R> {
                 self.config.node_id
             );
             let refused = NodeResponse::Refused(CommandError::new(ErrorCode::InconsistentClusterId, message));
-            return Ok(node_messages::encode(&refused, &[]));
+            return Ok(node_messages::encode_in_parts(&refused, None));
         }
-        let (response, attachments) = self.answer_request(request, attachments).await;
-        Ok(node_messages::encode(&response, &attachments))
+        let (response, attached) = self.answer_request(request, attachments).await;
+        Ok(node_messages::encode_in_parts(&response, attached.as_ref()))
     }
 
     /// Returns the answer to a message, or a command, that only newer versions know.
@@ -51,12 +57,12 @@ impl<R: Runtime> Controller<R> {
         self: &Rc<Self>,
         request: NodeRequest,
         attachments: Vec<Bytes>,
-    ) -> (NodeResponse, Vec<Bytes>) {
+    ) -> (NodeResponse, Option<Message>) {
         if let NodeRequest::Find { .. } = request {
-            return (NodeResponse::Found(self.view()), Vec::new());
+            return (NodeResponse::Found(self.view()), None);
         }
         if self.replica.get().is_none() {
-            return (NodeResponse::NotLeader(self.view()), Vec::new());
+            return (NodeResponse::NotLeader(self.view()), None);
         }
         let response = match request {
             NodeRequest::Raft { sender, committed, .. } => {
@@ -67,12 +73,12 @@ impl<R: Runtime> Controller<R> {
             }
             NodeRequest::Fetch { observer, next, stored, wait_ms, .. } => {
                 if let Some(refusal) = self.refuse_observer(&observer, next).await {
-                    return (NodeResponse::Refused(refusal), Vec::new());
+                    return (NodeResponse::Refused(refusal), None);
                 }
                 let wait = Duration::from_millis(wait_ms);
                 return match self.serve_observer(observer, (next, stored), wait).await {
-                    Some(message) => (NodeResponse::Fetched, message.into_iter().collect()),
-                    None => (NodeResponse::NotLeader(self.view()), Vec::new()),
+                    Some(message) => (NodeResponse::Fetched, message),
+                    None => (NodeResponse::NotLeader(self.view()), None),
                 };
             }
             NodeRequest::Submit { command, ticket, .. } => self.answer_submit(command, ticket).await,
@@ -90,7 +96,7 @@ impl<R: Runtime> Controller<R> {
             }
             NodeRequest::Find { .. } => unreachable!("answered above"),
         };
-        (response, Vec::new())
+        (response, None)
     }
 
     /// Gives messages to Raft. It can do without one that only newer versions know: what matters is sent again.

@@ -142,8 +142,7 @@ impl Here {
 
     /// Returns the partitions of a topic that the shard owns.
     fn partitions_of(self, topic: &TopicImage) -> impl Iterator<Item = (PartitionId, &PartitionImage)> {
-        let numbered = topic.partitions.iter().enumerate().map(|(index, p)| (topic.partition_id(index), p));
-        numbered.filter(move |(_, partition)| self.owns(partition))
+        topic.partitions_on(self.node, self.shard.0, self.shards)
     }
 }
 

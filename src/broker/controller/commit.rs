@@ -91,7 +91,11 @@ impl<R: Runtime> Controller<R> {
             if batch.is_empty() {
                 return;
             }
-            let Evaluated { records, encoded, image, outcomes, lost } = self.evaluate(&base, &batch);
+            let Evaluated { records, encoded, image, outcomes, lost } = self.evaluate(&base, &batch).await;
+            // Another leader may have changed the metadata during a pause.
+            if replica.image().index != base.index {
+                continue;
+            }
             self.commands.put_back(batch.split_off(outcomes.len()));
             if records.is_empty() {
                 if !replica.still_leads().await {
@@ -172,10 +176,36 @@ impl<R: Runtime> Controller<R> {
     }
 
     /// Evaluates commands in order, as many as fit into an entry.
-    fn evaluate(&self, base: &ClusterImage, batch: &[Waiting]) -> Evaluated {
+    async fn evaluate(&self, base: &ClusterImage, batch: &[Waiting]) -> Evaluated {
         let (outcomes, lost) = (Vec::with_capacity(batch.len()), LostRecords::default());
         let mut done = Evaluated { records: Vec::new(), encoded: BytesMut::new(), image: base.clone(), outcomes, lost };
         done.add(self.first_users.missing_in(base));
+        self.note_log_reports(base, batch);
+        let elections = self.election_settings();
+        for waiting in batch {
+            // When all brokers start, a batch has dozens of commands that each look at all partitions. Meanwhile, this core
+            // must send the heartbeats of Raft and serve its clients.
+            self.runtime.yield_if_due().await;
+            let Work::Command(command) = &waiting.work else { unreachable!("voters change alone") };
+            let (records, outcome) =
+                self.with_context(base, elections, |context| self.evaluate_one(&done.image, command, context));
+            self.note_session(command, &outcome);
+            done.add(records);
+            done.outcomes.push(outcome);
+            if done.encoded.len() >= ENTRY_BYTES {
+                break;
+            }
+        }
+        done
+    }
+
+    /// Calls `evaluate` with what this node knows besides the metadata.
+    fn with_context<T>(
+        &self,
+        base: &ClusterImage,
+        elections: ElectionSettings,
+        evaluate: impl FnOnce(&mut Context<'_>) -> T,
+    ) -> T {
         let mut random = || self.runtime.next_u64();
         let now = self.now();
         let is_alive = |id: BrokerId| self.sessions.borrow().is_alive(id, now);
@@ -188,13 +218,12 @@ impl<R: Runtime> Controller<R> {
             self.sessions.borrow().salvaged_end((id, epoch), partition, now)
         };
         let disk_of = |id: BrokerId| self.disk_of(id);
-        self.note_log_reports(base, batch);
         let reports = self.log_reports.borrow();
         let mut context = Context {
             num_partitions: self.config.num_partitions,
             replication_factor: self.config.default_replication_factor,
             delete_topics: self.config.delete_topics,
-            elections: self.election_settings(),
+            elections,
             random: &mut random,
             is_alive: &is_alive,
             is_running: &is_running,
@@ -205,17 +234,7 @@ impl<R: Runtime> Controller<R> {
             standing_of: &|id| self.standing_of(id),
             comparison: self.config.compares_logs.then_some(Comparison { reports: &reports, now }),
         };
-        for waiting in batch {
-            let Work::Command(command) = &waiting.work else { unreachable!("voters change alone") };
-            let (records, outcome) = self.evaluate_one(&done.image, command, &mut context);
-            self.note_session(command, &outcome);
-            done.add(records);
-            done.outcomes.push(outcome);
-            if done.encoded.len() >= ENTRY_BYTES {
-                break;
-            }
-        }
-        done
+        evaluate(&mut context)
     }
 
     /// Returns this node's own settings about leaders.

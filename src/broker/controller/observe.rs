@@ -5,7 +5,6 @@
 use super::{Controller, with_advice};
 use crate::fatal::ExitReason;
 use crate::peers::PeerError;
-use bytes::Bytes;
 use coreline_io::Runtime;
 use coreline_pure::config::Endpoint;
 use coreline_pure::controller::CommandError;
@@ -13,11 +12,12 @@ use coreline_pure::controller::features::SupportedLevels;
 use coreline_pure::controller::node_messages::{NodeRequest, NodeResponse, Observer};
 use coreline_pure::controller::quorum_followers::Progress;
 use coreline_pure::controller::raft_node::{Input, RaftNode};
-use coreline_pure::controller::raft_wire::{decode_message, encode_message};
+use coreline_pure::controller::raft_wire::decode_message;
 use coreline_pure::controller::voters::Voter;
 use coreline_pure::error_code::ErrorCode;
 use futures_util::future::select;
 use futures_util::stream::{self, StreamExt};
+use raft::eraftpb::Message;
 use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
@@ -171,7 +171,7 @@ impl<R: Runtime> Controller<R> {
         observer: Observer,
         (next, stored): (u64, u64),
         wait: Duration,
-    ) -> Option<Option<Bytes>> {
+    ) -> Option<Option<Message>> {
         let replica = self.replica();
         let until = self.now() + wait.min(WAIT);
         if let Some(address) = &observer.controller {
@@ -184,11 +184,9 @@ impl<R: Runtime> Controller<R> {
                 return None;
             }
             // Without a snapshot nobody could tell a new node who the first voters were.
-            if !replica.raft(RaftNode::has_snapshot) {
-                replica.snapshot(&self.helpers).await;
-            }
+            replica.ensure_snapshot(&self.helpers).await;
             if let Some(message) = replica.raft(|node| node.message_for_observer(observer.id, next)) {
-                return Some(Some(encode_message(&message)));
+                return Some(Some(message));
             }
             let left = until.saturating_sub(self.now());
             if left.is_zero() {

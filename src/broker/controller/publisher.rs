@@ -170,6 +170,9 @@ fn image_between(old: &ClusterImage, new: &ClusterImage, node: BrokerId) -> Opti
             records.push(MetadataRecord::TopicDeleted { id: after.id });
             continue;
         }
+        if before.is_placed_as(after) {
+            continue;
+        }
         let partitions = returned(before, after, node, cores);
         if !partitions.is_empty() {
             records.push(MetadataRecord::PartitionsChanged { topic: after.id, partitions });

@@ -10,7 +10,7 @@ use super::unanswered_commands::UnansweredCommands;
 use crate::fatal::{ExitReason, FatalHandler};
 use bytes::Bytes;
 use coreline_io::Blocking;
-use coreline_io::sync::{Notify, OneshotReceiver, OneshotSender, oneshot};
+use coreline_io::sync::{Notify, OneshotReceiver, OneshotSender, Semaphore, oneshot};
 use coreline_pure::controller::raft_log::{SnapshotFile, encode_snapshot};
 use coreline_pure::controller::raft_node::{
     Effect, Input, NotLeader, Proposed, RaftNode, VoterChange, VoterChangeError,
@@ -78,6 +78,8 @@ pub(super) struct Replica {
     confirmed: Cell<u64>,
     /// True if older versions need a snapshot to read what was applied.
     needs_snapshot: Cell<bool>,
+    /// Held while the first snapshot is encoded.
+    first_snapshot: Rc<Semaphore>,
 }
 
 impl Replica {
@@ -97,6 +99,7 @@ impl Replica {
             questions: Cell::new(0),
             confirmed: Cell::new(0),
             needs_snapshot: Cell::new(false),
+            first_snapshot: Semaphore::new(1),
         })
     }
 
@@ -257,6 +260,16 @@ impl Replica {
         let (index, file, snapshot) = encoded.await.expect("a panic ends the process");
         let Some((entries, hard_state)) = self.node.borrow_mut().compact(snapshot) else { return };
         self.writer.replace(Compacted { index, file, entries, hard_state }).await;
+    }
+
+    /// Makes a snapshot if there is none. All nodes that join together wait for the same one.
+    pub(super) async fn ensure_snapshot(&self, helpers: &Blocking) {
+        if !self.raft(RaftNode::has_snapshot) {
+            let _turn = self.first_snapshot.acquire(1).await;
+            if !self.raft(RaftNode::has_snapshot) {
+                self.snapshot(helpers).await;
+            }
+        }
     }
 
     /// Returns true if older versions need a snapshot to read what was applied.

@@ -6,6 +6,7 @@ use super::partition_moves::run_move;
 use crate::Shard;
 use coreline_io::Runtime;
 use coreline_pure::controller::core_balancing::{BalanceRules, Balancer, Placed};
+use coreline_pure::controller::core_placement::spares_first_core;
 use coreline_shards::ShardId;
 use futures_util::future::join_all;
 use std::rc::Rc;
@@ -18,6 +19,9 @@ pub async fn run<R: Runtime>(shard: Rc<Shard<R>>, rules: BalanceRules) {
     }
     let interval = rules.interval;
     let mut balancer = Balancer::new(rules, shards);
+    if spares_first_core(&shard.image(), shard.node_id(), shard.shards) {
+        balancer.spare_first_core();
+    }
     loop {
         shard.runtime.sleep(interval).await;
         let Some(placed) = partition_loads(&shard).await else { return };

@@ -6,7 +6,7 @@ use super::leading::CHANGES_MAX;
 use coreline_io::Runtime;
 use coreline_pure::controller::elections::NO_LEADER;
 use coreline_pure::controller::log_comparison::{LogReport, ReportedLog};
-use coreline_pure::controller::{ClusterImage, Command, PartitionImage, TopicImage};
+use coreline_pure::controller::{ClusterImage, Command, PartitionImage};
 use coreline_pure::ids::{BrokerId, LeaderEpoch, PartitionId};
 use futures_util::future::select;
 use std::collections::BTreeSet;
@@ -21,6 +21,8 @@ const AGAIN: Duration = Duration::from_secs(1);
 /// The partitions of this shard of which this broker is an eligible replica.
 #[derive(Default)]
 struct Candidacies {
+    /// All of them.
+    eligible: BTreeSet<PartitionId>,
     /// This process was in their ISR. A broker leaves the ISR when it registers, so it has not restarted since.
     uninterrupted: BTreeSet<PartitionId>,
     /// The active controller lacks a report.
@@ -65,34 +67,27 @@ impl<R: Runtime> Replication<R> {
 
     async fn find_candidacies(&self, candidacies: &mut Candidacies, seen: &ClusterImage, image: &ClusterImage) {
         let me = self.shard.node_id();
-        let changes = image.changed_topics(seen);
-        if changes.iter().any(|(before, _)| before.is_some_and(|topic| image.topic_by_id(topic.id).is_none())) {
-            candidacies.uninterrupted.retain(|id| image.partition(*id).is_some());
-        }
-        // A new active controller has no reports.
-        let is_new_term = image.term != seen.term;
-        let topics: Vec<&TopicImage> = if is_new_term {
-            image.topics().map(|topic| &**topic).collect()
-        } else {
-            changes.into_iter().filter_map(|(_, after)| after).collect()
-        };
-        for topic in topics {
-            let earlier = seen.topic_by_id(topic.id).map_or(&[][..], |before| &before.partitions[..]);
-            for (at, partition) in topic.partitions.iter().enumerate() {
-                let (id, before) = (topic.partition_id(at), earlier.get(at));
-                if !partition.eligible.contains(&me) {
-                    candidacies.uninterrupted.remove(&id);
-                } else if self.shard.owns(partition) {
-                    if before.is_some_and(|before| before.isr.contains(&me)) {
-                        candidacies.uninterrupted.insert(id);
-                    }
-                    let awaited = awaited_in(partition, me);
-                    if awaited.is_some() && (is_new_term || awaited != before.and_then(|b| awaited_in(b, me))) {
-                        candidacies.due.insert(id);
-                    }
+        for topic in image.changed_topics(seen).into_iter().filter_map(|(_, after)| after) {
+            let earlier = seen.topic_by_id(topic.id);
+            for (id, partition) in self.own_partitions(topic).filter(|(_, p)| p.eligible.contains(&me)) {
+                let before = earlier.and_then(|before| before.partition(id.index.0));
+                candidacies.eligible.insert(id);
+                if before.is_some_and(|before| before.isr.contains(&me)) {
+                    candidacies.uninterrupted.insert(id);
+                }
+                let awaited = awaited_in(partition, me);
+                if awaited.is_some() && awaited != before.and_then(|before| awaited_in(before, me)) {
+                    candidacies.due.insert(id);
                 }
             }
             self.shard.runtime.yield_if_due().await;
+        }
+        let Candidacies { eligible, uninterrupted, due } = candidacies;
+        eligible.retain(|id| image.partition(*id).is_some_and(|p| p.eligible.contains(&me) && self.shard.owns(p)));
+        uninterrupted.retain(|id| eligible.contains(id));
+        // A new active controller has no reports.
+        if image.term != seen.term {
+            due.extend(eligible.iter().filter(|id| image.partition(**id).and_then(|p| awaited_in(p, me)).is_some()));
         }
     }
 

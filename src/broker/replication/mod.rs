@@ -78,6 +78,8 @@ pub struct Replication<R: Runtime> {
     fetchers: RefCell<BTreeMap<(LeaderCore, Purpose), Rc<Fetcher>>>,
     /// Partitions with another leader: where it is, and in which epoch.
     followed: RefCell<BTreeMap<PartitionId, (LeaderCore, LeaderEpoch)>>,
+    /// The other replicated partitions of this shard: they have no leader, or that one is fenced.
+    leaderless: RefCell<BTreeSet<PartitionId>>,
     /// Partitions whose log start is being moved to that of their leader.
     moving_starts: RefCell<BTreeSet<PartitionId>>,
     truncations: Rc<guarded_truncation::TruncationGuard>,
@@ -130,6 +132,7 @@ impl<R: Runtime> Replication<R> {
             fetch_connections: Cell::default(),
             fetchers: RefCell::default(),
             followed: RefCell::default(),
+            leaderless: RefCell::default(),
             moving_starts: RefCell::default(),
             truncations: Rc::default(),
             renewals: Rc::default(),
@@ -229,31 +232,57 @@ impl<R: Runtime> Replication<R> {
             && image.brokers == seen.brokers
             && image.broker_shards == seen.broker_shards
             && image.broker_configs == seen.broker_configs;
-        if !is_same {
-            for topic in image.topics() {
-                self.follow_topic(&image, topic).await;
+        for (before, after) in image.changed_topics(&seen) {
+            if let Some(after) = after {
+                self.follow_partitions(&image, after, self.own_partitions(after)).await;
+            }
+            if let Some(before) = before {
+                self.forget_partitions(before, after.filter(|after| after.id == before.id));
             }
         }
-        for (before, after) in image.changed_topics(&seen) {
-            if let Some(after) = after.filter(|_| is_same) {
-                self.follow_topic(&image, after).await;
+        if !is_same {
+            // Only the partitions of this shard: during a failover, every core of the cluster comes here.
+            for ids in self.replicated().chunk_by(|a, b| a.topic == b.topic) {
+                let Some(topic) = image.topic_by_id(ids[0].topic) else { continue };
+                let partitions = ids.iter().filter_map(|id| Some((*id, topic.partition(id.index.0)?)));
+                self.follow_partitions(&image, topic, partitions).await;
             }
-            let left =
-                before.into_iter().flat_map(|before| (0..before.partitions.len()).map(|at| before.partition_id(at)));
-            let is_gone = |id: &PartitionId| after.is_none_or(|after| after.id != id.topic);
-            left.filter(is_gone).for_each(|id| self.forget(id));
         }
         *self.seen.borrow_mut() = image;
     }
 
-    async fn follow_topic(self: &Rc<Self>, image: &ClusterImage, topic: &TopicImage) {
+    /// Returns the partitions of a topic that this shard owns.
+    fn own_partitions<'a>(
+        &self,
+        topic: &'a TopicImage,
+    ) -> impl Iterator<Item = (PartitionId, &'a PartitionImage)> + use<'a, R> {
+        let cores = u16::try_from(self.shard.shards).expect("shards are counted in 16 bits");
+        topic.partitions_on(self.shard.node_id(), self.shard.id.0, cores)
+    }
+
+    /// Returns the partitions of this shard that have other replicas, in order.
+    fn replicated(&self) -> Vec<PartitionId> {
+        let (led, followed, leaderless) = (self.led.borrow(), self.followed.borrow(), self.leaderless.borrow());
+        let mut ids: Vec<PartitionId> = led.keys().chain(followed.keys()).chain(&*leaderless).copied().collect();
+        // This sort merges the three sorted parts.
+        ids.sort();
+        ids
+    }
+
+    async fn follow_partitions(
+        self: &Rc<Self>,
+        image: &ClusterImage,
+        topic: &TopicImage,
+        partitions: impl Iterator<Item = (PartitionId, &PartitionImage)>,
+    ) {
         // To find out the settings of a topic takes some microseconds, and it may have ten thousand partitions.
         let found = OnceCell::new();
         let min_in_sync = || *found.get_or_init(|| self.min_in_sync(image, topic));
-        for (at, partition) in topic.partitions.iter().enumerate() {
-            self.follow_partition(image, topic.partition_id(at), partition, &min_in_sync);
+        for (id, partition) in partitions {
+            self.follow_partition(image, id, partition, &min_in_sync);
             self.shard.runtime.yield_if_due().await;
         }
+        self.shard.runtime.yield_if_due().await;
     }
 
     fn follow_partition(
@@ -263,7 +292,8 @@ impl<R: Runtime> Replication<R> {
         partition: &PartitionImage,
         min_in_sync: &dyn Fn() -> usize,
     ) {
-        let is_replicated = self.shard.owns(partition) && partition.replicas.len() > 1;
+        let is_replicated = partition.replicas.len() > 1;
+        self.leaderless.borrow_mut().remove(&id);
         let leader = image.leader_of(partition).filter(|_| is_replicated);
         let me = self.shard.node_id();
         if is_replicated && partition.leader == me {
@@ -277,7 +307,10 @@ impl<R: Runtime> Replication<R> {
                 let core = partition.core(image.shards_of(broker));
                 self.follow(id, LeaderCore { broker, core }, partition.leader_epoch);
             }
-            None => self.stop_following(id),
+            None => {
+                self.stop_following(id);
+                self.leaderless.borrow_mut().extend(is_replicated.then_some(id));
+            }
         }
     }
 
@@ -286,10 +319,16 @@ impl<R: Runtime> Replication<R> {
         self.shard.image().partition(id).is_some_and(|partition| partition.isr.contains(&broker))
     }
 
-    /// Forgets a partition that was deleted.
-    fn forget(&self, id: PartitionId) {
-        self.stop_leading(id);
-        self.stop_following(id);
-        self.shard.meters.forget_topic(id.topic);
+    /// Forgets the partitions of a topic that have left this shard. `after` is `None` if the topic was deleted.
+    fn forget_partitions(&self, before: &TopicImage, after: Option<&TopicImage>) {
+        let stays = |id: PartitionId| after.and_then(|t| t.partition(id.index.0)).is_some_and(|p| self.shard.owns(p));
+        for (id, _) in self.own_partitions(before).filter(|(id, _)| !stays(*id)) {
+            self.stop_leading(id);
+            self.stop_following(id);
+            self.leaderless.borrow_mut().remove(&id);
+        }
+        if after.is_none() {
+            self.shard.meters.forget_topic(before.id);
+        }
     }
 }

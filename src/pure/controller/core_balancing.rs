@@ -119,6 +119,8 @@ pub struct Balancer {
     hot: Vec<u32>,
     /// Intervals before the next move is allowed.
     pause: u32,
+    /// No partition moves to core 0.
+    spares_first_core: bool,
 }
 
 /// Load of a core.
@@ -134,7 +136,20 @@ impl Balancer {
     #[must_use]
     pub fn new(rules: BalanceRules, shards: u16) -> Self {
         let hot = vec![0; usize::from(shards)];
-        Self { rules, shards, averages: BTreeMap::new(), moved: BTreeMap::new(), hot, pause: 0 }
+        Self {
+            rules,
+            shards,
+            averages: BTreeMap::new(),
+            moved: BTreeMap::new(),
+            hot,
+            pause: 0,
+            spares_first_core: false,
+        }
+    }
+
+    /// Keeps partitions from moving to core 0, whose other work is not in the loads.
+    pub fn spare_first_core(&mut self) {
+        self.spares_first_core = true;
     }
 
     /// Records the loads of the last interval and returns the partition that should move. `now` is the time of any
@@ -155,7 +170,8 @@ impl Balancer {
         if self.pause > 0 {
             return None;
         }
-        let (cool, to) = shards.iter().zip(0_u16..).map(|(shard, at)| (shard.cost, at)).min()?;
+        let targets = shards.iter().zip(0_u16..).skip(usize::from(self.spares_first_core));
+        let (cool, to) = targets.map(|(shard, at)| (shard.cost, at)).min()?;
         let relieves = |(one, cost): (&Placed, &u64)| {
             let from = &shards[usize::from(one.shard)];
             let hot = self.hot[usize::from(one.shard)] >= HOT_ROUNDS;
@@ -494,5 +510,16 @@ mod tests {
     fn requests_and_bytes_cost() {
         let load = PartitionLoad { bytes_in: 1_000, bytes_out: 1_000, requests: 2 };
         assert_eq!(load.cost(), 32_000 + 1_000 + 500);
+    }
+
+    #[test]
+    fn nothing_moves_to_a_spared_core() {
+        let load = PartitionLoad { bytes_in: WHOLE / 4, ..PartitionLoad::default() };
+        let placed = [0, 1].map(|n| Placed { partition: id(n), shard: 1, may_move: true, load });
+        let target = |mut balancer: Balancer| (0..20).find_map(|n| balancer.plan(INTERVAL * n, &placed)).map(|m| m.to);
+        let mut balancer = Balancer::new(BalanceRules::new(INTERVAL), 3);
+        assert_eq!(target(balancer.clone()), Some(0));
+        balancer.spare_first_core();
+        assert_eq!(target(balancer), Some(2));
     }
 }

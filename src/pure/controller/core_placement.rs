@@ -6,6 +6,9 @@
 //! differ by at most one. With one replica the same holds for all partitions of the broker as long as no topic was
 //! deleted: each topic gives every core the same number, and the remainder goes to the least loaded cores.
 //!
+//! In a cluster, core 0 also follows the metadata, and on one broker it runs the active controller. A broker with many
+//! cores [spares](spares_first_core) it: it gets a partition only when all other cores lead more of the topic.
+//!
 //! A partition with several replicas has one of 1024 slots. Each broker maps the slot to a core of its own:
 //!
 //! ```text
@@ -27,6 +30,15 @@ pub const CORES_UNKNOWN: u16 = u16::MAX;
 
 /// The number of slots for partitions with several replicas.
 const SLOTS: usize = 1024;
+
+/// With fewer cores, a broker would give up too much of its capacity by sparing one.
+const SPARED_FROM_CORES: usize = 16;
+
+/// Returns true if core 0 of a broker with this number of cores gets fewer partitions than the others.
+#[must_use]
+pub fn spares_first_core(image: &ClusterImage, broker: BrokerId, cores: usize) -> bool {
+    cores >= SPARED_FROM_CORES && image.brokers.get(&broker).is_some_and(|broker| broker.member.is_some())
+}
 
 /// Chooses cores for new partitions, one after the other.
 #[derive(Clone, Debug)]
@@ -57,7 +69,7 @@ impl<'a> Placer<'a> {
                 of_topic.entry(*broker).or_insert_with(|| TopicLoads::new(cores, *broker, existing));
             }
             let (leader, load) = (&of_topic[&partition.leader], &self.loads[&partition.leader]);
-            let core = leader.choose(hash, load);
+            let core = leader.choose(hash, load, spares_first_core(self.image, partition.leader, load.len()));
             partition.shard = match partition.replicas.len() {
                 1 => u16::try_from(core).expect("cores are counted in 16 bits"),
                 // The partitions that one core leads get different slots, and so do those of different leaders.
@@ -121,10 +133,12 @@ impl TopicLoads {
     }
 
     /// Returns the core for one more partition that the broker leads. `load` are the numbers of all its partitions.
-    fn choose(&self, hash: u64, load: &[u32]) -> usize {
+    fn choose(&self, hash: u64, load: &[u32], spares_first: bool) -> usize {
         let cores = load.len();
         let start = (hash % cores as u64) as usize;
-        let rank = |core: &usize| (self.led[*core], self.all[*core], load[*core], (core + cores - start) % cores);
+        let rank = |&core: &usize| {
+            (self.led[core], spares_first && core == 0, self.all[core], load[core], (core + cores - start) % cores)
+        };
         (0..cores).min_by_key(rank).expect("a broker has at least one core")
     }
 }
@@ -166,13 +180,14 @@ pub fn place_all_again(image: &ClusterImage, broker: Option<BrokerId>, cores: u1
     let count = usize::from(cores.max(1));
     let staying = image.topics().flat_map(|topic| topic.partitions.iter().filter(is_here).filter(stays));
     let mut load = counts(count, staying.map(|partition| (usize::from(partition.shard), 1)));
+    let spares_first = broker.is_some_and(|broker| spares_first_core(image, broker, count));
     let mut records = vec![MetadataRecord::ShardsChanged { broker, shards: cores }];
     for topic in image.topics() {
         let hash = hash_id(topic.id);
         let staying = topic.partitions.iter().filter(is_here).filter(stays);
         let mut of_topic = TopicLoads::new(count, broker.unwrap_or_default(), staying);
         for (index, partition) in (0..).zip(&topic.partitions).filter(|(_, p)| is_here(p) && !stays(p)) {
-            let core = of_topic.choose(hash, &load);
+            let core = of_topic.choose(hash, &load, spares_first);
             load[core] += 1;
             of_topic.add(core, true);
             let shard = u16::try_from(core).expect("cores are counted in 16 bits");
@@ -340,6 +355,14 @@ mod tests {
         };
         let counts = count((0..4000).map(first), 4);
         assert!(counts.iter().all(|c| (900..1100).contains(c)), "{counts:?}");
+    }
+
+    #[test]
+    fn a_member_with_many_cores_spares_the_core_of_the_controller() {
+        let first_core = |cores, topics: &[Vec<usize>]| loads_of(&cluster(&[cores], topics), BrokerId(1))[0];
+        let small = vec![vec![0; 5]; 48];
+        assert_eq!((first_core(15, &small), first_core(16, &small)), (16, 0));
+        assert_eq!(first_core(16, &[vec![0; 47]]), 2, "a large topic uses all cores");
     }
 
     const THREE: [BrokerId; 3] = [BrokerId(1), BrokerId(2), BrokerId(3)];

@@ -5,6 +5,7 @@ use super::broker_list::BrokerList;
 use super::core_loads::CoreLoads;
 use super::features::{FeatureLevels, KRAFT_VERSION, SupportedLevels};
 use super::records::{ConfigResource, MetadataRecord};
+use super::replicas_by_core::ReplicasByCore;
 use super::security::SecurityImage;
 use super::voters::Voters;
 use crate::cow_map::CowMap;
@@ -91,6 +92,8 @@ pub struct TopicImage {
     pub partitions: Vec<PartitionImage>,
     /// Settings made on this topic, by key.
     pub configs: BTreeMap<String, String>,
+    /// The index of [`partitions_on`](Self::partitions_on). Whoever changes `partitions` by hand must reset it to its default.
+    pub by_core: ReplicasByCore,
 }
 
 impl TopicImage {
@@ -435,6 +438,7 @@ impl ClusterImage {
             name: name.clone(),
             partitions: Vec::new(),
             configs: BTreeMap::new(),
+            by_core: ReplicasByCore::default(),
         };
         self.names.insert(id, name.clone());
         if let Some(key) = collision_key(&name) {
@@ -447,7 +451,10 @@ impl ClusterImage {
         let follows = |known: &Arc<TopicImage>| i32::try_from(known.partitions.len()) == Ok(first.0);
         if self.topic_by_id(topic).is_some_and(follows) {
             self.core_loads.add(&partitions);
-            self.update_topic(topic, |known| known.partitions.append(&mut partitions));
+            self.update_topic(topic, |known| {
+                known.partitions.append(&mut partitions);
+                known.placement_changed();
+            });
         }
     }
 
@@ -472,12 +479,20 @@ impl ClusterImage {
     ) {
         let mut loads = std::mem::take(&mut self.core_loads);
         self.update_topic(topic, |t| {
+            let mut has_moved = false;
             for (index, value) in changed {
                 if let Some(partition) = usize::try_from(index.0).ok().and_then(|i| t.partitions.get_mut(i)) {
-                    loads.remove(std::slice::from_ref(partition));
+                    let before = partition.clone();
                     change(partition, value);
-                    loads.add(std::slice::from_ref(partition));
+                    if !partition.is_placed_as(&before) {
+                        loads.remove(&[before]);
+                        loads.add(std::slice::from_ref(partition));
+                        has_moved = true;
+                    }
                 }
+            }
+            if has_moved {
+                t.placement_changed();
             }
         });
         self.core_loads = loads;

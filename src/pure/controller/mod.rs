@@ -16,7 +16,7 @@
 //! | `core_balancing` | decides which partition moves to another shard |
 //! | `image`, `broker_list` | the metadata at one index of the log |
 //! | `partition_names` | names many partitions in one line of the log |
-//! | `core_loads` | how many partitions each core has |
+//! | `core_loads`, `replicas_by_core` | how many partitions each core has, and which ones |
 //! | `security` | ACLs, credentials, quotas and delegation tokens |
 //! | `records`, `encoding` | records of the log |
 //! | `raft_node` | one node of the quorum |
@@ -58,6 +58,7 @@ pub mod raft_wire;
 pub mod records;
 pub mod refused_connections;
 pub mod replica_placement;
+mod replicas_by_core;
 pub mod replication_factor;
 pub mod salvage;
 pub mod security;
@@ -70,3 +71,4 @@ pub use encoding::DecodeError;
 pub use image::{ClusterImage, Member, NamedAddress, PartitionImage, Registration, TopicImage};
 pub use min_insync_replicas::AFTER_EVICTION_MIN;
 pub use records::{ConfigResource, MetadataRecord};
+pub use replicas_by_core::ReplicasByCore;

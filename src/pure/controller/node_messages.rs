@@ -15,10 +15,12 @@ use super::encoding::{DecodeError, Decoder, put_bytes};
 use super::features::SupportedLevels;
 use super::format::FIRST_INDEX;
 use super::image::NamedAddress;
+use super::raft_wire::encode_without_snapshot;
 use super::voters::Voter;
 use crate::ids::BrokerId;
 use crate::stalls::self_check::Report;
-use bytes::{Bytes, BytesMut};
+use bytes::{BufMut, Bytes, BytesMut};
+use raft::eraftpb::Message;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -282,6 +284,18 @@ pub fn encode(head: &impl Serialize, attachments: &[Bytes]) -> Bytes {
     b.freeze()
 }
 
+/// Encodes a message with at most one Raft message attached, as two parts that are sent one after the other. The second
+/// is the snapshot, if there is one: all brokers may need it at the same time, and share the leader's copy.
+#[must_use]
+pub fn encode_in_parts(head: &impl Serialize, attached: Option<&Message>) -> [Bytes; 2] {
+    let first = encode(head, &[]);
+    let Some((start, snapshot)) = attached.map(encode_without_snapshot) else { return [first, Bytes::new()] };
+    let mut first = BytesMut::from(first);
+    first.put_u32(u32::try_from(start.len() + snapshot.len()).expect("a message is far below 4 GiB"));
+    first.put_slice(&start);
+    [first.freeze(), snapshot]
+}
+
 /// Decodes a message: its head and its attachments.
 ///
 /// # Errors
@@ -314,6 +328,16 @@ mod tests {
 
     fn round_trip<T: Serialize + DeserializeOwned>(head: &T, attachments: &[Bytes]) -> (T, Vec<Bytes>) {
         decode(encode(head, attachments)).expect("ours")
+    }
+
+    #[test]
+    fn a_snapshot_is_sent_without_a_copy() {
+        let (mut message, snapshot) = (Message::default(), Bytes::from(vec![7; 1000]));
+        message.mut_snapshot().data = snapshot.clone();
+        let parts = encode_in_parts(&NodeResponse::Fetched, Some(&message));
+        assert_eq!(parts[1].as_ptr(), snapshot.as_ptr());
+        let whole = crate::controller::raft_wire::encode_message(&message);
+        assert_eq!(parts.concat(), encode(&NodeResponse::Fetched, &[whole]));
     }
 
     #[test]

@@ -75,6 +75,13 @@ pub fn entry_records(entry: &Entry) -> Result<Bytes, DecodeError> {
 /// Encodes a message to another voter.
 #[must_use]
 pub fn encode_message(m: &Message) -> Bytes {
+    let (mut b, snapshot) = encode_without_snapshot(m);
+    b.put_slice(&snapshot);
+    b.freeze()
+}
+
+/// Encodes a message without a copy of its snapshot. Returns the start of the message, and the snapshot, which follows it.
+pub(super) fn encode_without_snapshot(m: &Message) -> (BytesMut, Bytes) {
     let mut b = BytesMut::new();
     b.put_u8(m.msg_type as u8);
     for n in [m.to, m.from, m.term, m.log_term, m.index, m.commit, m.commit_term, m.request_snapshot, m.reject_hint] {
@@ -94,8 +101,8 @@ pub fn encode_message(m: &Message) -> Bytes {
     let voters = &metadata.get_conf_state().voters;
     b.put_u32(u32::try_from(voters.len()).expect("voters are few"));
     voters.iter().for_each(|v| b.put_u64(*v));
-    put_bytes(&mut b, &snapshot.data);
-    b.freeze()
+    b.put_u32(u32::try_from(snapshot.data.len()).expect("a snapshot is far below 4 GiB"));
+    (b, snapshot.data.clone())
 }
 
 /// Decodes a message from another voter.

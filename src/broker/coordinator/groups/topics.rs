@@ -60,6 +60,9 @@ impl TopicsView {
 /// compare their topics whenever a broker starts.
 fn is_seen_by_groups((before, after): &TopicChange<'_>) -> bool {
     let (Some(before), Some(after)) = (before, after) else { return true };
+    if before.is_placed_as(after) {
+        return false;
+    }
     let are_same = |(before, after): (&PartitionImage, &PartitionImage)| before.replicas == after.replicas;
     before.id != after.id
         || before.partitions.len() != after.partitions.len()
