@@ -3,7 +3,7 @@
 use super::space::DiskSpace;
 use coreline_io::Monotonic;
 use coreline_pure::disks::recognition::Presence;
-use coreline_store::{LateDeletions, SharedDisk};
+use coreline_store::{LateDeletions, SharedCleaner, SharedDisk};
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 use std::sync::atomic::Ordering::Relaxed;
@@ -56,6 +56,8 @@ pub struct LogDir {
     /// The node cannot go on without it.
     pub(super) holds_metadata: bool,
     pub(super) model: SharedDisk,
+    /// Of each disk, because a compaction that hangs never returns the memory that it has borrowed.
+    pub(super) cleaner: SharedCleaner,
     pub(super) late_deletions: LateDeletions,
     pub(super) failure: OnceLock<String>,
     /// Until when each of hung, full and slow holds, unless a shard reports it again; in nanoseconds.
@@ -85,6 +87,7 @@ impl LogDir {
             presence,
             holds_metadata,
             model: SharedDisk::new(objective),
+            cleaner: SharedCleaner::default(),
             late_deletions: LateDeletions::default(),
             failure,
             until: Default::default(),

@@ -141,6 +141,7 @@ impl Disks {
         StoreOptions {
             data_dir: dir.path.clone(),
             disk: dir.model.clone(),
+            shared_cleaner: dir.cleaner.clone(),
             late_deletions: dir.late_deletions.clone(),
             fatal: Rc::new(fatal),
             ..of_shard.clone()

@@ -2,8 +2,7 @@
 
 use super::error::ServerError;
 use super::node::Node;
-use super::open_shard::store_options;
-use super::shard_count::spec_of;
+use super::shard_count::{drain_options, spec_of};
 use crate::controller::Controller;
 use crate::cores::messages::BrokerMesh;
 use crate::disks::{self, Disks};
@@ -37,7 +36,7 @@ pub(super) async fn locate<R: Runtime>(
     let (config, me) = (&node.config, BrokerId(node.config.node_id));
     let spec = |id| spec_of(config, image, id);
     let shards_change = usize::from(image.shards_of(me)) != ctx.shards;
-    disks::locate(&ctx.runtime, &found, (image, me), (&store_options(ctx, node), &spec), shards_change).await?;
+    disks::locate(&ctx.runtime, &found, (image, me), (&drain_options(ctx, node), &spec), shards_change).await?;
     // A node that is back to one directory can be downgraded again.
     let has_several = config.other_dirs().next().is_some() || found.dirs[1..].iter().any(|dir| dir.replicas() > 0);
     controller.note_several_dirs(has_several).await.map_err(|error| {

@@ -52,6 +52,8 @@ pub(super) fn store_options<R: Runtime>(ctx: &ShardContext<R, BrokerMesh>, node:
         schemas: node.http.as_ref().map(|http| http.schemas.clone()).unwrap_or_default(),
         late_deletions: node.late_deletions.clone(),
         checkpoint_numbers: node.checkpoint_numbers.clone(),
+        shared_cleaner: node.cleaner.clone(),
+        startup_reads: node.startup_reads.clone(),
         disk: node.disk.clone(),
         helpers: node.helpers.clone(),
         ..StoreOptions::new(&config.data_dir, ctx.shard.0, on_fatal)
@@ -72,7 +74,9 @@ async fn open_stores<R: Runtime>(
         return LogStore::open(ctx.runtime.clone(), options).await.map(Stores::one);
     };
     // From the configured disks, not from those that are online: a failure must not give the shards new journals.
-    let homes = homes(&vec![None; ctx.shards], &disks.configured().map(|_| None).collect::<Vec<_>>());
+    let padded = |known: &[Option<u32>], count| Vec::from_iter((0..count).map(|at| known.get(at).copied().flatten()));
+    let of_disks = padded(&node.numa_nodes_of_disks, disks.configured().count());
+    let homes = homes(&padded(&node.numa_nodes, ctx.shards), &of_disks);
     let me = BrokerId(node.config.node_id);
     let shards = image.shards_of(me);
     let owned = image.topics().flat_map(|topic| {
@@ -115,6 +119,7 @@ pub(super) async fn open<R: Runtime>(
     let outgoing = Outgoing::new(node.config.to_brokers.clone(), node.helpers.clone());
     let name = format!("broker-{}", node.config.node_id);
     let peers = Peers::secure(ctx.runtime.clone(), node.lookups.clone(), outgoing, name, TaskGroup::Replication);
+    peers.limit_connections(node.config.peer_connections_max);
     Ok(Rc::new(Shard {
         runtime: ctx.runtime.clone(),
         id: ctx.shard,

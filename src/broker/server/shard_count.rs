@@ -14,7 +14,7 @@ use coreline_pure::controller::{ClusterImage, Command, Outcome};
 use coreline_pure::error_code::ErrorCode;
 use coreline_pure::ids::{BrokerId, PartitionId};
 use coreline_shards::ShardContext;
-use coreline_store::{LogStore, PartitionSpec};
+use coreline_store::{LogStore, PartitionSpec, StartupReads, StoreOptions};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -44,7 +44,7 @@ pub(super) async fn apply_shard_count<R: Runtime>(
     // With several disks, `open_disks` has done it.
     if node.disks.get().is_none() {
         let spec = |id: PartitionId| spec_of(&node.config, &image, id);
-        let drained = LogStore::drain_journals(&ctx.runtime, &store_options(ctx, node), &spec).await;
+        let drained = LogStore::drain_journals(&ctx.runtime, &drain_options(ctx, node), &spec).await;
         drained.map_err(|e| store_error(&e))?;
     }
     let broker = (!node.config.quorum.is_alone()).then_some(id);
@@ -98,4 +98,9 @@ pub(super) fn spec_of(config: &BrokerConfig, image: &ClusterImage, id: Partition
     let partition = topic.partition(id.index.0).filter(|partition| partition.is_on(BrokerId(config.node_id)))?;
     let (log, _) = topic_config(config, image, topic);
     Some(partition_spec(BrokerId(config.node_id), (topic, id), partition, Arc::new(log)))
+}
+
+/// The stores that open after a drain have the same numbers, and would not share their reads any more.
+pub(super) fn drain_options<R: Runtime>(ctx: &ShardContext<R, BrokerMesh>, node: &Node) -> StoreOptions {
+    StoreOptions { startup_reads: StartupReads::default(), ..store_options(ctx, node) }
 }

@@ -2,6 +2,7 @@
 
 use super::host::Host;
 use super::kernel_text::{Cpus, Mount, mount_of, parse_cpus, words_after};
+use crate::start::numa_nodes_of_disks;
 use coreline_broker::self_test::directories;
 use coreline_pure::config::{BrokerConfig, CoreChoice};
 use coreline_shards::CoreSelection;
@@ -54,7 +55,7 @@ impl<'a> Machine<'a> {
         let mut disks: Vec<Device> = mounts.iter().flat_map(below).collect();
         disks.sort();
         disks.dedup();
-        let shard_cpus = shard_cpus(host, &config.cores, &online_cpus, node.as_deref());
+        let shard_cpus = shard_cpus(host, config, &online_cpus, node.as_deref());
         Self { host, online_cpus, shard_cpus, mounts, disks, network_cards: network_cards(host), node }
     }
 
@@ -95,10 +96,10 @@ fn allowed_cpus(host: &Host, directory: &str) -> Option<Cpus> {
     Some(parse_cpus(words_after(&host.read(&format!("{directory}/status"))?, "Cpus_allowed_list:").first()?))
 }
 
-fn shard_cpus(host: &Host, cores: &CoreChoice, online: &Cpus, node: Option<&str>) -> Cpus {
+fn shard_cpus(host: &Host, config: &BrokerConfig, online: &Cpus, node: Option<&str>) -> Cpus {
     let process = format!("/proc/{}", node.unwrap_or("self"));
     let allowed = allowed_cpus(host, &process).map_or_else(|| online.clone(), |allowed| &allowed & online);
-    let count = match cores {
+    let count = match &config.cores {
         CoreChoice::All => return allowed,
         CoreChoice::List(cpus) => return cpus.iter().copied().collect(),
         CoreChoice::Count(count) => *count,
@@ -112,7 +113,7 @@ fn shard_cpus(host: &Host, cores: &CoreChoice, online: &Cpus, node: Option<&str>
         return pinned;
     }
     // Only on its own machine can this process choose as a node would.
-    let chosen = host.is_own().then(|| CoreSelection::Count(count).resolve().ok()).flatten();
+    let chosen = host.is_own().then(|| CoreSelection::Count(count).resolve_near(&numa_nodes_of_disks(config)).ok()).flatten();
     chosen.map_or_else(|| allowed.into_iter().take(count).collect(), Cpus::from_iter)
 }
 

@@ -13,13 +13,17 @@ use coreline::broker::fatal::ExitReason;
 use coreline::error_code::ErrorCode;
 use coreline_io::Clock;
 use coreline_io::sim::{DiskFaults, DiskOp};
+use futures_util::future::join_all;
 use std::time::Duration;
 
 /// A topic with partitions on all disks.
 const OTHER: &str = "other";
 
 fn with_disks(test: impl AsyncFnOnce(&mut Cluster)) {
-    let plain = scenario();
+    with_disks_of(scenario(), test);
+}
+
+fn with_disks_of(plain: Scenario, test: impl AsyncFnOnce(&mut Cluster)) {
     let cluster = plain.cluster.clone().map(ClusterPlan::with_default_timeouts);
     with_cluster_of(Scenario { log_dirs: &[DISK_A, DISK_B], cluster, ..plain }, &[("segment.ms", "50")], test);
 }
@@ -132,6 +136,26 @@ fn a_sick_disk_loses_its_leaderships_within_2_s_and_the_other_disk_does_not_noti
                 restart(cluster, leader).await;
             }
             cluster.check_all().await;
+        });
+    }
+}
+
+#[test]
+fn a_sick_disk_does_not_keep_the_request_memory_of_the_node() {
+    for sickness in [Sickness::Dead, Sickness::Hung] {
+        with_disks_of(Scenario { request_bytes: Some(80_000), ..scenario() }, async |cluster| {
+            cluster.write(1).await;
+            let leader = cluster.leader().await;
+            let sick = disk_of(cluster, leader).await;
+            let index = neighbor(cluster, leader, other_than(&sick)).await;
+            cluster.hosts.all[leader].keeps_offline_disks = true;
+            cluster.machine(leader).disk_faults(|faults| sickness.cause(faults, &sick));
+            let batch = records::encode(0, RecordId { producer: 2, number: 0 }, &[30_000], false, 1, Codec::None, None);
+            join_all((0..8).map(|_| produce_to(&cluster.world, leader, (TOPIC, 0), ALL, batch.clone()))).await;
+            for _ in 0..8 {
+                let written = produce_to(&cluster.world, leader, (OTHER, index), ALL, batch.clone()).await;
+                assert!(written.is_ok(), "{sickness:?}: {written:?}");
+            }
         });
     }
 }

@@ -15,6 +15,7 @@ use coreline_store::{
 };
 use futures_util::future::Either;
 use std::pin::pin;
+use std::cell::Cell;
 use std::rc::Rc;
 
 /// Defines methods that call the store of a partition. Without one, they do nothing.
@@ -140,9 +141,20 @@ impl<R: Runtime> Stores<R> {
         until_committed: Option<UntilCommitted>,
     ) -> impl Future<Output = Committed> + use<R> {
         let begin = |(store, alarm): Routed<'a, R>| {
-            (store.append_counted(id, records, origin, txn, until_committed), alarm.cloned())
+            let Some(alarm) = alarm else {
+                return Either::Left(store.append_counted(id, records, origin, txn, until_committed));
+            };
+            // The request memory is that of the shard. A disk that never commits must not keep it from the others.
+            let held = Rc::new(Cell::new(until_committed));
+            let (alarm, in_store) = (Rc::clone(alarm), Rc::downgrade(&held));
+            let appending = store.append_counted(id, records, origin, txn, Some(held));
+            Either::Right(Box::pin(async move {
+                let committed = watched(Ok((appending, Some(alarm))), Patience::UntilHung).await;
+                drop(in_store.upgrade().map(|held| held.take()));
+                committed
+            }))
         };
-        watched(self.accepting(id, Patience::UntilHung).map(begin), Patience::UntilHung)
+        watched(self.accepting(id, Patience::UntilHung).map(|routed| (begin(routed), None)), Patience::UntilHung)
     }
 
     /// See [`LogStore::append_timed`]. For coordinators, which must know what is in their logs.
