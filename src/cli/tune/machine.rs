@@ -113,7 +113,8 @@ fn shard_cpus(host: &Host, config: &BrokerConfig, online: &Cpus, node: Option<&s
         return pinned;
     }
     // Only on its own machine can this process choose as a node would.
-    let chosen = host.is_own().then(|| CoreSelection::Count(count).resolve_near(&numa_nodes_of_disks(config)).ok()).flatten();
+    let chosen =
+        host.is_own().then(|| CoreSelection::Count(count).resolve_near(&numa_nodes_of_disks(config)).ok()).flatten();
     chosen.map_or_else(|| allowed.into_iter().take(count).collect(), Cpus::from_iter)
 }
 

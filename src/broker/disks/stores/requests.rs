@@ -14,8 +14,8 @@ use coreline_store::{
     TxnProducer, TxnState, UntilCommitted, VerificationGuard,
 };
 use futures_util::future::Either;
-use std::pin::pin;
 use std::cell::Cell;
+use std::pin::pin;
 use std::rc::Rc;
 
 /// Defines methods that call the store of a partition. Without one, they do nothing.
