@@ -99,7 +99,7 @@ const BROKER_EDGES: &[(&str, &[&str])] = &[
         &["cores/connection_hand_over", "cores/connection_steering", "line_limit", "metrics", "objective", "security"],
     ),
     ("replication", &["controller/settings", "disks", "lease", "peers", "shard"]),
-    ("self_test", &["disks", "shard"]),
+    ("self_test", &["disks", "metrics", "shard"]),
     ("coordinator", &["controller/settings", "cores", "line_limit", "net/timeline", "shard"]),
     (
         "handlers",
