@@ -46,6 +46,7 @@ pages! {
     replication: "replication.md",
     schemas: "schemas.md",
     security: "security.md",
+    sizing: "sizing.md",
     stalls: "stalls.md",
     testing: "testing.md",
     troubleshooting: "troubleshooting.md",

@@ -208,6 +208,13 @@ impl ClusterPlan {
         }
     }
 
+    /// Brokers with default timeouts, of which the first three are controllers, too.
+    pub(crate) fn of_many(rng: &SimRng, brokers: usize, shards: usize) -> Self {
+        let role = |number| if number < 3 { Role::Both } else { Role::Broker };
+        let servers = (0..brokers).map(|number| ServerPlan { role: role(number), shards, directory: random_id(rng) });
+        Self { servers: servers.collect(), ..Self::of_three(rng).with_default_timeouts() }
+    }
+
     /// Gives each broker two cores, and sets all timeouts to their defaults.
     pub(crate) fn with_default_timeouts(mut self) -> Self {
         self.servers.iter_mut().filter(|server| server.role.is_broker()).for_each(|server| server.shards = 2);

@@ -13,6 +13,7 @@
 //! | `overlapping_writes` | a leader sends records while it writes them, and may then lose them |
 //! | `replaced_coordinator` | what a coordinator of transactions answers that does not know of its successor |
 //! | `stalls` | how soon writes resume while a node is stalled but not dead |
+//! | `large_cluster` | many brokers, cores and partitions: a start of all nodes, and a failover |
 //! | `rights` | ACLs that change while clients work and servers fail |
 //! | `oracle`, `topics`, `epochs`, `cleanup` | checks answers about topics and records; pure |
 //! | `group_oracle` | checks answers about consumer groups; pure |
@@ -46,6 +47,7 @@ mod groups;
 mod half_sent;
 mod handovers;
 mod kills;
+mod large_cluster;
 mod links;
 mod lost_files;
 mod lost_writes;

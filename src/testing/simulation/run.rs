@@ -131,10 +131,16 @@ pub(crate) struct Stage {
 }
 
 pub(crate) fn set_up(seed: u64, scenario: Scenario, trace: bool) -> Stage {
+    set_up_for(seed, scenario, trace, SimOptions::default().steps_max)
+}
+
+/// Sets up a run that fails after `steps_max` polls.
+pub(crate) fn set_up_for(seed: u64, scenario: Scenario, trace: bool, steps_max: Option<u64>) -> Stage {
     let options = SimOptions {
         net_delay: Duration::from_micros(30)..=Duration::from_micros(scenario.net_delay_us_max),
         // After a failed sync the broker ends its process, but writes of other tasks may still start before that.
         assert_no_write_after_failed_sync: false,
+        steps_max,
         ..SimOptions::default()
     };
     let sim = SimWorld::new(seed, options);

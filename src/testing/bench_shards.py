@@ -1,0 +1,174 @@
+"""Measures a node with different numbers of shards, and prints a Markdown table. `scripts/bench-shards` runs it."""
+
+import argparse
+import os
+import socket
+import statistics
+import struct
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+
+TOPIC = b"t"
+# The same load for any number of shards: one connection for each partition, and one request at a time.
+PARTITIONS = 64
+# A connection moves to the shard of its partition after 32 requests.
+WARM_UP_ROUNDS = 48
+SAMPLES = 5
+SAMPLE_SECONDS = 1.0
+IDLE_SECONDS = 2.0
+TIMEOUT_SECONDS = 60
+
+
+@dataclass
+class Node:
+    pid: int
+    host: str
+    port: int
+    startup_seconds: float
+
+    def cpu_seconds(self) -> float:
+        """The CPU time of all threads. /proc counts it only in ticks of 10 ms."""
+        return time.clock_gettime((~self.pid << 3) | 2)
+
+    def status(self, name: str) -> int:
+        lines = Path(f"/proc/{self.pid}/status").read_text().splitlines()
+        return next(int(line.split()[1]) for line in lines if line.startswith(f"{name}:"))
+
+    def descriptors(self) -> list[str]:
+        return [os.path.realpath(path) for path in Path(f"/proc/{self.pid}/fd").iterdir()]
+
+
+@contextmanager
+def running(binary: str, directory: Path, shards: int) -> Iterator[Node]:
+    settings = ["listeners=PLAINTEXT://127.0.0.1:0", f"log.dirs={directory / 'data'}", f"coreline.test.shards={shards}"]
+    # Otherwise the node would write zeros during the measurement.
+    settings += [f"coreline.journal.bytes={16 << 20}", "coreline.journal.preallocate=off"]
+    log = directory / "stderr"
+    begun = time.monotonic()
+    with log.open("w") as stderr:
+        process = subprocess.Popen([binary, "start", *(f"--override={one}" for one in settings)], stdout=subprocess.PIPE, stderr=stderr, text=True)
+    try:
+        assert process.stdout is not None
+        _, found, rest = process.stdout.readline().partition(" ready on ")
+        if not found:
+            sys.exit(f"the node with {shards} shards did not start:\n{log.read_text()}")
+        host, port = rest.split()[0].split(":")
+        yield Node(process.pid, host, int(port), time.monotonic() - begun)
+        process.terminate()
+        process.wait(TIMEOUT_SECONDS)
+    finally:
+        process.kill()
+        process.wait()
+
+
+def crc32c(data: bytes) -> int:
+    crc = 0xFFFFFFFF
+    for byte in data:
+        crc ^= byte
+        for _ in range(8):
+            crc = (crc >> 1) ^ (0x82F63B78 if crc & 1 else 0)
+    return crc ^ 0xFFFFFFFF
+
+
+def record_batch() -> bytes:
+    """A batch of one record with a value of 50 bytes. Its lengths are zigzag varints of one byte."""
+    record = bytes([0, 0, 0, 1, 2 * 50]) + b"v" * 50 + bytes([0])
+    now = int(time.time() * 1000)
+    checked = struct.pack(">hiqqqhii", 0, 0, now, now, -1, -1, -1, 1) + bytes([2 * len(record)]) + record
+    return struct.pack(">qiibI", 0, len(checked) + 9, -1, 2, crc32c(checked)) + checked
+
+
+class Client:
+    """A connection that uses one partition."""
+
+    def __init__(self, connection: socket.socket, partition: int) -> None:
+        self.connection = connection
+        self.topic = struct.pack(">ih", 1, len(TOPIC)) + TOPIC + struct.pack(">ii", 1, partition)
+        self.batch = record_batch()
+        self.last_offset = 0
+
+    def call(self, key: int, version: int, body: bytes) -> bytes:
+        """Returns the response after its correlation ID."""
+        self.connection.sendall(struct.pack(">ihhih", len(body) + 10, key, version, 0, -1) + body)
+        (size,) = struct.unpack(">i", self.connection.recv(4, socket.MSG_WAITALL))
+        return self.connection.recv(size, socket.MSG_WAITALL)[4:]
+
+    def produce(self) -> None:
+        response = self.call(0, 3, struct.pack(">hhi", -1, -1, 30_000) + self.topic + struct.pack(">i", len(self.batch)) + self.batch)
+        error, self.last_offset = struct.unpack_from(">hq", response, len(self.topic))
+        if error:
+            sys.exit(f"Produce failed with error {error}")
+
+    def fetch(self) -> None:
+        response = self.call(1, 4, struct.pack(">iiiib", -1, 0, 0, 1 << 20, 0) + self.topic + struct.pack(">qi", self.last_offset, 1 << 20))
+        if not response.endswith(self.batch[-50:]):
+            sys.exit(f"Fetch did not return the last record: {response!r}")
+
+
+def microseconds_per_request(node: Node, requests: list[Callable[[], None]]) -> float:
+    """The median of several samples, in each of which the connections take turns."""
+    samples = []
+    for _ in range(SAMPLES):
+        cpu, count, until = node.cpu_seconds(), 0, time.monotonic() + SAMPLE_SECONDS
+        while time.monotonic() < until:
+            for request in requests:
+                request()
+            count += len(requests)
+        samples.append((node.cpu_seconds() - cpu) / count * 1e6)
+    return statistics.median(samples)
+
+
+def measure(binary: str, directory: Path, shards: int) -> dict[str, str]:
+    with running(binary, directory, shards) as node, ExitStack() as stack:
+        create = ["topic", "create", TOPIC.decode(), "--partitions", str(PARTITIONS), "--bootstrap-server", f"{node.host}:{node.port}"]
+        subprocess.run([binary, *create], check=True, stdout=subprocess.DEVNULL, timeout=TIMEOUT_SECONDS)
+        clients = [Client(stack.enter_context(socket.create_connection((node.host, node.port))), partition) for partition in range(PARTITIONS)]
+        time.sleep(IDLE_SECONDS)
+        cpu = node.cpu_seconds()
+        time.sleep(IDLE_SECONDS)
+        idle = (node.cpu_seconds() - cpu) / IDLE_SECONDS
+        for client in clients:
+            client.produce()
+        for _ in range(WARM_UP_ROUNDS):
+            for client in clients:
+                client.fetch()
+        fetch = microseconds_per_request(node, [client.fetch for client in clients])
+        produce = microseconds_per_request(node, [client.produce for client in clients])
+        descriptors = node.descriptors()
+        figures = {
+            "I/O backend": "io_uring" if any("io_uring" in target for target in descriptors) else "epoll",
+            "Resident memory": f"{node.status('VmRSS') / 1024:.0f} MiB",
+            "File descriptors": str(len(descriptors)),
+            "Threads": str(node.status("Threads")),
+            "Idle CPU, of one core": f"{idle * 100:.2f} %",
+            "CPU per Produce request": f"{produce:.0f} µs",
+            "CPU per Fetch request": f"{fetch:.0f} µs",
+            "First startup": f"{node.startup_seconds * 1000:.0f} ms",
+        }
+    with running(binary, directory, shards) as node:
+        return figures | {"Startup after a clean shutdown": f"{node.startup_seconds * 1000:.0f} ms"}
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("binary")
+    parser.add_argument("directory")
+    parser.add_argument("shards", type=int, nargs="*", default=[2, 16, 64])
+    arguments = parser.parse_args()
+    columns = []
+    for shards in arguments.shards:
+        with tempfile.TemporaryDirectory(prefix="bench-shards-", dir=arguments.directory) as directory:
+            columns.append(measure(arguments.binary, Path(directory), shards))
+    rows = [[f"on {len(os.sched_getaffinity(0))} cores", *(f"{shards} shards" for shards in arguments.shards)], ["---"] * (len(columns) + 1)]
+    rows += [[name, *(column[name] for column in columns)] for name in columns[0]]
+    print("\n".join(f"| {' | '.join(row)} |" for row in rows))
+
+
+if __name__ == "__main__":
+    main()
