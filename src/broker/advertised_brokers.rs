@@ -90,7 +90,7 @@ fn advertised_brokers(
 /// Returns the id under which clients see a partition's replica on broker `id`. For this node, that is the id of the
 /// core that owns the partition.
 fn advertised_id(cores: Option<&CoreBrokers>, partition: &PartitionImage, id: BrokerId) -> BrokerId {
-    cores.filter(|cores| cores.node == id).map_or(id, |cores| cores.id(partition.core(cores.shards)))
+    cores.filter(|cores| cores.node == id).map_or(id, |cores| cores.id(partition.core_on(id, cores.shards)))
 }
 
 #[cfg(test)]

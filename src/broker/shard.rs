@@ -121,7 +121,7 @@ impl<R: Runtime> Shard<R> {
     /// Returns the shard that owns the partition, on each node that has a replica.
     #[must_use]
     pub fn core_of(&self, partition: &PartitionImage) -> ShardId {
-        ShardId(partition.core(u16::try_from(self.shards).expect("shards are counted in 16 bits")))
+        ShardId(partition.core_on(self.node_id(), u16::try_from(self.shards).expect("shards are counted in 16 bits")))
     }
 
     /// Returns true if this shard owns the partition. A partition of another broker has a core number, too, which means

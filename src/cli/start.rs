@@ -136,7 +136,8 @@ pub fn run(args: &StartArgs) -> ExitCode {
     };
     let fixed_shards = fixed_shards.or(config.test_shards);
     let shards = fixed_shards.unwrap_or(shards);
-    config.plan_journals(shards);
+    // With more disks than cores, there is a journal for each disk.
+    config.plan_journals(shards.max(config.log_dirs().len()));
     share_descriptors(&mut config, raise_open_files(), shards);
     let usable_bytes = plan_memory(&mut config, shards);
     keep_freed_memory(usize::try_from(usable_bytes / 16).unwrap_or(usize::MAX));

@@ -73,6 +73,11 @@ impl<R: Runtime> Damage<R> {
         }
     }
 
+    /// Returns true if a partition is known or suspected to be corrupt.
+    pub(crate) fn is_suspect(&self, id: PartitionId) -> bool {
+        self.damaged.borrow().contains_key(&id) || self.failed_reads.borrow().contains_key(&id)
+    }
+
     /// Returns true if a corrupt partition must not be loaded.
     pub(crate) fn is_given_up(&self, id: PartitionId) -> bool {
         self.damaged.borrow().get(&id) == Some(&true)

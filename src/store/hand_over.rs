@@ -14,31 +14,39 @@
 //! After a crash at any point, all acknowledged records are in the segments, or in the journal of the shard that the
 //! metadata names.
 //!
+//! One of several replicas also takes its high watermark along. It stays while something about it is known only in this
+//! shard's memory: a truncation, a suspected corruption, a reset, or batches that its followers have and it has not.
+//!
 //! A restart may also find a partition on another shard than before, without a hand-over: other brokers got the replica
 //! while the node was down, and gave it back. The first shard then [writes the same entry](crate::LogStore::disown).
 
 use crate::cache::BatchCache;
+use crate::checkpoints::high_watermarks::HighWatermarks;
 use crate::checkpoints::segment_lists::SegmentLists;
 use crate::checkpoints::states::Invalidated;
 use crate::cleaner_queue::CleanerQueue;
 use crate::commit::Committer;
 use crate::common::Common;
+use crate::damage::Damage;
 use crate::files::PartitionFiles;
 use crate::flush_queue::FlushScheduler;
 use crate::journal::Journal;
 use crate::lifecycle::{Lifecycle, storage_full};
-use crate::partition::carried_state::{Handed, has_retracted};
+use crate::partition::carried_state::Handed;
 use crate::partition::map::Partitions;
-use crate::partition::turns::Turns;
+use crate::partition::turns::{Turn, Turns};
 use crate::partition::{Log, Partition, Phase};
 use crate::recovery::Loader;
 use crate::segment_locks::SegmentLocks;
 use crate::segments::SegmentWriter;
 use crate::types::{Role, StoreError};
-use coreline_io::{IoResult, Runtime};
+use coreline_io::{IoResult, Runtime, TaskGroup};
 use coreline_pure::error_code::ErrorCode;
 use coreline_pure::ids::PartitionId;
+use coreline_pure::log::partition_state::segment_list::SegmentList;
 use futures_util::{StreamExt, stream};
+use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -64,8 +72,6 @@ impl Withdrawn {
 pub struct Departed {
     pub(crate) partition: Rc<Partition>,
     pub(crate) handed: Handed,
-    /// `i64::MAX` if the log has no other replicas.
-    pub(crate) high_watermark: i64,
     pub(crate) invalidated: Invalidated,
     /// The last [`FlushedSegments::version`](crate::FlushedSegments::version) of its files.
     pub version: u64,
@@ -76,9 +82,12 @@ pub(crate) struct HandOver<R: Runtime> {
     rt: R,
     lifecycle: Rc<Lifecycle<R>>,
     partitions: Rc<Partitions>,
+    turns: Rc<Turns>,
+    damage: Rc<Damage<R>>,
     cleaner_queue: Rc<CleanerQueue>,
     cache: Rc<BatchCache<R>>,
     journal: Rc<Journal<R>>,
+    high_watermarks: Rc<HighWatermarks<R>>,
     lists: Rc<SegmentLists<R>>,
     files: Rc<PartitionFiles<R>>,
     flush_queue: Rc<FlushScheduler<R>>,
@@ -86,15 +95,20 @@ pub(crate) struct HandOver<R: Runtime> {
     segments: Rc<SegmentWriter<R>>,
     commits: Rc<Committer<R>>,
     loader: Rc<Loader<R>>,
+    /// Replicas that may arrive or come back, until their move is over.
+    expected_replicas: RefCell<BTreeSet<PartitionId>>,
 }
 
 impl<R: Runtime> HandOver<R> {
     #[expect(clippy::too_many_arguments, reason = "one for each part that this one calls")]
     pub(crate) fn new(
         common: &Common<R>,
+        turns: &Rc<Turns>,
+        damage: &Rc<Damage<R>>,
         cleaner_queue: &Rc<CleanerQueue>,
         cache: &Rc<BatchCache<R>>,
         journal: &Rc<Journal<R>>,
+        high_watermarks: &Rc<HighWatermarks<R>>,
         lists: &Rc<SegmentLists<R>>,
         files: &Rc<PartitionFiles<R>>,
         flush_queue: &Rc<FlushScheduler<R>>,
@@ -107,9 +121,12 @@ impl<R: Runtime> HandOver<R> {
             rt: common.rt.clone(),
             lifecycle: Rc::clone(&common.lifecycle),
             partitions: Rc::clone(&common.partitions),
+            turns: Rc::clone(turns),
+            damage: Rc::clone(damage),
             cleaner_queue: Rc::clone(cleaner_queue),
             cache: Rc::clone(cache),
             journal: Rc::clone(journal),
+            high_watermarks: Rc::clone(high_watermarks),
             lists: Rc::clone(lists),
             files: Rc::clone(files),
             flush_queue: Rc::clone(flush_queue),
@@ -117,6 +134,7 @@ impl<R: Runtime> HandOver<R> {
             segments: Rc::clone(segments),
             commits: Rc::clone(commits),
             loader: Rc::clone(loader),
+            expected_replicas: RefCell::default(),
         })
     }
 
@@ -151,28 +169,8 @@ impl<R: Runtime> HandOver<R> {
         }
     }
 
-    /// See [`crate::LogStore::hand_over`].
-    pub(crate) async fn hand_over(self: &Rc<Self>, withdrawn: Withdrawn) -> Result<Handed, StoreError> {
-        if withdrawn.0.spec.borrow().role != Role::Alone {
-            // Its replicas look for it on this core.
-            self.put_back(withdrawn);
-            return Err(StoreError::Refused(ErrorCode::NotLeaderOrFollower));
-        }
-        self.leave(withdrawn).await.map(|departed| departed.handed)
-    }
-
-    /// See [`crate::LogStore::depart`].
-    pub(crate) async fn leave_disk(
-        self: &Rc<Self>,
-        withdrawn: Withdrawn,
-        turns: &Turns,
-    ) -> Result<Departed, StoreError> {
-        // A follower may be truncating the log.
-        let _turn = turns.turn(withdrawn.0.id).await;
-        self.leave(withdrawn).await
-    }
-
-    async fn leave(self: &Rc<Self>, withdrawn: Withdrawn) -> Result<Departed, StoreError> {
+    /// See [`crate::LogStore::hand_over`] and [`crate::LogStore::depart`].
+    pub(crate) async fn hand_over(self: &Rc<Self>, withdrawn: Withdrawn) -> Result<Departed, StoreError> {
         let departed = self.hand_over_partition(&withdrawn.0).await;
         if departed.is_err() {
             self.put_back(withdrawn);
@@ -182,6 +180,7 @@ impl<R: Runtime> HandOver<R> {
 
     async fn hand_over_partition(self: &Rc<Self>, partition: &Rc<Partition>) -> Result<Departed, StoreError> {
         let context = || StoreError::io(format!("hand {} over", partition.dir_name()));
+        let _turn = self.settle_replica(partition).await?;
         // The partition takes no requests until this is done.
         let _waiting = self.flush_queue.suspend_pacing();
         // A swap of compacted segments must end first. If it waits for disk space, which may never come, the move
@@ -200,13 +199,10 @@ impl<R: Runtime> HandOver<R> {
             log.undo_uncommitted(ErrorCode::NotLeaderOrFollower, "the partition is moving to another core");
         };
         partition.with(refuse);
-        if partition.with(has_retracted) == Some(true) {
+        let finished = self.finish_held(partition).await.map_err(context());
+        if let Err(error) = finished.and_then(|()| self.check_settled(partition)) {
             self.commits.unhold(partition);
-            return Err(StoreError::Refused(ErrorCode::FencedLeaderEpoch));
-        }
-        if let Err(error) = self.finish_held(partition).await {
-            self.commits.unhold(partition);
-            return Err(context()(error));
+            return Err(error);
         }
         // Commits stay blocked, but the segments are unlocked while this waits for the journal: the journal may wait
         // for a flush of this partition. That flush finds nothing to do.
@@ -217,15 +213,17 @@ impl<R: Runtime> HandOver<R> {
         })?;
         self.locks.lock(partition).await;
         partition.with(refuse);
-        let segments = self.lists.current_list(partition);
-        let is_alone = partition.spec.borrow().role == Role::Alone;
+        let spec = partition.spec.borrow().clone();
+        // Without a list, that of an earlier replica could count.
+        let empty = || SegmentList { epoch: Some(spec.leader_epoch), ..SegmentList::default() };
+        let segments = self.lists.current_list(partition).or_else(|| (spec.role != Role::Alone).then(empty));
         let (runs, departed) = partition.with_phase(|phase| match std::mem::replace(phase, Phase::Deleted) {
             Phase::Ready(log) => {
                 let mut log = log.into_log();
-                let high_watermark = if is_alone { i64::MAX } else { log.ends().high_watermark.0 };
+                log.refuse_acks_all(ErrorCode::NotLeaderOrFollower, "the partition is moving to another core");
                 let (runs, version) = (log.take_runs(), log.segments.version());
-                let (partition, handed) = (Rc::clone(partition), Handed::of(*log, segments));
-                Ok((runs, Departed { partition, handed, high_watermark, invalidated, version }))
+                let (partition, handed) = (Rc::clone(partition), Handed::of(*log, &spec, segments));
+                Ok((runs, Departed { partition, handed, invalidated, version }))
             }
             _ => Err(StoreError::Stopped),
         })?;
@@ -239,6 +237,33 @@ impl<R: Runtime> HandOver<R> {
         self.partitions.has_departed(Rc::clone(partition));
         self.lifecycle.progressed();
         Ok(departed)
+    }
+
+    /// Prepares the move of a log that has other replicas. Returns the turn, without which nobody truncates it.
+    async fn settle_replica(&self, partition: &Partition) -> Result<Option<Turn<'_>>, StoreError> {
+        if partition.spec.borrow().role == Role::Alone {
+            return Ok(None);
+        }
+        // No wait: whoever has the turn may need records that this partition no longer takes.
+        let turn =
+            self.turns.try_turn(partition.id).ok_or(StoreError::Unsettled("it is being aligned with its leader"))?;
+        self.check_settled(partition)?;
+        if !self.lists.write_if_reset(partition.id).await {
+            return Err(StoreError::Unsettled("the disk has no space to record that it was recreated"));
+        }
+        Ok(Some(turn))
+    }
+
+    /// Fails if the next load, on any shard, would not know something that matters to the other replicas.
+    fn check_settled(&self, partition: &Partition) -> Result<(), StoreError> {
+        if self.damage.is_suspect(partition.id) {
+            return Err(StoreError::Unsettled("its files may be corrupt"));
+        }
+        let has_retracted = |log: &mut Log| log.replica.as_ref().is_some_and(|replica| replica.has_retracted());
+        if partition.with(has_retracted) == Some(true) {
+            return Err(StoreError::Unsettled("it is waiting for a new leader epoch"));
+        }
+        Ok(())
     }
 
     /// Waits until all appends are committed or refused, and all moves of the log start are journaled or refused.
@@ -277,6 +302,19 @@ impl<R: Runtime> HandOver<R> {
     pub(crate) fn move_is_over(&self, id: PartitionId) {
         self.partitions.take_departed(id);
         self.partitions.take_arriving(id);
+        if !self.expected_replicas.borrow_mut().remove(&id) {
+            return;
+        }
+        // The checkpoint of the new shard must name the replica, and that of the old one must not any more.
+        self.high_watermarks.note_change();
+        if self.partitions.contains(id) {
+            // The old shard's next file lacks the list, and a third one may have that of an earlier replica.
+            let lists = Rc::clone(&self.lists);
+            drop(self.rt.spawn(TaskGroup::Background, "list a moved replica", async move { lists.write().await }));
+        } else {
+            self.high_watermarks.take(id);
+            self.lists.is_loaded(id);
+        }
     }
 
     /// See [`crate::LogStore::disown`].
@@ -295,6 +333,12 @@ impl<R: Runtime> HandOver<R> {
     /// See [`crate::LogStore::expect`].
     pub(crate) fn expect(&self, id: PartitionId, handed: Handed) {
         self.lists.insert(id, handed.segments());
+        if let Some(high_watermark) = handed.high_watermark() {
+            // All its records are synced, so no earlier limit of the proof applies.
+            self.high_watermarks.take(id);
+            self.high_watermarks.keep(id, high_watermark);
+            self.expected_replicas.borrow_mut().insert(id);
+        }
         self.partitions.arrives(id, handed);
     }
 }

@@ -604,6 +604,9 @@ pub enum StoreError {
     /// The change was refused: it could not be journaled, or the partition is moving to another shard.
     #[error("{0}")]
     Refused(ErrorCode),
+    /// A replica cannot move to another shard now, for this reason.
+    #[error("the replica cannot be moved now, because {0}")]
+    Unsettled(&'static str),
     /// The store has stopped.
     #[error("the store has stopped")]
     Stopped,
@@ -620,7 +623,7 @@ impl StoreError {
         match self {
             Self::Corrupt(_) => true,
             Self::Io { source, .. } => source.kind == coreline_io::IoErrorKind::Device,
-            Self::Refused(_) | Self::Stopped => false,
+            Self::Refused(_) | Self::Unsettled(_) | Self::Stopped => false,
         }
     }
 

@@ -133,7 +133,7 @@ struct Here {
 impl Here {
     /// Returns true if the shard owns a replica of the partition.
     fn owns(self, partition: &PartitionImage) -> bool {
-        ShardId(partition.core(self.shards)) == self.shard && partition.is_on(self.node)
+        ShardId(partition.core_on(self.node, self.shards)) == self.shard && partition.is_on(self.node)
     }
 
     /// Returns the partitions of a topic whose replica was on the shard and is not on this node any more.

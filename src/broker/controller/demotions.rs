@@ -34,7 +34,7 @@ impl<R: Runtime> Cluster for View<'_, R> {
         let (cores, mut followers) = (self.image.shards_of(leader), BTreeSet::new());
         if cores > 0 && self.image.is_active(leader) {
             let all = self.image.topics().flat_map(|topic| &topic.partitions);
-            let led = all.filter(|partition| partition.leader == leader && partition.core(cores) == core);
+            let led = all.filter(|partition| partition.leader == leader && partition.core_on(leader, cores) == core);
             followers.extend(led.flat_map(|partition| partition.isr.iter()).filter(|id| **id != leader));
         }
         followers

@@ -198,10 +198,14 @@ fn returned(
     let is_returned = |before: &PartitionImage, after: &PartitionImage| {
         // A partition with one replica may have moved to the other core, and has taken its records along.
         let has_moved = || {
-            let PartitionImage { shard, partition_epoch, .. } = *after;
-            before.replicas.len() == 1 && *after == PartitionImage { shard, partition_epoch, ..before.clone() }
+            let (PartitionImage { shard, partition_epoch, .. }, moved) = (after, Default::default());
+            let placed = PartitionImage { shard: *shard, partition_epoch: *partition_epoch, moved, ..before.clone() };
+            before.replicas.len() == 1 && *after == placed
         };
-        before.core(cores) != after.core(cores) && before.is_on(node) && after.is_on(node) && !has_moved()
+        // So has one of several replicas. Only this node names a core for it, and only after the old core has closed it.
+        let has_replica_moved = || after.moved.of(node).is_some_and(|core| before.moved.of(node) != Some(core));
+        let is_on_other_core = before.core_on(node, cores) != after.core_on(node, cores);
+        is_on_other_core && before.is_on(node) && after.is_on(node) && !has_moved() && !has_replica_moved()
     };
     let both = before.partitions.iter().zip(after.partitions.iter());
     let numbered = (0..).map(PartitionIndex).zip(both);
@@ -262,6 +266,8 @@ mod tests {
         let gone: Vec<usize> =
             (0..).zip(partitions.iter()).filter(|(_, p)| p.is_between_cores()).map(|(at, _)| at).collect();
         assert_eq!((gone, between.index), (vec![0, 5], 8));
+        let moved = PartitionImage { moved: [(BrokerId(1), 1)].into_iter().collect(), ..on(&[1, 2], 4) };
+        assert!(image_between(&old, &image(6, vec![moved]), BrokerId(1)).is_none(), "this node has moved its replica");
         assert!(image_between(&old, &new, BrokerId(3)).is_none(), "it has no replica on another core");
     }
 }

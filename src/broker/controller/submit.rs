@@ -62,7 +62,7 @@ impl<R: Runtime> Controller<R> {
             match done {
                 Ok((outcome, index)) => {
                     let published = self.publisher.published(index);
-                    if matches!(command, Command::MovePartition { .. }) {
+                    if matches!(command, Command::MovePartition { .. } | Command::MoveReplica { .. }) {
                         // No core may use the partition before all of them know which one owns it.
                         published.await;
                     } else {

@@ -5,6 +5,7 @@ use super::messages::{Reply, Request};
 use super::partition_moves::run_move;
 use crate::Shard;
 use coreline_io::Runtime;
+use coreline_pure::controller::commands::obstacle_to_move;
 use coreline_pure::controller::core_balancing::{BalanceRules, Balancer, Placed};
 use coreline_pure::controller::core_placement::spares_first_core;
 use coreline_shards::ShardId;
@@ -62,9 +63,9 @@ async fn partition_loads<R: Runtime>(shard: &Rc<Shard<R>>) -> Option<Vec<Placed>
     for (partition, load) in loads {
         if let Some(topic) = image.topic_by_id(partition.topic)
             && let Some(found) = topic.partition(partition.index.0)
-            && found.leader == shard.node_id()
+            && found.is_on(shard.node_id())
         {
-            let may_move = !topic.internal && found.replicas.len() == 1;
+            let may_move = !topic.internal && obstacle_to_move(&image, found, shard.node_id()).is_none();
             placed.push(Placed { partition, shard: shard.core_of(found).0, may_move, load });
         }
     }

@@ -19,18 +19,23 @@
 //! In a cluster, another node commits the record, and its answer may get lost. Neither core may use p until it is
 //! certain which one owns it. The command itself may come late, even after this process has ended. So it names the
 //! epoch of p before the move, and is refused if p has another one.
+//!
+//! A broker moves its own replica of a partition, as its leader or as a follower; the other replicas stay. Any change of
+//! the leader or the in-sync replicas gives p another epoch, and so ends the move. The move itself begins a new leader
+//! epoch, in which the followers fetch from the right core.
 
 use super::messages::{MoveStep, MoveStepResult, Reply, Request};
 use crate::Shard;
 use crate::controller::settings::topic_config;
 use crate::controller::{CONTROLLER_SHARD, ControllerHandle};
 use coreline_io::{Runtime, TaskGroup};
-use coreline_pure::controller::commands::may_move;
+use coreline_pure::controller::commands::may_move_replica;
 use coreline_pure::controller::node_messages::QuorumCall;
 use coreline_pure::controller::{ClusterImage, Command, CommandError, Outcome, PartitionImage};
 use coreline_pure::error_code::ErrorCode;
 use coreline_pure::ids::PartitionId;
 use coreline_shards::ShardId;
+use coreline_store::{Handed, Role, StoreError};
 use futures_util::future::{Either, join_all, select};
 use std::pin::pin;
 use std::rc::Rc;
@@ -41,12 +46,15 @@ use std::time::Duration;
 const CLOSE_WITHIN: Duration = Duration::from_secs(5);
 /// The pause before the controller is asked again what became of a move. One with a full disk refuses at once.
 const ASK_AGAIN: Duration = Duration::from_millis(500);
+/// How long a leader waits until its followers have all records, and how often it looks.
+const REPLICATED_WITHIN: Duration = Duration::from_secs(1);
+const LOOK_AGAIN: Duration = Duration::from_millis(1);
 
 /// Moves a partition. Any shard may call this. Returns once the new owner has loaded the partition.
 ///
 /// # Errors
-/// As [`may_move`]; `NOT_LEADER_OR_FOLLOWER` for a partition of another broker; `REQUEST_TIMED_OUT` when there is no
-/// active controller, another partition is being moved, or requests for this one do not finish in time;
+/// As [`may_move_replica`]; `NOT_LEADER_OR_FOLLOWER` for a partition of another broker; `REQUEST_TIMED_OUT` when there is no
+/// active controller, another partition is being moved, or requests or followers of this one do not finish in time;
 /// `KAFKA_STORAGE_ERROR` when the owner cannot flush the partition. The partition then stays where it was.
 pub async fn move_partition<R: Runtime>(
     shard: &Rc<Shard<R>>,
@@ -76,8 +84,8 @@ pub(crate) async fn run_move<R: Runtime>(
 ) -> Result<(), CommandError> {
     let image = shard.image();
     check_is_here(shard, &image, partition)?;
-    let found = may_move(&image, partition, to)?;
-    let (owner, epoch) = (shard.core_of(found), found.partition_epoch);
+    let found = may_move_replica(&image, partition, shard.node_id(), to)?.clone();
+    let owner = shard.core_of(&found);
     // A task of its own: the move must complete even if the caller is dropped.
     let this = Rc::clone(shard);
     let moving = shard.runtime.spawn(TaskGroup::Requests, "move partition", async move {
@@ -85,7 +93,7 @@ pub(crate) async fn run_move<R: Runtime>(
             let message = "another partition is being moved: only one move can run at a time, try again";
             return Err(CommandError::new(ErrorCode::RequestTimedOut, message));
         };
-        let moved = run_steps(&this, partition, (owner, epoch), to).await;
+        let moved = run_steps(&this, partition, (owner, &found), to).await;
         send_to_all(&this, || MoveStep::Open(partition)).await;
         match &moved {
             Ok(()) => tracing::info!(%partition, from = %owner, to, "partition moved"),
@@ -102,7 +110,7 @@ fn check_is_here<R: Runtime>(
     image: &ClusterImage,
     partition: PartitionId,
 ) -> Result<(), CommandError> {
-    match image.partition(partition).map(|found| found.leader).filter(|leader| *leader != shard.node_id()) {
+    match image.partition(partition).filter(|found| !found.is_on(shard.node_id())).map(|found| found.leader) {
         Some(leader) => {
             let message =
                 format!("{} is on broker {leader}: send the request to that broker", image.partition_name(partition));
@@ -115,7 +123,7 @@ fn check_is_here<R: Runtime>(
 async fn run_steps<R: Runtime>(
     shard: &Rc<Shard<R>>,
     partition: PartitionId,
-    (owner, epoch): (ShardId, i32),
+    (owner, found): (ShardId, &PartitionImage),
     to: u16,
 ) -> Result<(), CommandError> {
     check_controller(shard).await?;
@@ -126,15 +134,44 @@ async fn run_steps<R: Runtime>(
         Either::Right(_) => return Err(timed_out(partition)),
     }
     let state = send(shard, owner, MoveStep::HandOver(partition)).await?.expect("HandOver gives the partition's state");
-    send(shard, ShardId(to), MoveStep::Expect(partition, state)).await?;
-    let core_of = |partition: &PartitionImage| shard.core_of(partition);
-    if let Err(error) = commit(&shard.runtime, &shard.controller, core_of, (partition, epoch, to)).await {
+    let committed = async {
+        let command = command_for(shard, (partition, found), &state, to)?;
+        send(shard, ShardId(to), MoveStep::Expect(partition, state)).await?;
+        let core_of = |partition: &PartitionImage| shard.core_of(partition);
+        commit(&shard.runtime, &shard.controller, core_of, (partition, to), command).await
+    };
+    if let Err(error) = committed.await {
         send(shard, owner, MoveStep::TakeBack(partition)).await?;
         return Err(error);
     }
     // The new owner has the partition whether this message arrives or not. The call fails only if the node stops.
     let _ = send(shard, ShardId(to), MoveStep::TakeOver(partition)).await;
     Ok(())
+}
+
+/// Returns the command that moves a partition whose metadata were `found`, and which the old core has `handed` over.
+fn command_for<R: Runtime>(
+    shard: &Shard<R>,
+    (partition, found): (PartitionId, &PartitionImage),
+    handed: &Handed,
+    to: u16,
+) -> Result<Command, CommandError> {
+    let (broker, partition_epoch) = (shard.node_id(), found.partition_epoch);
+    let role = match found.replicas.len() {
+        1 => Role::Alone,
+        _ if found.leader == broker => Role::Leader,
+        _ => Role::Follower,
+    };
+    // The old core may not have applied these metadata yet. If they change its role or epoch, it opens the partition again.
+    if handed.leadership() != (role, found.leader_epoch) {
+        let message = format!("the leader of {partition} has changed since its move began: try again");
+        return Err(CommandError::new(ErrorCode::RequestTimedOut, message));
+    }
+    if role == Role::Alone {
+        return Ok(Command::MovePartition { partition, partition_epoch: Some(partition_epoch), to });
+    }
+    let epoch = shard.image().last_epoch_of(broker).unwrap_or(-1);
+    Ok(Command::MoveReplica { partition, partition_epoch, broker, epoch, to })
 }
 
 /// Checks that there is an active controller before clients have to wait for it.
@@ -160,12 +197,12 @@ async fn commit<R: Runtime>(
     runtime: &R,
     controller: &ControllerHandle,
     core_of: impl Fn(&PartitionImage) -> ShardId,
-    (partition, epoch, to): (PartitionId, i32, u16),
+    (partition, to): (PartitionId, u16),
+    command: Command,
 ) -> Result<(), CommandError> {
     let (mut is_in_doubt, mut told) = (false, String::new());
     loop {
-        let command = Command::MovePartition { partition, partition_epoch: Some(epoch), to };
-        let (error, is_final) = match controller.submit(command).await {
+        let (error, is_final) = match controller.submit(command.clone()).await {
             Ok(Outcome::Moved(Ok(()))) => return Ok(()),
             Ok(Outcome::Moved(Err(error))) => (error, true),
             Ok(other) => unreachable!("expected the outcome of a move, got {other:?}"),
@@ -250,6 +287,7 @@ async fn hand_over<R: Runtime>(
     partition: PartitionId,
     on_handed_over: impl Fn(PartitionId),
 ) -> MoveStepResult {
+    wait_for_followers(shard, partition).await?;
     let Some(withdrawn) = shard.store.withdraw(partition) else {
         let message = format!("partition {partition} is no longer on this core");
         return Err(CommandError::new(ErrorCode::UnknownTopicOrPartition, message));
@@ -266,9 +304,28 @@ async fn hand_over<R: Runtime>(
         Ok(_) => on_handed_over(partition),
         Err(_) => apply_topic_config(shard, partition),
     }
-    state
-        .map(|state| Some(Box::new(state)))
-        .map_err(|error| CommandError::new(ErrorCode::KafkaStorageError, error.to_string()))
+    state.map(|state| Some(Box::new(state))).map_err(|error| {
+        let may_pass = matches!(error, StoreError::Unsettled(_));
+        CommandError::new(
+            if may_pass { ErrorCode::RequestTimedOut } else { ErrorCode::KafkaStorageError },
+            error.to_string(),
+        )
+    })
+}
+
+/// Waits until the followers of a partition that this broker leads have all its records. Producers that wait for them would
+/// get an error otherwise.
+async fn wait_for_followers<R: Runtime>(shard: &Shard<R>, id: PartitionId) -> Result<(), CommandError> {
+    let until = shard.runtime.now().plus(REPLICATED_WITHIN);
+    let leads = || shard.image().partition(id).is_some_and(|p| p.leader == shard.node_id() && p.replicas.len() > 1);
+    while leads() && shard.store.end_offsets(id).is_some_and(|ends| ends.high_watermark < ends.log_end) {
+        if shard.runtime.now() >= until {
+            let message = format!("the followers of {id} have not caught up within {REPLICATED_WITHIN:?}: try again");
+            return Err(CommandError::new(ErrorCode::RequestTimedOut, message));
+        }
+        shard.runtime.sleep(LOOK_AGAIN).await;
+    }
+    Ok(())
 }
 
 /// Applies the newest topic settings to a partition that stays: changes did not reach it while it was withdrawn.
@@ -286,6 +343,7 @@ mod tests {
     use super::*;
     use coreline_io::sim::{SimOptions, SimWorld};
     use coreline_pure::controller::MetadataRecord;
+    use coreline_pure::controller::commands::may_move;
     use coreline_pure::ids::{BrokerId, PartitionIndex, TopicId};
     use futures_util::future::LocalBoxFuture;
     use std::cell::{OnceCell, RefCell};
@@ -368,7 +426,8 @@ mod tests {
             (vec![Failure::Lost, Failure::Full], 1, Ok(())),
         ] {
             let controller = controller(&failures);
-            let moved = world.block_on(commit(&runtime, &controller, core_of, (PARTITION, EPOCH, to)));
+            let command = Command::MovePartition { partition: PARTITION, partition_epoch: Some(EPOCH), to };
+            let moved = world.block_on(commit(&runtime, &controller, core_of, (PARTITION, to), command));
             assert_eq!(moved.map_err(|error| error.code), expected, "{failures:?}");
             let place = controller.image().topic("t").expect("there").partitions[0].shard;
             assert_eq!(place, u16::from(expected.is_ok()), "{failures:?}");

@@ -60,7 +60,7 @@ impl NodeReport {
 
     /// Returns the report of the shard that has this node's replica of a partition.
     fn report_of(&self, partition: &PartitionImage) -> Option<&ShardReport> {
-        let core = partition.core(self.image.shards_of(self.id()));
+        let core = partition.core_on(self.id(), self.image.shards_of(self.id()));
         let at = self.shards.binary_search_by_key(&core, |report| report.shard).ok()?;
         Some(&self.shards[at])
     }

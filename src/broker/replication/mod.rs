@@ -2,7 +2,7 @@
 //!
 //! A core of a follower has one connection to each core of a leader that owns some of its partitions, and one more
 //! while it is far behind in some of them. Usually that is one core of each other broker: a partition is on the same
-//! core everywhere, unless the numbers of cores differ.
+//! core everywhere, unless the numbers of cores differ, or a broker has moved its replica.
 //!
 //! | file | job |
 //! | --- | --- |
@@ -321,7 +321,7 @@ impl<R: Runtime> Replication<R> {
         self.stop_leading(id);
         match leader.filter(|_| image.shards_of(partition.leader) > 0) {
             Some(broker) => {
-                let core = partition.core(image.shards_of(broker));
+                let core = partition.core_on(broker, image.shards_of(broker));
                 self.follow(
                     id,
                     LeaderCore { broker, core, disk: self.shard.store.disk_of(id) },

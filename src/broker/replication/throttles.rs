@@ -64,7 +64,7 @@ impl Throttles {
                 if partition.all_in_sync() || !partition.is_on(broker) {
                     continue;
                 }
-                let (id, core) = (topic.partition_id(at), partition.core(cores));
+                let (id, core) = (topic.partition_id(at), partition.core_on(broker, cores));
                 if partition.leader == broker && self.hold_for_leader(id, broker) {
                     sending.insert(core);
                 } else if !partition.isr.contains(&broker) && self.hold_for_follower(id, broker) {

@@ -18,7 +18,7 @@ use crate::shard::Shard;
 use coreline_io::sync::Semaphore;
 use coreline_io::{Runtime, TaskGroup};
 use coreline_pure::config::ListenerId;
-use coreline_pure::controller::{ClusterImage, PartitionImage};
+use coreline_pure::controller::ClusterImage;
 use coreline_pure::disks::choice::homes;
 use coreline_pure::ids::{BrokerId, PartitionId};
 use coreline_pure::stalls::{THRESHOLD_KEY, Thresholds};
@@ -79,11 +79,7 @@ async fn open_stores<R: Runtime>(
     let homes = homes(&padded(&node.numa_nodes, ctx.shards), &of_disks);
     let me = BrokerId(node.config.node_id);
     let shards = image.shards_of(me);
-    let owned = image.topics().flat_map(|topic| {
-        let is_owned =
-            move |(_, found): &(usize, &PartitionImage)| found.core(shards) == ctx.shard.0 && found.is_on(me);
-        topic.partitions.iter().enumerate().filter(is_owned).map(|(index, _)| topic.partition_id(index))
-    });
+    let owned = image.topics().flat_map(|topic| topic.partitions_on(me, ctx.shard.0, shards)).map(|(id, _)| id);
     let thresholds = Thresholds::from_millis(node.config.integer(THRESHOLD_KEY));
     Ok(Stores::of_several(disks::start(&ctx.runtime, disks, (options, thresholds), &homes, owned).await))
 }

@@ -17,6 +17,7 @@
 mod broker_registration;
 mod brokers;
 mod configs;
+mod core_moves;
 mod epoch_renewals;
 mod internal_replicas;
 mod isr;
@@ -31,9 +32,9 @@ mod security;
 mod stalled_brokers;
 mod topics;
 
+pub use core_moves::{may_move, may_move_replica, obstacle_to_move};
 pub use internal_replicas::more_internal_replicas;
 pub use leaders::check_election;
-pub use partitions::may_move;
 pub use producer_ids::PRODUCER_ID_BLOCK;
 pub use reassignments::is_reassigning;
 pub use refused_truncations::RefusedTruncation;
@@ -375,6 +376,19 @@ pub enum Command {
         /// The new shard.
         to: u16,
     },
+    /// As [`Command::MovePartition`], for one of several replicas. Only sent from level 2 of `coreline.replication.version` on.
+    MoveReplica {
+        /// The partition.
+        partition: PartitionId,
+        /// The epoch of the partition that the old shard has closed.
+        partition_epoch: i32,
+        /// The broker that moves its replica.
+        broker: BrokerId,
+        /// The epoch of its registration.
+        epoch: i64,
+        /// The new shard.
+        to: u16,
+    },
     /// Place all partitions of a broker again, for a new number of shards.
     ChangeShards {
         /// The broker; `None` for a node that is a cluster of its own.
@@ -570,7 +584,10 @@ fn evaluate_alone(image: &ClusterImage, command: &Command, context: &mut Context
             (vec![MetadataRecord::ClusterFormatted { cluster_id: cluster_id.clone() }], Outcome::Done)
         }
         Command::MovePartition { partition, partition_epoch, to } => {
-            partitions::move_to_core(image, *partition, *partition_epoch, *to)
+            core_moves::move_partition(image, *partition, *partition_epoch, *to)
+        }
+        Command::MoveReplica { partition, partition_epoch, broker, epoch, to } => {
+            core_moves::move_replica(image, (*partition, *partition_epoch), (*broker, *epoch), *to)
         }
         Command::ChangeShards { broker, epoch, shards } => brokers::change_shards(image, *broker, *epoch, *shards),
         Command::UpdateFeatures { controller, updates, validate_only } => {

@@ -22,7 +22,7 @@ impl CoreLoads {
         let loads = Arc::make_mut(&mut self.0);
         for partition in partitions {
             for broker in &partition.replicas {
-                let (cores, at) = (loads.entry(*broker).or_default(), usize::from(partition.shard));
+                let (cores, at) = (loads.entry(*broker).or_default(), usize::from(partition.slot_on(*broker)));
                 cores.resize(cores.len().max(at + 1), 0);
                 cores[at] += 1;
             }
@@ -35,7 +35,7 @@ impl CoreLoads {
         for partition in partitions {
             for broker in &partition.replicas {
                 let cores = loads.get_mut(broker).expect("its partitions were counted");
-                cores[usize::from(partition.shard)] -= 1;
+                cores[usize::from(partition.slot_on(*broker))] -= 1;
                 while cores.last() == Some(&0) {
                     cores.pop();
                 }

@@ -122,7 +122,7 @@ impl TopicLoads {
     fn new<'p>(cores: usize, broker: BrokerId, partitions: impl IntoIterator<Item = &'p PartitionImage>) -> Self {
         let mut loads = Self { led: vec![0; cores], all: vec![0; cores] };
         for partition in partitions.into_iter().filter(|partition| partition.is_on(broker)) {
-            loads.add(usize::from(partition.shard) % cores, partition.leader == broker);
+            loads.add(usize::from(partition.slot_on(broker)) % cores, partition.leader == broker);
         }
         loads
     }
@@ -169,7 +169,7 @@ fn hash_id(topic: TopicId) -> u64 {
 /// Places the partitions of a broker again for a new number of cores. `None` stands for a node that is a cluster of its
 /// own. Returns the records to commit; none if the number stays the same.
 ///
-/// Partitions with several replicas stay: their core is the same on all brokers, modulo the number of cores.
+/// Partitions with several replicas stay: they keep their slots, and moved replicas their cores, modulo the number of cores.
 #[must_use]
 pub fn place_all_again(image: &ClusterImage, broker: Option<BrokerId>, cores: u16) -> Vec<MetadataRecord> {
     if broker.map_or(image.shards, |broker| image.shards_of(broker)) == cores {
@@ -179,7 +179,8 @@ pub fn place_all_again(image: &ClusterImage, broker: Option<BrokerId>, cores: u1
     let stays = |partition: &&PartitionImage| partition.replicas.len() > 1;
     let count = usize::from(cores.max(1));
     let staying = image.topics().flat_map(|topic| topic.partitions.iter().filter(is_here).filter(stays));
-    let mut load = counts(count, staying.map(|partition| (usize::from(partition.shard), 1)));
+    let mut load =
+        counts(count, staying.map(|partition| (usize::from(partition.slot_on(broker.unwrap_or_default())), 1)));
     let spares_first = broker.is_some_and(|broker| spares_first_core(image, broker, count));
     let mut records = vec![MetadataRecord::ShardsChanged { broker, shards: cores }];
     for topic in image.topics() {
@@ -191,7 +192,7 @@ pub fn place_all_again(image: &ClusterImage, broker: Option<BrokerId>, cores: u1
             load[core] += 1;
             of_topic.add(core, true);
             let shard = u16::try_from(core).expect("cores are counted in 16 bits");
-            if shard != partition.shard {
+            if shard != partition.shard || !partition.moved.is_empty() {
                 records.push(MetadataRecord::PartitionPlaced { topic: topic.id, index: PartitionIndex(index), shard });
             }
         }

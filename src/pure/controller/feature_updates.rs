@@ -121,16 +121,17 @@ fn check(image: &ClusterImage, update: &FeatureUpdate, current: i16, controller:
     }
 }
 
-/// Returns the record with which a new cluster begins to record unclean elections. `image` has the levels that a voter has
-/// just told for the first time.
+/// Returns the record with which a new cluster begins to use the highest level of replication that all its nodes support.
+/// `image` has the levels that a voter has just told for the first time.
 ///
 /// The level is not in the first snapshot, because the first voters may run different versions. A cluster that was upgraded
 /// keeps its level, so that it can be downgraded: its brokers have registered before.
 pub(super) fn level_of_new_cluster(image: &ClusterImage) -> Option<MetadataRecord> {
-    let (name, level) = (REPLICATION_VERSION, 1);
+    let name = REPLICATION_VERSION;
+    let level = (1..=Feature::find(name)?.max).rfind(|level| obstacle(image, name, *level).is_none())?;
     let is_new = image.brokers.values().all(|broker| broker.epoch == 0 && broker.member.is_some())
         && image.removed_brokers().next().is_none();
-    let is_due = is_new && image.features.level(name) < level && obstacle(image, name, level).is_none();
+    let is_due = is_new && image.features.level(name) == 0;
     is_due.then(|| MetadataRecord::FeatureLevelChanged { name: name.to_owned(), level })
 }
 

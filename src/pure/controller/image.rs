@@ -4,6 +4,7 @@
 use super::broker_list::BrokerList;
 use super::core_loads::CoreLoads;
 use super::features::{FeatureLevels, KRAFT_VERSION, SupportedLevels};
+use super::moved_replicas::MovedReplicas;
 use super::records::{ConfigResource, MetadataRecord};
 use super::replicas_by_core::ReplicasByCore;
 use super::security::SecurityImage;
@@ -43,6 +44,8 @@ pub struct PartitionImage {
     /// The core that owns it on the brokers that have a replica, or a number that each of them maps to one of its cores;
     /// see [`core`](Self::core).
     pub shard: u16,
+    /// The replicas that are on another core than `shard` says; see [`core_on`](Self::core_on).
+    pub moved: MovedReplicas,
 }
 
 impl PartitionImage {
@@ -71,12 +74,27 @@ impl PartitionImage {
         self.replicas.is_empty()
     }
 
-    /// Returns the core that owns the partition on a broker with this number of cores.
+    /// Returns the core that owns the partition on a broker with this number of cores, unless the broker has moved it.
     #[must_use]
     pub fn core(&self, cores: u16) -> u16 {
-        // Every request asks, and a division takes longer than the rest.
-        if self.shard < cores { self.shard } else { self.shard.checked_rem(cores).unwrap_or(self.shard) }
+        core_of_slot(self.shard, cores)
     }
+
+    /// Returns the core that owns the partition on a broker, which has this number of cores.
+    #[must_use]
+    pub fn core_on(&self, broker: BrokerId, cores: u16) -> u16 {
+        core_of_slot(self.slot_on(broker), cores)
+    }
+
+    /// Returns the number that a broker maps to one of its cores.
+    pub(super) fn slot_on(&self, broker: BrokerId) -> u16 {
+        self.moved.of(broker).unwrap_or(self.shard)
+    }
+}
+
+fn core_of_slot(slot: u16, cores: u16) -> u16 {
+    // Every request asks, and a division takes longer than the rest.
+    if slot < cores { slot } else { slot.checked_rem(cores).unwrap_or(slot) }
 }
 
 /// A topic with its partitions and settings.
@@ -465,7 +483,7 @@ impl ClusterImage {
 
     fn place_partition(&mut self, topic: TopicId, index: PartitionIndex, shard: u16) {
         self.update_partitions(topic, [(index, shard)], |partition, shard| {
-            partition.shard = shard;
+            (partition.shard, partition.moved) = (shard, MovedReplicas::default());
             partition.partition_epoch = partition.partition_epoch.wrapping_add(1);
         });
     }

@@ -14,7 +14,7 @@
 //! | `min_insync_replicas` | how many replicas must be in sync for a write with `acks=all` |
 //! | `replication_factor` | changes the number of replicas of partitions that exist |
 //! | `core_balancing` | decides which partition moves to another shard |
-//! | `image`, `broker_list` | the metadata at one index of the log |
+//! | `image`, `broker_list`, `moved_replicas` | the metadata at one index of the log |
 //! | `partition_names` | names many partitions in one line of the log |
 //! | `core_loads`, `replicas_by_core` | how many partitions each core has, and which ones |
 //! | `security` | ACLs, credentials, quotas and delegation tokens |
@@ -48,6 +48,7 @@ pub mod log_comparison;
 pub mod meta_properties;
 pub mod metadata_lag;
 mod min_insync_replicas;
+mod moved_replicas;
 pub mod node_messages;
 pub mod partition_names;
 pub mod quorum_followers;
@@ -70,5 +71,6 @@ pub use commands::{Command, CommandError, Context, NewTopic, Outcome, TopicOutco
 pub use encoding::DecodeError;
 pub use image::{ClusterImage, Member, NamedAddress, PartitionImage, Registration, TopicImage};
 pub use min_insync_replicas::AFTER_EVICTION_MIN;
+pub use moved_replicas::MovedReplicas;
 pub use records::{ConfigResource, MetadataRecord};
 pub use replicas_by_core::ReplicasByCore;

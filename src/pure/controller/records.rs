@@ -143,8 +143,9 @@ pub enum MetadataRecord {
 ///
 /// Version 1 has what only clusters need. A node that is a cluster of its own writes version 0, which older programs
 /// read. Version 2 has partitions with an unclean epoch, which only clusters at level 1 of
-/// [`REPLICATION_VERSION`](super::features::REPLICATION_VERSION) have.
-const VERSION_MAX: u8 = 2;
+/// [`REPLICATION_VERSION`](super::features::REPLICATION_VERSION) have. Version 3 has replicas that were moved to another
+/// core, from level 2 on.
+const VERSION_MAX: u8 = 3;
 
 /// The number of the kind [`MetadataRecord::PartitionsCreated`].
 const PARTITIONS_CREATED: u8 = 5;
@@ -176,7 +177,10 @@ impl MetadataRecord {
             Self::BrokerRegistered { member, .. } => u8::from(member.is_some()),
             Self::ShardsChanged { broker, .. } => u8::from(broker.is_some()),
             Self::PartitionsCreated { partitions, .. } => version_of_new(partitions),
-            Self::PartitionsChanged { partitions, .. } if partitions.iter().any(|(_, p)| version_of(p) == 2) => 2,
+            Self::PartitionsChanged { partitions, .. } => {
+                // Version 0 of this kind has what is version 1 of a partition.
+                partitions.iter().map(|(_, p)| version_of(p)).max().filter(|version| *version >= 2).unwrap_or(0)
+            }
             _ => 0,
         }
     }
@@ -271,7 +275,7 @@ impl MetadataRecord {
         let is_known = match version {
             0 => true,
             1 => HAS_VERSION_1.contains(&kind),
-            VERSION_MAX => HAS_VERSION_2.contains(&kind),
+            2..=VERSION_MAX => HAS_VERSION_2.contains(&kind),
             _ => false,
         };
         if !is_known {
@@ -333,7 +337,7 @@ impl MetadataRecord {
 
 /// Numbers of the kinds that have a version 1.
 const HAS_VERSION_1: [u8; 3] = [2, 3, PARTITIONS_CREATED];
-/// Numbers of the kinds that have a version 2.
+/// Numbers of the kinds that have the versions 2 and 3.
 const HAS_VERSION_2: [u8; 2] = [PARTITIONS_CREATED, 15];
 
 fn encode_member(b: &mut BytesMut, member: &Member) {
@@ -385,6 +389,9 @@ fn decode_voter(d: &mut Decoder) -> Result<Voter, DecodeError> {
 
 /// Returns the lowest version that holds everything of a partition.
 fn version_of(p: &PartitionImage) -> u8 {
+    if !p.moved.is_empty() {
+        return 3;
+    }
     if p.unclean_epoch != LeaderEpoch(0) {
         return 2;
     }
@@ -409,7 +416,8 @@ fn put_brokers(b: &mut BytesMut, brokers: &[BrokerId]) {
     put_ints(b, brokers.iter().map(|broker| broker.0));
 }
 
-/// Encodes a partition. Version 1 adds what only partitions with several replicas have, and version 2 the unclean epoch.
+/// Encodes a partition. Version 1 adds what only partitions with several replicas have, version 2 the unclean epoch, and
+/// version 3 the cores of moved replicas.
 fn encode_partition(b: &mut BytesMut, p: &PartitionImage, version: u8) {
     b.put_i32(p.leader.0);
     b.put_i32(p.leader_epoch.0);
@@ -422,6 +430,13 @@ fn encode_partition(b: &mut BytesMut, p: &PartitionImage, version: u8) {
     }
     if version >= 2 {
         b.put_i32(p.unclean_epoch.0);
+    }
+    if version >= 3 {
+        b.put_u32(u32::try_from(p.moved.iter().count()).expect("brokers are counted in 31 bits"));
+        for (broker, core) in p.moved.iter() {
+            b.put_i32(broker.0);
+            b.put_u16(core);
+        }
     }
 }
 
@@ -441,6 +456,9 @@ fn decode_partition(d: &mut Decoder, version: u8) -> Result<PartitionImage, Deco
     }
     if version >= 2 {
         partition.unclean_epoch = LeaderEpoch(d.i32()?);
+    }
+    if version >= 3 {
+        partition.moved = (0..d.count(6)?).map(|_| Ok((BrokerId(d.i32()?), d.u16()?))).collect::<Result<_, _>>()?;
     }
     Ok(partition)
 }
@@ -495,7 +513,8 @@ pub(super) mod tests {
 
     pub(in super::super) fn partition() -> impl Strategy<Value = PartitionImage> {
         let ids = || prop::collection::vec(any::<i32>().prop_map(BrokerId), 0..4);
-        let more = (ids(), ids(), ids(), prop_oneof![3 => Just(0), 1 => any::<i32>()]);
+        let moved = prop_oneof![3 => Just(Vec::new()), 1 => prop::collection::vec(any::<(i32, u16)>(), 1..4)];
+        let more = (ids(), ids(), ids(), prop_oneof![3 => Just(0), 1 => any::<i32>()], moved);
         (any::<i32>(), any::<i32>(), any::<i32>(), any::<u16>(), ids(), ids(), more).prop_map(
             |(leader, leader_epoch, partition_epoch, shard, replicas, isr, more)| PartitionImage {
                 leader: BrokerId(leader),
@@ -508,6 +527,7 @@ pub(super) mod tests {
                 adding: more.1.into(),
                 removing: more.2.into(),
                 unclean_epoch: LeaderEpoch(more.3),
+                moved: more.4.into_iter().map(|(broker, core)| (BrokerId(broker), core)).collect(),
             },
         )
     }

@@ -33,7 +33,7 @@ impl Eq for ReplicasByCore {}
 impl PartitionImage {
     /// Returns true if the replicas of both are on the same brokers and cores.
     pub(super) fn is_placed_as(&self, other: &Self) -> bool {
-        self.replicas == other.replicas && self.shard == other.shard
+        self.replicas == other.replicas && self.shard == other.shard && self.moved == other.moved
     }
 }
 
@@ -70,7 +70,7 @@ impl TopicImage {
 
     fn core_of(&self, at: usize, broker: BrokerId, cores: u16) -> Option<u16> {
         let partition = &self.partitions[at];
-        partition.is_on(broker).then(|| partition.core(cores))
+        partition.is_on(broker).then(|| partition.core_on(broker, cores))
     }
 
     fn index(&self, broker: BrokerId, cores: u16) -> Option<&[(u16, usize)]> {
@@ -122,7 +122,7 @@ mod tests {
         #[test]
         fn it_finds_what_a_walk_finds(
             count in 10..30_i32,
-            changes in prop::collection::vec((0..3_u8, 0..30_i32, 0..4_i32, 0..8_u16), 1..20),
+            changes in prop::collection::vec((0..4_u8, 0..30_i32, 0..4_i32, 0..8_u16), 1..20),
         ) {
             let mut image = image((0..count).map(|n| partition(n % 4, n as u16)).collect());
             for (kind, index, first, shard) in changes {
@@ -132,17 +132,22 @@ mod tests {
                 image.apply(&match kind {
                     0 => MetadataRecord::PartitionsChanged { topic, partitions: vec![(index, new)] },
                     1 => MetadataRecord::PartitionPlaced { topic, index, shard },
+                    2 => {
+                        let moved = [(BrokerId(first), shard)].into_iter().collect();
+                        let moved = PartitionImage { moved, ..before.partition(index.0).unwrap_or(&new).clone() };
+                        MetadataRecord::PartitionsChanged { topic, partitions: vec![(index, moved)] }
+                    }
                     _ => MetadataRecord::PartitionsCreated { topic, first: end, partitions: vec![new] },
                 });
                 let after = image.topic("t").expect("created");
                 let places = |topic: &TopicImage| {
-                    topic.partitions.iter().map(|p| (p.replicas.clone(), p.shard)).collect::<Vec<_>>()
+                    topic.partitions.iter().map(|p| (p.replicas.clone(), p.shard, p.moved.clone())).collect::<Vec<_>>()
                 };
                 prop_assert_eq!(after.is_placed_as(&before), places(after) == places(&before));
                 for (broker, core, cores) in [(1, 0, 3), (1, 2, 3), (1, 2, 4), (2, 1, 3)] {
                     let broker = BrokerId(broker);
                     let all = after.partitions.iter().enumerate().map(|(at, p)| (after.partition_id(at), p));
-                    let walked = all.filter(|(_, p)| p.is_on(broker) && p.core(cores) == core);
+                    let walked = all.filter(|(_, p)| p.is_on(broker) && p.core_on(broker, cores) == core);
                     prop_assert!(after.partitions_on(broker, core, cores).eq(walked));
                 }
             }

@@ -43,10 +43,10 @@ impl<R: Runtime> LogStore<R> {
     /// the state that the other shard needs. No request for the partition may be in progress.
     ///
     /// # Errors
-    /// The partition has other replicas; it cannot be loaded, flushed or noted in the journal; the store is stopping;
+    /// The partition is a replica that is being truncated or repaired; it cannot be loaded, flushed or noted in the journal; the store is stopping;
     /// or a compaction waits for disk space in the middle of a swap. The partition then stays in this store.
     pub async fn hand_over(self: &Rc<Self>, withdrawn: Withdrawn) -> Result<Handed, StoreError> {
-        self.moves.hand_over(withdrawn).await
+        self.moves.hand_over(withdrawn).await.map(|departed| departed.handed)
     }
 
     /// Ends a move: drops what this shard has kept for it. If the partition is not in this store, another shard owns

@@ -196,9 +196,12 @@ impl<R: Runtime> LogStore<R> {
         );
         let moves = HandOver::new(
             &common,
+            &turns,
+            &damage,
             &cleaner_queue,
             &cache,
             &journal,
+            &high_watermarks,
             &lists,
             &files,
             &flush_queue,

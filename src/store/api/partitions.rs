@@ -88,7 +88,8 @@ impl<R: Runtime> LogStore<R> {
 
     /// Changes [`PartitionSpec::all_in_sync`].
     pub fn set_all_in_sync(&self, id: PartitionId, all_in_sync: bool) {
-        if let Some(partition) = self.partitions.get(id) {
+        // One that has departed may be taken back.
+        if let Some(partition) = self.partitions.get(id).or_else(|| self.partitions.departed(id)) {
             partition.spec.borrow_mut().all_in_sync = all_in_sync;
         }
     }

@@ -117,11 +117,11 @@ impl<R: Runtime> LogStore<R> {
     /// `NOT_LEADER_OR_FOLLOWER`, unless the log has accepted them.
     ///
     /// # Errors
-    /// As [`Self::hand_over`], except that the partition may have other replicas. It then stays in this store.
+    /// As [`Self::hand_over`]. The partition then stays in this store.
     pub async fn depart(self: &Rc<Self>, id: PartitionId) -> Result<Departed, StoreError> {
         let withdrawn = self.moves.withdraw(id).ok_or(StoreError::Refused(ErrorCode::UnknownTopicOrPartition))?;
         self.partitions.moves_away(id, self.rt.now());
-        let departed = self.moves.leave_disk(withdrawn, &self.turns).await;
+        let departed = self.moves.hand_over(withdrawn).await;
         if departed.is_err() {
             self.partitions.comes_back(id);
         }
@@ -133,7 +133,7 @@ impl<R: Runtime> LogStore<R> {
         let id = departed.partition.id;
         self.moves.expect(id, departed.handed.clone());
         self.high_watermarks.take(id);
-        self.high_watermarks.keep(id, departed.high_watermark);
+        self.high_watermarks.keep(id, departed.handed.high_watermark().unwrap_or(i64::MAX));
         self.high_watermarks.note_change();
     }
 

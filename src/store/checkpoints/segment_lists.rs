@@ -82,16 +82,13 @@ impl<R: Runtime> SegmentLists<R> {
         })
     }
 
-    /// Copies a partition's list from the files, before its entry is first read or changed. A known list with the same rank or
-    /// a higher one stays.
+    /// Copies a partition's list from the files, before its entry is first read or changed. One that came with the partition
+    /// stays: it is newer, even if a truncation has lowered its rank.
     fn claim(&self, id: PartitionId) {
         let mut in_files = self.in_files.borrow_mut();
         let found = in_files.as_mut().and_then(|files| files.claim(id)?.of(id, self.options.shard));
         let Some(list) = found.filter(|_| !self.is_reset(id)) else { return };
-        let mut lists = self.lists.borrow_mut();
-        if lists.get(&id).is_none_or(|known| known.rank() < list.rank()) {
-            lists.insert(id, list.clone());
-        }
+        self.lists.borrow_mut().get_or_insert_with(id, || list.clone());
     }
 
     /// Returns the first partition after `last` that has a list.

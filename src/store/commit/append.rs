@@ -23,7 +23,8 @@ impl<R: Runtime> Committer<R> {
             // Without a clone: shards share the topic's name, and all of them would write to its counter.
             let spec = partition.spec.borrow();
             partition.with(|log| {
-                if spec.role == Role::Follower {
+                // A move takes back what is not committed. Followers must not have been offered that.
+                if spec.role == Role::Follower || spec.role == Role::Leader && partition.leaving.get() {
                     return Err(not_leader());
                 }
                 if let Some((error, retracted)) = refusal_after_retraction(log, spec.leader_epoch) {

@@ -1,6 +1,8 @@
 //! State in memory that a partition takes along when it moves to another shard or disk. Its files do not hold all of it.
 
 use super::Log;
+use crate::types::{PartitionSpec, Role};
+use coreline_pure::ids::LeaderEpoch;
 use coreline_pure::log::partition_state::segment_list::SegmentList;
 use coreline_pure::log::producer_state::ProducerStates;
 use coreline_pure::log::transaction_verification::Verifications;
@@ -8,9 +10,10 @@ use coreline_pure::log::transaction_verification::Verifications;
 /// State of a log at the time of the move. The other shard applies it right after the load, before the first append.
 #[derive(Clone, Debug)]
 pub struct Handed {
-    /// The log end. The state is applied only if the loaded log ends here, too. `None` for a follower with
-    /// records above its high watermark: only a load knows how to take these back.
-    end: Option<i64>,
+    /// The log end. The state is applied only if the loaded log ends here, too.
+    end: i64,
+    high_watermark: i64,
+    leadership: (Role, LeaderEpoch),
     producers: ProducerStates,
     verifications: Verifications,
     /// The log's segments, for the other shard's file of segment lists: it may never load the log.
@@ -18,10 +21,21 @@ pub struct Handed {
 }
 
 impl Handed {
-    pub(crate) fn of(log: Log, segments: Option<SegmentList>) -> Self {
-        let end = (log.high_watermark == log.log_end).then_some(log.log_end);
+    pub(crate) fn of(log: Log, spec: &PartitionSpec, segments: Option<SegmentList>) -> Self {
+        let (high_watermark, leadership) = (log.high_watermark, (spec.role, spec.leader_epoch));
         let (producers, verifications) = log.producers.into_carried();
-        Self { end, producers, verifications, segments }
+        Self { end: log.log_end, high_watermark, leadership, producers, verifications, segments }
+    }
+
+    /// Returns the role and the leader epoch that the log had.
+    #[must_use]
+    pub fn leadership(&self) -> (Role, LeaderEpoch) {
+        self.leadership
+    }
+
+    /// Returns the high watermark of a log that has other replicas.
+    pub(crate) fn high_watermark(&self) -> Option<i64> {
+        (self.leadership.0 != Role::Alone).then_some(self.high_watermark)
     }
 
     pub(crate) fn segments(&self) -> Option<SegmentList> {
@@ -30,13 +44,9 @@ impl Handed {
 
     /// Applies the state to a log that was just loaded.
     pub(crate) fn put_into(self, log: &mut Log) {
-        if Some(log.log_end) == self.end {
+        // Batches above the high watermark may be truncated. The load has found how to take them back, as after a restart.
+        if log.log_end == self.end && self.high_watermark().is_none_or(|committed| committed == self.end) {
             log.producers.take_over(self.producers, self.verifications);
         }
     }
-}
-
-/// Returns true if the leader epoch of a log must end before the log accepts appends. A load would forget that.
-pub(crate) fn has_retracted(log: &mut Log) -> bool {
-    log.replica.as_ref().is_some_and(|replica| replica.has_retracted())
 }

@@ -96,6 +96,10 @@ impl Partitions {
         self.departed.borrow().contains_key(&id)
     }
 
+    pub(crate) fn departed(&self, id: PartitionId) -> Option<Rc<Partition>> {
+        self.departed.borrow().get(&id).cloned()
+    }
+
     pub(crate) fn take_departed(&self, id: PartitionId) -> Option<Rc<Partition>> {
         self.departed.borrow_mut().remove(&id)
     }

@@ -33,12 +33,18 @@ impl Turns {
         self.taken.borrow().contains(&id)
     }
 
+    /// Takes the turn if no other task has it.
+    pub(crate) fn try_turn(&self, id: PartitionId) -> Option<Turn<'_>> {
+        let is_free = self.taken.borrow_mut().insert(id);
+        is_free.then(|| Turn { turns: self, id })
+    }
+
     /// Waits until no other task removes batches of this partition.
     pub(crate) async fn turn(&self, id: PartitionId) -> Turn<'_> {
         loop {
             let given_back = self.given_back.notified();
-            if self.taken.borrow_mut().insert(id) {
-                return Turn { turns: self, id };
+            if let Some(turn) = self.try_turn(id) {
+                return turn;
             }
             given_back.await;
         }

@@ -46,6 +46,7 @@ impl<R: Runtime> Replicas<R> {
         Ok(async move {
             committed.await.unwrap_or_else(|| Err(AppendError::stopped()))?;
             if let Some(start) = start {
+                check_stays(&partition)?;
                 self.take_over_start(&partition, start).await?;
             }
             Ok((end, last_epoch))
@@ -68,6 +69,7 @@ impl<R: Runtime> Replicas<R> {
         if !self.lifecycle.is_open() {
             return Err(AppendError::stopping());
         }
+        check_stays(partition)?;
         let (sender, committed) = oneshot();
         let now_ms = self.rt.wall_ms();
         let added = partition.with(|log| {
@@ -90,6 +92,14 @@ impl<R: Runtime> Replicas<R> {
         self.commits.queue_commit(partition);
         Ok(fetched)
     }
+}
+
+/// Fails if the partition has begun to move to another shard. That one fetches from where the log ends then.
+fn check_stays(partition: &Partition) -> Result<(), AppendError> {
+    if partition.leaving.get() {
+        return Err(AppendError::new(ErrorCode::NotLeaderOrFollower, "the partition is moving to another core"));
+    }
+    Ok(())
 }
 
 /// Checks the length, format and checksum of each batch.

@@ -18,7 +18,7 @@
 //! | `joined` | appends that are committed together |
 //! | `marks` | loads that do not read the flushed part of a segment |
 //! | `states` | loads that do not read the partition's directory; repeated flushes; stops; lost segments; directories without a topic |
-//! | `moves` | partitions that move between shards |
+//! | `moves`, `replica_moves` | partitions and replicas that move between shards |
 //! | `offers` | batches that a leader offers, and a follower receives, while a commit is in progress |
 //! | `packed_logs` | idle logs that take little memory |
 //! | `reading` | reads from disk |
@@ -66,6 +66,7 @@ mod packed_logs;
 mod producer_expiry;
 mod reading;
 mod real_disk;
+mod replica_moves;
 mod replica_simulation;
 mod replicas;
 mod retention;

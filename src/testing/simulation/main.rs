@@ -14,6 +14,7 @@
 //! | `replaced_coordinator` | what a coordinator of transactions answers that does not know of its successor |
 //! | `stalls` | how soon writes resume while a node is stalled but not dead |
 //! | `large_cluster` | many brokers, cores and partitions: a start of all nodes, and a failover |
+//! | `replica_moves` | leaders and followers move between cores, also while brokers lose power |
 //! | `rights` | ACLs that change while clients work and servers fail |
 //! | `oracle`, `topics`, `epochs`, `cleanup` | checks answers about topics and records; pure |
 //! | `group_oracle` | checks answers about consumer groups; pure |
@@ -61,6 +62,7 @@ mod probe;
 mod producer;
 mod records;
 mod replaced_coordinator;
+mod replica_moves;
 mod replicas;
 mod retention;
 mod rights;

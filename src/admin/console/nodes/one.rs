@@ -109,7 +109,12 @@ fn replicas<'a>(image: &'a ClusterImage, broker: BrokerId, core: Option<u16>, wa
     let shards = image.shards_of(broker);
     let of_topic = |topic: &'a Arc<TopicImage>| {
         let partitions = topic.partitions.iter().enumerate().filter(move |(_, partition)| partition.is_on(broker));
-        partitions.map(move |(index, partition)| Replica { topic, index, partition, core: partition.core(shards) })
+        partitions.map(move |(index, partition)| Replica {
+            topic,
+            index,
+            partition,
+            core: partition.core_on(broker, shards),
+        })
     };
     let topics = image.topics().filter(|topic| topic.name.contains(wanted));
     let all = topics.flat_map(of_topic).filter(|replica| core.is_none_or(|core| core == replica.core));

@@ -189,7 +189,7 @@ fn row(
 /// Names a broker with a replica, and the core that owns it there.
 fn place(image: &ClusterImage, partition: &PartitionImage, broker: BrokerId) -> Markup {
     let page = address(&["console", "nodes", &broker.to_string()], &[]);
-    html! { a href=(page) { "broker " (broker.0) } ", core " (partition.core(image.shards_of(broker))) }
+    html! { a href=(page) { "broker " (broker.0) } ", core " (partition.core_on(broker, image.shards_of(broker))) }
 }
 
 fn settings_table(settings: &Result<Vec<Setting>, String>) -> Markup {

@@ -33,7 +33,7 @@ pub(super) fn missing(directory: &Path, ends: &BTreeMap<PathBuf, i64>) -> Vec<Fi
         return Vec::new();
     }
     let node = properties.map(|properties| BrokerId(properties.node_id));
-    let core_of = |id: PartitionId| Some(image.partition(id)?.core(image.shards_of(node?)));
+    let core_of = |id: PartitionId| Some(image.partition(id)?.core_on(node?, image.shards_of(node?)));
     let lists = lists(directory, core_of);
     let (mut findings, mut journaled) = (Vec::new(), None);
     let may_hold = directories.may_hold(directory);

@@ -1,4 +1,4 @@
-//! New partitions, and moves of partitions to other cores.
+//! New partitions.
 
 use super::replicas::replicas_of_more;
 use super::topics::unknown_topic;
@@ -8,7 +8,7 @@ use crate::controller::core_placement::Placer;
 use crate::controller::image::{ClusterImage, PartitionImage, Registration};
 use crate::controller::records::MetadataRecord;
 use crate::error_code::ErrorCode;
-use crate::ids::{BrokerId, LeaderEpoch, PartitionId, PartitionIndex, TopicId};
+use crate::ids::{BrokerId, LeaderEpoch, PartitionIndex, TopicId};
 use crate::protocol::topic_name::{self, OFFSETS_TOPIC, STATE_TOPIC};
 use std::collections::BTreeMap;
 
@@ -122,70 +122,4 @@ pub(super) fn place_partitions(
     let mut partitions: Vec<PartitionImage> = replicas.into_iter().map(new).collect();
     placer.place(topic, existing, &mut partitions);
     partitions
-}
-
-/// Moves a partition to core `to` of its broker. `known` is the partition epoch that the broker has closed; `None` from
-/// older versions. Every start of the broker begins another one, and so does every move.
-pub(super) fn move_to_core(image: &ClusterImage, id: PartitionId, known: Option<i32>, to: u16) -> Evaluated {
-    if is_on_core(image, id, to) {
-        // The answer to an earlier attempt was lost.
-        return (Vec::new(), Outcome::Moved(Ok(())));
-    }
-    let refusal = match may_move(image, id, to) {
-        Ok(found) if known.is_none_or(|epoch| epoch == found.partition_epoch) => {
-            let PartitionId { topic, index } = id;
-            return (vec![MetadataRecord::PartitionPlaced { topic, index, shard: to }], Outcome::Moved(Ok(())));
-        }
-        Ok(_) => {
-            let message = format!("{} has changed since its move began: try again", image.partition_name(id));
-            CommandError::new(ErrorCode::InvalidRequest, message)
-        }
-        Err(error) => error,
-    };
-    (Vec::new(), Outcome::Moved(Err(refusal)))
-}
-
-/// Returns true if a partition is on this core of its broker.
-fn is_on_core(image: &ClusterImage, id: PartitionId, core: u16) -> bool {
-    image.partition(id).is_some_and(|found| found.core(image.shards_of(found.leader)) == core)
-}
-
-/// Checks whether a partition may move to core `to` of its broker, and returns the partition.
-///
-/// Partitions of internal topics must not move: their coordinators would have to be loaded again. Nor must those with
-/// several replicas, which are on the same core of all their brokers.
-///
-/// # Errors
-/// `UNKNOWN_TOPIC_OR_PARTITION`, `INVALID_TOPIC_EXCEPTION` (an internal topic), `INVALID_REQUEST` (it has several
-/// replicas, its broker has no such core, or the partition is already there).
-pub fn may_move(image: &ClusterImage, partition: PartitionId, to: u16) -> Result<&PartitionImage, CommandError> {
-    let topic = image.topic_by_id(partition.topic);
-    let Some((topic, found)) = topic.and_then(|topic| Some((topic, topic.partition(partition.index.0)?))) else {
-        let message = format!("partition {partition} does not exist");
-        return Err(CommandError::new(ErrorCode::UnknownTopicOrPartition, message));
-    };
-    if topic.internal {
-        let message =
-            format!("{} is an internal topic: its partitions cannot be moved away from their coordinators", topic.name);
-        return Err(CommandError::new(ErrorCode::InvalidTopicException, message));
-    }
-    if found.replicas.len() > 1 {
-        let message = format!(
-            "{}-{} has {} replicas: only partitions with one replica move between cores",
-            topic.name,
-            partition.index,
-            found.replicas.len()
-        );
-        return Err(CommandError::new(ErrorCode::InvalidRequest, message));
-    }
-    let cores = image.shards_of(found.leader);
-    if to >= cores {
-        let message = format!("core {to} does not exist: expected 0 to {}", cores.saturating_sub(1));
-        return Err(CommandError::new(ErrorCode::InvalidRequest, message));
-    }
-    if found.core(cores) == to {
-        let message = format!("{}-{} is already on core {to}", topic.name, partition.index);
-        return Err(CommandError::new(ErrorCode::InvalidRequest, message));
-    }
-    Ok(found)
 }

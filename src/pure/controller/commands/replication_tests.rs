@@ -214,7 +214,7 @@ fn a_new_broker_that_fails_does_not_keep_internal_topics_from_growing() {
 }
 
 #[test]
-fn a_partition_with_several_replicas_stays_on_its_core() {
+fn replicas_stay_on_their_cores_below_the_feature_level() {
     let mut image = cluster(2);
     create_on(&mut image, &[&[1, 2], &[1, 2]]);
     assert_eq!(reassign(&mut image, &[(1, Some(&[1]))], true), [None]);
@@ -227,8 +227,41 @@ fn a_partition_with_several_replicas_stays_on_its_core() {
             other => panic!("expected the outcome of a move, got {other:?}"),
         }
     };
-    let refusal = "INVALID_REQUEST: t-0 has 2 replicas: only partitions with one replica move between cores";
+    let refusal = "INVALID_REQUEST: t-0 cannot be moved: it has several replicas, which requires level 2 of the feature \
+                   coreline.replication.version";
     assert_eq!([moved(0), moved(1)], [Err(refusal.to_owned()), Ok(())]);
+}
+
+#[test]
+fn a_replica_moves_alone_and_only_from_the_state_that_its_broker_has_closed() {
+    let mut image = cluster(3);
+    image.features.set(crate::controller::features::REPLICATION_VERSION, 2);
+    create_on(&mut image, &[&[1, 2]]);
+    let partition = image.topic("t").expect("created").partition_id(0);
+    let before = partitions(&image, "t").remove(0);
+    let (from, known, epoch) = (before.core(2), before.partition_epoch, image.brokers[&BrokerId(2)].epoch);
+    let moves = |broker, partition_epoch, epoch, to| Command::MoveReplica {
+        partition,
+        partition_epoch,
+        broker: BrokerId(broker),
+        epoch,
+        to,
+    };
+    let to = 1 - from;
+    let of_all = Command::MovePartition { partition, partition_epoch: Some(known), to };
+    for refused in [moves(2, known + 1, epoch, to), moves(2, known, epoch + 1, to), moves(3, known, epoch, to), of_all]
+    {
+        assert!(matches!(run(&mut image, &refused), Outcome::Moved(Err(_))), "{refused:?}");
+    }
+    // The second time, the answer to the first one was lost.
+    for _ in 0..2 {
+        assert!(matches!(run(&mut image, &moves(2, known, epoch, to)), Outcome::Moved(Ok(()))));
+        let after = partitions(&image, "t").remove(0);
+        assert_eq!([1, 2].map(|broker| after.core_on(BrokerId(broker), 2)), [from, to]);
+        assert_eq!((after.leader_epoch.0, after.partition_epoch), (before.leader_epoch.0 + 1, known + 1));
+    }
+    assert_eq!(image.core_loads(BrokerId(2)).len(), usize::from(to) + 1);
+    assert!(matches!(run(&mut image, &moves(2, known, epoch, from)), Outcome::Moved(Err(_))), "a late command");
 }
 
 /// Its broker sees both steps as one: with another slot, two of its cores would have the files open.
