@@ -278,7 +278,7 @@ fn serve(
     let zero_copy = ZeroCopy { lent_bytes_max: config.lent_bytes_of_shard(shards), even_if_copied };
     let options = ShardsOptions {
         cores,
-        near: numa_nodes_of_disks(&config),
+        near: numa_nodes_of_disks(config),
         shards: fixed_shards,
         backend,
         shutdown,

@@ -99,7 +99,6 @@ use crate::indexes::Indexes;
 use crate::journal::Journal;
 use crate::lifecycle::Lifecycle;
 use crate::partition::map::Partitions;
-use crate::partition::turns::Turns;
 use crate::partition_load::Activity;
 use crate::reads::Reader;
 use crate::recovery::Loader;
@@ -139,7 +138,6 @@ pub struct LogStore<R: Runtime> {
     partitions: Rc<Partitions>,
     counters: Rc<Counters>,
     activity: Rc<Activity>,
-    turns: Rc<Turns>,
     reserve: Rc<Reserve>,
     damage: Rc<Damage<R>>,
     cleaner_queue: Rc<CleanerQueue>,

@@ -248,7 +248,6 @@ impl<R: Runtime> LogStore<R> {
             partitions,
             counters,
             activity,
-            turns,
             reserve,
             damage,
             cleaner_queue,

@@ -15,9 +15,9 @@ use crate::Shard;
 use crate::cores::messages::Event;
 use coreline_io::sync::Notify;
 use coreline_io::{Runtime, TaskGroup};
-use coreline_pure::controller::ClusterImage;
+use coreline_pure::controller::{ClusterImage, TopicImage};
 use coreline_pure::id_map::IdMap;
-use coreline_pure::ids::{Offset, PartitionId};
+use coreline_pure::ids::{BrokerId, Offset, PartitionId};
 use coreline_shards::ShardId;
 use coreline_store::{EndOffsets, Isolation};
 use futures_util::future::{Either, select};
@@ -109,7 +109,8 @@ impl Watches {
             shard.controller.changed().await;
             let image = shard.image();
             if !self.by_partition.borrow().is_empty() {
-                ended_leader_epochs(&seen, &image).for_each(|id| self.moved(id, &BEYOND_ALL));
+                ended_leader_epochs(&seen, &image, (shard.node_id(), self.here))
+                    .for_each(|id| self.moved(id, &BEYOND_ALL));
             }
             seen = image;
         }
@@ -250,19 +251,24 @@ impl Watches {
     }
 }
 
-/// Returns the partitions that have another leader epoch, and those that were deleted.
+/// Returns the partitions of one core that have another leader epoch, and those that were deleted.
 fn ended_leader_epochs<'a>(
     before: &'a ClusterImage,
     after: &'a ClusterImage,
+    (node, core): (BrokerId, ShardId),
 ) -> impl Iterator<Item = PartitionId> + 'a {
+    let cores = after.shards_of(node);
     let topics = after.changed_topics(before).into_iter().filter_map(|(before, after)| Some((before?, after)));
-    topics.flat_map(|(before, after)| {
+    topics.flat_map(move |(before, after)| {
         // Another topic may have its name.
         let after = after.filter(|after| after.id == before.id);
-        let epoch = move |at: usize| Some(after?.partitions.get(at)?.leader_epoch);
-        let numbered = before.partitions.iter().enumerate();
-        let ended = numbered.filter(move |(at, known)| epoch(*at) != Some(known.leader_epoch));
-        ended.map(move |(at, _)| before.partition_id(at))
+        let epoch = |topic: Option<&TopicImage>, id: &PartitionId| Some(topic?.partition(id.index.0)?.leader_epoch);
+        // A replica may have come to this core, and got a watch, between the two images.
+        let here =
+            [Some(before), after].into_iter().flatten().flat_map(move |topic| topic.partitions_on(node, core.0, cores));
+        let has_ended =
+            move |id: &PartitionId| epoch(Some(before), id).is_some_and(|known| epoch(after, id) != Some(known));
+        here.map(|(id, _)| id).filter(has_ended)
     })
 }
 
@@ -293,6 +299,7 @@ mod tests {
     use coreline_io::{Clock, Tasks};
     use coreline_pure::controller::{MetadataRecord, PartitionImage};
     use coreline_pure::ids::{LeaderEpoch, PartitionIndex, TopicId};
+    use std::collections::BTreeSet;
     use uuid::Uuid;
 
     fn partition(index: i32) -> PartitionId {
@@ -302,16 +309,17 @@ mod tests {
     #[test]
     fn partitions_whose_leader_epoch_has_ended_are_found() {
         let (topic, other) = (TopicId(Uuid::from_u128(1)), TopicId(Uuid::from_u128(2)));
-        let mut before = ClusterImage::default();
+        let (mut before, node) = (ClusterImage::default(), BrokerId(1));
+        let here = PartitionImage { replicas: [node].into_iter().collect(), ..PartitionImage::default() };
         for (id, name) in [(topic, "t"), (other, "u")] {
             before.apply(&MetadataRecord::TopicCreated { id, name: name.into() });
-            let (first, partitions) = (PartitionIndex(0), vec![PartitionImage::default(); 3]);
+            let (first, partitions) = (PartitionIndex(0), vec![here.clone(); 3]);
             before.apply(&MetadataRecord::PartitionsCreated { topic: id, first, partitions });
         }
         let mut after = before.clone();
         let changed = |index, leader_epoch, partition_epoch| {
             let leader_epoch = LeaderEpoch(leader_epoch);
-            (PartitionIndex(index), PartitionImage { leader_epoch, partition_epoch, ..PartitionImage::default() })
+            (PartitionIndex(index), PartitionImage { leader_epoch, partition_epoch, ..here.clone() })
         };
         // Partition 0 has other in-sync replicas, partition 2 another leader.
         after.apply(&MetadataRecord::PartitionsChanged { topic, partitions: vec![changed(0, 0, 1), changed(2, 1, 1)] });
@@ -319,10 +327,11 @@ mod tests {
         after.apply(&MetadataRecord::TopicCreated { id: created, name: "v".into() });
         after.apply(&MetadataRecord::TopicDeleted { id: other });
         let id = |topic, index| PartitionId { topic, index: PartitionIndex(index) };
-        let found: Vec<PartitionId> = ended_leader_epochs(&before, &after).collect();
-        assert_eq!(found, [id(topic, 2), id(other, 0), id(other, 1), id(other, 2)]);
+        let found = |after: &_, node| BTreeSet::from_iter(ended_leader_epochs(&before, after, (node, ShardId(0))));
+        assert_eq!(found(&after, node), [id(topic, 2), id(other, 0), id(other, 1), id(other, 2)].into());
+        assert_eq!(found(&after, BrokerId(2)).len(), 0, "it has no replica");
         after.apply(&MetadataRecord::TopicCreated { id: TopicId(Uuid::from_u128(4)), name: "u".into() });
-        assert_eq!(ended_leader_epochs(&before, &after).count(), 4, "another topic has the name");
+        assert_eq!(found(&after, node).len(), 4, "another topic has the name");
     }
 
     type Sent = Rc<RefCell<Vec<(ShardId, String)>>>;
