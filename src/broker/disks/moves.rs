@@ -258,7 +258,7 @@ impl<R: Runtime> Attempt<'_, R> {
             refused => {
                 self.switch_back(None).await;
                 return Err(match refused? {
-                    Err(error @ StoreError::Refused(ErrorCode::FencedLeaderEpoch)) => Stop::Later(error.to_string()),
+                    Err(error @ StoreError::Unsettled(_)) => Stop::Later(error.to_string()),
                     other => Stop::Failed(other.err().map(|error| error.to_string()).unwrap_or_default()),
                 });
             }

@@ -139,7 +139,8 @@ impl<R: Runtime> ShardDisks<R> {
             let opened = disks.unless_offline(rt, *disk, this.open_store(*disk, used.len())).await;
             if let Some(Err(error)) = opened {
                 // Its journal may have records that other stores of the disk must not contradict.
-                this.fail(*disk, &format!("its journal cannot be opened: {error}"));
+                disks.fail(rt, *disk, ExitReason::Damaged, &format!("its journal cannot be opened: {error}"));
+                this.follow_trouble(*disk);
             }
         });
         futures_util::future::join_all(opening).await;
@@ -204,7 +205,7 @@ impl<R: Runtime> ShardDisks<R> {
 
     /// Takes a disk offline for the whole node.
     pub(super) fn fail(&self, disk: u16, why: &str) {
-        self.disks.fail(&self.rt, disk, ExitReason::Damaged, why);
+        self.disks.fail(&self.rt, disk, ExitReason::DirectoryFailed, why);
         self.follow_trouble(disk);
     }
 

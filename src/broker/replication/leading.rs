@@ -156,6 +156,12 @@ impl<R: Runtime> Replication<R> {
         let led = all.get_mut(&id).filter(|led| led.leading.epoch() == position.leader_epoch);
         let Some(led) = led else { return false };
         led.end = led.end.max(own_end.0);
+        // The follower has moved its replica to another disk, and a request on the old connection has come last. Its log does
+        // not shrink within a leader epoch, and it would not tell its position again before the next write.
+        let is_for_other_disk = |other: &Rc<Serving>| other.follower == session.follower && other.disk != session.disk;
+        if led.sessions.iter().any(is_for_other_disk) && led.leading.has_passed(session.follower, position.end) {
+            return true;
+        }
         if !led.leading.followed(session.follower, position.end, led.end, now) {
             return false;
         }

@@ -297,6 +297,8 @@ fn offset(
         }
         // The leader may not know yet that it is one, or how far its predecessor was.
         (Some(ErrorCode::NotLeaderOrFollower), ..) if world.is_cluster() => return Err(Lost),
+        // The replica was leaving its disk.
+        (Some(ErrorCode::NotLeaderOrFollower), ..) if world.scenario.disk_moves_us_max.is_some() => return Err(Lost),
         (Some(ErrorCode::OffsetNotAvailable), ..) if world.is_replicated() => return Err(Lost),
         (code, ..) => {
             fail(format!("{connection:?}: ListOffsets {} of {}-{}: {code:?} {answer:?}", q.time, q.topic, q.index))

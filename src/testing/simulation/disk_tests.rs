@@ -261,6 +261,26 @@ fn a_node_gains_a_disk_and_gives_it_up_again() {
     });
 }
 
+#[test]
+fn moves_of_leaders_and_followers_hardly_delay_a_producer() {
+    with_disks(async |cluster| {
+        let leader = cluster.leader().await;
+        for server in [0, 1, 2, 0, 1, 2] {
+            let to = other_than(&disk_of(cluster, server).await);
+            assert_eq!(ask_to_move(cluster, server, (TOPIC, 0), to).await, Some(ErrorCode::None));
+            while listed(cluster, server, (TOPIC, 0)).await != [(to.to_owned(), false)] {
+                let begun = cluster.world.handle.now();
+                assert!(cluster.try_write(leader, ALL).await);
+                let took = cluster.world.handle.now().since(begun);
+                assert!(took < ms(100), "{took:?}");
+            }
+            let found = cluster.partition("the partition", |_| true).await;
+            assert_eq!((found.leader, found.in_sync.len()), (Some(leader), 3));
+        }
+        cluster.check_all().await;
+    });
+}
+
 /// All brokers move their replica and lose power together, so none can make up for what another loses.
 #[test]
 fn a_move_survives_a_power_loss_at_any_step() {

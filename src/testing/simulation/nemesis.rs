@@ -429,7 +429,9 @@ impl Nemesis {
     /// of a segment to append to it.
     async fn failing_reads(&mut self, at: ServerNumber, all: bool) {
         let skip = self.rng.below(20);
-        self.hosts.all[at].may_exit_with = vec![ExitReason::SegmentFailed];
+        // Several disks are probed by reads, and the last one that goes offline ends the process.
+        let exits = if self.host(at).log_dirs.len() > 1 { &DISK_EXITS[..] } else { &[ExitReason::SegmentFailed] };
+        self.hosts.all[at].may_exit_with = exits.to_vec();
         self.hosts.all[at].may_not_start = DISK_EXITS.to_vec();
         self.host(at)
             .node()

@@ -171,9 +171,14 @@ impl<R: Runtime> Stores<R> {
         self.of(id).filter(|_| !is_switching)?.0.withdraw(id)
     }
 
+    /// Not by its route: a deletion removes that, and then waits until the store has the partition back or has handed it over.
+    fn holder_of(&self, withdrawn: &Withdrawn) -> Option<super::Routed<'_, R>> {
+        self.of(withdrawn.id()).or_else(|| self.all().find(|(store, _)| store.spec(withdrawn.id()).is_some()))
+    }
+
     /// See [`LogStore::put_back`].
     pub fn put_back(&self, withdrawn: Withdrawn) {
-        self.of(withdrawn.id()).into_iter().zip([withdrawn]).for_each(|((store, _), it)| store.put_back(it));
+        self.holder_of(&withdrawn).into_iter().zip([withdrawn]).for_each(|((store, _), it)| store.put_back(it));
     }
 
     /// See [`LogStore::is_handed_over`].
@@ -188,7 +193,7 @@ impl<R: Runtime> Stores<R> {
     /// # Errors
     /// As there.
     pub async fn hand_over(&self, withdrawn: Withdrawn) -> Result<Handed, StoreError> {
-        let (store, alarm) = self.of(withdrawn.id()).ok_or(StoreError::Refused(ErrorCode::KafkaStorageError))?;
+        let (store, alarm) = self.holder_of(&withdrawn).ok_or(StoreError::Refused(ErrorCode::KafkaStorageError))?;
         patiently(alarm, Patience::UntilOffline, store.hand_over(withdrawn)).await.unwrap_or(Err(StoreError::Stopped))
     }
 

@@ -65,6 +65,12 @@ impl Leading {
         self.isr.iter().copied().filter(|id| *id != self.me)
     }
 
+    /// Returns true if this process of a follower has told a later position than `end`.
+    #[must_use]
+    pub fn has_passed(&self, (id, epoch): (BrokerId, i64), end: i64) -> bool {
+        self.followers.iter().any(|follower| (follower.id, follower.epoch) == (id, epoch) && follower.end > end)
+    }
+
     /// Returns true if a follower lacks records, and has not told its position after `since`.
     #[must_use]
     pub fn has_waited_for(&self, id: BrokerId, leader_end: i64, since: Duration) -> bool {
