@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 import os
+import shutil
 import signal
 import time
 from collections.abc import Iterator
@@ -137,6 +138,14 @@ class Scene:
         if not (self._sick.path / "sick-0").is_dir():
             raise RuntimeError("the new disk was not filled")
 
+    def _replace_metadata(self) -> None:
+        metadata = self._node.config.with_name("metadata-3")
+        self._node.end(signal.SIGKILL)
+        shutil.rmtree(metadata)
+        run(self._node.binary, "storage", "add-disk", "--config", self._node.config, metadata)
+        self._start()
+        self._heal()
+
     def play(self) -> None:
         self._heal()
         began = time.monotonic()
@@ -146,6 +155,7 @@ class Scene:
         self._suffer("full", full(self._sick))
         self._suffer("shut down", shut_down(self._sick), needs_restart=True)
         self._remove_and_replace()
+        self._replace_metadata()
         for writer in self._writers:
             writer.finish()
         # Node 3 leads, so these are its replicas.
@@ -153,7 +163,7 @@ class Scene:
         records = sum(writer.check() for writer in self._writers)
         self._node.end(signal.SIGTERM)
         run(self._node.binary, "log", "verify", self._node.config.with_name("metadata-3"))
-        print(f"{self._file_system}: the disk was also removed and replaced; {records} records, none lost or duplicated", flush=True)
+        print(f"{self._file_system}: this disk and that of the metadata were also replaced; {records} records, none lost or duplicated", flush=True)
 
 
 def play(stack: ExitStack, binary: Path, home: Path, file_system: str) -> None:

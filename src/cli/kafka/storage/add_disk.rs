@@ -1,6 +1,6 @@
 //! Formats the log directories of a node that has several: all of a new node, or that of a new or replaced disk.
 
-use crate::log::data_dir::{META_PROPERTIES, lock, names, properties, random_bytes, write_file};
+use crate::log::data_dir::{META_PROPERTIES, METADATA, lock, names, properties, random_bytes, write_file};
 use crate::log::node_directories::is_same;
 use coreline_pure::config::{BrokerConfig, is_same_path};
 use coreline_pure::controller::format::NewDirectory;
@@ -64,7 +64,15 @@ fn replace_metadata(config: &BrokerConfig, cluster_id: String) -> Result<(), Str
             root.display()
         ));
     }
-    let _lock = lock_empty(root)?;
+    // Partitions may stay, as after the restore of a backup.
+    if root.join(METADATA).exists() {
+        return Err(format!(
+            "{} has {METADATA}, but no {META_PROPERTIES}: restore that file, or remove both",
+            root.display()
+        ));
+    }
+    fs::create_dir_all(root).map_err(|e| format!("{}: {e}", root.display()))?;
+    let _lock = lock(root)?;
     let directory = parse_directory_id(&new_id(random_bytes)).expect("a new id");
     for (name, contents) in (NewDirectory { node: BrokerId(config.node_id), cluster_id, directory }).joining() {
         let path = root.join(name);
