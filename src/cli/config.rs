@@ -249,12 +249,12 @@ mod tests {
             ("num.io.threads", "8"),
             ("num.partition", "1"),
             ("socket.send.buffer.bytes", "1"),
-            ("log.dirs", "a,b"),
+            ("log.dirs", "a,a"),
             ("num.network.threads", "3"),
         ]));
         let lines: Vec<&str> = said.lines().collect();
         assert!(lines[0].starts_with("error: unknown configuration key \"num.partition\""), "{said}");
-        assert!(lines[1].starts_with("error: invalid value a,b for configuration log.dirs"), "{said}");
+        assert!(lines[1].starts_with("error: invalid value a,a for configuration log.dirs"), "{said}");
         assert!(lines[2].starts_with("no effect: num.io.threads, num.network.threads: each core"), "{said}");
         assert!(lines[3].starts_with("no effect: socket.send.buffer.bytes: "), "{said}");
         assert_eq!(lines[4..], ["The configuration is invalid: 2 errors."]);

@@ -151,7 +151,7 @@ families! {
         "Size of the disk of a log directory.";
     LogDirReplicas Gauge "coreline_log_dir_replicas" ["directory"]
         "Replicas in a log directory.";
-    LogDirWrittenBytes Counter "coreline_log_dir_written_bytes_total" ["directory"]
+    LogDirWrittenBytes Counter "coreline_log_dir_written_bytes" ["directory"]
         "Bytes written to the journals and segments of a log directory.";
     LogDirCordoned Gauge "coreline_log_dir_cordoned" ["directory"]
         "1 while a log directory is in cordoned.log.dirs, otherwise 0.";
