@@ -614,7 +614,7 @@ fn errors_about_settings_name_them() {
         ("log.segment.bytes=many", &["log.segment.bytes", "many"]),
         ("log.segment.bytes=5", &["log.segment.bytes", "at least"]),
         ("listeners=SSL://127.0.0.1:0", &["listeners", "ssl.keystore.location"]),
-        ("log.dirs=a,b", &["log.dirs", "one directory"]),
+        ("log.dirs=a,a", &["log.dirs", "listed twice"]),
         ("coreline.cores=none", &["coreline.cores", "none"]),
         ("coreline.cores=100000", &["coreline.cores"]),
         ("nothing", &["nothing", "key=value"]),
