@@ -12,7 +12,7 @@ from contextlib import AbstractContextManager, ExitStack, contextmanager
 from pathlib import Path
 
 from confluent_kafka.admin import AdminClient, PartitionMetadata
-from load import Writer
+from load import Writer, quantile_ms
 from machine import Disk, Node, eventually, new_image, run
 
 REPLICAS = [3, 1, 2]
@@ -44,6 +44,8 @@ def full(disk: Disk) -> Iterator[None]:
     os.close(filler)
     yield
     (disk.path / "filler").unlink()
+    # Otherwise the next fault would bring the file back.
+    run("sync", "--file-system", disk.path)
 
 
 @contextmanager
@@ -88,8 +90,8 @@ class Scene:
         self._heal()
         sick, healthy = self._writers
         leader = "" if handed_over_s is None else f"{handed_over_s:.2f} s"
-        cells = [self._file_system, name, leader, f"{sick.quantile_ms(1, span):.0f} ms"]
-        cells += [f"{healthy.quantile_ms(quantile, span):.1f} ms" for quantile in (0.99, 1)]
+        cells = [self._file_system, name, leader, f"{quantile_ms(sick.times, 1, span):.0f} ms"]
+        cells += [f"{quantile_ms(healthy.times, quantile, span):.1f} ms" for quantile in (0.99, 1)]
         print("| " + " | ".join(cells) + " |", flush=True)
 
     def _suffer(self, name: str, fault: AbstractContextManager[None], needs_restart: bool = False) -> None:

@@ -9,16 +9,22 @@ from functools import partial
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, Message, Producer, TopicPartition
 from machine import PATIENCE_S
 
-SETTINGS = {"enable.idempotence": True, "linger.ms": 0, "log_level": 0, "retry.backoff.max.ms": 100, "topic.metadata.refresh.interval.ms": 500}
+SETTINGS = {"linger.ms": 0, "log_level": 0, "retry.backoff.max.ms": 100, "topic.metadata.refresh.interval.ms": 500}
+
+
+def quantile_ms(times: list[tuple[float, float]], quantile: float, spans: list[tuple[float, float]]) -> float:
+    """Of the records in `Writer.times` that were sent in these spans of time."""
+    took = sorted(took for sent, took in times if any(began <= sent < ended for began, ended in spans))
+    return 1000 * took[min(int(quantile * len(took)), len(took) - 1)]
 
 
 class Writer(threading.Thread):
     """Writes numbered records of 1 KB to a topic at a fixed rate."""
 
-    def __init__(self, servers: str, topic: str, rate: int) -> None:
+    def __init__(self, servers: str, topic: str, rate: int, is_idempotent: bool = True) -> None:
         super().__init__(daemon=True)
         self._servers, self._topic, self._rate = servers, topic, rate
-        self._producer = Producer({"bootstrap.servers": servers, **SETTINGS})
+        self._producer = Producer({"bootstrap.servers": servers, "enable.idempotence": is_idempotent, **SETTINGS})
         self._is_stopping = False
         self._errors: list[str] = []
         # When each record was sent, and how long its acknowledgement took.
@@ -39,11 +45,6 @@ class Writer(threading.Thread):
         if error:
             self._errors.append(error.str())
         self.times.append((sent, time.monotonic() - sent))
-
-    def quantile_ms(self, quantile: float, spans: list[tuple[float, float]]) -> float:
-        """Of the records that were sent in these spans of time."""
-        took = sorted(took for sent, took in self.times if any(began <= sent < ended for began, ended in spans))
-        return 1000 * took[min(int(quantile * len(took)), len(took) - 1)]
 
     def finish(self) -> None:
         self._is_stopping = True

@@ -27,7 +27,7 @@ static int write_at(const char *path, const char *bytes, size_t length, off_t of
   return done < 0 ? -errno : done;
 }
 
-// The image is not flushed: it shares a real disk with the healthy one, which would then get faster when this one gets slow.
+// The image is in memory, so there is nothing to flush.
 static int flush(const char *path, int data_only, struct fuse_file_info *file) {
   if (access(flag, F_OK) == 0) usleep(40000);
   return 0;
