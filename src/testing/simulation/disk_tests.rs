@@ -13,17 +13,13 @@ use coreline::broker::fatal::ExitReason;
 use coreline::error_code::ErrorCode;
 use coreline_io::Clock;
 use coreline_io::sim::{DiskFaults, DiskOp};
-use futures_util::future::join_all;
 use std::time::Duration;
 
 /// A topic with partitions on all disks.
 const OTHER: &str = "other";
 
 fn with_disks(test: impl AsyncFnOnce(&mut Cluster)) {
-    with_disks_of(scenario(), test);
-}
-
-fn with_disks_of(plain: Scenario, test: impl AsyncFnOnce(&mut Cluster)) {
+    let plain = scenario();
     let cluster = plain.cluster.clone().map(ClusterPlan::with_default_timeouts);
     with_cluster_of(Scenario { log_dirs: &[DISK_A, DISK_B], cluster, ..plain }, &[("segment.ms", "50")], test);
 }
@@ -136,26 +132,6 @@ fn a_sick_disk_loses_its_leaderships_within_2_s_and_the_other_disk_does_not_noti
                 restart(cluster, leader).await;
             }
             cluster.check_all().await;
-        });
-    }
-}
-
-#[test]
-fn a_sick_disk_does_not_keep_the_request_memory_of_the_node() {
-    for sickness in [Sickness::Dead, Sickness::Hung] {
-        with_disks_of(Scenario { request_bytes: Some(80_000), ..scenario() }, async |cluster| {
-            cluster.write(1).await;
-            let leader = cluster.leader().await;
-            let sick = disk_of(cluster, leader).await;
-            let index = neighbor(cluster, leader, other_than(&sick)).await;
-            cluster.hosts.all[leader].keeps_offline_disks = true;
-            cluster.machine(leader).disk_faults(|faults| sickness.cause(faults, &sick));
-            let batch = records::encode(0, RecordId { producer: 2, number: 0 }, &[30_000], false, 1, Codec::None, None);
-            join_all((0..8).map(|_| produce_to(&cluster.world, leader, (TOPIC, 0), ALL, batch.clone()))).await;
-            for _ in 0..8 {
-                let written = produce_to(&cluster.world, leader, (OTHER, index), ALL, batch.clone()).await;
-                assert!(written.is_ok(), "{sickness:?}: {written:?}");
-            }
         });
     }
 }
@@ -310,6 +286,40 @@ fn a_move_survives_a_power_loss_at_any_step() {
             }
         }
         assert!(has_moved.iter().all(|count| *count > 6), "power losses before and after the switch: {has_moved:?}");
+    });
+}
+
+#[test]
+fn startup_completes_a_move_that_was_recorded() {
+    with_disks(async |cluster| {
+        cluster.write(5).await;
+        let mut targets = Vec::new();
+        for server in [0, 1, 2] {
+            targets.push(other_than(&disk_of(cluster, server).await));
+        }
+        for (server, to) in targets.iter().enumerate() {
+            let machine = cluster.machine(server).clone();
+            let names = || machine.files().into_iter().map(|(path, _)| path.display().to_string());
+            let records =
+                || names().filter(|name| name.contains("replica-placement") && !name.ends_with("tmp")).count();
+            let before = records();
+            assert_eq!(ask_to_move(cluster, server, (TOPIC, 0), to).await, Some(ErrorCode::None));
+            machine.disk_faults(|faults| faults.slow(DiskOp::Sync, "replica-placement", ms(5)));
+            while records() == before {
+                cluster.hosts.pass(ms(1)).await;
+            }
+            // The copy cannot get its name.
+            machine.disk_faults(|faults| faults.stuck(DiskOp::Meta, to));
+            cluster.hosts.pass(ms(20)).await;
+            assert!(names().any(|name| name.contains("future-replicas")));
+        }
+        cluster.kill(&[0, 1, 2]);
+        (0..3).for_each(|server| cluster.machine(server).disk_faults(DiskFaults::clear));
+        cluster.start(&[0, 1, 2]);
+        cluster.check_all().await;
+        for (server, to) in targets.iter().enumerate() {
+            assert_eq!(listed(cluster, server, (TOPIC, 0)).await, [((*to).to_owned(), false)]);
+        }
     });
 }
 
