@@ -1,6 +1,7 @@
 //! The configuration keys of brokers, with their defaults and descriptions.
 
 use super::acl_keys::ACL_KEYS;
+use super::http_keys::HTTP_KEYS;
 use super::key_definition::{Definition, Kind, Rule};
 use super::oauth_keys::OAUTH_KEYS;
 use super::quota_keys::QUOTA_KEYS;
@@ -67,7 +68,8 @@ const fn throttled_rate(name: &'static str, doc: &'static str) -> Definition {
 }
 
 /// The tables that make up [`BROKER_KEYS`].
-const TABLES: &[&[Definition]] = &[GENERAL_KEYS, SECURITY_KEYS, OAUTH_KEYS, TOKEN_KEYS, QUOTA_KEYS, ACL_KEYS];
+const TABLES: &[&[Definition]] =
+    &[GENERAL_KEYS, HTTP_KEYS, SECURITY_KEYS, OAUTH_KEYS, TOKEN_KEYS, QUOTA_KEYS, ACL_KEYS];
 
 /// All keys of a broker, in the order of the documentation.
 pub const BROKER_KEYS: &[Definition] = &joined();
@@ -979,13 +981,5 @@ const GENERAL_KEYS: &[Definition] = &[
         ON_OFF,
         false,
         "Whether to export the metrics that exist only for compatibility with Kafka dashboards and alert rules. See metrics.md.",
-    ),
-    key(
-        "coreline.http.listener",
-        Kind::String,
-        Some(""),
-        Rule::Any,
-        false,
-        "The address of the console, schema registry, metrics and health checks: http://host:port, or https://host:port with the certificate in ssl.keystore.location. Port 0 selects a free port. Disabled if empty. If Kafka clients must authenticate, HTTP users must authenticate as well.",
     ),
 ];

@@ -16,6 +16,7 @@ mod environment;
 mod explain;
 mod find_key;
 mod group;
+mod http_keys;
 mod http_listener;
 mod kafka_keys;
 mod key_definition;
