@@ -11,7 +11,7 @@ pub use coreline_admin as admin;
 pub use coreline_broker as broker;
 pub use coreline_cli as cli;
 pub use coreline_pure::{
-    config, controller, coordinator, disks, error_code, fair_share, groups, id_map, ids, latency, log, metrics,
-    protocol, replication, security, stalls, traffic, transactions,
+    balance, config, controller, coordinator, disks, error_code, fair_share, groups, id_map, ids, latency, log,
+    metrics, protocol, replication, security, stalls, traffic, transactions,
 };
 pub use coreline_registry as registry;

@@ -20,6 +20,7 @@
 //! | `controller` | the driver of the metadata |
 //! | `peers` | requests to other nodes |
 //! | `replication` | the driver of replication: answers followers, and fetches from leaders |
+//! | `balancer` | the driver of the balancer: moves replicas between brokers and disks |
 //! | `security` | TLS, SASL, rights and quotas of connections |
 //! | `metrics` | counters and the metrics endpoint |
 //! | `diagnostics` | log levels, and the files of a debug bundle |
@@ -29,6 +30,7 @@
 //! `src/testing/tidy.rs` holds the table of imports that are allowed between them.
 
 pub mod advertised_brokers;
+mod balancer;
 pub mod controller;
 mod controller_service;
 pub mod coordinator;

@@ -18,7 +18,7 @@ use coreline_pure::controller::{ClusterImage, PartitionImage};
 use coreline_pure::ids::{BrokerId, PartitionId};
 use coreline_pure::protocol::describe_objective::DescribeObjectiveResponse;
 use coreline_pure::stalls::self_check::Symptom;
-use coreline_shards::{Mesh, ShardId, Shutdown};
+use coreline_shards::{Blocking, Mesh, ShardId, Shutdown};
 use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -38,6 +38,8 @@ pub struct Shard<R: Runtime> {
     pub store: Rc<Stores<R>>,
     /// The queues to and from the other shards.
     pub mesh: Mesh<BrokerMesh>,
+    /// Threads for work that would hold the core.
+    pub helpers: Blocking,
     /// Connections to other brokers.
     pub peers: Rc<Peers<R>>,
     /// The newest metadata, and the function that sends commands to the controller.

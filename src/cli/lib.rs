@@ -2,6 +2,7 @@
 //! command line tools. What works with a cluster is in `coreline_client`.
 
 pub mod acl;
+pub mod balance;
 mod base64;
 pub mod bench_suite;
 mod client_security;
@@ -123,6 +124,8 @@ enum Command {
     /// Check and explain the settings of a node without starting it.
     Config(config::ConfigArgs),
     Status(status::StatusArgs),
+    Cluster(balance::cluster::ClusterArgs),
+    Broker(balance::broker::BrokerArgs),
     /// Describe the controller quorum, add or remove voters, recover from quorum loss.
     Quorum(quorum::QuorumArgs),
     /// Describe or format a data directory. The nodes of a multi-node cluster need formatted directories.
@@ -229,6 +232,8 @@ pub fn main() -> ExitCode {
         Command::Group(args) => terminal::with_clock(None, || group::run(&args)),
         Command::Transaction(args) => terminal::with_clock(None, || transaction::run(&args)),
         Command::DebugBundle(args) => terminal::with_clock(None, || debug_bundle::run(&args)),
+        Command::Cluster(args) => balance::cluster::run(&args),
+        Command::Broker(args) => balance::broker::run(&args),
         Command::User(args) => user::run(&args),
         Command::Acl(args) => acl::run(&args),
         Command::Quota(args) => quota::run(&args),

@@ -1,14 +1,17 @@
 //! `coreline status`: whether the cluster works. It prints what an operator asks first: do all controllers and brokers
 //! answer, are all partitions available and their replicas in sync, which groups lag, and how full are the disks.
 
+use super::balance::output;
 use super::terminal::{Colour, Progress, has_colours, paint};
 use super::{CommonArgs, print_error, print_output};
-use coreline_client::advice::FOR_SINGLE_REPLICA;
+use coreline_client::advice::{FOR_SINGLE_REPLICA, can_replicate};
+use coreline_client::balance::Balancer;
 use coreline_client::groups::TopicPartition;
 use coreline_client::in_words::counted;
 use coreline_client::missing_replicas::MissingReplicas;
 use coreline_client::quorum::progress_in_words;
 use coreline_client::status::{Broker, Directory, LaggingGroup, Status, Unavailable};
+use coreline_pure::protocol::balance::{DescribeBalanceResponse, Scope};
 use serde_json::{Value, json};
 use std::fmt::Write as _;
 use std::process::ExitCode;
@@ -34,7 +37,16 @@ pub fn run(args: &StatusArgs) -> ExitCode {
     match gather(args) {
         Ok(status) => {
             let colours = has_colours(&std::io::stdout());
-            let text = if args.common.json { format!("{}\n", to_json(&status)) } else { to_text(&status, colours) };
+            let balance = balance(args, &status);
+            let text = if args.common.json {
+                let mut all = to_json(&status);
+                all["balance"] = balance.as_ref().map(output::to_json).into();
+                format!("{all}\n")
+            } else {
+                let lines = balance.iter().flat_map(output::status_lines).enumerate();
+                let lines = lines.map(|(at, line)| format!("{:<12}{line}\n", if at == 0 { "balance" } else { "" }));
+                to_text(&status, colours) + &lines.collect::<String>()
+            };
             let printed = print_output(&text);
             if status.is_healthy() { printed } else { ExitCode::FAILURE }
         }
@@ -55,6 +67,16 @@ fn gather(args: &StatusArgs) -> Result<Status, String> {
         progress.show(|| text.to_string());
         Ok(())
     })
+}
+
+/// Returns what the balancer is doing, or would do if it were on. Its rates are not measured, which would take seconds.
+/// `None` for a single node, for Kafka and older versions, and while a broker would keep the response waiting.
+fn balance(args: &StatusArgs, status: &Status) -> Option<DescribeBalanceResponse> {
+    let is_prompt = |broker: &Broker| broker.is_fenced || broker.version.is_some() && broker.responds;
+    if !can_replicate(status.brokers.iter().map(|broker| (broker.id, ""))) || !status.brokers.iter().all(is_prompt) {
+        return None;
+    }
+    Balancer::connect(&args.common.access(TIMEOUT).ok()?).ok()?.describe(Scope::Automatic, -1, Duration::ZERO).ok()
 }
 
 pub(super) fn to_json(status: &Status) -> Value {

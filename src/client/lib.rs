@@ -11,6 +11,7 @@
 //! | `topic_partitions` | describe partitions with their replicas |
 //! | `settings` | change settings of topics and brokers |
 //! | `reassignments` | list the partitions that get other replicas, and change them |
+//! | `balance` | give the balancer tasks, and ask what it is doing |
 //! | `quorum` | describe the metadata quorum and change its voters |
 //! | `leaders` | find and call the leaders of partitions |
 //! | `removed_brokers` | explain why partitions have no leader |
@@ -31,6 +32,7 @@
 #![allow(missing_docs)]
 
 pub mod advice;
+pub mod balance;
 mod broker_threads;
 pub mod coordinators;
 pub mod each_node;

@@ -200,6 +200,14 @@ pub(super) fn describe(client: &mut Client) -> Result<DescribeClusterResponse, S
     Ok(client.call(&DescribeClusterRequest::default().with_include_fenced_brokers(with_fenced))?)
 }
 
+/// Returns the ids of all registered brokers; `None` from a broker that does not list the fenced ones.
+pub fn registered_brokers(client: &mut Client) -> Result<Option<Vec<i32>>, String> {
+    if !client.version_of::<DescribeClusterRequest>().is_ok_and(|version| version >= WITH_FENCED) {
+        return Ok(None);
+    }
+    Ok(Some(describe(client)?.brokers.iter().map(|broker| broker.broker_id.0).collect()))
+}
+
 /// Returns true if a broker responds at an address, without waiting long.
 fn responds(address: &str, options: &ConnectOptions) -> bool {
     let options =
@@ -224,7 +232,7 @@ fn fenced_brokers(
         let why = match (responds, reaches_controller) {
             (false, _) => format!(
                 "fenced: it is stopped, starting or unreachable. Start it, or check its log; if it is permanently \
-                 lost: kafka-cluster unregister --id {id} --bootstrap-server HOST:PORT"
+                 lost: coreline broker decommission {id}"
             ),
             (true, Some(false)) => {
                 "fenced, although its process responds: the active controller receives no heartbeats from it. Check \
@@ -398,7 +406,7 @@ mod tests {
         };
         // Controller 2 follows the leader, and 3 is silent.
         for (id, responds, expected) in [
-            (2, false, "kafka-cluster unregister --id 2"),
+            (2, false, "coreline broker decommission 2"),
             (2, true, "although its process responds: it is shutting down, its disk or a core is stalled"),
             (3, true, "although its process responds: the active controller receives no heartbeats from it"),
         ] {

@@ -21,6 +21,7 @@ macro_rules! pages {
 pages! {
     index: "README.md",
     architecture: "architecture.md",
+    balancing: "balancing.md",
     cluster: "cluster.md",
     commands: "commands.md",
     compaction: "compaction.md",

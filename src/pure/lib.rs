@@ -1,6 +1,7 @@
 //! The formats and decisions of Coreline. These modules have no I/O, clock or randomness: they take time and random
 //! numbers as arguments, and return what is to be done. The store and the broker drive them.
 
+pub mod balance;
 pub mod config;
 pub mod controller;
 pub mod coordinator;

@@ -7,6 +7,8 @@
 mod backends;
 #[path = "start/balance.rs"]
 mod balance;
+#[path = "start/balancer.rs"]
+mod balancer;
 #[path = "start/benchmarks.rs"]
 mod benchmarks;
 #[path = "start/cluster.rs"]

@@ -47,6 +47,7 @@ const PURE_EDGES: &[(&str, &[&str])] = &[
     ("stalls", &["ids"]),
     ("controller", &["ids", "error_code", "cow_map", "config", "log", "protocol", "security", "stalls"]),
     ("replication", &["ids", "controller", "stalls"]),
+    ("balance", &["ids", "config", "controller", "error_code", "protocol", "stalls"]),
     ("coordinator", &["ids", "log", "security"]),
     ("groups", &["ids", "error_code", "config", "coordinator", "log", "protocol", "security"]),
     ("transactions", &["ids", "error_code", "config", "coordinator", "log", "protocol"]),
@@ -99,12 +100,14 @@ const BROKER_EDGES: &[(&str, &[&str])] = &[
         &["cores/connection_hand_over", "cores/connection_steering", "line_limit", "metrics", "objective", "security"],
     ),
     ("replication", &["controller/settings", "disks", "lease", "peers", "shard"]),
+    ("balancer", &["controller/handle", "controller/settings", "cores/messages", "disks", "metrics", "shard"]),
     ("self_test", &["disks", "metrics", "shard"]),
     ("coordinator", &["controller/settings", "cores", "line_limit", "net/timeline", "shard"]),
     (
         "handlers",
         &[
             "advertised_brokers",
+            "balancer",
             "controller/handle",
             "controller/meta_properties",
             "controller/settings",
@@ -127,6 +130,7 @@ const BROKER_EDGES: &[(&str, &[&str])] = &[
     (
         "server",
         &[
+            "balancer",
             "controller",
             "cores",
             "disks",

@@ -5,6 +5,7 @@ use super::settings::{dynamic_values, topic_config};
 use crate::disks::Stores;
 use coreline_io::{BLOCK, Runtime};
 use coreline_pure::config::{BrokerConfig, resolve_cleaner};
+use coreline_pure::controller::balancing::Mode;
 use coreline_pure::controller::{ClusterImage, PartitionImage, TopicImage};
 use coreline_pure::ids::{BrokerId, PartitionId, PartitionIndex};
 use coreline_pure::log::log_config::LogConfig;
@@ -97,7 +98,8 @@ pub async fn apply_image<R: Runtime>(
 /// The next heartbeat is refused, which ends this process.
 pub fn is_for_same_process(old: &ClusterImage, new: &ClusterImage, node: BrokerId) -> bool {
     let process = |image: &ClusterImage| Some(image.brokers.get(&node)?.member.as_ref()?.incarnation);
-    process(old) == process(new)
+    // A decommissioned broker has no replicas. It goes on telling clients where the others are.
+    process(old) == process(new) || new.balancing.mode(node) == Some(Mode::Decommissioned)
 }
 
 /// Gives the log of a shard new settings from the node's file, which topics inherit.

@@ -48,6 +48,8 @@ pub(super) enum Change {
     Configure(Vec<Words>),
     /// ACLs, credentials or quotas change.
     Secure(&'static str, Vec<Words>),
+    /// The balancer gets a task, or decides something.
+    Balance,
 }
 
 impl Change {
@@ -63,6 +65,7 @@ impl Change {
             Command::Security(command) => {
                 security_changes::in_words(command).map(|(name, items)| Self::Secure(name, items))
             }
+            Command::Balance { validate_only: false, .. } => Some(Self::Balance),
             _ => None,
         }
     }
@@ -74,6 +77,7 @@ impl Change {
             Self::Extend => "partitions added",
             Self::Configure(_) => "settings changed",
             Self::Secure(name, _) => name,
+            Self::Balance => "balancer",
         }
     }
 
@@ -82,6 +86,9 @@ impl Change {
         let client = requester.map(|requester| tracing::field::display(requester.address));
         let client_id = requester.and_then(|requester| requester.client_id.as_deref());
         let principal = requester.and_then(Requester::known).map(tracing::field::display);
+        if let Outcome::Decisions(Ok(decisions)) = outcome {
+            return decisions.iter().for_each(|text| tracing::info!(client, client_id, principal, "balancer: {text}"));
+        }
         let (lines, more) = self.lines(outcome);
         for Line { topic, partitions, resource, settings } in lines {
             let (resource, settings) = (resource.as_deref(), settings.as_deref());

@@ -145,7 +145,9 @@ fn batch_len<'a>(all: impl Iterator<Item = &'a Work>) -> usize {
         deletes |= matches!(command, Command::DeleteTopics { .. });
         match command {
             Command::CreateTopics { .. } => !deletes,
-            Command::AlterReassignments { .. } | Command::AddInternalReplicas { .. } => *at == 0,
+            Command::AlterReassignments { .. } | Command::AddInternalReplicas { .. } | Command::Balance { .. } => {
+                *at == 0
+            }
             _ => true,
         }
     };

@@ -1,50 +1,59 @@
-//! Gives leadership back to the first replicas of partitions (`auto.leader.rebalance.enable`), once they are in sync
-//! again. Otherwise a broker that was restarted would lead nothing.
+//! Gives leadership back to the first replicas of partitions once they are in sync again, and takes it from brokers in
+//! maintenance. Otherwise a broker that was restarted would lead nothing.
 
 use super::Controller;
+use super::settings::dynamic_values;
 use coreline_io::Runtime;
 use coreline_pure::config::DynamicValues;
 use coreline_pure::controller::Command;
 use coreline_pure::controller::commands::Election;
-use coreline_pure::controller::elections::displaced;
+use coreline_pure::controller::elections::led_in_maintenance;
+use coreline_pure::controller::leader_return::LeaderReturn;
 use coreline_pure::controller::raft_node::RaftNode;
 use std::rc::Rc;
 use std::time::Duration;
 
-/// How many partitions get another leader at the same time. Their clients have to find it.
-const STEP: usize = 100;
 /// The pause between two steps. A broker that has just come back warms up meanwhile.
 const PAUSE: Duration = Duration::from_secs(1);
+/// How many partitions a broker in maintenance hands over in one step. An operator is waiting for it.
+const HAND_OVER_STEP: usize = 1000;
 
-/// While this node is the active controller, looks regularly for partitions whose leader is not their first
-/// replica.
+/// While this node is the active controller, looks regularly for partitions that should have another leader.
 pub(super) async fn return_leaders<R: Runtime>(controller: Rc<Controller<R>>) {
-    let at_start = DynamicValues::default();
-    if !controller.config.flag(at_start, "auto.leader.rebalance.enable") {
-        return;
-    }
-    let interval = controller.config.integer("leader.imbalance.check.interval.seconds").unsigned_abs();
-    let replica = Rc::clone(controller.replica());
+    let (config, replica) = (&controller.config, Rc::clone(controller.replica()));
+    let interval = Duration::from_secs(config.integer("leader.imbalance.check.interval.seconds").unsigned_abs());
+    let interval = config.flag(DynamicValues::default(), "auto.leader.rebalance.enable").then_some(interval);
     loop {
         replica.until(RaftNode::may_decide).await;
-        controller.runtime.sleep(Duration::from_secs(interval)).await;
-        let mut elected = 0;
-        loop {
-            let partitions = displaced(&replica.image(), &|id| controller.disk_of(id), STEP);
+        let (mut returns, mut elected) = (LeaderReturn::new(interval, controller.now()), 0);
+        while replica.raft(RaftNode::may_decide) {
+            hand_over(&controller).await;
+            let partitions = {
+                let image = replica.image();
+                let is_automatic = config.balance_settings(dynamic_values(&image, controller.node_id())).is_automatic;
+                returns.next(&image, &|id| controller.disk_of(id), is_automatic, controller.now())
+            };
             let count = partitions.len();
-            if count == 0 {
-                break;
-            }
             let command = Command::ElectLeaders { election: Election::Preferred, partitions };
             // An error means that another node decides, or that the disk is full.
-            if controller.commands.commit(command, None).await.is_err() {
-                break;
+            if count > 0 && controller.commands.commit(command, None).await.is_ok() {
+                elected += count;
+            } else if elected > 0 {
+                tracing::info!("elected the preferred leader for {} partitions", std::mem::take(&mut elected));
             }
-            elected += count;
             controller.runtime.sleep(PAUSE).await;
         }
-        if elected > 0 {
-            tracing::info!("elected the preferred leader for {elected} partitions");
+    }
+}
+
+/// Lets other replicas lead in place of the brokers in maintenance.
+async fn hand_over<R: Runtime>(controller: &Controller<R>) {
+    let state = controller.image().balancing.clone();
+    for broker in state.modes.keys().copied().filter(|broker| state.is_in_maintenance(*broker)) {
+        let partitions = led_in_maintenance(&controller.image(), broker, &|id| controller.disk_of(id), HAND_OVER_STEP);
+        let (count, election) = (partitions.len(), Election::InPlaceOf(broker));
+        if count > 0 && controller.commands.commit(Command::ElectLeaders { election, partitions }, None).await.is_ok() {
+            tracing::info!("moved leadership of {count} partitions off broker {broker}, which is in maintenance");
         }
     }
 }

@@ -162,6 +162,8 @@ pub(super) async fn admit_voters<R: Runtime>(controller: &Controller<R>) {
         let voters: Vec<KnownVoter> = image.voters.values().map(known).collect();
         (voters, followers.candidates(now))
     };
+    // Its settings may still ask for the vote that it has just given up.
+    candidates.retain(|candidate| !image.balancing.is_leaving(candidate.node));
     let change = loop {
         let Some(change) = plan(&voters, &named, &candidates) else { return };
         let unfit = first_unfit(controller, &change.add).await;

@@ -4,6 +4,7 @@
 use crate::Shard;
 use coreline_io::Runtime;
 use coreline_pure::config::{self, BrokerConfig};
+use coreline_pure::controller::replica_placement::candidates;
 use coreline_pure::controller::{Command, NewTopic, Outcome};
 use coreline_pure::error_code::ErrorCode;
 use std::collections::BTreeMap;
@@ -65,7 +66,7 @@ impl InternalTopic {
         if image.topic(self.name).is_some() {
             return Ok(());
         }
-        let topic = self.new_topic(&shard.config, image.brokers.len());
+        let topic = self.new_topic(&shard.config, candidates(&image).len());
         let command = Command::CreateTopics { topics: vec![topic], validate_only: false };
         let error = match shard.controller.submit(command).await {
             Ok(Outcome::Topics(outcomes)) => match outcomes.into_iter().next().map(|o| o.result) {

@@ -18,6 +18,7 @@
 mod add_offsets_to_txn;
 mod add_partitions_to_txn;
 mod add_raft_voter;
+mod alter_balance;
 mod alter_client_quotas;
 mod alter_configs;
 mod alter_partition_reassignments;
@@ -36,6 +37,7 @@ mod delete_groups;
 mod delete_records;
 mod delete_topics;
 mod describe_acls;
+mod describe_balance;
 mod describe_client_quotas;
 mod describe_cluster;
 mod describe_configs;
@@ -79,6 +81,7 @@ mod produce;
 mod remove_raft_voter;
 mod renew_delegation_token;
 mod replica_fetch;
+mod replica_loads;
 mod sasl_authenticate;
 mod sasl_handshake;
 mod self_test;
@@ -90,6 +93,7 @@ mod update_features;
 mod write_txn_markers;
 
 use crate::Shard;
+use crate::balancer::{self, Planner};
 use crate::coordinator::groups::{self, Groups};
 use crate::coordinator::transactions::{self, Transactions};
 use crate::cores::messages::Event;
@@ -101,7 +105,7 @@ use crate::net::{Close, Handled, RequestContext, Service, Session, TimedResponse
 use crate::replication::Replication;
 use crate::self_test::SelfTests;
 use bytes::{Bytes, BytesMut};
-use coreline_io::Runtime;
+use coreline_io::{Runtime, TaskGroup};
 use coreline_pure::controller::ClusterImage;
 use coreline_pure::error_code::ErrorCode;
 use coreline_pure::ids::PartitionId;
@@ -114,10 +118,12 @@ use coreline_pure::security::Resource;
 use coreline_pure::security::acl::Operation;
 use coreline_shards::ShardId;
 use fetch::FetchHandler;
+use futures_util::future::select;
 use init_producer_id::ProducerIds;
 use kafka_protocol::protocol::{Encodable, Request as CodecRequest};
 use produce::ProduceHandler;
 use std::cell::Cell;
+use std::pin::pin;
 use std::rc::Rc;
 use support::metadata_access::MetadataAccess;
 use support::missing_topics::MissingTopics;
@@ -136,6 +142,7 @@ pub struct Handlers<R: Runtime> {
     heavy: HeavyRequests,
     replication: Rc<Replication<R>>,
     self_tests: SelfTests,
+    planner: Rc<Planner>,
     metrics_page: PageSource,
 }
 
@@ -156,6 +163,7 @@ impl<R: Runtime> Handlers<R> {
             heavy: HeavyRequests::default(),
             replication: Replication::start(&shard),
             self_tests: SelfTests::default(),
+            planner: Rc::default(),
             metrics_page: PageSource::default(),
             shard,
         })
@@ -178,6 +186,11 @@ impl<R: Runtime> Handlers<R> {
         &self.self_tests
     }
 
+    /// Returns the planner of the balancer. Only that of the last shard is used.
+    pub(crate) fn planner(&self) -> &Planner {
+        &self.planner
+    }
+
     /// Returns the source of the node's metrics. Only that of shard 0 has a page.
     pub(crate) fn metrics_page(&self) -> &PageSource {
         &self.metrics_page
@@ -186,6 +199,13 @@ impl<R: Runtime> Handlers<R> {
     /// Gets ready for clients. Call this before the first connection is accepted.
     pub fn begin_serving(&self) {
         self.producer_ids.allocate_ahead(&self.shard);
+        if balancer::planning_shard(&self.shard) == self.shard.id {
+            let (balancing, stop) =
+                (balancer::run(self.shard.clone(), self.planner.clone()), self.shard.shutdown.clone());
+            self.shard.runtime.spawn(TaskGroup::Background, "balancer", async move {
+                select(pin!(balancing), pin!(stop.requested())).await;
+            });
+        }
     }
 
     /// Wakes the fetches that wait for records of a partition which has moved to another shard.
@@ -377,6 +397,11 @@ impl<R: Runtime> Handlers<R> {
             ApiKey::DescribeObjective => call.respond(&describe_objective::handle(shard, context, call.decode()?)),
             ApiKey::DescribeLoad => call.respond(&describe_load::handle(shard, context, call.decode()?).await),
             ApiKey::DescribeTraffic => call.respond(&describe_traffic::handle(shard, context, call.decode()?).await),
+            ApiKey::DescribeBalance => {
+                call.respond(&describe_balance::handle(shard, &self.planner, context, call.decode()?).await)
+            }
+            ApiKey::AlterBalance => call.respond(&alter_balance::handle(node, call.decode()?).await),
+            ApiKey::ReplicaLoads => call.respond(&replica_loads::handle(shard, context, call.decode()?).await),
             ApiKey::SelfTest => {
                 call.respond(&self_test::handle(shard, &self.self_tests, context, call.decode()?).await)
             }
@@ -433,7 +458,7 @@ impl<R: Runtime> Service for Handlers<R> {
             // These requests wait for the other members of the group.
             ApiKey::JoinGroup | ApiKey::SyncGroup => Stage::Wait,
             // A measurement lasts seconds on purpose, and must not displace the slowest requests.
-            ApiKey::SelfTest => Stage::Wait,
+            ApiKey::SelfTest | ApiKey::DescribeBalance | ApiKey::ReplicaLoads => Stage::Wait,
             _ => Stage::Handle,
         };
         if matches!(context.request.api.key, ApiKey::Fetch | ApiKey::JoinGroup | ApiKey::SyncGroup) {

@@ -15,7 +15,7 @@ pub(super) async fn handle<R: Runtime>(
     request: UnregisterBrokerRequest,
 ) -> UnregisterBrokerResponse {
     match unregister(node, BrokerId(request.broker_id.0)).await {
-        Ok(()) => UnregisterBrokerResponse::default(),
+        Ok(warning) => UnregisterBrokerResponse::default().with_error_message(warning.as_deref().map(text)),
         Err(error) => {
             let response = UnregisterBrokerResponse::default().with_error_code(error.code.code());
             response.with_error_message(Some(text(&error.message)))
@@ -23,7 +23,8 @@ pub(super) async fn handle<R: Runtime>(
     }
 }
 
-async fn unregister<R: Runtime>(node: &MetadataAccess<'_, R>, id: BrokerId) -> Result<(), CommandError> {
+/// Removes the broker. Returns a warning if it still has replicas.
+async fn unregister<R: Runtime>(node: &MetadataAccess<'_, R>, id: BrokerId) -> Result<Option<String>, CommandError> {
     check_cluster(&node.rights, Operation::Alter)?;
     if node.node_of(id) == node.node_id() && node.config.quorum.is_broker {
         let message = format!("Broker ID {id} is this broker, which is running: stop it instead");
@@ -34,7 +35,14 @@ async fn unregister<R: Runtime>(node: &MetadataAccess<'_, R>, id: BrokerId) -> R
         return Err(CommandError::new(ErrorCode::BrokerIdNotRegistered, message));
     }
     match node.controller.submit(Command::UnregisterBroker { id }).await? {
-        Outcome::Broker(removed) => removed,
+        Outcome::Broker(removed) => removed?,
         other => unreachable!("expected the outcome of a removal, got {other:?}"),
     }
+    let warning = Some(node.image().replica_count(id)).filter(|count| *count > 0).map(|count| {
+        format!(
+            "broker {id} was unregistered, but is still assigned {count} replicas, which are offline. Run `coreline \
+             broker decommission {id}` to re-create them on other brokers"
+        )
+    });
+    Ok(warning.inspect(|warning| tracing::warn!("{warning}")))
 }

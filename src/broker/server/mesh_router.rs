@@ -1,5 +1,6 @@
 //! Takes the messages of other shards, and applies the metadata that come with them.
 
+use crate::balancer;
 use crate::controller::{apply_image, apply_settings, is_for_same_process};
 use crate::cores::connection_hand_over::Arrivals;
 use crate::cores::messages::{BrokerMesh, Event, Reply, Request};
@@ -137,6 +138,20 @@ impl<R: Runtime> MeshHandler<BrokerMesh> for MeshRouter<R> {
                 self.runtime.spawn(TaskGroup::Requests, "self-test", async move {
                     let measured = handlers.self_tests().measure(handlers.shard(), step, target, duration).await;
                     reply.send(Reply::SelfTest(measured));
+                });
+            }
+            (Request::ReplicaSample, Some(handlers)) => {
+                let shard = handlers.shard().clone();
+                self.runtime.spawn(TaskGroup::Background, "replica sample", async move {
+                    reply.send(Reply::ReplicaSample(balancer::sample(&shard).await));
+                });
+            }
+            (Request::DescribeBalance { scope, window }, Some(handlers)) => {
+                let handlers = handlers.clone();
+                self.runtime.spawn(TaskGroup::Background, "describe balance", async move {
+                    reply.send(Reply::Balance(Box::new(
+                        handlers.planner().describe(handlers.shard(), scope, window).await,
+                    )));
                 });
             }
             (Request::MetricsPage, Some(handlers)) => {

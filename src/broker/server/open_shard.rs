@@ -133,6 +133,7 @@ pub(super) async fn open<R: Runtime>(
         objective: node.objective.clone().map(ShardObjective::new),
         current_request,
         gate: PartitionGate::default(),
+        helpers: node.helpers.clone(),
         move_lock: Semaphore::new(1),
         lease: Lease::default(),
         symptom: Cell::default(),

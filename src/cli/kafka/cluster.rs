@@ -108,6 +108,9 @@ fn unregister(nodes: &Nodes, id: i32) -> ToolResult {
     };
     check_code(response.error_code, response.error_message.as_ref())?;
     print(&format!("Broker {id} is no longer registered.\n"));
+    if let Some(warning) = response.error_message.filter(|message| !message.is_empty()) {
+        crate::terminal::note(format_args!("WARNING: {}", warning.as_str()));
+    }
     Ok(())
 }
 

@@ -2,6 +2,7 @@
 
 use coreline_client::groups::TopicPartition;
 use coreline_client::reassignments::{Reassignments, reassign, reassignments};
+use coreline_client::status::registered_brokers;
 use coreline_connection::Client;
 use coreline_pure::controller::replica_placement::{Candidate, check_factor};
 use coreline_pure::controller::replication_factor::ReplicaChooser;
@@ -20,7 +21,9 @@ pub(super) fn change(
     metadata: &MetadataResponse,
     factor: usize,
 ) -> Result<(), String> {
-    let wanted = plan(name, metadata, &reassignments(client)?, factor).map_err(|why| format!("{name}: {why}"))?;
+    let (going_on, registered) = (reassignments(client)?, registered_brokers(client)?);
+    let wanted =
+        plan(name, metadata, (&going_on, registered.as_deref()), factor).map_err(|why| format!("{name}: {why}"))?;
     if wanted.is_empty() {
         return Ok(());
     }
@@ -30,8 +33,14 @@ pub(super) fn change(
     }
 }
 
-/// Returns the partitions that need other replicas. What is going on counts as if it were complete.
-fn plan(name: &str, metadata: &MetadataResponse, going_on: &Reassignments, factor: usize) -> Result<Wanted, String> {
+/// Returns the partitions that need other replicas. What is going on counts as if it were complete. Replicas on
+/// brokers that are not `registered` do not count, and are replaced.
+fn plan(
+    name: &str,
+    metadata: &MetadataResponse,
+    (going_on, registered): (&Reassignments, Option<&[i32]>),
+    factor: usize,
+) -> Result<Wanted, String> {
     let brokers = metadata.brokers.iter().map(|broker| Candidate {
         id: BrokerId(broker.node_id.0),
         rack: broker.rack.as_ref().map(|rack| rack.as_str()),
@@ -49,8 +58,10 @@ fn plan(name: &str, metadata: &MetadataResponse, going_on: &Reassignments, facto
     let mut chooser = ReplicaChooser::new(&brokers, partitions.values().map(Vec::as_slice));
     let mut wanted = Wanted::new();
     for (at, replicas) in &partitions {
-        if replicas.len() != factor {
-            let chosen = chooser.choose(replicas, factor).into_iter().map(|id| id.0).collect();
+        let is_registered = |id: &BrokerId| registered.is_none_or(|all| all.contains(&id.0));
+        let kept: Vec<BrokerId> = replicas.iter().copied().filter(is_registered).collect();
+        if kept.len() != factor || kept.len() != replicas.len() {
+            let chosen = chooser.choose(&kept, factor).into_iter().map(|id| id.0).collect();
             wanted.insert(at.clone(), Some(chosen));
         }
     }
@@ -81,11 +92,14 @@ mod tests {
         let moving = Reassignment { replicas: vec![2, 1], adding: vec![2], removing: vec![1] };
         let going_on = BTreeMap::from([(("t".to_owned(), 3), moving)]);
         let plan = |factor| -> Result<Vec<(i32, Vec<i32>)>, String> {
-            let wanted = plan("t", &metadata, &going_on, factor)?.into_iter();
+            let wanted = plan("t", &metadata, (&going_on, None), factor)?.into_iter();
             Ok(wanted.map(|((_, index), replicas)| (index, replicas.unwrap_or_default())).collect())
         };
         assert_eq!(plan(2), Ok(vec![(0, vec![1, 2]), (2, vec![3, 1]), (3, vec![2, 1])]));
         assert_eq!(plan(1), Ok(vec![(1, vec![2])]));
         assert!(plan(4).is_err_and(|why| why.contains("only 3 broker(s)")));
+        let without_3 = metadata.clone().with_brokers((1..=2).map(broker).collect());
+        let wanted = super::plan("t", &without_3, (&going_on, Some(&[1, 2])), 2).expect("2 brokers");
+        assert_eq!(wanted[&("t".to_owned(), 1)], Some(vec![2, 1]), "it had 2 replicas, but broker 3 is unregistered");
     }
 }

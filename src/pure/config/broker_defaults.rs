@@ -1,6 +1,7 @@
 //! The configuration keys of brokers, with their defaults and descriptions.
 
 use super::acl_keys::ACL_KEYS;
+use super::balance_keys::BALANCE_KEYS;
 use super::http_keys::HTTP_KEYS;
 use super::key_definition::{Definition, Kind, Rule};
 use super::oauth_keys::OAUTH_KEYS;
@@ -69,7 +70,7 @@ const fn throttled_rate(name: &'static str, doc: &'static str) -> Definition {
 
 /// The tables that make up [`BROKER_KEYS`].
 const TABLES: &[&[Definition]] =
-    &[GENERAL_KEYS, HTTP_KEYS, SECURITY_KEYS, OAUTH_KEYS, TOKEN_KEYS, QUOTA_KEYS, ACL_KEYS];
+    &[GENERAL_KEYS, HTTP_KEYS, BALANCE_KEYS, SECURITY_KEYS, OAUTH_KEYS, TOKEN_KEYS, QUOTA_KEYS, ACL_KEYS];
 
 /// All keys of a broker, in the order of the documentation.
 pub const BROKER_KEYS: &[Definition] = &joined();

@@ -80,7 +80,8 @@ impl BrokerConfig {
         })
     }
 
-    fn newest<'a>(&'a self, dynamic: DynamicValues<'a>, key: &str) -> Option<&'a str> {
+    /// Returns the text of a key as it is set at run time, or else in the file.
+    pub(super) fn newest<'a>(&'a self, dynamic: DynamicValues<'a>, key: &str) -> Option<&'a str> {
         let set = [dynamic.broker, dynamic.default].into_iter().flatten().find_map(|values| values.get(key));
         set.map(String::as_str).or_else(|| self.explicit(key))
     }

@@ -7,6 +7,7 @@
 
 mod acl_keys;
 mod alter;
+mod balance_keys;
 mod broker;
 mod broker_defaults;
 mod cleaner;
@@ -43,6 +44,7 @@ mod value;
 mod variables;
 
 pub use alter::{AlterOperation, Scope, alter};
+pub use balance_keys::BalanceSettings;
 pub use broker::{BrokerConfig, CoreChoice, IoChoice, Override, PollChoice, ThisHost, ZeroCopyChoice, parse_override};
 pub use broker_defaults::BROKER_KEYS;
 pub use cleaner::{CleanerConfig, resolve_cleaner};

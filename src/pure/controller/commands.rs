@@ -9,11 +9,14 @@
 //! | `isr`, `leaders` | in-sync replicas; elections |
 //! | `stalled_brokers` | demotions of brokers that are slow or stalled |
 //! | `longest_logs`, `refused_truncations` | elections after a comparison of logs, and after a follower's refusal |
+//! | `balancing`, `broker_modes` | the balancer's moves; maintenance and decommissioning |
 //! | `configs` | settings |
 //! | `producer_ids` | blocks of producer ids |
 //! | `broker_registration`, `brokers` | registrations; heartbeats, voters |
 //! | `security` | ACLs, credentials, quotas, delegation tokens |
 
+mod balancing;
+mod broker_modes;
 mod broker_registration;
 mod brokers;
 mod configs;
@@ -32,6 +35,7 @@ mod security;
 mod stalled_brokers;
 mod topics;
 
+pub use balancing::{BalanceCommand, Move, check_level as check_balancing_level};
 pub use core_moves::{may_move, may_move_replica, obstacle_to_move};
 pub use internal_replicas::more_internal_replicas;
 pub use leaders::check_election;
@@ -411,6 +415,15 @@ pub enum Command {
     },
     /// Change ACLs, credentials, quotas or delegation tokens.
     Security(SecurityCommand),
+    /// Give the balancer a task, or carry out its decisions. Older versions refuse it.
+    Balance {
+        /// What to do.
+        command: BalanceCommand,
+        /// The time of the decision, in milliseconds since the Unix epoch.
+        at_ms: i64,
+        /// Check the command without carrying it out.
+        validate_only: bool,
+    },
 }
 
 /// The result for one topic of a command.
@@ -443,6 +456,8 @@ pub enum Outcome {
     Items(Vec<Result<(), CommandError>>),
     /// The ACLs that each filter has found. They are deleted.
     DeletedAcls(Vec<Vec<Acl>>),
+    /// What a [`BalanceCommand`] has decided, in words.
+    Decisions(Result<Vec<String>, CommandError>),
     /// The first id of a block of [`PRODUCER_ID_BLOCK`].
     ProducerIds(i64),
     /// Success, with nothing to report.
@@ -595,6 +610,9 @@ fn evaluate_alone(image: &ClusterImage, command: &Command, context: &mut Context
                 Ok(records) if !validate_only => (records, Outcome::Features(Ok(()))),
                 checked => (Vec::new(), Outcome::Features(checked.map(drop))),
             }
+        }
+        Command::Balance { command, at_ms, validate_only } => {
+            balancing::evaluate(image, command, (*at_ms, *validate_only), context)
         }
         Command::Security(command) => {
             let (mut records, outcome) = security::evaluate(image, command);

@@ -192,7 +192,8 @@ impl ElectionRules<'_> {
             let is_in_sync = |id: &BrokerId| in_sync.contains(id);
             let preferred = self.preferred.filter(is_in_sync);
             let stays = Some(old).filter(is_in_sync);
-            let next = partition.replicas.iter().copied().find(is_in_sync);
+            let is_in_maintenance = |id: &BrokerId| self.image.balancing.is_in_maintenance(*id);
+            let next = partition.replicas.iter().copied().filter(is_in_sync).min_by_key(is_in_maintenance);
             partition.leader = preferred.or(stays).or(next).unwrap_or(NO_LEADER);
             partition.isr = in_sync;
             return true;
@@ -234,7 +235,22 @@ pub fn displaced(image: &ClusterImage, disk_of: &dyn Fn(BrokerId) -> DiskState, 
             && image.is_active(*first)
             && image.is_active(partition.leader)
             && disk_of(*first) == DiskState::HasRoom
+            && !image.balancing.is_in_maintenance(*first)
     })
+}
+
+/// Returns partitions that a broker in maintenance leads, although a healthy one that is not in maintenance could: `max` at
+/// most.
+pub fn led_in_maintenance(
+    image: &ClusterImage,
+    broker: BrokerId,
+    disk_of: &dyn Fn(BrokerId) -> DiskState,
+    max: usize,
+) -> Vec<PartitionId> {
+    let can_lead = |id: &BrokerId| {
+        image.is_active(*id) && !image.balancing.is_in_maintenance(*id) && disk_of(*id) == DiskState::HasRoom
+    };
+    find(image, max, |partition| image.leader_of(partition) == Some(broker) && partition.isr.iter().any(can_lead))
 }
 
 /// Returns partitions whose leader has a full disk, while another replica can lead: `max` at most.

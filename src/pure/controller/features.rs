@@ -14,7 +14,8 @@ pub const GROUP_VERSION: &str = "group.version";
 pub const KRAFT_VERSION: &str = "kraft.version";
 /// Coreline's own feature. From level 1 on, [unclean elections are recorded](super::unclean_elections). A broker that supports
 /// level 1 also [reports its logs](super::log_comparison), whatever the level of the cluster is. From level 2 on, brokers
-/// can [move their replicas](super::MovedReplicas) between cores.
+/// can [move their replicas](super::MovedReplicas) between cores. From level 3 on, the metadata holds the
+/// [state of the balancer](super::balancing).
 pub const REPLICATION_VERSION: &str = "coreline.replication.version";
 
 /// A feature, and the levels of it that this version supports.
@@ -45,7 +46,7 @@ pub static FEATURES: &[Feature] = &[
     feature("share.version", 0, 0, 0),
     feature("streams.version", 0, 0, 0),
     feature("transaction.version", 0, 2, 2),
-    feature(REPLICATION_VERSION, 0, 2, 0),
+    feature(REPLICATION_VERSION, 0, 3, 0),
 ];
 
 impl Feature {
@@ -265,7 +266,7 @@ mod tests {
         assert_eq!(this.check_all(&used), Ok(()));
         let told = |group: (i16, i16)| -> SupportedLevels {
             let others =
-                [(REPLICATION_VERSION, (0, 2)), ("metadata.version", (7, 29)), ("transaction.version", (0, 2))];
+                [(REPLICATION_VERSION, (0, 3)), ("metadata.version", (7, 29)), ("transaction.version", (0, 2))];
             let all = others.into_iter().chain([("group.version", group)]);
             all.map(|(name, levels)| (name.to_owned(), levels)).collect()
         };

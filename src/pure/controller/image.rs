@@ -1,6 +1,7 @@
 //! The cluster's metadata as of one record of the metadata log. Immutable and shared: every shard holds the newest
 //! image.
 
+use super::balancing::{BalancingChange, BalancingImage, Mode};
 use super::broker_list::BrokerList;
 use super::core_loads::CoreLoads;
 use super::features::{FeatureLevels, KRAFT_VERSION, SupportedLevels};
@@ -59,6 +60,17 @@ impl PartitionImage {
     #[must_use]
     pub fn is_candidate(&self, broker: BrokerId) -> bool {
         self.isr.contains(&broker) || self.eligible.contains(&broker)
+    }
+
+    /// Returns true if the partition is getting other replicas.
+    #[must_use]
+    pub fn is_reassigning(&self) -> bool {
+        !(self.adding.is_empty() && self.removing.is_empty())
+    }
+
+    /// Returns the replicas that the partition has once its reassignment, if any, is complete.
+    pub fn target(&self) -> impl Iterator<Item = BrokerId> {
+        self.replicas.iter().copied().filter(|id| !self.removing.contains(id))
     }
 
     /// Returns true if every replica is in sync, also those that a reassignment adds.
@@ -239,6 +251,8 @@ pub struct ClusterImage {
     pub controllers: BTreeMap<u64, SupportedLevels>,
     /// ACLs, credentials, quotas and delegation tokens.
     pub security: SecurityImage,
+    /// Modes of brokers, and the moves and decisions of the balancer.
+    pub balancing: Arc<BalancingImage>,
 }
 
 /// Returns the name with `_` for each `.`, because metric names cannot tell the two apart; `None` for a name with
@@ -311,6 +325,18 @@ impl ClusterImage {
         self.core_loads.of(broker)
     }
 
+    /// Returns the number of partitions that list a broker as a replica.
+    #[must_use]
+    pub fn replica_count(&self, broker: BrokerId) -> usize {
+        self.core_loads(broker).iter().map(|count| *count as usize).sum()
+    }
+
+    /// Returns true if a node is a voter of the metadata quorum.
+    #[must_use]
+    pub fn is_voter(&self, node: BrokerId) -> bool {
+        self.voters.values().any(|voter| voter.node == node)
+    }
+
     /// Returns true if clients may be sent to a broker: it is registered, and not fenced.
     #[must_use]
     pub fn is_active(&self, broker: BrokerId) -> bool {
@@ -357,6 +383,7 @@ impl ClusterImage {
             MetadataRecord::BrokerRegistered { id, host, port, rack, epoch, member } => {
                 self.keep_shard_count(*id, member.is_some());
                 self.removed_brokers.remove(id);
+                self.end_mode(*id, Mode::Decommissioned);
                 let (host, rack, member) = (host.clone(), rack.clone(), member.clone());
                 // A broker of a cluster is sent clients once it says that it serves them.
                 let fenced = member.is_some();
@@ -371,6 +398,7 @@ impl ClusterImage {
             }
             MetadataRecord::BrokerUnregistered { id, epoch } => {
                 self.brokers.remove(id);
+                self.end_mode(*id, Mode::Maintenance);
                 self.removed_brokers.insert(*id, *epoch);
             }
             MetadataRecord::VotersChanged { voters } => {
@@ -399,6 +427,9 @@ impl ClusterImage {
                     }
                     let topic = self.topics.remove(&name).expect("names and topics hold the same topics");
                     self.core_loads.remove(&topic.partitions);
+                    if !self.balancing.moves.is_empty() {
+                        Arc::make_mut(&mut self.balancing).moves.retain(|partition, _| partition.topic != *id);
+                    }
                 }
             }
             MetadataRecord::ConfigChanged { resource, name, value } => {
@@ -407,6 +438,13 @@ impl ClusterImage {
             MetadataRecord::ProducerIdsAllocated { next } => self.next_producer_id = *next,
             MetadataRecord::FeatureLevelChanged { name, level } => self.features.set(name, *level),
             MetadataRecord::Security(change) => self.security.apply(change),
+            MetadataRecord::Balancing(change) => Arc::make_mut(&mut self.balancing).apply(change),
+        }
+    }
+
+    fn end_mode(&mut self, broker: BrokerId, mode: Mode) {
+        if self.balancing.mode(broker) == Some(mode) {
+            Arc::make_mut(&mut self.balancing).apply(&BalancingChange::Mode(broker, None));
         }
     }
 
@@ -477,6 +515,12 @@ impl ClusterImage {
     }
 
     fn change_partitions(&mut self, topic: TopicId, changed: &[(PartitionIndex, PartitionImage)]) {
+        for (index, after) in changed {
+            let id = PartitionId { topic, index: *index };
+            if self.balancing.has_ended(id, after) {
+                Arc::make_mut(&mut self.balancing).moves.remove(&id);
+            }
+        }
         let changed = changed.iter().map(|(index, after)| (*index, after));
         self.update_partitions(topic, changed, |partition, after| partition.clone_from(after));
     }
@@ -600,6 +644,7 @@ impl ClusterImage {
             records.extend(settings(&ConfigResource::Group(id.to_string()), configs));
         }
         records.extend(self.security.to_changes().into_iter().map(MetadataRecord::Security));
+        records.extend(self.balancing.to_changes().map(MetadataRecord::Balancing));
         records
     }
 

@@ -10,9 +10,11 @@
 //! | `features`, `feature_updates` | feature levels, and their changes |
 //! | `replica_placement`, `core_placement` | decide which brokers get a new partition, and which of their cores |
 //! | `elections` | the rules by which partitions get leaders |
+//! | `leader_return` | when leadership returns to preferred leaders |
 //! | `log_comparison`, `unclean_elections` | which of the restarted replicas leads; which committed records may be removed |
 //! | `min_insync_replicas` | how many replicas must be in sync for a write with `acks=all` |
 //! | `replication_factor` | changes the number of replicas of partitions that exist |
+//! | `balancing` | modes of brokers, and the moves and decisions of the balancer |
 //! | `core_balancing` | decides which partition moves to another shard |
 //! | `image`, `broker_list`, `moved_replicas` | the metadata at one index of the log |
 //! | `partition_names` | names many partitions in one line of the log |
@@ -32,6 +34,7 @@
 //! | `quorum_recovery` | makes one directory the only voter |
 
 pub mod automatic_voters;
+pub mod balancing;
 mod broker_list;
 pub mod broker_sessions;
 pub mod commands;
@@ -44,6 +47,7 @@ pub mod feature_updates;
 pub mod features;
 pub mod format;
 pub mod image;
+pub mod leader_return;
 pub mod log_comparison;
 pub mod meta_properties;
 pub mod metadata_lag;

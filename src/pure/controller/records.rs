@@ -1,6 +1,7 @@
 //! Records of the metadata log: each is one change. They have a fixed encoding of our own; a kind and a version precede
 //! each.
 
+use super::balancing::BalancingChange;
 use super::encoding::{DecodeError, Decoder, put_ints, put_option, put_string};
 use super::features::SupportedLevels;
 use super::image::{ClusterImage, Member, NamedAddress, PartitionImage, settings};
@@ -137,6 +138,8 @@ pub enum MetadataRecord {
     },
     /// ACLs, credentials, quotas or delegation tokens changed.
     Security(SecurityChange),
+    /// The state of the balancer changed.
+    Balancing(BalancingChange),
 }
 
 /// The highest version of a kind's layout. Records with a higher one are refused with an error that says so.
@@ -169,6 +172,7 @@ impl MetadataRecord {
             Self::ControllerRegistered { .. } => 14,
             Self::PartitionsChanged { .. } => 15,
             Self::Security(change) => change.kind(),
+            Self::Balancing(change) => change.kind(),
         }
     }
 
@@ -267,6 +271,7 @@ impl MetadataRecord {
                 b.put_i16(*level);
             }
             Self::Security(change) => change.encode(b),
+            Self::Balancing(change) => change.encode(b),
         }
     }
 
@@ -330,6 +335,7 @@ impl MetadataRecord {
                 Self::PartitionsChanged { topic, partitions: (0..count).map(|_| one(d)).collect::<Result<_, _>>()? }
             }
             kind if SecurityChange::KINDS.contains(&kind) => Self::Security(SecurityChange::decode(kind, d)?),
+            kind if BalancingChange::KINDS.contains(&kind) => Self::Balancing(BalancingChange::decode(kind, d)?),
             _ => return d.fail_newer("a known kind of metadata record; the log was written by a newer Coreline"),
         })
     }
@@ -614,6 +620,7 @@ pub(super) mod tests {
             any::<i64>().prop_map(|next| MetadataRecord::ProducerIdsAllocated { next }),
             (text(), any::<i16>()).prop_map(|(name, level)| MetadataRecord::FeatureLevelChanged { name, level }),
             crate::controller::security::tests::change().prop_map(MetadataRecord::Security),
+            crate::controller::balancing::tests::change().prop_map(MetadataRecord::Balancing),
         ]
     }
 

@@ -27,11 +27,15 @@ pub struct Candidate<'a> {
     pub fenced: bool,
 }
 
-/// Returns the brokers of a cluster, ordered by id.
+/// Returns the brokers of a cluster that may get replicas, ordered by id. One in maintenance counts as fenced.
 #[must_use]
 pub fn candidates(image: &ClusterImage) -> Vec<Candidate<'_>> {
-    let brokers = image.brokers.iter();
-    brokers.map(|(id, broker)| Candidate { id: *id, rack: broker.rack.as_deref(), fenced: broker.fenced }).collect()
+    let brokers = image.brokers.iter().filter(|(id, _)| !image.balancing.is_leaving(**id));
+    let candidates = brokers.map(|(id, broker)| {
+        let fenced = broker.fenced || image.balancing.is_in_maintenance(*id);
+        Candidate { id: *id, rack: broker.rack.as_deref(), fenced }
+    });
+    candidates.collect()
 }
 
 /// A place in the ring.

@@ -112,6 +112,12 @@ pub enum ApiKey {
     SelfTest = OWN_KEYS_FROM + 11,
     /// Coreline's own API, see [`super::describe_diagnostics`].
     DescribeDiagnostics = OWN_KEYS_FROM + 12,
+    /// Coreline's own API, see [`super::balance`].
+    DescribeBalance = OWN_KEYS_FROM + 13,
+    /// Coreline's own API, see [`super::balance`].
+    AlterBalance = OWN_KEYS_FROM + 14,
+    /// Coreline's own API, see [`super::replica_loads`].
+    ReplicaLoads = OWN_KEYS_FROM + 15,
 }
 
 impl ApiKey {
@@ -207,6 +213,9 @@ impl ApiKey {
             Self::DescribeTraffic => "DescribeTraffic",
             Self::SelfTest => "SelfTest",
             Self::DescribeDiagnostics => "DescribeDiagnostics",
+            Self::DescribeBalance => "DescribeBalance",
+            Self::AlterBalance => "AlterBalance",
+            Self::ReplicaLoads => "ReplicaLoads",
         }
     }
 
@@ -343,6 +352,9 @@ static APIS: &[Api] = &[
     api(ApiKey::DescribeTraffic, 0, 0, 1, schema::DESCRIBE_TRAFFIC),
     api(ApiKey::SelfTest, 0, 0, 1, schema::SELF_TEST),
     api(ApiKey::DescribeDiagnostics, 0, 0, 1, schema::DESCRIBE_DIAGNOSTICS),
+    api(ApiKey::DescribeBalance, 0, 0, 1, schema::DESCRIBE_BALANCE),
+    api(ApiKey::AlterBalance, 0, 0, 1, schema::ALTER_BALANCE),
+    api(ApiKey::ReplicaLoads, 0, 0, 1, schema::REPLICA_LOADS),
 ];
 
 impl Api {

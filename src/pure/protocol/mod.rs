@@ -5,6 +5,7 @@
 //! versions that the crate lacks.
 
 pub mod api_versions;
+pub mod balance;
 pub mod client_frame;
 pub mod codec;
 pub mod compact_topic;
@@ -29,6 +30,7 @@ mod own_api_codec;
 pub mod produce;
 pub mod refusal;
 pub mod replica_fetch;
+pub mod replica_loads;
 pub mod schema;
 pub mod self_test;
 pub mod throttle_time;

@@ -563,6 +563,13 @@ pub(super) const FORWARD: Schema = &[text("principal"), text("address"), field("
 
 pub(super) const DESCRIBE_LOAD: Schema = &[int8("with_topics")];
 
+pub(super) const DESCRIBE_BALANCE: Schema = &[int8("scope"), int32("broker"), int32("window_ms")];
+
+pub(super) const ALTER_BALANCE: Schema = &[int8("action"), int32("broker"), int8("validate_only")];
+
+pub(super) const REPLICA_LOADS: Schema =
+    &[int32("window_ms"), structs("disk_moves", &[uuid("topic"), int32("index"), int16("disk")])];
+
 pub(super) const DESCRIBE_TRAFFIC: Schema = &[int8("with_topics")];
 
 pub(super) const SELF_TEST: Schema =

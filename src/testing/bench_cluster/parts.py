@@ -93,7 +93,7 @@ def failover(cluster: Cluster, options: Options, _rates: Rates) -> Figures:
     """Kills nodes while clients write to partitions on all of them."""
     topic, found = "clients", []
     cluster.create_topic(topic, PARTITIONS)
-    writers = [Writer(cluster, topic, PARTITIONS, rate=120, record_size=1024, linger_ms=5) for _ in range(CLIENTS)]
+    writers = [Writer(cluster.servers, topic, PARTITIONS, rate=120, record_size=1024, linger_ms=5) for _ in range(CLIENTS)]
     # Of Kafka only one: until it is whole again, half a minute passes.
     for node in NODES[:options.kills if cluster.system == "coreline" else 1]:
         if found:
@@ -122,7 +122,7 @@ def come_back(cluster: Cluster, options: Options, rates: Rates) -> Figures:
     rate = min(rates.choose(cluster, LARGE), LARGE_RATE_MAX)
     # Only the others lead, before and after: what changes is that a node catches up. Nothing is deleted that it lacks.
     cluster.create_topic_on(topic, [[1, 2, 3], [2, 1, 3]] * (PARTITIONS // 2), {"retention.bytes": "-1"})
-    writers = [Writer(cluster, topic, PARTITIONS, rate / CLIENTS, LARGE_BYTES, linger_ms=0) for _ in range(CLIENTS)]
+    writers = [Writer(cluster.servers, topic, PARTITIONS, rate / CLIENTS, LARGE_BYTES, linger_ms=0) for _ in range(CLIENTS)]
     _until_all_write(writers)
     steal, before = StealWatcher(), time.monotonic()
     time.sleep(options.seconds)

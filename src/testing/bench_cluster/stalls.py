@@ -122,6 +122,6 @@ def measure(cluster: Cluster, options: Options) -> Iterator[tuple[str, Values]]:
 def _start_writer(cluster: Cluster, topic: str, replicas: list[list[int]]) -> Writer:
     cluster.create_topic_on(topic, replicas, {"min.insync.replicas": "2"})
     eventually("all replicas are in sync", lambda: cluster.in_sync(topic) == set(NODES))
-    writer, since = Writer(cluster, topic, PARTITIONS, RATE, RECORD_BYTES, linger_ms=0, settings=CLIENT), time.monotonic()
+    writer, since = Writer(cluster.servers, topic, PARTITIONS, RATE, RECORD_BYTES, linger_ms=0, settings=CLIENT), time.monotonic()
     eventually("the client writes to all partitions", lambda: seconds_until_all_write([writer.acknowledged], since, PARTITIONS))
     return writer

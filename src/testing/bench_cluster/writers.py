@@ -11,18 +11,20 @@ from itertools import count
 from confluent_kafka import KafkaError, KafkaException, Message, Producer
 
 from acknowledgements import Acknowledgement, History
-from clusters import PATIENCE_S, Cluster
+
+# How long the last records may take to be acknowledged.
+FLUSH_S = 300
 
 
 class Writer(threading.Thread):
     """Writes records of one size at a fixed rate, to all partitions of a topic in turn. Waits for all in-sync replicas."""
 
-    def __init__(self, cluster: Cluster, topic: str, partitions: int, rate: float, record_size: int, linger_ms: int,
+    def __init__(self, servers: str, topic: str, partitions: int, rate: float, record_size: int, linger_ms: int,
                  settings: Mapping[str, object] | None = None) -> None:
         super().__init__(daemon=True)
         self.acknowledged: History = []
         self._topic, self._partitions, self._rate, self._value = topic, partitions, rate, bytes(record_size)
-        self._producer = Producer({"bootstrap.servers": cluster.servers, "log_level": 0, "acks": "all", "linger.ms": linger_ms, **(settings or {})})
+        self._producer = Producer({"bootstrap.servers": servers, "log_level": 0, "acks": "all", "linger.ms": linger_ms, **(settings or {})})
         self._stopped_at = math.inf
         self._problem: str | None = None
         self._receiver = threading.Thread(target=self._receive, daemon=True)
@@ -34,7 +36,7 @@ class Writer(threading.Thread):
             self._send_all()
         except (BufferError, KafkaException) as error:
             self._problem = str(error)
-        left = self._producer.flush(PATIENCE_S)
+        left = self._producer.flush(FLUSH_S)
         if left:
             self._problem = f"{left} records have no acknowledgement"
 

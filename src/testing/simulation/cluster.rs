@@ -141,6 +141,8 @@ pub(crate) struct ClusterPlan {
     pub(crate) frail: Option<ServerNumber>,
     /// Everybody logs in, and ACLs say what clients may do.
     pub(crate) has_users: bool,
+    /// `coreline.cluster.balance=on`.
+    pub(crate) has_balancer: bool,
 }
 
 impl ClusterPlan {
@@ -176,6 +178,7 @@ impl ClusterPlan {
             replication: None,
             frail: only_votes,
             has_users: false,
+            has_balancer: false,
         }
     }
 
@@ -192,6 +195,7 @@ impl ClusterPlan {
             replication: Some(replication),
             frail: Some(2),
             has_users: false,
+            has_balancer: false,
         }
     }
 
@@ -274,6 +278,9 @@ impl ClusterPlan {
             settings.push(("controller.quorum.voters", join(voter)));
         }
         settings.extend(self.replication.map_or_else(without_replicas, Replication::settings));
+        if self.has_balancer {
+            settings.extend(crate::balancer::settings());
+        }
         if self.has_users {
             settings.extend(with_users());
         }

@@ -15,6 +15,7 @@
 //! | `stalls` | how soon writes resume while a node is stalled but not dead |
 //! | `large_cluster` | many brokers, cores and partitions: a start of all nodes, and a failover |
 //! | `replica_moves` | leaders and followers move between cores, also while brokers lose power |
+//! | `balancer` | repair, decommissioning and maintenance; an operator who gives the balancer random tasks |
 //! | `rights` | ACLs that change while clients work and servers fail |
 //! | `oracle`, `topics`, `epochs`, `cleanup` | checks answers about topics and records; pure |
 //! | `group_oracle` | checks answers about consumer groups; pure |
@@ -32,6 +33,7 @@
 
 mod admin;
 mod auditor;
+mod balancer;
 mod broker;
 mod cleanup;
 mod client;

@@ -2,6 +2,7 @@
 
 use crate::admin;
 use crate::auditor;
+use crate::balancer;
 use crate::broker::Hosts;
 use crate::committed;
 use crate::consumer::{Consumer, Until};
@@ -76,7 +77,8 @@ pub(crate) fn scenario(seed: u64) -> Scenario {
     let scenario = without_finale(seed, choice);
     let scenario = disks::choose(seed, scenario, choice.disks);
     let has_event_times = SimRng::new(seed ^ OF_EVENT_TIMES).one_in(EVENT_TIMES_ONE_IN);
-    Scenario { finale: Finale::choose(seed, &scenario, choice.finale), has_event_times, ..scenario }
+    let scenario = Scenario { finale: Finale::choose(seed, &scenario, choice.finale), has_event_times, ..scenario };
+    balancer::choose(seed, scenario, choice.balancer)
 }
 
 fn without_finale(seed: u64, choice: Choice) -> Scenario {
@@ -100,6 +102,8 @@ struct Choice {
     replicas: bool,
     /// All servers have several disks.
     disks: bool,
+    /// All clusters with replicas have the balancer on.
+    balancer: bool,
     /// All seeds have this finale.
     finale: Option<Finale>,
 }
@@ -113,12 +117,13 @@ fn choice() -> Choice {
             "recovery" => choice.faults = Some(Bias::Recovery),
             "disk" => choice.faults = Some(Bias::Disk),
             "jbod" => choice.disks = true,
+            "balancer" => (choice.clusters, choice.replicas, choice.balancer) = (true, true, true),
             "cluster" => choice.clusters = true,
             "replicas" => (choice.clusters, choice.replicas) = (true, true),
             _ => match Finale::named(name) {
                 Some(finale) => choice.finale = Some(finale),
                 None => panic!(
-                    "CORELINE_BIAS={names}: expected none, recovery or disk; cluster or replicas; jbod; or a finale, such \
+                    "CORELINE_BIAS={names}: expected none, recovery or disk; cluster, replicas or balancer; jbod; or a finale, such \
                      as kills; or one of each"
                 ),
             },
@@ -227,6 +232,10 @@ async fn play(world: &Rc<World>, transaction_oracle: &Rc<RefCell<TransactionOrac
             if let Some(pause_us_max) = world.scenario.disk_moves_us_max {
                 world.doing(disks::MOVER, "starting");
                 spawn(Box::pin(disks::moves(world.clone(), pause_us_max)));
+            }
+            if world.scenario.cluster.as_ref().is_some_and(|plan| plan.has_balancer) {
+                world.doing(balancer::OPERATOR, "starting");
+                spawn(Box::pin(balancer::operates(world.clone())));
             }
             if let Some(pause_us_max) = world.scenario.moves_us_max {
                 world.doing("mover", "starting");

@@ -13,16 +13,19 @@ use crate::fatal::ExitReason;
 use crate::metrics::{CoreLoad, CoreTraffic, ShardReport};
 use bytes::Bytes;
 use coreline_io::Monotonic;
+use coreline_pure::balance::rates::TopicSample;
 use coreline_pure::controller::core_balancing::PartitionLoad;
 use coreline_pure::controller::node_messages::{QuorumAnswer, QuorumCall};
 use coreline_pure::controller::{ClusterImage, Command, CommandError, Outcome};
-use coreline_pure::ids::{Offset, PartitionId};
+use coreline_pure::ids::{BrokerId, Offset, PartitionId, TopicId};
 use coreline_pure::latency::{Snapshot, Span};
+use coreline_pure::protocol::balance::{DescribeBalanceResponse, Scope};
 use coreline_pure::protocol::self_test::{Measurement, Step};
 use coreline_pure::security::time_quota::TimeQuota;
 use coreline_pure::stalls::self_check::{CoreSample, Symptom};
 use coreline_shards::{HandOff, MeshProtocol, ShardId};
 use coreline_store::{Handed, Isolation};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -94,6 +97,15 @@ pub enum Request {
         /// How long to measure.
         duration: Duration,
     },
+    /// The sizes and counters of the receiver's replicas.
+    ReplicaSample,
+    /// To the last shard: the state of the balancer.
+    DescribeBalance {
+        /// Which plan to compute, and for which broker.
+        scope: (Scope, BrokerId),
+        /// How long to measure rates.
+        window: Duration,
+    },
     /// To shard 0: the metrics of the whole node, as text.
     MetricsPage,
     /// The receiver's part of the metrics.
@@ -141,6 +153,10 @@ pub enum Reply {
     Traffic(Box<CoreTraffic>),
     /// To `SelfTest`.
     SelfTest(Result<Measurement, CommandError>),
+    /// To `ReplicaSample`.
+    ReplicaSample(BTreeMap<TopicId, TopicSample>),
+    /// To `DescribeBalance`.
+    Balance(Box<Result<DescribeBalanceResponse, CommandError>>),
     /// To `MetricsPage`; `None` while the node starts or stops.
     MetricsPage(Option<Bytes>),
     /// To `Report`.

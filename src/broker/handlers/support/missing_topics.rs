@@ -6,6 +6,7 @@ use crate::coordinator::groups::offsets_topic;
 use crate::coordinator::transactions::state_topic;
 use crate::security::quota_usage::Usage;
 use coreline_io::{Runtime, TaskGroup};
+use coreline_pure::controller::replica_placement::candidates;
 use coreline_pure::controller::{Command, CommandError, NewTopic, Outcome};
 use coreline_pure::error_code::ErrorCode;
 use coreline_pure::protocol::topic_name;
@@ -46,7 +47,7 @@ impl MissingTopics {
         let is_allowed = |name: &str| topic_name::check(name).is_ok() && !topic_name::is_reserved(name);
         let missing = names.iter().filter(|name| image.topic(name).is_none() && is_allowed(name)).cloned();
         let (late, new): (BTreeSet<String>, BTreeSet<String>) = missing.partition(|name| self.is_late(name));
-        let brokers = image.brokers.len();
+        let brokers = candidates(&image).len();
         drop(image);
         let now = shard.runtime.now();
         let partitions = |topic: &NewTopic| usize::try_from(topic.partitions).unwrap_or(0);

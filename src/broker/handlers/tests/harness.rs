@@ -357,6 +357,7 @@ impl Node {
                     objective: None,
                     current_request: CurrentRequest::default(),
                     gate: PartitionGate::default(),
+                    helpers: coreline_shards::Blocking::inline(),
                     move_lock: Semaphore::new(1),
                     lease: crate::lease::Lease::default(),
                     symptom: std::cell::Cell::default(),

@@ -2,6 +2,7 @@
 
 use super::leaders::{Brokers, settle_all};
 use super::{CommandError, Context, Evaluated, Outcome};
+use crate::controller::balancing::Mode;
 use crate::controller::core_placement::place_all_again;
 use crate::controller::feature_updates::level_of_new_cluster;
 use crate::controller::features::SupportedLevels;
@@ -27,6 +28,10 @@ pub(super) fn heartbeat(
     serves: bool,
     context: &Context<'_>,
 ) -> Evaluated {
+    if image.balancing.mode(id) == Some(Mode::Decommissioned) {
+        // A refusal would end the process, and its supervisor would restart it as a new broker.
+        return (Vec::new(), Outcome::Broker(Ok(())));
+    }
     let Some(broker) = image.brokers.get(&id) else { return not_registered(id) };
     if broker.epoch != epoch {
         let message = format!("Expected broker epoch {epoch}, but found broker epoch {}", broker.epoch);

@@ -167,14 +167,19 @@ fn elect_one(
     let settings = ElectionSettings { unclean, ..context.elections.of_topic(image, topic) };
     let (may_have_ended, disk_of) = (context.may_have_ended, context.disk_of);
     let preferred = match election {
-        Election::Preferred => partition.replicas.first().copied().filter(|id| disk_of(*id) != DiskState::Full),
+        Election::Preferred => partition
+            .replicas
+            .first()
+            .copied()
+            .filter(|id| disk_of(*id) != DiskState::Full && !image.balancing.is_in_maintenance(*id)),
         Election::Unclean => None,
         Election::WithRoom => successor_with_room(image, partition, disk_of),
         Election::InPlaceOf(broker) => {
             let can_lead = |id: &BrokerId| {
                 *id != broker && partition.isr.contains(id) && is_active(*id) && disk_of(*id) != DiskState::Full
             };
-            partition.replicas.iter().copied().find(can_lead)
+            let rank = |id: &BrokerId| (disk_of(*id) != DiskState::HasRoom, image.balancing.is_in_maintenance(*id));
+            partition.replicas.iter().copied().filter(can_lead).min_by_key(rank)
         }
     };
     // An operator who asks for an unclean election does not want to wait for absent candidates.

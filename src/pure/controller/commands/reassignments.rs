@@ -37,7 +37,7 @@ pub(super) struct ReassignmentRules {
 /// Returns true if a partition is getting other replicas.
 #[must_use]
 pub fn is_reassigning(partition: &PartitionImage) -> bool {
-    !(partition.adding.is_empty() && partition.removing.is_empty())
+    partition.is_reassigning()
 }
 
 /// Returns the number of replicas that a partition has, or will have after its reassignment.
@@ -101,7 +101,7 @@ fn change(
     replicas: &[i32],
     rules: ReassignmentRules,
 ) -> Result<PartitionImage, CommandError> {
-    check_replicas(image, replicas)?;
+    check_replicas(image, replicas, |id| partition.target().any(|kept| kept == id))?;
     let factor = target_factor(partition);
     if factor != replicas.len() && !rules.factor_may_change {
         let message = format!("The replication factor is changed from {factor} to {}", replicas.len());

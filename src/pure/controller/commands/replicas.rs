@@ -98,7 +98,7 @@ fn check_assignments(
 ) -> Result<Replicas, CommandError> {
     let refuse = |message: String| Err(CommandError::new(ErrorCode::InvalidReplicaAssignment, message));
     for (index, replicas) in (first..).zip(&assignments) {
-        check_replicas(image, replicas)?;
+        check_replicas(image, replicas, |_| false)?;
         let before = *factor.get_or_insert(replicas.len());
         if replicas.len() != before {
             let message = format!(
@@ -118,8 +118,13 @@ fn check_assignments(
     Ok(assignments.into_iter().map(|replicas| replicas.into_iter().map(BrokerId).collect()).collect())
 }
 
-/// Checks that a client chose replicas on different brokers of the cluster, and at least one.
-pub(super) fn check_replicas(image: &ClusterImage, replicas: &[i32]) -> Result<(), CommandError> {
+/// Checks that a client chose replicas on different brokers of the cluster, and at least one. A broker that is being
+/// decommissioned may keep a replica that it `has`, but gets no new one.
+pub(super) fn check_replicas(
+    image: &ClusterImage,
+    replicas: &[i32],
+    has: impl Fn(BrokerId) -> bool,
+) -> Result<(), CommandError> {
     let refuse = |message: String| Err(CommandError::new(ErrorCode::InvalidReplicaAssignment, message));
     if replicas.is_empty() {
         return refuse("The manual partition assignment includes an empty replica list.".to_owned());
@@ -131,6 +136,11 @@ pub(super) fn check_replicas(image: &ClusterImage, replicas: &[i32]) -> Result<(
         if !image.brokers.contains_key(&BrokerId(*id)) {
             return refuse(format!(
                 "The manual partition assignment includes broker {id}, but no such broker is registered."
+            ));
+        }
+        if image.balancing.is_leaving(BrokerId(*id)) && !has(BrokerId(*id)) {
+            return refuse(format!(
+                "The manual partition assignment includes broker {id}, which is being decommissioned."
             ));
         }
         if at > 0 && sorted[at - 1] == *id {

@@ -1,0 +1,17 @@
+//! Drives the [balancer](coreline_pure::balance). Any broker answers questions about it, and one of them
+//! [runs](coreline_pure::balance::runner) it, so the active controller only checks and commits moves. Both happen on the last
+//! shard, and plans are computed on a helper thread. While the balancer has no task, nothing is measured.
+//!
+//! | file | job |
+//! | --- | --- |
+//! | `loads` | measures the replicas of this broker, and collects the loads of all brokers |
+//! | `planner` | computes plans |
+//! | `runner` | carries plans out |
+
+mod loads;
+mod planner;
+mod runner;
+
+pub(crate) use loads::{measure, move_between_disks, sample};
+pub(crate) use planner::{Planner, planning_shard};
+pub(crate) use runner::run;

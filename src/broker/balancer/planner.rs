@@ -1,0 +1,75 @@
+//! Computes plans: for the runner, and for clients that ask what the balancer is doing or would do.
+
+use super::loads::collect;
+use crate::Shard;
+use crate::controller::settings::dynamic_values;
+use coreline_io::Runtime;
+use coreline_io::sync::Semaphore;
+use coreline_pure::balance::{Loads, Memory, Plan, plan, report};
+use coreline_pure::config::BalanceSettings;
+use coreline_pure::controller::{ClusterImage, CommandError};
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::ids::BrokerId;
+use coreline_pure::protocol::balance::{DescribeBalanceResponse, Scope};
+use coreline_shards::ShardId;
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The most clients for which loads are collected at a time. Others wait.
+const DESCRIPTIONS_MAX: usize = 4;
+
+/// Returns the shard whose planner is used. It is not the first one, which runs the controller.
+pub(crate) fn planning_shard<R: Runtime>(shard: &Shard<R>) -> ShardId {
+    ShardId::all(shard.shards).last().expect("a node has a core")
+}
+
+/// The state of the balancer on one broker.
+#[derive(Debug)]
+pub(crate) struct Planner {
+    pub(super) memory: RefCell<Memory>,
+    descriptions: Rc<Semaphore>,
+    /// Plans take one helper thread at most: TLS handshakes need the others.
+    planning: Rc<Semaphore>,
+}
+
+impl Default for Planner {
+    fn default() -> Self {
+        Self { memory: RefCell::default(), descriptions: Semaphore::new(DESCRIPTIONS_MAX), planning: Semaphore::new(1) }
+    }
+}
+
+pub(super) fn settings<R: Runtime>(shard: &Shard<R>, image: &ClusterImage) -> BalanceSettings {
+    shard.config.balance_settings(dynamic_values(image, shard.node_id()))
+}
+
+impl Planner {
+    /// Plans with the newest metadata on a helper thread, and passes the plan to `finish` there.
+    pub(super) async fn plan<R: Runtime, T: Send + 'static>(
+        &self,
+        shard: &Shard<R>,
+        (scope, broker): (Scope, BrokerId),
+        loads: Arc<Loads>,
+        finish: impl FnOnce(&ClusterImage, &Loads, Plan) -> T + Send + 'static,
+    ) -> Result<T, CommandError> {
+        let _turn = self.planning.acquire(1).await;
+        let (image, now) = (shard.image(), shard.runtime.now().since_start());
+        let goal = self.memory.borrow_mut().goal(&image, settings(shard, &image), (scope, broker), now);
+        let planned = shard.helpers.run(move || finish(&image, &loads, plan(&image, &loads, &goal))).await;
+        planned.map_err(|error| CommandError::new(ErrorCode::UnknownServerError, format!("planning failed: {error}")))
+    }
+
+    /// Measures all brokers for a while, and describes them with a plan.
+    pub(crate) async fn describe<R: Runtime>(
+        &self,
+        shard: &Shard<R>,
+        scope: (Scope, BrokerId),
+        window: Duration,
+    ) -> Result<DescribeBalanceResponse, CommandError> {
+        let _turn = self.descriptions.acquire(1).await;
+        let (loads, is_automatic) = (collect(shard, window).await, settings(shard, &shard.image()).is_automatic);
+        self.plan(shard, scope, Arc::new(loads), move |image, loads, plan| report(image, loads, plan, is_automatic))
+            .await
+    }
+}

@@ -1,0 +1,50 @@
+//! AlterBalance, an API of Coreline: starts or cancels a balancing run, a decommissioning or a maintenance.
+
+use super::support::cluster_rights::check_cluster;
+use super::support::metadata_access::MetadataAccess;
+use coreline_io::Runtime;
+use coreline_pure::controller::commands::{BalanceCommand, check_balancing_level};
+use coreline_pure::controller::{Command, CommandError, Outcome};
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::ids::BrokerId;
+use coreline_pure::protocol::balance::{Action, AlterBalanceRequest, AlterBalanceResponse};
+use coreline_pure::security::acl::Operation;
+
+/// How long the change may take. The request does not say how long the client waits.
+const TIMEOUT_MS: i32 = 30_000;
+
+pub(super) async fn handle<R: Runtime>(
+    node: &MetadataAccess<'_, R>,
+    request: AlterBalanceRequest,
+) -> AlterBalanceResponse {
+    match alter(node, request).await {
+        Ok(has_changed) => AlterBalanceResponse { has_changed, ..AlterBalanceResponse::default() },
+        Err(CommandError { code, message }) => {
+            AlterBalanceResponse { error_code: code.code(), error_message: Some(message), has_changed: false }
+        }
+    }
+}
+
+async fn alter<R: Runtime>(
+    node: &MetadataAccess<'_, R>,
+    AlterBalanceRequest { action, broker, validate_only }: AlterBalanceRequest,
+) -> Result<bool, CommandError> {
+    check_cluster(&node.rights, Operation::Alter)?;
+    let broker = BrokerId(broker);
+    let command = match Action::from_wire(action) {
+        Some(Action::Balance) => BalanceCommand::Start(None),
+        Some(Action::CancelBalance) => BalanceCommand::Cancel,
+        Some(Action::Decommission) => BalanceCommand::Decommission(broker),
+        Some(Action::CancelDecommission) => BalanceCommand::CancelDecommission(broker),
+        Some(Action::BeginMaintenance) => BalanceCommand::Maintenance(broker, true),
+        Some(Action::EndMaintenance) => BalanceCommand::Maintenance(broker, false),
+        None => return Err(CommandError::new(ErrorCode::InvalidRequest, format!("action {action} is unknown"))),
+    };
+    // Also here, because a controller of an older version could not say what to do.
+    check_balancing_level(&*node.newest_image(TIMEOUT_MS).await?)?;
+    let command = Command::Balance { command, at_ms: node.runtime.wall_ms(), validate_only };
+    match node.controller.submit_within(node.runtime, command, TIMEOUT_MS).await? {
+        Outcome::Decisions(decided) => Ok(!decided?.is_empty()),
+        other => unreachable!("expected decisions, got {other:?}"),
+    }
+}

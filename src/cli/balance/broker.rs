@@ -1,0 +1,165 @@
+//! `coreline broker`: lists brokers, puts them into maintenance, and decommissions them.
+
+use super::follow::{follow, follow_leaders};
+use super::output::{Report, Status};
+use super::{TaskArgs, WINDOW, connect};
+use crate::CommonArgs;
+use coreline_client::balance::{Balancer, moves_in_words};
+use coreline_client::in_words::counted;
+use coreline_pure::protocol::balance::{Action, BrokerRow, DescribeBalanceResponse, Scope};
+use std::time::Duration;
+
+/// List brokers, put them into maintenance, and decommission them.
+///
+/// The Describe permission on the cluster is required, and Alter for changes.
+#[derive(Debug, clap::Args)]
+pub struct BrokerArgs {
+    #[command(flatten)]
+    common: CommonArgs,
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum Command {
+    /// Print the state, replicas, leaders, bytes and load of each broker, and the moves in progress.
+    List,
+    /// Move all replicas off a broker, remove it from the controller quorum, and unregister it.
+    ///
+    /// The command is refused if a partition could not keep its replication factor or its number of racks. It also works
+    /// for a broker that is permanently lost.
+    Decommission {
+        /// The node id of the broker.
+        #[arg(value_parser = clap::value_parser!(i32).range(0..))]
+        node: i32,
+        #[command(flatten)]
+        task: TaskArgs,
+        /// Keep the broker, and cancel the moves in progress. Completed moves are not undone.
+        #[arg(long, conflicts_with_all = ["dry_run", "no_wait"])]
+        cancel: bool,
+    },
+    /// Move leadership off a broker, so that it can be rebooted, or give it back.
+    ///
+    /// The command is refused if a partition would have fewer than min.insync.replicas without the broker.
+    Maintenance {
+        /// The node id of the broker.
+        #[arg(value_parser = clap::value_parser!(i32).range(0..))]
+        node: i32,
+        /// Whether maintenance begins or ends.
+        #[arg(value_enum)]
+        switch: Switch,
+        #[command(flatten)]
+        task: TaskArgs,
+    },
+}
+
+#[derive(Clone, Copy, Debug, clap::ValueEnum)]
+enum Switch {
+    On,
+    Off,
+}
+
+/// Runs the command. Returns its output.
+///
+/// # Errors
+/// Returns a message for the user if the cluster cannot be reached or refuses the command.
+pub fn run(args: &BrokerArgs) -> Result<String, String> {
+    let balancer = &mut connect(&args.common)?;
+    let report = match &args.command {
+        Command::List => Report {
+            status: Status::Listed,
+            summary: String::new(),
+            state: balancer.describe(Scope::Current, -1, WINDOW)?,
+        },
+        Command::Decommission { node, cancel: true, .. } => {
+            let has_changed = balancer.alter(Action::CancelDecommission, *node, false)?;
+            let summary =
+                format!("broker {node} is {} being decommissioned", if has_changed { "no longer" } else { "not" });
+            Report { status: Status::Cancelled, summary, state: current(balancer)? }
+        }
+        Command::Decommission { node, task, .. } => decommission(balancer, *node, task)?,
+        Command::Maintenance { node, switch: Switch::On, task } => begin_maintenance(balancer, *node, task)?,
+        Command::Maintenance { node, switch: Switch::Off, task } => end_maintenance(balancer, *node, task)?,
+    };
+    Ok(report.format(args.common.json))
+}
+
+fn current(balancer: &mut Balancer) -> Result<DescribeBalanceResponse, String> {
+    balancer.describe(Scope::Current, -1, Duration::ZERO)
+}
+
+fn find(state: &DescribeBalanceResponse, node: i32) -> Option<&BrokerRow> {
+    state.brokers.iter().find(|broker| broker.id == node)
+}
+
+fn leaders(state: &DescribeBalanceResponse, node: i32) -> i64 {
+    find(state, node).map_or(0, |broker| broker.leaders)
+}
+
+fn decommission(balancer: &mut Balancer, node: i32, task: &TaskArgs) -> Result<Report, String> {
+    balancer.alter(Action::Decommission, node, task.dry_run)?;
+    let before = balancer.describe(Scope::Decommission, node, Duration::ZERO)?;
+    let plan = moves_in_words(&before.planned);
+    let is_voter = find(&before, node).is_some_and(|broker| broker.is_voter);
+    if find(&before, node).is_some() {
+        if task.dry_run {
+            let vote = if is_voter { ", and remove it from the controller quorum" } else { "" };
+            let summary = format!("decommissioning broker {node} would make {plan}{vote}");
+            return Ok(Report { status: Status::DryRun, summary, state: before });
+        }
+        let summary = format!("decommissioning broker {node}: {plan}");
+        if task.no_wait {
+            return Ok(Report { status: Status::Started, summary, state: before });
+        }
+        crate::terminal::note(summary);
+    }
+    let state = follow(balancer, |state| find(state, node).is_none_or(|broker| broker.mode.is_none()))?;
+    if find(&state, node).is_some() {
+        return Err(format!(
+            "broker {node} is still in the cluster: the task was cancelled, or the broker was restarted"
+        ));
+    }
+    let mut summary = format!(
+        "broker {node} is decommissioned. Stop and disable it: if it is restarted, it joins as an empty broker"
+    );
+    if is_voter {
+        summary += ". Remove it from controller.quorum.voters, if the other nodes list it there, and check `coreline quorum describe`";
+    }
+    Ok(Report { status: Status::Complete, summary, state })
+}
+
+fn begin_maintenance(balancer: &mut Balancer, node: i32, task: &TaskArgs) -> Result<Report, String> {
+    balancer.alter(Action::BeginMaintenance, node, task.dry_run)?;
+    if task.dry_run || task.no_wait {
+        let state = current(balancer)?;
+        let (status, verb) =
+            if task.dry_run { (Status::DryRun, "would hand") } else { (Status::Started, "is handing") };
+        let summary = format!("broker {node} {verb} over {}", counted(leaders(&state, node), "partition"));
+        return Ok(Report { status, summary, state });
+    }
+    let state = follow_leaders(balancer, |state| leaders(state, node))?;
+    match leaders(&state, node) {
+        0 => Ok(Report {
+            status: Status::Complete,
+            summary: format!("broker {node} is in maintenance, and leads no partitions"),
+            state,
+        }),
+        left => Err(format!(
+            "broker {node} is in maintenance, but still leads {}, because no healthy replica can take over. Do not stop \
+             it yet: see `coreline status`, and repeat the command",
+            counted(left, "partition")
+        )),
+    }
+}
+
+fn end_maintenance(balancer: &mut Balancer, node: i32, task: &TaskArgs) -> Result<Report, String> {
+    balancer.alter(Action::EndMaintenance, node, task.dry_run)?;
+    let (status, verb, state) = match (task.dry_run, task.no_wait) {
+        (true, _) => (Status::DryRun, "would leave", current(balancer)?),
+        (_, true) => (Status::Started, "has left", current(balancer)?),
+        _ => (Status::Complete, "has left", follow_leaders(balancer, |state| state.displaced_leaders)?),
+    };
+    let summary =
+        format!("broker {node} {verb} maintenance, and leads {}", counted(leaders(&state, node), "partition"));
+    Ok(Report { status, summary, state })
+}

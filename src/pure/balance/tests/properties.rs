@@ -1,0 +1,93 @@
+//! What holds for the plans of all clusters.
+
+use super::*;
+use proptest::prelude::*;
+
+/// The partitions of a topic, its replication factor, and a seed for its sizes and rates.
+type Topic = (i32, i16, u64);
+
+fn racks(count: std::ops::Range<usize>) -> impl Strategy<Value = String> {
+    prop::collection::vec(prop::sample::select(vec!['a', 'a', 'b', 'c']), count).prop_map(String::from_iter)
+}
+
+fn topics(partitions: std::ops::Range<i32>) -> impl Strategy<Value = Vec<Topic>> {
+    prop::collection::vec((partitions, 1..4_i16, any::<u64>()), 1..6)
+}
+
+/// Sizes differ by a factor of up to 256 between topics and 4 within one. Some topics are empty, and some are idle.
+fn cluster(racks: &str, topics: &[Topic], has_load: bool) -> Cluster {
+    let mut cluster = Cluster::new(racks);
+    for (partitions, factor, seed) in topics.iter().copied() {
+        let (size, rate) =
+            (((32 * MIB) << (seed % 9)) * i64::from(seed % 7 > 0), (seed % 5) as i64 * MIB * i64::from(has_load));
+        let times = |index: usize, salt: u64| 1 + (mix(seed ^ salt ^ index as u64) % 4) as i64;
+        cluster.create(partitions, factor, |index| (size * times(index, 0), rate * times(index, 1 << 40)));
+    }
+    cluster
+}
+
+proptest! {
+    #[test]
+    fn plans_keep_replicas_and_racks_and_converge(
+        (old, new) in (racks(3..7), racks(0..4)),
+        topics in topics(1..30),
+        leaving in prop::option::of(1..4),
+    ) {
+        let mut cluster = cluster(&old, &topics, true);
+        cluster.add_brokers(&new);
+        let leaving = leaving.map(BrokerId).filter(|id| cluster.command(BalanceCommand::Decommission(*id)).is_ok());
+        let plan = cluster.plan(&balance());
+        for planned in &plan.moves {
+            prop_assert_eq!(planned.to.iter().collect::<BTreeSet<_>>().len(), planned.from.len());
+            prop_assert!(cluster.racks_of(planned.to.clone()) >= cluster.racks_of(planned.from.clone()), "{:?}", planned);
+        }
+        cluster.carry_out(&plan);
+        prop_assert_eq!(leaving.map_or(0, |id| cluster.image.replica_count(id)), 0);
+        prop_assert_eq!(cluster.plan(&balance()), Plan::default());
+    }
+
+    /// The minimum is what the brokers have beyond the mean.
+    #[test]
+    fn hardly_more_bytes_move_than_necessary((old, new) in (3..7_usize, 1..5_usize), topics in topics(60..150)) {
+        let mut cluster = cluster(&"a".repeat(old), &topics, false);
+        cluster.add_brokers(&"a".repeat(new));
+        let before = cluster.bytes();
+        let mean = before.iter().sum::<i64>() / before.len() as i64;
+        let minimum: i64 = before.iter().map(|bytes| (bytes - mean).max(0)).sum();
+        let copied = copied_bytes(&cluster.reach(&balance()));
+        prop_assert!(copied <= minimum / 5 * 6, "{} for {}", copied, minimum);
+        let largest = cluster.sizes.values().map(|(bytes, _)| *bytes).max().unwrap_or(0);
+        let after = cluster.bytes();
+        prop_assert!(after.iter().all(|bytes| (bytes - mean).abs() <= mean / 25 + largest), "{:?}", after);
+    }
+
+    #[test]
+    fn a_decommissioning_copies_only_what_the_broker_has(racks in racks(4..8), topics in topics(1..30)) {
+        let mut cluster = cluster(&racks, &topics, true);
+        if cluster.command(BalanceCommand::Decommission(BrokerId(1))).is_ok() {
+            let own = cluster.bytes()[0];
+            prop_assert_eq!(copied_bytes(&cluster.reach(&goal(None))), own);
+            prop_assert_eq!(cluster.counts()[0], 0);
+        }
+    }
+
+    /// Another broker or controller may take over after any step.
+    #[test]
+    fn a_new_plan_continues_one_that_was_interrupted(new in 1..4_usize, topics in topics(20..60)) {
+        let mut cluster = cluster("aaa", &topics, true);
+        cluster.add_brokers(&"a".repeat(new));
+        cluster.command(BalanceCommand::Start(None)).expect("accepted");
+        let (whole, mut copied) = (copied_bytes(&cluster.plan(&balance())), 0);
+        for round in 0.. {
+            let moves = Schedule::new(cluster.plan(&balance()).moves).next(&cluster.image);
+            if moves.is_empty() && cluster.image.balancing.moves.is_empty() {
+                break;
+            }
+            prop_assert!(round < 1000);
+            copied += copied_bytes(&Plan { moves: moves.clone(), ..Plan::default() });
+            cluster.start(moves);
+            cluster.catch_up();
+        }
+        prop_assert!(copied <= 2 * whole, "{} for {}", copied, whole);
+    }
+}

@@ -1,0 +1,178 @@
+//! Clusters with `coreline.cluster.balance=on`: which seeds have it, an operator who gives the balancer random tasks, and tests
+//! of what it does by itself.
+
+use crate::client::{Connection, Lost};
+use crate::cluster::ClusterPlan;
+use crate::producer::REQUEST_TIMEOUT;
+use crate::scenario::Scenario;
+use crate::small_cluster::{Cluster, lost, scenario, with_seeded_cluster};
+use crate::topics::ServerNumber;
+use crate::world::{World, fail};
+use coreline::error_code::ErrorCode;
+use coreline::protocol::balance::{
+    Action, AlterBalanceRequest, BrokerRow, DescribeBalanceRequest, DescribeBalanceResponse,
+};
+use coreline_io::Clock;
+use coreline_io::sim::{SimRng, seeds};
+use std::rc::Rc;
+use std::time::Duration;
+
+pub(crate) const OPERATOR: &str = "operator";
+/// One in this many seeds with replicas has the balancer on.
+const ONE_IN: u64 = 3;
+/// Makes the generator of a seed differ from the one for its other choices.
+const OWN: u64 = 0x6261_6c61;
+
+/// Returns the settings with which the balancer acts within the seconds that faults last.
+pub(crate) fn settings() -> [(&'static str, String); 3] {
+    let all = [
+        ("coreline.cluster.balance", "on"),
+        ("coreline.cluster.balance.interval.ms", "300"),
+        ("coreline.cluster.balance.repair.ms", "1500"),
+    ];
+    all.map(|(key, value)| (key, value.to_owned()))
+}
+
+/// Switches the balancer on in some seeds with replicas, or in all if that is `wanted`. Finales count on replicas and leaders
+/// that stay, so such a seed has none.
+pub(crate) fn choose(seed: u64, mut scenario: Scenario, wanted: bool) -> Scenario {
+    if let Some(plan) = scenario.cluster.as_mut().filter(|plan| plan.replication.is_some())
+        && (wanted || scenario.finale.is_none() && SimRng::new(seed ^ OWN).one_in(ONE_IN))
+    {
+        (plan.has_balancer, scenario.finale) = (true, None);
+    }
+    scenario
+}
+
+async fn alter(connection: &Connection, action: Action, server: ServerNumber) -> Result<Option<ErrorCode>, Lost> {
+    let request = AlterBalanceRequest { action: action as i8, broker: server as i32 + 1, validate_only: false };
+    Ok(ErrorCode::from_code(connection.call(0, &request, REQUEST_TIMEOUT).await?.error_code))
+}
+
+/// Gives the balancer random tasks until the last fault.
+pub(crate) async fn operates(world: Rc<World>) {
+    use Action::*;
+    let (rng, plan) = (world.rng(), world.scenario.cluster.clone().expect("the balancer needs a cluster"));
+    while !world.finishing.get() {
+        world.doing(OPERATOR, "waiting");
+        world.client.sleep(Duration::from_millis(rng.below(400))).await;
+        let Ok(connection) = Connection::open(&world, OPERATOR).await else { continue };
+        let server = world.any_broker();
+        // The faults count on the voters that the cluster has begun with.
+        let leave = if plan.servers[server].role.is_controller() { Balance } else { Decommission };
+        let actions =
+            [Balance, CancelBalance, leave, leave, leave, CancelDecommission, BeginMaintenance, EndMaintenance];
+        let action = actions[rng.index(actions.len())];
+        let Ok(code) = alter(&connection, action, server).await else { continue };
+        world.trace(|| format!("{action:?} of broker {}: {code:?}", server + 1));
+        use ErrorCode as E;
+        let is_refusal = matches!(code, Some(E::InvalidRequest | E::BrokerIdNotRegistered | E::UnsupportedVersion));
+        let is_passing = matches!(code, Some(E::RequestTimedOut | E::NotController | E::KafkaStorageError));
+        if !(code == Some(E::None) || is_refusal || is_passing) {
+            fail(format!("{connection:?}: {action:?} of broker {}: {code:?}", server + 1));
+        }
+    }
+    world.done(OPERATOR);
+}
+
+/// Starts 5 brokers with 2 cores each, and 31 partitions with 3 replicas.
+fn with_five(seed: u64, test: impl AsyncFnOnce(&mut Cluster)) {
+    let cluster = Some(ClusterPlan { has_balancer: true, ..ClusterPlan::of_many(&SimRng::new(1), 5, 2) });
+    with_seeded_cluster(seed, Scenario { cluster, ..scenario() }, &[], async |cluster| {
+        cluster.create("many", 30, &[]).await;
+        cluster.write(3).await;
+        test(cluster).await;
+        cluster.write(1).await;
+        cluster.check_all().await;
+    });
+}
+
+async fn until(
+    cluster: &mut Cluster,
+    what: &str,
+    holds: impl Fn(&DescribeBalanceResponse) -> bool,
+) -> DescribeBalanceResponse {
+    let describe = async |world: &World| {
+        let connection = Connection::open(world, OPERATOR).await.map_err(lost)?;
+        let state = connection.call(0, &DescribeBalanceRequest::default(), REQUEST_TIMEOUT).await.map_err(lost)?;
+        if holds(&state) { Ok(state) } else { Err(format!("{state:#?}")) }
+    };
+    cluster.until(what, describe).await
+}
+
+async fn ask(cluster: &mut Cluster, action: Action, server: ServerNumber) {
+    let ask = async |world: &World| {
+        let connection = Connection::open(world, OPERATOR).await.map_err(lost)?;
+        let code = alter(&connection, action, server).await.map_err(lost)?;
+        if code == Some(ErrorCode::None) { Ok(()) } else { Err(format!("{code:?}")) }
+    };
+    cluster.until("give the balancer a task", ask).await;
+}
+
+fn broker(state: &DescribeBalanceResponse, server: ServerNumber) -> Option<&BrokerRow> {
+    state.brokers.iter().find(|broker| broker.id == server as i32 + 1)
+}
+
+fn is_even(state: &DescribeBalanceResponse) -> bool {
+    let spread = |of: fn(&BrokerRow) -> i64| {
+        state.brokers.iter().map(of).max().unwrap_or(0) - state.brokers.iter().map(of).min().unwrap_or(0)
+    };
+    state.brokers.len() == 5 && spread(|b| b.replicas) <= 1 && spread(|b| b.leaders) <= 2 && !state.is_running
+}
+
+#[test]
+fn a_lost_broker_is_replaced_and_takes_its_share_when_it_returns() {
+    with_five(1, async |cluster| {
+        let gone = cluster.all_in_sync().await.replicas[1];
+        cluster.kill(&[gone]);
+        let state = until(cluster, "the repair", |state| broker(state, gone).is_some_and(|b| b.replicas == 0)).await;
+        assert!(
+            state.decisions.iter().any(|(_, text)| text.ends_with(&format!("because broker {} is gone", gone + 1)))
+        );
+        cluster.check_all().await;
+        cluster.start(&[gone]);
+        let decisions = until(cluster, "the balancing", is_even).await.decisions;
+        cluster.hosts.pass(Duration::from_secs(3)).await;
+        assert_eq!(until(cluster, "the state", is_even).await.decisions, decisions, "a balanced cluster is left alone");
+    });
+}
+
+/// The broker that leaves is a voter, and runs the balancer at first. Any voter loses power at any step.
+#[test]
+fn a_decommissioning_survives_power_losses() {
+    for seed in seeds(2) {
+        with_five(seed, async |cluster| {
+            ask(cluster, Action::Decommission, 0).await;
+            cluster.hosts.pass(Duration::from_millis(cluster.rng.below(700))).await;
+            cluster.hosts.all[1 + cluster.rng.index(2)].crash_for(true, Duration::from_millis(cluster.rng.below(900)));
+            cluster.write(2).await;
+            until(cluster, "the decommissioning", |state| state.error_code == 0 && broker(state, 0).is_none()).await;
+            cluster.hosts.pass(Duration::from_secs(3)).await;
+            assert_eq!(cluster.world.servers[0].processes.get(), 1, "its process goes on");
+            let state = until(cluster, "the state", |state| state.brokers.len() == 4).await;
+            assert_eq!(state.brokers.iter().filter(|broker| broker.is_voter).count(), 2);
+            // The 2 voters that are left need its vote no more.
+            cluster.kill(&[0]);
+            cluster.create("after", 1, &[]).await;
+        });
+    }
+}
+
+#[test]
+fn a_broker_in_maintenance_leads_nothing_and_keeps_its_replicas() {
+    with_five(1, async |cluster| {
+        let server = cluster.leader().await;
+        let before = broker(&until(cluster, "the start", is_even).await, server).cloned().expect("registered");
+        ask(cluster, Action::BeginMaintenance, server).await;
+        until(cluster, "the hand-over", |state| broker(state, server).is_some_and(|b| b.leaders == 0)).await;
+        // Longer than a repair would wait.
+        cluster.hosts.all[server].crash_for(true, Duration::from_secs(4));
+        cluster.write(1).await;
+        cluster.hosts.wait_until_ready().await;
+        cluster.hosts.pass(Duration::from_secs(3)).await;
+        let state = until(cluster, "the state", |state| state.error_code == 0).await;
+        assert_eq!(broker(&state, server).map(|b| (b.leaders, b.replicas)), Some((0, before.replicas)));
+        ask(cluster, Action::EndMaintenance, server).await;
+        until(cluster, "the return", |state| broker(state, server).is_some_and(|b| b.leaders == before.leaders)).await;
+    });
+}
