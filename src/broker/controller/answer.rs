@@ -9,6 +9,7 @@ use coreline_pure::controller::raft_node::{Input, RaftNode};
 use coreline_pure::controller::raft_wire::decode_message;
 use coreline_pure::controller::{Command, CommandError};
 use coreline_pure::error_code::ErrorCode;
+use coreline_pure::ids::BrokerId;
 use raft::eraftpb::Message;
 use std::rc::Rc;
 use std::time::Duration;
@@ -30,7 +31,7 @@ impl<R: Runtime> Controller<R> {
             Err(error) => return Err(error.to_string()),
         };
         let (ours, theirs) = (self.cluster_id(), request.cluster_id());
-        if ours != theirs {
+        if ours != theirs && !matches!(request, NodeRequest::Join { .. }) {
             let message = format!(
                 "node {} belongs to cluster {ours}, but the request is for cluster {theirs}: if one of the two nodes \
                  is new, empty its data directory and format it with the cluster ID of the other",
@@ -94,9 +95,20 @@ impl<R: Runtime> Controller<R> {
                 self.take_report(node, report);
                 NodeResponse::Done
             }
+            NodeRequest::Join { node } => self.answer_join(node).await,
             NodeRequest::Find { .. } => unreachable!("answered above"),
         };
         (response, None)
+    }
+
+    /// Only the active controller responds, because the metadata of any other node may lack a registration.
+    async fn answer_join(&self, node: BrokerId) -> NodeResponse {
+        let (replica, cluster_id) = (self.replica(), self.cluster_id());
+        if cluster_id.is_empty() || !replica.raft(RaftNode::may_decide) || !replica.still_leads().await {
+            return NodeResponse::NotLeader(self.view());
+        }
+        let is_voter = self.view().voters.iter().any(|voter| voter.node == node);
+        NodeResponse::Cluster { cluster_id, knows_node: is_voter || replica.image().last_epoch_of(node).is_some() }
     }
 
     /// Gives messages to Raft. It can do without one that only newer versions know: what matters is sent again.

@@ -25,7 +25,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-/// A message to a node. Each names the cluster of the sender: see [`NodeRequest::cluster_id`].
+/// A message to a node. All but `Join` name the cluster of the sender: see [`NodeRequest::cluster_id`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum NodeRequest {
     /// Who are the voters, and who leads?
@@ -86,6 +86,11 @@ pub enum NodeRequest {
         node: BrokerId,
         /// Its findings.
         report: Report,
+    },
+    /// The cluster's id, for a node whose data directory is not formatted.
+    Join {
+        /// The sender's node id.
+        node: BrokerId,
     },
 }
 
@@ -167,6 +172,13 @@ pub enum NodeResponse {
     },
     /// To `Describe`, and to `ChangeVoters` once that is complete.
     Described(QuorumState),
+    /// To `Join`.
+    Cluster {
+        /// The cluster's id.
+        cluster_id: String,
+        /// Whether the sender's node id belongs to a voter, or has ever been registered by a broker.
+        knows_node: bool,
+    },
     /// To messages for the leader: the receiver does not lead. Nothing was done.
     NotLeader(QuorumView),
     /// The receiver refuses the message. Nothing was done, unless the code is `REQUEST_TIMED_OUT`: then the change may have
@@ -256,7 +268,7 @@ pub enum QuorumCall {
 pub type QuorumAnswer = Result<QuorumState, CommandError>;
 
 impl NodeRequest {
-    /// Returns the cluster that the sender belongs to.
+    /// Returns the cluster that the sender belongs to; empty if it belongs to none yet.
     #[must_use]
     pub fn cluster_id(&self) -> &str {
         match self {
@@ -267,6 +279,7 @@ impl NodeRequest {
             | Self::ChangeVoters { cluster_id, .. }
             | Self::Stalls { cluster_id, .. }
             | Self::Describe { cluster_id } => cluster_id,
+            Self::Join { .. } => "",
         }
     }
 }
