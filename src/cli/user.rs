@@ -33,7 +33,13 @@ enum Action {
     /// Create a user. The password is read from the terminal, from standard input or from --password-file.
     Create(PasswordArgs),
     /// Change the password of a user. Connections that have already authenticated stay open.
-    SetPassword(PasswordArgs),
+    SetPassword {
+        #[command(flatten)]
+        password: PasswordArgs,
+        /// Create the user if it does not exist.
+        #[arg(long)]
+        create: bool,
+    },
     /// Delete the credentials of a user. Its ACLs and quotas remain.
     Delete {
         /// The name of the user, without User:.
@@ -79,8 +85,10 @@ pub fn run(args: &UserArgs) -> Result<String, String> {
     let (name, done, mechanisms) = match &args.action {
         Action::List => return Ok(listed(&users(&mut client, &[])?, args.common.json)),
         Action::Create(password) => (&password.name, "Created", set_password(&mut client, password, true)?),
-        Action::SetPassword(password) => {
-            (&password.name, "Changed the password of", set_password(&mut client, password, false)?)
+        Action::SetPassword { password, create } => {
+            let is_new = *create && credentials(&mut client, &password.name)?.is_none();
+            let done = if is_new { "Created" } else { "Changed the password of" };
+            (&password.name, done, set_password(&mut client, password, is_new)?)
         }
         Action::Delete { name, mechanism } => {
             let known = credentials(&mut client, name)?.ok_or_else(|| unknown(name))?;
