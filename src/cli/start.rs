@@ -2,6 +2,7 @@
 
 mod backend;
 mod disk_room;
+mod join;
 mod kafka_variables;
 mod service_manager;
 mod usable_memory;
@@ -46,7 +47,7 @@ http://127.0.0.1:8081, and the schema registry API on the same address.";
 ///
 /// By default, it listens on 127.0.0.1:9092, stores its data in ./data, and uses all cores.
 #[derive(Clone, Debug, Default, clap::Args)]
-#[command(override_usage = "coreline start [--config FILE] [--override KEY=VALUE]...")]
+#[command(override_usage = "coreline start [--config FILE] [--join HOST:PORT] [--override KEY=VALUE]...")]
 #[command(after_long_help = HEALTH_HELP)]
 pub struct StartArgs {
     /// A configuration file in the format of Kafka's server.properties. The node reloads it on SIGHUP.
@@ -56,6 +57,11 @@ pub struct StartArgs {
     /// num.partitions. They take precedence over the file. CLUSTER_ID is the cluster id for a new data directory.
     #[arg(long)]
     pub kafka_variables: bool,
+    /// Join the cluster that has a controller listener at this address; several are separated by commas. A new node learns
+    /// the cluster id and formats its empty data directory. Sets controller.quorum.bootstrap.servers, and the defaults
+    /// process.roles=broker and controller.listener.names=CONTROLLER.
+    #[arg(long, value_name = "HOST:PORT")]
+    pub join: Option<String>,
     /// A setting that takes precedence over the file and over environment variables; may be repeated.
     #[arg(long = "override", value_name = "KEY=VALUE", value_parser = parse_override)]
     pub overrides: Vec<(String, String)>,
@@ -65,8 +71,36 @@ impl StartArgs {
     /// Loads the settings of the node.
     pub(super) fn load(&self) -> Result<Loaded, String> {
         let variables = if self.kafka_variables { environment() } else { Vec::new() };
-        load(self.config.as_deref(), &variables, &self.overrides)
+        let loaded = load(self.config.as_deref(), &variables, &self.overrides)?;
+        let Some(servers) = &self.join else { return Ok(loaded) };
+        let is_unset = |(key, _): &(&str, &str)| loaded.settings.iter().all(|setting| setting.key != *key);
+        let added = JOIN_DEFAULTS.into_iter().filter(is_unset).chain([(BOOTSTRAP_SERVERS, servers.as_str())]);
+        let mut overrides = self.overrides.clone();
+        overrides.extend(added.map(|(key, value)| (key.to_owned(), value.to_owned())));
+        let loaded = load(self.config.as_deref(), &variables, &overrides)?;
+        if loaded.config.as_ref().is_ok_and(|config| !config.quorum.names_others) {
+            return Err(format!("--join {servers}: expected the address of another node's controller listener"));
+        }
+        Ok(loaded)
     }
+}
+
+const BOOTSTRAP_SERVERS: &str = "controller.quorum.bootstrap.servers";
+/// The settings that `--join` implies unless they are set.
+const JOIN_DEFAULTS: [(&str, &str); 2] = [("process.roles", "broker"), ("controller.listener.names", "CONTROLLER")];
+
+/// Formats a new data directory with the cluster id from the environment, or with that of the cluster that the node joins.
+fn format_if_new(args: &StartArgs, config: &BrokerConfig, shutdown: &ShutdownHandle) -> Result<(), String> {
+    if args.kafka_variables {
+        kafka_variables::format_directory(config)?;
+    }
+    let advice = if args.kafka_variables {
+        kafka_variables::FORMAT_ADVICE
+    } else {
+        "To format it yourself, run `coreline storage format --config FILE --cluster-id ID`, with the same ID on all nodes \
+         (`coreline storage random-uuid` generates one for a new cluster)"
+    };
+    join::format_if_new(config, advice, shutdown)
 }
 
 fn fail(reason: ExitReason, message: &str) -> ExitCode {
@@ -113,10 +147,17 @@ pub fn run(args: &StartArgs) -> ExitCode {
              takes memory"
         );
     }
-    if args.kafka_variables
-        && let Err(problem) = kafka_variables::format_directory(&config)
-    {
+    // Before the node waits for its cluster: the first process of a container ignores signals that have no handler.
+    let shutdown = ShutdownHandle::new();
+    let requested = shutdown.clone();
+    if let Err(cause) = signals::on_terminate(move || requested.request()) {
+        return fail(ExitReason::Host, &format!("failed to install signal handlers: {cause}"));
+    }
+    if let Err(problem) = format_if_new(args, &config, &shutdown) {
         return fail(ExitReason::DataDirectory, &problem);
+    }
+    if shutdown.is_requested() {
+        return ExitCode::SUCCESS;
     }
     let cores = match &config.cores {
         CoreChoice::All => CoreSelection::All,
@@ -151,7 +192,7 @@ pub fn run(args: &StartArgs) -> ExitCode {
         return fail(ExitReason::Host, &format!("failed to install signal handlers: {cause}"));
     }
     install_panic_hook();
-    serve(&Arc::new(config), (cores, fixed_shards), (shards, usable_bytes), (backend, direct.is_err()))
+    serve(&Arc::new(config), (cores, fixed_shards), (shards, usable_bytes), (backend, direct.is_err()), shutdown)
 }
 
 /// The assumed memory if the system does not report it.
@@ -263,12 +304,8 @@ fn serve(
     (cores, fixed_shards): (CoreSelection, Option<usize>),
     (shards, usable_bytes): (usize, u64),
     (backend, allow_buffered): (Backend, bool),
+    shutdown: ShutdownHandle,
 ) -> ExitCode {
-    let shutdown = ShutdownHandle::new();
-    let requested = shutdown.clone();
-    if let Err(cause) = signals::on_terminate(move || requested.request()) {
-        return fail(ExitReason::Host, &format!("failed to install signal handlers: {cause}"));
-    }
     let polling = match config.poll {
         PollChoice::Never => Polling::Never,
         PollChoice::Adaptive => Polling::Adaptive,

@@ -13,6 +13,8 @@ mod first_users;
 mod first_voters;
 mod format;
 
+pub(crate) use add_disk::is_empty;
+
 use super::release_versions::{
     feature_dependencies, find, levels, mapping, needed_metadata_version, or_newest, parse_level,
 };

@@ -1,6 +1,7 @@
 //! What Kafka's container images do with environment variables besides making settings of them. Without
 //! `--kafka-variables` they have no effect here, and who replaces such an image should know.
 
+use super::join::may_join;
 use crate::config::load::environment;
 use crate::kafka::storage::format_new;
 use crate::log::data_dir::properties;
@@ -10,6 +11,9 @@ use coreline_pure::config::{BROKER_KEYS, BrokerConfig, key_of_variable};
 const CLUSTER_ID: &str = "CLUSTER_ID";
 /// Further flags with which it is formatted, such as `--standalone`.
 const FORMAT_FLAGS: &str = "STORAGE_FORMAT_ARGS";
+
+/// How the nodes of a new cluster get their directories formatted.
+pub(super) const FORMAT_ADVICE: &str = "For a new cluster, set the variable CLUSTER_ID to the same id on all nodes (`coreline storage random-uuid` prints one)";
 
 /// Logs a warning if there are variables that would be settings.
 pub(super) fn warn_of(config: &BrokerConfig) {
@@ -42,7 +46,7 @@ pub(super) fn format_directory(config: &BrokerConfig) -> Result<(), String> {
     format_for(config, variable(CLUSTER_ID).trim(), &variable(FORMAT_FLAGS))
 }
 
-/// Formats a new data directory for a cluster. Without an id, only a node that needs no others does that itself.
+/// Formats a new data directory for a cluster. Without an id, the node must be a cluster of its own, or join one.
 fn format_for(config: &BrokerConfig, cluster_id: &str, flags: &str) -> Result<(), String> {
     let directory = config.data_dir.display();
     match properties(&config.data_dir) {
@@ -61,10 +65,9 @@ fn format_for(config: &BrokerConfig, cluster_id: &str, flags: &str) -> Result<()
         let failed = |problem| format!("{CLUSTER_ID}={cluster_id}, {FORMAT_FLAGS}={flags}: {problem}");
         return format_new(config, cluster_id, flags).map_err(failed);
     }
-    if config.quorum.needs_others() {
+    if config.quorum.needs_others() && !may_join(config) {
         return Err(format!(
-            "the data directory {directory} is not formatted, and the node belongs to a multi-node cluster: set the \
-             variable {CLUSTER_ID} to the same id on all nodes (`coreline storage random-uuid` prints a new one)"
+            "the data directory {directory} is not formatted, and the node belongs to a multi-node cluster. {FORMAT_ADVICE}"
         ));
     }
     Ok(())

@@ -4,17 +4,17 @@
 use super::commands::spawn;
 use super::features::tool;
 use super::released::{KEEP, facts, releases, unpack};
-use super::{Node, PATIENCE, SMALL_JOURNAL, coreline, directory, expected, lines, refused, text};
+use super::{Node, PATIENCE, SMALL_JOURNAL, coreline, directory, expected, lines, refused, start_command, text};
 use coreline_connection::Client;
 use kafka_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
 use kafka_protocol::messages::{DescribeQuorumRequest, TopicName};
 use kafka_protocol::protocol::StrBytes;
 use std::collections::BTreeSet;
 use std::fs;
-use std::io::Write;
+use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
-use std::path::PathBuf;
-use std::process::{Child, Command};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
@@ -287,8 +287,9 @@ fn a_single_node_with_records_becomes_the_first_of_three() {
     let id = id.split(' ').next().unwrap_or_default().to_owned();
     alone.stop();
 
-    [2, 3].iter().for_each(|node| cluster.format(*node, &id));
-    let [first, second, third] = cluster.start_all();
+    cluster.format(2, &id);
+    // The third node formats its directory itself.
+    let [first, second, third] = NODES.map(|node| cluster.start(node));
     leader_of_three(&third);
     assert_eq!(third.values("t"), expected(0..20), "{}", first.log());
     third.stop();
@@ -362,9 +363,64 @@ fn what_a_release_stored_becomes_the_first_of_three_nodes() {
 }
 
 #[test]
-fn a_node_of_a_cluster_does_not_format_its_directory_itself() {
+fn a_node_of_a_new_cluster_does_not_format_its_directory_itself() {
     let cluster = Cluster::configure();
-    let (code, said) = refused(cluster.command(2));
+    for node in [1, 2] {
+        let (code, said) = refused(cluster.command(node));
+        assert_eq!(code, Some(10), "{said}");
+        assert!(said.contains("is not formatted") && said.contains("coreline storage format"), "{said}");
+    }
+}
+
+/// Runs a start that must fail because of its data directory, and must leave that empty. Returns the error message.
+fn not_formatted(command: Command, home: &Path) -> String {
+    let (code, said) = refused(command);
     assert_eq!(code, Some(10), "{said}");
-    assert!(said.contains("is not formatted") && said.contains("coreline storage format"), "{said}");
+    assert!(!home.join("data/meta.properties").exists(), "{said}");
+    said
+}
+
+#[test]
+fn a_new_node_joins_by_one_address_unless_its_id_has_been_in_use() {
+    let cluster = Cluster::configure();
+    let joining = |node: i32, address: &str| {
+        fs::create_dir_all(cluster.home(node).join("data/lost+found")).expect("a new file system");
+        let mut command = start_command(&cluster.home(node), &[&format!("node.id={node}"), "coreline.cores=1"]);
+        command.args(["--join", address]);
+        command
+    };
+    // Without a cluster, a broker waits until it is stopped.
+    let mut waiting = joining(4, &cluster.controller(1)).stderr(Stdio::piped()).spawn().expect("the binary runs");
+    let mut log = BufReader::new(waiting.stderr.take().expect("piped")).lines().map_while(Result::ok);
+    assert!(log.any(|line| line.contains("waiting to join the cluster")));
+    Command::new("kill").arg(waiting.id().to_string()).status().expect("kill runs");
+    assert_eq!(waiting.wait().expect("it ends").code(), Some(0));
+    assert!(!cluster.home(4).join("data/meta.properties").exists());
+
+    let id = cluster.storage(&["random-uuid"]).trim().to_owned();
+    NODES.iter().for_each(|node| cluster.format(*node, &id));
+    let [first, _second, third] = cluster.start_all();
+    let said = not_formatted(joining(4, &first.address), &cluster.home(4));
+    assert!(said.contains("is a client listener"), "{said}");
+    let follower = cluster.controller(leader_of_three(&first) % 3 + 1);
+    let fourth = Node::spawn(&cluster.home(4), joining(4, &follower));
+    assert!(fourth.ready.contains(&format!(" cluster={id}")), "{}", fourth.ready);
+    fourth.stop();
+    Node::spawn(&cluster.home(4), joining(4, &follower)).stop();
+
+    // As if its disk were not mounted: while it is registered, and after it was unregistered.
+    fs::remove_dir_all(cluster.home(4).join("data")).expect("removed");
+    let is_refused = |command, node| {
+        let said = not_formatted(command, &cluster.home(node));
+        assert!(said.contains("has been registered") && said.contains(&format!("--cluster-id={id}")), "{said}");
+    };
+    is_refused(joining(4, &follower), 4);
+    let unregister = ["unregister", "--id", "4", "--bootstrap-server", &first.address];
+    eventually("the broker is not removed", || {
+        (tool(cluster.dir.path(), "kafka-cluster", &unregister).0 == Some(0)).then_some(())
+    });
+    is_refused(joining(4, &follower), 4);
+    third.stop();
+    fs::remove_dir_all(cluster.home(3).join("data")).expect("removed");
+    is_refused(cluster.command(3), 3);
 }

@@ -23,6 +23,11 @@ pub(super) struct AddDisk {
 /// What may be in an empty directory: that of a file system, and what an interrupted command has left.
 const OF_NOBODY: [&str; 3] = ["lost+found", ".lock", "meta.tmp"];
 
+/// Returns true if a directory is missing, or holds nothing that a node has stored.
+pub(crate) fn is_empty(directory: &Path) -> bool {
+    names(directory).is_ok_and(|names| names.iter().all(|name| OF_NOBODY.contains(&name.as_str())))
+}
+
 /// Formats the directory of a new disk, and returns what to print.
 pub(super) fn add_disk(args: &AddDisk, config: &BrokerConfig) -> Result<String, String> {
     let (shown, file) = (args.directory.display(), args.config.display());

@@ -118,7 +118,10 @@ fn the_secure_cluster_of_the_manual_works() {
         fs::create_dir(&home).expect("a directory for the node");
         fs::write(dir.path().join(&file), settings).expect("written");
         let user = "--add-scram 'SCRAM-SHA-256=[name=admin,password=change-me]'";
-        shell_ok(dir.path(), &format!("coreline storage format --cluster-id {} --config {file} {user}", id.trim()));
+        // The broker that is added later formats its directory itself.
+        if node < 4 {
+            shell_ok(dir.path(), &format!("coreline storage format --cluster-id={} --config {file} {user}", id.trim()));
+        }
     }
     let start_node = |node: usize| {
         let file = dir.path().join(format!("node-{node}.properties"));
@@ -143,10 +146,24 @@ fn the_secure_cluster_of_the_manual_works() {
     let (said, error) = (text(&described.stdout), text(&described.stderr));
     assert!(said.contains("ReplicationFactor: 3") && said.contains(" min.insync.replicas=2 "), "{said}{error}");
 
-    shell_ok(dir.path(), &here(blocks("sh")[2]));
-    let added = start_node(4);
+    // The broker waits for its permission.
+    let (certificate, permission) = blocks("sh")[2].split_once('\n').expect("several commands");
+    shell_ok(dir.path(), &here(certificate));
+    let added = std::thread::scope(|scope| {
+        let starting = scope.spawn(move || start_node(4));
+        let log = || fs::read_to_string(dir.path().join("data-4/stderr")).ok();
+        eventually("the log does not name the permission", || log().filter(|log| log.contains("ClusterAction")));
+        shell_ok(dir.path(), &here(permission));
+        starting.join().expect("the node gets ready")
+    });
     let create = "coreline topic create wide --if-not-exists --partitions 1 --replication-factor 4";
     eventually("no topic with four replicas", || as_admin(&added, create).status.success().then_some(()));
+    // It leads one partition and follows the others, and all replicas must acknowledge each record.
+    let through_it = "coreline topic create all --partitions 4 --replication-factor 4 --config min.insync.replicas=4";
+    assert!(as_admin(&added, through_it).status.success(), "{}", added.log());
+    let send = |partition| format!("echo a | coreline produce all --partition {partition}\n");
+    let written = as_admin(&added, &(0..4).map(send).collect::<String>());
+    assert!(written.status.success(), "{}\n{}", text(&written.stderr), added.log());
     added.stop();
     nodes.into_iter().for_each(Node::stop);
 }
