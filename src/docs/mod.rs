@@ -36,6 +36,7 @@ pages! {
     fair_share: "fair-share.md",
     getting_started: "getting-started.md",
     install: "install.md",
+    kubernetes: "kubernetes.md",
     log: "log.md",
     metadata: "metadata.md",
     metrics: "metrics.md",
