@@ -13,6 +13,9 @@ from licences import licences
 HERE = Path(__file__).parent
 USER = "1000:1000"  # of image/passwd
 DATA = "/var/lib/coreline"
+PATH = "/usr/bin:/opt/kafka/bin"
+ENTRYPOINT = ["/usr/bin/coreline"]
+COMMAND = ["start", "--config", "/etc/coreline/server.properties", "--kafka-variables"]
 # Where Kafka's images have their data, and expect a folder with server.properties. What is mounted there is mounted here then.
 PLACES_OF_KAFKA = {"var/lib/kafka/data": DATA, "mnt/shared/config": "/etc/coreline"}
 
@@ -25,9 +28,8 @@ def needed_files(program: Path) -> list[Path]:
     return libraries + [name for name in names if name.exists()]
 
 
-def make_tree(tree: Path, top: Path, program: Path) -> None:
-    """Fills a directory with everything that the image has."""
-    shutil.rmtree(tree, ignore_errors=True)
+def add_program(tree: Path, program: Path) -> None:
+    """Copies the program and the files that it needs to run into a directory."""
     copies = {f"etc/{name}": HERE / "image" / name for name in ("passwd", "group", "nsswitch.conf")}
     copies["etc/coreline/server.properties"] = HERE / "image/server.properties"
     copies["usr/bin/coreline"] = program
@@ -35,6 +37,12 @@ def make_tree(tree: Path, top: Path, program: Path) -> None:
     for name, source in copies.items():
         (tree / name).parent.mkdir(parents=True, exist_ok=True)
         shutil.copy(source, tree / name)
+
+
+def make_tree(tree: Path, top: Path, program: Path) -> None:
+    """Fills a directory with everything that the image has."""
+    shutil.rmtree(tree, ignore_errors=True)
+    add_program(tree, program)
     (tree / "var/lib").mkdir(parents=True)
     (tree / "usr/share/doc/coreline").mkdir(parents=True)
     (tree / "usr/share/doc/coreline/LICENSE").write_text((top / "LICENSE").read_text())
@@ -75,8 +83,8 @@ def make_image(work: Path, tree: Path, version: str, written: int) -> Path:
     buildah(
         "config",
         *("--user", USER, "--port", "9092", "--volume", DATA, "--workingdir", DATA, "--stop-signal", "SIGTERM"),
-        *("--env", "PATH=/usr/bin:/opt/kafka/bin"),
-        *("--entrypoint", '["/usr/bin/coreline"]', "--cmd", "start --config /etc/coreline/server.properties --kafka-variables"),
+        *("--env", f"PATH={PATH}"),
+        *("--entrypoint", json.dumps(ENTRYPOINT), "--cmd", " ".join(COMMAND)),
         *(part for name, value in labels.items() for part in ("--label", f"org.opencontainers.image.{name}={value}")),
         container,
     )

@@ -1,0 +1,131 @@
+{{- define "coreline.labels" -}}
+app.kubernetes.io/name: coreline
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
+{{- end }}
+
+{{/* Selects the nodes, and not the pods of hooks. */}}
+{{- define "coreline.nodeLabels" -}}
+{{ include "coreline.labels" . }}
+app.kubernetes.io/component: node
+{{- end }}
+
+{{/* The DNS domain of the pods. */}}
+{{- define "coreline.domain" -}}
+{{ .Release.Name }}-nodes.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
+{{- end }}
+
+{{/* A UUID in Kafka's notation, derived from a text. Unlike a random one, it survives a reinstallation on the same volumes. */}}
+{{- define "coreline.uuid" -}}
+{{ sha256sum . | trunc 21 }}A
+{{- end }}
+
+{{- define "coreline.clusterId" -}}
+{{ .Values.clusterId | default (include "coreline.uuid" (printf "%s/%s" .Release.Namespace .Release.Name)) }}
+{{- end }}
+
+{{/* The addresses of the voters. Takes the root context and a port. */}}
+{{- define "coreline.voterAddresses" -}}
+{{- $root := first . }}
+{{- $all := list }}
+{{- range until (int $root.Values.controllers) }}
+{{- $all = append $all (printf "%s-%d.%s:%d" $root.Release.Name . (include "coreline.domain" $root) (last $)) }}
+{{- end }}
+{{- join "," $all }}
+{{- end }}
+
+{{- define "coreline.initialControllers" -}}
+{{- $all := list }}
+{{- range $id, $address := splitList "," (include "coreline.voterAddresses" (list . 9093)) }}
+{{- $directory := include "coreline.uuid" (printf "%s/%d" (include "coreline.clusterId" $) $id) }}
+{{- $all = append $all (printf "%d@%s:%s" $id $address $directory) }}
+{{- end }}
+{{- join "," $all }}
+{{- end }}
+
+{{/* The number of brokers before this revision; 0 if it is unknown. */}}
+{{- define "coreline.previousBrokers" -}}
+{{- $installed := lookup "apps/v1" "StatefulSet" .Release.Namespace .Release.Name }}
+{{- max (dig "metadata" "annotations" "coreline/brokers" "0" $installed) .Values.scaling.from }}
+{{- end }}
+
+{{/* What cannot change after the installation. */}}
+{{- define "coreline.fixedValues" -}}
+coreline/clusterId: {{ include "coreline.clusterId" . | quote }}
+coreline/controllers: {{ .Values.controllers | quote }}
+coreline/storage: {{ toJson .Values.storage | quote }}
+{{- end }}
+
+{{- define "coreline.podSecurity" -}}
+automountServiceAccountToken: false
+# A Service named kafka would add variables that look like settings.
+enableServiceLinks: false
+securityContext:
+  runAsNonRoot: true
+  runAsUser: 1000
+  runAsGroup: 1000
+  fsGroup: 1000
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: {{ toJson .Values.seccompProfile }}
+imagePullSecrets: {{ toJson .Values.imagePullSecrets }}
+nodeSelector: {{ toJson .Values.nodeSelector }}
+tolerations: {{ toJson .Values.tolerations }}
+{{- end }}
+
+{{- define "coreline.container" -}}
+image: {{ .Values.image | quote }}
+terminationMessagePolicy: FallbackToLogsOnError
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities: {drop: [ALL]}
+{{- end }}
+
+{{/* Makes commands connect as a node, which is a super user. */}}
+{{- define "coreline.commandEnv" -}}
+- {name: CORELINE_BOOTSTRAP_SERVER, value: {{ include "coreline.voterAddresses" (list . 9094) | quote }}}
+- {name: CORELINE_COMMAND_CONFIG, value: /etc/coreline/client.properties}
+{{- end }}
+
+{{- define "coreline.configMounts" -}}
+- {name: config, mountPath: /etc/coreline, readOnly: true}
+{{- if .Values.tls.secretName }}
+- {name: tls, mountPath: /etc/tls, readOnly: true}
+{{- end }}
+{{- end }}
+
+{{- define "coreline.configVolumes" -}}
+- name: config
+  configMap: {name: {{ .Release.Name | quote }}}
+{{- with .Values.tls.secretName }}
+- name: tls
+  secret: {secretName: {{ quote . }}, defaultMode: 0440}
+{{- end }}
+{{- end }}
+
+{{/*
+The containers of a Job that runs commands one after the other; the image has no shell. Takes the root context and a list of
+commands, each with a name, args, and optionally the volume with a password.
+*/}}
+{{- define "coreline.commands" -}}
+{{- $root := first . }}
+{{- $commands := last . }}
+{{- range $index, $command := $commands }}
+{{- if eq (add1 $index) (len $commands) }}
+containers:
+{{- else if eq $index 0 }}
+initContainers:
+{{- end }}
+  - name: {{ $command.name }}
+    args: {{ toJson $command.args }}
+    {{- include "coreline.container" $root | nindent 4 }}
+    env: {{- include "coreline.commandEnv" $root | nindent 6 }}
+    resources:
+      requests: {cpu: 100m, memory: 128Mi}
+      limits: {cpu: "1", memory: 1Gi}
+    volumeMounts:
+      {{- include "coreline.configMounts" $root | nindent 6 }}
+      {{- with $command.password }}
+      - {name: {{ . }}, mountPath: /etc/user, readOnly: true}
+      {{- end }}
+{{- end }}
+{{- end }}

@@ -1,0 +1,41 @@
+{{- $job := printf "coreline-%s-%s" .Release.Namespace .Release.Name }}
+{{- $labels := merge (include "coreline.labels" . | fromYaml) .Values.monitoring.labels }}
+{{- if .Values.monitoring.serviceMonitor }}
+---
+apiVersion: monitoring.coreos.com/v1
+kind: ServiceMonitor
+metadata:
+  name: {{ .Release.Name | quote }}
+  labels: {{ toJson $labels }}
+spec:
+  selector:
+    matchLabels: {{- include "coreline.nodeLabels" . | nindent 6 }}
+  endpoints:
+    - port: metrics
+      relabelings:
+        # The alert rules expect one job per cluster, whose name begins with coreline.
+        - {action: replace, targetLabel: job, replacement: {{ $job }}}
+        # A pod's IP address changes with every restart.
+        - {action: replace, targetLabel: instance, sourceLabels: [__meta_kubernetes_pod_name]}
+{{- end }}
+{{- if .Values.monitoring.alerts }}
+---
+apiVersion: monitoring.coreos.com/v1
+kind: PrometheusRule
+metadata:
+  name: {{ .Release.Name | quote }}
+  labels: {{ toJson $labels }}
+spec: {{- .Files.Get "files/prometheus-alerts.yml" | fromYaml | toYaml | nindent 2 }}
+{{- end }}
+{{- if .Values.monitoring.dashboard }}
+---
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ .Release.Name }}-dashboard
+  labels:
+    {{- include "coreline.labels" . | nindent 4 }}
+    grafana_dashboard: "1"
+data:
+  coreline.json: {{ .Files.Get "files/grafana-dashboard.json" | toJson }}
+{{- end }}

@@ -1,0 +1,113 @@
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: {{ .Release.Name | quote }}
+  labels: {{- include "coreline.labels" . | nindent 4 }}
+  annotations:
+    {{- include "coreline.fixedValues" . | nindent 4 }}
+    coreline/tls: {{ ne .Values.tls.secretName "" | quote }}
+    coreline/brokers: {{ .Values.replicas | quote }}
+    {{- if gt (int (include "coreline.previousBrokers" .)) (int .Values.replicas) }}
+    coreline/decommissioned-from: {{ include "coreline.previousBrokers" . | quote }}
+    {{- end }}
+spec:
+  replicas: {{ ternary 0 .Values.replicas .Values.stopped }}
+  serviceName: {{ .Release.Name }}-nodes
+  # No node is ready until the controllers have found each other. Updates still replace one pod at a time.
+  podManagementPolicy: Parallel
+  selector:
+    matchLabels: {{- include "coreline.nodeLabels" . | nindent 6 }}
+  template:
+    metadata:
+      labels: {{- include "coreline.nodeLabels" . | nindent 8 }}
+      annotations:
+        coreline/config: {{ print (include "coreline.serverProperties" .) (ternary .Values.external.firstNodePort "" (eq .Values.external.type "NodePort")) | sha256sum | quote }}
+        {{- with .Values.podAnnotations }}{{ toYaml . | nindent 8 }}{{ end }}
+    spec:
+      {{- include "coreline.podSecurity" . | nindent 6 }}
+      {{- with .Values.priorityClassName }}
+      priorityClassName: {{ quote . }}
+      {{- end }}
+      terminationGracePeriodSeconds: 120
+      {{- if not .Values.shareNodes }}
+      affinity:
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels: {{- include "coreline.nodeLabels" . | nindent 18 }}
+      {{- end }}
+      {{- if .Values.racksFromZones }}
+      topologySpreadConstraints:
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          # A preference, so that pods are also scheduled on nodes without zones.
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels: {{- include "coreline.nodeLabels" . | nindent 14 }}
+      {{- end }}
+      containers:
+        - name: coreline
+          {{- include "coreline.container" . | nindent 10 }}
+          args:
+            - start
+            - --config=/etc/coreline/server.properties
+            - --kafka-variables
+            - --override=advertised.listeners={{ include "coreline.advertisedListeners" . }}
+          env:
+            - name: NODE_ID
+              valueFrom: {fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}}
+            - name: ZONE
+              valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
+            - name: HOST_IP
+              valueFrom: {fieldRef: {fieldPath: status.hostIP}}
+            - {name: CLUSTER_ID, value: {{ include "coreline.clusterId" . | quote }}}
+            - {name: STORAGE_FORMAT_ARGS, value: "--initial-controllers={{ include "coreline.initialControllers" . }}"}
+            {{- include "coreline.commandEnv" . | nindent 12 }}
+          ports:
+            - {name: client, containerPort: 9092}
+            - {name: controller, containerPort: 9093}
+            - {name: nodes, containerPort: 9094}
+            - {name: metrics, containerPort: 9644}
+            {{- if .Values.external.type }}
+            - {name: external, containerPort: 9095}
+            {{- end }}
+            {{- if .Values.console }}
+            - {name: console, containerPort: 8081}
+            {{- end }}
+          # A check responds within 5 seconds.
+          livenessProbe:
+            httpGet: {path: /health/live, port: metrics}
+            timeoutSeconds: 6
+            periodSeconds: 10
+            failureThreshold: 6
+          readinessProbe:
+            httpGet: {path: /health/ready, port: metrics}
+            timeoutSeconds: 6
+            periodSeconds: 2
+            failureThreshold: 2
+          # With equal requests and limits and a whole number of cores, the kubelet's static CPU manager assigns exclusive cores.
+          resources:
+            requests: {cpu: {{ .Values.cores | quote }}, memory: {{ .Values.memory }}}
+            limits: {cpu: {{ .Values.cores | quote }}, memory: {{ .Values.memory }}}
+          volumeMounts:
+            {{- include "coreline.configMounts" . | nindent 12 }}
+            - {name: tmp, mountPath: /tmp}
+            {{- range until (int .Values.storage.volumes) }}
+            - {name: data-{{ . }}, mountPath: /var/lib/coreline/data-{{ . }}}
+            {{- end }}
+      volumes:
+        {{- include "coreline.configVolumes" . | nindent 8 }}
+        - {name: tmp, emptyDir: {}}
+  volumeClaimTemplates:
+    {{- range until (int .Values.storage.volumes) }}
+    - apiVersion: v1
+      kind: PersistentVolumeClaim
+      metadata: {name: data-{{ . }}}
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources: {requests: {storage: {{ $.Values.storage.size }}}}
+        {{- with $.Values.storage.className }}
+        storageClassName: {{ quote . }}
+        {{- end }}
+    {{- end }}

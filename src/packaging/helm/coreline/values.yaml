@@ -1,0 +1,89 @@
+# The manual describes these values in src/docs/kubernetes.md.
+
+# Required: the container image, such as registry.example.org/coreline:0.3.0.
+image: ""
+imagePullSecrets: []
+
+# The number of brokers. Brokers that are removed are decommissioned first.
+replicas: 3
+# How many of the first pods are voters of the metadata quorum: 3, 5, or 1 for development. It cannot be changed later.
+controllers: 3
+# Derived from the namespace and the release name if empty. It cannot be changed later.
+clusterId: ""
+# Stops all pods, and keeps their volumes.
+stopped: false
+
+# Whole CPU cores and memory of each pod, as both request and limit.
+cores: 2
+memory: 4Gi
+
+# The persistent volumes of each pod. These values cannot be changed later.
+storage:
+  volumes: 1
+  size: 100Gi
+  # The default storage class if empty.
+  className: ""
+
+# Broker settings, such as num.partitions: 6. A change restarts the pods one at a time.
+config: {}
+
+# Sets broker.rack to the zone of the pod's node, and spreads the pods over the zones.
+racksFromZones: true
+# Whether 2 pods may run on the same node.
+shareNodes: false
+
+tls:
+  # A Secret with tls.crt, tls.key and ca.crt. If it is set, all listeners use TLS, and nodes authenticate by mTLS.
+  secretName: ""
+  # The subject of the certificate, which is the principal of the nodes. CN=RELEASE-NAME if empty.
+  subject: ""
+  # An entry of the Secret with both key and certificate, which replaces tls.crt and tls.key. Only this entry is reloaded without
+  # a restart when it is renewed.
+  combinedKey: ""
+
+# SCRAM users. If there are any, clients must authenticate, and need ACLs. Requires TLS.
+users: []
+#  - name: alice
+#    secretName: alice
+#    secretKey: password
+#    superUser: false
+#    acls: ["--producer --topic orders", "--consumer --topic orders --group *"]
+
+# One Service per broker, for clients outside of Kubernetes. {id} stands for the broker's id.
+external:
+  # LoadBalancer or NodePort; disabled if empty.
+  type: ""
+  # The advertised host, such as kafka-{id}.example.org. With NodePort, the IP address of the pod's node if empty.
+  host: ""
+  # With LoadBalancer, the port of each Service.
+  port: 9095
+  # With NodePort, the port of broker 0. Broker N has this port plus N.
+  firstNodePort: 31090
+  annotations: {}
+
+# Serves the web console and the schema registry on port 8081.
+console: false
+
+monitoring:
+  # These 2 need the Prometheus Operator.
+  serviceMonitor: false
+  alerts: false
+  # A ConfigMap for Grafana's dashboard sidecar.
+  dashboard: false
+  # Labels by which Prometheus selects the ServiceMonitor and the PrometheusRule.
+  labels: {}
+
+scaling:
+  # An admission policy that refuses to remove brokers without decommissioning them. Creating it requires cluster-wide permissions.
+  guard: true
+  # The previous value of replicas, for tools that render the chart without access to the cluster, such as Argo CD.
+  from: 0
+
+# RuntimeDefault usually blocks io_uring, and the broker then uses epoll.
+seccompProfile:
+  type: RuntimeDefault
+podAnnotations: {}
+nodeSelector: {}
+tolerations: []
+priorityClassName: ""
+clusterDomain: cluster.local
