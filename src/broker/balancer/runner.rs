@@ -1,5 +1,5 @@
-//! Carries out the plans of the balancer, in rounds: measure, plan, and start moves until the plan is done or outdated. Every
-//! round begins from the metadata, so it does not matter which broker ran the last one, or which controller committed it.
+//! Carries out the plans of the balancer, in rounds: measure, plan, and start moves until the plan is done or outdated. A
+//! round can begin from the metadata alone, so it does not matter which broker ran the last one, or which controller committed it.
 
 use super::loads::{call, collect, move_between_disks};
 use super::planner::{Planner, settings};
@@ -30,13 +30,15 @@ const RETRY: Duration = Duration::from_secs(5);
 struct Runner<R: Runtime> {
     shard: Rc<Shard<R>>,
     planner: Rc<Planner>,
+    /// The moves that earlier rounds have not started, and the situation that they were planned for.
+    waiting: Option<(Situation, Schedule)>,
     /// What the last round has warned of.
     warnings: BTreeSet<String>,
 }
 
 /// Runs the balancer whenever it has a task and this broker is the one to run it. Never returns.
 pub(crate) async fn run<R: Runtime>(shard: Rc<Shard<R>>, planner: Rc<Planner>) {
-    let mut runner = Runner { shard, planner, warnings: BTreeSet::new() };
+    let mut runner = Runner { shard, planner, waiting: None, warnings: BTreeSet::new() };
     loop {
         let image = runner.observe();
         if runner.has_task(&image) {
@@ -46,6 +48,7 @@ pub(crate) async fn run<R: Runtime>(shard: Rc<Shard<R>>, planner: Rc<Planner>) {
             Box::pin(runner.round(&situation)).await;
         } else {
             drop(image);
+            runner.waiting = None;
             runner.shard.controller.changed().await;
         }
     }
@@ -129,12 +132,12 @@ impl<R: Runtime> Runner<R> {
 
     /// Returns true if moves were started or in progress, so that the next round should follow at once.
     async fn work(
-        &self,
+        &mut self,
         situation: &Situation,
         interval: Duration,
         warnings: &mut Vec<String>,
     ) -> Result<bool, CommandError> {
-        let image = self.shard.image();
+        let (image, waiting) = (self.shard.image(), self.waiting.take());
         for broker in decommissioning(&image).filter(|broker| image.replica_count(*broker) == 0) {
             if let Err(error) = self.remove(broker).await {
                 warnings.push(format!("failed to remove broker {broker}; will retry: {}", error.message));
@@ -156,7 +159,11 @@ impl<R: Runtime> Runner<R> {
         if plan.reason().is_some() || !image.balancing.moves.is_empty() {
             drop(image);
             self.start_disk_moves(&plan.disk_moves).await?;
-            return self.carry_out(Schedule::new(plan.moves), situation, interval).await;
+            let mut schedule = waiting.filter(|(then, _)| then == situation).map(|(_, rest)| rest).unwrap_or_default();
+            schedule.update(plan);
+            let has_worked = self.carry_out(&mut schedule, situation, interval).await?;
+            self.waiting = Some((situation.clone(), schedule));
+            return Ok(has_worked);
         }
         match plan.paused {
             Some(why) => {
@@ -196,7 +203,7 @@ impl<R: Runtime> Runner<R> {
     /// Starts moves as earlier ones complete, for one interval at most. Returns false if nothing has happened.
     async fn carry_out(
         &self,
-        mut schedule: Schedule,
+        schedule: &mut Schedule,
         situation: &Situation,
         interval: Duration,
     ) -> Result<bool, CommandError> {

@@ -4,7 +4,9 @@
 //! cancellation wastes little, and most of a plan can still change. How fast a broker copies is up to
 //! [its catch-up](crate::replication::catching_up), which leaves half of the time to clients.
 
+use super::Plan;
 use crate::controller::ClusterImage;
+use crate::controller::balancing::Reason;
 use crate::controller::commands::Move;
 use crate::ids::BrokerId;
 use std::collections::{BTreeMap, VecDeque};
@@ -30,6 +32,17 @@ impl Schedule {
             queues.entry(receiver).or_default().push_back(planned);
         }
         Self(queues)
+    }
+
+    /// Takes over a newer plan. One that only improves the balance does not replace an unfinished one of the same kind: plans
+    /// reach their goal by different moves, and alternating between them copies more than either.
+    pub fn update(&mut self, plan: Plan) {
+        // Necessary moves come first in a plan, and so in each queue.
+        let mut firsts = self.0.values().filter_map(VecDeque::front).peekable();
+        let is_unfinished = firsts.peek().is_some() && firsts.all(|first| first.reason.is_optional());
+        if !(is_unfinished && plan.reason().is_some_and(Reason::is_optional)) {
+            *self = Self::new(plan.moves);
+        }
     }
 
     /// Removes and returns the moves that start now. Drops those that are no longer possible.

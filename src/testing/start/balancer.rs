@@ -35,10 +35,16 @@ fn brokers_are_balanced_rebooted_and_decommissioned() {
     assert_eq!((column(&balanced, "replicas"), column(&balanced, "leaders")), (json!([4, 4, 4]), json!([2, 2, 2])));
     assert!(first.log().contains("balancer: reassigning t-"), "{}", first.log());
 
-    assert!(first.ok(&["broker", "maintenance", "2", "on"], "").ends_with("is in maintenance, and leads no partitions\n"));
+    assert!(
+        first.ok(&["broker", "maintenance", "2", "on"], "").ends_with("is in maintenance, and leads no partitions\n")
+    );
     assert!(first.fails(&["broker", "maintenance", "1", "on"], "").contains("would be left with 0 in-sync replicas"));
     assert!(first.fails(&["cluster", "balance"], "").contains("because broker 2 is in maintenance"));
-    assert!(first.ok(&["broker", "maintenance", "2", "off"], "").ends_with("has left maintenance, and leads 2 partitions\n"));
+    assert!(
+        first
+            .ok(&["broker", "maintenance", "2", "off"], "")
+            .ends_with("has left maintenance, and leads 2 partitions\n")
+    );
 
     // As an operator does who does not know of decommissioning.
     third.stop();
@@ -50,7 +56,10 @@ fn brokers_are_balanced_rebooted_and_decommissioned() {
     let left = first.json(&["broker", "decommission", "3", "--json"]);
     assert_eq!((column(&left, "id"), column(&left, "replicas")), (json!([1, 2]), json!([6, 6])));
     assert_eq!(first.json(&["quorum", "describe", "--json"])["voters"].as_array().map(Vec::len), Some(2));
-    assert!(first.ok(&["broker", "decommission", "3"], "").contains("broker 3 is decommissioned"), "it may be repeated");
+    assert!(
+        first.ok(&["broker", "decommission", "3"], "").contains("broker 3 is decommissioned"),
+        "it may be repeated"
+    );
     assert!(first.fails(&["broker", "decommission", "2"], "").contains("but only 1 brokers would remain"));
     assert_eq!(second.values("t"), expected(0..60));
 }

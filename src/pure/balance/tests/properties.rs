@@ -71,23 +71,30 @@ proptest! {
         }
     }
 
-    /// Another broker or controller may take over after any step.
+    /// The balancer plans again while it moves replicas, and another broker may take over after any step.
     #[test]
-    fn a_new_plan_continues_one_that_was_interrupted(new in 1..4_usize, topics in topics(20..60)) {
+    fn new_plans_continue_one_that_is_in_progress(new in 1..4_usize, topics in topics(10..40), failover in 1..40) {
         let mut cluster = cluster("aaa", &topics, true);
         cluster.add_brokers(&"a".repeat(new));
         cluster.command(BalanceCommand::Start(None)).expect("accepted");
-        let (whole, mut copied) = (copied_bytes(&cluster.plan(&balance())), 0);
+        let (mut allowed, mut copied) = (copied_bytes(&cluster.plan(&balance())), 0);
+        let (mut schedule, mut goal) = (Schedule::default(), balance());
         for round in 0.. {
-            let moves = Schedule::new(cluster.plan(&balance()).moves).next(&cluster.image);
-            if moves.is_empty() && cluster.image.balancing.moves.is_empty() {
+            let plan = cluster.plan(&goal);
+            if round == failover {
+                (schedule, allowed) = (Schedule::default(), copied + copied_bytes(&plan));
+            }
+            schedule.update(plan);
+            let moves = schedule.next(&cluster.image);
+            if moves.is_empty() {
                 break;
             }
-            prop_assert!(round < 1000);
+            goal.held.extend(moves.iter().map(|planned| planned.partition));
             copied += copied_bytes(&Plan { moves: moves.clone(), ..Plan::default() });
             cluster.start(moves);
             cluster.catch_up();
         }
-        prop_assert!(copied <= 2 * whole, "{} for {}", copied, whole);
+        prop_assert!(copied <= allowed, "{} for {}", copied, allowed);
+        prop_assert!(cluster.image.balancing.moves.is_empty() && cluster.plan(&goal).moves.is_empty());
     }
 }

@@ -252,7 +252,7 @@ fn only_a_new_cluster_raises_the_feature_level_by_itself() {
     let (old, new) = (SupportedLevels::from_iter([]), SupportedLevels::default());
     let released = SupportedLevels::from_iter([(REPLICATION_VERSION.to_owned(), (0, 1))]);
     for (told, restarts, expected) in [
-        (vec![(1, &new), (2, &new)], false, 2),
+        (vec![(1, &new), (2, &new)], false, 3),
         (vec![(1, &new), (2, &released)], false, 1),
         (vec![(1, &new)], false, 0),
         (vec![(1, &new), (2, &old)], false, 0),
