@@ -34,8 +34,8 @@ class Fleet:
 
     servers = SERVERS
 
-    def __init__(self, home: Path, has_images: bool, settings: list[str]) -> None:
-        self._home, self._has_images, self._settings = home, has_images, settings
+    def __init__(self, home: Path, has_images: bool) -> None:
+        self._home, self._has_images = home, has_images
         self._cluster_id = run(BINARY, "storage", "random-uuid").strip()
         self.processes: dict[int, subprocess.Popen[bytes]] = {}
         # All decisions that `state` has seen. The cluster keeps only the last ones.
@@ -69,7 +69,6 @@ class Fleet:
                 *(f"coreline.{part}.bytes=67108864" for part in ("journal", "unflushed", "cache")),
                 "queued.max.request.bytes=67108864",
                 "min.insync.replicas=2",
-                *self._settings,
             ]
             self._config(node).write_text("\n".join(settings) + "\n")
             run(BINARY, "storage", "format", "--cluster-id", self._cluster_id, "--config", str(self._config(node)))

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import json
 import os
+import subprocess
 import sys
 import time
 import traceback
@@ -17,7 +18,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from acknowledgements import Span, p99_ms
-from fleet import Fleet, wait_for
+from fleet import BINARY, Fleet, wait_for
 from progress import Output
 from workload import Workload
 from writers import Writer
@@ -36,14 +37,17 @@ def fill(fleet: Fleet, mib: int) -> None:
         fleet.ok("bench", "produce", "--topic", topic, "--partitions", str(partitions), "--warmup", "0", "--bytes", str(int(mib * part * MIB)))
 
 
+def configure(fleet: Fleet, settings: list[str]) -> None:
+    """Changes settings of all brokers at run time."""
+    change = ["--alter", "--entity-type", "brokers", "--entity-default", "--add-config", ",".join(settings)]
+    subprocess.run(["kafka-configs", "--bootstrap-server", fleet.servers, *change], executable=BINARY, check=True, stdout=subprocess.DEVNULL)
+
+
 def throttle(fleet: Fleet) -> None:
     """Makes moves last long enough for a kill in their middle."""
     for topic in ("large", "medium"):
         fleet.ok("topic", "alter", topic, "--config", "follower.replication.throttled.replicas=*")
-    tool = HOME / "kafka-configs"
-    tool.symlink_to(os.environ["CORELINE_BIN"])
-    change = f"--alter --entity-type brokers --entity-default --add-config follower.replication.throttled.rate={15 * MIB}"
-    assert os.system(f"'{tool}' --bootstrap-server {fleet.servers} {change} > /dev/null") == 0
+    configure(fleet, [f"follower.replication.throttled.rate={15 * MIB}"])
 
 
 def is_healthy(fleet: Fleet) -> bool:
@@ -61,7 +65,7 @@ def moving(fleet: Fleet, what: str, minimum: float) -> Iterator[None]:
 
 
 def scale() -> None:
-    fleet = Fleet(HOME, has_images=True, settings=[])
+    fleet = Fleet(HOME, has_images=True)
     fleet.add(1, 2, 3)
     fill(fleet, 600)
     throttle(fleet)
@@ -100,11 +104,12 @@ def scale() -> None:
 
 
 def lost() -> None:
-    fleet = Fleet(HOME, has_images=True, settings=AUTOMATIC)
+    fleet = Fleet(HOME, has_images=True)
     fleet.add(1, 2, 3, 4, 5)
     fill(fleet, 600)
     throttle(fleet)
     workload = Workload(fleet)
+    configure(fleet, AUTOMATIC)
     wait_for("the cluster is at rest", lambda: is_healthy(fleet) and not fleet.state()["balancing"])
     with moving(fleet, "repair", minimum=fleet.brokers()[5]["bytes"]):
         fleet.kill(5)
@@ -117,11 +122,12 @@ def lost() -> None:
 
 
 def disk() -> None:
-    fleet = Fleet(HOME, has_images=True, settings=AUTOMATIC)
+    fleet = Fleet(HOME, has_images=True)
     fleet.add(1, 2, 3, 4)
     fill(fleet, 800)
     throttle(fleet)
     workload = Workload(fleet)
+    configure(fleet, AUTOMATIC)
     wait_for("the cluster is at rest", lambda: is_healthy(fleet) and not fleet.state()["balancing"])
     usage = lambda broker: broker["bytes"] / (broker["bytes"] + broker["free_bytes"])
     before = fleet.brokers()[4]
@@ -136,7 +142,7 @@ def disk() -> None:
 
 
 def latency() -> None:
-    fleet = Fleet(HOME, has_images=False, settings=[])
+    fleet = Fleet(HOME, has_images=False)
     fleet.add(1, 2, 3)
     fill(fleet, 3000)
     fleet.ok("topic", "create", "timed", "--partitions", "12", "--replication-factor", "3")
