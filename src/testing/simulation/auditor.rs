@@ -1,6 +1,7 @@
 //! A client that regularly checks topics, leaders, offsets, times and the cluster id.
 
 use crate::admin::text;
+use crate::balancer;
 use crate::client::{Connection, Lost};
 use crate::epochs::ToldLeader;
 use crate::groups;
@@ -98,7 +99,8 @@ async fn topics(world: &World, connection: &Connection, last: bool) -> Result<Le
         world.server_with_id(broker.node_id.0, Some((broker.host.as_str(), broker.port)));
     }
     let (mut listed, mut lacks) = (Vec::new(), Vec::new());
-    if answer.brokers.len() < world.brokers().len() {
+    let may_be_decommissioned = balancer::is_on(world) && !world.settled.get();
+    if answer.brokers.len() < world.brokers().len() && !may_be_decommissioned {
         lacks.push(format!("brokers besides {:?}", answer.brokers));
     }
     for topic in &answer.topics {

@@ -49,6 +49,17 @@ async fn alter(connection: &Connection, action: Action, server: ServerNumber) ->
     Ok(ErrorCode::from_code(connection.call(0, &request, REQUEST_TIMEOUT).await?.error_code))
 }
 
+/// Returns true for a success or a refusal.
+const fn is_final(code: Option<ErrorCode>) -> bool {
+    use ErrorCode as E;
+    matches!(code, Some(E::None | E::InvalidRequest | E::BrokerIdNotRegistered | E::UnsupportedVersion))
+}
+
+/// Returns true if a scenario has the balancer on.
+pub(crate) fn is_on(world: &World) -> bool {
+    world.scenario.cluster.as_ref().is_some_and(|plan| plan.has_balancer)
+}
+
 /// Gives the balancer random tasks until the last fault.
 pub(crate) async fn operates(world: Rc<World>) {
     use Action::*;
@@ -66,10 +77,18 @@ pub(crate) async fn operates(world: Rc<World>) {
         let Ok(code) = alter(&connection, action, server).await else { continue };
         world.trace(|| format!("{action:?} of broker {}: {code:?}", server + 1));
         use ErrorCode as E;
-        let is_refusal = matches!(code, Some(E::InvalidRequest | E::BrokerIdNotRegistered | E::UnsupportedVersion));
         let is_passing = matches!(code, Some(E::RequestTimedOut | E::NotController | E::KafkaStorageError));
-        if !(code == Some(E::None) || is_refusal || is_passing) {
+        if !is_final(code) && !is_passing {
             fail(format!("{connection:?}: {action:?} of broker {}: {code:?}", server + 1));
+        }
+    }
+    // The last checks need all brokers. One that is already decommissioned returns with the last restart.
+    for (server, action) in world.brokers().into_iter().flat_map(|at| [(at, CancelDecommission), (at, EndMaintenance)])
+    {
+        world.doing(OPERATOR, format!("{action:?} of broker {}", server + 1));
+        let attempt = async || alter(&Connection::open(&world, OPERATOR).await?, action, server).await;
+        while !attempt().await.is_ok_and(is_final) {
+            world.client.sleep(Duration::from_millis(20)).await;
         }
     }
     world.done(OPERATOR);

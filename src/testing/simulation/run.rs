@@ -233,7 +233,7 @@ async fn play(world: &Rc<World>, transaction_oracle: &Rc<RefCell<TransactionOrac
                 world.doing(disks::MOVER, "starting");
                 spawn(Box::pin(disks::moves(world.clone(), pause_us_max)));
             }
-            if world.scenario.cluster.as_ref().is_some_and(|plan| plan.has_balancer) {
+            if balancer::is_on(&world) {
                 world.doing(balancer::OPERATOR, "starting");
                 spawn(Box::pin(balancer::operates(world.clone())));
             }
