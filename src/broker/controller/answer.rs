@@ -95,20 +95,10 @@ impl<R: Runtime> Controller<R> {
                 self.take_report(node, report);
                 NodeResponse::Done
             }
-            NodeRequest::Join { node } => self.answer_join(node).await,
+            NodeRequest::Join { node } => answer_join(self, node).await,
             NodeRequest::Find { .. } => unreachable!("answered above"),
         };
         (response, None)
-    }
-
-    /// Only the active controller responds, because the metadata of any other node may lack a registration.
-    async fn answer_join(&self, node: BrokerId) -> NodeResponse {
-        let (replica, cluster_id) = (self.replica(), self.cluster_id());
-        if cluster_id.is_empty() || !replica.raft(RaftNode::may_decide) || !replica.still_leads().await {
-            return NodeResponse::NotLeader(self.view());
-        }
-        let is_voter = self.view().voters.iter().any(|voter| voter.node == node);
-        NodeResponse::Cluster { cluster_id, knows_node: is_voter || replica.image().last_epoch_of(node).is_some() }
     }
 
     /// Gives messages to Raft. It can do without one that only newer versions know: what matters is sent again.
@@ -164,4 +154,14 @@ impl<R: Runtime> Controller<R> {
         let (leader, committed) = replica.raft(|node| (node.leader(), Some(node.committed())));
         QuorumView { me, voters, leader, has_room: replica.writer.has_room(), committed }
     }
+}
+
+/// Only the active controller responds, because the metadata of any other node may lack a registration.
+async fn answer_join<R: Runtime>(controller: &Controller<R>, node: BrokerId) -> NodeResponse {
+    let (replica, cluster_id) = (controller.replica(), controller.cluster_id());
+    if cluster_id.is_empty() || !replica.raft(RaftNode::may_decide) || !replica.still_leads().await {
+        return NodeResponse::NotLeader(controller.view());
+    }
+    let is_voter = controller.view().voters.iter().any(|voter| voter.node == node);
+    NodeResponse::Cluster { cluster_id, knows_node: is_voter || replica.image().last_epoch_of(node).is_some() }
 }

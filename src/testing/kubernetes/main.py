@@ -91,7 +91,9 @@ def lose_volumes(release: Release) -> None:
     check("it has new volumes", release.kubelet.nodes()[name].container.mounts["/var/lib/coreline/data-0"] != old.container.mounts["/var/lib/coreline/data-0"])
     check("it has its replicas again", release.replicas()[0] == PARTITIONS, release.replicas())
     voters = release.coreline("quorum", "describe")
-    check("it is a voter again", voters.count("\nvoter ") == 3 and "observer 0" not in voters, voters)
+    # As in Kafka, the lost directory is listed as an observer for 5 more minutes.
+    rows = [row for row in voters.splitlines() if row.startswith("voter ")]
+    check("it is a voter again", len(rows) == 3 and not any("unreachable" in row for row in rows), voters)
 
 
 def refuse_unsafe_changes(release: Release) -> None:
