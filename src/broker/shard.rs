@@ -107,12 +107,12 @@ impl<R: Runtime> Shard<R> {
         }
     }
 
-    /// Returns the log sizes of partitions of this shard, in bytes. Partitions that cannot be read are left out.
-    pub async fn log_sizes(&self, ids: Vec<PartitionId>) -> Vec<(PartitionId, u64)> {
+    /// Returns the local and remote sizes of logs of this shard, in bytes. Partitions that cannot be read are left out.
+    pub async fn log_sizes(&self, ids: Vec<PartitionId>) -> Vec<(PartitionId, u64, Option<u64>)> {
         let mut sizes = Vec::with_capacity(ids.len());
         for id in ids {
             if let Ok(size) = self.store.log_size(id).await {
-                sizes.push((id, size));
+                sizes.push((id, size, self.store.known_manifest(id).map(|manifest| manifest.bytes())));
             }
             // Most partitions are loaded, so that nothing waits.
             self.runtime.yield_if_due().await;

@@ -3,8 +3,8 @@
 use crate::shard::Shard;
 use coreline_io::objects::{ObjectError, SharedObjectStore};
 use coreline_io::{Runtime, TaskGroup};
-use coreline_pure::config::tiering::{CACHE_BYTES, COPY_RATE, FETCH_RATE, INTERVAL, URL, is_enabled};
-use coreline_pure::ids::{LeaderEpoch, Offset, PartitionId};
+use coreline_pure::config::tiering::{CACHE_BYTES, COPY_RATE, FETCH_RATE, INTERVAL, URL, generation, is_enabled};
+use coreline_pure::ids::{LeaderEpoch, Offset, PartitionId, TopicId};
 use coreline_pure::log::retention::{LocalFacts, Policy};
 use coreline_shards::ShardId;
 use coreline_store::{Isolation, ReadError, ReadRequest, Role};
@@ -91,8 +91,9 @@ impl<R: Runtime> LocalLogs for ShardLogs<R> {
         let shard = self.0.upgrade()?;
         // The store gets a new image a little later than the shard, so both must agree.
         let (spec, image) = (shard.store.tiered_spec(id)?, shard.image());
-        let partition =
-            image.topic_by_id(id.topic).filter(|topic| is_enabled(&topic.configs))?.partition(id.index.0)?;
+        let topic = image.topic_by_id(id.topic).filter(|topic| is_enabled(&topic.configs))?;
+        spec.config.tiering.filter(|tiering| tiering.generation == generation(&topic.configs))?;
+        let partition = topic.partition(id.index.0)?;
         let leads = spec.role != Role::Follower && partition.leader_epoch == spec.leader_epoch && shard.owns(partition);
         leads.then_some(Leadership {
             epoch: spec.leader_epoch,
@@ -107,8 +108,8 @@ impl<R: Runtime> LocalLogs for ShardLogs<R> {
         image.topic_by_id(id.topic).is_none_or(|topic| !is_enabled(&topic.configs)).then_some(image.index)
     }
 
-    fn exists(&self, id: PartitionId) -> bool {
-        self.0.upgrade().is_none_or(|shard| shard.image().topic_by_id(id.topic).is_some())
+    fn exists(&self, topic: TopicId) -> bool {
+        self.0.upgrade().is_none_or(|shard| shard.image().topic_by_id(topic).is_some())
     }
 
     fn cleans_up(&self) -> bool {

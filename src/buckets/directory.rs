@@ -102,7 +102,9 @@ fn put(root: &Path, path: &Path, parts: &[Bytes], condition: &Condition) -> io::
     }
     if *condition == Condition::Unique {
         write(path, parts)?;
-        return File::open(folder)?.sync_all().map(|()| Ok(Version::default()));
+        // The folder may be new.
+        folder.ancestors().take(2).try_for_each(|synced| File::open(synced)?.sync_all())?;
+        return Ok(Ok(Version::default()));
     }
     let _lock = lock(folder)?;
     let expected = if let Condition::Matches(version) = condition { Some(version) } else { None };

@@ -3,8 +3,8 @@
 //! ```text
 //! cluster                                         the id of the cluster that owns this prefix
 //! <cluster id>/<topic id>_<partition>/manifest
-//! <cluster id>/<topic id>_<partition>/<base offset>-<sequence>-<random>.data
-//! <cluster id>/<topic id>_<partition>/<base offset>-<sequence>-<random>.page
+//! <cluster id>/<topic id>_<partition>/<sequence / 1024>/<base offset>-<sequence>-<random>.data
+//! <cluster id>/<topic id>_<partition>/<sequence / 1024>/<base offset>-<sequence>-<random>.page
 //! ```
 
 use crate::TierError;
@@ -50,6 +50,16 @@ impl std::fmt::Debug for Bucket {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Bucket").field("cluster_id", &self.cluster_id).finish_non_exhaustive()
     }
+}
+
+fn parse_folder(name: &str) -> Option<PartitionId> {
+    let (topic, index) = name.split_once('_')?;
+    Some(PartitionId { topic: TopicId(uuid::Uuid::try_parse(topic).ok()?), index: PartitionIndex(index.parse().ok()?) })
+}
+
+/// Returns the topic that a key or a folder belongs to.
+pub(crate) fn topic_of(key: &str) -> Option<TopicId> {
+    Some(parse_folder(key.split('/').nth(1)?)?.topic)
 }
 
 fn refused(message: String) -> TierError {
@@ -135,21 +145,33 @@ impl Bucket {
     /// # Errors
     /// The store cannot be read.
     pub async fn partitions(&self) -> Result<Vec<PartitionId>, TierError> {
-        let parse = |name: &String| {
-            let (topic, index) = name.split_once('_')?;
-            Some(PartitionId {
-                topic: TopicId(uuid::Uuid::try_parse(topic).ok()?),
-                index: PartitionIndex(index.parse().ok()?),
-            })
-        };
-        let mut ids: Vec<_> = self.store.list(&self.folder).await?.iter().filter_map(parse).collect();
+        let mut ids: Vec<_> =
+            self.store.list(&self.folder).await?.iter().filter_map(|name| parse_folder(name)).collect();
         ids.sort_unstable();
         Ok(ids)
     }
 
-    /// Returns the objects and pages of a partition, whether its manifest names them or not.
-    pub(crate) async fn names(&self, id: PartitionId) -> Result<Vec<Name>, TierError> {
-        Ok(self.store.list(&self.folder_of(id)).await?.iter().filter_map(|name| Name::parse(name)).collect())
+    /// Returns the subfolders of a partition, oldest first.
+    pub(crate) async fn subfolders(&self, id: PartitionId) -> Result<Vec<u64>, TierError> {
+        let mut numbers: Vec<u64> =
+            self.store.list(&self.folder_of(id)).await?.iter().filter_map(|name| name.parse().ok()).collect();
+        numbers.sort_unstable();
+        Ok(numbers)
+    }
+
+    /// Returns the objects and pages in a subfolder, whether the manifest names them or not.
+    pub(crate) async fn names(&self, id: PartitionId, subfolder: u64) -> Result<Vec<Name>, TierError> {
+        let listed = self.store.list(&self.key(id, subfolder)).await?;
+        Ok(listed.iter().filter_map(|name| Name::parse(&format!("{subfolder}/{name}"))).collect())
+    }
+
+    pub(crate) async fn has_objects(&self, id: PartitionId) -> Result<bool, TierError> {
+        for subfolder in self.subfolders(id).await? {
+            if !self.names(id, subfolder).await?.is_empty() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Reads the manifest of a partition.
@@ -191,11 +213,8 @@ impl Bucket {
         if is_intact { Ok(bytes) } else { Err(self.corrupt(part.id, part.name, "a checksum does not match")) }
     }
 
-    /// Returns the objects of a page; for an object, itself.
-    pub(crate) async fn objects_of(&self, id: PartitionId, entry: &Entry) -> Result<Vec<Entry>, TierError> {
-        if !entry.name.is_page {
-            return Ok(vec![*entry]);
-        }
+    /// Downloads the entries of a page.
+    pub(crate) async fn entries_of(&self, id: PartitionId, entry: &Entry) -> Result<Vec<Entry>, TierError> {
         entry.decode_page(&self.read(Part::index(id, entry)).await?).map_err(|why| self.corrupt(id, entry.name, why))
     }
 }

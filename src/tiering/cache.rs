@@ -81,13 +81,21 @@ impl<R: Runtime> Cache<R> {
         }
     }
 
-    /// Begins to download a part that a reader will probably need. Such parts leave half of the memory to those that are needed.
-    pub(crate) fn read_ahead(self: &Rc<Self>, part: Part) {
-        self.start(part, self.bytes_max / 2);
+    /// Begins to download a part that a reader will probably need, or keeps it. Such parts leave 25 % of the memory to those
+    /// that are needed. Returns false if there is no room.
+    pub(crate) fn read_ahead(self: &Rc<Self>, part: Part) -> bool {
+        self.start(part, self.bytes_max / 4 * 3);
+        let mut slots = self.slots.borrow_mut();
+        let Some(slot) = slots.get_mut(&part) else { return false };
+        if matches!(slot.result, Some(Ok(_))) {
+            slot.used = self.rt.now();
+        }
+        true
     }
 
-    pub(crate) fn contains(&self, part: Part) -> bool {
-        self.slots.borrow().contains_key(&part)
+    /// Returns a part if it is downloaded.
+    pub(crate) fn peek(&self, part: Part) -> Option<Bytes> {
+        self.slots.borrow().get(&part)?.result.as_ref()?.as_ref().ok().cloned()
     }
 
     /// Notes that a reader is done with a part.

@@ -4,8 +4,8 @@
 
 use crate::TierError;
 use crate::bucket::Bucket;
-use crate::manifest::{Manifest, Name};
-use crate::shard::{Led, Sweep, Tiers};
+use crate::manifest::{Manifest, Name, Walk};
+use crate::shard::{Led, Orphans, Sweep, Tiers};
 use coreline_io::Runtime;
 use coreline_pure::ids::PartitionId;
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -15,26 +15,46 @@ use std::time::Duration;
 const DELETIONS_AT_ONCE: usize = 8;
 /// The manifest of a deleted topic stays for this many intervals. Without it, an upload that arrives late is never cleaned up.
 const CLOSED_INTERVALS: i64 = 20;
+/// A search of all subfolders waits one more interval for this many writes of the manifest, up to [`INTERVALS_MAX`].
+const WRITES_PER_INTERVAL: u64 = 16_384;
+const INTERVALS_MAX: u64 = 120;
 
-/// Returns the objects and pages of a partition that neither this manifest nor any later one names.
-pub(crate) async fn orphans(bucket: &Bucket, id: PartitionId, manifest: &Manifest) -> Result<Vec<Name>, TierError> {
-    let listed = bucket.names(id).await?;
+/// What a subfolder holds.
+pub(crate) struct Survey {
+    /// The objects and pages that neither the manifest nor any later one names.
+    pub(crate) orphans: BTreeSet<Name>,
+    /// True if it has an object of the log. Later subfolders then have nothing that has expired.
+    has_records: bool,
+}
+
+/// Compares one subfolder with a manifest. It downloads only the pages that may name one of its objects.
+pub(crate) async fn survey(
+    bucket: &Bucket,
+    id: PartitionId,
+    manifest: &Manifest,
+    subfolder: u64,
+) -> Result<Survey, TierError> {
+    let listed = bucket.names(id, subfolder).await?;
     let mut orphans: BTreeSet<Name> = listed.into_iter().filter(|name| name.sequence < manifest.sequence).collect();
-    let lists = [(&manifest.entries, manifest.start), (&manifest.set_aside, i64::MIN)];
-    for (entries, start) in lists {
-        for entry in entries {
-            orphans.remove(&entry.name);
-            for object in bucket.objects_of(id, entry).await?.iter().filter(|object| object.end > start) {
-                orphans.remove(&object.name);
+    let mut has_records = false;
+    for (entries, start, is_log) in [(&manifest.entries, manifest.start, true), (&manifest.set_aside, i64::MIN, false)]
+    {
+        let mut walk = Walk::after(entries, start);
+        while let Some(entry) = walk.next_entry() {
+            has_records |= orphans.remove(&entry.name) && is_log && !entry.name.is_page;
+            let first = orphans.range(Name { base: entry.name.base, ..Name::default() }..).next();
+            if entry.name.is_page && first.is_some_and(|name| name.base < entry.end) {
+                walk.descend(bucket.entries_of(id, &entry).await?);
             }
         }
     }
-    Ok(orphans.into_iter().collect())
+    Ok(Survey { orphans, has_records })
 }
 
 impl<R: Runtime> Tiers<R> {
     /// Makes one round of cleanup.
     pub(crate) async fn clean_up(&self) {
+        self.forget_deleted_topics();
         for led in self.all_led() {
             if let Err(error) = self.sweep_if_due(&led).await {
                 tracing::debug!(partition = %led.id, "failed to delete orphaned objects; will retry: {error}");
@@ -47,21 +67,26 @@ impl<R: Runtime> Tiers<R> {
         }
     }
 
-    async fn delete_orphans(&self, id: PartitionId, manifest: &Manifest) -> Result<(), TierError> {
-        let deletions = orphans(&self.bucket, id, manifest).await?.into_iter();
-        let deletions = stream::iter(deletions).map(|name| self.bucket.store.delete(&self.bucket.key(id, name)));
-        Ok(deletions.buffer_unordered(DELETIONS_AT_ONCE).try_collect().await?)
+    async fn delete_orphans(&self, id: PartitionId, manifest: &Manifest, scope: Orphans) -> Result<(), TierError> {
+        for subfolder in self.bucket.subfolders(id).await? {
+            let Survey { orphans, has_records } = survey(&self.bucket, id, manifest, subfolder).await?;
+            let deletions = stream::iter(orphans).map(|name| self.bucket.store.delete(&self.bucket.key(id, name)));
+            deletions.buffer_unordered(DELETIONS_AT_ONCE).try_collect::<()>().await?;
+            if has_records && scope == Orphans::Expired {
+                break;
+            }
+        }
+        Ok(())
     }
 
     async fn sweep_if_due(&self, led: &Led) -> Result<(), TierError> {
         let now = self.rt.now();
-        let due = led.sweep.borrow().as_ref().filter(|sweep| sweep.due <= now).map(|sweep| sweep.manifest.clone());
-        if let Some(manifest) = due {
+        let due = led.sweep.borrow_mut().take_if(|sweep| sweep.due <= now);
+        if let Some(Sweep { manifest, scope, .. }) = due {
             // A page may be gone because another leader has moved on. The next sweep then uses a newer manifest.
-            led.sweep.take();
-            self.delete_orphans(led.id, &manifest).await.inspect_err(|_| led.has_orphans.set(true))?;
+            self.delete_orphans(led.id, &manifest, scope).await.inspect_err(|_| led.may_have(scope))?;
         }
-        if !led.has_orphans.get() || led.sweep.borrow().is_some() {
+        if led.orphans.get() == Orphans::None || led.sweep.borrow().is_some() {
             return Ok(());
         }
         // During an upload, the manifest is about to change.
@@ -69,12 +94,16 @@ impl<R: Runtime> Tiers<R> {
         let (Some(manifest), Some(leadership)) = (led.manifest.borrow().clone(), self.logs.leadership(led.id)) else {
             return Ok(());
         };
-        if led.version.borrow().is_some() && led.has_orphans.replace(false) {
-            // A sweep lists the whole folder, so those of a long log are rarer.
-            let pages = manifest.entries.iter().filter(|entry| entry.name.is_page).count() as u32;
+        if led.version.borrow().is_some() && led.orphans.get() != Orphans::None {
+            let scope = led.orphans.replace(Orphans::None);
+            // A search of all subfolders makes several requests for each, so those of a long log are rarer.
+            let writes =
+                manifest.entries.first().map_or(0, |first| manifest.sequence.saturating_sub(first.name.sequence));
+            let intervals =
+                if scope == Orphans::Anywhere { (writes / WRITES_PER_INTERVAL).min(INTERVALS_MAX) } else { 0 };
             let delay = Duration::from_millis(leadership.config.file_delete_delay_ms.unsigned_abs());
-            let due = self.rt.now().plus(delay.saturating_add(self.options.interval.saturating_mul(pages / 4)));
-            led.sweep.replace(Some(Sweep { due, manifest }));
+            let due = self.rt.now().plus(delay.saturating_add(self.options.interval.saturating_mul(intervals as u32)));
+            led.sweep.replace(Some(Sweep { due, manifest, scope }));
         }
         Ok(())
     }
@@ -114,10 +143,10 @@ impl<R: Runtime> Tiers<R> {
         let interval_ms = i64::try_from(self.options.interval.as_millis()).unwrap_or(i64::MAX);
         let is_settled = now_ms.saturating_sub(closed_ms) >= interval_ms.saturating_mul(CLOSED_INTERVALS);
         if !self.cleaned.borrow().contains(&id) {
-            self.delete_orphans(id, &manifest).await?;
+            self.delete_orphans(id, &manifest, Orphans::Anywhere).await?;
         }
         // A topic that exists may be tiered again at any time, and a deletion cannot be conditional. A topic id is never reused.
-        if is_settled && manifest.metadata_index <= index && !self.logs.exists(id) {
+        if is_settled && manifest.metadata_index <= index && !self.logs.exists(id.topic) {
             self.bucket.store.delete(&self.bucket.key(id, "manifest")).await?;
             self.cleaned.borrow_mut().remove(&id);
         } else if is_settled {

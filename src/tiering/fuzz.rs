@@ -30,7 +30,7 @@ pub fn fuzz_seeds() -> Vec<Vec<u8>> {
 pub(crate) fn decode_all(bytes: &[u8]) -> usize {
     let sealed = [bytes, &crc32c::crc32c(bytes).to_be_bytes()].concat();
     let name = Name { base: 0, sequence: 0, random: 0, is_page: true };
-    let entry = Entry { name, end: i64::MAX, bytes: 0, max_timestamp: 0, newest_ms: 0, index_at: 0, index_len: 0 };
+    let entry = Entry { name, level: 1, end: i64::MAX, ..Entry::default() };
     let block = Bytes::copy_from_slice(bytes);
     let results = [
         Manifest::decode(&sealed).is_ok(),

@@ -1,5 +1,9 @@
-//! The manifest of a partition: which objects hold which offsets. Older entries are moved to immutable pages, so that the
-//! manifest stays small.
+//! The manifest of a partition: which objects hold which offsets. Older entries are moved to immutable pages, and older pages
+//! to pages of pages, so that the manifest stays small however long the log is.
+//!
+//! ```text
+//! levels of the entries, with 3 in a page    2 1 1 0 0    and after the next upload    2 2
+//! ```
 
 use crate::encoding::{Fields, Malformed, put_list, seal, unseal};
 use bytes::{BufMut, Bytes};
@@ -8,11 +12,14 @@ use coreline_pure::log::leader_epochs::LeaderEpochs;
 use coreline_pure::log::retention::LocalFacts;
 use std::fmt;
 
-const MANIFEST: &[u8; 4] = b"CTM1";
+const MANIFEST: &[u8; 4] = b"CTM2";
 const PAGE: &[u8; 4] = b"CTP1";
 
+/// How many sequence numbers share a subfolder. This bounds the size of a listing.
+const SUBFOLDER_SEQUENCES: u64 = if cfg!(test) { 8 } else { 1024 };
+
 /// The name of an object or a page within its partition's folder.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Name {
     /// The first offset that it is for.
     pub(crate) base: i64,
@@ -25,14 +32,15 @@ pub(crate) struct Name {
 impl fmt::Display for Name {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let kind = if self.is_page { "page" } else { "data" };
-        write!(f, "{:020}-{}-{:016x}.{kind}", self.base, self.sequence, self.random)
+        let Self { base, sequence, random, .. } = self;
+        write!(f, "{}/{base:020}-{sequence}-{random:016x}.{kind}", sequence / SUBFOLDER_SEQUENCES)
     }
 }
 
 impl Name {
     /// Returns `None` for any name that this program would not have given.
     pub(crate) fn parse(text: &str) -> Option<Self> {
-        let (stem, kind) = text.split_once('.')?;
+        let (stem, kind) = text.split_once('/')?.1.split_once('.')?;
         let mut parts = stem.split('-');
         let (base, sequence) = (parts.next()?.parse().ok()?, parts.next()?.parse().ok()?);
         let random = u64::from_str_radix(parts.next()?, 16).ok()?;
@@ -40,11 +48,13 @@ impl Name {
     }
 }
 
-/// An object with records, or a page that lists such objects. It stands for the offsets `name.base..end`, although the object
+/// An object with records, or a page that lists other entries. It stands for the offsets `name.base..end`, although the object
 /// may hold more: its first batch may begin earlier, and an unclean election may have cut it short.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Entry {
     pub(crate) name: Name,
+    /// 0 for an object. The entries in a page are one level below it.
+    pub(crate) level: u8,
     pub(crate) end: i64,
     /// The size of its batches; 0 once it is cut short, so that retention never counts too much.
     pub(crate) bytes: u64,
@@ -62,7 +72,7 @@ impl Entry {
         out.put_i64(self.name.base);
         out.put_u64(self.name.sequence);
         out.put_u64(self.name.random);
-        out.put_u8(self.name.is_page.into());
+        out.put_u8(self.level);
         out.put_i64(self.end);
         out.put_u64(self.bytes);
         out.put_i64(self.max_timestamp);
@@ -72,9 +82,10 @@ impl Entry {
     }
 
     fn get(fields: &mut Fields<'_>) -> Result<Self, Malformed> {
-        let (base, sequence, random) = (fields.i64()?, fields.u64()?, fields.u64()?);
+        let (base, sequence, random, level) = (fields.i64()?, fields.u64()?, fields.u64()?, fields.u8()?);
         Ok(Self {
-            name: Name { base, sequence, random, is_page: fields.u8()? != 0 },
+            name: Name { base, sequence, random, is_page: level > 0 },
+            level,
             end: fields.i64()?,
             bytes: fields.u64()?,
             max_timestamp: fields.i64()?,
@@ -90,7 +101,7 @@ impl Entry {
         (self.name.base < end).then_some(left)
     }
 
-    /// Encodes a page of these objects, of which there is at least one. Returns its entry, too.
+    /// Encodes a page of these entries, of which there is at least one, and which have one level. Returns its entry, too.
     pub(crate) fn page_of(objects: &[Self], sequence: u64, random: u64) -> (Self, Bytes) {
         let page = seal(PAGE, |out| {
             out.put_u64(random);
@@ -99,6 +110,7 @@ impl Entry {
         let largest = |field: fn(&Self) -> i64| objects.iter().map(field).max().unwrap_or(-1);
         let entry = Self {
             name: Name { base: objects[0].name.base, sequence, random, is_page: true },
+            level: objects[0].level.saturating_add(1),
             end: largest(|object| object.end),
             bytes: objects.iter().map(|object| object.bytes).sum(),
             max_timestamp: largest(|object| object.max_timestamp),
@@ -109,18 +121,50 @@ impl Entry {
         (entry, page)
     }
 
-    /// Decodes the page of this entry, and returns the objects within the entry's offsets.
+    /// Decodes the page of this entry, and returns the entries within the entry's offsets.
     pub(crate) fn decode_page(&self, page: &[u8]) -> Result<Vec<Self>, Malformed> {
         let mut fields = unseal(PAGE, page)?;
         if fields.u64()? != self.name.random {
             return Err("it belongs to another object");
         }
-        Ok(fields.list(Self::get)?.into_iter().filter_map(|object| object.before(self.end)).collect())
+        let entries = fields.list(Self::get)?;
+        if entries.iter().any(|entry| entry.level >= self.level) {
+            return Err("it lists a page that is not below it");
+        }
+        Ok(entries.into_iter().filter_map(|entry| entry.before(self.end)).collect())
     }
 }
 
+/// Visits entries in the order of their offsets. The caller decides which pages to download and descend into.
+pub(crate) struct Walk<'a> {
+    top: std::slice::Iter<'a, Entry>,
+    /// In reverse order.
+    below: Vec<Entry>,
+    after: i64,
+}
+
+impl<'a> Walk<'a> {
+    /// Visits only the entries that end after `offset`.
+    pub(crate) fn after(entries: &'a [Entry], offset: i64) -> Self {
+        Self { top: entries.iter(), below: Vec::new(), after: offset }
+    }
+
+    /// Continues with the entries of the page that was visited last.
+    pub(crate) fn descend(&mut self, entries: Vec<Entry>) {
+        self.below.extend(entries.into_iter().rev().filter(|entry| entry.end > self.after));
+    }
+
+    pub(crate) fn next_entry(&mut self) -> Option<Entry> {
+        self.below.pop().or_else(|| self.top.find(|entry| entry.end > self.after).copied())
+    }
+}
+
+pub(crate) fn bytes_of(entries: &[Entry]) -> u64 {
+    entries.iter().fold(0, |sum, entry| sum.saturating_add(entry.bytes))
+}
+
 /// What the object store has of a partition. Invariant: `start ≤ end`; the entries are in order, do not overlap, and end after
-/// `start`; pages come before objects.
+/// `start`; their levels do not increase.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Manifest {
     /// Grows with each write.
@@ -129,6 +173,8 @@ pub struct Manifest {
     pub leader_epoch: LeaderEpoch,
     /// The newest index of the cluster metadata that a writer had.
     pub(crate) metadata_index: u64,
+    /// The [generation](coreline_pure::log::log_config::Tiering::generation) that the records were uploaded in.
+    pub generation: u32,
     /// When the records were given up, because the topic was deleted or is no longer tiered.
     pub closed_ms: Option<i64>,
     /// The topic's name, for tools.
@@ -137,11 +183,13 @@ pub struct Manifest {
     pub start: i64,
     /// The first offset that is not uploaded.
     pub end: i64,
-    /// The largest local log start offset that a leader has announced. No local log begins later.
+    /// The largest local log start offset that a leader has announced. No local log begins after both this and `end`.
     pub local_start: i64,
     /// The leader epochs of the uploaded records.
     pub epochs: LeaderEpochs,
     pub(crate) entries: Vec<Entry>,
+    /// The size of the objects in the first page that end before `start`.
+    pub(crate) expired_bytes: u64,
     /// Records that a leader lacked after an unclean election. They are not served, and stay until `retention.ms` is over.
     pub(crate) set_aside: Vec<Entry>,
 }
@@ -152,6 +200,8 @@ impl Manifest {
             out.put_u64(self.sequence);
             out.put_i32(self.leader_epoch.0);
             out.put_u64(self.metadata_index);
+            out.put_u32(self.generation);
+            out.put_u64(self.expired_bytes);
             out.put_i64(self.closed_ms.unwrap_or(-1));
             put_list(out, self.topic.as_bytes(), |byte, out| out.put_u8(*byte));
             [self.start, self.end, self.local_start].into_iter().for_each(|offset| out.put_i64(offset));
@@ -171,6 +221,8 @@ impl Manifest {
             sequence: fields.u64()?,
             leader_epoch: epoch(&mut fields)?,
             metadata_index: fields.u64()?,
+            generation: fields.u32()?,
+            expired_bytes: fields.u64()?,
             closed_ms: Some(fields.i64()?).filter(|time| *time >= 0),
             topic: String::from_utf8(fields.list(Fields::u8)?).map_err(|_| "its topic name is not UTF-8")?,
             start: fields.i64()?,
@@ -185,16 +237,16 @@ impl Manifest {
         Ok(manifest)
     }
 
-    /// Returns the size of the uploaded batches. Those of the oldest page count until all of it has expired.
+    /// Returns the size of the uploaded batches.
     #[must_use]
     pub fn bytes(&self) -> u64 {
-        self.entries.iter().fold(0, |sum, entry| sum.saturating_add(entry.bytes))
+        bytes_of(&self.entries).saturating_sub(self.expired_bytes)
     }
 
     /// Returns the size of the batches that were set aside.
     #[must_use]
     pub fn set_aside_bytes(&self) -> u64 {
-        self.set_aside.iter().fold(0, |sum, entry| sum.saturating_add(entry.bytes))
+        bytes_of(&self.set_aside)
     }
 
     /// Returns true if the object store has records of the log.
@@ -207,6 +259,9 @@ impl Manifest {
     pub(crate) fn begin_at(&mut self, start: i64) {
         self.start = self.start.max(start);
         self.end = self.end.max(self.start);
+        if self.entries.first().is_some_and(|first| first.end <= self.start) {
+            self.expired_bytes = 0;
+        }
         self.entries.retain(|entry| entry.end > self.start);
         self.epochs.truncate_from_start(Offset(self.start));
         self.epochs.truncate_from_end(Offset(self.end));
@@ -214,7 +269,7 @@ impl Manifest {
 
     /// Returns true if this manifest accounts for everything before a local log that begins at `local_start`.
     pub(crate) fn covers(&self, local_start: i64) -> bool {
-        local_start <= self.local_start.max(self.start)
+        local_start <= self.local_start.max(self.end)
     }
 
     /// Returns the first uploaded offset at which the log of a new leader has other records or none. It is never before the
@@ -239,17 +294,22 @@ impl Manifest {
 
     /// Adapts the manifest of earlier leaders to the log of a new one. Returns the offset from which records were set aside.
     pub(crate) fn adopt(&mut self, local: &LocalFacts) -> Option<i64> {
-        let at = self.divergence(local)?;
+        self.divergence(local).inspect(|at| self.cut_at(*at))
+    }
+
+    /// Sets aside the records from `at` on, which is not after `end`.
+    pub(crate) fn cut_at(&mut self, at: i64) {
+        // A follower may have begun at the end (KIP-1023).
+        (self.local_start, self.expired_bytes) = (self.local_start.max(self.end), 0);
         self.set_aside.extend(self.entries.iter().filter(|entry| entry.end > at));
         (self.start, self.end) = (self.start.min(at), at);
         self.entries =
             self.entries.iter().filter_map(|entry| entry.before(at)).filter(|e| e.end > self.start).collect();
         self.epochs.truncate_from_end(Offset(at));
-        Some(at)
     }
 
-    /// Lets the log begin where the local one does if that has moved unannounced, which it does only while the topic is not
-    /// tiered. The records before it were deleted then, and must not come back.
+    /// Lets the log begin where the local one does if that is after the uploaded records and was not announced. This replica
+    /// has then deleted records before the present generation began, and they must not come back.
     pub(crate) fn follow(&mut self, local: &LocalFacts) {
         if !self.covers(local.start) {
             self.set_aside.extend(self.entries.iter().filter(|entry| entry.end <= local.start));

@@ -1,20 +1,21 @@
 //! Gives each request to the object store a timeout, counts the requests, and paces them for quotas.
 
+use crate::bucket::topic_of;
+use crate::shard::Stats;
 use bytes::Bytes;
 use coreline_io::objects::{Condition, ObjectError, ObjectStore, Response, Version};
 use coreline_io::{Clock, Monotonic};
+use coreline_pure::ids::TopicId;
 use futures_util::future::{Either, select};
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
-/// The backends have shorter timeouts, but a hung network file system has none.
-const RESPONSE_WITHIN: Duration = Duration::from_secs(120);
-
 /// Counts one kind of request since startup.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Requests {
     /// Completed requests.
     pub count: u64,
@@ -35,31 +36,34 @@ pub(crate) async fn within<T>(clock: &impl Clock, time: Duration, future: impl F
 pub(crate) struct Metered<C> {
     pub(crate) clock: C,
     pub(crate) store: Rc<dyn ObjectStore>,
-    pub(crate) reads: Rc<Cell<Requests>>,
-    pub(crate) writes: Rc<Cell<Requests>>,
-    pub(crate) deletions: Rc<Cell<Requests>>,
+    timeout: Duration,
+    /// Only the requests are counted here.
+    pub(crate) topics: Rc<RefCell<BTreeMap<TopicId, Stats>>>,
 }
 
 impl<C: Clock + Clone + 'static> Metered<C> {
-    pub(crate) fn new(clock: C, store: Rc<dyn ObjectStore>) -> Self {
-        Self { clock, store, reads: Rc::default(), writes: Rc::default(), deletions: Rc::default() }
+    pub(crate) fn new(clock: C, store: Rc<dyn ObjectStore>, timeout: Duration) -> Self {
+        Self { clock, store, timeout, topics: Rc::default() }
     }
 
     fn watch<T: 'static>(
         &self,
-        counter: &Rc<Cell<Requests>>,
+        key: &str,
+        kind: fn(&mut Stats) -> &mut Requests,
         response: Response<T>,
         size: impl FnOnce(&T) -> usize + 'static,
     ) -> Response<T> {
-        let (clock, counter) = (self.clock.clone(), Rc::clone(counter));
+        let (clock, topics, topic) = (self.clock.clone(), Rc::clone(&self.topics), topic_of(key));
+        let timeout = self.timeout;
         Box::pin(async move {
-            let late = || Err(ObjectError::Unavailable(format!("no response within {} s", RESPONSE_WITHIN.as_secs())));
-            let result = within(&clock, RESPONSE_WITHIN, response).await.unwrap_or_else(late);
-            let mut counted = counter.get();
+            let late = || Err(ObjectError::Unavailable(format!("no response within {} s", timeout.as_secs())));
+            let result = within(&clock, timeout, response).await.unwrap_or_else(late);
+            let Some(topic) = topic else { return result };
+            let mut topics = topics.borrow_mut();
+            let counted = kind(topics.entry(topic).or_default());
             counted.count += 1;
             counted.errors += u64::from(result.as_ref().is_err_and(|error| *error != ObjectError::Conflict));
             counted.bytes += result.as_ref().map_or(0, size) as u64;
-            counter.set(counted);
             result
         })
     }
@@ -67,20 +71,25 @@ impl<C: Clock + Clone + 'static> Metered<C> {
 
 impl<C: Clock + Clone + 'static> ObjectStore for Metered<C> {
     fn get(&self, key: &str, range: Option<Range<u64>>) -> Response<Option<(Bytes, Version)>> {
-        self.watch(&self.reads, self.store.get(key, range), |found| found.as_ref().map_or(0, |(bytes, _)| bytes.len()))
+        self.watch(
+            key,
+            |stats| &mut stats.reads,
+            self.store.get(key, range),
+            |found| found.as_ref().map_or(0, |(bytes, _)| bytes.len()),
+        )
     }
 
     fn put(&self, key: &str, parts: Vec<Bytes>, condition: Condition) -> Response<Version> {
         let size = parts.iter().map(Bytes::len).sum();
-        self.watch(&self.writes, self.store.put(key, parts, condition), move |_| size)
+        self.watch(key, |stats| &mut stats.writes, self.store.put(key, parts, condition), move |_| size)
     }
 
     fn list(&self, folder: &str) -> Response<Vec<String>> {
-        self.watch(&self.reads, self.store.list(folder), |_| 0)
+        self.watch(folder, |stats| &mut stats.reads, self.store.list(folder), |_| 0)
     }
 
     fn delete(&self, key: &str) -> Response<()> {
-        self.watch(&self.deletions, self.store.delete(key), |()| 0)
+        self.watch(key, |stats| &mut stats.deletions, self.store.delete(key), |()| 0)
     }
 }
 

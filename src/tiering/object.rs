@@ -95,7 +95,7 @@ impl ObjectBuilder {
         let newest_ms = if max_timestamp < 0 { now_ms } else { max_timestamp };
         let (bytes, index_at, index_len) = (self.record_bytes, self.len, index.len() as u32);
         self.parts.push(index);
-        Some((Entry { name, end, bytes, max_timestamp, newest_ms, index_at, index_len }, self.parts))
+        Some((Entry { name, level: 0, end, bytes, max_timestamp, newest_ms, index_at, index_len }, self.parts))
     }
 }
 

@@ -6,12 +6,13 @@ use crate::cache::Cache;
 use crate::manifest::Manifest;
 use crate::metered::{Metered, Pace, Requests};
 use crate::object::Batches;
+use crate::reader::Readers;
 use bytes::Bytes;
 use coreline_io::objects::{ObjectError, ObjectStore, Version};
 use coreline_io::sync::{Notify, Semaphore};
 use coreline_io::{Monotonic, Runtime, TaskGroup};
 use coreline_pure::config::tiering::{OBJECT_BYTES, UPLOADS_MAX};
-use coreline_pure::ids::{LeaderEpoch, PartitionId};
+use coreline_pure::ids::{LeaderEpoch, PartitionId, TopicId};
 use coreline_pure::log::log_config::LogConfig;
 use coreline_pure::log::retention::{LocalFacts, Policy};
 use futures_util::future::LocalBoxFuture;
@@ -27,6 +28,8 @@ pub(crate) const RETRY_AFTER: Duration = Duration::from_millis(500);
 const BACKOFF_MAX: Duration = Duration::from_secs(30);
 /// How many manifests a shard claims for readers at the same time.
 const CLAIMS_MAX: usize = 32;
+/// How many partitions are added to the metrics without a pause.
+const STATS_STEP: usize = 32;
 
 /// What a shard knows of a tiered partition that it leads.
 #[derive(Clone, Debug)]
@@ -41,6 +44,26 @@ pub struct Leadership {
     pub config: Arc<LogConfig>,
 }
 
+/// A leader epoch and a [generation](coreline_pure::log::log_config::Tiering::generation). When either changes, the manifest in
+/// memory is outdated.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Term {
+    pub(crate) epoch: LeaderEpoch,
+    pub(crate) generation: u32,
+}
+
+impl Term {
+    fn new(epoch: LeaderEpoch, config: &LogConfig) -> Self {
+        Self { epoch, generation: config.tiering.map_or(0, |tiering| tiering.generation) }
+    }
+}
+
+impl Leadership {
+    pub(crate) fn term(&self) -> Term {
+        Term::new(self.epoch, &self.config)
+    }
+}
+
 /// The local logs of a shard, and the cluster metadata.
 pub trait LocalLogs {
     /// Returns the tiered partitions that this shard leads.
@@ -49,8 +72,8 @@ pub trait LocalLogs {
     fn leadership(&self, id: PartitionId) -> Option<Leadership>;
     /// Returns the index of the metadata if, as of that index, the partition does not exist or is not tiered.
     fn untiered_at(&self, id: PartitionId) -> Option<u64>;
-    /// Returns true if the partition's topic exists.
-    fn exists(&self, id: PartitionId) -> bool;
+    /// Returns true if a topic exists.
+    fn exists(&self, topic: TopicId) -> bool;
     /// Returns true if this shard should clean up after deleted topics. It is safe if several do.
     fn cleans_up(&self) -> bool;
     /// Describes a log, and what `policy` would delete of it.
@@ -84,6 +107,8 @@ pub struct Options {
     pub has_tiered_topics: bool,
     /// The interval between passes.
     pub interval: Duration,
+    /// The timeout of a request. The backends have shorter ones, but a hung network file system has none.
+    pub timeout: Duration,
     /// The memory for downloads.
     pub cache_bytes: usize,
     /// The quota for uploads.
@@ -94,7 +119,7 @@ pub struct Options {
     pub block_bytes: usize,
     /// The size at which an object is complete.
     pub object_bytes: usize,
-    /// The number of objects in a page.
+    /// The number of entries in a page.
     pub page_entries: usize,
 }
 
@@ -103,6 +128,7 @@ impl Default for Options {
         Self {
             has_tiered_topics: false,
             interval: Duration::from_secs(30),
+            timeout: Duration::from_secs(120),
             cache_bytes: 64 << 20,
             copy_bytes_per_second: u64::MAX,
             fetch_bytes_per_second: u64::MAX,
@@ -113,8 +139,8 @@ impl Default for Options {
     }
 }
 
-/// The metrics of one shard.
-#[derive(Clone, Copy, Debug, Default)]
+/// The metrics of one topic on one shard.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Stats {
     /// Reads and listings.
     pub reads: Requests,
@@ -124,40 +150,64 @@ pub struct Stats {
     pub deletions: Requests,
     /// The size of the closed segments that are not completely uploaded.
     pub lag_bytes: u64,
+    /// Their number.
+    pub lag_segments: u64,
     /// The size of the uploaded batches.
     pub remote_bytes: u64,
     /// The partitions whose last pass failed.
     pub failing: u64,
 }
 
+/// Where the store may have objects that no manifest names.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Orphans {
+    None,
+    /// Before the log start.
+    Expired,
+    Anywhere,
+}
+
 /// A search for orphans that is planned.
 #[derive(Debug)]
 pub(crate) struct Sweep {
     pub(crate) due: Monotonic,
+    pub(crate) scope: Orphans,
     /// What this manifest does not name is deleted. Readers may use older ones until `due`.
     pub(crate) manifest: Rc<Manifest>,
 }
 
-/// One leader epoch of a partition.
+/// One term of a partition.
 #[derive(Debug)]
 pub(crate) struct Led {
     pub(crate) id: PartitionId,
-    pub(crate) epoch: LeaderEpoch,
+    pub(crate) term: Term,
     /// Held while the manifest or the local log start changes.
     pub(crate) lock: Rc<Semaphore>,
     /// The last manifest that this leader is known to have written.
     pub(crate) manifest: RefCell<Option<Rc<Manifest>>>,
     /// The version of `manifest`; `None` if the store may have another one.
     pub(crate) version: RefCell<Option<Version>>,
-    /// True if the store may have objects that no manifest names, and that `sweep` would not delete.
-    pub(crate) has_orphans: Cell<bool>,
+    /// Those that `sweep` would not delete.
+    pub(crate) orphans: Cell<Orphans>,
     pub(crate) sweep: RefCell<Option<Sweep>>,
-    /// The last index and the last page that were used. With them, a reader advances however small the cache is.
-    pub(crate) last_indexes: RefCell<[Option<(Part, Bytes)>; 2]>,
-    pub(crate) lag_bytes: Cell<u64>,
+    /// The last index or page that was used on each level. With them, a reader advances however small the cache is.
+    pub(crate) last_indexes: RefCell<[Option<(Part, Bytes)>; 4]>,
+    pub(crate) readers: RefCell<Readers>,
+    /// The number and size of the closed segments that are not completely uploaded.
+    pub(crate) lag: Cell<(u64, u64)>,
     pub(crate) failure: RefCell<Option<TierError>>,
     is_claiming: Cell<bool>,
     pub(crate) claimed: Notify,
+}
+
+impl Led {
+    fn manifest_for(&self, local_start: i64) -> Option<Rc<Manifest>> {
+        self.manifest.borrow().clone().filter(|manifest| manifest.covers(local_start))
+    }
+
+    pub(crate) fn may_have(&self, orphans: Orphans) {
+        self.orphans.set(self.orphans.get().max(orphans));
+    }
 }
 
 /// Tiered storage on one shard. It lives as long as the shard.
@@ -195,7 +245,7 @@ impl<R: Runtime> Tiers<R> {
         logs: Rc<dyn LocalLogs>,
         options: Options,
     ) -> Rc<Self> {
-        let metered = Rc::new(Metered::new(rt.clone(), store));
+        let metered = Rc::new(Metered::new(rt.clone(), store, options.timeout));
         let bucket = Bucket::new(metered.clone(), cluster_id);
         let for_indexes = options.cache_bytes / 8;
         let for_blocks = options.cache_bytes - for_indexes;
@@ -250,7 +300,7 @@ impl<R: Runtime> Tiers<R> {
 
     /// Works on each partition once. Returns true if some have more to upload.
     pub(crate) async fn pass(&self) -> bool {
-        self.led.borrow_mut().retain(|id, led| self.logs.leadership(*id).is_some_and(|now| now.epoch == led.epoch));
+        self.led.borrow_mut().retain(|id, led| self.logs.leadership(*id).is_some_and(|now| now.term() == led.term));
         let work = async |id| {
             self.rt.yield_if_due().await;
             let Ok(led) = self.led(id) else { return false };
@@ -286,23 +336,24 @@ impl<R: Runtime> Tiers<R> {
         }
     }
 
-    /// Returns the state of a partition in its current leader epoch.
+    /// Returns the state of a partition in its current term.
     pub(crate) fn led(&self, id: PartitionId) -> Result<Rc<Led>, TierError> {
-        let epoch = self.logs.leadership(id).ok_or(TierError::NotLeader)?.epoch;
+        let term = self.logs.leadership(id).ok_or(TierError::NotLeader)?.term();
         let mut all = self.led.borrow_mut();
-        if let Some(known) = all.get(&id).filter(|known| known.epoch == epoch) {
+        if let Some(known) = all.get(&id).filter(|known| known.term == term) {
             return Ok(Rc::clone(known));
         }
         let led = Rc::new(Led {
             id,
-            epoch,
+            term,
             lock: Semaphore::new(1),
             manifest: RefCell::default(),
             version: RefCell::default(),
-            has_orphans: Cell::new(false),
+            orphans: Cell::new(Orphans::None),
             sweep: RefCell::default(),
             last_indexes: RefCell::default(),
-            lag_bytes: Cell::new(0),
+            readers: RefCell::default(),
+            lag: Cell::default(),
             failure: RefCell::default(),
             is_claiming: Cell::new(false),
             claimed: Notify::default(),
@@ -315,12 +366,16 @@ impl<R: Runtime> Tiers<R> {
         self.led.borrow().values().cloned().collect()
     }
 
-    /// Returns the manifest of a partition that leads in `epoch` and whose local log begins at `local_start`, if it is in memory.
+    /// Returns the manifest of a partition that leads in `epoch` with these settings, and whose local log begins at
+    /// `local_start`, if it is in memory.
     #[must_use]
-    pub fn known_manifest(&self, id: PartitionId, epoch: LeaderEpoch, local_start: i64) -> Option<Rc<Manifest>> {
-        let all = self.led.borrow();
-        let manifest = all.get(&id).filter(|led| led.epoch == epoch)?.manifest.borrow().clone();
-        manifest.filter(|manifest| manifest.covers(local_start))
+    pub fn known_manifest(
+        &self,
+        id: PartitionId,
+        (epoch, config): (LeaderEpoch, &LogConfig),
+        local_start: i64,
+    ) -> Option<Rc<Manifest>> {
+        self.led.borrow().get(&id).filter(|led| led.term == Term::new(epoch, config))?.manifest_for(local_start)
     }
 
     /// As [`Self::known_manifest`], but claims it if necessary. That continues if the future is dropped.
@@ -330,7 +385,7 @@ impl<R: Runtime> Tiers<R> {
     pub async fn manifest(self: &Rc<Self>, id: PartitionId, local_start: i64) -> Result<Rc<Manifest>, TierError> {
         loop {
             let led = self.led(id)?;
-            if let Some(manifest) = self.known_manifest(id, led.epoch, local_start) {
+            if let Some(manifest) = led.manifest_for(local_start) {
                 return Ok(manifest);
             }
             let claimed = led.claimed.notified();
@@ -360,17 +415,34 @@ impl<R: Runtime> Tiers<R> {
         }));
     }
 
-    /// Returns the metrics.
+    /// Returns the object store, with timeouts.
     #[must_use]
-    pub fn stats(&self) -> Stats {
-        let Metered { reads, writes, deletions, .. } = &*self.metered;
-        let mut stats =
-            Stats { reads: reads.get(), writes: writes.get(), deletions: deletions.get(), ..Stats::default() };
-        for led in self.led.borrow().values() {
-            stats.lag_bytes += led.lag_bytes.get();
-            stats.remote_bytes += led.manifest.borrow().as_ref().map_or(0, |manifest| manifest.bytes());
-            stats.failing += u64::from(led.failure.borrow().is_some());
+    pub fn store(&self) -> Rc<dyn ObjectStore> {
+        Rc::clone(&self.bucket.store)
+    }
+
+    /// Waits until the quota for uploads allows another `bytes`.
+    pub async fn admit_upload(&self, bytes: u64) {
+        self.copy_pace.admit(&self.rt, bytes).await;
+    }
+
+    pub(crate) fn forget_deleted_topics(&self) {
+        self.metered.topics.borrow_mut().retain(|topic, _| self.logs.exists(*topic));
+    }
+
+    /// Returns the metrics of each topic.
+    pub async fn stats(&self, pause: &impl AsyncFn()) -> BTreeMap<TopicId, Stats> {
+        let mut topics = self.metered.topics.borrow().clone();
+        for step in self.all_led().chunks(STATS_STEP) {
+            for led in step {
+                let (stats, (segments, bytes)) = (topics.entry(led.id.topic).or_default(), led.lag.get());
+                stats.lag_segments += segments;
+                stats.lag_bytes += bytes;
+                stats.remote_bytes += led.manifest.borrow().as_ref().map_or(0, |manifest| manifest.bytes());
+                stats.failing += u64::from(led.failure.borrow().is_some());
+            }
+            pause().await;
         }
-        stats
+        topics
     }
 }

@@ -2,8 +2,8 @@
 
 use crate::TierError;
 use crate::bucket::{Bucket, Part};
-use crate::cleanup::orphans;
-use crate::manifest::{Entry, Manifest};
+use crate::cleanup::survey;
+use crate::manifest::{Entry, Manifest, Walk};
 use crate::object::{decode_index, select};
 use coreline_pure::ids::PartitionId;
 use coreline_pure::log::batch;
@@ -34,21 +34,24 @@ pub async fn verify(bucket: &Bucket, id: PartitionId, manifest: &Manifest) -> Re
         }
         other => Err(other),
     };
-    for entry in &manifest.entries {
-        let objects = bucket.objects_of(id, entry).await.or_else(|error| note(entry, error).map(|()| Vec::new()))?;
-        for object in objects.iter().filter(|object| object.end > manifest.start) {
-            match verify_object(bucket, id, object).await {
-                Ok(bytes) => (verified.objects, verified.bytes) = (verified.objects + 1, verified.bytes + bytes),
-                Err(error) => note(object, error)?,
-            }
-        }
+    let mut walk = Walk::after(&manifest.entries, manifest.start);
+    while let Some(entry) = walk.next_entry() {
+        let checked = if entry.name.is_page {
+            bucket.entries_of(id, &entry).await.map(|entries| walk.descend(entries))
+        } else {
+            let count = |bytes| (verified.objects, verified.bytes) = (verified.objects + 1, verified.bytes + bytes);
+            verify_object(bucket, id, &entry).await.map(count)
+        };
+        checked.or_else(|error| note(&entry, error))?;
     }
     let Some((now, _)) = bucket.manifest(id).await?.filter(|(now, _)| now.closed_ms.is_none()) else {
         return Ok(verified);
     };
     verified.problems = problems.into_iter().filter(|(end, _)| *end > now.start).map(|(_, problem)| problem).collect();
     if verified.problems.is_empty() {
-        verified.orphans = orphans(bucket, id, &now).await?.len() as u64;
+        for subfolder in bucket.subfolders(id).await? {
+            verified.orphans += survey(bucket, id, &now, subfolder).await?.orphans.len() as u64;
+        }
     }
     Ok(verified)
 }

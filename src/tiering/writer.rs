@@ -4,13 +4,14 @@
 //! again, after which a write that is still under way cannot succeed.
 
 use crate::TierError;
-use crate::manifest::{Entry, Manifest, Name};
+use crate::manifest::{Entry, Manifest, Name, Walk, bytes_of};
 use crate::object::ObjectBuilder;
-use crate::shard::{Leadership, Led, Tiers};
+use crate::shard::{Leadership, Led, Orphans, Tiers};
 use coreline_io::Runtime;
 use coreline_io::objects::{Condition, Version};
 use coreline_pure::ids::{Offset, PartitionId};
 use coreline_pure::log::retention::{LocalFacts, Policy};
+use std::rc::Rc;
 
 /// How many objects of one partition are uploaded before the others get their turn.
 const OBJECTS_IN_A_TURN: usize = 8;
@@ -37,34 +38,63 @@ fn copies(leadership: &Leadership) -> bool {
     leadership.config.tiering.is_some_and(|tiering| tiering.copies)
 }
 
-/// Returns the offset up to which records are uploaded: the closed segments, and the active one once it is due for deletion.
-fn upload_limit(local: &LocalFacts) -> i64 {
-    local.segments.last().map_or(local.start, |(base, _)| *base).max(local.due).min(local.last_stable)
+/// Returns a policy that would delete just the segments that `remote.copy.lag.*` no longer delays; `None` if it delays none.
+fn lag_policy(leadership: &Leadership) -> Option<Policy> {
+    let tiering = leadership.config.tiering?;
+    let (retention_ms, retention_bytes) = (tiering.copy_lag_ms, tiering.copy_lag_bytes);
+    let delays = retention_ms != 0 && retention_bytes != 0 && retention_ms.max(retention_bytes) > 0;
+    delays.then_some(Policy { deletes: true, retention_ms, retention_bytes })
 }
 
-/// Returns the size of the closed segments that end after `offset`.
-fn lag_bytes(local: &LocalFacts, offset: i64) -> u64 {
-    local.segments.windows(2).filter(|pair| pair[1].0 > offset).map(|pair| pair[0].1).sum()
+/// Returns the number and size of the closed segments that end after `offset`.
+fn lag(local: &LocalFacts, offset: i64) -> (u64, u64) {
+    let waiting = local.segments.windows(2).filter(|pair| pair[1].0 > offset);
+    waiting.fold((0, 0), |(segments, bytes), pair| (segments + 1, bytes + pair[0].1))
 }
 
 impl<R: Runtime> Tiers<R> {
     fn leadership(&self, led: &Led) -> Result<Leadership, TierError> {
-        self.logs.leadership(led.id).filter(|now| now.epoch == led.epoch).ok_or(TierError::NotLeader)
+        self.logs.leadership(led.id).filter(|now| now.term() == led.term).ok_or(TierError::NotLeader)
     }
 
     async fn local(&self, led: &Led) -> Result<LocalFacts, TierError> {
-        self.logs.facts(led.id, led.epoch, local_policy(&self.leadership(led)?)).await
+        self.logs.facts(led.id, led.term.epoch, local_policy(&self.leadership(led)?)).await
+    }
+
+    /// Returns the offset up to which records are due for upload: closed segments unless they are delayed, and all that is due
+    /// for local deletion.
+    async fn upload_limit(&self, led: &Led, local: &LocalFacts) -> Result<i64, TierError> {
+        let mut closed = local.segments.last().map_or(local.start, |(base, _)| *base);
+        if let Some(policy) = lag_policy(&self.leadership(led)?) {
+            closed = closed.min(self.logs.facts(led.id, led.term.epoch, policy).await?.due);
+        }
+        Ok(closed.max(local.due))
+    }
+
+    /// Uploads a few objects. Returns true if there may be more.
+    async fn upload_some(&self, led: &Led, wanted: i64) -> Result<bool, TierError> {
+        for _ in 0..OBJECTS_IN_A_TURN {
+            if !self.upload_next(led, wanted).await? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Uploads a few objects of what is due or before `offset`, even from the active segment, and returns the manifest. Nothing
+    /// is uploaded from the last stable offset on, or with `remote.log.copy.disable`.
+    ///
+    /// # Errors
+    /// This shard does not lead the partition, or a request has failed.
+    pub async fn upload_to(&self, id: PartitionId, offset: i64) -> Result<Rc<Manifest>, TierError> {
+        let led = self.led(id)?;
+        self.upload_some(&led, offset).await?;
+        led.manifest.borrow().clone().ok_or(TierError::NotLeader)
     }
 
     /// Does what is due for a partition. Returns true if it has more to upload.
     pub(crate) async fn work_on(&self, led: &Led) -> Result<bool, TierError> {
-        let mut uploaded = Ok(true);
-        for _ in 0..OBJECTS_IN_A_TURN {
-            uploaded = self.upload_next(led).await;
-            if uploaded != Ok(true) {
-                break;
-            }
-        }
+        let uploaded = self.upload_some(led, 0).await;
         // Retention must also work if an upload cannot: the bucket may be full, or a local batch corrupt.
         if led.version.borrow().is_some() {
             self.apply_retention(led).await?;
@@ -87,10 +117,10 @@ impl<R: Runtime> Tiers<R> {
             return Ok(((*manifest).clone(), local));
         }
         led.version.take();
-        led.lag_bytes.set(lag_bytes(&local, led.manifest.borrow().as_ref().map_or(0, |manifest| manifest.end)));
+        led.lag.set(lag(&local, led.manifest.borrow().as_ref().map_or(0, |manifest| manifest.end)));
         self.check().await?;
         let (stored, version) = self.bucket.manifest(led.id).await?.unzip();
-        if stored.is_none() && !self.bucket.names(led.id).await?.is_empty() {
+        if stored.is_none() && self.bucket.has_objects(led.id).await? {
             // A new manifest would make orphans of them all.
             let key = self.bucket.key(led.id, "manifest");
             return Err(TierError::Corrupt(format!(
@@ -101,16 +131,22 @@ impl<R: Runtime> Tiers<R> {
         let local = self.local(led).await?;
         let leadership = self.leadership(led)?;
         let mut next = match stored {
-            Some(stored) if stored.leader_epoch > led.epoch => return Err(TierError::NotLeader),
-            Some(stored) if stored.closed_ms.is_none() => stored,
-            // The topic is no longer tiered, and this broker does not know that yet.
-            Some(closed) if closed.metadata_index > leadership.metadata_index => return Err(TierError::NotLeader),
+            Some(stored) if stored.leader_epoch > led.term.epoch => return Err(TierError::NotLeader),
+            // Tiered storage was disabled, and this broker does not know that yet.
+            Some(stored)
+                if (stored.closed_ms.is_some() || stored.generation > led.term.generation)
+                    && stored.metadata_index > leadership.metadata_index =>
+            {
+                return Err(TierError::NotLeader);
+            }
+            // Its generation is a later one only if the metadata were recovered from an older state.
+            Some(stored) if stored.closed_ms.is_none() && stored.generation >= led.term.generation => stored,
             other => {
-                let (sequence, start) = (other.map_or(0, |closed| closed.sequence), local.start);
-                Manifest { sequence, leader_epoch: led.epoch, start, end: start, ..Manifest::default() }
+                let (sequence, start) = (other.map_or(0, |given_up| given_up.sequence), local.start);
+                Manifest { sequence, leader_epoch: led.term.epoch, start, end: start, ..Manifest::default() }
             }
         };
-        if next.leader_epoch < led.epoch
+        if next.leader_epoch < led.term.epoch
             && let Some(offset) = next.adopt(&local)
         {
             tracing::warn!(
@@ -121,8 +157,9 @@ impl<R: Runtime> Tiers<R> {
             );
         }
         next.follow(&local);
-        (next.leader_epoch, next.topic) = (led.epoch, leadership.topic.to_string());
-        led.has_orphans.set(true);
+        (next.leader_epoch, next.generation) = (led.term.epoch, led.term.generation);
+        next.topic = leadership.topic.to_string();
+        led.may_have(Orphans::Anywhere);
         self.commit(led, &mut next, version).await?;
         Ok((next, local))
     }
@@ -144,20 +181,20 @@ impl<R: Runtime> Tiers<R> {
         self.commit(led, next, Some(before)).await
     }
 
-    /// Uploads one object. Returns false if there is nothing to upload.
-    pub(crate) async fn upload_next(&self, led: &Led) -> Result<bool, TierError> {
+    /// Uploads one object of what is due or before the offset `wanted`. Returns false if there is nothing to upload.
+    pub(crate) async fn upload_next(&self, led: &Led, wanted: i64) -> Result<bool, TierError> {
         let lock = led.lock.acquire(1).await;
         let (mut next, local) = self.current(led).await?;
-        let (base, limit) = (next.end, upload_limit(&local));
+        let (base, limit) = (next.end, self.upload_limit(led, &local).await?.max(wanted).min(local.last_stable));
         let copies = copies(&self.leadership(led)?);
-        led.lag_bytes.set(if copies { lag_bytes(&local, base) } else { 0 });
+        led.lag.set(if copies { lag(&local, base) } else { (0, 0) });
         let (mut object, mut offset) = (ObjectBuilder::default(), base);
         while copies
             && offset < limit
             && object.len < self.options.object_bytes as u64
             && object.blocks.len() < BLOCKS_MAX
         {
-            let read = self.logs.read(led.id, led.epoch, offset, self.options.block_bytes).await?;
+            let read = self.logs.read(led.id, led.term.epoch, offset, self.options.block_bytes).await?;
             match object.add(&read, limit).map_err(TierError::Local)? {
                 Some(end) => offset = end,
                 None => break,
@@ -170,18 +207,21 @@ impl<R: Runtime> Tiers<R> {
         }
         let Some((entry, parts)) = object.finish(name, self.rt.wall_ms()) else { return Ok(false) };
         // Until the manifest names it, the object is an orphan.
-        let had_orphans = led.has_orphans.replace(true);
+        let orphans = led.orphans.replace(Orphans::Anywhere);
         self.bucket.store.put(&self.bucket.key(led.id, name), parts, Condition::Unique).await?;
         next.entries.push(entry);
         next.end = entry.end;
-        let pages = next.entries.partition_point(|entry| entry.name.is_page);
-        if next.entries.len() - pages >= self.options.page_entries {
-            let (page, bytes) = Entry::page_of(&next.entries.split_off(pages), next.sequence, self.rt.next_u64());
+        for level in 0..u8::MAX {
+            let higher = next.entries.partition_point(|entry| entry.level > level);
+            if next.entries.len() - higher < self.options.page_entries {
+                break;
+            }
+            let (page, bytes) = Entry::page_of(&next.entries.split_off(higher), next.sequence, self.rt.next_u64());
             self.bucket.store.put(&self.bucket.key(led.id, page.name), vec![bytes], Condition::Unique).await?;
             next.entries.push(page);
         }
         self.update(led, &mut next).await?;
-        led.has_orphans.set(had_orphans);
+        led.orphans.set(orphans);
         drop(lock);
         self.copy_pace.admit(&self.rt, entry.bytes).await;
         Ok(true)
@@ -197,22 +237,38 @@ impl<R: Runtime> Tiers<R> {
         // A segment that is partly uploaded is left out: no byte may count twice.
         let only_local: u64 =
             local.segments.iter().filter(|(base, _)| *base >= manifest.end).map(|(_, size)| size).sum();
-        let mut later = manifest.bytes() + only_local.saturating_sub(local.waiting_bytes);
-        for entry in &manifest.entries {
-            later -= entry.bytes;
-            let objects = self.objects_of(led.id, entry).await?;
-            let mut left = later + objects.iter().map(|object| object.bytes).sum::<u64>();
-            for object in objects {
-                left -= object.bytes;
-                let is_old = config.retention_ms >= 0 && now_ms.saturating_sub(object.newest_ms) > config.retention_ms;
-                let is_surplus = u64::try_from(config.retention_bytes).is_ok_and(|limit| left >= limit);
-                if object.end > start && !is_old && !is_surplus {
-                    return Ok(start);
-                }
-                start = start.max(object.end);
+        let mut left = bytes_of(&manifest.entries) + only_local.saturating_sub(local.waiting_bytes);
+        let mut walk = Walk::after(&manifest.entries, i64::MIN);
+        while let Some(entry) = walk.next_entry() {
+            left -= entry.bytes;
+            if entry.end <= start {
+                continue;
             }
+            if entry.name.is_page {
+                let entries = self.entries_of(led.id, &entry).await?;
+                left += bytes_of(&entries);
+                walk.descend(entries);
+                continue;
+            }
+            let is_old = config.retention_ms >= 0 && now_ms.saturating_sub(entry.newest_ms) > config.retention_ms;
+            let is_surplus = u64::try_from(config.retention_bytes).is_ok_and(|limit| left >= limit);
+            if !is_old && !is_surplus {
+                break;
+            }
+            start = entry.end;
         }
         Ok(start)
+    }
+
+    /// Returns the size of the objects that a manifest's first page still lists, although they are before the log start.
+    async fn expired_bytes(&self, id: PartitionId, manifest: &Manifest) -> Result<u64, TierError> {
+        let (mut first, mut bytes) = (manifest.entries.first().copied(), 0);
+        while let Some(page) = first.filter(|e| e.name.is_page && e.name.base < manifest.start && e.bytes > 0) {
+            let entries = self.entries_of(id, &page).await?;
+            let (expired, kept) = entries.split_at(entries.partition_point(|entry| entry.end <= manifest.start));
+            (first, bytes) = (kept.first().copied(), bytes + bytes_of(expired));
+        }
+        Ok(bytes)
     }
 
     async fn apply_retention(&self, led: &Led) -> Result<(), TierError> {
@@ -220,12 +276,13 @@ impl<R: Runtime> Tiers<R> {
         let (manifest, _) = self.current(led).await?;
         // The settings must be those that `local` was made with, since they decide whether it may delete what is not uploaded.
         let leadership = self.leadership(led)?;
-        let local = self.logs.facts(led.id, led.epoch, local_policy(&leadership)).await?;
+        let local = self.logs.facts(led.id, led.term.epoch, local_policy(&leadership)).await?;
         let mut next = manifest.clone();
         next.begin_at(self.retained_start(led, &manifest, &local).await?);
         if !copies(&leadership) && !next.has_records() {
             next.begin_at(local.due);
         }
+        next.expired_bytes = self.expired_bytes(led.id, &next).await?;
         let (config, now_ms) = (&leadership.config, self.rt.wall_ms());
         if config.deletes && config.retention_ms >= 0 {
             next.set_aside.retain(|entry| now_ms.saturating_sub(entry.newest_ms) <= config.retention_ms);
@@ -234,14 +291,18 @@ impl<R: Runtime> Tiers<R> {
         let uploaded = boundaries.filter(|offset| *offset <= local.due.min(next.end)).max();
         let local_start = uploaded.unwrap_or(0).max(next.start.min(local.high_watermark));
         if next != manifest || local_start > local.start {
-            led.has_orphans
-                .set(led.has_orphans.get() || next.start > manifest.start || next.set_aside != manifest.set_aside);
+            if next.set_aside != manifest.set_aside {
+                led.may_have(Orphans::Anywhere);
+            } else if next.start > manifest.start {
+                led.may_have(Orphans::Expired);
+            }
             next.local_start = next.local_start.max(local_start);
             // Even if nothing has changed: the write proves that the objects are still part of the log.
             self.update(led, &mut next).await?;
         }
         if local_start > local.start {
-            self.logs.advance_start(led.id, led.epoch, local_start).await?;
+            // If the generation has changed meanwhile, the objects do not count.
+            self.logs.advance_start(led.id, self.leadership(led)?.epoch, local_start).await?;
         }
         Ok(())
     }
@@ -255,11 +316,11 @@ impl<R: Runtime> Tiers<R> {
         let _lock = led.lock.acquire(1).await;
         let (mut next, local) = self.current(&led).await?;
         next.begin_at(to);
-        led.has_orphans.set(true);
+        led.may_have(Orphans::Expired);
         self.update(&led, &mut next).await?;
         let local_start = next.start.min(local.high_watermark.max(to));
         if local_start > local.start {
-            self.logs.advance_start(id, led.epoch, local_start).await?;
+            self.logs.advance_start(id, led.term.epoch, local_start).await?;
         }
         Ok(next.start)
     }

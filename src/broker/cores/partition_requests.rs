@@ -51,6 +51,7 @@ pub(crate) fn append<R: Runtime>(
     let AppendRequest { acks, now_ms, batches, within, is_light } = request;
     let (store, runtime, lease, shard) = (&shard.store, &shard.runtime, &shard.lease, shard.id);
     let origin = AppendOrigin { acks, now_ms };
+    let tiered_starts = store.tiered_starts(batches.iter().map(|(id, ..)| *id));
     let mut batches = batches.into_iter();
     let appends = (0..batches.len()).map(move |done| {
         store.prefetch(done, batches.as_slice().iter().map(|(id, ..)| *id));
@@ -85,6 +86,11 @@ pub(crate) fn append<R: Runtime>(
                 appended
             })
         }));
+        for (at, start) in tiered_starts {
+            if let Some(Ok(appended)) = results.get_mut(at) {
+                appended.log_start_offset = start;
+            }
+        }
         AppendReply { results, shard, arrived, times: last }
     }
 }

@@ -6,6 +6,7 @@ use crate::disks::space::{DiskSpace, disk_space};
 use crate::disks::{LogDir, Move, absolute};
 use crate::net::RequestContext;
 use coreline_io::Runtime;
+use coreline_pure::config::tiering::REMOTE_SIZE_TAG;
 use coreline_pure::error_code::ErrorCode;
 use coreline_pure::ids::{PartitionId, PartitionIndex};
 use coreline_pure::protocol::ResponseFrame;
@@ -71,13 +72,14 @@ async fn describe_all<R: Runtime>(
     let disks = shard.store.several().map(|own| &*own.disks);
     let mut by_disk: BTreeMap<u16, ByTopic<'_>> = BTreeMap::new();
     for (owner, ids) in by_shard {
-        for (id, size) in sizes(shard, owner, ids).await {
+        for (id, size, remote) in sizes(shard, owner, ids).await {
             let Some(topic) = image.topic_by_id(id.topic) else { continue };
             let mut add = |disk, found| by_disk.entry(disk).or_default().entry(&topic.name).or_default().push(found);
             // The request first: a move that ends in between must not appear on neither disk.
             let wish = disks.and_then(|disks| disks.move_of(id));
             let disk = disks.and_then(|disks| disks.disk_of(id)).unwrap_or(0);
-            add(disk, partition(id.index, size));
+            let remote = remote.map(|bytes| (REMOTE_SIZE_TAG, bytes.to_be_bytes().to_vec().into()));
+            add(disk, partition(id.index, size).with_unknown_tagged_fields(remote.into_iter().collect()));
             if let Some(Move { to, copied_bytes, lag }) = wish.filter(|wish| wish.to != disk) {
                 add(to, partition(id.index, copied_bytes).with_offset_lag(lag).with_is_future_key(true));
             }
@@ -124,8 +126,12 @@ fn partition(index: PartitionIndex, size: u64) -> DescribeLogDirsPartition {
         .with_partition_size(i64::try_from(size).unwrap_or(i64::MAX))
 }
 
-/// Returns the log sizes of partitions of one shard, in bytes. Partitions that cannot be read are left out.
-async fn sizes<R: Runtime>(shard: &Rc<Shard<R>>, owner: ShardId, ids: Vec<PartitionId>) -> Vec<(PartitionId, u64)> {
+/// Returns the local and remote sizes of partitions of one shard, in bytes. Partitions that cannot be read are left out.
+async fn sizes<R: Runtime>(
+    shard: &Rc<Shard<R>>,
+    owner: ShardId,
+    ids: Vec<PartitionId>,
+) -> Vec<(PartitionId, u64, Option<u64>)> {
     if owner == shard.id {
         return shard.log_sizes(ids).await;
     }

@@ -24,6 +24,7 @@ pub async fn gather<R: Runtime>(shard: &Shard<R>, handlers: HandlerStats, pause:
     let late_before_ms = shard.runtime.wall_ms() - shard.config.integer("transaction.max.timeout.ms") - LATE_MS;
     let leads = |id| shard.image().partition(id).is_some_and(|partition| partition.leader == shard.node_id());
     let mut survey = shard.store.survey(late_before_ms, (known, leads), pause).await;
+    shard.store.report_whole_logs(&mut survey.logs, pause).await;
     pause().await;
     let counters = shard.runtime.counters();
     let mut report = ShardReport {
@@ -43,7 +44,10 @@ pub async fn gather<R: Runtime>(shard: &Shard<R>, handlers: HandlerStats, pause:
     copied_bytes(shard, &survey, &counters, samples);
     runtime(shard, &counters, samples);
     requests(shard, samples);
-    shard.store.put_tiering_samples(samples);
+    if let Some(tiers) = shard.store.tiers() {
+        report.remote = tiers.stats(pause).await.into_iter().collect();
+        samples.whole(Family::RemoteFailing, report.remote.iter().map(|(_, stats)| stats.failing).sum());
+    }
     samples.whole(Family::ReplicationBytesIn, shard.peers.fetched_bytes());
     samples.whole(Family::ReplicationBytesOut, shard.meters.replicated_bytes.get());
     (report.groups, report.lags) = (handlers.groups, handlers.lags);

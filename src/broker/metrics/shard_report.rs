@@ -46,6 +46,8 @@ pub struct ShardReport {
     pub intake: Vec<(TopicId, TopicIntake)>,
     /// Reads of Fetch requests, by topic.
     pub fetches: Vec<(TopicId, TopicFetches)>,
+    /// Tiered storage, by topic.
+    pub remote: Vec<(TopicId, coreline_tiering::Stats)>,
     /// The heaviest clients and users.
     pub clients: Summary,
     /// The loaded logs.

@@ -6,8 +6,9 @@ use super::shard_report::ShardReport;
 use crate::controller::settings::topic_config;
 use coreline_pure::controller::{PartitionImage, TopicImage};
 use coreline_pure::ids::TopicId;
-use coreline_pure::metrics::{Family, Page};
+use coreline_pure::metrics::{Family, Kind, Page};
 use coreline_store::{LogFacts, TopicIntake};
+use coreline_tiering::Stats;
 use std::cell::RefCell;
 use std::collections::HashMap;
 
@@ -16,18 +17,40 @@ const OTHERS: &str = "(others)";
 /// Number of partitions, or of entries of reports, in one step.
 const STEP: usize = 32;
 
+/// Returns the metrics of tiered storage.
+const fn remote_values(stats: &Stats) -> RemoteValues {
+    let Stats { reads, writes, deletions, .. } = stats;
+    [
+        (Family::RemoteCopyBytes, writes.bytes),
+        (Family::RemoteCopyRequests, writes.count),
+        (Family::RemoteCopyErrors, writes.errors),
+        (Family::RemoteFetchBytes, reads.bytes),
+        (Family::RemoteFetchRequests, reads.count),
+        (Family::RemoteFetchErrors, reads.errors),
+        (Family::RemoteDeleteRequests, deletions.count),
+        (Family::RemoteDeleteErrors, deletions.errors),
+        (Family::RemoteCopyLagBytes, stats.lag_bytes),
+        (Family::RemoteCopyLagSegments, stats.lag_segments),
+        (Family::RemoteLogBytes, stats.remote_bytes),
+    ]
+}
+
+type RemoteValues = [(Family, u64); 11];
+
 /// What all shards did for one topic.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct TopicSums {
     intake: TopicIntake,
     fetches: TopicFetches,
     /// Bytes in segments of loaded partitions.
     log_bytes: u64,
+    /// `None` unless the topic uses tiered storage.
+    remote: Option<Box<RemoteValues>>,
 }
 
 impl TopicSums {
     fn add(&mut self, other: &Self) {
-        let Self { intake, fetches, log_bytes } = self;
+        let Self { intake, fetches, log_bytes, remote } = self;
         intake.bytes += other.intake.bytes;
         intake.records += other.intake.records;
         intake.batches += other.intake.batches;
@@ -36,6 +59,10 @@ impl TopicSums {
         fetches.failed += other.fetches.failed;
         fetches.bytes += other.fetches.bytes;
         *log_bytes += other.log_bytes;
+        if let Some(more) = &other.remote {
+            let sums = remote.get_or_insert_with(|| remote_values(&Stats::default()).into());
+            sums.iter_mut().zip(**more).for_each(|((_, sum), (_, more))| *sum += more);
+        }
     }
 
     /// Returns the same with only what was counted after `earlier`.
@@ -51,7 +78,12 @@ impl TopicSums {
             failed: self.fetches.failed.saturating_sub(earlier.fetches.failed),
             bytes: self.fetches.bytes.saturating_sub(earlier.fetches.bytes),
         };
-        Self { intake, fetches, ..*self }
+        let mut remote = self.remote.clone();
+        if let Some((now, earlier)) = remote.as_mut().zip(earlier.remote.as_ref()) {
+            let counters = now.iter_mut().zip(**earlier).filter(|((family, _), _)| family.kind() == Kind::Counter);
+            counters.for_each(|((_, now), (_, earlier))| *now = now.saturating_sub(earlier));
+        }
+        Self { intake, fetches, log_bytes: self.log_bytes, remote }
     }
 
     fn put(&self, page: &mut Page, topic: &str) {
@@ -65,7 +97,8 @@ impl TopicSums {
             (Family::FetchRequests, self.fetches.reads),
             (Family::FailedFetchRequests, self.fetches.failed),
         ];
-        all.into_iter().for_each(|(family, value)| page.whole(family, &[("topic", topic)], value));
+        let all = all.into_iter().chain(self.remote.iter().flat_map(|remote| **remote));
+        all.for_each(|(family, value)| page.whole(family, &[("topic", topic)], value));
     }
 }
 
@@ -82,10 +115,12 @@ impl OtherTopics {
     /// Adds what is new since the last page, and returns all. `sums` are the counters of all topics.
     fn count(&mut self, new: &TopicSums, sums: HashMap<TopicId, TopicSums>) -> TopicSums {
         self.earlier = sums;
-        // The size is no counter.
+        // Sizes are no counters.
         self.counted.log_bytes = 0;
+        let remote = self.counted.remote.iter_mut().flat_map(|remote| remote.iter_mut());
+        remote.filter(|(family, _)| family.kind() == Kind::Gauge).for_each(|(_, value)| *value = 0);
         self.counted.add(new);
-        self.counted
+        self.counted.clone()
     }
 }
 
@@ -227,11 +262,11 @@ pub(super) async fn put_topics(
         let used = sums.get(&topic.id);
         if used.is_some() || of_topic.log.is_some() {
             let log_bytes = of_topic.log.map_or(0, |log| log.size);
-            let sums = TopicSums { log_bytes, ..used.copied().unwrap_or_default() };
+            let sums = TopicSums { log_bytes, ..used.cloned().unwrap_or_default() };
             if topics.takes_one() {
                 sums.put(page, &topic.name);
             } else {
-                let earlier = others.borrow().earlier.get(&topic.id).copied().unwrap_or_default();
+                let earlier = others.borrow().earlier.get(&topic.id).cloned().unwrap_or_default();
                 topics.others.add(&sums.since(&earlier));
             }
         }
@@ -310,7 +345,7 @@ fn put_counts(page: &mut Page, node: &NodeReport, counts: &Counts, all: &Partiti
 /// Adds up what the shards did for each topic, and removes it from their reports.
 async fn topic_sums(shards: &mut [ShardReport], pause: &impl AsyncFn()) -> HashMap<TopicId, TopicSums> {
     // With room for all: a map that grows would move its entries in one long step.
-    let most = shards.iter().map(|shard| shard.intake.len() + shard.fetches.len()).sum();
+    let most = shards.iter().map(|shard| shard.intake.len() + shard.fetches.len() + shard.remote.len()).sum();
     let mut sums: HashMap<TopicId, TopicSums> = HashMap::with_capacity(most);
     for shard in shards {
         for step in std::mem::take(&mut shard.intake).chunks(STEP) {
@@ -322,6 +357,13 @@ async fn topic_sums(shards: &mut [ShardReport], pause: &impl AsyncFn()) -> HashM
         for step in std::mem::take(&mut shard.fetches).chunks(STEP) {
             for (id, fetches) in step {
                 sums.entry(*id).or_default().add(&TopicSums { fetches: *fetches, ..TopicSums::default() });
+            }
+            pause().await;
+        }
+        for step in std::mem::take(&mut shard.remote).chunks(STEP) {
+            for (id, stats) in step {
+                let remote = Some(remote_values(stats).into());
+                sums.entry(*id).or_default().add(&TopicSums { remote, ..TopicSums::default() });
             }
             pause().await;
         }

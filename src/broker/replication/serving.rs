@@ -1,9 +1,11 @@
 //! Answers the followers of partitions that this shard owns and leads.
 
 use super::Replication;
+use crate::controller::settings::dynamic_values;
 use bytes::Bytes;
 use coreline_io::sync::Notify;
 use coreline_io::{Monotonic, Runtime};
+use coreline_pure::config::tiering::SKIP_UPLOADED;
 use coreline_pure::error_code::ErrorCode;
 use coreline_pure::ids::{BrokerId, LeaderEpoch, Offset, PartitionId, PartitionIndex, TopicId};
 use coreline_pure::protocol::replica_fetch::{
@@ -246,6 +248,14 @@ impl<R: Runtime> Replication<R> {
             serving.session.borrow_mut().answered(id, SentOffsets::default());
             return Some((news, vec![snapshot]));
         }
+        if told.end == 0
+            && found == Ok(None)
+            && let Some(start) = self.start_of_empty_follower(id)
+        {
+            (news.error_code, news.log_start) = (ErrorCode::OffsetOutOfRange.code(), start);
+            serving.session.borrow_mut().answered(id, SentOffsets::default());
+            return Some((news, Vec::new()));
+        }
         match found {
             // The follower asks again.
             Ok(None) if asks_for_producers && !has_room => news.error_code = ErrorCode::LeaderNotAvailable.code(),
@@ -270,6 +280,14 @@ impl<R: Runtime> Replication<R> {
         }
         serving.session.borrow_mut().answered(id, SentOffsets::default());
         Some((news, Vec::new()))
+    }
+
+    /// Returns the end of the uploaded records of a tiered log, if an empty follower is to begin there (KIP-1023).
+    fn start_of_empty_follower(&self, id: PartitionId) -> Option<i64> {
+        let shard = &self.shard;
+        let (uploaded, own) = (shard.store.known_manifest(id)?.end, shard.store.local_end_offsets(id)?);
+        let skips = shard.config.flag(dynamic_values(&shard.image(), shard.node_id()), SKIP_UPLOADED);
+        (skips && own.log_start.0 < uploaded && uploaded <= own.high_watermark.0).then_some(uploaded)
     }
 
     /// Waits until a log is loaded, but not longer than `until`: the other partitions of the request wait, too. The

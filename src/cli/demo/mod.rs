@@ -18,6 +18,8 @@ const CLIENTS_PORT: u16 = 9092;
 const CONSOLE_PORT: u16 = 8081;
 /// The demo must not take a whole machine.
 const CORES_MAX: usize = 4;
+/// The directory that stands in for an object store.
+const OBJECT_STORE: &str = "bucket";
 const BUFFER_BYTES: usize = 64 << 20;
 /// After Ctrl-C has ended the broker, this process may learn of the signal so much later.
 const SIGNAL_MAX: Duration = Duration::from_secs(1);
@@ -26,7 +28,7 @@ const LOG_LINES: usize = 5;
 
 /// Start a broker with a sample workload.
 ///
-/// The workload is a small shop: orders with a schema, consumer groups, a queue and transactions. Press Ctrl-C to stop it.
+/// The workload is a small shop: orders with a schema, consumer groups, a queue, transactions and tiered storage. Press Ctrl-C to stop it.
 #[derive(Debug, clap::Args)]
 pub struct DemoArgs {
     /// Keep the broker's data directory, and print its path on exit.
@@ -60,6 +62,8 @@ pub fn run(args: &DemoArgs) -> Result<String, String> {
     });
     stopping.map_err(|cause| format!("failed to install signal handlers: {cause}"))?;
     let home = std::env::temp_dir().join(format!("coreline-demo-{}", std::process::id()));
+    // The URL of the object store needs an absolute path.
+    let home = std::path::absolute(&home).unwrap_or(home);
     let failed = |cause: std::io::Error| format!("{}: {cause}", home.display());
     std::fs::DirBuilder::new().mode(0o700).create(&home).map_err(failed)?;
     // When this returns, the broker has ended.
@@ -138,6 +142,7 @@ impl Broker {
     fn start(home: &Path, events: &Sender<Event>) -> Result<Self, String> {
         let failed = |cause: std::io::Error| format!("cannot start a broker: {cause}");
         let (program, log) = (std::env::current_exe().map_err(failed)?, home.join("log"));
+        std::fs::create_dir(home.join(OBJECT_STORE)).map_err(failed)?;
         let mut command = Command::new(program);
         command.arg("start");
         for setting in settings(home) {
@@ -185,6 +190,8 @@ fn settings(home: &Path) -> Vec<String> {
         format!("coreline.cores={cores}"),
         "group.initial.rebalance.delay.ms=0".to_owned(),
         "coreline.http.console.actions=on".to_owned(),
+        format!("coreline.remote.storage.url=file://{}", home.join(OBJECT_STORE).display()),
+        "remote.log.manager.task.interval.ms=1000".to_owned(),
     ];
     settings.extend(buffers.map(|name| format!("{name}={BUFFER_BYTES}")));
     settings

@@ -75,8 +75,14 @@ fn options(client_id: &str) -> ConnectOptions {
 pub(super) fn open(address: &str, events: &Sender<Event>) -> Result<(), String> {
     let mut client = Client::connect(address, options("shop"))?;
     let shape = (PARTITIONS as i32, -1);
-    let checks_schemas = ["coreline.value.schema.validation=true".to_owned()];
-    topic::create(&mut client, &[ORDERS.to_owned()], shape, &checks_schemas, false)?;
+    // Orders stay on the disk for seconds only, so the group that falls behind reads them from the object store.
+    let of_orders = [
+        "coreline.value.schema.validation=true",
+        "remote.storage.enable=true",
+        "segment.ms=5000",
+        "local.retention.ms=1000",
+    ];
+    topic::create(&mut client, &[ORDERS.to_owned()], shape, &of_orders.map(str::to_owned), false)?;
     topic::create(&mut client, &[PAYMENTS, PARCELS, REFUNDS].map(str::to_owned), shape, &[], false)?;
     topic::create(
         &mut client,

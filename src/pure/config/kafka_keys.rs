@@ -251,7 +251,6 @@ pub(super) const KEYS_WITHOUT_EFFECT: &[KeysWithoutEffect] = &[
     group(
         "tiered storage is built in, and does not have this setting; see coreline.remote.storage.url",
         &[
-            "follower.fetch.last.tiered.offset.enable",
             "remote.fetch.max.wait.ms",
             "remote.list.offsets.request.timeout.ms",
             "remote.log.index.file.cache.total.size.bytes",

@@ -35,12 +35,18 @@ pub const COPY_RATE: &str = "remote.log.manager.copy.max.bytes.per.second";
 /// The quota for downloads.
 pub const FETCH_RATE: &str = "remote.log.manager.fetch.max.bytes.per.second";
 
-/// Uploads cannot be delayed.
-pub(super) const NO_LAG: Rule = Rule::Between(0, 0);
-pub(super) const LAG_MS_DOC: &str =
-    "How long the upload of a closed segment is delayed. Only 0 is accepted: segments are uploaded at once.";
-pub(super) const LAG_BYTES_DOC: &str =
-    "The size of newer records that ends the delay of an upload. As in Kafka, it has no effect while the delay is 0.";
+/// Whether an empty follower skips all records that are uploaded (KIP-1023).
+pub const SKIP_UPLOADED: &str = "follower.fetch.last.tiered.offset.enable";
+/// Counts how often tiered storage was disabled for a topic. The controller stores it with the topic's settings, but clients can
+/// neither see nor change it.
+pub const GENERATION: &str = "coreline.remote.storage.generation";
+
+/// The tagged field of a partition in a DescribeLogDirs response in which a leader reports the bytes in the object store, as a
+/// big-endian 64-bit number. Kafka has no such field, and its clients skip it.
+pub const REMOTE_SIZE_TAG: i32 = 10_000;
+
+pub(super) const LAG_MS_DOC: &str = "A closed segment is uploaded once its newest record is this old, or remote.copy.lag.bytes is reached. 0 uploads it at once, and -1 uses the local retention time.";
+pub(super) const LAG_BYTES_DOC: &str = "A closed segment is uploaded once this many bytes follow it, or remote.copy.lag.ms is reached. 0 uploads it at once, and -1 uses the local retention size.";
 
 /// The size at which an object is complete.
 pub const OBJECT_BYTES: usize = 8 << 20;
@@ -49,9 +55,20 @@ pub const UPLOADS_MAX: usize = 4;
 
 const UNLIMITED: Option<&str> = Some(super::broker_defaults::MAX);
 
+const fn dynamic(key: Definition) -> Definition {
+    Definition { dynamic: true, ..key }
+}
+
 pub(super) const KEYS: &[Definition] = &[
-    key("log.remote.copy.lag.ms", Kind::Long, Some("0"), NO_LAG, LAG_MS_DOC),
-    key("log.remote.copy.lag.bytes", Kind::Long, Some("-1"), Rule::AtLeast(-1), LAG_BYTES_DOC),
+    dynamic(key("log.remote.copy.lag.ms", Kind::Long, Some("0"), Rule::AtLeast(-1), LAG_MS_DOC)),
+    dynamic(key("log.remote.copy.lag.bytes", Kind::Long, Some("-1"), Rule::AtLeast(-1), LAG_BYTES_DOC)),
+    dynamic(key(
+        SKIP_UPLOADED,
+        Kind::Boolean,
+        Some("false"),
+        Rule::Any,
+        "Whether an empty follower of a tiered partition begins after the last uploaded record, instead of copying all local records of the leader. The value at the leader applies.",
+    )),
     text(
         URL,
         None,
@@ -125,6 +142,12 @@ pub fn is_enabled(own: &BTreeMap<String, String>) -> bool {
     is_true(own.get(ENABLE).map(String::as_str))
 }
 
+/// Returns the [`GENERATION`] of a topic with these settings of its own.
+#[must_use]
+pub fn generation(own: &BTreeMap<String, String>) -> u32 {
+    own.get(GENERATION).and_then(|text| text.parse().ok()).unwrap_or(0)
+}
+
 impl BrokerConfig {
     /// Returns true if this node has an object store.
     #[must_use]
@@ -172,10 +195,14 @@ pub(super) fn validate(broker: &BrokerConfig, log: &LogConfig) -> Result<(), Con
         return refuse(format!("{ENABLE}=true requires a cleanup.policy without compact."));
     }
     let limits = [
-        ("retention.ms", tiering.local_retention_ms, log.retention_ms),
-        ("retention.bytes", tiering.local_retention_bytes, log.retention_bytes),
+        ("ms", tiering.copy_lag_ms, tiering.local_retention_ms, log.retention_ms),
+        ("bytes", tiering.copy_lag_bytes, tiering.local_retention_bytes, log.retention_bytes),
     ];
-    for (name, local, total) in limits {
+    for (unit, lag, local, total) in limits {
+        let name = format!("retention.{unit}");
+        if (0..lag).contains(&local) {
+            return refuse(format!("remote.copy.lag.{unit} ({lag}) must not exceed local.{name} ({local})."));
+        }
         if total >= 0 && !(0..=total).contains(&local) {
             return refuse(format!("local.{name} ({local}) must not exceed {name} ({total}); -1 means no limit."));
         }
@@ -218,7 +245,10 @@ mod tests {
             validate_effective(broker, DynamicValues::default(), &own).err().map(|e| e.to_string()).unwrap_or_default()
         };
         assert!(verdict(&BrokerConfig::default(), &[]).contains("is disabled in the broker"));
-        let table: [(&[(&str, &str)], &str); 8] = [
+        let table: [(&[(&str, &str)], &str); 11] = [
+            (&[("remote.copy.lag.ms", "5"), ("local.retention.ms", "5"), ("remote.copy.lag.bytes", "9")], ""),
+            (&[("remote.copy.lag.ms", "6"), ("local.retention.ms", "5")], "must not exceed local.retention.ms"),
+            (&[("remote.copy.lag.bytes", "6"), ("retention.bytes", "5")], "must not exceed local.retention.bytes"),
             (&[], ""),
             (&[("local.retention.ms", "5"), ("local.retention.bytes", "5")], ""),
             (&[("remote.log.copy.disable", "true")], ""),

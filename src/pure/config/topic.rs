@@ -164,10 +164,18 @@ pub fn resolve_topic(
     };
     let log_append = text("message.timestamp.type") == "LogAppendTime";
     let local = |name: &str, total: &str| Some(number(name)).filter(|n| *n != -2).unwrap_or_else(|| number(total));
-    let tiering = super::tiering::is_enabled(own).then(|| Tiering {
-        local_retention_ms: local("local.retention.ms", "retention.ms"),
-        local_retention_bytes: local("local.retention.bytes", "retention.bytes"),
-        copies: !boolean("remote.log.copy.disable"),
+    let tiering = super::tiering::is_enabled(own).then(|| {
+        let local_retention_ms = local("local.retention.ms", "retention.ms");
+        let local_retention_bytes = local("local.retention.bytes", "retention.bytes");
+        let lag = |name: &str, local: i64| Some(number(name)).filter(|n| *n != -1).unwrap_or(local);
+        Tiering {
+            local_retention_ms,
+            local_retention_bytes,
+            copies: !boolean("remote.log.copy.disable"),
+            copy_lag_ms: lag("remote.copy.lag.ms", local_retention_ms),
+            copy_lag_bytes: lag("remote.copy.lag.bytes", local_retention_bytes),
+            generation: super::tiering::generation(own),
+        }
     });
     let config = LogConfig {
         tiering,

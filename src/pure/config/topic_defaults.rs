@@ -7,7 +7,7 @@ use super::broker_defaults::{
     ZSTD_LEVELS,
 };
 use super::key_definition::{Definition, Kind, Rule, TopicDefinition};
-use super::tiering::{LAG_BYTES_DOC, LAG_MS_DOC, NO_LAG};
+use super::tiering::{LAG_BYTES_DOC, LAG_MS_DOC};
 
 const I32: i64 = i32::MAX as i64;
 const LEADERS_DOC: &str = "The leader replicas whose replication to out-of-sync followers is throttled to leader.replication.throttled.rate: a list of partition:broker, or * for all.";
@@ -190,7 +190,7 @@ pub const TOPIC_KEYS: &[TopicDefinition] = &[
     topic("leader.replication.throttled.replicas", Kind::List, "", Rule::Replicas, &[], LEADERS_DOC),
     topic("follower.replication.throttled.replicas", Kind::List, "", Rule::Replicas, &[], FOLLOWERS_DOC),
     topic("remote.storage.enable", Kind::Boolean, "false", Rule::Any, &[], REMOTE_DOC),
-    topic("remote.copy.lag.ms", Kind::Long, "0", NO_LAG, &[("log.remote.copy.lag.ms", 1)], LAG_MS_DOC),
+    topic("remote.copy.lag.ms", Kind::Long, "0", Rule::AtLeast(-1), &[("log.remote.copy.lag.ms", 1)], LAG_MS_DOC),
     topic(
         "remote.copy.lag.bytes",
         Kind::Long,

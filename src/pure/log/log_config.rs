@@ -50,7 +50,7 @@ impl Ratio {
 }
 
 /// The settings of a tiered topic. `retention.ms` and `retention.bytes` apply to its whole log.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Tiering {
     /// `local.retention.ms`, with -2 resolved; negative: no limit.
     pub local_retention_ms: i64,
@@ -58,6 +58,12 @@ pub struct Tiering {
     pub local_retention_bytes: i64,
     /// False with `remote.log.copy.disable`.
     pub copies: bool,
+    /// `remote.copy.lag.ms`, with -1 resolved; negative: the age of a segment does not matter.
+    pub copy_lag_ms: i64,
+    /// `remote.copy.lag.bytes`, with -1 resolved; negative: the size of later segments does not matter.
+    pub copy_lag_bytes: i64,
+    /// How often tiered storage was disabled for the topic. What an earlier generation has uploaded is deleted.
+    pub generation: u32,
 }
 
 /// The settings of one topic.

@@ -56,26 +56,28 @@ macro_rules! families {
 families! {
     TopicBytesIn Counter "kafka_server_brokertopicmetrics_bytesin" ["topic"]
         "Bytes of records appended to a topic.";
-    RemoteCopyBytes Counter "kafka_server_brokertopicmetrics_remotecopybytes" ["shard"]
+    RemoteCopyBytes Counter "kafka_server_brokertopicmetrics_remotecopybytes" ["topic"]
         "Bytes uploaded to the object store of tiered storage.";
-    RemoteCopyRequests Counter "kafka_server_brokertopicmetrics_remotecopyrequests" ["shard"]
+    RemoteCopyRequests Counter "kafka_server_brokertopicmetrics_remotecopyrequests" ["topic"]
         "Writes to the object store, including manifests.";
-    RemoteCopyErrors Counter "kafka_server_brokertopicmetrics_remotecopyerrors" ["shard"]
+    RemoteCopyErrors Counter "kafka_server_brokertopicmetrics_remotecopyerrors" ["topic"]
         "Failed writes to the object store.";
-    RemoteFetchBytes Counter "kafka_server_brokertopicmetrics_remotefetchbytes" ["shard"]
+    RemoteFetchBytes Counter "kafka_server_brokertopicmetrics_remotefetchbytes" ["topic"]
         "Bytes downloaded from the object store.";
-    RemoteFetchRequests Counter "kafka_server_brokertopicmetrics_remotefetchrequests" ["shard"]
+    RemoteFetchRequests Counter "kafka_server_brokertopicmetrics_remotefetchrequests" ["topic"]
         "Reads and listings of the object store.";
-    RemoteFetchErrors Counter "kafka_server_brokertopicmetrics_remotefetcherrors" ["shard"]
+    RemoteFetchErrors Counter "kafka_server_brokertopicmetrics_remotefetcherrors" ["topic"]
         "Failed reads and listings of the object store.";
-    RemoteDeleteRequests Counter "kafka_server_brokertopicmetrics_remotedeleterequests" ["shard"]
+    RemoteDeleteRequests Counter "kafka_server_brokertopicmetrics_remotedeleterequests" ["topic"]
         "Deletions in the object store.";
-    RemoteDeleteErrors Counter "kafka_server_brokertopicmetrics_remotedeleteerrors" ["shard"]
+    RemoteDeleteErrors Counter "kafka_server_brokertopicmetrics_remotedeleteerrors" ["topic"]
         "Failed deletions in the object store.";
-    RemoteCopyLagBytes Gauge "kafka_server_brokertopicmetrics_remotecopylagbytes" ["shard"]
-        "Bytes in closed segments that are not completely uploaded, in the tiered partitions that the shard leads.";
-    RemoteLogBytes Gauge "kafka_server_brokertopicmetrics_remotelogsizebytes" ["shard"]
-        "Bytes in the object store of the tiered partitions that the shard leads.";
+    RemoteCopyLagBytes Gauge "kafka_server_brokertopicmetrics_remotecopylagbytes" ["topic"]
+        "Bytes in closed segments that are not completely uploaded, in the tiered partitions that this broker leads.";
+    RemoteCopyLagSegments Gauge "kafka_server_brokertopicmetrics_remotecopylagsegments" ["topic"]
+        "Closed segments that are not completely uploaded, in the tiered partitions that this broker leads.";
+    RemoteLogBytes Gauge "kafka_server_brokertopicmetrics_remotelogsizebytes" ["topic"]
+        "Bytes in the object store of the tiered partitions that this broker leads.";
     RemoteFailing Gauge "coreline_remote_failing_partitions" ["shard"]
         "Tiered partitions whose last upload or retention pass failed. The broker's log has the reason.";
     TopicBytesOut Counter "kafka_server_brokertopicmetrics_bytesout" ["topic"]

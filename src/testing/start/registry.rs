@@ -322,6 +322,18 @@ fn shop_is_busy(server: &[&str]) -> bool {
     true
 }
 
+/// Returns true once the console shows that the object store has orders.
+fn orders_are_tiered(console: &str) -> bool {
+    let begun = Instant::now();
+    loop {
+        let page = ask(console, b"GET /console/topics/orders HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
+        let is_tiered = page.split_once("<dt>Remote size</dt><dd>").is_some_and(|(_, size)| !size.starts_with('0'));
+        if is_tiered || begun.elapsed() > PATIENCE {
+            return is_tiered;
+        }
+    }
+}
+
 #[test]
 fn the_demo_shows_a_shop_and_leaves_nothing_behind() {
     let dir = directory();
@@ -342,7 +354,8 @@ fn the_demo_shows_a_shop_and_leaves_nothing_behind() {
         let refused = run(&[&["produce", "orders"][..], &server].concat(), "not an order\n");
         let page = ask(console, b"GET /console/topics HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
         let letters = run(&[&["consume", "dlq.payments", "--headers", "-n", "1"][..], &server].concat(), "");
-        (order, refused, page, shop_is_busy(&server), text(&letters.stdout))
+        let is_busy = shop_is_busy(&server) && orders_are_tiered(console);
+        (order, refused, page, is_busy, text(&letters.stdout))
     });
     // Before anything fails, the broker must end.
     let killed = Command::new("kill").args(["-s", "INT", &demo.id().to_string()]).status().expect("kill runs");
@@ -353,6 +366,6 @@ fn the_demo_shows_a_shop_and_leaves_nothing_behind() {
     assert!(refused.status.code() == Some(1) && text(&refused.stderr).contains("INVALID_RECORD"), "{refused:?}");
     assert!(page.contains(">payments</a>"), "{page}");
     assert!(letter.starts_with("type=image/png\t") && letter.contains("__dlq.errors.group=bookkeeping"), "{letter}");
-    assert!(is_busy, "no group falls behind, or no transaction is open");
+    assert!(is_busy, "no group falls behind, no transaction is open, or no order is uploaded");
     assert_eq!(fs::read_dir(dir.path()).expect("the directory").count(), 0);
 }

@@ -12,8 +12,9 @@ use proptest::prelude::*;
 const NAME: Name = Name { base: 0, sequence: 1, random: 2, is_page: false };
 
 fn entry() -> impl Strategy<Value = Entry> {
-    any::<(i64, u64, u64, bool, i64, u64, i64, i64, u64, u32)>().prop_map(|n| Entry {
-        name: Name { base: n.0, sequence: n.1, random: n.2, is_page: n.3 },
+    any::<(i64, u64, u64, u8, i64, u64, i64, i64, u64, u32)>().prop_map(|n| Entry {
+        name: Name { base: n.0, sequence: n.1, random: n.2, is_page: n.3 > 0 },
+        level: n.3,
         end: n.4,
         bytes: n.5,
         max_timestamp: n.6,
@@ -25,11 +26,12 @@ fn entry() -> impl Strategy<Value = Entry> {
 
 fn manifest() -> impl Strategy<Value = Manifest> {
     let entries = || prop::collection::vec(entry(), 0..4);
-    let numbers = any::<(u64, i32, u64, Option<u32>, i64, i64, i64)>();
+    let numbers = any::<(u64, i32, u64, Option<u32>, i64, i64, i64, u32, u64)>();
     (numbers, "[a-z]{0,9}", entries(), entries()).prop_map(|(n, topic, entries, set_aside)| {
         let mut manifest = Manifest { topic, entries, set_aside, closed_ms: n.3.map(i64::from), ..Manifest::default() };
         (manifest.sequence, manifest.leader_epoch, manifest.metadata_index) = (n.0, LeaderEpoch(n.1), n.2);
         (manifest.start, manifest.end, manifest.local_start) = (n.4, n.5, n.6);
+        (manifest.generation, manifest.expired_bytes) = (n.7, n.8);
         manifest.epochs.note(LeaderEpoch(n.1), Offset(n.4));
         manifest
     })

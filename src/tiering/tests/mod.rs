@@ -5,7 +5,7 @@ mod reads;
 mod simulation;
 
 use crate::metered::within;
-use crate::{Batches, Leadership, LocalLogs, Options, TierError, Tiers};
+use crate::{Batches, Leadership, LocalLogs, Options, Stats, TierError, Tiers};
 use bytes::Bytes;
 use coreline_io::objects::{SimBucket, SimObjects};
 use coreline_io::sim::{SimOptions, SimRuntime, SimWorld};
@@ -17,11 +17,12 @@ use coreline_pure::log::retention::{LocalFacts, Policy};
 use futures_util::future::LocalBoxFuture;
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 /// Each batch has 2 records.
 const RECORDS: i64 = 2;
+static BATCH_BYTES: LazyLock<i64> = LazyLock::new(|| new_batch(0, 0, 0).len() as i64);
 const SECOND: Duration = Duration::from_secs(1);
 
 fn partition(index: i32) -> PartitionId {
@@ -42,6 +43,7 @@ struct View {
     epoch: i32,
     leads: bool,
     is_tiered: bool,
+    generation: u32,
     is_deleted: bool,
 }
 
@@ -54,22 +56,16 @@ struct Broker {
     starts: RefCell<Vec<i64>>,
     /// The number of batches in a segment, which differs between replicas.
     segment_batches: i64,
-    config: Arc<LogConfig>,
+    config: LogConfig,
 }
 
 impl Broker {
     fn new(partitions: usize, segment_batches: i64, retention_bytes: i64) -> Rc<Self> {
-        let tiering = Some(Tiering { local_retention_ms: -1, local_retention_bytes: 0, copies: true });
-        let config = LogConfig {
-            tiering,
-            retention_ms: -1,
-            retention_bytes,
-            file_delete_delay_ms: 1000,
-            ..LogConfig::default()
-        };
+        let config =
+            LogConfig { retention_ms: -1, retention_bytes, file_delete_delay_ms: 1000, ..LogConfig::default() };
         let view = Cell::new(View { index: 1, leads: true, is_tiered: true, ..View::default() });
         let starts = RefCell::new(vec![0; partitions]);
-        Rc::new(Self { view, starts, segment_batches, config: Arc::new(config), ..Self::default() })
+        Rc::new(Self { view, starts, segment_batches, config, ..Self::default() })
     }
 
     fn start(&self) -> i64 {
@@ -101,8 +97,9 @@ impl LocalLogs for Broker {
     }
 
     fn leadership(&self, _: PartitionId) -> Option<Leadership> {
-        let View { index, epoch, leads, is_tiered, .. } = self.view.get();
-        let config = Arc::clone(&self.config);
+        let View { index, epoch, leads, is_tiered, generation, .. } = self.view.get();
+        let tiering = Some(Tiering { local_retention_ms: -1, copies: true, generation, ..Tiering::default() });
+        let config = Arc::new(LogConfig { tiering, ..self.config.clone() });
         (leads && is_tiered).then(|| Leadership {
             epoch: LeaderEpoch(epoch),
             metadata_index: index,
@@ -115,7 +112,7 @@ impl LocalLogs for Broker {
         Some(self.view.get()).filter(|view| !view.is_tiered).map(|view| view.index)
     }
 
-    fn exists(&self, _: PartitionId) -> bool {
+    fn exists(&self, _: TopicId) -> bool {
         !self.view.get().is_deleted
     }
 
@@ -133,8 +130,7 @@ impl LocalLogs for Broker {
         Box::pin(async move {
             let (start, end, step) = (self.check(id, epoch)?, self.end(), self.segment_batches * RECORDS);
             let bases = (start / step..=end / step).map(|n| n * step);
-            let segments: Vec<_> =
-                bases.map(|base| (base, self.between(base, end.min(base + step)).len() as u64)).collect();
+            let segments = bases.map(|base| (base, (step.min(end - base) / RECORDS * *BATCH_BYTES) as u64)).collect();
             let due = start.max(end / step * step);
             let mut facts = LocalFacts {
                 start,
@@ -145,9 +141,14 @@ impl LocalLogs for Broker {
                 segments,
                 ..LocalFacts::default()
             };
-            for bytes in &self.batches.borrow()[(start / RECORDS) as usize..] {
-                let header = batch::parse_header(bytes).expect("a batch");
-                facts.epochs.note(header.partition_leader_epoch, header.base_offset.max(Offset(start)));
+            let batches = self.batches.borrow();
+            let mut rest = &batches[(start / RECORDS) as usize..];
+            let header = |bytes: &Bytes| batch::parse_header(bytes).expect("a batch");
+            while let Some(first) = rest.first() {
+                let epoch = header(first).partition_leader_epoch;
+                facts.epochs.note(epoch, header(first).base_offset.max(Offset(start)));
+                // The bytes of the leader epoch. To parse each header would take 20 % of the simulation's time.
+                rest = &rest[rest.partition_point(|other| other[12..16] == first[12..16])..];
             }
             Ok(facts)
         })
@@ -162,7 +163,7 @@ impl LocalLogs for Broker {
     ) -> LocalBoxFuture<'_, Result<Batches, TierError>> {
         Box::pin(async move {
             assert!(offset >= self.check(id, epoch)?, "offset {offset} was deleted before it was uploaded");
-            let count = (max_bytes / new_batch(0, 0, 0).len()).max(1) as i64;
+            let count = (max_bytes as i64 / *BATCH_BYTES).max(1);
             let end = self.end().min((offset / RECORDS + count) * RECORDS);
             Ok(Batches { records: self.between(offset, end).into(), end, aborted: Vec::new() })
         })
@@ -186,6 +187,7 @@ fn small_options() -> Options {
     let block_bytes = 2 * new_batch(0, 0, 0).len();
     Options {
         interval: SECOND,
+        timeout: 10 * SECOND,
         cache_bytes: 1 << 20,
         block_bytes,
         object_bytes: 2 * block_bytes,
@@ -232,6 +234,10 @@ impl Single {
 
     fn keys(&self) -> Vec<String> {
         self.bucket.borrow().objects.keys().cloned().collect()
+    }
+
+    fn stats(&self) -> Stats {
+        self.world.block_on(self.tiers.stats(&async || {}))[&partition(0).topic]
     }
 
     fn clean_up_for(&self, seconds: u32) {

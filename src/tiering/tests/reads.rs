@@ -86,7 +86,7 @@ fn nothing_is_deleted_while_the_manifest_is_missing_or_corrupt() {
         let before = single.keys();
         (0..16).for_each(|time| single.broker.append(time));
         single.clean_up_for(10);
-        assert_eq!((single.broker.start(), single.tiers.stats().failing), (32, 1));
+        assert_eq!((single.broker.start(), single.stats().failing), (32, 1));
         single.broker.view.set(View { index: 2, is_deleted: true, ..View::default() });
         single.clean_up_for(30);
         assert!(before.iter().all(|key| single.keys().contains(key)));
@@ -148,12 +148,62 @@ fn the_quota_spaces_uploads() {
     assert!(seconds + 1 >= bytes / 100, "{bytes} bytes in {seconds} s");
 }
 
+/// The leader does not see that tiering is off in between, and nobody has cleaned up.
 #[test]
-fn records_that_were_deleted_while_tiering_was_off_do_not_come_back() {
+fn records_do_not_come_back_if_tiering_is_disabled_and_enabled_at_once() {
     let single = Single::new(1, 0..18, small_options());
-    single.broker.starts.replace(vec![34]);
-    let manifest = single.world.block_on(single.tiers.manifest(partition(0), 34)).expect("claimed");
-    assert_eq!((manifest.start, manifest.has_records()), (34, false));
+    let old: Vec<_> = single.keys().into_iter().filter(|key| key.ends_with(".data")).collect();
+    single.broker.view.set(View { index: 3, generation: 1, ..single.broker.view.get() });
+    let config = single.broker.leadership(partition(0)).expect("leads").config;
+    assert_eq!(single.tiers.known_manifest(partition(0), (LeaderEpoch(0), &config), 32), None);
+    assert_eq!(single.world.block_on(consume(&single.tiers, partition(0), 32)), Ok((32, Vec::new())));
+    single.clean_up_for(5);
+    assert!(!old.is_empty() && old.iter().all(|key| !single.keys().contains(key)));
+}
+
+#[test]
+fn records_stay_if_the_metadata_go_back_to_an_earlier_generation() {
+    let single = Single::new(1, [], small_options());
+    single.broker.view.set(View { generation: 1, ..single.broker.view.get() });
+    (0..8).for_each(|time| single.broker.append(time));
+    single.clean_up_for(5);
+    single.broker.view.set(View { index: 9, epoch: 1, generation: 0, ..single.broker.view.get() });
+    single.clean_up_for(5);
+    assert_eq!(single.world.block_on(consume(&single.tiers, partition(0), 16)), Ok((0, single.broker.between(0, 16))));
+}
+
+#[test]
+fn the_manifest_stays_small_and_expiry_looks_only_at_the_oldest_objects() {
+    let single = Single::new(1, 0..2000, small_options());
+    single.clean_up_for(5);
+    let manifest = single.tiers.led(partition(0)).expect("led").manifest.borrow().clone().expect("claimed");
+    // 500 objects, and up to 2 entries on each of 6 levels.
+    assert!(manifest.entries.len() <= 12, "{} entries", manifest.entries.len());
+    let objects = || single.keys().iter().filter(|key| key.ends_with(".data")).count();
+    assert_eq!(objects(), 500);
+    single.bucket.borrow_mut().requests = 0;
+    assert_eq!(single.world.block_on(single.tiers.delete_records(partition(0), 160)), Ok(160));
+    single.clean_up_for(5);
+    assert_eq!((objects(), single.stats().remote_bytes), (480, single.broker.between(160, 4000).len() as u64));
+    assert!(single.bucket.borrow().requests < 100, "{} requests", single.bucket.borrow().requests);
+}
+
+#[test]
+fn reading_ahead_hides_the_delay_and_wastes_little_wherever_a_consumer_stops() {
+    let options = Options { cache_bytes: 64 << 20, block_bytes: 2000, object_bytes: 15_000, ..Options::default() };
+    for (end, requests_in_turn_max) in [(200, 10), (1000, 24), (4000, 40), (16_000, 50)] {
+        let single = Single::new(1, (0..10_000).map(|_| 0), options);
+        let (delay, began) = (SECOND / 20, single.world.now());
+        single.store.faults.set(ObjectFaults { delay, ..ObjectFaults::default() });
+        single.bucket.borrow_mut().read_bytes = 0;
+        let (_, served) = single.world.block_on(consume(&single.tiers, partition(0), end)).expect("read");
+        let took = single.world.now().since(began);
+        assert!(took <= delay * requests_in_turn_max, "{took:?} for {end} records");
+        single.world.block_on(single.tiers.rt.sleep(SECOND));
+        // The last block is served in part.
+        let downloaded = single.bucket.borrow().read_bytes as usize - options.block_bytes;
+        assert!(downloaded * 10 <= served.len() * 12, "{downloaded} bytes for {}", served.len());
+    }
 }
 
 /// A broker that has seen only that tiering was switched off gives up the objects, after the leader has switched it on again.
@@ -166,7 +216,7 @@ fn local_records_stay_if_their_objects_were_given_up_meanwhile() {
     let cleaner = Tiers::new(rt, Rc::new(single.store.clone()), "one", late, small_options());
     single.world.block_on(async {
         let led = single.tiers.led(partition(0)).expect("led");
-        while single.tiers.upload_next(&led).await == Ok(true) {}
+        while single.tiers.upload_next(&led, 0).await == Ok(true) {}
         single.broker.view.set(View { index: 3, ..single.broker.view.get() });
         cleaner.clean_up().await;
         cleaner.clean_up().await;

@@ -37,7 +37,6 @@ struct Cluster {
     leader: usize,
     metadata: View,
     has_retention: bool,
-    was_off: bool,
     /// The log may begin at most here, unless retention has moved it.
     may_be_deleted: i64,
     /// The log must begin at least here.
@@ -52,6 +51,13 @@ impl Cluster {
     /// Gives a node the current metadata and the leader's log.
     fn catch_up(&mut self, at: usize) {
         let (batches, start) = (self.leader().broker.batches.borrow().clone(), self.leader().broker.start());
+        let Node { broker, tiers, .. } = self.leader();
+        let known = broker
+            .leadership(partition(0))
+            .and_then(|now| tiers.known_manifest(partition(0), (now.epoch, &now.config), start));
+        // A replica that was replaced may begin after the uploaded records (KIP-1023).
+        let start =
+            known.filter(|_| at != self.leader && below(&self.rt, 4) == 0).map_or(start, |manifest| manifest.end);
         let node = &mut self.nodes[at];
         node.broker.view.set(View { leads: at == self.leader, ..self.metadata });
         node.broker.batches.replace(batches);
@@ -90,19 +96,20 @@ impl Cluster {
         }
     }
 
-    /// Switches tiering off for a while. Only some brokers learn of it, and those learn late that it is on again.
+    /// Switches tiering off for a while. Only some brokers learn of it, perhaps not even the leader, and those learn late that it is on again.
     async fn switch_off_and_on(&mut self, other: usize) {
-        self.change_metadata(|metadata| metadata.is_tiered = false);
+        self.change_metadata(|metadata| (metadata.is_tiered, metadata.generation) = (false, metadata.generation + 1));
         self.catch_up(other);
-        self.was_off = true;
         let broker = Rc::clone(&self.leader().broker);
-        if below(&self.rt, 2) == 0 {
-            // DeleteRecords, which now concerns only the local log.
-            broker.starts.replace(vec![broker.start() + below(&self.rt, broker.end() - broker.start())]);
+        if below(&self.rt, 3) > 0 {
+            if below(&self.rt, 2) == 0 {
+                // DeleteRecords, which now concerns only the local log.
+                broker.starts.replace(vec![broker.start() + below(&self.rt, broker.end() - broker.start())]);
+            }
+            self.rt.sleep(SECOND / 2 * below(&self.rt, 6) as u32).await;
         }
-        self.rt.sleep(SECOND * below(&self.rt, 3) as u32).await;
-        // What was only in the object store is given up, including what writes that are under way allow to be deleted.
-        self.rt.sleep(SECOND / 2).await;
+        self.must_be_deleted = broker.start();
+        // What was only in the object store is given up, including what deposed leaders go on to delete.
         let stale = self
             .nodes
             .iter()
@@ -128,7 +135,7 @@ impl Cluster {
                 self.nodes.insert(at, Node::start(&self.rt, store, broker, cut));
             }
             10 => self.delete_records().await,
-            11 if below(&self.rt, 3) == 0 => self.switch_off_and_on(at).await,
+            11 if below(&self.rt, 2) == 0 => self.switch_off_and_on(at).await,
             12..=16 => {
                 let percent = |most| if below(&self.rt, 2) == 0 { below(&self.rt, most).unsigned_abs() } else { 0 };
                 let (refused, lost_responses, late_writes) = (percent(130), percent(40), percent(40));
@@ -154,13 +161,8 @@ impl Cluster {
             "the records from {} to {start} are lost",
             self.may_be_deleted
         );
-        // What was deleted while tiering was off may be back in part: the manual says so.
-        let kept = if self.was_off { start.max(self.may_be_deleted) } else { start };
-        let expected = if kept < local_start { broker.between(kept, local_start) } else { Vec::new() };
-        assert!(
-            records.ends_with(&expected) && (self.was_off || records == expected),
-            "the records from {kept} on differ"
-        );
+        let expected = if start < local_start { broker.between(start, local_start) } else { Vec::new() };
+        assert!(records == expected, "the records from {start} on differ");
         Ok(())
     }
 }
@@ -182,21 +184,20 @@ fn simulate(seed: u64) {
             leader: 0,
             metadata,
             has_retention,
-            was_off: false,
             may_be_deleted: 0,
             must_be_deleted: 0,
         };
         for _ in 0..150 {
             cluster.step().await;
         }
-        // The faults end. Brokers with outdated metadata go on until all requests have timed out.
+        // The faults end. Brokers with outdated metadata go on until all requests have timed out, and all backoffs are over.
         cluster.nodes.iter().for_each(|node| node.store.faults.set(ObjectFaults::default()));
-        rt.sleep(200 * SECOND).await;
+        rt.sleep(45 * SECOND).await;
         bucket.borrow_mut().finish_late_writes();
         (0..3).for_each(|at| cluster.catch_up(at));
         cluster.change_metadata(|metadata| metadata.epoch += 1);
         (0..10).for_each(|time| cluster.leader().broker.append(time));
-        rt.sleep(30 * SECOND).await;
+        rt.sleep(15 * SECOND).await;
         assert_eq!(cluster.check().await, Ok(()));
         let Node { broker, tiers, .. } = cluster.leader();
         assert!(broker.end() - broker.start() < broker.segment_batches * RECORDS, "closed segments are still local");

@@ -4,6 +4,7 @@
 use coreline_client::leaders::Leaders;
 use coreline_client::{ClusterAccess, error_reason, topic_name};
 use coreline_connection::{FetchLimits, OffsetSpec, Positions};
+use coreline_pure::config::tiering::REMOTE_SIZE_TAG;
 use coreline_pure::error_code::ErrorCode;
 use coreline_pure::log::batch::{Record, RecordBatchHeader, batches, for_each_record};
 use coreline_pure::log::compression::DECOMPRESSED_BYTES_MAX;
@@ -22,6 +23,14 @@ const RECORD_BYTES: i64 = 1 << 10;
 
 /// A result for each partition; an error says why there is none.
 pub(super) type ByPartition<T> = BTreeMap<i32, Result<T, String>>;
+
+/// The bytes of a log.
+#[derive(Clone, Copy)]
+pub(super) struct Size {
+    pub(super) local: u64,
+    /// In the object store; `None` if the log is not tiered, or its leader has not read the manifest yet.
+    pub(super) remote: Option<u64>,
+}
 
 /// The logs of a topic.
 pub(super) struct Logs {
@@ -90,7 +99,7 @@ impl Logs {
 
     /// Returns the bytes of each partition's log at its leader. Partitions whose leader does not return them are left
     /// out.
-    pub(super) fn sizes(&mut self, partitions: &[i32]) -> BTreeMap<i32, i64> {
+    pub(super) fn sizes(&mut self, partitions: &[i32]) -> BTreeMap<i32, Size> {
         let mut found = BTreeMap::new();
         for (leader, partitions) in self.by_leader::<i64>(partitions, &mut ByPartition::new()) {
             let topic =
@@ -98,9 +107,11 @@ impl Logs {
             let request = DescribeLogDirsRequest::default().with_topics(Some(vec![topic]));
             let Ok(answer) = self.leaders.client(leader).and_then(|client| client.call(&request)) else { continue };
             let topics = answer.results.iter().flat_map(|directory| &directory.topics);
-            found.extend(
-                topics.flat_map(|topic| &topic.partitions).map(|one| (one.partition_index, one.partition_size)),
-            );
+            for one in topics.flat_map(|topic| &topic.partitions) {
+                let remote = one.unknown_tagged_fields.get(&REMOTE_SIZE_TAG).and_then(|field| field.first_chunk());
+                let local = u64::try_from(one.partition_size).unwrap_or(0);
+                found.insert(one.partition_index, Size { local, remote: remote.copied().map(u64::from_be_bytes) });
+            }
         }
         found
     }

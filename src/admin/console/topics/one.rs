@@ -3,7 +3,7 @@
 use super::super::page_elements::{Mood, address, bytes, chart, facts, notice, number, pager, period, rows_of_page};
 use super::super::{Page, Tab};
 use super::list::state;
-use super::logs::{ByPartition, Logs};
+use super::logs::{ByPartition, Logs, Size};
 use super::{EXPORT, Troubles};
 use crate::answer::Refusal;
 use crate::app::{App, Work};
@@ -13,6 +13,7 @@ use crate::history::History;
 use crate::request::Asked;
 use coreline_client::settings::TOPIC;
 use coreline_connection::Client;
+use coreline_pure::config::tiering::is_enabled;
 use coreline_pure::controller::{ClusterImage, PartitionImage, TopicImage};
 use coreline_pure::ids::BrokerId;
 use coreline_pure::security::Resource;
@@ -29,7 +30,7 @@ struct Details {
     settings: Result<Vec<Setting>, String>,
     offsets: ByPartition<Range<i64>>,
     /// Bytes of the logs of leaders.
-    sizes: BTreeMap<i32, i64>,
+    sizes: BTreeMap<i32, Size>,
 }
 
 fn ask(
@@ -89,7 +90,11 @@ pub(super) async fn page(app: &App, asked: &Asked, image: &ClusterImage, topic: 
     Ok(Page { title, tab: Tab::Topics, above, content, refresh: Some(REFRESH) })
 }
 
-fn overview(image: &ClusterImage, topic: &TopicImage, history: &History, sizes: &BTreeMap<i32, i64>) -> Markup {
+fn local_title(topic: &TopicImage) -> &'static str {
+    if is_enabled(&topic.configs) { "Local size" } else { "Size" }
+}
+
+fn overview(image: &ClusterImage, topic: &TopicImage, history: &History, sizes: &BTreeMap<i32, Size>) -> Markup {
     let (intake, troubles) = (history.intake.line(&*topic.name), Troubles::of(image, topic));
     let replicas = topic.partitions.iter().map(|partition| partition.replicas.len()).max().unwrap_or(0);
     let now = intake.last().copied().flatten().map(|rate| bytes(rate as u64));
@@ -100,10 +105,11 @@ fn overview(image: &ClusterImage, topic: &TopicImage, history: &History, sizes: 
     ];
     // Of a topic with many partitions, only those on this page are known.
     if sizes.len() == topic.partitions.len() {
-        let size = sizes.values().copied().fold(0, i64::saturating_add);
-        let is_tiered = coreline_pure::config::tiering::is_enabled(&topic.configs);
-        known
-            .push((if is_tiered { "Local size" } else { "Size" }, html! { (bytes(u64::try_from(size).unwrap_or(0))) }));
+        let local = sizes.values().fold(0, |sum, size| size.local.saturating_add(sum));
+        known.push((local_title(topic), html! { (bytes(local)) }));
+        if let Some(remote) = sizes.values().try_fold(0, |sum, size| Some(size.remote?.saturating_add(sum))) {
+            known.push(("Remote size", html! { (bytes(remote)) }));
+        }
     }
     if let Some(now) = now {
         known.push(("Bytes in/s", html! { (now) }));
@@ -118,7 +124,8 @@ fn partitions(image: &ClusterImage, topic: &TopicImage, shown: &Range<usize>, de
             table {
                 tr {
                     th.number { "Partition" } th { "Leader" } th { "Followers" } th.number { "In-sync replicas" }
-                    th.number { "Log start offset" } th.number { "Log end offset" } th.number { "Size" }
+                    th.number { "Log start offset" } th.number { "Log end offset" } th.number { (local_title(topic)) }
+                    @if is_enabled(&topic.configs) { th.number { "Remote size" } }
                 }
                 @for (index, partition) in topic.partitions.iter().enumerate().skip(shown.start).take(shown.len()) {
                     (row(image, topic, (index, partition), details))
@@ -157,7 +164,10 @@ fn row(
                 Some(Err(why)) => td colspan="2" { span.bad { (why) } },
                 None => td colspan="2" {},
             }
-            td.number { @if let Some(size) = details.sizes.get(&index) { (bytes(u64::try_from(*size).unwrap_or(0))) } }
+            td.number { @if let Some(size) = details.sizes.get(&index) { (bytes(size.local)) } }
+            @if is_enabled(&topic.configs) {
+                td.number { @if let Some(size) = details.sizes.get(&index).and_then(|size| size.remote) { (bytes(size)) } }
+            }
         }
     }
 }
@@ -180,16 +190,16 @@ mod tests {
         let mut details = Details {
             settings: Ok(Vec::new()),
             offsets: ByPartition::from([(0, Ok(1000..2500))]),
-            sizes: BTreeMap::from([(0, 2048)]),
+            sizes: BTreeMap::from([(0, Size { local: 2048, remote: None })]),
         };
         let table = |details: &Details| partitions(&image, topic, &(0..1), details).into_string();
         let row = table(&details);
         for expected in ["broker 1</a>, core 0", ">1 of 1<", ">1,000<", ">2,500<", "2.00 KiB"] {
             assert!(row.contains(expected), "{expected}: {row}");
         }
-        let known = |sizes: &BTreeMap<i32, i64>| overview(&image, topic, &History::default(), sizes).into_string();
+        let known = |sizes: &BTreeMap<i32, Size>| overview(&image, topic, &History::default(), sizes).into_string();
         assert!(known(&details.sizes).contains("<dt>Size</dt><dd>2.00 KiB</dd>"));
-        assert!(!known(&BTreeMap::new()).contains("Size"));
+        assert!(!known(&BTreeMap::new()).contains("Size") && !known(&details.sizes).contains("Remote"));
         details.offsets = ByPartition::from([(0, Err("no <answer>".to_owned()))]);
         assert!(table(&details).contains("no &lt;answer&gt;"));
         assert!(!partitions(&image, topic, &(1..1), &details).into_string().contains("<td"));

@@ -157,8 +157,8 @@ pub enum Reply {
     },
     /// To `MoveStep`.
     MoveStep(MoveStepResult),
-    /// To `LogSizes`: in bytes. Partitions that cannot be read are left out.
-    LogSizes(Vec<(PartitionId, u64)>),
+    /// To `LogSizes`: bytes on the disk and, if known, in the object store. Partitions that cannot be read are left out.
+    LogSizes(Vec<(PartitionId, u64, Option<u64>)>),
     /// To `Latencies`.
     Latencies(Snapshot),
     /// To `PartitionLoads`: the partitions that had any load.

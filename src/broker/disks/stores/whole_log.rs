@@ -11,10 +11,9 @@ use coreline_io::{Monotonic, Runtime};
 use coreline_pure::error_code::ErrorCode;
 use coreline_pure::ids::{LeaderEpoch, Offset, PartitionId};
 use coreline_pure::log::retention::{LocalFacts, Policy};
-use coreline_pure::metrics::{Family, Samples};
 use coreline_store::{
-    AbortedTransaction, EndOffsets, EpochEnd, HighWatermarkHook, Isolation, LogStore, OffsetFound, OffsetQuery,
-    PartitionSpec, ReadError, ReadRequest, ReadResult, Role,
+    AbortedTransaction, EndOffsets, EpochEnd, HighWatermarkHook, Isolation, LogStore, LogsById, OffsetFound,
+    OffsetQuery, PartitionSpec, ReadError, ReadRequest, ReadResult, Role,
 };
 use coreline_tiering::{Manifest, TierError, Tiers};
 use futures_util::FutureExt;
@@ -29,6 +28,9 @@ const REMOTE_WITHIN: Duration = Duration::from_secs(5);
 /// How long a fetch without any records waits for downloads. It is short, because the fetch holds a mesh credit and delays its
 /// other partitions. The client then gets an empty response, and asks again.
 const FETCH_WITHIN: Duration = Duration::from_millis(100);
+
+/// How many logs a scrape looks at without a pause.
+const LOGS_IN_A_STEP: usize = 32;
 
 /// The tiered storage of a shard.
 pub(super) struct Tiering<R: Runtime> {
@@ -60,10 +62,14 @@ impl<R: Runtime> Tiering<R> {
         if self.is_used.get() { store.tiered_spec(id) } else { None }
     }
 
-    /// Returns the start of a tiered log if it is known without a request.
-    fn start(&self, spec: &PartitionSpec, local_start: Offset) -> Option<Offset> {
+    /// Returns the manifest of a tiered log if it is known without a request.
+    fn manifest(&self, spec: &PartitionSpec, local_start: Offset) -> Option<Rc<Manifest>> {
         let (tiers, _) = self.tiers.get()?.as_ref()?;
-        tiers.known_manifest(spec.id, spec.leader_epoch, local_start.0).map(|manifest| Offset(manifest.start))
+        tiers.known_manifest(spec.id, (spec.leader_epoch, &spec.config), local_start.0)
+    }
+
+    fn start(&self, spec: &PartitionSpec, local_start: Offset) -> Option<Offset> {
+        self.manifest(spec, local_start).map(|manifest| Offset(manifest.start))
     }
 
     #[inline]
@@ -125,6 +131,26 @@ impl<R: Runtime> Stores<R> {
     /// Sets the tiered storage of the shard, once.
     pub(crate) fn use_tiers(&self, tiers: Option<Rc<Tiers<R>>>, runtime: &R) {
         assert!(self.1.tiers.set(tiers.map(|tiers| (tiers, runtime.clone()))).is_ok(), "a shard starts once");
+    }
+
+    /// Returns the tiered storage of the shard, if the node has an object store.
+    pub(crate) fn tiers(&self) -> Option<Rc<Tiers<R>>> {
+        self.1.tiers.get()?.as_ref().map(|(tiers, _)| Rc::clone(tiers))
+    }
+
+    /// Returns the manifest of a tiered partition that this shard leads, if it is in memory.
+    pub(crate) fn known_manifest(&self, id: PartitionId) -> Option<Rc<Manifest>> {
+        self.1.manifest(&self.tiered_spec(id)?, self.local_end_offsets(id)?.log_start)
+    }
+
+    /// Returns the log start offset of each tiered one of these partitions, as [`Self::end_offsets`] does, with its position.
+    #[inline]
+    pub(crate) fn tiered_starts(&self, ids: impl Iterator<Item = PartitionId>) -> Vec<(usize, Offset)> {
+        if !self.1.is_used.get() {
+            return Vec::new();
+        }
+        let tiered = ids.enumerate().filter(|(_, id)| self.tiered_spec(*id).is_some());
+        tiered.map(|(at, id)| (at, self.end_offsets(id).map_or(Offset(0), |ends| ends.log_start))).collect()
     }
 
     /// Returns the spec of a partition if it is tiered.
@@ -416,23 +442,17 @@ impl<R: Runtime> Stores<R> {
         local!(self, UntilOffline, advance_local_start(id, epoch, start))
     }
 
-    /// Adds the metrics of tiered storage, if the node has an object store.
-    pub(crate) fn put_tiering_samples(&self, samples: &mut Samples) {
-        let Some(Some((tiers, _))) = self.1.tiers.get() else { return };
-        let stats = tiers.stats();
-        let values = [
-            (Family::RemoteCopyBytes, stats.writes.bytes),
-            (Family::RemoteCopyRequests, stats.writes.count),
-            (Family::RemoteCopyErrors, stats.writes.errors),
-            (Family::RemoteFetchBytes, stats.reads.bytes),
-            (Family::RemoteFetchRequests, stats.reads.count),
-            (Family::RemoteFetchErrors, stats.reads.errors),
-            (Family::RemoteDeleteRequests, stats.deletions.count),
-            (Family::RemoteDeleteErrors, stats.deletions.errors),
-            (Family::RemoteCopyLagBytes, stats.lag_bytes),
-            (Family::RemoteLogBytes, stats.remote_bytes),
-            (Family::RemoteFailing, stats.failing),
-        ];
-        values.into_iter().for_each(|(family, value)| samples.whole(family, value));
+    /// Replaces the local starts of tiered logs by those of [`Self::end_offsets`].
+    pub(crate) async fn report_whole_logs(&self, logs: &mut LogsById, pause: &impl AsyncFn()) {
+        let (mut last, mut count) = (None, 0_usize);
+        while let Some(id) = logs.after(last).filter(|_| self.1.is_used.get()) {
+            if let Some((log, ends)) = logs.get_mut(&id).zip(self.end_offsets(id)) {
+                log.log_start = log.log_start.min(ends.log_start.0.unsigned_abs());
+            }
+            (last, count) = (Some(id), count + 1);
+            if count.is_multiple_of(LOGS_IN_A_STEP) {
+                pause().await;
+            }
+        }
     }
 }

@@ -40,12 +40,17 @@ fn alter_resource(image: &ClusterImage, change: &ConfigChange) -> Result<Vec<Met
     let none = BTreeMap::new();
     let own = found.as_ref().ok().and_then(|(_, own)| *own).unwrap_or(&none);
     // An invalid value is reported even if the topic does not exist.
-    let values = alter(change.resource.scope(), own, &change.operations)?;
+    let mut values = alter(change.resource.scope(), own, &change.operations)?;
     let (resource, _) = found?;
     if let ResourceRef::Topic(name) = &change.resource {
         let kept = own.iter().filter(|(key, _)| !change.replace && !values.iter().any(|(changed, _)| changed == *key));
         let set = values.iter().filter_map(|(key, value)| Some((key, value.as_ref()?)));
-        check_tiering(image, name, own, &kept.chain(set).map(|(key, value)| (key.clone(), value.clone())).collect())?;
+        let after = kept.chain(set).map(|(key, value)| (key.clone(), value.clone())).collect();
+        check_tiering(image, name, own, &after)?;
+        // A broker may miss that tiering was off for a moment, but not that this number has grown.
+        let is_disabled = tiering::is_enabled(own) && !tiering::is_enabled(&after);
+        let generation = tiering::generation(own).saturating_add(is_disabled.into());
+        values.extend((generation > 0).then(|| (tiering::GENERATION.to_owned(), Some(generation.to_string()))));
     }
     let set = |(name, value)| MetadataRecord::ConfigChanged { resource: resource.clone(), name, value };
     let mut records = Vec::new();
