@@ -23,6 +23,7 @@
 //! | `writer` | fencing, uploads and retention |
 //! | `cache`, `reader` | downloads in bounded memory; reads and searches |
 //! | `cleanup` | deletes orphans, and the objects of deleted topics |
+//! | `rewind` | takes a manifest back to the state of a backup |
 //! | `verify` | checks all objects of a partition |
 
 mod bucket;
@@ -34,6 +35,7 @@ mod manifest;
 mod metered;
 mod object;
 mod reader;
+mod rewind;
 mod shard;
 mod verify;
 mod writer;

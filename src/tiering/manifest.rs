@@ -172,7 +172,7 @@ pub struct Manifest {
     /// The epoch of the last leader that has written it.
     pub leader_epoch: LeaderEpoch,
     /// The newest index of the cluster metadata that a writer had.
-    pub(crate) metadata_index: u64,
+    pub metadata_index: u64,
     /// The [generation](coreline_pure::log::log_config::Tiering::generation) that the records were uploaded in.
     pub generation: u32,
     /// When the records were given up, because the topic was deleted or is no longer tiered.
