@@ -11,6 +11,7 @@
 //! | `disks` | the stores of a shard; several log directories |
 //! | `fatal` | exit codes |
 //! | `lease` | whether this broker can be sure that it still leads a partition |
+//! | `move_pace` | keeps the copies of the balancer to the rate that the latency of producers allows |
 //! | `objective` | throttles heavy producers, so that light ones meet the latency objective |
 //! | `http_link` | requests of the HTTP side of the node, which has threads of its own |
 //! | `net` | listener, connections, frames, request memory, the timeline of a request |
@@ -47,6 +48,7 @@ pub mod lease;
 mod line_limit;
 pub mod metrics;
 mod mirror;
+mod move_pace;
 pub mod net;
 pub mod objective;
 mod open_controller;

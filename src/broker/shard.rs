@@ -7,6 +7,7 @@ use super::cores::partition_gate::PartitionGate;
 use super::disks::Stores;
 use super::lease::Lease;
 use super::metrics::{Latencies, Meters};
+use super::move_pace::MovePace;
 use super::net::timeline::CurrentRequest;
 use super::objective::ShardObjective;
 use super::peers::Peers;
@@ -56,6 +57,8 @@ pub struct Shard<R: Runtime> {
     pub meters: Rc<Meters>,
     /// Present if `coreline.latency.objective.ms` is set.
     pub objective: Option<ShardObjective>,
+    /// How fast the node may copy the replicas that the balancer moves.
+    pub(crate) move_pace: MovePace,
     /// The timeline of the request whose handler is being polled.
     pub current_request: CurrentRequest,
     /// Holds back requests for a partition that moves to another shard.

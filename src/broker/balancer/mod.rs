@@ -5,10 +5,12 @@
 //! | file | job |
 //! | --- | --- |
 //! | `loads` | measures the replicas of this broker, and collects the loads of all brokers |
+//! | `pacer` | adapts the rate of moves to the latency of producers |
 //! | `planner` | computes plans |
 //! | `runner` | carries plans out |
 
 mod loads;
+mod pacer;
 mod planner;
 mod runner;
 

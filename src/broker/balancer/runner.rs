@@ -13,7 +13,7 @@ use coreline_pure::controller::{ClusterImage, Command, CommandError, Outcome};
 use coreline_pure::ids::BrokerId;
 use coreline_pure::protocol::balance::Scope;
 use coreline_pure::protocol::replica_loads::{DiskMoveRow, ReplicaLoadsRequest};
-use futures_util::future::select;
+use futures_util::future::{join, select};
 use std::collections::BTreeSet;
 use std::pin::pin;
 use std::rc::Rc;
@@ -38,6 +38,10 @@ struct Runner<R: Runtime> {
 
 /// Runs the balancer whenever it has a task and this broker is the one to run it. Never returns.
 pub(crate) async fn run<R: Runtime>(shard: Rc<Shard<R>>, planner: Rc<Planner>) {
+    join(super::pacer::run(&shard), run_rounds(Rc::clone(&shard), planner)).await;
+}
+
+async fn run_rounds<R: Runtime>(shard: Rc<Shard<R>>, planner: Rc<Planner>) {
     let mut runner = Runner { shard, planner, waiting: None, warnings: BTreeSet::new() };
     loop {
         let image = runner.observe();

@@ -85,6 +85,7 @@ mod offset_commit;
 mod offset_delete;
 mod offset_fetch;
 mod offset_for_leader_epoch;
+mod pace_moves;
 mod produce;
 mod push_telemetry;
 mod remove_raft_voter;
@@ -492,6 +493,7 @@ impl<R: Runtime> Handlers<R> {
                 call.respond(&describe_balance::handle(shard, &self.planner, context, call.decode()?).await)
             }
             ApiKey::AlterBalance => call.respond(&alter_balance::handle(node, call.decode()?).await),
+            ApiKey::PaceMoves => call.respond(&pace_moves::handle(shard, context, call.decode()?)),
             ApiKey::ReplicaLoads => call.respond(&replica_loads::handle(shard, context, call.decode()?).await),
             ApiKey::SelfTest => {
                 call.respond(&self_test::handle(shard, &self.self_tests, context, call.decode()?).await)

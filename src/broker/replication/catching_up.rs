@@ -5,6 +5,8 @@ use super::following::{End, Fetcher, Purpose, Terms};
 use super::{LeaderCore, Replication};
 use crate::peers::Connection;
 use coreline_io::Runtime;
+use coreline_pure::balance::pace;
+use coreline_pure::controller::PartitionImage;
 use coreline_pure::ids::PartitionId;
 use coreline_pure::replication::catching_up::{Behind, Urgency, is_behind};
 use coreline_pure::replication::following::LogEnd;
@@ -26,6 +28,13 @@ const SCHEMAS_TOPIC: &str = "_schemas";
 struct Throttled {
     by_leader: bool,
     by_follower: bool,
+    by_balancer: bool,
+}
+
+impl Throttled {
+    const fn is_limited(self) -> bool {
+        self.by_leader || self.by_follower || self.by_balancer
+    }
 }
 
 impl<R: Runtime> Replication<R> {
@@ -34,6 +43,10 @@ impl<R: Runtime> Replication<R> {
         fetcher.following.borrow_mut().begin();
         while !fetcher.is_empty() && !connection.is_used_up() {
             let joined = fetcher.joined.notified();
+            if self.paced_rate(fetcher) == Some(0) {
+                select(joined, pin!(self.shard.runtime.sleep(pace::PERIOD / 2))).await;
+                continue;
+            }
             let throttled_for = self.take_turns(fetcher);
             if fetcher.following.borrow().is_empty() {
                 select(joined, pin!(self.shard.runtime.sleep(throttled_for))).await;
@@ -48,14 +61,25 @@ impl<R: Runtime> Replication<R> {
                 }
                 commit => self.finish(fetcher, commit?.await),
             }
-            let leaders = self.leaders_to_catch_up_with();
-            let rest = fetcher.behind.borrow_mut().rest_after(self.now().saturating_sub(begun), leaders);
+            let rest = self.rest_after(fetcher, self.now().saturating_sub(begun));
             if !rest.is_zero() {
                 // Producers may wait for a partition that joins.
                 select(fetcher.joined.notified(), pin!(self.shard.runtime.sleep(rest))).await;
             }
         }
         Ok(())
+    }
+
+    fn rest_after(&self, fetcher: &Fetcher, took: Duration) -> Duration {
+        let leaders = self.leaders_to_catch_up_with();
+        let mut behind = fetcher.behind.borrow_mut();
+        let (rest, bytes) = (behind.rest_after(took, leaders), behind.take_bytes());
+        if behind.is_paced() { rest.max(self.shard.move_pace.copied(bytes, self.shard.runtime.now())) } else { rest }
+    }
+
+    /// Returns the rate that the balancer has set, if it applies to this connection.
+    fn paced_rate(&self, fetcher: &Fetcher) -> Option<u64> {
+        self.shard.move_pace.rate(self.shard.runtime.now()).filter(|_| fetcher.behind.borrow().is_paced())
     }
 
     /// Asks the leader for the partitions whose turn it is. Returns how long the throttle holds back others.
@@ -82,6 +106,8 @@ impl<R: Runtime> Replication<R> {
 
     pub(super) fn catch_up_terms(&self, fetcher: &Fetcher) -> Terms {
         let (all, part) = (self.response_bytes_max(), self.setting("replica.fetch.max.bytes"));
+        let paced = self.paced_rate(fetcher).and_then(|rate| i32::try_from(pace::response_bytes(rate)).ok());
+        let part = part.min(paced.unwrap_or(part));
         Terms {
             session: SESSIONS_FROM + i32::from(self.shard.id.0),
             max_wait_ms: self.setting("replica.fetch.wait.max.ms").min(WAIT_MS_MAX),
@@ -94,8 +120,7 @@ impl<R: Runtime> Replication<R> {
     /// Begins to fetch a partition from this position on. A throttled one begins as if it were far behind, because
     /// nobody limits what the other connection brings.
     pub(super) fn begin(self: &Rc<Self>, id: PartitionId, leader: LeaderCore, end: LogEnd, purpose: Purpose) {
-        let throttled = self.throttled(id, leader);
-        if purpose == Purpose::CatchUp || throttled.by_leader || throttled.by_follower {
+        if purpose == Purpose::CatchUp || self.throttled(id, leader).is_limited() {
             self.catch_up(id, leader, end, u64::MAX);
             self.fetcher(leader, Purpose::CatchUp).joined.notify_all();
         } else {
@@ -120,7 +145,7 @@ impl<R: Runtime> Replication<R> {
         fetcher.following.borrow_mut().remove(id);
         fetcher.behind.borrow_mut().answered(id, taken, lag_bytes);
         let part = self.setting("replica.fetch.max.bytes").unsigned_abs();
-        if is_behind(lag_bytes, part.into(), throttled.by_leader || throttled.by_follower) {
+        if is_behind(lag_bytes, part.into(), throttled.is_limited()) {
             self.catch_up(id, fetcher.leader, end, lag_bytes);
             if fetcher.purpose == Purpose::KeepUp {
                 self.fetcher(fetcher.leader, Purpose::CatchUp).joined.notify_all();
@@ -133,10 +158,10 @@ impl<R: Runtime> Replication<R> {
 
     /// Lets a partition that is far behind wait for its turn.
     fn catch_up(self: &Rc<Self>, id: PartitionId, leader: LeaderCore, end: LogEnd, lag_bytes: u64) {
-        let Throttled { by_leader, by_follower } = self.throttled(id, leader);
+        let Throttled { by_leader, by_follower, by_balancer } = self.throttled(id, leader);
         let behind = Behind {
             end,
-            urgency: self.urgency(id),
+            urgency: if by_balancer { Urgency::Paced } else { self.urgency(id) },
             is_throttled: by_follower,
             is_throttled_by_leader: by_leader,
             lag_bytes,
@@ -159,10 +184,21 @@ impl<R: Runtime> Replication<R> {
         let (throttles, me) = (self.throttles.borrow(), self.shard.node_id());
         let (by_leader, by_follower) =
             (throttles.hold_for_leader(id, leader.broker), throttles.hold_for_follower(id, me));
-        if (by_leader || by_follower) && !self.is_in_sync(id, me) {
-            Throttled { by_leader, by_follower }
-        } else {
-            Throttled::default()
-        }
+        // The rate is looked at first: without one, this costs a follower next to nothing.
+        let by_balancer = self.shard.move_pace.is_valid(|| self.shard.runtime.now()) && self.is_paced_move(id);
+        let throttled = Throttled { by_leader, by_follower, by_balancer };
+        if throttled.is_limited() && !self.is_in_sync(id, me) { throttled } else { Throttled::default() }
+    }
+
+    /// Returns true if the balancer adds a replica on this broker, and the partition does not lack one meanwhile.
+    fn is_paced_move(&self, id: PartitionId) -> bool {
+        let image = self.shard.image();
+        let is_added = |partition: &PartitionImage| {
+            let is_complete =
+                partition.replicas.iter().all(|b| partition.adding.contains(b) || partition.isr.contains(b));
+            is_complete && partition.adding.contains(&self.shard.node_id())
+        };
+        image.balancing.moves.get(&id).is_some_and(|own| own.reason.is_paced())
+            && image.partition(id).is_some_and(is_added)
     }
 }

@@ -5,6 +5,7 @@ use crate::disks::Disks;
 use crate::fatal::{ExitReason, FatalHandler};
 use crate::http_link::HttpLinkToCores;
 use crate::metrics::ProcessUsage;
+use crate::move_pace::MovePace;
 use crate::net::ConnectionSlots;
 use crate::net::request_memory::OverLimit;
 use crate::objective::NodeObjective;
@@ -72,6 +73,7 @@ pub struct Node {
     pub(super) startup_reads: StartupReads,
     pub(super) disk: SharedDisk,
     pub(super) objective: Option<NodeObjective>,
+    pub(super) move_pace: MovePace,
     /// The lock on the data directory, which shard 0 takes. It is held as long as any shard has a clone of the node: after
     /// shard 0 has returned, others may still write.
     pub lock: Arc<OnceLock<Box<dyn Any + Send + Sync>>>,
@@ -105,6 +107,7 @@ impl Node {
             startup_reads: StartupReads::default(),
             disk: SharedDisk::new(config.latency_objective),
             objective: config.latency_objective.map(NodeObjective::new),
+            move_pace: MovePace::default(),
             lock: Arc::default(),
             disks: Arc::default(),
             config,

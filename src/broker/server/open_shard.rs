@@ -131,6 +131,7 @@ pub(super) async fn open<R: Runtime>(
         latencies,
         meters: Rc::<Meters>::default(),
         objective: node.objective.clone().map(ShardObjective::new),
+        move_pace: node.move_pace.clone(),
         current_request,
         gate: PartitionGate::default(),
         helpers: node.helpers.clone(),

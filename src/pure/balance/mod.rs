@@ -16,6 +16,7 @@
 //! | `leaders` | preferred leaders |
 //! | `disks` | moves between the disks of a broker |
 //! | `schedule` | which planned moves start now |
+//! | `pace` | how fast they are copied |
 //! | `memory` | what the balancer remembers between plans |
 //! | `rates` | the loads of a broker's replicas, from two samples |
 //! | `report` | the response to DescribeBalance |
@@ -27,6 +28,7 @@ mod health;
 mod leaders;
 mod memory;
 mod model;
+pub mod pace;
 mod placement;
 pub mod rates;
 mod report;

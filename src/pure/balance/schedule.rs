@@ -1,8 +1,7 @@
 //! Decides which moves of a plan start now.
 //!
 //! Each broker copies only a few replicas at a time. So each of them is done soon and frees the space of the old replica, a
-//! cancellation wastes little, and most of a plan can still change. How fast a broker copies is up to
-//! [its catch-up](crate::replication::catching_up), which leaves half of the time to clients.
+//! cancellation wastes little, and most of a plan can still change. How fast a broker copies is up to [the pace](super::pace).
 
 use super::Plan;
 use crate::controller::ClusterImage;

@@ -34,9 +34,16 @@ const DISK: Definition = key(
     Rule::Between(20, 99),
     "The disk usage above which the balancer moves replicas off a disk, until the usage is 10 points lower. Usage is the size of the logs, as a percentage of that size plus the free space.",
 );
+const LATENCY: Definition = key(
+    "coreline.cluster.balance.latency.percent",
+    Kind::Int,
+    "200",
+    Rule::Between(110, 100_000),
+    "The p99 latency of producers that balancing and decommissioning may cause, as a percentage of their p99 without moves. Copies are slowed down to keep it. Repairs and the relief of a disk are not slowed down.",
+);
 
 /// The keys.
-pub(super) const BALANCE_KEYS: &[Definition] = &[AUTOMATIC, INTERVAL, REPAIR, DISK];
+pub(super) const BALANCE_KEYS: &[Definition] = &[AUTOMATIC, INTERVAL, REPAIR, DISK, LATENCY];
 
 const fn key(name: &'static str, kind: Kind, default: &'static str, rule: Rule, doc: &'static str) -> Definition {
     Definition { name, kind, default: Some(default), rule, dynamic: true, doc }
@@ -53,6 +60,8 @@ pub struct BalanceSettings {
     pub repair_after: Duration,
     /// `coreline.cluster.balance.disk.percent`.
     pub disk_percent: i64,
+    /// `coreline.cluster.balance.latency.percent`.
+    pub latency_percent: u32,
 }
 
 impl BrokerConfig {
@@ -68,6 +77,7 @@ impl BrokerConfig {
             interval: millis(INTERVAL),
             repair_after: millis(REPAIR),
             disk_percent: number(DISK),
+            latency_percent: number(LATENCY) as u32,
         }
     }
 }

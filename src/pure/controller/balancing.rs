@@ -54,6 +54,12 @@ impl Reason {
         !matches!(self, Self::Decommission(_) | Self::Repair(_) | Self::DiskUsage(_))
     }
 
+    /// Returns true if the move is slowed down for producers. One that protects records is not.
+    #[must_use]
+    pub const fn is_paced(self) -> bool {
+        !matches!(self, Self::Repair(_) | Self::DiskUsage(_))
+    }
+
     fn encode(self, b: &mut BytesMut) {
         let (number, broker) = match self {
             Self::Decommission(broker) => (0, broker.0),
@@ -209,6 +215,14 @@ pub struct BalancingImage {
 }
 
 impl BalancingImage {
+    /// Returns true if there are [paced](Reason::is_paced) moves, or a task that will have them.
+    #[must_use]
+    pub fn has_paced_task(&self) -> bool {
+        self.is_running
+            || self.modes.values().any(|mode| *mode == Mode::Decommissioning)
+            || self.moves.values().any(|own| own.reason.is_paced())
+    }
+
     /// Returns the mode of a broker.
     #[must_use]
     pub fn mode(&self, broker: BrokerId) -> Option<Mode> {

@@ -124,6 +124,8 @@ pub enum ApiKey {
     ReplicaLoads = OWN_KEYS_FROM + 15,
     /// Coreline's own API, see [`super::describe_client_metrics`].
     DescribeClientMetrics = OWN_KEYS_FROM + 16,
+    /// Coreline's own API, see [`super::pace_moves`].
+    PaceMoves = OWN_KEYS_FROM + 17,
     /// Coreline's own API, see [`super::describe_connections`].
     DescribeConnections = OWN_KEYS_FROM + 19,
     /// Coreline's own API, see [`super::mirror`].
@@ -234,6 +236,7 @@ impl ApiKey {
             Self::DescribeBalance => "DescribeBalance",
             Self::AlterBalance => "AlterBalance",
             Self::ReplicaLoads => "ReplicaLoads",
+            Self::PaceMoves => "PaceMoves",
             Self::DescribeClientMetrics => "DescribeClientMetrics",
             Self::DescribeConnections => "DescribeConnections",
             Self::DescribeMirror => "DescribeMirror",
@@ -383,6 +386,7 @@ static APIS: &[Api] = &[
     api(ApiKey::AlterBalance, 0, 0, 1, schema::ALTER_BALANCE),
     api(ApiKey::ReplicaLoads, 0, 0, 1, schema::REPLICA_LOADS),
     api(ApiKey::DescribeClientMetrics, 0, 0, 1, schema::telemetry::DESCRIBE_CLIENT_METRICS),
+    api(ApiKey::PaceMoves, 0, 0, 1, schema::PACE_MOVES),
     api(ApiKey::DescribeConnections, 0, 0, 1, schema::DESCRIBE_CONNECTIONS),
     api(ApiKey::DescribeMirror, 0, 0, 1, schema::mirror::DESCRIBE_MIRROR),
     api(ApiKey::AlterMirror, 0, 0, 1, schema::mirror::ALTER_MIRROR),

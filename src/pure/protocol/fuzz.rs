@@ -131,6 +131,7 @@ fn decodes(request: &Request, body: BytesMut) -> bool {
         ApiKey::DescribeObjective => by_codec::<super::describe_objective::DescribeObjectiveRequest>(request, body),
         ApiKey::DescribeBalance => by_codec::<super::balance::DescribeBalanceRequest>(request, body),
         ApiKey::AlterBalance => by_codec::<super::balance::AlterBalanceRequest>(request, body),
+        ApiKey::PaceMoves => by_codec::<super::pace_moves::PaceMovesRequest>(request, body),
         ApiKey::ReplicaLoads => by_codec::<super::replica_loads::ReplicaLoadsRequest>(request, body),
         ApiKey::DescribeTraffic => by_codec::<super::describe_traffic::DescribeTrafficRequest>(request, body),
         ApiKey::SelfTest => by_codec::<super::self_test::SelfTestRequest>(request, body),

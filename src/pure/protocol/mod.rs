@@ -31,6 +31,7 @@ pub mod newest_versions;
 pub mod node_call;
 pub mod offsets_by_topic_id;
 mod own_api_codec;
+pub mod pace_moves;
 pub mod produce;
 pub mod refusal;
 pub mod replica_fetch;

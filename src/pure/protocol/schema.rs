@@ -580,6 +580,8 @@ pub(super) const ALTER_BALANCE: Schema = &[int8("action"), int32("broker"), int8
 pub(super) const REPLICA_LOADS: Schema =
     &[int32("window_ms"), structs("disk_moves", &[uuid("topic"), int32("index"), int16("disk")])];
 
+pub(super) const PACE_MOVES: Schema = &[int64("bytes_per_second")];
+
 pub(super) const DESCRIBE_TRAFFIC: Schema = &[int8("with_topics")];
 
 pub(super) const SELF_TEST: Schema =

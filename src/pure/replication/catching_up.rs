@@ -33,6 +33,8 @@ pub enum Urgency {
     Internal,
     /// Nothing.
     Other,
+    /// The balancer is moving the replica here, at the rate that [the latency of producers](crate::balance::pace) allows.
+    Paced,
 }
 
 /// Returns how many bytes of a partition a follower may lack before it needs the connection for those that are far
@@ -88,6 +90,8 @@ pub struct CatchingUp {
     lead: i64,
     /// There was an answer since the last rest that has made work, not only waited for the leader's throttle.
     has_worked: bool,
+    /// See [`Self::take_bytes`].
+    bytes: u64,
 }
 
 impl CatchingUp {
@@ -103,6 +107,19 @@ impl CatchingUp {
         // No leader throttles these, so they come first.
         let first = |set: &BTreeSet<Turn>| set.first().map(|(_, urgency, _)| *urgency);
         [&self.waiting, &self.asked].into_iter().any(|set| first(set) == Some(Urgency::InSync))
+    }
+
+    /// Returns true if the balancer's rate applies: it moves all these partitions, and the follower outruns their growth.
+    #[must_use]
+    pub fn is_paced(&self) -> bool {
+        let is_paced = |(_, urgency, _): &Turn| *urgency == Urgency::Paced;
+        let are_paced = |set: &BTreeSet<Turn>| set.iter().all(is_paced);
+        self.lead >= 0 && [&self.asked, &self.waiting, &self.throttled].into_iter().all(are_paced)
+    }
+
+    /// Returns the bytes that have arrived since the last call.
+    pub fn take_bytes(&mut self) -> u64 {
+        std::mem::take(&mut self.bytes)
     }
 
     /// Adds a partition, or notes its position after an answer. It waits for its next turn.
@@ -126,6 +143,7 @@ impl CatchingUp {
     /// partition is put back or removed.
     pub fn answered(&mut self, id: PartitionId, taken: u64, lag_bytes: u64) {
         let Some(before) = self.partitions.get(&id) else { return };
+        self.bytes = self.bytes.saturating_add(taken);
         self.has_worked |= taken > 0 && !before.is_throttled_by_leader;
         let bytes = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
         let grown = bytes(lag_bytes.saturating_add(taken).saturating_sub(before.lag_bytes));
@@ -234,6 +252,18 @@ mod tests {
         assert_eq!(turns(&mut all, false), (20..28).collect::<Vec<_>>());
         (0..4).for_each(|index| all.remove(partition(index)));
         assert_eq!(turns(&mut all, false), [28, 29, 8, 9]);
+    }
+
+    #[test]
+    fn the_pace_of_the_balancer_holds_up_neither_other_partitions_nor_one_that_grows_faster() {
+        let mut all = CatchingUp::default();
+        all.put(partition(0), behind(0, Urgency::Paced, 10_000));
+        all.put(partition(1), behind(0, Urgency::Other, 10_000));
+        assert_eq!((all.is_paced(), turns(&mut all, false)), (false, vec![1, 0]));
+        all.remove(partition(1));
+        assert!(all.is_paced());
+        all.answered(partition(0), 1000, 10_000);
+        assert_eq!((all.is_paced(), all.take_bytes(), all.take_bytes()), (false, 1000, 0));
     }
 
     #[test]

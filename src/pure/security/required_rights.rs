@@ -184,6 +184,7 @@ pub const REQUIRED_RIGHTS: &[RequiredRight] = &[
     needs("DescribeMirror", O::Describe, R::Cluster, Refused),
     needs("AlterMirror", O::Alter, R::Cluster, Refused),
     needs("ShareCall", O::ClusterAction, R::Cluster, Refused),
+    needs("PaceMoves", O::ClusterAction, R::Cluster, Refused),
     needs("ReplicaLoads", O::ClusterAction, R::Cluster, Refused),
     needs("DescribeTraffic", O::Describe, R::Cluster, Refused),
     needs("DescribeDiagnostics", O::Alter, R::Cluster, Refused),

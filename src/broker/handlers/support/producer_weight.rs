@@ -11,7 +11,7 @@ use std::time::Duration;
 #[derive(Clone, Copy, Debug)]
 pub(in crate::handlers) enum Weight {
     Light { arrived: Monotonic },
-    Heavy { throttled_for: Option<Duration> },
+    Heavy { arrived: Monotonic, throttled_for: Option<Duration> },
 }
 
 impl Weight {
@@ -35,23 +35,25 @@ impl Weight {
         };
         *throttled_for =
             shard.objective.as_ref().and_then(|objective| objective.heavy_arrived((heavy_use, client), bytes, now));
-        Self::Heavy { throttled_for: *throttled_for }
+        Self::Heavy { arrived: now, throttled_for: *throttled_for }
     }
 
     pub(in crate::handlers) fn is_light(self) -> bool {
         matches!(self, Self::Light { .. })
     }
 
-    /// Counts the latency of a light request, or writes `throttle_time_ms` into the response to a heavy one.
+    /// Counts the latency of a request, and writes `throttle_time_ms` into the response to a throttled one.
     pub(in crate::handlers) fn settle<R: Runtime>(
         self,
         shard: &Shard<R>,
         request: &Request,
         response: &mut ResponseFrame,
     ) {
+        let (Self::Light { arrived } | Self::Heavy { arrived, .. }) = self;
+        shard.move_pace.answered(arrived, || shard.runtime.now());
         match (self, &shard.objective) {
             (Self::Light { arrived }, Some(objective)) => objective.light_answered(arrived, shard.runtime.now()),
-            (Self::Heavy { throttled_for: Some(wait) }, _) => {
+            (Self::Heavy { throttled_for: Some(wait), .. }, _) => {
                 let ms = i32::try_from(wait.as_millis()).unwrap_or(i32::MAX);
                 throttle_time::write(response, request.api, request.response_version(), ms);
             }

@@ -360,6 +360,7 @@ impl Node {
                     latencies: Rc::clone(&latencies),
                     meters: Rc::clone(&meters),
                     objective: None,
+                    move_pace: crate::move_pace::MovePace::default(),
                     current_request: CurrentRequest::default(),
                     gate: PartitionGate::default(),
                     helpers: coreline_shards::Blocking::inline(),
