@@ -127,11 +127,18 @@ impl Search {
         let (start, mut looked_at) = (self.cursors[from], 0);
         let candidates = all[start..].iter().chain(&all[..start]).inspect(|_| looked_at += 1);
         let suitable = candidates.copied().filter(|at| is_suitable(placement, &partitions[*at], wanted));
-        let negligible = placement.tally(Amount::Bytes).tolerance(to) / 16 + 1;
+        let bytes = placement.tally(Amount::Bytes);
+        let negligible = bytes.tolerance(to) / 16 + 1;
         let best = suitable.take(COMPARED).min_by_key(|at| {
             let partition = &partitions[*at];
-            let waste = if amount == Amount::Count || may_overshoot { partition.bytes / negligible } else { 0 };
-            (waste, Reverse(self.of_topic(partition, from) - self.of_topic(partition, to)))
+            let waste = match amount {
+                _ if may_overshoot => partition.bytes,
+                // These bytes would have to be made up for by another move.
+                Amount::Writes => bytes.excess(from, to, partition.bytes),
+                Amount::Bytes => 0,
+                Amount::Count => partition.bytes,
+            };
+            (waste / negligible, Reverse(self.of_topic(partition, from) - self.of_topic(partition, to)))
         });
         let Some(at) = best else { return false };
         self.cursors[from] = (start + looked_at) % all.len();

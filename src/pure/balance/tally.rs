@@ -72,6 +72,11 @@ impl Tally {
         amount > self.surplus[from] + self.tolerance[from] || amount > self.tolerance[to] - self.surplus[to]
     }
 
+    /// Returns the part of a move that takes one of the two holders past its share.
+    pub(super) fn excess(&self, from: usize, to: usize, amount: i64) -> i64 {
+        amount - self.surplus[from].min(-self.surplus[to]).clamp(0, amount.max(0))
+    }
+
     /// Returns how much an amount that has to go somewhere disturbs the balance at a holder.
     pub(super) fn cost(&self, to: usize, amount: i64) -> f64 {
         (self.surplus[to] + amount / 2) as f64 * amount as f64 / (self.scale * self.scale)
