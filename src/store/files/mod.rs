@@ -15,6 +15,7 @@ mod index_cache;
 mod open_files;
 pub(crate) mod scan;
 pub(crate) mod shared_io;
+mod shrinking;
 pub(crate) mod swap;
 
 use crate::checkpoints::segment_lists::SegmentLists;
@@ -28,20 +29,14 @@ use crate::lifecycle::Lifecycle;
 use crate::partition::Partition;
 use crate::types::{StoreError, StoreOptions};
 use bytes::Bytes;
-use coreline_io::{DirContents, DirEntry, File, IoError, IoErrorKind, IoResult, OpenOptions, Runtime};
+use coreline_io::{DirContents, DirEntry, File, IoError, IoErrorKind, IoResult, Runtime};
 use coreline_pure::log::segment::{FileKind, file_name};
 use std::cell::RefCell;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
-use std::time::Duration;
 
 /// Maximum bytes of cached indexes.
 const INDEX_CACHE_BYTES: usize = 16 << 20;
-
-/// Bytes by which a deleted file shrinks in one step. Less in tests, because simulated files are small.
-const SHRINK_BYTES: u64 = if cfg!(test) { 16 << 10 } else { 64 << 20 };
-/// The pause between two steps. It limits the rate to 1.3 GB/s.
-const SHRINK_PAUSE: Duration = Duration::from_millis(50);
 
 /// The path of a partition's directory, or of a file in it. It cannot be passed to the runtime: [`PartitionFiles`] reads
 /// from it, and only a [`WriteGuard`](guard::WriteGuard) changes what is there.
@@ -142,7 +137,7 @@ impl<R: Runtime> PartitionFiles<R> {
     /// Removes a file that no longer belongs to its partition: a guard has renamed it for its deletion.
     pub(crate) async fn remove_deleted(&self, PartitionPath(path): &PartitionPath) -> IoResult<()> {
         assert!(path.to_string_lossy().ends_with(DELETED_FILE_SUFFIX), "{} is in use", path.display());
-        shrink(&self.rt, path).await;
+        shrinking::shrink(&self.rt, &self.options, path).await;
         self.rt.remove_file(path).await
     }
 
@@ -216,29 +211,5 @@ impl<R: Runtime> PartitionFiles<R> {
     /// Returns the file with the batches of a segment, and opens it if necessary.
     pub(crate) async fn open_segment(&self, partition: &Partition, base: i64) -> IoResult<ReadOnlyFile<R>> {
         self.open(&self.segment_path(partition, base, FileKind::Log)).await
-    }
-}
-
-/// Shrinks a file step by step before its removal: while a file system frees all blocks of a large file at once, all
-/// syncs wait. Ignores errors: they occur again at the removal, which reports them.
-///
-/// Syncs the directory first, so that the file's new name is durable. If a power loss restored the old name, the
-/// shortened file would look like a corrupt segment.
-async fn shrink<R: Runtime>(rt: &R, path: &Path) {
-    let Ok(file) = rt.open(path, OpenOptions::default()).await else { return };
-    let Ok(mut len) = file.size().await else { return };
-    if len <= SHRINK_BYTES {
-        return;
-    }
-    let Some(dir) = path.parent() else { return };
-    if rt.sync_dir(dir).await.is_err() {
-        return;
-    }
-    while len > SHRINK_BYTES {
-        len -= SHRINK_BYTES;
-        if file.truncate(len).await.is_err() {
-            return;
-        }
-        rt.sleep(SHRINK_PAUSE).await;
     }
 }

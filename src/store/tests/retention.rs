@@ -2,6 +2,7 @@
 
 use super::compaction::ten_batches_a_segment;
 use super::harness::*;
+use crate::{LogStore, StoreOptions};
 use coreline_io::Clock;
 use coreline_io::sim::{DiskOp, SimNode, SimWorld};
 use coreline_pure::error_code::ErrorCode;
@@ -417,15 +418,25 @@ fn records_are_deleted_on_request() {
 
 #[test]
 fn a_large_file_that_is_deleted_goes_in_steps() {
+    assert_eq!([false, true].map(largest_step_of_a_deletion), [16 << 10, 4 << 10]);
+}
+
+fn largest_step_of_a_deletion(has_light_client: bool) -> u64 {
     let (world, node) = world(73);
     let fatals = Fatals::default();
     world.block_on(async {
         let rt = node.runtime();
-        let store = open(&node, &fatals, 1, 0).await;
+        let options = StoreOptions { window_bytes_max: 8 << 10, ..small_options(0, &fatals) };
+        let store = LogStore::open(node.runtime(), options).await.expect("the store opens");
+        store.assign(spec(0, 1, LogConfig { segment_bytes: 1 << 20, ..small_config() }));
+        store.assignments_complete();
         for n in 0..20 {
             store.append(id(0), batch_of(&[n], 4000), LOCAL).await.expect("acked");
         }
         flush(&store, id(0)).await;
+        if has_light_client {
+            store.favour(id(0), rt.now());
+        }
         let sizes = || -> Vec<u64> {
             let files = node.files().into_iter();
             files.filter(|f| f.0.to_string_lossy().ends_with(".log")).map(|f| f.1).collect()
@@ -440,8 +451,9 @@ fn a_large_file_that_is_deleted_goes_in_steps() {
             }
             rt.sleep(Duration::from_millis(1)).await;
         }
-        assert!(seen.len() > 4 && seen.windows(2).all(|pair| pair[0] - pair[1] <= 16 << 10), "{seen:?}");
-    });
+        seen.push(0);
+        seen.windows(2).map(|pair| pair[0] - pair[1]).max().expect("two sizes")
+    })
 }
 
 /// Retention closes a segment and completes its files. Meanwhile a full disk refuses the next batch. The new, empty

@@ -5,7 +5,8 @@ mod stray;
 use crate::checkpoints::states::Invalidated;
 use crate::common::Common;
 use crate::disk_reserve::Reserve;
-use crate::files::{PartitionFiles, PartitionPath, SHRINK_BYTES, shrink};
+use crate::files::shrinking::{shrink, step_bytes};
+use crate::files::{PartitionFiles, PartitionPath};
 use crate::lifecycle::Lifecycle;
 use crate::partition::Partition;
 use crate::types::{ReadError, StoreError, StoreOptions, read_failed};
@@ -132,8 +133,9 @@ impl<R: Runtime> Directories<R> {
         let this = self.clone();
         drop(self.rt.spawn(TaskGroup::Background, "remove deleted partitions", async move {
             while let Some(dir) = this.next() {
-                for entry in this.rt.list_dir(&dir).await.unwrap_or_default().iter().filter(|e| e.len > SHRINK_BYTES) {
-                    shrink(&this.rt, &dir.join(&entry.name)).await;
+                let (files, step) = (this.rt.list_dir(&dir).await, step_bytes(&this.rt, &this.options));
+                for entry in files.unwrap_or_default().iter().filter(|entry| entry.len > step) {
+                    shrink(&this.rt, &this.options, &dir.join(&entry.name)).await;
                 }
                 if let Err(error) = this.rt.remove_dir_all(&dir).await {
                     tracing::warn!(%error, "failed to remove the directory of a deleted partition; will retry at the next startup");
