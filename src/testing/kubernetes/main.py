@@ -1,6 +1,5 @@
 """The parts of scripts/kubernetes-test: main.py HOME BINARY PART"""
 
-import base64
 import json
 import ssl
 import sys
@@ -11,7 +10,8 @@ from checks import TOP, attempt, check, check_refused, eventually, run
 from containers import HOST_IP, Container, Runtime, forward
 from kubelet import CORE, EXTERNAL_NAME, NAMESPACE, get
 from load import PARTITIONS, TOPIC, Load
-from release import CHART, NAME, Release
+from release import CHART, NAME, SMALL, Release
+from stores import KEY, PREFIX, S3, SECRET
 
 STATEFUL_SET = f"/apis/apps/v1/namespaces/{NAMESPACE}/statefulsets/{NAME}"
 SERVICE = f"{NAME}.{NAMESPACE}.svc.cluster.local"
@@ -146,12 +146,6 @@ def secure(home: Path, program: Path) -> None:
     admin = {"name": "admin", "secretName": "admin", "secretKey": "word", "superUser": True}
     release = Release(home, program, {"tls": {"secretName": "tls"}, "users": [alice, admin], "external": external, "console": True})
 
-    def secret(name: str, entries: dict[str, str]) -> None:
-        release.api.attempt("DELETE", f"{CORE}/secrets/{name}")
-        release.api.call(
-            "POST", f"{CORE}/secrets", {"metadata": {"name": name}, "data": {key: base64.b64encode(text.encode()).decode() for key, text in entries.items()}}
-        )
-
     def as_user(user: str, password: str, *words: str) -> tuple[bool, str]:
         login = f'org.apache.kafka.common.security.scram.ScramLoginModule required username="{user}" password="{password}";'
         file.write_text(f"security.protocol=SASL_SSL\nsasl.mechanism=SCRAM-SHA-512\nsasl.jaas.config={login}\n{trust}")
@@ -161,10 +155,10 @@ def secure(home: Path, program: Path) -> None:
     authority, both, file = home / "tls/ca.pem", (home / f"tls/{NAME}.pem").read_text(), home / "client.properties"
     trust = f"ssl.truststore.type=PEM\nssl.truststore.location={authority}\n"
     key, certificate = (f"-----BEGIN{block}" for block in sorted(both.split("-----BEGIN")[1:], reverse=True))
-    secret("tls", {"ca.crt": authority.read_text(), "tls.key": key, "tls.crt": certificate, "tls-combined.pem": both})
+    release.secret("tls", {"ca.crt": authority.read_text(), "tls.key": key, "tls.crt": certificate, "tls-combined.pem": both})
     password = 'a,b=c] "$(NODE_ID)'
-    secret("alice", {"password": password})
-    secret("admin", {"word": "first\n"})
+    release.secret("alice", {"password": password})
+    release.secret("admin", {"word": "first\n"})
     release.install()
     check("a super user may create topics", *as_user("admin", "first", "topic", "create", "by-admin"))
     check_refused("a wrong password is refused", as_user("admin", "wrong", "topic", "list"), "check username and password")
@@ -180,8 +174,8 @@ def secure(home: Path, program: Path) -> None:
 
     login = {"security.protocol": "SASL_SSL", "sasl.mechanism": "SCRAM-SHA-256", "sasl.username": "alice", "sasl.password": password}
     load = Load({"bootstrap.servers": "kafka-0.example.test:9095,kafka-1.example.test:9095", "ssl.ca.location": str(authority)} | login)
-    secret("admin", {"word": "second"})
-    secret("bob", {"password": "bobs"})
+    release.secret("admin", {"word": "second"})
+    release.secret("bob", {"password": "bobs"})
     release.rolling_upgrade(tls={"secretName": "tls", "combinedKey": "tls-combined.pem"}, users=[alice, admin, {"name": "bob", "secretName": "bob"}])
     check("the upgrade has changed a password", as_user("admin", "second", "topic", "list")[0] and not as_user("admin", "first", "topic", "list")[0])
     check_refused("a new user without ACLs may do nothing", as_user("bob", "bobs", "topic", "create", "by-bob"), "AUTHORIZATION_FAILED")
@@ -197,6 +191,23 @@ def single(home: Path, program: Path) -> None:
     load = Load({"bootstrap.servers": f"{SERVICE}:9092"})
     release.scale_up(2)
     load.finish()
+
+
+def tiered(home: Path, program: Path) -> None:
+    config = SMALL | {f"{PREFIX}endpoint": f"http://{HOST_IP}:9000", "remote.log.manager.task.interval.ms": 500, "log.retention.check.interval.ms": 500}
+    release = Release(home, program, {"config": config, "tieredStorage": {"url": "s3://tiers/chart", "secretName": "bucket"}})
+    store = S3(home)
+    forward((HOST_IP, 9000), lambda: ("127.0.0.1", store.port))
+    release.secret("bucket", {"accessKeyId": KEY, "secretAccessKey": SECRET})
+    release.install()
+    release.coreline("topic", "alter", TOPIC, "--config", "remote.storage.enable=true", "--config", "local.retention.ms=1000")
+    load = Load({"bootstrap.servers": f"{SERVICE}:9092"})
+    offsets = release.command(f"--topic={TOPIC}", "--time=earliest-local", f"--bootstrap-server={SERVICE}:9092", program="kafka-get-offsets.sh")
+    eventually("the first records have left the volumes", lambda: all(int(row.split(":")[2]) > 0 for row in run(*offsets).split()))
+    load.finish()
+    records = run(program, "consume", TOPIC, "--exit", "--bootstrap-server", f"{SERVICE}:9092").split()
+    check("they are read from the bucket", sorted(map(int, records)) == list(range(load.sent)), len(records))
+    store.close()
 
 
 def compose(home: Path, program: Path) -> None:
@@ -232,4 +243,4 @@ def compose(home: Path, program: Path) -> None:
 if __name__ == "__main__":
     home, program, part = sys.argv[1:]
     print(f"== {part}")
-    {"values": values, "plain": plain, "secure": secure, "single": single, "compose": compose}[part](Path(home), Path(program))
+    {"values": values, "plain": plain, "secure": secure, "single": single, "tiered": tiered, "compose": compose}[part](Path(home), Path(program))

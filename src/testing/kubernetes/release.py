@@ -1,5 +1,6 @@
 """A Helm release of the chart, and the steps that are the same with and without TLS."""
 
+import base64
 import json
 import re
 from collections import Counter
@@ -8,7 +9,7 @@ from pathlib import Path
 from checks import PATIENCE_S, TOP, attempt, check, eventually, run
 from containers import Runtime
 from control_plane import ControlPlane, Object
-from kubelet import NAMESPACE, Kubelet
+from kubelet import CORE, NAMESPACE, Kubelet
 from load import PARTITIONS, TOPIC
 
 CHART = TOP / "src/packaging/helm/coreline"
@@ -34,6 +35,12 @@ class Release:
     def upgrade(self, what: str, **changes: object) -> None:
         check(what, *self.try_upgrade(**changes))
         self.values |= changes
+
+    def secret(self, name: str, entries: dict[str, str]) -> None:
+        """Creates or replaces a Secret."""
+        self.api.attempt("DELETE", f"{CORE}/secrets/{name}")
+        data = {key: base64.b64encode(text.encode()).decode() for key, text in entries.items()}
+        self.api.call("POST", f"{CORE}/secrets", {"metadata": {"name": name}, "data": data})
 
     def command(self, *words: object, program: str = "coreline") -> list[str]:
         """Returns what `kubectl exec` runs in the first pod."""
