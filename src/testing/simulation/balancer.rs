@@ -177,6 +177,20 @@ fn a_decommissioning_survives_power_losses() {
     }
 }
 
+/// The latency of producers is measured for at least 2 seconds.
+#[test]
+fn nothing_is_copied_until_the_latency_without_moves_is_known() {
+    with_five(1, async |cluster| {
+        until(cluster, "the start", is_even).await;
+        ask(cluster, Action::Decommission, 4).await;
+        let planned = until(cluster, "the first moves", |state| state.moving.count > 0).await;
+        cluster.hosts.pass(Duration::from_secs(1)).await;
+        let later = until(cluster, "the state", |state| state.error_code == 0).await;
+        assert!(later.moving.count >= planned.moving.count, "{later:#?}");
+        until(cluster, "the decommissioning", |state| state.error_code == 0 && broker(state, 4).is_none()).await;
+    });
+}
+
 #[test]
 fn a_broker_in_maintenance_leads_nothing_and_keeps_its_replicas() {
     with_five(1, async |cluster| {
