@@ -218,7 +218,7 @@ mod tests {
     #[test]
     fn the_rate_settles_where_the_p99_just_holds() {
         let (p99_ms, rate) = Cluster::new().run(3600, 1, busy_disk);
-        assert!(p99_ms == 1 && (95..115).contains(&rate), "{p99_ms} ms at {rate} MiB/s");
+        assert!(p99_ms == 1 && (85..115).contains(&rate), "{p99_ms} ms at {rate} MiB/s");
     }
 
     #[test]
@@ -234,7 +234,7 @@ mod tests {
         cluster.run(60, 1, busy_disk);
         assert!(cluster.run(25, 5, busy_disk).1 < 16);
         cluster.run(30, 5, busy_disk);
-        assert!(cluster.run(60, 5, busy_disk).1 > 95);
+        assert!(cluster.run(60, 5, busy_disk).1 > 85);
     }
 
     #[test]

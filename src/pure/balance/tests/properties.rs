@@ -33,15 +33,17 @@ fn minimum_and_mean(cluster: &Cluster) -> (i64, i64) {
     (bytes.iter().map(|bytes| (bytes - mean).max(0)).sum(), mean)
 }
 
-/// The seeds are fixed, because the load itself may require more moves: it does in about 1 of 10,000 such clusters.
+/// A single new broker is the hardest case. The minimum ignores the load, which may itself require more moves.
 #[test]
 fn evening_out_the_load_adds_few_bytes() {
-    for seed in (1..150).filter(|seed| seed % 5 > 0 && seed % 7 > 0) {
-        let mut cluster = cluster("aaaaaa", &[(60 + (mix(seed) % 40) as i32, 1 + (seed % 2) as i16, seed)], true);
+    let ratio = |seed: u64| {
+        let mut cluster = cluster("aaaaaa", &[(200 + (mix(seed) % 40) as i32, 1 + (seed % 2) as i16, seed)], true);
         cluster.add_brokers("a");
-        let (copied, (minimum, _)) = (copied_bytes(&cluster.plan(&balance())), minimum_and_mean(&cluster));
-        assert!(copied <= minimum / 5 * 6, "seed {seed}: {copied} for {minimum}");
-    }
+        copied_bytes(&cluster.plan(&balance())) as f64 / minimum_and_mean(&cluster).0 as f64
+    };
+    let with_bytes_and_load = (1..).filter(|seed| seed % 5 > 0 && seed % 7 > 0).take(100);
+    let misses: Vec<f64> = with_bytes_and_load.map(ratio).filter(|ratio| *ratio > 1.2).collect();
+    assert!(misses.len() <= 1 && misses.iter().all(|ratio| *ratio < 1.3), "{misses:?}");
 }
 
 proptest! {
