@@ -56,6 +56,8 @@ macro_rules! families {
 families! {
     TopicBytesIn Counter "kafka_server_brokertopicmetrics_bytesin" ["topic"]
         "Bytes of records appended to a topic.";
+    BackupAge Gauge "coreline_backup_age_seconds" ["shard"]
+        "Age of the last complete backup: a restore would lose what was written in this time. Only the broker that takes the backups reports it. Without a known backup, it is the time since 1970.";
     RemoteCopyBytes Counter "kafka_server_brokertopicmetrics_remotecopybytes" ["topic"]
         "Bytes uploaded to the object store of tiered storage.";
     RemoteCopyRequests Counter "kafka_server_brokertopicmetrics_remotecopyrequests" ["topic"]
