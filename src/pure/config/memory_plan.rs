@@ -132,6 +132,7 @@ impl BrokerConfig {
         let of_shard = (self.cache_bytes as u64).saturating_add(self.unflushed_bytes as u64);
         let of_shard = of_shard.saturating_add(self.replication_bytes_of_shard());
         let of_shard = of_shard.saturating_add(self.tiering_bytes_of_shard());
+        let of_shard = of_shard.saturating_add(self.backup_bytes_of_shard());
         let of_sockets = self.request_bytes_of_shard(shards).saturating_add(self.lent_bytes_of_shard(shards));
         of_shard.saturating_add(of_sockets as u64).saturating_mul(shards as u64)
     }

@@ -120,6 +120,8 @@ pub enum Request {
         /// How long to measure rates.
         window: Duration,
     },
+    /// One step of a backup.
+    Backup(std::sync::Arc<coreline_backup::Call>),
     /// About mirrors.
     Mirror(Box<MirrorCall>),
     /// To shard 0: the metrics of the whole node, as text.
@@ -177,6 +179,8 @@ pub enum Reply {
     ReplicaSample(BTreeMap<TopicId, TopicSample>),
     /// To `DescribeBalance`.
     Balance(Box<Result<DescribeBalanceResponse, CommandError>>),
+    /// To `Backup`.
+    Backup(Box<coreline_backup::Report>),
     /// To `Mirror`.
     Mirror(Box<MirrorReply>),
     /// To `MetricsPage`; `None` while the node starts or stops.
