@@ -225,6 +225,16 @@ groups:
           summary: "The source of mirror {{ $labels.mirror }} has records that were not mirrored before the promotion"
           description: "A producer may still write to the old cluster. coreline mirror describe lists the topics."
 
+      # Raise the threshold if coreline.backup.interval.ms is above 5 minutes.
+      - alert: CorelineBackupTooOld
+        expr: min by (job) (coreline_backup_age_seconds) > 600
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The cluster has no recent backup"
+          description: "This is expected during the first backup. Otherwise the log of the broker with the lowest id has the reason."
+
       - alert: CorelineNotCompacted
         expr: coreline_uncleanable_partition == 1
         for: 1h

@@ -8,6 +8,7 @@
 pub mod docs;
 
 pub use coreline_admin as admin;
+pub use coreline_backup as backup;
 pub use coreline_broker as broker;
 pub use coreline_cli as cli;
 pub use coreline_pure::{

@@ -29,11 +29,13 @@
 //! | `mirror` | copies topics from other clusters |
 //! | `telemetry` | collects and forwards client metrics |
 //! | `tiering` | runs tiered storage on a shard |
+//! | `backups` | runs backups on a shard |
 //! | `line_limit` | rate limit for log messages |
 //!
 //! `src/testing/tidy.rs` holds the table of imports that are allowed between them.
 
 pub mod advertised_brokers;
+mod backups;
 mod balancer;
 pub mod controller;
 mod controller_service;

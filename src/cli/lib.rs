@@ -33,6 +33,7 @@ pub mod quorum;
 pub mod quota;
 mod record_printer;
 pub mod registry;
+mod restore;
 pub mod schema;
 mod secret_text;
 pub mod self_test;
@@ -138,7 +139,7 @@ enum Command {
     Topic(topic::TopicArgs),
     /// Print the core of each partition, and move partitions to other cores.
     Partition(partition::PartitionArgs),
-    /// Show and verify what tiered storage has in the object store.
+    /// Show and verify what tiered storage and the backup have in the object store.
     Tier(tier::TierArgs),
     /// List, describe and delete consumer groups, and reset their offsets.
     Group(group::GroupArgs),
@@ -161,6 +162,7 @@ enum Command {
     SelfTest(self_test::SelfTestArgs),
     Tune(tune::TuneArgs),
     Import(import::ImportArgs),
+    Restore(restore::RestoreArgs),
     /// Dump, verify and repair the files of a data directory, and compact topics.
     Log(log::LogArgs),
     /// Generate a CA and certificates for TLS and mTLS.
@@ -225,6 +227,7 @@ pub fn main() -> ExitCode {
         Command::SelfTest(args) => return self_test::run(&args),
         Command::Tune(args) => return tune::run(&args),
         Command::Tier(args) => return tier::run(&args),
+        Command::Restore(args) => return restore::run(&args),
         #[cfg(feature = "uring")]
         Command::Storage(args) => match kafka::storage::run(&args) {
             // It has printed the problem.

@@ -1,11 +1,15 @@
-//! `coreline tier`: shows and verifies what tiered storage has in the object store. It reads the store directly, with the
-//! settings of a broker, so it also works while the cluster is down.
+//! `coreline tier`: shows and verifies what tiered storage and the backup have in the object store. It reads the store
+//! directly, with the settings of a broker, so it also works while the cluster is down.
+
+mod backup;
 
 use crate::config::load::{environment, load};
 use crate::table::{printable, table};
+use backup::BackupReport;
+use coreline_backup::Archive;
 use coreline_client::in_words::{bytes, counted};
 use coreline_pure::config::tiering::URL;
-use coreline_pure::config::{Override, parse_override};
+use coreline_pure::config::{BrokerConfig, Override, parse_override};
 use coreline_pure::ids::PartitionId;
 use coreline_tiering::{Bucket, Manifest, TierError, Verified, verify};
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -24,14 +28,15 @@ pub(crate) struct TierArgs {
 
 #[derive(Debug, clap::Subcommand)]
 enum Action {
-    /// Print the offsets and sizes that the object store has of each partition.
+    /// Print the offsets and sizes that the object store has of each partition, and the age of the backup.
     Status(StoreArgs),
     /// Download all objects and check their checksums. The exit code is 1 if any is missing or corrupt.
     Verify(StoreArgs),
 }
 
+/// Where the settings of the object store come from.
 #[derive(Debug, clap::Args)]
-struct StoreArgs {
+pub(crate) struct StoreSettings {
     /// The configuration file of a broker, for the address and the credentials of the object store.
     file: Option<PathBuf>,
     /// Also read settings from environment variables, as `coreline start` does with this flag.
@@ -40,6 +45,38 @@ struct StoreArgs {
     /// A setting that takes precedence over the file; may be repeated.
     #[arg(long = "override", value_name = "KEY=VALUE", value_parser = parse_override)]
     overrides: Vec<Override>,
+}
+
+impl StoreSettings {
+    pub(crate) fn config(&self) -> Result<BrokerConfig, String> {
+        let variables = if self.kafka_variables { environment() } else { Vec::new() };
+        let config = load(self.file.as_deref(), &variables, &self.overrides)?.config;
+        config.map_err(|errors| errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))
+    }
+
+    pub(crate) async fn open(config: &BrokerConfig) -> Result<(Bucket, Archive), String> {
+        let store = coreline_buckets::open(config)?;
+        let store =
+            store.ok_or_else(|| format!("{URL} is not set: pass a broker's configuration file, or use --override"))?;
+        let store = Rc::new(store);
+        let bucket = Bucket::of_owner(store.clone()).await.map_err(|error| error.to_string())?;
+        Ok((bucket.ok_or("no cluster has used this object store")?, Archive::new(store)))
+    }
+}
+
+pub(crate) fn block_on<T>(work: impl Future<Output = Result<T, String>>) -> Result<T, String> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
+    runtime.map_err(|error| error.to_string())?.block_on(Box::pin(work))
+}
+
+pub(crate) fn now_ms() -> i64 {
+    jiff::Timestamp::now().as_millisecond()
+}
+
+#[derive(Debug, clap::Args)]
+struct StoreArgs {
+    #[command(flatten)]
+    settings: StoreSettings,
     /// Only the partitions of this topic.
     #[arg(long)]
     topic: Option<String>,
@@ -53,13 +90,13 @@ struct StoreArgs {
 struct Report {
     cluster_id: String,
     partitions: Vec<(PartitionId, Manifest, Option<Verified>)>,
+    backup: Option<BackupReport>,
     problems: Vec<String>,
 }
 
 pub(crate) fn run(args: &TierArgs) -> ExitCode {
     let (Action::Status(store) | Action::Verify(store)) = &args.action;
-    let runtime = tokio::runtime::Builder::new_current_thread().build().map_err(|error| error.to_string());
-    match runtime.and_then(|runtime| runtime.block_on(inspect(store, matches!(args.action, Action::Verify(_))))) {
+    match block_on(inspect(store, matches!(args.action, Action::Verify(_)))) {
         Ok(report) => {
             let printed = crate::print_output(&if store.json { report.json() } else { report.text() });
             report.problems.iter().for_each(|problem| crate::print_error(&printable(problem)));
@@ -73,15 +110,8 @@ pub(crate) fn run(args: &TierArgs) -> ExitCode {
 }
 
 async fn inspect(args: &StoreArgs, verifies: bool) -> Result<Report, String> {
-    let variables = if args.kafka_variables { environment() } else { Vec::new() };
-    let config = load(args.file.as_deref(), &variables, &args.overrides)?.config;
-    let config = config.map_err(|errors| errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))?;
-    let store = coreline_buckets::open(&config)?;
-    let store =
-        store.ok_or_else(|| format!("{URL} is not set: pass a broker's configuration file, or use --override"))?;
+    let (bucket, archive) = StoreSettings::open(&args.settings.config()?).await?;
     let failed = |error: TierError| error.to_string();
-    let bucket =
-        Bucket::of_owner(Rc::new(store)).await.map_err(failed)?.ok_or("no cluster has used this object store")?;
     let look = async |id| {
         let manifest = match bucket.manifest(id).await {
             Ok(Some((manifest, _))) if args.topic.as_ref().is_none_or(|topic| *topic == manifest.topic) => manifest,
@@ -105,8 +135,11 @@ async fn inspect(args: &StoreArgs, verifies: bool) -> Result<Report, String> {
     report.partitions.sort_by(|(a, of_a, _), (b, of_b, _)| (&of_a.topic, a).cmp(&(&of_b.topic, b)));
     let verified = report.partitions.iter().filter_map(|(.., verified)| verified.as_ref());
     report.problems.extend(verified.flat_map(|verified| verified.problems.clone()));
+    report.backup = BackupReport::read(&bucket, &archive, args.topic.as_deref(), verifies).await?;
+    report.problems.extend(report.backup.iter().flat_map(|backup| backup.problems.clone()));
+    let is_in_backup = report.backup.as_ref().is_some_and(|backup| backup.partitions > 0);
     match &args.topic {
-        Some(topic) if report.partitions.is_empty() && report.problems.is_empty() => {
+        Some(topic) if !is_in_backup && report.partitions.is_empty() && report.problems.is_empty() => {
             Err(format!("the object store has no partition of topic {topic}"))
         }
         _ => Ok(report),
@@ -139,7 +172,7 @@ impl Report {
                 counted(self.problems.len(), "problem")
             );
         }
-        text
+        text + "\n" + &self.backup.as_ref().map_or_else(|| "Backup: none\n".to_owned(), BackupReport::text)
     }
 
     fn json(&self) -> String {
@@ -159,6 +192,9 @@ impl Report {
             })
         };
         let partitions: Vec<_> = self.partitions.iter().map(partition).collect();
-        format!("{:#}\n", json!({"cluster_id": self.cluster_id, "partitions": partitions, "problems": self.problems}))
+        let (cluster_id, backup) = (&self.cluster_id, self.backup.as_ref().map(BackupReport::json));
+        let report =
+            json!({"cluster_id": cluster_id, "partitions": partitions, "backup": backup, "problems": self.problems});
+        format!("{report:#}\n")
     }
 }

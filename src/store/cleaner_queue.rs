@@ -5,7 +5,7 @@ use coreline_io::sync::Notify;
 use coreline_pure::ids::PartitionId;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 
 /// The work of a shard's cleaner.
 #[derive(Debug, Default)]
@@ -22,6 +22,8 @@ pub(crate) struct CleanerQueue {
     cleaned: Notify,
     /// The partition that is not scheduled, because its files are being copied.
     paused: Cell<Option<PartitionId>>,
+    /// Partitions whose cleaning must not begin while their token lives.
+    deferred: RefCell<BTreeMap<PartitionId, Weak<()>>>,
     /// The swap of a cleaned segment waits for free space on the disk, possibly forever.
     waits_for_space: Cell<bool>,
 }
@@ -57,6 +59,18 @@ impl CleanerQueue {
         self.paused.replace(id)
     }
 
+    /// See [`crate::LogStore::defer_compaction`].
+    pub(crate) fn defer(&self, id: PartitionId) -> Rc<()> {
+        let mut deferred = self.deferred.borrow_mut();
+        let token = deferred.get(&id).and_then(Weak::upgrade).unwrap_or_default();
+        deferred.insert(id, Rc::downgrade(&token));
+        token
+    }
+
+    pub(crate) fn is_deferred(&self, id: PartitionId) -> bool {
+        self.deferred.borrow().get(&id).is_some_and(|token| token.strong_count() > 0)
+    }
+
     /// Forgets that a partition could not be cleaned, and schedules a check for the next round.
     pub(crate) fn try_again(&self, id: PartitionId) {
         self.uncleanable.borrow_mut().remove(&id);
@@ -89,6 +103,7 @@ impl CleanerQueue {
         self.due.borrow_mut().remove(&id);
         self.uncleanable.borrow_mut().remove(&id);
         self.requested.borrow_mut().remove(&id);
+        self.deferred.borrow_mut().remove(&id);
     }
 
     /// Schedules a check of a partition with new settings. It may have been set aside under the old ones.

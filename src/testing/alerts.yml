@@ -34,6 +34,7 @@ tests:
       - {series: 'coreline_mirror_lag_seconds{job="coreline", instance="a", mirror="m", topic="t"}', values: '0+60x420'}
       - {series: 'coreline_mirror_partitions{job="coreline", instance="a", mirror="m", state="stopped"}', values: '1x420'}
       - {series: 'coreline_mirror_partitions{job="coreline", instance="a", mirror="m", state="written_at_source"}', values: '1x420'}
+      - {series: 'coreline_backup_age_seconds{job="coreline", instance="a", shard="0"}', values: '0+60x420'}
       - {series: 'coreline_uncleanable_partition{job="coreline", instance="a", topic="t", partition="0"}', values: '1x420'}
       - {series: 'coreline_objective_state{job="coreline", instance="a", state="unreachable"}', values: '1x420'}
     promql_expr_test:
@@ -65,6 +66,7 @@ tests:
           - {labels: '{alertname="CorelineMirrorFallsBehind"}', value: 1}
           - {labels: '{alertname="CorelineMirrorStopped"}', value: 1}
           - {labels: '{alertname="CorelineWritesAfterPromotion"}', value: 1}
+          - {labels: '{alertname="CorelineBackupTooOld"}', value: 1}
           - {labels: '{alertname="CorelineNotCompacted"}', value: 1}
           - {labels: '{alertname="CorelineObjectiveUnreachable"}', value: 1}
     alert_rule_test:
@@ -103,6 +105,7 @@ tests:
       - {series: 'coreline_mirror_lag_seconds{job="coreline", instance="a", mirror="m", topic="t"}', values: '0x400 90x3 0x16'}
       - {series: 'coreline_mirror_partitions{job="coreline", instance="a", mirror="m", state="fetching"}', values: '9x420'}
       - {series: 'coreline_mirror_partitions{job="coreline", instance="a", mirror="m", state="written_at_source"}', values: '0x420'}
+      - {series: 'coreline_backup_age_seconds{job="coreline", instance="a", shard="0"}', values: '60x400 1700000000 60x19'}
       - {series: 'coreline_objective_state{job="coreline", instance="a", state="throttling"}', values: '1x420'}
       - {series: 'coreline_objective_state{job="coreline", instance="a", state="unreachable"}', values: '0x420'}
     promql_expr_test:

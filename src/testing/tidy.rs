@@ -108,6 +108,7 @@ const BROKER_EDGES: &[(&str, &[&str])] = &[
     ("tiering", &["disks", "shard"]),
     ("self_test", &["disks", "metrics", "shard"]),
     ("coordinator", &["controller/settings", "cores", "line_limit", "net/timeline", "shard"]),
+    ("backups", &["coordinator", "cores/messages", "disks", "lease", "shard"]),
     ("share", &["controller/settings", "coordinator", "cores", "lease", "metrics", "shard"]),
     (
         "mirror",
@@ -127,6 +128,7 @@ const BROKER_EDGES: &[(&str, &[&str])] = &[
         "handlers",
         &[
             "advertised_brokers",
+            "backups",
             "balancer",
             "controller/handle",
             "controller/meta_properties",

@@ -27,6 +27,7 @@ mod alter_replica_log_dirs;
 mod alter_share_group_offsets;
 mod alter_user_scram_credentials;
 pub(crate) mod api_versions;
+mod backup_call;
 mod compact_topic;
 mod consumer_group_describe;
 mod consumer_group_heartbeat;
@@ -111,6 +112,7 @@ mod update_features;
 mod write_txn_markers;
 
 use crate::Shard;
+use crate::backups::Backups;
 use crate::balancer::{self, Planner};
 use crate::coordinator::groups::{self, Groups};
 use crate::coordinator::transactions::{self, Transactions};
@@ -165,6 +167,7 @@ pub struct Handlers<R: Runtime> {
     heavy: HeavyRequests,
     replication: Rc<Replication<R>>,
     mirrors: Rc<Mirrors<R>>,
+    backups: Backups<R>,
     shares: Rc<Shares<R>>,
     self_tests: SelfTests,
     planner: Rc<Planner>,
@@ -182,6 +185,7 @@ impl<R: Runtime> Handlers<R> {
         let replication = Replication::start(&shard);
         Rc::new(Self {
             mirrors: Mirrors::new(&shard, &replication, &groups),
+            backups: Backups::new(&shard, &transactions),
             shares: Shares::start(&shard, &groups),
             fetch,
             produce: ProduceHandler::new(Rc::clone(&shard), Rc::clone(&transactions)),
@@ -216,6 +220,11 @@ impl<R: Runtime> Handlers<R> {
         &self.mirrors
     }
 
+    /// Returns the backups of the shard.
+    pub(crate) fn backups(&self) -> &Backups<R> {
+        &self.backups
+    }
+
     /// Returns the self-tests of the node. Only the last shard runs them.
     pub(crate) fn self_tests(&self) -> &SelfTests {
         &self.self_tests
@@ -240,6 +249,7 @@ impl<R: Runtime> Handlers<R> {
     pub fn begin_serving(&self) {
         self.producer_ids.allocate_ahead(&self.shard);
         self.mirrors.begin_serving();
+        self.backups.begin_serving();
         if balancer::planning_shard(&self.shard) == self.shard.id {
             let (balancing, stop) =
                 (balancer::run(self.shard.clone(), self.planner.clone()), self.shard.shutdown.clone());
@@ -264,6 +274,7 @@ impl<R: Runtime> Handlers<R> {
         let shares = self.shares.report(&pause).await;
         let mut report = ShardReport { mirrors, shares, ..gather(&self.shard, stats, &pause).await };
         self.telemetry.report(&mut report.samples);
+        self.backups.report(&mut report.samples);
         report
     }
 
@@ -349,7 +360,10 @@ impl<R: Runtime> Handlers<R> {
             ApiKey::AddOffsetsToTxn => {
                 call.respond(&add_offsets_to_txn::handle(&self.groups, transactions, context, call.decode()?).await)
             }
-            ApiKey::EndTxn => call.respond(&end_txn::handle(ids, transactions, context, call.decode()?).await),
+            ApiKey::EndTxn => {
+                self.backups.admit_commit().await;
+                call.respond(&end_txn::handle(ids, transactions, context, call.decode()?).await)
+            }
             ApiKey::TxnOffsetCommit => {
                 let asked = call.parse(newest_versions::parse_txn_offset_commit)?;
                 Ok(call.handled(txn_offset_commit::handle(&self.groups, transactions, context, asked).await))
@@ -444,6 +458,7 @@ impl<R: Runtime> Handlers<R> {
             ApiKey::StreamsGroupDescribe => {
                 Ok(call.handled(streams_group_describe::handle(&self.groups, context, call.body.take()).await?))
             }
+            ApiKey::BackupCall => call.respond(&backup_call::handle(&self.backups, context, call.decode()?).await),
             ApiKey::DescribeMirror => {
                 call.respond(&describe_mirror::handle(shard, &self.mirrors, context, call.decode()?).await)
             }
@@ -562,6 +577,7 @@ impl<R: Runtime> Service for Handlers<R> {
             // A measurement lasts seconds on purpose, and must not displace the slowest requests.
             ApiKey::SelfTest
             | ApiKey::DescribeBalance
+            | ApiKey::BackupCall
             | ApiKey::ReplicaLoads
             | ApiKey::DescribeMirror
             | ApiKey::AlterMirror => Stage::Wait,

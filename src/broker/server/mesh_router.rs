@@ -172,6 +172,12 @@ impl<R: Runtime> MeshHandler<BrokerMesh> for MeshRouter<R> {
                     reply.send(Reply::Mirror(Box::new(mirrors.serve(*call).await)));
                 });
             }
+            (Request::Backup(call), Some(handlers)) => {
+                let handlers = handlers.clone();
+                self.runtime.spawn(TaskGroup::Background, "backup call", async move {
+                    reply.send(Reply::Backup(Box::new(handlers.backups().serve(&call).await)));
+                });
+            }
             (Request::MetricsPage, Some(handlers)) => {
                 let source = handlers.metrics_page().clone();
                 self.runtime.spawn(TaskGroup::Background, "metrics", async move {

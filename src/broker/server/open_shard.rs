@@ -93,6 +93,7 @@ pub(super) async fn open<R: Runtime>(
 ) -> Result<Rc<Shard<R>>, ServerError> {
     let cores = CoreBrokers::from_config(&node.config, ctx.shards)
         .map_err(|message| ServerError::new(ExitReason::Configuration, message))?;
+    node.config.check_backups().map_err(|message| ServerError::new(ExitReason::Configuration, message))?;
     let image = controller.image();
     let store = open_stores(ctx, node, &image).await.map_err(|e| store_error(&e))?;
     apply_image(&ctx.runtime, &store, &node.config, ctx.shard, &ClusterImage::default(), &image).await;

@@ -43,7 +43,7 @@ use coreline_pure::security::Secret;
 use imported_topics::Plan;
 use kafka_directory::{KafkaDirectory, keep_kafka_out};
 use kafka_metadata::KafkaMetadata;
-use new_directory::NewDirectory;
+pub(crate) use new_directory::NewDirectory;
 use new_metadata::{Owner, TopicSetting, check_topics, new_metadata, settings_of_topic};
 use serde_json::json;
 use std::collections::BTreeSet;
@@ -125,7 +125,7 @@ pub fn run(args: &ImportArgs) -> Result<String, String> {
     check_topics(&args.topic_settings, &plan)?;
     check_accepted(args, &plan.losses, &directories)?;
     let new = NewDirectory::begin(&args.to[0], cluster_id)?;
-    let others = args.to[1..].iter().map(|to| NewDirectory::begin_other(to, &new.cluster_id));
+    let others = args.to[1..].iter().map(|to| NewDirectory::begin_other(to, &new.cluster_id, &new.cluster_id));
     let others: Vec<NewDirectory> = others.collect::<Result<_, _>>()?;
     let node_id = args.node_id.or_else(|| directories.iter().find_map(|found| found.node)).unwrap_or(1);
     let owner = Owner { cluster_id: &new.cluster_id, node: BrokerId(node_id) };
@@ -149,7 +149,7 @@ pub fn run(args: &ImportArgs) -> Result<String, String> {
     };
     let kept: BTreeSet<&Path> = jobs.iter().map(|job| job.to.as_path()).collect();
     for (other, path) in others.iter().zip(&args.to[1..]) {
-        let finished = other.keep_only(&kept).and_then(|()| other.finish_other(node_id));
+        let finished = other.keep_only(&kept).and_then(|()| other.finish_other(node_id, &new.cluster_id));
         finished.map_err(|e| format!("{}: {e}", path.display()))?;
     }
     let finished = new.keep_only(&kept).and_then(|()| new.finish(&records, &properties));

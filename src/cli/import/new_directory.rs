@@ -1,9 +1,11 @@
-//! The new data directory: marked while its topics are being copied, and formatted at the end.
+//! The new data directory: marked while its topics are being copied, and formatted at the end. `coreline restore`
+//! uses it, too.
 
 use crate::log::data_dir::{
     META_PROPERTIES, METADATA, lock, names, properties_of_any, random_bytes, read_if_there, write_file,
 };
 use coreline_pure::controller::MetadataRecord;
+use coreline_pure::controller::format::NewFile;
 use coreline_pure::controller::meta_properties::{
     MetaProperties, cluster_of_unfinished_import, new_id, unfinished_import,
 };
@@ -23,32 +25,35 @@ const OF_NOBODY: [&str; 3] = ["lost+found", ".lock", "meta.tmp"];
 
 /// The directory, which no node can use until it is finished.
 #[derive(Debug)]
-pub(super) struct NewDirectory {
+pub(crate) struct NewDirectory {
     pub(super) cluster_id: String,
     path: PathBuf,
     _lock: File,
 }
 
 impl NewDirectory {
+    /// Checks that a directory is new or empty.
+    pub(crate) fn check_empty(path: &Path) -> Result<(), String> {
+        let found = names(path).map_err(|e| format!("{}: {e}", path.display()))?;
+        match found.iter().find(|name| !OF_NOBODY.contains(&name.as_str())) {
+            Some(name) => Err(format!("{}: expected a new or an empty directory, found {name} in it", path.display())),
+            None => Ok(()),
+        }
+    }
+
     /// Begins an import into a directory that is new or empty, or goes on with one into which this cluster was being
     /// imported. A cluster whose id nobody knows gets a new one.
     ///
     /// # Errors
     /// There is something else in the directory, or it cannot be written.
-    pub(super) fn begin(path: &Path, cluster_id: Option<String>) -> Result<Self, String> {
+    pub(crate) fn begin(path: &Path, cluster_id: Option<String>) -> Result<Self, String> {
         let shown = path.display();
         let failed = |e: io::Error| format!("{shown}: {e}");
         let properties = read_if_there(&path.join(META_PROPERTIES)).map_err(failed)?;
         let begun = match properties.map(|file| cluster_of_unfinished_import(&file)) {
             Some(Some(begun)) => Some(begun),
             Some(None) => return Err(format!("{shown} is already the data directory of a node: choose a new one")),
-            None => {
-                let found = names(path).map_err(failed)?;
-                if let Some(name) = found.iter().find(|name| !OF_NOBODY.contains(&name.as_str())) {
-                    return Err(format!("{shown}: expected a new or an empty directory, found {name} in it"));
-                }
-                None
-            }
+            None => Self::check_empty(path).map(|()| None)?,
         };
         if let (Some(begun), Some(cluster_id)) = (&begun, &cluster_id)
             && begun != cluster_id
@@ -66,20 +71,20 @@ impl NewDirectory {
     }
 
     /// As [`Self::begin`], for a directory without the metadata. These are finished first, so an interrupted import may
-    /// have finished it already.
-    pub(super) fn begin_other(path: &Path, cluster_id: &str) -> Result<Self, String> {
+    /// have finished it already. `marker` names the import, as the cluster id of [`Self::begin`] does.
+    pub(crate) fn begin_other(path: &Path, marker: &str, cluster_id: &str) -> Result<Self, String> {
         let found = properties_of_any(path).ok().flatten();
         let is_unused = !path.join(METADATA_LINK).exists() && !path.join(METADATA).exists();
         if is_unused && found.is_some_and(|found| found.is_one_of_several && found.cluster_id == cluster_id) {
-            let written = write_file(&path.join(META_PROPERTIES), unfinished_import(cluster_id).as_bytes());
+            let written = write_file(&path.join(META_PROPERTIES), unfinished_import(marker).as_bytes());
             written.map_err(|e| format!("{}: {e}", path.display()))?;
         }
-        Self::begin(path, Some(cluster_id.to_owned()))
+        Self::begin(path, Some(marker.to_owned()))
     }
 
     /// Formats a directory without the metadata.
-    pub(super) fn finish_other(&self, node_id: i32) -> io::Result<()> {
-        let properties = MetaProperties::of_log_dir(node_id, &self.cluster_id, new_id(random_bytes));
+    pub(crate) fn finish_other(&self, node_id: i32, cluster_id: &str) -> io::Result<()> {
+        let properties = MetaProperties::of_log_dir(node_id, cluster_id, new_id(random_bytes));
         write_file(&self.path.join(META_PROPERTIES), properties.encode().as_bytes())
     }
 
@@ -95,10 +100,14 @@ impl NewDirectory {
 
     /// Writes the metadata. From then on, the node can start.
     pub(super) fn finish(&self, records: &[MetadataRecord], properties: &MetaProperties) -> io::Result<()> {
-        let metadata = self.path.join(METADATA);
-        fs::create_dir_all(&metadata)?;
         let log = first_log(first_voter_id(BrokerId(properties.node_id)), encode_records(records));
-        write_file(&metadata.join(log_name(0)), &log)?;
+        self.finish_with(&[(format!("{METADATA}/{}", log_name(0)), log)], properties)
+    }
+
+    /// As [`Self::finish`], with these files of the metadata log.
+    pub(crate) fn finish_with(&self, files: &[NewFile], properties: &MetaProperties) -> io::Result<()> {
+        fs::create_dir_all(self.path.join(METADATA))?;
+        files.iter().try_for_each(|(name, bytes)| write_file(&self.path.join(name), bytes))?;
         write_file(&self.path.join(META_PROPERTIES), properties.encode().as_bytes())
     }
 }

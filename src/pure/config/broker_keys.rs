@@ -23,6 +23,7 @@ const TABLES: &[&[Definition]] = &[
     QUOTA_KEYS,
     ACL_KEYS,
     super::tiering::KEYS,
+    super::backup::KEYS,
 ];
 
 /// All keys of a broker, in the order of the documentation.

@@ -6,6 +6,7 @@
 
 mod acl_keys;
 mod alter;
+pub mod backup;
 mod balance_keys;
 mod broker;
 mod broker_defaults;

@@ -91,7 +91,7 @@ impl MetaProperties {
         if value(IMPORT).is_some() {
             return refuse(
                 "an import into this directory has not finished: run `coreline import` again to resume it, or remove \
-                 the directory"
+                 the directory. If `coreline restore` was interrupted, run that again"
                     .to_owned(),
             );
         }

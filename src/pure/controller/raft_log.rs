@@ -96,6 +96,12 @@ pub fn first_log(raft_id: u64, records: Bytes) -> Bytes {
     encode_group(1, &[entry], Some(&HardState { term: 1, vote: raft_id, ..HardState::default() }))
 }
 
+/// Returns the log of a new data directory that begins with a snapshot.
+#[must_use]
+pub fn log_after(snapshot: &SnapshotFile) -> Bytes {
+    encode_group(1, &[], Some(&HardState { term: snapshot.term, commit: snapshot.index, ..HardState::default() }))
+}
+
 /// Reads a log file up to its last intact group.
 ///
 /// # Errors

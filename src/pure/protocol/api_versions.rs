@@ -132,6 +132,8 @@ pub enum ApiKey {
     DescribeMirror = OWN_KEYS_FROM + 20,
     /// Coreline's own API, see [`super::mirror`].
     AlterMirror = OWN_KEYS_FROM + 21,
+    /// Coreline's own API, see [`super::backup`].
+    BackupCall = OWN_KEYS_FROM + 24,
     /// Coreline's own API, see [`super::share::call`].
     ShareCall = OWN_KEYS_FROM + 25,
 }
@@ -241,6 +243,7 @@ impl ApiKey {
             Self::DescribeConnections => "DescribeConnections",
             Self::DescribeMirror => "DescribeMirror",
             Self::AlterMirror => "AlterMirror",
+            Self::BackupCall => "BackupCall",
             Self::ShareCall => "ShareCall",
         }
     }
@@ -390,6 +393,7 @@ static APIS: &[Api] = &[
     api(ApiKey::DescribeConnections, 0, 0, 1, schema::DESCRIBE_CONNECTIONS),
     api(ApiKey::DescribeMirror, 0, 0, 1, schema::mirror::DESCRIBE_MIRROR),
     api(ApiKey::AlterMirror, 0, 0, 1, schema::mirror::ALTER_MIRROR),
+    api(ApiKey::BackupCall, 0, 0, 1, schema::BACKUP_CALL),
     api(ApiKey::ShareCall, 0, 0, 1, schema::share_groups::SHARE_CALL),
 ];
 

@@ -5,6 +5,7 @@
 //! versions that the crate lacks.
 
 pub mod api_versions;
+pub mod backup;
 pub mod balance;
 pub mod client_frame;
 pub mod codec;

@@ -577,6 +577,8 @@ pub(super) const DESCRIBE_BALANCE: Schema = &[int8("scope"), int32("broker"), in
 
 pub(super) const ALTER_BALANCE: Schema = &[int8("action"), int32("broker"), int8("validate_only")];
 
+pub(super) const BACKUP_CALL: Schema = &[field("payload", Kind::Blob)];
+
 pub(super) const REPLICA_LOADS: Schema =
     &[int32("window_ms"), structs("disk_moves", &[uuid("topic"), int32("index"), int16("disk")])];
 

@@ -154,6 +154,12 @@ impl Coordinator {
         None
     }
 
+    /// Returns the coordinator's epoch unless a commit is decided and not complete.
+    #[must_use]
+    pub fn quiet_epoch(&self) -> Option<i32> {
+        self.entries.values().all(|entry| entry.txn.state != State::PrepareCommit).then_some(self.coordinator_epoch)
+    }
+
     /// When the next [`Event::Tick`] is due, in monotonic milliseconds.
     #[must_use]
     pub fn next_deadline(&self) -> Option<i64> {

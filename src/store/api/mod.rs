@@ -1,6 +1,7 @@
 //! The public methods of [`LogStore`](crate::LogStore), by subject. Each passes the call to the parts that it concerns.
 
 mod append;
+mod backup;
 mod cleanup;
 pub(crate) mod metrics;
 mod moves;

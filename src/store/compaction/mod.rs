@@ -156,6 +156,9 @@ impl<R: Runtime> Compactor<R> {
                 continue;
             };
             match self.assess_with_request(&partition).await {
+                Ok((found, _)) if found.wanted && self.cleaner_queue.is_deferred(id) => {
+                    self.give_up(&partition, CleanError::Changed);
+                }
                 Ok((found, generation)) if found.wanted => candidates.push(((partition, generation), found)),
                 Ok((found, _)) => found.look_again_ms.into_iter().for_each(|at| self.cleaner_queue.mark_at(id, at)),
                 Err(error) => self.give_up(&partition, error),

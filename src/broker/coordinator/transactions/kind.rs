@@ -4,12 +4,13 @@ use super::state_topic;
 use crate::coordinator::Coordinators;
 use crate::coordinator::kind::{ClientRequest, EffectsOf, Kind, Replayed};
 use crate::cores::messages::{Event as MeshEvent, TransactionMessage};
+use coreline_io::Runtime;
 use coreline_pure::config::BrokerConfig;
 use coreline_pure::controller::ClusterImage;
 use coreline_pure::coordinator::{InTransaction, Now, Token};
 use coreline_pure::error_code::ErrorCode;
 use coreline_pure::transactions::{Coordinator, Event, Order, Request, Response, TopicPartition, TransactionsConfig};
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 
 /// The transaction coordinators of a shard.
@@ -20,6 +21,8 @@ pub(crate) struct TransactionKind {
     config: TransactionsConfig,
     /// The newest metadata image that [`Kind::follow`] has seen.
     image: RefCell<Arc<ClusterImage>>,
+    /// How often the coordinators of this shard have ordered commit markers.
+    commits: Cell<u64>,
 }
 
 impl TransactionKind {
@@ -30,7 +33,11 @@ impl TransactionKind {
             sweep_interval_ms: config.integer("transaction.remove.expired.transaction.cleanup.interval.ms"),
             ..TransactionsConfig::default()
         };
-        Self { config, image: RefCell::default() }
+        Self { config, image: RefCell::default(), commits: Cell::new(0) }
+    }
+
+    fn count_commits(&self, orders: &[Order]) {
+        self.commits.set(self.commits.get() + orders.iter().filter(|order| order.commit).count() as u64);
     }
 
     /// Returns true if all partitions are in this shard's metadata. Other shards and brokers may have newer ones.
@@ -40,6 +47,13 @@ impl TransactionKind {
             let topic = image.topic(topic);
             topic.is_some_and(|topic| topic.partition(*index).is_some())
         })
+    }
+}
+
+impl<R: Runtime> Transactions<R> {
+    /// Returns a number that changes whenever a coordinator of this shard decides to commit.
+    pub(crate) fn commits(&self) -> u64 {
+        self.kind.commits.get()
     }
 }
 
@@ -87,6 +101,7 @@ impl Kind for TransactionKind {
 
     fn loaded(&self, machine: &mut Coordinator, now: Now, effects: &mut EffectsOf<Self>) {
         machine.loaded(now, effects);
+        self.count_commits(&effects.orders);
     }
 
     fn step(&self, machine: &mut Coordinator, now: Now, event: Event, effects: &mut EffectsOf<Self>) {
@@ -99,6 +114,7 @@ impl Kind for TransactionKind {
             return;
         }
         machine.step(now, event, effects);
+        self.count_commits(&effects.orders);
     }
 
     fn next_deadline(machine: &Coordinator) -> Option<i64> {

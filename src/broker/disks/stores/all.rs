@@ -37,6 +37,7 @@ impl<R: Runtime> Stores<R> {
     }
 
     routed! { of:
+        fn defer_compaction(id) -> Option<Rc<()>>;
         fn is_given_up(id) -> bool;
         fn give_up_damaged(id, is_given_up: bool);
     }

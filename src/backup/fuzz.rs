@@ -1,0 +1,43 @@
+//! The fuzz target for what is read from the object store and from other brokers.
+
+use crate::format::{Backup, Chain, Chunk, HEAD, Head, INDEX, Name, seal, unseal};
+use crate::messages::{Call, MESSAGE, Report, Step, decode, encode};
+use crate::{Plan, Rebuild};
+use coreline_pure::controller::{ClusterImage, MetadataRecord};
+use coreline_pure::ids::{LeaderEpoch, Offset, PartitionId};
+use coreline_pure::log::batch::BatchBuilder;
+use coreline_pure::protocol::topic_name::OFFSETS_TOPIC;
+
+/// Decodes any bytes as each of the formats, and must not panic.
+pub fn fuzz(bytes: &[u8]) {
+    // With a valid frame, or hardly any input would reach the fields.
+    let framed = |magic: &[u8; 4]| {
+        let body = [magic, bytes].concat();
+        [&body[..], &crc32c::crc32c(&body).to_be_bytes()].concat()
+    };
+    let _ = (unseal::<Head>(HEAD, bytes), unseal::<Head>(HEAD, &framed(HEAD)).map(|head| head.obstacle(0)));
+    let _ = unseal::<Backup>(INDEX, &framed(INDEX)).map(|backup| backup.image());
+    let _ = (decode::<Call>(&framed(MESSAGE)), decode::<Report>(&framed(MESSAGE)));
+    let _ = Name::parse(&String::from_utf8_lossy(bytes));
+    let (id, chain) = (PartitionId::default(), Chain { start: 1, end: 1000, ..Chain::default() });
+    for name in ["t", OFFSETS_TOPIC] {
+        let image = ClusterImage::from_records(0, &[MetadataRecord::TopicCreated { id: id.topic, name: name.into() }]);
+        let mut rebuild = Rebuild::new(&Plan::default(), &image, id, &chain);
+        if rebuild.add(bytes).is_ok() {
+            let _ = rebuild.finish();
+        }
+    }
+}
+
+/// Returns a valid input of each format for [`fuzz`].
+#[must_use]
+pub fn fuzz_seeds() -> Vec<Vec<u8>> {
+    let head = Head { latest: Some(Default::default()), restore: Some(Plan::default()), ..Head::default() };
+    let chain = Chain { chunks: vec![Chunk::default()], ..Chain::default() };
+    let backup = Backup { metadata: Vec::new(), chains: [(PartitionId::default(), chain)].into() };
+    let call = Call { attempt: 1, step: Step::Copy(Vec::new()) };
+    let sealed = [seal(HEAD, &head), seal(INDEX, &backup), encode(&call), encode(&Report::failed("a".to_owned()))];
+    let batch = BatchBuilder::default().push(5, Some(&[0, 2, 0, 0]), Some(b"a")).build(Offset(1), LeaderEpoch(0));
+    let bodies = sealed.iter().map(|bytes| bytes[4..bytes.len() - 4].to_vec());
+    bodies.chain([batch, Name::default().to_string().into_bytes()]).collect()
+}

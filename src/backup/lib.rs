@@ -1,0 +1,38 @@
+//! Backups of a whole cluster in the object store, and what a restore makes of them.
+//!
+//! A backup consists of the cluster metadata and a *cut*: an end offset for each partition. The records below the cut are in
+//! *chunks*, or in the objects of tiered storage. One broker, the *driver*, takes the backups, and each leader uploads its own
+//! partitions. Errors are messages for the operator: a failed backup is repeated, whatever the reason.
+//!
+//! | module | purpose |
+//! | --- | --- |
+//! | `format`, `archive` | the formats in the object store, and their reads and writes |
+//! | `messages` | what the driver asks of the shards of all brokers |
+//! | `cut` | finds a cut that splits no transaction |
+//! | `driver` | takes backups at an interval, and deletes what they no longer need |
+//! | `worker`, `copy` | the part of each shard: holds commits back, reports offsets, uploads chunks |
+//! | `plan` | the nodes and the metadata of a restored cluster |
+//! | `rebuild` | turns chunks into the files of a partition |
+
+mod archive;
+mod copy;
+mod cut;
+mod driver;
+mod format;
+mod fuzz;
+mod messages;
+mod plan;
+mod rebuild;
+mod worker;
+
+#[cfg(test)]
+mod tests;
+
+pub use archive::Archive;
+pub use driver::{Cluster, Driver};
+pub use format::{Backup, Chain, Chunk, Head, Latest, Name, Tiered};
+pub use fuzz::{fuzz, fuzz_seeds};
+pub use messages::{Call, Ends, Quiet, Report, decode, encode};
+pub use plan::{Nodes, Plan};
+pub use rebuild::{Files, Rebuild};
+pub use worker::{Local, LogFacts, Worker};

@@ -1,0 +1,212 @@
+//! The plan of a restore. The first node stores it in the head, and each node derives the same metadata and logs from it.
+
+use crate::format::Head;
+use bytes::Bytes;
+use coreline_pure::controller::features::{Feature, REPLICATION_VERSION};
+use coreline_pure::controller::format::{METADATA_DIRECTORY, NewFile, SNAPSHOT};
+use coreline_pure::controller::meta_properties::MetaProperties;
+use coreline_pure::controller::raft_log::{SnapshotFile, encode_snapshot, log_after, log_name};
+use coreline_pure::controller::records::encode_image;
+use coreline_pure::controller::replica_placement::{Candidate, place_replicas};
+use coreline_pure::controller::voters::{Voter, first_voter_id, voter_id};
+use coreline_pure::controller::{ClusterImage, ConfigResource, MetadataRecord, PartitionImage};
+use coreline_pure::ids::{BrokerId, LeaderEpoch, TopicId};
+use coreline_pure::log::partition_metadata::encode_id;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use uuid::Uuid;
+
+/// The old cluster has gone on after its last backup, and may still run. These steps are beyond its reach.
+const EPOCH_STEP: i32 = 100_000;
+const INDEX_STEP: u64 = 1 << 32;
+const PRODUCER_ID_STEP: i64 = 1 << 32;
+/// A cluster counts as dead once it has missed this many backups.
+const SILENT_INTERVALS: i64 = 3;
+
+/// The nodes of a restored cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Nodes {
+    /// The brokers, each with its rack.
+    pub brokers: BTreeMap<BrokerId, Option<String>>,
+    /// The hosts and ports of the controllers. Empty for a single node.
+    pub controllers: BTreeMap<BrokerId, (String, u16)>,
+}
+
+impl Nodes {
+    /// Returns the ids of all nodes.
+    #[must_use]
+    pub fn ids(&self) -> BTreeSet<BrokerId> {
+        self.brokers.keys().chain(self.controllers.keys()).copied().collect()
+    }
+}
+
+/// See the [module](self).
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Plan {
+    /// The nodes.
+    pub nodes: Nodes,
+    /// The first leader epoch of all partitions. Clients ignore metadata with a lower epoch than they have seen.
+    pub epoch: LeaderEpoch,
+    /// The first index of the metadata log.
+    pub metadata_index: u64,
+    /// The timestamp of the records that the restore adds.
+    pub time_ms: i64,
+    /// Topics that were deleted after the backup.
+    pub deleted: Vec<TopicId>,
+    /// The nodes whose directories are complete.
+    pub finished: BTreeSet<BrokerId>,
+    /// True once the restored cluster has run.
+    pub has_started: bool,
+    random: u64,
+}
+
+impl Head {
+    /// Returns the plan that `node` can take part in, if a restore to these nodes has begun. A node that has lost its restored
+    /// disk must not: it would vote and lead as if it had forgotten nothing.
+    #[must_use]
+    pub fn plan_to_join(&self, nodes: &Nodes, node: BrokerId) -> Option<&Plan> {
+        self.restore
+            .as_ref()
+            .filter(|plan| plan.nodes == *nodes && !(plan.has_started && plan.finished.contains(&node)))
+    }
+
+    /// Returns why a new restore should not begin, if there is a reason.
+    #[must_use]
+    pub fn obstacle(&self, now_ms: i64) -> Option<String> {
+        let silent_ms = now_ms.saturating_sub(self.written_ms);
+        let needed_ms = self.interval_ms.saturating_mul(SILENT_INTERVALS);
+        match &self.restore {
+            Some(plan) if !plan.has_started => Some("a restore to other nodes has begun".to_owned()),
+            _ if silent_ms < needed_ms => Some(format!(
+                "the cluster wrote to its backup {} s ago, and may still be running; it counts as dead after {} s",
+                silent_ms.max(0) / 1000,
+                needed_ms.unsigned_abs().div_ceil(1000)
+            )),
+            _ => None,
+        }
+    }
+
+    /// Begins a new restore of the backup with these metadata. Once this head is stored, no earlier cluster can change it.
+    pub fn begin_restore(&mut self, old: &ClusterImage, nodes: Nodes, now_ms: i64, random: u64) -> &Plan {
+        let of_partitions = old.topics().flat_map(|topic| &topic.partitions).map(|partition| partition.leader_epoch);
+        let of_brokers = old.brokers.values().map(|broker| broker.leader_epoch());
+        let last = of_partitions.chain(of_brokers).chain(self.restore.as_ref().map(|plan| plan.epoch)).max();
+        self.metadata_index = self.metadata_index.saturating_add(INDEX_STEP);
+        self.restore.insert(Plan {
+            nodes,
+            epoch: LeaderEpoch(last.unwrap_or_default().0.saturating_add(EPOCH_STEP)),
+            metadata_index: self.metadata_index,
+            time_ms: now_ms,
+            deleted: self.deleted.clone(),
+            random,
+            ..Plan::default()
+        })
+    }
+}
+
+impl Plan {
+    /// Returns the id of a node's metadata directory. It differs for each restore.
+    #[must_use]
+    pub fn directory(&self, node: BrokerId) -> Uuid {
+        Uuid::from_u64_pair(self.random, u64::from(node.0.unsigned_abs()) | self.metadata_index & !(INDEX_STEP - 1))
+    }
+
+    fn voters(&self) -> Vec<Voter> {
+        let voter = |(node, (host, port)): (&BrokerId, &(String, u16))| {
+            let directory = self.directory(*node);
+            Voter { id: voter_id(directory), node: *node, directory, host: host.clone(), port: *port }
+        };
+        self.nodes.controllers.iter().map(voter).collect()
+    }
+
+    /// Returns the metadata of the restored cluster. What describes the old nodes is left out.
+    ///
+    /// # Errors
+    /// There is no broker.
+    pub fn image(&self, old: &ClusterImage) -> Result<ClusterImage, String> {
+        use MetadataRecord as M;
+        let (mut records, mut placed) = (Vec::new(), 0);
+        for record in old.to_records() {
+            records.push(match record {
+                M::BrokerRegistered { .. }
+                | M::BrokerFenced { .. }
+                | M::BrokerUnregistered { .. }
+                | M::VotersChanged { .. }
+                | M::ControllerRegistered { .. }
+                | M::ShardsChanged { .. }
+                | M::Balancing(_)
+                | M::ConfigChanged { resource: ConfigResource::Broker(Some(_)), .. } => continue,
+                M::PartitionsCreated { topic, first, partitions } => {
+                    let name = old.topic_by_id(topic).map_or("", |topic| &topic.name);
+                    M::PartitionsCreated { topic, first, partitions: self.place(old, name, &partitions, &mut placed)? }
+                }
+                M::ProducerIdsAllocated { next } => {
+                    let restores = i64::from(self.epoch.0 / EPOCH_STEP);
+                    M::ProducerIdsAllocated { next: next.saturating_add(PRODUCER_ID_STEP * restores) }
+                }
+                other => other,
+            });
+        }
+        records.extend(self.deleted.iter().map(|id| M::TopicDeleted { id: *id }));
+        let is_single = self.nodes.controllers.is_empty();
+        let level = Feature::find(REPLICATION_VERSION).filter(|_| !is_single).map_or(0, |feature| feature.max);
+        records.push(M::FeatureLevelChanged { name: REPLICATION_VERSION.to_owned(), level });
+        records.push(M::VotersChanged { voters: self.voters() });
+        Ok(ClusterImage::from_snapshot(self.metadata_index, records))
+    }
+
+    /// Places the partitions of a topic. The same brokers keep their replicas. `placed` counts the partitions of all topics.
+    fn place(
+        &self,
+        old: &ClusterImage,
+        topic: &str,
+        partitions: &[PartitionImage],
+        placed: &mut usize,
+    ) -> Result<Vec<PartitionImage>, String> {
+        let brokers = self.nodes.brokers.iter();
+        let brokers: Vec<_> =
+            brokers.map(|(id, rack)| Candidate { id: *id, rack: rack.as_deref(), fenced: false }).collect();
+        let mut all: Vec<Vec<BrokerId>> = partitions.iter().map(|partition| partition.target().collect()).collect();
+        let is_known = |replicas: &Vec<BrokerId>| {
+            !replicas.is_empty() && replicas.iter().all(|id| self.nodes.brokers.contains_key(id))
+        };
+        if !old.brokers.keys().eq(self.nodes.brokers.keys()) || !all.iter().all(is_known) {
+            let factor = all.iter().map(Vec::len).max().unwrap_or(1).min(brokers.len()).max(1);
+            all = place_replicas(&brokers, topic, &[], partitions.len(), factor)?;
+        }
+        let partition = |replicas: Vec<BrokerId>| {
+            *placed += 1;
+            PartitionImage {
+                leader: replicas[0],
+                leader_epoch: self.epoch,
+                isr: replicas.iter().copied().collect(),
+                replicas: replicas.into_iter().collect(),
+                // Each broker maps this number to one of its cores. Its leaders get consecutive numbers.
+                shard: (*placed / brokers.len() % usize::from(i16::MAX.unsigned_abs())) as u16,
+                ..PartitionImage::default()
+            }
+        };
+        Ok(all.into_iter().map(partition).collect())
+    }
+
+    /// Returns the files of a node's metadata log, and its `meta.properties`.
+    #[must_use]
+    pub fn node_files(&self, image: &ClusterImage, node: BrokerId) -> (Vec<NewFile>, MetaProperties) {
+        let (is_single, directory) = (self.nodes.controllers.is_empty(), self.directory(node));
+        let voters = if is_single { vec![first_voter_id(node)] } else { image.voters.keys().copied().collect() };
+        let snapshot = SnapshotFile { index: self.metadata_index, term: 1, voters, records: encode_image(image) };
+        let file = |name: &str, bytes: Bytes| (format!("{METADATA_DIRECTORY}/{name}"), bytes);
+        let files =
+            vec![file(&log_name(snapshot.index), log_after(&snapshot)), file(SNAPSHOT, encode_snapshot(&snapshot))];
+        let properties = MetaProperties {
+            node_id: node.0,
+            cluster_id: image.cluster_id.clone(),
+            directory_id: Some(encode_id(TopicId(directory))),
+            // Partitions that are created later begin at the epoch of their broker.
+            broker_epoch: Some(self.epoch.0.into()),
+            voter_id: (!is_single).then(|| voter_id(directory)),
+            is_one_of_several: false,
+        };
+        (files, properties)
+    }
+}

@@ -1,0 +1,5 @@
+//! Tests on a simulated object store, with a model of a cluster.
+
+mod model;
+mod restores;
+mod simulation;

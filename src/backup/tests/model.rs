@@ -1,0 +1,274 @@
+//! Three brokers with real workers and drivers. Each log exists once, and its leader is the one that the metadata name.
+
+use crate::{Archive, Call, Cluster, Driver, Ends, Local, LogFacts, Quiet, Report, Worker, decode, encode};
+use bytes::Bytes;
+use coreline_io::objects::{SimBucket, SimObjects};
+use coreline_io::sim::SimRuntime;
+use coreline_io::sync::oneshot;
+use coreline_io::{Clock, Entropy, TaskGroup, Tasks};
+use coreline_pure::controller::{ClusterImage, MetadataRecord, PartitionImage};
+use coreline_pure::ids::{BrokerId, LeaderEpoch, Offset, PartitionId, PartitionIndex, TopicId};
+use coreline_pure::log::batch::{self, RecordBatchHeader};
+use coreline_pure::log::leader_epochs::LeaderEpochs;
+use coreline_pure::protocol::topic_name::{OFFSETS_TOPIC, STATE_TOPIC};
+use futures_util::future::{Either, LocalBoxFuture, ready, select};
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::pin::pin;
+use std::rc::{Rc, Weak};
+use std::sync::Arc;
+use std::time::Duration;
+use uuid::Uuid;
+
+pub(super) const INTERVAL: Duration = Duration::from_millis(500);
+const TOPICS: [(&str, usize); 8] = [
+    (STATE_TOPIC, 2),
+    (OFFSETS_TOPIC, 1),
+    ("_schemas", 1),
+    ("plain", 1),
+    ("ledger", 3),
+    ("table", 1),
+    ("lossy", 1),
+    ("doomed", 1),
+];
+
+pub(super) fn id(topic: &str, index: u64) -> PartitionId {
+    let number = TOPICS.iter().position(|(name, _)| *name == topic).expect("a topic of the model");
+    PartitionId { topic: TopicId(Uuid::from_u128(number as u128 + 1)), index: PartitionIndex(index as i32) }
+}
+
+pub(super) fn first_image() -> ClusterImage {
+    let broker =
+        |id| MetadataRecord::BrokerRegistered { id, host: "h".into(), port: 1, rack: None, epoch: 0, member: None };
+    let mut records: Vec<_> = (0..3).map(BrokerId).map(broker).collect();
+    for (number, (name, count)) in TOPICS.into_iter().enumerate() {
+        let partition = |index: usize| {
+            let replicas = [0, 1, 2].map(|at| BrokerId(((number + index + at) % 3) as i32));
+            PartitionImage { leader: replicas[0], replicas: replicas.into(), ..PartitionImage::default() }
+        };
+        let (topic, partitions) = (id(name, 0).topic, (0..count).map(partition).collect());
+        records.push(MetadataRecord::TopicCreated { id: topic, name: name.into() });
+        records.push(MetadataRecord::PartitionsCreated { topic, first: PartitionIndex(0), partitions });
+    }
+    ClusterImage::from_records(1, &records)
+}
+
+#[derive(Default)]
+pub(super) struct Log {
+    pub(super) start: i64,
+    pub(super) end: i64,
+    pub(super) batches: Vec<(RecordBatchHeader, Vec<u8>)>,
+    pub(super) epochs: LeaderEpochs,
+    pub(super) paused: Weak<()>,
+}
+
+pub(super) struct World {
+    pub(super) rt: SimRuntime,
+    pub(super) bucket: Rc<RefCell<SimBucket>>,
+    pub(super) store: SimObjects<SimRuntime>,
+    pub(super) image: RefCell<Arc<ClusterImage>>,
+    pub(super) logs: RefCell<BTreeMap<PartitionId, Log>>,
+    /// For each partition of the state topic: how many commits it has decided, and how many of them are not complete.
+    pub(super) commits: [Cell<(u64, u64)>; 2],
+    pub(super) workers: RefCell<Vec<Rc<Worker<SimRuntime>>>>,
+    pub(super) has_faults: Cell<bool>,
+    /// The brokers that think they should take the backups, as bits.
+    pub(super) drivers: Cell<u64>,
+}
+
+impl World {
+    pub(super) fn new(rt: &SimRuntime) -> Rc<Self> {
+        let bucket = Rc::default();
+        let world = Rc::new(Self {
+            rt: rt.clone(),
+            store: SimObjects::new(rt.clone(), &bucket),
+            bucket,
+            image: RefCell::new(Arc::new(first_image())),
+            logs: RefCell::default(),
+            commits: Default::default(),
+            workers: RefCell::default(),
+            has_faults: Cell::new(false),
+            drivers: Cell::new(1),
+        });
+        world.workers.replace((0..3).map(|broker| world.new_worker(broker)).collect());
+        world
+    }
+
+    pub(super) fn archive(&self) -> Archive {
+        Archive::new(Rc::new(self.store.clone()))
+    }
+
+    pub(super) fn new_worker(self: &Rc<Self>, broker: i32) -> Rc<Worker<SimRuntime>> {
+        let mut worker =
+            Worker::new(self.rt.clone(), self.archive(), Rc::new(Broker(Rc::downgrade(self), BrokerId(broker))));
+        worker.chunk_bytes = 8000;
+        Rc::new(worker)
+    }
+
+    pub(super) fn driver(self: &Rc<Self>, broker: i32) -> Driver<SimRuntime> {
+        Driver::new(self.rt.clone(), self.archive(), Rc::new(Broker(Rc::downgrade(self), BrokerId(broker))), INTERVAL)
+    }
+
+    pub(super) fn below(&self, limit: u64) -> u64 {
+        self.rt.next_u64() % limit
+    }
+
+    /// Sleeps up to this many milliseconds; with faults, sometimes for seconds.
+    pub(super) async fn pause(&self, limit_ms: u64) {
+        let limit_ms = if self.has_faults.get() && self.below(150) == 0 { 4000 } else { limit_ms };
+        self.rt.sleep(Duration::from_micros(self.below(limit_ms * 1000))).await;
+    }
+
+    pub(super) fn partition(&self, id: PartitionId) -> PartitionImage {
+        self.image.borrow().partition(id).cloned().unwrap_or_default()
+    }
+
+    pub(super) fn apply(&self, record: &MetadataRecord) {
+        let mut image = self.image.borrow_mut();
+        let image = Arc::make_mut(&mut image);
+        image.apply(record);
+        image.index += 1;
+    }
+
+    pub(super) fn elect(&self, id: PartitionId) {
+        let before = self.partition(id);
+        let (leader, leader_epoch) = (BrokerId(self.below(3) as i32), LeaderEpoch(before.leader_epoch.0 + 1));
+        let partitions = vec![(id.index, PartitionImage { leader, leader_epoch, ..before })];
+        self.apply(&MetadataRecord::PartitionsChanged { topic: id.topic, partitions });
+    }
+
+    pub(super) fn log<T>(&self, id: PartitionId, change: impl FnOnce(&mut Log) -> T) -> T {
+        change(self.logs.borrow_mut().entry(id).or_default())
+    }
+
+    pub(super) fn append(&self, id: PartitionId, build: impl FnOnce(Offset, LeaderEpoch) -> Vec<u8>) {
+        let epoch = self.partition(id).leader_epoch;
+        self.log(id, |log| {
+            let bytes = build(Offset(log.end), epoch);
+            let header = batch::parse_header(&bytes).expect("valid");
+            log.epochs.note(epoch, header.base_offset);
+            log.end = header.next_offset().0;
+            log.batches.push((header, bytes));
+        });
+    }
+}
+
+struct Broker(Weak<World>, BrokerId);
+
+impl Broker {
+    fn world(&self) -> Rc<World> {
+        self.0.upgrade().expect("the world outlives its tasks")
+    }
+
+    /// Looks at a log after a delay, if this broker leads it then.
+    fn look<'a, T: 'a>(
+        &'a self,
+        (id, epoch): (PartitionId, LeaderEpoch),
+        look: impl FnOnce(&mut Log) -> Result<T, String> + 'a,
+    ) -> LocalBoxFuture<'a, Result<T, String>> {
+        Box::pin(async move {
+            let world = self.world();
+            world.pause(8).await;
+            let partition = world.partition(id);
+            if (partition.leader, partition.leader_epoch) == (self.1, epoch) {
+                world.log(id, look)
+            } else {
+                Err("not the leader".into())
+            }
+        })
+    }
+}
+
+impl Local for Broker {
+    fn image(&self) -> Arc<ClusterImage> {
+        self.world().image.borrow().clone()
+    }
+
+    fn led(&self, image: &ClusterImage) -> Vec<(PartitionId, LeaderEpoch)> {
+        let all = image
+            .topics()
+            .flat_map(|topic| topic.partitions.iter().enumerate().map(|(index, p)| (topic.partition_id(index), p)));
+        all.filter(|(_, partition)| partition.leader == self.1)
+            .map(|(id, partition)| (id, partition.leader_epoch))
+            .collect()
+    }
+
+    fn coordinators(&self) -> LocalBoxFuture<'_, Result<Option<Vec<Quiet>>, String>> {
+        let world = self.world();
+        let hosted = self.led(&Local::image(self)).into_iter().filter(|(led, _)| led.topic == id(STATE_TOPIC, 0).topic);
+        let quiet = |(id, epoch): (PartitionId, _)| {
+            let (commits, incomplete) = world.commits[id.index.0 as usize].get();
+            (incomplete == 0).then_some(Quiet { id, epoch, commits })
+        };
+        Box::pin(ready(Ok(hosted.map(quiet).collect())))
+    }
+
+    fn ends(&self, id: PartitionId, epoch: LeaderEpoch) -> LocalBoxFuture<'_, Result<Ends, String>> {
+        self.look((id, epoch), move |log| Ok(Ends { epoch, start: log.start, stable: log.start, end: log.end }))
+    }
+
+    fn pause_compaction(&self, partition: PartitionId) -> Option<Rc<()>> {
+        let pause = |log: &mut Log| {
+            let token = log.paused.upgrade().unwrap_or_default();
+            log.paused = Rc::downgrade(&token);
+            token
+        };
+        (partition == id("table", 0)).then(|| self.world().log(partition, pause))
+    }
+
+    fn facts(&self, id: PartitionId, epoch: LeaderEpoch) -> LocalBoxFuture<'_, Result<LogFacts, String>> {
+        self.look((id, epoch), |log| {
+            let bytes = log.batches.iter().map(|(_, bytes)| bytes.len() as u64).sum();
+            Ok(LogFacts { start: log.start, end: log.end, bytes, epochs: log.epochs.clone() })
+        })
+    }
+
+    fn read(&self, id: PartitionId, epoch: LeaderEpoch, offset: i64) -> LocalBoxFuture<'_, Result<Bytes, String>> {
+        self.look((id, epoch), move |log| {
+            let first = log.batches.partition_point(|(header, _)| header.next_offset().0 <= offset);
+            let read = log.batches[first..].iter().take(20).map(|(_, bytes)| &bytes[..]).collect::<Vec<_>>().concat();
+            if offset < log.start { Err("out of range".into()) } else { Ok(read.into()) }
+        })
+    }
+
+    fn upload_tiered(&self, _: PartitionId, _: i64) -> LocalBoxFuture<'_, Result<LogFacts, String>> {
+        unreachable!("the model has no tiered topic")
+    }
+
+    fn admit_upload(&self, _: u64) -> LocalBoxFuture<'_, ()> {
+        Box::pin(ready(()))
+    }
+}
+
+impl Cluster for Broker {
+    fn image(&self) -> Arc<ClusterImage> {
+        Local::image(self)
+    }
+
+    fn drives(&self) -> bool {
+        self.world().drivers.get() >> self.1.0 & 1 == 1
+    }
+
+    fn check_store(&self) -> LocalBoxFuture<'_, Result<(), String>> {
+        Box::pin(ready(Ok(())))
+    }
+
+    /// A call that has timed out may still arrive.
+    fn call<'a>(&'a self, broker: BrokerId, call: &'a Call, timeout: Duration) -> LocalBoxFuture<'a, Report> {
+        let (world, call, (sender, report)) = (self.world(), encode(call), oneshot());
+        let rt = world.rt.clone();
+        drop(rt.spawn(TaskGroup::Background, "call", async move {
+            world.pause(10).await;
+            let worker = Rc::clone(&world.workers.borrow()[broker.0 as usize]);
+            let report = encode(&worker.serve(&decode(&call).expect("valid")).await);
+            world.pause(10).await;
+            sender.send(report);
+        }));
+        Box::pin(async move {
+            match select(report, pin!(rt.sleep(timeout))).await {
+                Either::Left((Some(report), _)) => decode(&report).expect("valid"),
+                _ => Report::failed("timed out".to_owned()),
+            }
+        })
+    }
+}

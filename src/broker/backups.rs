@@ -1,0 +1,262 @@
+//! Runs backups on a shard: connects [`coreline_backup`] to the shard's logs and coordinators, and to the other brokers.
+
+use crate::coordinator::transactions::Transactions;
+use crate::cores::messages::{Reply, Request};
+use crate::lease::IN_DOUBT;
+use crate::shard::Shard;
+use bytes::Bytes;
+use coreline_backup::{Archive, Call, Cluster, Driver, Ends, Local, LogFacts, Quiet, Report, Worker, decode, encode};
+use coreline_io::{Runtime, TaskGroup};
+use coreline_pure::config::backup::INTERVAL;
+use coreline_pure::controller::ClusterImage;
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::ids::{BrokerId, LeaderEpoch, Offset, PartitionId};
+use coreline_pure::log::retention::Policy;
+use coreline_pure::metrics::{Family, Samples};
+use coreline_pure::protocol::backup::BackupCallRequest;
+use coreline_shards::ShardId;
+use coreline_store::{Isolation, OffsetQuery, ReadRequest};
+use coreline_tiering::Tiers;
+use futures_util::future::{Either, LocalBoxFuture, join, join_all, select};
+use std::pin::pin;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+const READ_BYTES: usize = 1 << 20;
+/// How long the records of a transaction coordinator may take to be committed.
+const COMMIT_POLLS: u32 = 1000;
+const COMMIT_POLL: Duration = Duration::from_millis(1);
+
+/// The backups of one shard. Lives as long as the shard.
+#[derive(Debug)]
+pub(crate) struct Backups<R: Runtime>(Option<(Rc<Brokers<R>>, Rc<Driver<R>>)>);
+
+impl<R: Runtime> Backups<R> {
+    pub(crate) fn new(shard: &Rc<Shard<R>>, transactions: &Rc<Transactions<R>>) -> Self {
+        Self(shard.config.backup_interval().zip(shard.store.tiers()).map(|(interval, tiers)| {
+            let (runtime, archive) = (&shard.runtime, Archive::new(tiers.store()));
+            let logs =
+                Logs { shard: Rc::clone(shard), transactions: Rc::clone(transactions), tiers: Rc::clone(&tiers) };
+            let worker = Worker::new(runtime.clone(), archive.clone(), Rc::new(logs));
+            let brokers = Rc::new(Brokers { shard: Rc::clone(shard), tiers, worker });
+            (Rc::clone(&brokers), Rc::new(Driver::new(runtime.clone(), archive, brokers, interval)))
+        }))
+    }
+
+    /// Called once, before the first connection is accepted.
+    pub(crate) fn begin_serving(&self) {
+        let Some((brokers, driver)) = self.0.clone() else { return };
+        drop(brokers.shard.runtime.clone().spawn(TaskGroup::Background, "backups", async move {
+            let running = Box::pin(join(driver.run(), brokers.worker.expire_sessions()));
+            select(running, pin!(brokers.shard.shutdown.requested())).await;
+        }));
+    }
+
+    /// Waits while a backup holds EndTxn requests back.
+    pub(crate) async fn admit_commit(&self) {
+        if let Some((brokers, _)) = &self.0 {
+            brokers.worker.admit_commit().await;
+        }
+    }
+
+    /// Handles the call of another shard.
+    pub(crate) async fn serve(&self, call: &Call) -> Report {
+        match &self.0 {
+            Some((brokers, _)) => Box::pin(brokers.worker.serve(call)).await,
+            None => disabled(),
+        }
+    }
+
+    /// Handles the call of another broker.
+    pub(crate) async fn answer(&self, payload: &[u8]) -> Bytes {
+        encode(&match (&self.0, decode(payload)) {
+            (Some((brokers, _)), Ok(call)) => brokers.call_shards(call).await,
+            (None, _) => disabled(),
+            (_, Err(why)) => Report::failed(why),
+        })
+    }
+
+    pub(crate) fn report(&self, samples: &mut Samples) {
+        if let Some(age) = self.0.as_ref().and_then(|(_, driver)| driver.age()) {
+            samples.real(Family::BackupAge, age.as_secs_f64());
+        }
+    }
+}
+
+fn disabled() -> Report {
+    Report::failed(format!("{INTERVAL} is not set on all brokers"))
+}
+
+struct Brokers<R: Runtime> {
+    shard: Rc<Shard<R>>,
+    tiers: Rc<Tiers<R>>,
+    worker: Worker<R>,
+}
+
+impl<R: Runtime> std::fmt::Debug for Brokers<R> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.worker.fmt(f)
+    }
+}
+
+impl<R: Runtime> Brokers<R> {
+    async fn call_shards(&self, call: Call) -> Report {
+        let call = Arc::new(call);
+        let of_shard = async |to: ShardId| {
+            if to == self.shard.id {
+                return Box::pin(self.worker.serve(&call)).await;
+            }
+            match self.shard.mesh.call_long(to, Request::Backup(Arc::clone(&call))).await {
+                Ok(Reply::Backup(report)) => *report,
+                _ => Report::failed(format!("broker {} is starting or stopping", self.shard.node_id())),
+            }
+        };
+        Report::merged(join_all((0..self.shard.shards as u16).map(ShardId).map(of_shard)).await)
+    }
+
+    async fn call_broker(&self, broker: BrokerId, call: &Call, timeout: Duration) -> Result<Report, String> {
+        if broker == self.shard.node_id() {
+            return match select(Box::pin(self.call_shards(call.clone())), pin!(self.shard.runtime.sleep(timeout))).await
+            {
+                Either::Left((report, _)) => Ok(report),
+                Either::Right(_) => Err(format!("no response within {} s", timeout.as_secs())),
+            };
+        }
+        let to = self.shard.address_of(broker).ok_or("it is not registered")?;
+        let request = BackupCallRequest { payload: encode(call) };
+        let response =
+            self.shard.peers.call_alone(&to, 0, &request, timeout).await.map_err(|error| error.to_string())?;
+        if response.error_code != ErrorCode::None.code() {
+            return Err("this broker lacks the permission ClusterAction".to_owned());
+        }
+        decode(&response.payload)
+    }
+}
+
+impl<R: Runtime> Cluster for Brokers<R> {
+    fn image(&self) -> Arc<ClusterImage> {
+        self.shard.image()
+    }
+
+    /// The last shard of the first broker does, because shard 0 has the controller.
+    fn drives(&self) -> bool {
+        let first = |image: &ClusterImage| image.brokers.keys().copied().find(|broker| image.is_active(*broker));
+        usize::from(self.shard.id.0) + 1 == self.shard.shards && first(&self.image()) == Some(self.shard.node_id())
+    }
+
+    fn check_store(&self) -> LocalBoxFuture<'_, Result<(), String>> {
+        Box::pin(async { self.tiers.check().await.map_err(|error| error.to_string()) })
+    }
+
+    fn call<'a>(&'a self, broker: BrokerId, call: &'a Call, timeout: Duration) -> LocalBoxFuture<'a, Report> {
+        Box::pin(async move {
+            let report = self.call_broker(broker, call, timeout).await;
+            report.unwrap_or_else(|why| Report::failed(format!("broker {broker}: {why}")))
+        })
+    }
+}
+
+struct Logs<R: Runtime> {
+    shard: Rc<Shard<R>>,
+    transactions: Rc<Transactions<R>>,
+    tiers: Rc<Tiers<R>>,
+}
+
+impl<R: Runtime> Logs<R> {
+    fn check_lease(&self, id: PartitionId) -> Result<(), String> {
+        if self.shard.lease.is_in_doubt(id, self.shard.runtime.now()) { Err(IN_DOUBT.to_owned()) } else { Ok(()) }
+    }
+}
+
+impl<R: Runtime> Local for Logs<R> {
+    fn image(&self) -> Arc<ClusterImage> {
+        self.shard.image()
+    }
+
+    fn led(&self, image: &ClusterImage) -> Vec<(PartitionId, LeaderEpoch)> {
+        let (shard, me) = (&self.shard, self.shard.node_id());
+        let here = image.topics().flat_map(|topic| topic.partitions_on(me, shard.id.0, shard.shards as u16));
+        here.filter(|(_, partition)| partition.leader == me)
+            .map(|(id, partition)| (id, partition.leader_epoch))
+            .collect()
+    }
+
+    fn coordinators(&self) -> LocalBoxFuture<'_, Result<Option<Vec<Quiet>>, String>> {
+        Box::pin(async {
+            let (store, commits) = (&self.shard.store, self.transactions.commits());
+            let (mut all, mut written) = (Vec::new(), Vec::new());
+            for id in self.transactions.hosted() {
+                self.check_lease(id)?;
+                let Some(epoch) = self.transactions.look_at(id, |machine| machine.quiet_epoch()).flatten() else {
+                    return Ok(None);
+                };
+                all.push(Quiet { id, epoch: LeaderEpoch(epoch), commits });
+                written.extend(store.appended_end(id).map(|end| (id, end)));
+            }
+            // A transaction counts as complete early if its markers share the group commit of its decision.
+            for _ in 0..COMMIT_POLLS {
+                written
+                    .retain(|(id, end)| store.local_end_offsets(*id).is_none_or(|ends| ends.high_watermark.0 < *end));
+                if written.is_empty() {
+                    return Ok(Some(all));
+                }
+                self.shard.runtime.sleep(COMMIT_POLL).await;
+            }
+            Ok(None)
+        })
+    }
+
+    fn ends(&self, id: PartitionId, epoch: LeaderEpoch) -> LocalBoxFuture<'_, Result<Ends, String>> {
+        Box::pin(async move {
+            // This fails while a new leader's high watermark is behind that of its predecessor.
+            let latest = OffsetQuery::Latest(Isolation::ReadUncommitted);
+            self.shard.store.list_offset(id, latest, Some(epoch)).await.map_err(|error| error.message)?;
+            let ends = self.shard.store.local_end_offsets(id).ok_or("it has moved")?;
+            self.check_lease(id)?;
+            Ok(Ends { epoch, start: ends.log_start.0, stable: ends.last_stable.0, end: ends.high_watermark.0 })
+        })
+    }
+
+    fn pause_compaction(&self, id: PartitionId) -> Option<Rc<()>> {
+        self.shard.store.defer_compaction(id)
+    }
+
+    fn facts(&self, id: PartitionId, epoch: LeaderEpoch) -> LocalBoxFuture<'_, Result<LogFacts, String>> {
+        Box::pin(async move {
+            let policy = Policy { deletes: false, retention_ms: -1, retention_bytes: -1 };
+            let local = self.shard.store.local_facts(id, epoch, policy).await.map_err(|error| error.message)?;
+            let bytes = local.segments.iter().map(|(_, size)| size).sum();
+            Ok(LogFacts { start: local.start, end: local.end, bytes, epochs: local.epochs })
+        })
+    }
+
+    fn read(&self, id: PartitionId, epoch: LeaderEpoch, offset: i64) -> LocalBoxFuture<'_, Result<Bytes, String>> {
+        let (offset, isolation, current_leader_epoch) = (Offset(offset), Isolation::ReadUncommitted, Some(epoch));
+        let request =
+            ReadRequest { offset, max_bytes: READ_BYTES, at_least_one: true, isolation, current_leader_epoch };
+        Box::pin(async move {
+            let read = self.shard.store.read(id, request).await.map_err(|error| error.message)?;
+            if read.records.is_empty() && read.behind {
+                return Err(format!("the records at offset {offset} cannot be read now"));
+            }
+            Ok(read.records.concat().into())
+        })
+    }
+
+    fn upload_tiered(&self, id: PartitionId, offset: i64) -> LocalBoxFuture<'_, Result<LogFacts, String>> {
+        Box::pin(async move {
+            let manifest = self.tiers.upload_to(id, offset).await.map_err(|error| error.to_string())?;
+            Ok(LogFacts {
+                start: manifest.start,
+                end: manifest.end,
+                bytes: manifest.bytes(),
+                epochs: manifest.epochs.clone(),
+            })
+        })
+    }
+
+    fn admit_upload(&self, bytes: u64) -> LocalBoxFuture<'_, ()> {
+        Box::pin(self.tiers.admit_upload(bytes))
+    }
+}

@@ -1,0 +1,254 @@
+//! `coreline restore`: builds the data directories of one node from the backup in the object store.
+//!
+//! ```text
+//! 1. survey      reads the backup, and prints the plan. Without --execute, that is all
+//! 2. head        the first node stores the plan, which fences the backups of the old cluster; the others join it
+//! 3. manifests   are taken back to the cut, which fences the old leaders
+//! 4. download    writes the replicas of this node; a repeated run skips those that are complete
+//! 5. metadata    last, because it lets the node start
+//! ```
+
+mod download;
+mod survey;
+
+use crate::import::NewDirectory;
+use crate::log::data_dir::{properties_of_any, random_bytes};
+use crate::table::printable;
+use crate::tier::{StoreSettings, now_ms};
+use coreline_backup::{Archive, Backup, Head, Nodes, Plan};
+use coreline_io::objects::Version;
+use coreline_pure::config::{BrokerConfig, NamedController};
+use coreline_pure::controller::ClusterImage;
+use coreline_pure::controller::voters::parse_directory_id;
+use coreline_pure::ids::BrokerId;
+use coreline_tiering::Bucket;
+use futures_util::{StreamExt, TryStreamExt, stream};
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::process::ExitCode;
+use survey::Survey;
+pub(crate) use survey::check_tiered;
+
+const REQUESTS_AT_ONCE: usize = 16;
+/// How often a request to the object store is tried, a second apart.
+const ATTEMPTS: usize = 10;
+
+/// Restore a cluster from its backup in the object store.
+///
+/// Run it on each new node, with that node's configuration, and then start the nodes. Without --execute, it only prints
+/// the plan. If the command is interrupted, run it again to resume.
+#[derive(Debug, clap::Args)]
+pub(crate) struct RestoreArgs {
+    #[command(flatten)]
+    settings: StoreSettings,
+    /// The brokers of the new cluster, each with its rack if it has one. By default all controllers.
+    #[arg(long, value_name = "ID[:RACK],...", value_delimiter = ',', value_parser = parse_broker)]
+    brokers: Vec<(BrokerId, Option<String>)>,
+    /// The controllers of the new cluster. By default those in controller.quorum.voters.
+    #[arg(long, value_name = "ID@HOST:PORT,...", value_delimiter = ',', value_parser = parse_controller)]
+    controllers: Vec<NamedController>,
+    /// Carry out the plan. The old cluster can then no longer use the object store.
+    #[arg(long)]
+    execute: bool,
+    /// Begin even if the old cluster may still be running, or a restore to other nodes has begun.
+    #[arg(long)]
+    force: bool,
+    /// Continue without records that are corrupt or missing. Transactions may then be restored in part.
+    #[arg(long)]
+    accept_loss: bool,
+    /// Print the plan as JSON.
+    #[arg(long)]
+    json: bool,
+}
+
+fn parse_broker(text: &str) -> Result<(BrokerId, Option<String>), String> {
+    let (id, rack) = text.split_once(':').map_or((text, None), |(id, rack)| (id, Some(rack.trim().to_owned())));
+    let id = id.trim().parse().ok().filter(|id| *id >= 0).ok_or("expected a node id, such as 1 or 1:rack-a")?;
+    Ok((BrokerId(id), rack))
+}
+
+fn parse_controller(text: &str) -> Result<NamedController, String> {
+    NamedController::parse(text.trim()).ok_or_else(|| "expected ID@HOST:PORT".to_owned())
+}
+
+impl RestoreArgs {
+    /// Returns the nodes of the new cluster, and checks that they agree with the settings of this one.
+    fn nodes(&self, config: &BrokerConfig) -> Result<Nodes, String> {
+        let (me, quorum) = (BrokerId(config.node_id), &config.quorum);
+        if !quorum.needs_others() && self.controllers.is_empty() && self.brokers.iter().all(|(id, _)| *id == me) {
+            return Ok(Nodes { brokers: [(me, None)].into(), ..Nodes::default() });
+        }
+        if quorum.is_alone() {
+            return Err("the configuration is that of a single node: add a controller listener, or omit --brokers \
+                        and --controllers"
+                .to_owned());
+        }
+        let named = if self.controllers.is_empty() { &quorum.voters } else { &self.controllers };
+        let controllers: BTreeMap<_, _> = named
+            .iter()
+            .map(|named| (BrokerId(named.node), (named.address.host.clone(), named.address.port)))
+            .collect();
+        if controllers.is_empty() {
+            return Err("controller.quorum.voters is not set: list the controllers with --controllers".to_owned());
+        }
+        let mut brokers: BTreeMap<_, _> = self.brokers.iter().cloned().collect();
+        if brokers.is_empty() {
+            brokers = controllers.keys().map(|id| (*id, None)).collect();
+        }
+        if brokers.contains_key(&me) != quorum.is_broker {
+            let (is, verb) = if quorum.is_broker { ("is", "must") } else { ("is not", "must not") };
+            return Err(format!(
+                "node {me} {is} a broker, so --brokers {verb} list it. Use the same list on all nodes"
+            ));
+        }
+        if controllers.contains_key(&me) && !quorum.is_controller || !controllers.contains_key(&me) && !quorum.is_broker
+        {
+            return Err(format!("the list of controllers contradicts the process.roles of node {me}"));
+        }
+        Ok(Nodes { brokers, controllers })
+    }
+}
+
+/// Repeats a request until it succeeds, a limited number of times.
+async fn patiently<T, E: ToString>(request: impl AsyncFn() -> Result<T, E>) -> Result<T, String> {
+    for _ in 1..ATTEMPTS {
+        if let Ok(result) = request().await {
+            return Ok(result);
+        }
+        tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+    }
+    request().await.map_err(|error| error.to_string())
+}
+
+/// A restore, as far as the object store and the command line define it.
+struct Restore {
+    node: BrokerId,
+    /// The head with the plan; it is stored unless `replaces` is set.
+    head: Head,
+    replaces: Option<Version>,
+    /// Why a new restore needs `--force`.
+    obstacle: Option<String>,
+    plan: Plan,
+    backup: Backup,
+    backup_ms: i64,
+    old: ClusterImage,
+    new: ClusterImage,
+}
+
+impl Restore {
+    async fn read(archive: &Archive, nodes: &Nodes, node: BrokerId) -> Result<Self, String> {
+        let no_backup = "the object store has no complete backup: coreline.backup.interval.ms was not set, or the \
+                         first backup did not finish";
+        let (mut head, version) = archive.head().await?.ok_or(no_backup)?;
+        let latest = head.latest.ok_or(no_backup)?;
+        let backup = archive.backup(latest.index).await??;
+        let old = backup.image()?;
+        let (plan, replaces, obstacle) = match head.plan_to_join(nodes, node) {
+            Some(plan) => (plan.clone(), None, None),
+            None => {
+                let (obstacle, random) = (head.obstacle(now_ms()), u128::from_be_bytes(random_bytes()) as u64);
+                (head.begin_restore(&old, nodes.clone(), now_ms(), random).clone(), Some(version), obstacle)
+            }
+        };
+        let new = plan.image(&old)?;
+        Ok(Self { node, head, replaces, obstacle, plan, backup, backup_ms: latest.time_ms, old, new })
+    }
+
+    /// Notes in the head that this node is complete, and checks that no other restore has replaced this one.
+    async fn note_finished(&self, archive: &Archive) -> Result<(), String> {
+        loop {
+            let (mut head, version) = archive.head().await?.ok_or("the backup has disappeared")?;
+            let plan = head.restore.as_mut().filter(|plan| plan.metadata_index == self.plan.metadata_index);
+            let replaced = "another restore has begun, or the restored cluster has replaced the backup. Empty the \
+                            data directories. To join a running cluster, use `coreline storage format`";
+            plan.ok_or(replaced)?.finished.insert(self.node);
+            if archive.put_head(&head, Some(version)).await?.is_some() {
+                return Ok(());
+            }
+        }
+    }
+}
+
+pub(crate) fn run(args: &RestoreArgs) -> ExitCode {
+    match crate::tier::block_on(restore(args)) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(problem) => {
+            crate::print_error(&problem);
+            ExitCode::FAILURE
+        }
+    }
+}
+
+async fn restore(args: &RestoreArgs) -> Result<(), String> {
+    let config = args.settings.config()?;
+    let (nodes, node) = (args.nodes(&config)?, BrokerId(config.node_id));
+    let (bucket, archive) = StoreSettings::open(&config).await?;
+    let read = async || patiently(async || Restore::read(&archive, &nodes, node).await).await;
+    // Without a backup, waiting does not help.
+    if patiently(async || archive.head().await).await?.is_none_or(|(head, _)| head.latest.is_none()) {
+        return Restore::read(&archive, &nodes, node).await.map(drop);
+    }
+    let mut restore = read().await?;
+    let survey = Survey::take(&restore, &bucket, &archive).await?;
+    crate::print_output(&if args.json { survey.json(&restore) } else { survey.text(&restore) });
+    if !args.execute {
+        eprintln!("\nNothing was changed. To restore, repeat the command with --execute on each node.");
+        return Ok(());
+    }
+    let paths: Vec<&PathBuf> = [&config.data_dir].into_iter().chain(config.other_dirs()).collect();
+    if let Some(found) = properties_of_any(&config.data_dir).ok().flatten() {
+        let directory = found.directory_id.as_deref().and_then(parse_directory_id);
+        if restore.replaces.is_none() && directory == Some(restore.plan.directory(node)) {
+            eprintln!("\nNode {node} is already restored.");
+            return Ok(());
+        }
+    }
+    if !survey.losses.is_empty() && !args.accept_loss {
+        return Err(
+            "the backup has lost records, as the plan shows. To continue without them, add --accept-loss".into()
+        );
+    }
+    // A mistake on this node must not fence a cluster.
+    while let Some(version) = restore.replaces.take() {
+        paths.iter().try_for_each(|path| NewDirectory::check_empty(path))?;
+        if let Some(obstacle) = restore.obstacle.as_ref().filter(|_| !args.force) {
+            return Err(format!("{obstacle}. Make sure that it is stopped, and then wait, or add --force"));
+        }
+        if patiently(async || archive.put_head(&restore.head, Some(version.clone())).await).await?.is_none() {
+            // Usually, another node has just stored the same plan.
+            restore = read().await?;
+        }
+    }
+    // Files of another restore must not be taken for this one's.
+    let marker = format!("{}-restore-{}", restore.new.cluster_id, restore.plan.directory(node).simple());
+    let begin = |(at, path): (usize, &&PathBuf)| match at {
+        0 => NewDirectory::begin(path, Some(marker.clone())),
+        _ => NewDirectory::begin_other(path, &marker, &restore.new.cluster_id),
+    };
+    let directories: Vec<NewDirectory> = paths.iter().enumerate().map(begin).collect::<Result<_, _>>()?;
+    rewind_manifests(&restore, &bucket, args.accept_loss).await?;
+    let lost = download::replicas(&restore, &archive, config.log_dirs(), args.accept_loss).await?;
+    lost.iter().for_each(|loss| eprintln!("lost: {}", printable(loss)));
+    patiently(async || restore.note_finished(&archive).await).await?;
+    let (files, mut properties) = restore.plan.node_files(&restore.new, node);
+    properties.is_one_of_several = paths.len() > 1;
+    for (directory, path) in directories.iter().zip(&paths).skip(1) {
+        directory.finish_other(node.0, &properties.cluster_id).map_err(|e| format!("{}: {e}", path.display()))?;
+    }
+    directories[0].finish_with(&files, &properties).map_err(|e| format!("{}: {e}", paths[0].display()))?;
+    eprintln!("Node {node} is restored. Start it with `coreline start`.");
+    Ok(())
+}
+
+/// Each node does this for all partitions, so that no old leader writes once any new node runs.
+async fn rewind_manifests(restore: &Restore, bucket: &Bucket, accepts_loss: bool) -> Result<(), String> {
+    let Plan { epoch, metadata_index, .. } = restore.plan;
+    let tiered = restore.backup.chains.iter().filter(|(_, chain)| chain.tiered.is_some());
+    let rewinds = stream::iter(tiered).map(|(id, chain)| {
+        patiently(async move || match bucket.rewind(*id, chain.start, epoch, metadata_index).await {
+            Err(coreline_tiering::TierError::Corrupt(_)) if accepts_loss => Ok(()),
+            result => result,
+        })
+    });
+    rewinds.buffer_unordered(REQUESTS_AT_ONCE).try_collect().await
+}

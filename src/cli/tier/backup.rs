@@ -1,0 +1,119 @@
+//! The part of `coreline tier` about the backup.
+
+use super::{PARTITIONS_AT_ONCE, now_ms};
+use crate::restore::check_tiered;
+use coreline_backup::{Archive, Head};
+use coreline_client::in_words::{bytes, counted};
+use coreline_tiering::Bucket;
+use futures_util::{StreamExt, stream};
+use serde_json::{Value, json};
+
+/// What was found of the last complete backup.
+#[derive(Default)]
+pub(super) struct BackupReport {
+    head: Head,
+    pub(super) partitions: usize,
+    chunks: usize,
+    bytes: u64,
+    /// The objects that it does not name; `None` unless it was verified.
+    orphans: Option<usize>,
+    pub(super) problems: Vec<String>,
+}
+
+impl BackupReport {
+    /// Returns `None` if no backup was ever begun.
+    pub(super) async fn read(
+        bucket: &Bucket,
+        archive: &Archive,
+        topic: Option<&str>,
+        verifies: bool,
+    ) -> Result<Option<Self>, String> {
+        let mut head = archive.head().await?;
+        while let Some((read, _)) = head {
+            let mut report = Self { head: read, ..Self::default() };
+            report.inspect(bucket, archive, topic, verifies).await?;
+            head = archive.head().await?;
+            // A newer backup deletes what only this one needs.
+            if report.problems.is_empty() || head.as_ref().is_none_or(|(now, _)| now.latest == report.head.latest) {
+                return Ok(Some(report));
+            }
+        }
+        Ok(None)
+    }
+
+    async fn inspect(
+        &mut self,
+        bucket: &Bucket,
+        archive: &Archive,
+        topic: Option<&str>,
+        verifies: bool,
+    ) -> Result<(), String> {
+        let Some(latest) = self.head.latest else { return Ok(()) };
+        let (image, backup) = match archive.backup(latest.index).await?.and_then(|backup| Ok((backup.image()?, backup)))
+        {
+            Ok(found) => found,
+            Err(problem) => {
+                self.problems.push(problem);
+                return Ok(());
+            }
+        };
+        let is_wanted = |id| {
+            !self.head.deleted.contains(&id)
+                && topic.is_none_or(|name| image.topic_by_id(id).is_some_and(|topic| &*topic.name == name))
+        };
+        let chains: Vec<_> = backup.chains.iter().filter(|(id, _)| is_wanted(id.topic)).collect();
+        self.partitions = chains.len();
+        self.chunks = chains.iter().map(|(_, chain)| chain.chunks.len()).sum();
+        self.bytes = chains.iter().map(|(_, chain)| chain.bytes()).sum();
+        if !verifies {
+            return Ok(());
+        }
+        let mut checks = stream::iter(chains)
+            .map(async |(id, chain)| {
+                let mut problems =
+                    Vec::from_iter(check_tiered(bucket, *id, chain).await.map_err(|e| e.to_string())?.err());
+                for chunk in &chain.chunks {
+                    problems.extend(archive.chunk(chunk).await?.err());
+                }
+                Ok::<_, String>((*id, problems))
+            })
+            .buffered(PARTITIONS_AT_ONCE);
+        let mut problems = Vec::new();
+        while let Some(checked) = checks.next().await {
+            let (id, found) = checked?;
+            problems
+                .extend(found.iter().map(|problem| format!("the backup of {}: {problem}", image.partition_name(id))));
+        }
+        let mut names = archive.names().await?;
+        backup.chunks().for_each(|(_, chunk)| drop(names.take(&chunk.name)));
+        self.orphans = Some(names.iter().filter(|name| name.attempt < latest.index.attempt).count());
+        self.problems = problems;
+        Ok(())
+    }
+
+    pub(super) fn text(&self) -> String {
+        let Some(latest) = self.head.latest else { return "Backup: the first one is not complete yet\n".to_owned() };
+        let mut text = format!(
+            "Backup: {} s old, {}, {} ({})",
+            now_ms().saturating_sub(latest.time_ms) / 1000,
+            counted(self.partitions, "partition"),
+            counted(self.chunks, "chunk"),
+            bytes(self.bytes)
+        );
+        if let Some(orphans) = self.orphans {
+            text += &format!(", {}, {}", counted(orphans, "orphan"), counted(self.problems.len(), "problem"));
+        }
+        if let Some(plan) = &self.head.restore {
+            text += &format!("; restored on {} of {}", plan.finished.len(), counted(plan.nodes.ids().len(), "node"));
+        }
+        text + "\n"
+    }
+
+    pub(super) fn json(&self) -> Value {
+        json!({
+            "time_ms": self.head.latest.map(|latest| latest.time_ms), "interval_ms": self.head.interval_ms,
+            "partitions": self.partitions, "chunks": self.chunks, "bytes": self.bytes, "orphans": self.orphans,
+            "restored_nodes": self.head.restore.as_ref().map(|plan| &plan.finished),
+        })
+    }
+}

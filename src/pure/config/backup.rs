@@ -1,0 +1,40 @@
+//! The settings of backups in the object store.
+
+use super::BrokerConfig;
+use super::key_definition::{Definition, Kind, Rule, key};
+use super::tiering::{OBJECT_BYTES, UPLOADS_MAX, URL};
+use std::time::Duration;
+
+/// The interval between backups.
+pub const INTERVAL: &str = "coreline.backup.interval.ms";
+
+pub(super) const KEYS: &[Definition] = &[key(
+    INTERVAL,
+    Kind::Long,
+    Some("0"),
+    Rule::Between(0, 86_400_000),
+    "The interval at which the whole cluster is backed up to coreline.remote.storage.url, for coreline restore. A disaster loses this much time, plus the duration of a backup. It must be the same on all brokers. 0 disables backups.",
+)];
+
+impl BrokerConfig {
+    /// Returns the interval between backups; `None` if they are disabled.
+    #[must_use]
+    pub fn backup_interval(&self) -> Option<Duration> {
+        Some(Duration::from_millis(self.integer(INTERVAL).unsigned_abs())).filter(|interval| !interval.is_zero())
+    }
+
+    /// Checks that backups, if they are enabled, have an object store.
+    ///
+    /// # Errors
+    /// What to change.
+    pub fn check_backups(&self) -> Result<(), String> {
+        let lacks_store = self.backup_interval().is_some() && !self.has_object_store();
+        if lacks_store { Err(format!("{INTERVAL} requires {URL}")) } else { Ok(()) }
+    }
+
+    /// Returns the bytes that each shard may hold for the uploads of a backup.
+    #[must_use]
+    pub fn backup_bytes_of_shard(&self) -> u64 {
+        self.backup_interval().map_or(0, |_| (UPLOADS_MAX * OBJECT_BYTES) as u64)
+    }
+}
