@@ -11,7 +11,6 @@ use coreline_pure::config::backup::INTERVAL;
 use coreline_pure::controller::ClusterImage;
 use coreline_pure::error_code::ErrorCode;
 use coreline_pure::ids::{BrokerId, LeaderEpoch, Offset, PartitionId};
-use coreline_pure::log::retention::Policy;
 use coreline_pure::metrics::{Family, Samples};
 use coreline_pure::protocol::backup::BackupCallRequest;
 use coreline_shards::ShardId;
@@ -224,10 +223,11 @@ impl<R: Runtime> Local for Logs<R> {
 
     fn facts(&self, id: PartitionId, epoch: LeaderEpoch) -> LocalBoxFuture<'_, Result<LogFacts, String>> {
         Box::pin(async move {
-            let policy = Policy { deletes: false, retention_ms: -1, retention_bytes: -1 };
-            let local = self.shard.store.local_facts(id, epoch, policy).await.map_err(|error| error.message)?;
-            let bytes = local.segments.iter().map(|(_, size)| size).sum();
-            Ok(LogFacts { start: local.start, end: local.end, bytes, epochs: local.epochs })
+            let store = &self.shard.store;
+            let ends = store.load_end_offsets(id).await.map_err(|error| error.message)?;
+            let bytes = store.log_size(id).await.map_err(|error| error.message)?;
+            let epochs = store.leader_epochs(id, epoch).ok_or("its leader has changed")?;
+            Ok(LogFacts { start: ends.log_start.0, end: ends.log_end.0, bytes, epochs })
         })
     }
 

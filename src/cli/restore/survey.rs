@@ -138,7 +138,7 @@ impl Survey {
             table(&headings, 2.., &rows.iter().map(cells).collect::<Vec<_>>()),
             bytes(rows.iter().map(|row| row.bytes_here).sum()),
             if new.topic(schema_ids::TOPIC).is_some() { "schemas, " } else { "" },
-            counted(security.scram.len(), "user"),
+            counted(security.scram.len(), "SCRAM credential"),
             counted(security.acls.iter().count(), "ACL"),
             counted(security.quotas.iter().count(), "quota"),
         );

@@ -85,7 +85,9 @@ impl BackupReport {
                 .extend(found.iter().map(|problem| format!("the backup of {}: {problem}", image.partition_name(id))));
         }
         let mut names = archive.names().await?;
-        backup.chunks().for_each(|(_, chunk)| drop(names.take(&chunk.name)));
+        for (_, chunk) in backup.chunks() {
+            names.remove(&chunk.name);
+        }
         self.orphans = Some(names.iter().filter(|name| name.attempt < latest.index.attempt).count());
         self.problems = problems;
         Ok(())

@@ -156,7 +156,7 @@ def prepare(cluster: Cluster) -> dict[bytes, bytes]:
         del table[key]
     assert producer.flush(180) == 0
     for _ in range(2):
-        cluster.ask("log", "compact", "table")
+        assert any(run("log", "compact", "table", "--bootstrap-server", broker).returncode == 0 for broker in cluster.bootstrap.split(","))
     return table
 
 
