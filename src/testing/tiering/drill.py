@@ -13,7 +13,7 @@ from typing import Any
 
 from confluent_kafka import KafkaException, Producer
 from confluent_kafka.admin import AdminClient, NewTopic
-from drill_clients import LEDGER, Application, Copier, Events, Forwarder, Ledger, Transactional, http, read
+from drill_clients import LEDGER, PASSWORD, Application, Copier, Events, Forwarder, Ledger, Transactional, http, read
 from stores import S3, Directory, free_port, until
 
 BINARY, HOME, KIND, IS_LONG = sys.argv[1], Path(sys.argv[2]), sys.argv[3], sys.argv[4] == "long"
@@ -76,7 +76,7 @@ class Cluster:
                 "log.segment.delete.delay.ms": 100,
                 "remote.log.manager.task.interval.ms": 200,
                 "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-                "super.users": "User:ANONYMOUS",
+                "super.users": "User:ANONYMOUS;User:alice",
                 **store.settings,
             }
             (HOME / self.file(n)).write_text("".join(f"{key}={value}\n" for key, value in settings.items()))
@@ -139,7 +139,7 @@ def prepare(cluster: Cluster) -> dict[bytes, bytes]:
     topics = [NewTopic(name, partitions, 3, config=settings) for name, (partitions, settings) in TOPICS.items()]
     for future in admin.create_topics([*topics, NewTopic("single", 1, replica_assignment=[[3]])]).values():
         future.result(60)
-    cluster.ask("user", "create", "alice", text="example-password\n")
+    cluster.ask("user", "create", "alice", text=PASSWORD + "\n")
     cluster.ask("acl", "add", "--allow-principal", "User:alice", "--operation", "read", "--topic", "ledger")
     cluster.ask("quota", "set", "--user", "alice", "producer_byte_rate=1000000")
     producer = Producer({**cluster.client, "enable.idempotence": True})
@@ -167,7 +167,11 @@ def advance(applications: list[Application], steps: int) -> None:
         assert not any(application.failure for application in applications)
         return all(application.steps >= goal for application, goal in zip(applications, goals, strict=True))
 
-    until("all applications have advanced", has_advanced)
+    try:
+        until("all applications have advanced", has_advanced)
+    except BaseException:
+        print("steps:", {type(application).__name__: (application.steps, goal) for application, goal in zip(applications, goals, strict=True)})
+        raise
 
 
 def corrupt_restore(cluster: Cluster, store: Directory) -> None:

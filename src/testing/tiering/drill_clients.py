@@ -1,10 +1,12 @@
 """The applications of the restore drill. Each runs on a thread, and keeps its clients through the disaster."""
 
+import base64
 import json
 import threading
 import time
 import urllib.request
 from collections.abc import Callable
+from http.client import HTTPException
 from typing import Any
 
 from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Producer, TopicPartition
@@ -12,13 +14,15 @@ from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Produ
 Settings = dict[str, Any]
 TRANSACTIONAL = {"transaction.timeout.ms": 600_000, "linger.ms": 0}
 GROUP = {"enable.auto.commit": False, "auto.offset.reset": "earliest", "fetch.wait.max.ms": 50}
+PASSWORD = "example-password"
 # A transaction of the ledger writes to each of these.
 LEDGER = [("ledger", 0), ("ledger", 1), ("ledger", 2), ("audit", 0)]
 
 
 def http(port: int, path: str, body: Any = None) -> str:
     data = None if body is None else json.dumps(body).encode()
-    request = urllib.request.Request(f"http://127.0.0.1:{port}{path}", data, {"Content-Type": "application/json"})
+    headers = {"Content-Type": "application/json", "Authorization": "Basic " + base64.b64encode(f"alice:{PASSWORD}".encode()).decode()}
+    request = urllib.request.Request(f"http://127.0.0.1:{port}{path}", data, headers)
     return str(urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=60).read().decode())
 
 
@@ -118,7 +122,7 @@ class Events(Application):
             schema = json.dumps({"type": "record", "name": name, "fields": []})
             try:
                 self.schema = [json.loads(http(self.registry, f"/subjects/{name}/versions", {"schema": schema}))["id"], name]
-            except OSError:
+            except (OSError, HTTPException):
                 return False
         self.producer.produce("events", json.dumps([self.steps, *self.schema]), partition=self.steps % 2, on_delivery=self.delivered)
         while self.producer.flush(1) > 0:
