@@ -64,11 +64,15 @@ class Application(threading.Thread):
 class Transactional(Application):
     def __init__(self, client: Settings, name: str) -> None:
         super().__init__(client)
-        self.producer = Producer({**client, **TRANSACTIONAL, "transactional.id": name})
+        self.settings = {**client, **TRANSACTIONAL, "transactional.id": name}
+        self.new_producer()
+
+    def new_producer(self) -> None:
+        self.producer = Producer(self.settings)
         retried(lambda: self.producer.init_transactions(60))
 
     def transact(self, write: Callable[[], object], commits: bool = True) -> bool:
-        """Returns true if the transaction was committed. A fatal error fails the drill."""
+        """Returns true if the transaction was committed. Any fatal error but the one that a restore causes fails the drill."""
         self.producer.begin_transaction()
         try:
             write()
@@ -77,6 +81,9 @@ class Transactional(Application):
                 return True
             self.producer.flush(60)
         except KafkaException as error:
+            if error.args[0].fatal() and error.args[0].code() == KafkaError.INVALID_PRODUCER_ID_MAPPING:
+                self.new_producer()
+                return False
             if not error.args[0].txn_requires_abort() and error.args[0].code() != KafkaError._STATE:
                 raise
         retried(lambda: self.producer.abort_transaction(60))
