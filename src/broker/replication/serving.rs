@@ -231,7 +231,11 @@ impl<R: Runtime> Replication<R> {
             serving.session.borrow_mut().put(id, position);
             let (epoch, end) = (position.leader_epoch, (Offset(told.end), LeaderEpoch(told.last_epoch.max(-1))));
             match self.loaded(id, loaded_until).await {
-                Ok(()) => store.find_divergence(id, epoch, end, may_lead).await.map_err(|error| error.code),
+                Ok(()) => {
+                    // An empty follower lacks nothing that the object store has.
+                    let is_tiered = told.last_epoch < 0 && self.start_of_empty_follower(id) >= Some(told.end);
+                    store.find_divergence(id, epoch, end, may_lead || is_tiered).await.map_err(|error| error.code)
+                }
                 Err(code) => Err(code),
             }
         } else {
@@ -249,7 +253,7 @@ impl<R: Runtime> Replication<R> {
             return Some((news, vec![snapshot]));
         }
         if told.end == 0
-            && found == Ok(None)
+            && matches!(found, Ok(None) | Err(ErrorCode::OffsetOutOfRange))
             && let Some(start) = self.start_of_empty_follower(id)
         {
             (news.error_code, news.log_start) = (ErrorCode::OffsetOutOfRange.code(), start);
