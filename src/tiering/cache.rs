@@ -1,7 +1,7 @@
 //! Downloads in bounded memory. A download outlives the request that began it, and all readers share it.
 //!
 //! What no reader has finished is not evicted for [`KEEP_UNREAD`]. Otherwise many readers would evict each other's blocks, and
-//! none would advance.
+//! none would advance. Parts that find no memory wait in a queue, or the last partitions of a large fetch would starve.
 
 use crate::TierError;
 use crate::bucket::{Bucket, Part};
@@ -11,7 +11,7 @@ use bytes::Bytes;
 use coreline_io::sync::Notify;
 use coreline_io::{Monotonic, Runtime, TaskGroup};
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -21,6 +21,7 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 const CHARGE_MIN: usize = 2 << 10;
 /// A shard has at most this many downloads of each kind under way.
 const DOWNLOADS_MAX: usize = 128;
+const WAITING_MAX: usize = 16_384;
 
 struct Slot {
     /// `None` during the download.
@@ -43,6 +44,14 @@ fn charge(part: &Part) -> usize {
     CHARGE_MIN.max(part.len as usize)
 }
 
+/// The parts that readers need, and whose downloads have not begun.
+#[derive(Default)]
+struct Waiting {
+    order: VecDeque<Part>,
+    /// When a reader has last asked for each of them.
+    asked: BTreeMap<Part, Monotonic>,
+}
+
 pub(crate) struct Cache<R> {
     rt: R,
     bucket: Bucket,
@@ -50,6 +59,7 @@ pub(crate) struct Cache<R> {
     /// The sum of the charges. It exceeds `bytes_max` only if a single part does.
     pub(crate) bytes: Cell<usize>,
     slots: RefCell<BTreeMap<Part, Slot>>,
+    waiting: RefCell<Waiting>,
     changed: Notify,
     pace: Pace,
     next_warning: Cell<Monotonic>,
@@ -57,8 +67,18 @@ pub(crate) struct Cache<R> {
 
 impl<R: Runtime> Cache<R> {
     pub(crate) fn new(rt: R, bucket: Bucket, bytes_max: usize, bytes_per_second: u64) -> Rc<Self> {
-        let (bytes, slots, changed, next_warning) = Default::default();
-        Rc::new(Self { rt, bucket, bytes_max, bytes, slots, changed, next_warning, pace: Pace::new(bytes_per_second) })
+        let (bytes, slots, waiting, changed, next_warning) = Default::default();
+        Rc::new(Self {
+            rt,
+            bucket,
+            bytes_max,
+            bytes,
+            slots,
+            waiting,
+            changed,
+            next_warning,
+            pace: Pace::new(bytes_per_second),
+        })
     }
 
     /// Returns a part, and downloads it if necessary.
@@ -73,9 +93,15 @@ impl<R: Runtime> Cache<R> {
                 Some(Slot { result: Some(Err(error)), used, .. }) if now.since(*used) < RETRY_AFTER => {
                     return Err(error.clone());
                 }
-                _ => {}
+                Some(Slot { result: None, .. }) => {}
+                _ => {
+                    let Waiting { order, asked } = &mut *self.waiting.borrow_mut();
+                    if order.len() < WAITING_MAX && asked.insert(part, now).is_none() {
+                        order.push_back(part);
+                    }
+                }
             }
-            self.start(part, self.bytes_max);
+            self.start_waiting();
             // Memory also becomes free as time passes.
             within(&self.rt, RETRY_AFTER, changed).await;
         }
@@ -84,7 +110,9 @@ impl<R: Runtime> Cache<R> {
     /// Begins to download a part that a reader will probably need, or keeps it. Such parts leave 25 % of the memory to those
     /// that are needed. Returns false if there is no room.
     pub(crate) fn read_ahead(self: &Rc<Self>, part: Part) -> bool {
-        self.start(part, self.bytes_max / 4 * 3);
+        if self.waiting.borrow().order.is_empty() {
+            self.start(part, self.bytes_max / 4 * 3);
+        }
         let mut slots = self.slots.borrow_mut();
         let Some(slot) = slots.get_mut(&part) else { return false };
         if matches!(slot.result, Some(Ok(_))) {
@@ -99,14 +127,27 @@ impl<R: Runtime> Cache<R> {
     }
 
     /// Notes that a reader is done with a part.
-    pub(crate) fn finish(&self, part: Part) {
+    pub(crate) fn finish(self: &Rc<Self>, part: Part) {
         if self.slots.borrow_mut().get_mut(&part).is_some_and(|slot| !std::mem::replace(&mut slot.is_finished, true)) {
-            self.changed.notify_all();
+            self.start_waiting();
         }
     }
 
-    /// Begins a download, unless more than `pinned_max` bytes could not be evicted then.
-    fn start(self: &Rc<Self>, part: Part, pinned_max: usize) {
+    /// Begins the downloads that wait, in order, as far as there is memory for them.
+    fn start_waiting(self: &Rc<Self>) {
+        loop {
+            let Some(part) = self.waiting.borrow().order.front().copied() else { return };
+            let is_wanted = self.rt.now().since(self.waiting.borrow().asked[&part]) < KEEP_UNREAD;
+            if is_wanted && !self.start(part, self.bytes_max) {
+                return;
+            }
+            let Waiting { order, asked } = &mut *self.waiting.borrow_mut();
+            (_, _) = (order.pop_front(), asked.remove(&part));
+        }
+    }
+
+    /// Begins a download, unless more than `pinned_max` bytes could not be evicted then. Returns false in that case.
+    fn start(self: &Rc<Self>, part: Part, pinned_max: usize) -> bool {
         let (mut slots, now) = (self.slots.borrow_mut(), self.rt.now());
         let remove = |slots: &mut BTreeMap<Part, Slot>, part: &Part| {
             slots.remove(part);
@@ -114,14 +155,14 @@ impl<R: Runtime> Cache<R> {
         };
         match slots.get(&part) {
             Some(slot) if matches!(slot.result, Some(Err(_))) && slot.is_evictable(now) => remove(&mut slots, &part),
-            Some(_) => return,
+            Some(_) => return true,
             None => {}
         }
         let pinned: usize =
             slots.iter().filter(|(_, slot)| !slot.is_evictable(now)).map(|(part, _)| charge(part)).sum();
         let downloads = slots.values().filter(|slot| slot.result.is_none()).count();
         if pinned > 0 && pinned + charge(&part) > pinned_max || downloads >= DOWNLOADS_MAX {
-            return;
+            return false;
         }
         while self.bytes.get() + charge(&part) > self.bytes_max {
             let evictable = slots.iter().filter(|(_, slot)| slot.is_evictable(now));
@@ -146,5 +187,6 @@ impl<R: Runtime> Cache<R> {
             this.slots.borrow_mut().insert(part, slot);
             this.changed.notify_all();
         }));
+        true
     }
 }

@@ -44,7 +44,14 @@ pub(crate) async fn survey(
             has_records |= orphans.remove(&entry.name) && is_log && !entry.name.is_page;
             let first = orphans.range(Name { base: entry.name.base, ..Name::default() }..).next();
             if entry.name.is_page && first.is_some_and(|name| name.base < entry.end) {
-                walk.descend(bucket.entries_of(id, &entry).await?);
+                match bucket.entries_of(id, &entry).await {
+                    Ok(entries) => walk.descend(entries),
+                    // It may have expired before the page above it was set aside. All that it might name is kept.
+                    Err(TierError::Corrupt(_)) if !is_log => orphans.retain(|name| {
+                        name.sequence > entry.name.sequence || !(entry.name.base..entry.end).contains(&name.base)
+                    }),
+                    Err(error) => return Err(error),
+                }
             }
         }
     }

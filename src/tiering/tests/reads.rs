@@ -3,6 +3,7 @@
 use super::*;
 use crate::{Bucket, verify};
 use coreline_io::objects::{ObjectError, ObjectFaults};
+use futures_util::FutureExt;
 use futures_util::future::join_all;
 
 #[test]
@@ -37,6 +38,26 @@ fn many_partitions_advance_in_little_memory_with_a_slow_store() {
     let (read, ()) =
         single.world.block_on(futures_util::future::join(within(&tiers.rt, 600 * SECOND, reading), watching));
     assert!(read.expect("done in time").into_iter().all(|read| read == Ok((0, expected.clone()))));
+}
+
+/// The fetches name the partitions in the same order each time, and the cache holds a block of only half of them.
+#[test]
+fn the_last_partitions_of_a_fetch_do_not_starve() {
+    let single = Single::new(100, 0..24, Options { cache_bytes: 128 << 10, page_entries: 256, ..small_options() });
+    single.store.faults.set(ObjectFaults { delay: SECOND / 20, ..ObjectFaults::default() });
+    let (tiers, mut positions) = (&single.tiers, [0; 100]);
+    single.world.block_on(async {
+        while !positions.contains(&48) {
+            for (id, position) in (0..).map(partition).zip(&mut positions) {
+                let manifest = tiers.manifest(id, 48).await.expect("claimed");
+                if let Some(read) = tiers.read(id, &manifest, *position, (usize::MAX, true)).now_or_never() {
+                    *position = read.expect("downloaded").expect("records").end;
+                }
+            }
+            tiers.rt.sleep(SECOND / 10).await;
+        }
+    });
+    assert!(positions.iter().all(|position| *position >= 32), "{positions:?}");
 }
 
 #[test]
