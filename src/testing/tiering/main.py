@@ -1,19 +1,19 @@
-"""Tiered storage with three nodes and librdkafka: main.py BINARY DIRECTORY directory|s3. See scripts/tier-test."""
+"""Tiered storage with three nodes and librdkafka: main.py BINARY DIRECTORY directory|s3|gcs|azure. See scripts/tier-test."""
 
 import json
 import os
 import shutil
-import socket
-import struct
 import subprocess
 import sys
 import time
 import urllib.request
+import warnings
 from pathlib import Path
 
 from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewTopic
-from stores import PREFIX, S3, Directory, free_port, until
+from raw import list_offset
+from stores import PREFIX, S3, Azure, Directory, Gcs, Proxied, free_port, until
 
 BINARY, HOME, KIND = sys.argv[1], Path(sys.argv[2]), sys.argv[3]
 NODES = (1, 2, 3)
@@ -25,6 +25,7 @@ TIERED = {"remote.storage.enable": "true", "local.retention.bytes": "1"}
 FIRST_TIME = int(time.time() * 1000) + 3_000_000
 BEGAN = time.monotonic()
 processes = {}
+warnings.filterwarnings("ignore", "alter_configs has been deprecated")
 
 
 def step(text):
@@ -95,18 +96,6 @@ def special_offset(topic, which):
     return until(f"{topic} has the offset {which}", ask)[0]
 
 
-def first_pending_upload(log):
-    """Sends ListOffsets version 11 for the offset -6, which neither librdkafka nor the command line can."""
-    name = log.name.encode()
-    request = (
-        struct.pack(">hhihB", 2, 11, 0, -1, 0) + struct.pack(">ibBB", -1, 0, 2, len(name) + 1) + name + struct.pack(">BiiqBBiB", 2, 0, -1, -6, 0, 0, 30000, 0)
-    )
-    with socket.create_connection(("127.0.0.1", PORTS[log.state().leader][0]), 60) as connection, connection.makefile("rb") as stream:
-        connection.sendall(struct.pack(">i", len(request)) + request)
-        response = stream.read(struct.unpack(">i", stream.read(4))[0])
-    return struct.unpack(">qi", response[-15:-3])[0]
-
-
 def tier(action):
     def ask():
         output = run("tier", action, "1.properties", "--json").stdout
@@ -143,8 +132,8 @@ def is_refused(action, expected):
 class Log:
     """A topic with one partition, and all that was written to it."""
 
-    def __init__(self, admin, name, settings):
-        admin.create_topics([NewTopic(name, 1, 3, config=settings)])[name].result(60)
+    def __init__(self, admin, name, settings, **placement):
+        admin.create_topics([NewTopic(name, 1, config=settings, **(placement or {"replication_factor": 3}))])[name].result(60)
         self.admin, self.name, self.records, self.aborted = admin, name, {}, set()
 
     def write(self, transactions):
@@ -212,7 +201,7 @@ def cold_reads(log):
     log.wait_until_tiered()
     assert special_offset(log.name, "earliest") == 0
     assert special_offset(log.name, "latest-tiered") + 1 >= special_offset(log.name, "earliest-local")
-    until("the tiered offsets agree", lambda: special_offset(log.name, "latest-tiered") + 1 == first_pending_upload(log))
+    until("the tiered offsets agree", lambda: special_offset(log.name, "latest-tiered") + 1 == list_offset(PORTS[log.state().leader][0], log.name, -6))
     log.check(0)
     log.check(0, "read_uncommitted")
     # Small fetches begin in the middle of blocks, also right after abort markers.
@@ -223,7 +212,9 @@ def cold_reads(log):
         assert retried("a search by time", lambda asked=asked: consumer.offsets_for_times(asked, 60))[0].offset == offset
     consumer.close()
     assert special_offset(log.name, "max-timestamp") == max(log.records)
-    assert metric("kafka_server_brokertopicmetrics_remotefetchbytes") > 0 and metric("kafka_server_brokertopicmetrics_remotecopybytes") > 0
+    for name in ("remotefetchbytes_total", "remotecopybytes_total", "remotelogsizebytes"):
+        assert metric(f'kafka_server_brokertopicmetrics_{name}{{topic="{log.name}"}}') > 5 << 20
+    assert metric(f'kafka_log_log_logendoffset{{topic="{log.name}"') > 0 == metric(f'kafka_log_log_logstartoffset{{topic="{log.name}"')
 
 
 def share_group(log):
@@ -263,6 +254,24 @@ def replaced_disk(log):
     log.write(6)
     log.wait_until_tiered()
     log.check(0)
+
+
+def skipping_uploaded_records(admin: AdminClient) -> None:
+    """With KIP-1023, an empty follower does not copy what the leader has both on its disk and in the store, and can still lead."""
+    entry = ConfigEntry("follower.fetch.last.tiered.offset.enable", "true", incremental_operation=AlterConfigOpType.SET)
+    log = Log(admin, "kept", {"remote.storage.enable": "true"}, replica_assignment=[[1]])
+    [future] = admin.incremental_alter_configs([ConfigResource("broker", "1", incremental_configs=[entry])]).values()
+    future.result(60)
+    log.write(15)
+    until("the closed segments are uploaded", lambda: special_offset(log.name, "latest-tiered") > max(log.records) - 120)
+    assert special_offset(log.name, "earliest-local") == 0
+    (HOME / "plan.json").write_text(json.dumps({"version": 1, "partitions": [{"topic": log.name, "partition": 0, "replicas": [2]}]}))
+    moved = run("--bootstrap-server", BOOTSTRAP, "--execute", "--reassignment-json-file", "plan.json", name="kafka-reassign-partitions")
+    assert moved.returncode == 0, moved
+    until("the new replica leads", lambda: log.state().leader == 2)
+    assert special_offset(log.name, "earliest-local") > max(log.records) - 120
+    log.check(0)
+    admin.delete_topics([log.name])[log.name].result(60)
 
 
 def restart(admin):
@@ -332,11 +341,15 @@ def refused_start(settings, expected):
     assert started.returncode == 2 and expected in started.stdout + started.stderr, started
 
 
-def s3_settings(store):
-    refused_start({**store.settings, PREFIX + "secret.access.key": "wrong"}, "403")
+def cloud_settings(store: Proxied) -> None:
+    if KIND != "gcs":
+        refused_start({**store.settings, PREFIX + "secret.access.key": "d3Jvbmc="}, "403")
     store.ignores_conditions = True
-    refused_start({**store.settings, PREFIX + "url": "s3://tiers/unconditional"}, "conditional writes are required")
+    refused_start({**store.settings, PREFIX + "url": store.settings[PREFIX + "url"] + "2"}, "conditional writes are required")
     store.ignores_conditions = False
+
+
+def instance_credentials(store):
     # The only source of credentials in this environment is the mock.
     environment = {"AWS_METADATA_ENDPOINT": store.metadata}
     without_keys = [f"--override={key}={value}" for key, value in store.settings.items() if "access.key" not in key]
@@ -355,9 +368,17 @@ def switching_off(admin, log, store):
     log.write(9)
     log.wait_until_tiered()
     log.check(first)
+    # Without a pause, the leader may not even see that tiering was off. Replacing all settings must keep the generation.
+    first = special_offset(log.name, "earliest-local")
+    alter(admin, log.name, {"remote.storage.enable": "false"})
+    [future] = admin.alter_configs([ConfigResource("topic", log.name, set_config=TIERED)]).values()
+    future.result(60)
+    until("the log begins at its local start again", lambda: special_offset(log.name, "earliest") >= first)
+    until("the old objects are gone", lambda: manifest(log.name)["state"] != "deleted" and manifest(log.name)["log_start_offset"] >= first)
+    log.check(special_offset(log.name, "earliest"))
     admin.delete_topics([log.name])[log.name].result(60)
     until("the deleted topic has left the store", lambda: (status := tier("status"))["partitions"] == status["problems"] == [])
-    assert KIND == "s3" or [file.name for file in store.path.rglob("[!.]*") if file.is_file()] == ["cluster"]
+    assert KIND != "directory" or [file.name for file in store.path.rglob("[!.]*") if file.is_file()] == ["cluster"]
 
 
 def main(store):
@@ -371,7 +392,9 @@ def main(store):
     until("the cluster owns the store", lambda: tier("status"))
     refused_start(store.settings, "belongs to cluster dGllcmVkLXN0b3JhZ2UtMQ")
     if KIND == "s3":
-        s3_settings(store)
+        instance_credentials(store)
+    if KIND != "directory":
+        cloud_settings(store)
         store.fault_share = 0.1
     step("an existing topic is switched on")
     log = Log(admin, "orders", {})
@@ -383,6 +406,7 @@ def main(store):
     outage(log, store)
     step("failover, and a replaced disk")
     replaced_disk(log)
+    skipping_uploaded_records(admin)
     step("a restart of all nodes")
     restart(admin)
     step("DeleteRecords and retention")
@@ -394,7 +418,7 @@ def main(store):
     step("passed")
 
 
-store = S3(HOME) if KIND == "s3" else Directory(HOME)
+store = {"directory": Directory, "s3": S3, "gcs": Gcs, "azure": Azure}[KIND](HOME)
 try:
     main(store)
 except BaseException:

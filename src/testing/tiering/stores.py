@@ -1,5 +1,7 @@
 """The object stores of scripts/tier-test. Everything listens on 127.0.0.1."""
 
+import base64
+import hmac
 import http.client
 import json
 import os
@@ -10,9 +12,12 @@ import subprocess
 import threading
 import time
 from collections.abc import Callable
+from email.utils import formatdate
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any
+
+from mock import Mock, Response
 
 PREFIX = "coreline.remote.storage."
 KEY, SECRET = "example-key", "example-secret"
@@ -54,25 +59,71 @@ class Directory:
         pass
 
 
-class S3:
-    """SeaweedFS behind an HTTPS proxy, and a mock of the instance-metadata service."""
+class Proxied:
+    """A server on `port`, behind an HTTPS proxy that delays, drops and answers SlowDown."""
 
     def __init__(self, home: Path) -> None:
-        self.port, self.fault_share, self.is_down, self.ignores_conditions, self.metadata_requests = free_port(), 0.0, False, False, 0
+        self.port, self.fault_share, self.is_down, self.ignores_conditions = free_port(), 0.0, False, False
+        self.server: subprocess.Popen[bytes] | None = None
+        certificate, key = home / "proxy.crt", home / "proxy.key"
+        extensions = ["-addext", "subjectAltName=IP:127.0.0.1", "-addext", "basicConstraints=critical,CA:FALSE"]
+        request = ["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=proxy", *extensions, "-keyout", str(key), "-out", str(certificate)]
+        subprocess.run(request, check=True, capture_output=True)
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        context.load_cert_chain(certificate, key)
+        self.settings = {PREFIX + "endpoint": f"https://127.0.0.1:{serve(self.forward, context)}", PREFIX + "ca.file": str(certificate)}
+
+    def launch(self, command: list[str], home: Path, is_ready: Callable[[], bool], **environment: str) -> None:
+        log = (home / "store.log").open("w")
+        self.server = subprocess.Popen(command, cwd=home, stdout=log, stderr=subprocess.STDOUT, env={**os.environ, **environment})
+        try:
+            until("the store accepts objects", is_ready)
+        except BaseException:
+            self.close()
+            raise
+
+    def forward(self, request: BaseHTTPRequestHandler, body: bytes) -> Response | None:
+        fault = random.choice(["slow down", "drop", "lose", "delay"]) if random.random() < self.fault_share else None
+        if self.is_down or fault == "slow down":
+            return 503, {}, b"<Error><Code>SlowDown</Code></Error>"
+        if fault == "drop":
+            return None
+        time.sleep(2 if fault == "delay" else 0.02)
+        upstream = http.client.HTTPConnection("127.0.0.1", self.port, timeout=60)
+        upstream.request(request.command, request.path, body, dict(request.headers))
+        response = upstream.getresponse()
+        result = response.status, dict(response.headers), response.read()
+        upstream.close()
+        if self.ignores_conditions and response.status in (409, 412):
+            return 200, {"ETag": '"0"', "x-goog-generation": "1"}, b""
+        return None if fault == "lose" else result
+
+    def set_down(self, is_down: bool) -> None:
+        self.is_down = is_down
+
+    def close(self) -> None:
+        if self.server:
+            self.server.kill()
+            self.server.wait()
+
+
+class S3(Proxied):
+    """SeaweedFS, and a mock of the instance-metadata service."""
+
+    def __init__(self, home: Path) -> None:
+        super().__init__(home)
+        self.metadata_requests = 0
         users = {"identities": [{"name": "test", "credentials": [{"accessKey": KEY, "secretKey": SECRET}], "actions": ["Admin", "Read", "Write", "List"]}]}
         (home / "users.json").write_text(json.dumps(users))
         (home / "weed").mkdir()
         ports = [f"-{part}.port{kind}={free_port()}" for part in ("master", "volume", "filer") for kind in ("", ".grpc")]
         command = [os.environ["WEED"], "server", f"-dir={home}/weed", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-master.telemetry=false", *ports]
         command += ["-master.volumeSizeLimitMB=64", "-volume.max=32", "-s3", f"-s3.port={self.port}", f"-s3.port.grpc={free_port()}", "-s3.port.iceberg=0"]
-        self.weed = subprocess.Popen([*command, f"-s3.config={home}/users.json"], cwd=home, stdout=(home / "weed.log").open("w"), stderr=subprocess.STDOUT)
-        try:
-            self.start(home)
-        except BaseException:
-            self.close()
-            raise
+        self.launch([*command, f"-s3.config={home}/users.json"], home, self.create_bucket)
+        self.metadata = f"http://127.0.0.1:{serve(self.credentials, None)}"
+        self.settings |= {PREFIX + "url": "s3://tiers/some/prefix", PREFIX + "access.key.id": KEY, PREFIX + "secret.access.key": SECRET}
 
-    def start(self, home: Path) -> None:
+    def create_bucket(self) -> bool:
         create = [
             "curl",
             "-sf",
@@ -85,58 +136,62 @@ class S3:
             f"{KEY}:{SECRET}",
             f"http://127.0.0.1:{self.port}/tiers",
         ]
-        until("SeaweedFS has a bucket", lambda: subprocess.run(create, capture_output=True).returncode == 0)
+        subprocess.run(create, capture_output=True)
         write = [*create[:-1], "-m5", "-dx", "-H", "x-amz-content-sha256: UNSIGNED-PAYLOAD", f"{create[-1]}/ready"]
-        until("SeaweedFS accepts objects", lambda: subprocess.run(write, capture_output=True).returncode == 0)
-        certificate, key = home / "proxy.crt", home / "proxy.key"
-        extensions = ["-addext", "subjectAltName=IP:127.0.0.1", "-addext", "basicConstraints=critical,CA:FALSE"]
-        request = ["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=proxy", *extensions, "-keyout", str(key), "-out", str(certificate)]
-        subprocess.run(request, check=True, capture_output=True)
-        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-        context.load_cert_chain(certificate, key)
-        self.metadata = f"http://127.0.0.1:{serve(self.credentials, None)}"
-        self.settings = {
-            PREFIX + "url": "s3://tiers/some/prefix",
-            PREFIX + "endpoint": f"https://127.0.0.1:{serve(self.forward, context)}",
-            PREFIX + "ca.file": str(certificate),
-            PREFIX + "access.key.id": KEY,
-            PREFIX + "secret.access.key": SECRET,
-        }
+        return subprocess.run(write, capture_output=True).returncode == 0
 
-    def credentials(self, request: BaseHTTPRequestHandler, _: bytes) -> tuple[int, dict[str, str], bytes] | None:
+    def credentials(self, request: BaseHTTPRequestHandler, _: bytes) -> Response | None:
         self.metadata_requests += 1
         found = {"AccessKeyId": KEY, "SecretAccessKey": SECRET, "Token": "", "Expiration": "2099-01-01T00:00:00Z"}
         return 200, {}, json.dumps(found).encode() if request.path.endswith("/role") else b"role"
 
-    def forward(self, request: BaseHTTPRequestHandler, body: bytes) -> tuple[int, dict[str, str], bytes] | None:
-        fault = random.choice(["slow down", "drop", "lose", "delay"]) if random.random() < self.fault_share else None
-        if self.is_down or fault == "slow down":
-            return 503, {}, b"<Error><Code>SlowDown</Code></Error>"
-        if fault == "drop":
-            return None
-        time.sleep(2 if fault == "delay" else 0.02)
-        upstream = http.client.HTTPConnection("127.0.0.1", self.port, timeout=60)
-        upstream.request(request.command, request.path, body, dict(request.headers))
-        response = upstream.getresponse()
-        result = response.status, dict(response.headers), response.read()
-        upstream.close()
-        if self.ignores_conditions and response.status == 412:
-            return 200, {"ETag": '"0"'}, b""
-        return None if fault == "lose" else result
 
-    def set_down(self, is_down: bool) -> None:
-        self.is_down = is_down
+class Gcs(Proxied):
+    """A mock of the XML API of Google Cloud Storage. It requires a token with the name of the service account, but does not check its signature."""
 
-    def close(self) -> None:
-        self.weed.kill()
-        self.weed.wait()
+    def __init__(self, home: Path) -> None:
+        super().__init__(home)
+        self.mock, account = Mock(), home / "account.json"
+        self.port = serve(self.respond, None)
+        account.write_text(json.dumps({"private_key": (home / "proxy.key").read_text(), "private_key_id": "1", "client_email": "test@example.com"}))
+        self.settings |= {PREFIX + "url": "gs://tiers/some/prefix", PREFIX + "service.account.file": str(account)}
+
+    def respond(self, request: BaseHTTPRequestHandler, body: bytes) -> Response:
+        claims = json.loads(base64.urlsafe_b64decode(request.headers["Authorization"].split(".")[1] + "=="))
+        return self.mock.respond(request, body) if claims["iss"] == "test@example.com" else (403, {}, b"")
 
 
-def serve(respond: Callable[[BaseHTTPRequestHandler, bytes], tuple[int, dict[str, str], bytes] | None], tls: ssl.SSLContext | None) -> int:
+class Azure(Proxied):
+    """Azurite, Microsoft's emulator of Azure Blob Storage."""
+
+    def __init__(self, home: Path) -> None:
+        super().__init__(home)
+        key = base64.b64encode(SECRET.encode()).decode()
+        command = [os.environ["AZURITE"], "--blobHost", "127.0.0.1", "--blobPort", str(self.port), "--inMemoryPersistence", "--disableTelemetry"]
+        self.launch(command, home, self.create_container, AZURITE_ACCOUNTS=f"example:{key}")
+        self.settings |= {PREFIX + "url": "az://tiers/some/prefix", PREFIX + "access.key.id": "example", PREFIX + "secret.access.key": key}
+        self.settings[PREFIX + "endpoint"] += "/example"
+
+    def create_container(self) -> bool:
+        headers = {"x-ms-date": formatdate(usegmt=True), "x-ms-version": "2023-11-03"}
+        signed = "PUT" + "\n" * 12 + "".join(f"{name}:{value}\n" for name, value in headers.items()) + "/example/example/tiers\nrestype:container"
+        headers["Authorization"] = "SharedKey example:" + base64.b64encode(hmac.digest(SECRET.encode(), signed.encode(), "sha256")).decode()
+        connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=60)
+        try:
+            connection.request("PUT", "/example/tiers?restype=container", b"", headers)
+            return connection.getresponse().status == 201
+        except OSError:
+            return False
+        finally:
+            connection.close()
+
+
+def serve(respond: Callable[[BaseHTTPRequestHandler, bytes], Response | None], tls: ssl.SSLContext | None) -> int:
     """Starts an HTTP server, and returns its port. If `respond` returns None, the connection is closed without a response."""
 
     class Handler(BaseHTTPRequestHandler):
         protocol_version = "HTTP/1.1"
+        disable_nagle_algorithm = True
 
         def do_GET(self) -> None:
             response = respond(self, self.rfile.read(int(self.headers.get("Content-Length", 0))))
@@ -152,7 +207,7 @@ def serve(respond: Callable[[BaseHTTPRequestHandler, bytes], tuple[int, dict[str
             self.end_headers()
             self.wfile.write(body)
 
-        do_PUT = do_DELETE = do_GET
+        do_PUT = do_POST = do_DELETE = do_GET
 
         def log_message(self, *_: Any) -> None:
             pass

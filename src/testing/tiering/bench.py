@@ -1,0 +1,316 @@
+"""Measures tiered storage: bench.py BINARY DIRECTORY PART…. See scripts/bench-tier.
+
+The shard of the measured broker has the first CPU. The store and the clients share the others, where those that only make load have the lowest priority.
+"""
+
+import json
+import os
+import shutil
+import statistics
+import struct
+import subprocess
+import sys
+import threading
+import time
+import urllib.request
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import Any
+
+from confluent_kafka import Consumer, TopicPartition
+from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewTopic
+from crc32c import crc32c
+from mock import Mock
+from stores import KEY, PREFIX, SECRET, free_port, serve, until
+
+BINARY, HOME = sys.argv[1], Path(sys.argv[2])
+MIB = 1 << 20
+SIZE = int(os.environ.get("MIB", 4096)) * MIB
+RECORD = 16 << 10
+DELAY = 0.05
+CPUS = sorted(os.sched_getaffinity(0))
+OTHER_CPUS = CPUS[1:] or CPUS
+COLD = {"remote.storage.enable": "true", "local.retention.ms": "1"}
+
+
+def in_background(work: Callable[[], Any]) -> Any:
+    """Runs `work` on a thread with the lowest priority, which the threads and processes that it starts inherit."""
+
+    def lowered() -> Any:
+        os.sched_setscheduler(0, os.SCHED_IDLE, os.sched_param(0))
+        return work()
+
+    return ThreadPoolExecutor(1).submit(lowered)
+
+
+class Cluster:
+    """Node 1 is the controller and the measured broker. Node 2 is started on demand."""
+
+    def __init__(self) -> None:
+        shutil.rmtree(HOME, ignore_errors=True)
+        HOME.mkdir(parents=True)
+        self.store = Mock()
+        self.store_port, self.controller = in_background(lambda: serve(self.store.respond, None)).result(), free_port()
+        self.ports = {n: (free_port(), free_port()) for n in (1, 2)}
+        self.server = f"127.0.0.1:{self.ports[1][0]}"
+        self.client = {"bootstrap.servers": self.server, "log_level": 0, "reconnect.backoff.max.ms": 100}
+        self.processes: dict[int, subprocess.Popen[bytes]] = {}
+        self.start(1)
+        self.admin = AdminClient(self.client)
+
+    def start(self, n: int) -> None:
+        settings = {
+            "node.id": n,
+            "process.roles": "broker,controller" if n == 1 else "broker",
+            "listeners": f"PLAINTEXT://127.0.0.1:{self.ports[n][0]}" + (f",CONTROLLER://127.0.0.1:{self.controller}" if n == 1 else ""),
+            "controller.listener.names": "CONTROLLER",
+            "controller.quorum.voters": f"1@127.0.0.1:{self.controller}",
+            "log.dirs": f"node{n}",
+            "coreline.cores": f"{CPUS[(n - 1) % len(CPUS)]},",
+            "coreline.http.listener": f"127.0.0.1:{self.ports[n][1]}",
+            **{f"coreline.{name}.bytes": 64 * MIB for name in ("journal", "unflushed", "cache")},
+            "log.segment.bytes": 32 * MIB,
+            "log.segment.delete.delay.ms": 0,
+            "log.retention.ms": -1,
+            "remote.log.manager.task.interval.ms": 100,
+            PREFIX + "url": "s3://tiers",
+            PREFIX + "endpoint": f"http://127.0.0.1:{self.store_port}",
+            PREFIX + "access.key.id": KEY,
+            PREFIX + "secret.access.key": SECRET,
+        }
+        (HOME / f"{n}.properties").write_text("".join(f"{key}={value}\n" for key, value in settings.items()))
+        run("storage", "format", "--config", f"{n}.properties", "--cluster-id", "dGllcmVkLXN0b3JhZ2UtMQ", "--ignore-formatted")
+        command = ["taskset", "-c", ",".join(map(str, CPUS)), BINARY, "start", "--config", f"{n}.properties"]
+        process = self.processes[n] = subprocess.Popen(command, cwd=HOME, stdout=subprocess.PIPE, stderr=(HOME / f"{n}.log").open("a"))
+        assert process.stdout and process.stdout.readline(), (HOME / f"{n}.log").read_text()[-2000:]
+
+    def stop(self, n: int) -> None:
+        self.processes[n].terminate()
+        self.processes.pop(n).wait()
+
+    def close(self) -> None:
+        for process in self.processes.values():
+            process.kill()
+            process.wait()
+        self.store.objects.clear()
+
+    def bench(self, mode: str, topic: str, *options: object) -> Any:
+        result = HOME / f"{threading.get_ident()}.json"
+        result.unlink(missing_ok=True)
+        run("bench", mode, "--bootstrap-server", self.server, "--topic", topic, "--json", result, *options)
+        return json.loads(result.read_text())
+
+    def create(self, topic: str, settings: dict[str, str], partitions: int = 1) -> None:
+        self.admin.create_topics([NewTopic(topic, partitions, replica_assignment=[[1]] * partitions, config=settings)])[topic].result(60)
+
+    def fill(self, topic: str, size: int, record: int = RECORD, partitions: int = 1) -> None:
+        self.bench("produce", topic, "--partitions", partitions, "--record-size", record, "--bytes", size, "--warmup", 0)
+
+    def alter(self, topic: str, settings: dict[str, str]) -> None:
+        entries = [ConfigEntry(key, value, incremental_operation=AlterConfigOpType.SET) for key, value in settings.items()]
+        [future] = self.admin.incremental_alter_configs([ConfigResource("topic", topic, incremental_configs=entries)]).values()
+        future.result(60)
+
+    def offsets(self, topic: str, which: str) -> list[int]:
+        lines = run("--bootstrap-server", self.server, "--topic", topic, "--time", which, name="kafka-get-offsets").split()
+        return [int(line.split(":")[2]) for line in lines]
+
+    def cold_topic(self, topic: str, size: int, record: int = RECORD, partitions: int = 1) -> int:
+        """Creates a topic whose records are all in the store only, and returns their size."""
+        self.create(topic, {"segment.bytes": str(32 * MIB)}, partitions)
+        self.fill(topic, size, record, partitions)
+        self.alter(topic, COLD)
+        until("all records have left the disk", lambda: self.offsets(topic, "earliest-local") == self.offsets(topic, "latest"))
+        return self.metric("remotelogsizebytes", topic)
+
+    def metric(self, name: str, topic: str) -> int:
+        page = urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"http://127.0.0.1:{self.ports[1][1]}/metrics", timeout=60).read().decode()
+        lines = (line for line in page.splitlines() if line.startswith(f"kafka_server_brokertopicmetrics_{name}") and f'topic="{topic}"' in line)
+        return sum(int(float(line.split()[-1])) for line in lines)
+
+
+def run(*words: object, name: str = "coreline") -> str:
+    done = subprocess.run([name, *map(str, words)], executable=BINARY, capture_output=True, text=True, errors="replace", timeout=240, cwd=HOME)
+    assert done.returncode == 0, done.stderr
+    return done.stdout
+
+
+def show(what: str, figure: str, goal: str) -> None:
+    print(f"{what}: {figure} (goal: {goal})", flush=True)
+
+
+def reads(cluster: Cluster) -> None:
+    store, size = cluster.store, cluster.cold_topic("long", SIZE)
+    rates = []
+    for store.delay in (0, DELAY):
+        store.read_bytes = 0
+        rates.append(size / cluster.bench("consume", "long")["seconds"] / 1e6)
+    show("one consumer, 50 ms per request", f"{rates[1]:.0f} MB/s, {rates[1] / rates[0]:.0%} of {rates[0]:.0f} MB/s without delay", "at least 80%")
+    whole, store.read_bytes, before = store.read_bytes / size, 0, cluster.metric("bytesout", "long")
+    run("consume", "long", "--bootstrap-server", cluster.server, "--offset", "beginning", "--max-messages", 50 * MIB // RECORD)
+    time.sleep(1)
+    part = store.read_bytes / (cluster.metric("bytesout", "long") - before)
+    show("bytes downloaded per byte served", f"{whole:.2f} for the whole log, {part:.2f} for its first 50 MiB", "at most 1.2")
+    store.delay = 0
+    size = cluster.cold_topic("shared", SIZE // 8)
+    store.delay, store.read_bytes = DELAY, 0
+    with ThreadPoolExecutor(10) as pool:
+        list(pool.map(lambda _: cluster.bench("consume", "shared"), range(10)))
+    show("downloads for 10 consumers of one range", f"{store.read_bytes / size:.2f}", "1")
+
+
+def partitions(cluster: Cluster) -> None:
+    size = cluster.cold_topic("wide", SIZE // 2, partitions=100)
+    ends, positions, slowest = cluster.offsets("wide", "latest"), [0] * 100, None
+    cluster.store.delay, began = DELAY, time.monotonic()
+    consumer = Consumer({**cluster.client, "group.id": "bench", "enable.auto.commit": False, "fetch.queue.backoff.ms": 1})
+    consumer.assign([TopicPartition("wide", partition, 0) for partition in range(100)])
+    while positions != ends:
+        assert time.monotonic() < began + 120, positions
+        for message in consumer.consume(100, 0.1):
+            assert not message.error(), message.error()
+            positions[message.partition()] = message.offset() + 1
+            if slowest is None and positions[message.partition()] == ends[message.partition()]:
+                slowest = min(position / end for position, end in zip(positions, ends, strict=True))
+    rate, waste = size / (time.monotonic() - began) / 1e6, cluster.store.read_bytes / size
+    consumer.close()
+    figure = f"the slowest is at {slowest:.0%} when the first ends; {rate:.0f} MB/s, {waste:.2f} bytes downloaded per byte"
+    show("100 cold partitions, 50 ms per request", figure, "they advance together")
+
+
+def latency(cluster: Cluster) -> None:
+    store, seconds = cluster.store, 3
+    cluster.cold_topic("old", SIZE // 8)
+    cluster.create("live", {"remote.storage.enable": "true"})
+    cluster.create("backlog", {})
+    cluster.fill("backlog", SIZE)
+
+    def p99() -> float:
+        result = cluster.bench("produce", "live", "--rate", 1000, "--seconds", seconds, "--warmup", 0)
+        return float(dict(result["latency"]["percentiles_us"])[99]) / 1000
+
+    def replay(is_over: threading.Event) -> None:
+        while not is_over.is_set():
+            cluster.bench("consume", "old")
+
+    alone, beside, uploaded, downloaded = [], [], 0, 0
+    p99()
+    for _ in range(5):
+        alone.append(p99())
+        is_over = threading.Event()
+        replaying = in_background(lambda is_over=is_over: replay(is_over))
+        cluster.alter("backlog", {"remote.storage.enable": "true", "remote.log.copy.disable": "false"})
+        before = store.written_bytes, store.read_bytes
+        figure = p99()
+        # A round counts only if the uploads have lasted.
+        if cluster.metric("remotecopylagbytes", "backlog") > 0:
+            beside.append(figure)
+            uploaded, downloaded = uploaded + store.written_bytes - before[0], downloaded + store.read_bytes - before[1]
+        cluster.alter("backlog", {"remote.log.copy.disable": "true"})
+        is_over.set()
+        replaying.result()
+    assert beside, "the backlog was too small: increase MIB"
+    quiet, loaded, megabytes = statistics.median(alone), statistics.median(beside), 1e6 * seconds * len(beside)
+    load = f"uploads of {uploaded / megabytes:.0f} MB/s and a replay of {downloaded / megabytes:.0f} MB/s"
+    show(f"p99 of a producer beside {load}", f"{loaded:.2f} ms, {loaded / quiet:.2f} times {quiet:.2f} ms; rounds {alone} and {beside}", "at most 1.5 times")
+
+
+def write_history(store: Mock, key: str, count: int) -> None:
+    """Replaces a manifest by one with `count` objects of 8 MiB, in the formats of src/tiering/manifest.rs. The objects are empty."""
+    folder, old = key.removesuffix("manifest"), store.objects[key][0]
+    for name in [name for name in store.objects if name.startswith(folder)]:
+        store.delete(name)
+    offsets_at = 44 + 4 + struct.unpack_from(">I", old, 44)[0]
+    end, epochs = struct.unpack_from(">q8xI", old, offsets_at + 8)
+    layout = struct.Struct(">qQQBqQqqQI")
+
+    def sealed(body: bytes) -> bytes:
+        return body + struct.pack(">I", crc32c(body))
+
+    def add(base: int, sequence: int, level: int, end: int, body: bytes) -> bytes:
+        store.put(f"{folder}{sequence // 1024}/{base:020}-{sequence}-{0:016x}.{'page' if level else 'data'}", body)
+        return layout.pack(base, sequence, 0, level, end, 8 * MIB * 256**level, 0, 0, 0, len(body))
+
+    levels: list[list[bytes]] = [[], [], []]
+    for number in range(count):
+        last = end * (number + 1) // count
+        levels[0].append(add(end * number // count, number, 0, last, b""))
+        for level in (0, 1):
+            if len(levels[level]) == 256:
+                page = sealed(b"CTP1" + struct.pack(">QI", 0, 256) + b"".join(levels[level]))
+                levels[level + 1].append(add(layout.unpack(levels[level][0])[0], number, level + 1, last, page))
+                levels[level] = []
+    entries = levels[2] + levels[1] + levels[0]
+    head = old[:4] + struct.pack(">Q", count + 1) + old[12 : offsets_at + 28 + 12 * epochs]
+    store.put(key, sealed(head + struct.pack(">I", len(entries)) + b"".join(entries) + struct.pack(">I", 0)))
+
+
+def history(cluster: Cluster) -> None:
+    store = cluster.store
+    cluster.cold_topic("history", 16 * 1_100_000, record=16)
+    [key] = [key for key in store.objects if key.endswith("/manifest")]
+    cluster.stop(1)
+    for count in (100, 100_000, 1_000_000):
+        write_history(store, key, count)
+        orphan = f"{key.removesuffix('manifest')}{count // 1024}/{0:020}-{count}-{1:016x}.data"
+        store.put(orphan, b"")
+        store.deletions, times = 0, []
+        for is_last in (False, False, True):
+            began = time.monotonic()
+            cluster.start(1)
+            assert cluster.offsets("history", "earliest") == [0]
+            times.append(time.monotonic() - began)
+            if is_last:
+                until("the broker has searched all objects for orphans", lambda orphan=orphan: orphan not in store.objects)
+                assert (store.deletions, cluster.metric("remotelogsizebytes", "history")) == (1, count * 8 * MIB)
+                status = Path(f"/proc/{cluster.processes[1].pid}/status").read_text()
+            cluster.stop(1)
+        peak = int(status.split("VmHWM:")[1].split()[0]) / 1024
+        figure = f"startup {statistics.median(times):.2f} s, peak memory {peak:.0f} MiB, manifest {len(store.objects[key][0]) / 1024:.0f} KiB"
+        show(f"{count:,} remote objects", figure, "no growth")
+
+
+def replica(cluster: Cluster) -> None:
+    def assign(replicas: list[int]) -> None:
+        (HOME / "plan.json").write_text(json.dumps({"version": 1, "partitions": [{"topic": "big", "partition": 0, "replicas": replicas}]}))
+        run("--bootstrap-server", cluster.server, "--execute", "--reassignment-json-file", "plan.json", name="kafka-reassign-partitions")
+
+    def until_in_sync(replicas: list[int], action: Callable[[], None]) -> float:
+        began = time.monotonic()
+        action()
+        while sorted(cluster.admin.list_topics("big", 30).topics["big"].partitions[0].isrs) != replicas:
+            assert time.monotonic() < began + 180, "the replica does not get in sync"
+            time.sleep(0.01)
+        return time.monotonic() - began
+
+    def measure() -> tuple[float, float]:
+        added = until_in_sync([1, 2], lambda: assign([1, 2]))
+        until_in_sync([1], lambda: cluster.stop(2))
+        shutil.rmtree(HOME / "node2")
+        os.sync()
+        return added, until_in_sync([1, 2], lambda: cluster.start(2))
+
+    size = 2 * SIZE
+    cluster.create("big", {})
+    cluster.fill("big", size)
+    cluster.start(2)
+    plain = measure()
+    until_in_sync([1], lambda: assign([1]))
+    cluster.alter("big", {"remote.storage.enable": "true", "local.retention.bytes": str(size // 20)})
+    [end] = cluster.offsets("big", "latest")
+    until("95 % have left the disk", lambda: (end - cluster.offsets("big", "earliest-local")[0]) * RECORD <= size // 20 + 32 * MIB)
+    until("the deleted segments are gone", lambda: not list(HOME.glob("node?/*/*.deleted")) and not list(HOME.glob("node2/big-*")))
+    os.sync()
+    for what, without, tiered in zip(("a new broker", "a replaced disk, including startup"), plain, measure(), strict=True):
+        figure = f"{tiered:.2f} s, {without / tiered:.1f} times sooner than {without:.2f} s"
+        show(f"in sync with 95 % of {size / 2**30:.1f} GiB tiered, {what}", figure, "at least 10 times")
+
+
+os.sched_setaffinity(0, OTHER_CPUS)
+for part in sys.argv[3:]:
+    measured = Cluster()
+    try:
+        {"reads": reads, "partitions": partitions, "latency": latency, "history": history, "replica": replica}[part](measured)
+    finally:
+        measured.close()
