@@ -51,6 +51,7 @@ pages! {
     replication: "replication.md",
     rest_proxy: "rest-proxy.md",
     schemas: "schemas.md",
+    restore: "restore.md",
     schema_formats: "schema-formats.md",
     security: "security.md",
     share_groups: "share-groups.md",

@@ -63,6 +63,7 @@ const BROKER_EDGES: &[(&str, &[&str])] = &[
     ("fatal", &[]),
     ("lease", &[]),
     ("line_limit", &[]),
+    ("move_pace", &[]),
     ("objective", &[]),
     ("disks", &["fatal"]),
     (
@@ -76,6 +77,7 @@ const BROKER_EDGES: &[(&str, &[&str])] = &[
             "lease",
             "metrics",
             "net/timeline",
+            "move_pace",
             "objective",
             "peers",
             "security",
@@ -165,6 +167,7 @@ const BROKER_EDGES: &[(&str, &[&str])] = &[
             "lease",
             "metrics",
             "net",
+            "move_pace",
             "objective",
             "open_controller",
             "open_listeners",

@@ -34,9 +34,12 @@ const WAIT_MIN: Duration = Duration::from_millis(1);
 fn is_of_nodes(request: &Request, rights: &Rights) -> bool {
     let may = |operation| rights.sees(operation, Resource::Cluster);
     match request.api.key {
-        ApiKey::NodeCall | ApiKey::ReplicaFetch | ApiKey::Forward | ApiKey::ShareCall | ApiKey::BackupCall => {
-            may(Operation::ClusterAction)
-        }
+        ApiKey::NodeCall
+        | ApiKey::ReplicaFetch
+        | ApiKey::Forward
+        | ApiKey::ShareCall
+        | ApiKey::BackupCall
+        | ApiKey::PaceMoves => may(Operation::ClusterAction),
         ApiKey::WriteTxnMarkers => may(Operation::ClusterAction) || may(Operation::Alter),
         ApiKey::AddPartitionsToTxn => {
             request.header.api_version >= ADD_PARTITIONS_OF_BROKERS && may(Operation::ClusterAction)
