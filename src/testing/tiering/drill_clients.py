@@ -65,10 +65,13 @@ class Transactional(Application):
     def __init__(self, client: Settings, name: str) -> None:
         super().__init__(client)
         self.settings = {**client, **TRANSACTIONAL, "transactional.id": name}
+        # Replaced producers stay, because closing one that hangs may hang, too.
+        self.producers: list[Producer] = []
         self.new_producer()
 
     def new_producer(self) -> None:
         self.producer = Producer(self.settings)
+        self.producers.append(self.producer)
         retried(lambda: self.producer.init_transactions(60))
 
     def transact(self, write: Callable[[], object], commits: bool = True) -> bool:
@@ -81,7 +84,9 @@ class Transactional(Application):
                 return True
             self.producer.flush(60)
         except KafkaException as error:
-            if error.args[0].fatal() and error.args[0].code() == KafkaError.INVALID_PRODUCER_ID_MAPPING:
+            is_unknown = error.args[0].fatal() and error.args[0].code() == KafkaError.INVALID_PRODUCER_ID_MAPPING
+            # librdkafka 2.16 may never send offsets again once the group's coordinator has been missing from the metadata.
+            if is_unknown or error.args[0].retriable() or error.args[0].code() == KafkaError._TIMED_OUT:
                 self.new_producer()
                 return False
             if not error.args[0].txn_requires_abort() and error.args[0].code() != KafkaError._STATE:
@@ -171,7 +176,7 @@ class Copier(Transactional):
         def write() -> None:
             for message in messages:
                 self.producer.produce("copies", message.value())
-            retried(lambda: self.producer.send_offsets_to_transaction(after(messages), group, 60))
+            self.producer.send_offsets_to_transaction(after(messages), group, 5)
 
         if not (is_committed := self.transact(write)):
             rewind(self.consumer)
