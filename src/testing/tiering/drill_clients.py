@@ -179,6 +179,8 @@ class Copier(Transactional):
             self.producer.send_offsets_to_transaction(after(messages), group, 5)
 
         if not (is_committed := self.transact(write)):
+            # After an outage of all brokers, librdkafka 2.16 may hang when the same producer sends offsets again.
+            self.new_producer()
             rewind(self.consumer)
         return is_committed
 
