@@ -218,16 +218,16 @@ impl<R: Runtime> Local for Logs<R> {
     }
 
     fn pause_compaction(&self, id: PartitionId) -> Option<Rc<()>> {
-        self.shard.store.defer_compaction(id)
+        self.shard.store.hold_for_backup(id).0
     }
 
     fn facts(&self, id: PartitionId, epoch: LeaderEpoch) -> LocalBoxFuture<'_, Result<LogFacts, String>> {
         Box::pin(async move {
             let store = &self.shard.store;
-            let ends = store.load_end_offsets(id).await.map_err(|error| error.message)?;
             let bytes = store.log_size(id).await.map_err(|error| error.message)?;
-            let epochs = store.leader_epochs(id, epoch).ok_or("its leader has changed")?;
-            Ok(LogFacts { start: ends.log_start.0, end: ends.log_end.0, bytes, epochs })
+            let ends = self.ends(id, epoch).await?;
+            let epochs = store.hold_for_backup(id).1.ok_or("it has moved")?;
+            Ok(LogFacts { start: ends.start, end: ends.end, bytes, epochs })
         })
     }
 

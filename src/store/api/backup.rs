@@ -1,26 +1,18 @@
 //! What a backup needs of a log.
 
-use crate::{LogStore, Role};
+use crate::LogStore;
 use coreline_io::Runtime;
-use coreline_pure::ids::{LeaderEpoch, PartitionId};
+use coreline_pure::ids::PartitionId;
 use coreline_pure::log::leader_epochs::LeaderEpochs;
 use std::rc::Rc;
 
 impl<R: Runtime> LogStore<R> {
-    /// Returns the leader epochs of the records of a log, if it is loaded and leads in `epoch`.
+    /// Prepares a log for being copied. Returns a token during whose life no compaction of it begins, if it is compacted; the
+    /// same one while it lives. Also returns the leader epochs of its records, if it is loaded.
     #[must_use]
-    pub fn leader_epochs(&self, id: PartitionId, epoch: LeaderEpoch) -> Option<LeaderEpochs> {
-        let partition = self.partitions.get_active(id)?;
-        let spec = partition.spec.borrow().clone();
-        let leads = spec.role != Role::Follower && spec.leader_epoch == epoch && partition.unpack();
-        partition.with(|log| log.epochs().clone()).filter(|_| leads)
-    }
-
-    /// Returns a token during whose life no compaction of a partition begins; the same one while it lives. Returns `None` if
-    /// the partition is not compacted.
-    #[must_use]
-    pub fn defer_compaction(&self, id: PartitionId) -> Option<Rc<()>> {
-        let is_compacted = self.partitions.get(id)?.spec.borrow().config.compacted;
-        is_compacted.then(|| self.cleaner_queue.defer(id))
+    pub fn hold_for_backup(&self, id: PartitionId) -> (Option<Rc<()>>, Option<LeaderEpochs>) {
+        let Some(partition) = self.partitions.get(id) else { return (None, None) };
+        let is_compacted = partition.spec.borrow().config.compacted;
+        (is_compacted.then(|| self.cleaner_queue.defer(id)), partition.with(|log| log.epochs().clone()))
     }
 }

@@ -37,8 +37,7 @@ impl<R: Runtime> Stores<R> {
     }
 
     routed! { of:
-        fn defer_compaction(id) -> Option<Rc<()>>;
-        fn leader_epochs(id, epoch: coreline_pure::ids::LeaderEpoch) -> Option<coreline_pure::log::leader_epochs::LeaderEpochs>;
+        fn hold_for_backup(id) -> (Option<Rc<()>>, Option<coreline_pure::log::leader_epochs::LeaderEpochs>);
         fn is_given_up(id) -> bool;
         fn give_up_damaged(id, is_given_up: bool);
     }
