@@ -323,6 +323,7 @@ async fn accept<R: Runtime>(
 ) {
     let config = &node.config;
     let memory = RequestMemory::sharing(config.request_bytes_of_shard(ctx.shards), node.over_limit.clone());
+    handlers.mirrors().borrow_from(memory.clone());
     let latencies = Rc::clone(&handlers.shard().latencies);
     let meters = Rc::clone(&handlers.shard().meters);
     let (request_bytes_max, security) = (config.request_bytes_max, Arc::clone(&node.security));

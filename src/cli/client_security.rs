@@ -29,6 +29,11 @@ pub(super) struct ConfigArgs {
 }
 
 impl ConfigArgs {
+    /// Returns true if there is a file.
+    pub(super) const fn has_file(&self) -> bool {
+        self.command_config.is_some()
+    }
+
     /// Returns the settings of all connections of a command. `timeout` is for the connection and for each response,
     /// unless the file says something else.
     pub(super) fn options(&self, timeout: Duration) -> Result<ConnectOptions, String> {

@@ -6,7 +6,7 @@ use coreline_pure::protocol::mirror::{AlterMirrorRequest, DescribeMirrorRequest,
 
 /// Returns the mirror with this name, or all if it is empty.
 pub fn describe(client: &mut Client, name: &str) -> Result<Vec<MirrorRow>, String> {
-    let response = call_coreline(client, &DescribeMirrorRequest { name: name.to_owned(), is_local: false })?;
+    let response = call_coreline(client, &DescribeMirrorRequest { name: name.to_owned(), ..Default::default() })?;
     check(response.error_code, response.error_message).map(|()| response.mirrors)
 }
 

@@ -40,6 +40,7 @@ fn mirror(mut mirror: MirrorRow) -> Markup {
         h2 { (mirror.name) }
         (facts(texts.map(|(name, text)| (name, html! { (text) }))))
         @for problem in &mirror.problems { (notice(Mood::Doubtful, problem)) }
+        @for line in mirror.topics.iter().flat_map(|topic| &topic.set_aside).take(ROWS) { (notice(Mood::Doubtful, line)) }
         (table(["Topic", "State", "Lag", "Lag in seconds", "Note"], mirror.topics.iter().take(ROWS).map(cells)))
         @if mirror.topics.len() > ROWS {
             p.muted { "These are the " (ROWS) " topics with a note or the largest lag. " code { "coreline mirror describe" } " lists all." }

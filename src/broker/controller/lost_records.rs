@@ -30,9 +30,11 @@ impl LostRecords {
         };
         let ended: BTreeSet<BrokerId> = records.iter().filter_map(ended).collect();
         let serves = |id: BrokerId| before.is_active(id) && !ended.contains(&id);
-        // A new feature level marks partitions without any election.
-        let raises_level = records.iter().any(|record| matches!(record, MetadataRecord::FeatureLevelChanged { .. }));
-        for record in records.iter().filter(|_| !raises_level) {
+        // A new feature level and the reversal of a mirror mark partitions without any election.
+        let only_marks = records
+            .iter()
+            .any(|record| matches!(record, MetadataRecord::FeatureLevelChanged { .. } | MetadataRecord::Mirror(_)));
+        for record in records.iter().filter(|_| !only_marks) {
             let MetadataRecord::PartitionsChanged { topic, partitions } = record else { continue };
             let Some(known) = before.topic_by_id(*topic) else { continue };
             for (index, after) in partitions {

@@ -1,4 +1,4 @@
-//! AlterMirror, an API of Coreline: creates, changes, promotes or deletes a mirror.
+//! AlterMirror, an API of Coreline: creates, changes, promotes, reverses or deletes a mirror.
 
 use super::support::cluster_rights::check_cluster;
 use crate::Shard;
@@ -17,7 +17,7 @@ pub(super) async fn handle<R: Runtime>(
     request: AlterMirrorRequest,
 ) -> AlterMirrorResponse {
     // Alter on the cluster also allows to create ACLs, so a mirror cannot be used to gain permissions.
-    let is_of_broker = Action::from_wire(request.action) == Some(Action::CopyOffsets);
+    let is_of_broker = matches!(Action::from_wire(request.action), Some(Action::CopyOffsets | Action::RewindOffsets));
     let needed = if is_of_broker { Operation::ClusterAction } else { Operation::Alter };
     let altered = async {
         check_cluster(&context.rights, needed)?;

@@ -26,12 +26,15 @@ pub(super) async fn handle<R: Runtime>(
 async fn describe<R: Runtime>(
     mirrors: &Rc<Mirrors<R>>,
     context: &RequestContext,
-    DescribeMirrorRequest { name, is_local }: DescribeMirrorRequest,
+    DescribeMirrorRequest { name, is_local, origins_in }: DescribeMirrorRequest,
 ) -> Result<DescribeMirrorResponse, CommandError> {
     if is_local {
         check_cluster(&context.rights, Operation::ClusterAction)?;
         return Ok(DescribeMirrorResponse { local: mirrors.progress_of_node(&name).await, ..Default::default() });
     }
     check_cluster(&context.rights, Operation::Describe)?;
+    if !origins_in.is_empty() {
+        return Ok(DescribeMirrorResponse { origins: mirrors.origins(&origins_in).await?, ..Default::default() });
+    }
     Ok(DescribeMirrorResponse { mirrors: mirrors.describe_all(&name).await?, ..Default::default() })
 }

@@ -23,7 +23,7 @@ fn access_of(request: &AlterMirrorRequest) -> SourceAccess {
     SourceAccess { bootstrap: request.source.clone(), security: security.collect() }
 }
 
-fn link_of(request: &AlterMirrorRequest) -> Link {
+pub(super) fn link_of(request: &AlterMirrorRequest) -> Link {
     let lacks = |bit: i32| request.flags & bit == 0;
     Link {
         access: access_of(request),
@@ -46,10 +46,8 @@ impl<R: Runtime> Mirrors<R> {
         let action = Action::from_wire(request.action)
             .ok_or_else(|| invalid(format!("action {} is unknown", request.action)))?;
         let (shard, name) = (&self.shard, request.name.as_str());
-        if !shard.config.quorum.is_alone() {
-            shard.controller.catch_up(&shard.runtime, SUBMIT_TIMEOUT_MS).await?;
-        }
-        if !matches!(action, Action::Create | Action::Plan) {
+        self.catch_up().await?;
+        if !matches!(action, Action::Create | Action::Plan | Action::Reverse) {
             // Also here, because a controller of an older version could not say what is wrong.
             find_link(&shard.image(), name)?;
         }
@@ -68,8 +66,17 @@ impl<R: Runtime> Mirrors<R> {
             }
             Action::Promote => self.promote(&request).await,
             Action::Delete => self.delete(name, request.flags & flag::DELETE_TOPICS != 0).await,
-            Action::CopyOffsets => self.copy_offsets_of_node(name).await.map_err(invalid),
+            Action::Reverse => self.reverse(&request).await,
+            Action::CopyOffsets | Action::RewindOffsets => self.commit_on_node(&request).await.map_err(invalid),
         }
+    }
+
+    /// Waits until this broker has the metadata that the controller has now.
+    pub(super) async fn catch_up(&self) -> Result<(), CommandError> {
+        if !self.shard.config.quorum.is_alone() {
+            self.shard.controller.catch_up(&self.shard.runtime, SUBMIT_TIMEOUT_MS).await?;
+        }
+        Ok(())
     }
 
     async fn look_at_source(&self, name: &str, link: &Link) -> Result<(Source<R>, Cluster, Selection), CommandError> {
@@ -98,9 +105,9 @@ impl<R: Runtime> Mirrors<R> {
         Ok((source, cluster))
     }
 
-    async fn create(&self, name: &str, mut link: Link) -> Result<Vec<String>, CommandError> {
+    /// Checks the settings of a new link, and gives it the id of its source.
+    pub(super) async fn connect(&self, name: &str, link: &mut Link) -> Result<(Source<R>, Cluster), CommandError> {
         let image = self.shard.image();
-        check_new_link(&image, name)?;
         if !usize::try_from(link.replication_factor).is_ok_and(|factor| factor <= image.brokers.len()) {
             let message = format!(
                 "Expected a replication factor of 1 to {}, found {}.",
@@ -109,8 +116,14 @@ impl<R: Runtime> Mirrors<R> {
             );
             return Err(CommandError::new(ErrorCode::InvalidReplicationFactor, message));
         }
-        let (source, cluster) = self.look_with_permissions(name, &link).await?;
+        let (source, cluster) = self.look_with_permissions(name, link).await?;
         link.source_cluster_id.clone_from(&cluster.id);
+        Ok((source, cluster))
+    }
+
+    async fn create(&self, name: &str, mut link: Link) -> Result<Vec<String>, CommandError> {
+        check_new_link(&self.shard.image(), name)?;
+        let (source, cluster) = self.connect(name, &mut link).await?;
         submit(&self.shard, name, MirrorCommand::Create(Box::new(link.clone()))).await?;
         // The link exists now, and tries again by itself.
         Ok(match self.follow((name, &link), (&source, &cluster), &mut Surveyor::default(), true).await {

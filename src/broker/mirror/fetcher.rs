@@ -1,6 +1,7 @@
 //! Copies the records of the partitions that one broker of the source leads. One fetch is in flight at a time, and the next
 //! one is sent when this broker has committed the last response, so a slow disk slows the mirror instead of filling memory.
 
+use super::fetch_memory::Share;
 use super::partition::{Partition, SourceOffsets, Step};
 use super::running::Running;
 use super::source::{EARLIEST, LATEST, check, version};
@@ -28,9 +29,10 @@ use std::time::Duration;
 const TIMEOUT: Duration = Duration::from_secs(20);
 /// How long the source may end before the log here. Longer than it takes to fence a broker there.
 const SHORT_MAX: Duration = Duration::from_secs(30);
-/// The bytes that all fetchers of one mirror on one shard ask for together, and the least that one asks for.
-const SHARD_BYTES: u64 = 8 << 20;
+/// The least that a throttled fetcher asks for.
 const FETCH_BYTES_MIN: u64 = 64 << 10;
+/// What a response needs for a partition, besides its records and the name of its topic.
+const PARTITION_HEADER_BYTES: usize = 64;
 /// How many logs are read at the same time to find their last batch.
 const READS_AT_ONCE: usize = 16;
 /// The longest sleep for the throttle, so that a new limit applies soon.
@@ -48,10 +50,13 @@ pub(super) struct Fetcher<R: Runtime> {
     broker: i32,
     connection: Option<Connection<R>>,
     session: FetchSession,
+    memory: Share,
+    /// The largest batch that a mirrored topic allows, and the index of the metadata that says so.
+    largest_batch: Option<(u64, usize)>,
 }
 
 /// Returns true for errors that are expected whenever a leader changes.
-fn is_routine(code: ErrorCode) -> bool {
+pub(super) fn is_routine(code: ErrorCode) -> bool {
     use ErrorCode as E;
     matches!(
         code,
@@ -66,7 +71,25 @@ fn is_routine(code: ErrorCode) -> bool {
 
 impl<R: Runtime> Fetcher<R> {
     pub(super) fn new(mirror: Rc<Running<R>>, broker: i32) -> Self {
-        Self { mirror, broker, connection: None, session: FetchSession::default() }
+        let memory = mirror.memory.share();
+        Self { mirror, broker, connection: None, session: FetchSession::default(), memory, largest_batch: None }
+    }
+
+    /// Returns the size of the largest acceptable response. A source sends its first batch whole, whatever it was asked for.
+    fn response_bytes_max(&mut self, asked: &BTreeMap<Key, Asked>) -> usize {
+        let (config, image) = (&self.mirror.shard.config, self.mirror.shard.image());
+        let known = self.largest_batch.filter(|(index, _)| *index == image.index).map(|(_, bytes)| bytes);
+        let largest_batch = known.unwrap_or_else(|| {
+            let topics = image.mirrors.topics_of(&self.mirror.name).filter_map(|(id, _)| image.topic_by_id(id));
+            // Of the topics that inherit the limit, one is enough: to resolve settings takes microseconds.
+            let (own, inheriting): (Vec<_>, Vec<_>) = topics.partition(|t| t.configs.contains_key("max.message.bytes"));
+            let limits =
+                own.iter().chain(inheriting.first()).map(|t| topic_config(config, &image, t).0.max_message_bytes);
+            limits.max().unwrap_or(0).min(config.request_bytes_max)
+        });
+        self.largest_batch = Some((image.index, largest_batch));
+        let headers: usize = asked.keys().map(|(topic, _)| topic.len() + PARTITION_HEADER_BYTES).sum();
+        self.memory.bytes() + largest_batch + headers
     }
 
     fn partitions(&self) -> Vec<Rc<Partition>> {
@@ -131,12 +154,17 @@ impl<R: Runtime> Fetcher<R> {
             None => mirror.source.open(self.broker).await?,
         };
         let rate = mirror.rate.get();
-        let budget = if rate == 0 { SHARD_BYTES } else { SHARD_BYTES.min(rate / 2) };
-        let max_bytes = (budget / mirror.fetchers.borrow().len().max(1) as u64).max(FETCH_BYTES_MIN);
+        let throttled = (rate / 2 / mirror.fetchers.borrow().len().max(1) as u64).max(FETCH_BYTES_MIN);
+        // The other half is for the lists of aborted transactions, and for the copies of batches that the log has not taken yet.
+        let max_bytes = (self.memory.bytes() as u64 / 2).min(if rate == 0 { u64::MAX } else { throttled });
+        connection.limit_responses(self.response_bytes_max(asked));
         let request = self.session.request(wanted, max_bytes as i32);
         let response = connection.call(version::<FetchRequest>(), &request, TIMEOUT).await;
-        let response =
-            response.map_err(|error| format!("a fetch from broker {} of the source failed: {error}", self.broker))?;
+        let response = response.map_err(|error| {
+            let remedy = "; if a topic has such a large batch, raise its max.message.bytes at the source";
+            let remedy = if connection.had_oversize_response() { remedy } else { "" };
+            format!("a fetch from broker {} of the source failed: {error}{remedy}", self.broker)
+        })?;
         self.connection = Some(connection);
         if matches!(
             ErrorCode::from(response.error_code),

@@ -10,6 +10,7 @@ use coreline_pure::controller::commands::{MirrorCommand, SourceTopic, security_r
 use coreline_pure::controller::mirrors::{Link, LinkState, TopicState};
 use coreline_pure::ids::TopicId;
 use coreline_pure::mirror::first_few;
+use coreline_pure::mirror::reversal::reversed_at_source;
 use coreline_pure::mirror::source::Cluster;
 use coreline_pure::mirror::topics::{Selection, Surveyor, complete};
 use coreline_pure::protocol::mirror::partition_state;
@@ -60,6 +61,7 @@ impl<R: Runtime> Mirrors<R> {
                 .cloned();
             drop(image);
             if let Some(link) = link {
+                self.end_rewinds(&running.name).await.unwrap_or_else(|why| running.note_problem(why));
                 let followed = self.follow_round(&running, &link, &mut surveyor, round % FULL_ROUND_EVERY == 0).await;
                 followed.unwrap_or_else(|why| running.note_problem(why));
             } else {
@@ -177,10 +179,22 @@ impl<R: Runtime> Mirrors<R> {
 
     async fn watch_promoted(&self, running: &Running<R>, cluster: &Cluster) -> Result<(), String> {
         let image = self.shard.image();
-        let promoted = image.mirrors.topics_of(&running.name).filter(|(_, topic)| topic.state == TopicState::Promoted);
+        let promoted = image.mirrors.topics_of(&running.name);
+        let promoted = promoted.filter(|(_, topic)| topic.state == TopicState::Promoted && !topic.is_reversed);
         let promoted: Vec<_> = promoted.filter_map(|(id, mirrored)| Some((image.topic_by_id(id)?, mirrored))).collect();
         let names: BTreeSet<Arc<str>> = promoted.iter().map(|(topic, _)| Arc::clone(&topic.name)).collect();
         let ends = running.source.ends(cluster, &Vec::from_iter(names)).await?;
+        // After the ends, which grow as soon as the source has reversed a topic. If it does not tell, they count as writes.
+        let origins = match ends.keys().next() {
+            Some(topic) => running.source.origins(&image.cluster_id, topic).await,
+            None => Ok(None),
+        };
+        let reversed = reversed_at_source(&image, &running.name, &origins.ok().flatten().unwrap_or_default());
+        if !reversed.is_empty() {
+            running.written_at_source.borrow_mut().retain(|id, _| reversed.iter().all(|(other, _)| other != id));
+            let noted = submit(&self.shard, &running.name, MirrorCommand::ReversedAtSource(reversed)).await;
+            return noted.map(drop).map_err(|error| error.message);
+        }
         let written = promoted.iter().filter_map(|(topic, mirrored)| {
             let mirrored_ends = mirrored.ends.iter().chain(std::iter::repeat(&0));
             let beyond = ends.get(&topic.name)?.iter().zip(mirrored_ends).map(|(now, then)| now.saturating_sub(*then));

@@ -7,22 +7,31 @@ use super::offsets_state::Offsets;
 use super::running::Running;
 use super::source::{Listing, check};
 use crate::coordinator::groups::offsets_topic::OFFSETS;
+use crate::cores::messages::{MirrorCall, MirrorReply};
 use coreline_io::Runtime;
+use coreline_pure::controller::CommandError;
 use coreline_pure::controller::mirrors::{LinkState, TopicState};
+use coreline_pure::coordinator::ListPart;
 use coreline_pure::error_code::ErrorCode;
 use coreline_pure::groups::{Client, Request, Response};
-use coreline_pure::ids::{PartitionId, PartitionIndex, TopicId};
+use coreline_pure::ids::{BrokerId, PartitionId, PartitionIndex, TopicId};
 use coreline_pure::mirror::first_few;
 use coreline_pure::mirror::group_offsets::offset_to_commit;
-use futures_util::future::join_all;
+use coreline_pure::protocol::mirror::{Action, AlterMirrorRequest};
+use futures_util::future::{join_all, try_join_all};
 use futures_util::stream::{self, StreamExt};
 use kafka_protocol::messages::list_groups_response::ListedGroup;
 use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
+use kafka_protocol::messages::offset_fetch_response::OffsetFetchResponseTopics;
 use kafka_protocol::messages::{GroupId, ListGroupsRequest, OffsetCommitRequest, OffsetFetchRequest};
+use kafka_protocol::protocol::StrBytes;
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::time::Duration;
 
+/// How long another broker may take to commit the offsets of its groups.
+const BROKER_TIMEOUT: Duration = Duration::from_secs(60);
 /// How many groups are copied at the same time.
 const GROUPS_AT_ONCE: usize = 32;
 /// The version of OffsetFetch and OffsetCommit that the coordinator assumes.
@@ -41,6 +50,100 @@ enum Copied {
 }
 
 impl<R: Runtime> Mirrors<R> {
+    /// Carries out `CopyOffsets` or `RewindOffsets` for the groups that this broker coordinates.
+    pub(super) async fn commit_on_node(self: &Rc<Self>, request: &AlterMirrorRequest) -> Result<Vec<String>, String> {
+        let call = if request.action == Action::RewindOffsets as i8 {
+            MirrorCall::RewindOffsets(request.topics.clone())
+        } else {
+            MirrorCall::CopyOffsets(request.name.clone())
+        };
+        match self.call(self.last_shard(), call).await {
+            Some(MirrorReply::Copied(copied)) => copied,
+            _ => Err(CommandError::stopping().message),
+        }
+    }
+
+    /// As [`Self::commit_on_node`], for all groups.
+    pub(super) async fn commit_on_all_brokers(
+        self: &Rc<Self>,
+        request: &AlterMirrorRequest,
+    ) -> Result<Vec<String>, String> {
+        let of_broker = async |broker: BrokerId| {
+            if broker == self.shard.node_id() {
+                return self.commit_on_node(request).await;
+            }
+            let response = self.ask(broker, request, BROKER_TIMEOUT).await?;
+            response.error_message.map_or(Ok(response.messages), Err)
+        };
+        // If a coordinator moves meanwhile, both its brokers may take a group for that of the other.
+        let coordinators = || self.groups.partition_of("").map(|(topic, _)| topic);
+        let before = coordinators();
+        let notes = try_join_all(self.active_brokers().into_iter().map(of_broker)).await?;
+        if coordinators() != before {
+            return Err("the group coordinators of this cluster have just changed".to_owned());
+        }
+        Ok(notes.concat())
+    }
+
+    fn check_coordinators(&self) -> Result<(), String> {
+        let image = self.shard.image();
+        let mut partitions = image.topic(OFFSETS.name).into_iter().flat_map(|topic| &topic.partitions);
+        if partitions.any(|partition| image.leader_of(partition).is_none()) {
+            return Err("some groups have no coordinator in this cluster".to_owned());
+        }
+        Ok(())
+    }
+
+    /// Moves the offsets in truncated partitions back to the common end, so that no group skips the records that get those
+    /// offsets next. The others in these partitions are committed again without their leader epochs, which the log may have lost.
+    pub(super) async fn rewind_offsets(&self, topics: &[String]) -> Result<Vec<String>, String> {
+        let image = self.shard.image();
+        let rewinding = |name: &String| {
+            let id = image.topic(name)?.id;
+            Some((id, image.mirrors.topic(id).filter(|topic| topic.state == TopicState::Rewinding)?))
+                .filter(|(_, topic)| topic.rewinds.iter().all(|rewind| rewind.is_done))
+        };
+        let topics: Option<BTreeMap<_, _>> =
+            topics.iter().map(|name| Some((name.as_str(), rewinding(name)?))).collect();
+        let topics = topics.ok_or_else(|| format!("broker {} has other metadata", self.shard.node_id()))?;
+        self.check_coordinators()?;
+        let mut in_use = Vec::new();
+        for group in self.local_groups().await? {
+            let rewound = self.fetch_offsets(&group).await?.into_iter().filter_map(|found| {
+                let (id, mirrored) = topics.get(found.name.as_str())?;
+                let partitions = found.partitions.into_iter().filter(|p| p.committed_offset >= 0).filter_map(|p| {
+                    let rewind = mirrored.rewind(p.partition_index).filter(|rewind| !rewind.copies.is_empty())?;
+                    Some(to_commit(p.partition_index, p.committed_offset.min(rewind.common_end), p.metadata))
+                });
+                let topic = OffsetCommitRequestTopic::default().with_name(found.name).with_topic_id(id.0);
+                Some(topic.with_partitions(partitions.collect())).filter(|topic| !topic.partitions.is_empty())
+            });
+            let rewound: Vec<_> = rewound.collect();
+            if !rewound.is_empty() && self.commit(&group, rewound).await? == Copied::Refused {
+                in_use.push(group.to_string());
+            }
+        }
+        if !in_use.is_empty() {
+            return Err(format!("stop the consumers of these groups in this cluster: {}", first_few(&in_use, ", ")));
+        }
+        Ok(Vec::new())
+    }
+
+    /// Returns the groups that this broker coordinates, and that may have committed offsets.
+    async fn local_groups(&self) -> Result<Vec<GroupId>, String> {
+        let mut groups = Vec::new();
+        let step = |after| Request::ListGroups { request: ListGroupsRequest::default(), after };
+        let take = |response: Response| {
+            let Response::ListGroups(ListPart { entries, rest_after }) = response else {
+                unreachable!("expected a list of groups")
+            };
+            groups.extend(entries.into_iter().filter(has_offsets).map(|group| group.group_id));
+            rest_after
+        };
+        self.groups.list(|_| true, &client(), step, take).await.map_err(refused_here)?;
+        Ok(groups)
+    }
+
     pub(super) async fn keep_copying_offsets(self: Rc<Self>, running: Rc<Running<R>>) {
         loop {
             self.shard.runtime.sleep(INTERVAL).await;
@@ -65,10 +168,8 @@ impl<R: Runtime> Mirrors<R> {
         if !groups.is_empty() {
             OFFSETS.ensure(&self.shard).await.map_err(|_| "the offsets topic cannot be created yet")?;
         }
-        let image = self.shard.image();
-        let mut partitions = image.topic(OFFSETS.name).into_iter().flat_map(|topic| &topic.partitions);
-        if is_final && partitions.any(|partition| image.leader_of(partition).is_none()) {
-            return Err("some groups have no coordinator in this cluster".to_owned());
+        if is_final {
+            self.check_coordinators()?;
         }
         groups.retain(|id, _| self.groups.find(id).is_ok());
         if failure.is_none() {
@@ -139,16 +240,13 @@ impl<R: Runtime> Mirrors<R> {
                     continue;
                 };
                 seen.insert(partition, committed.committed_offset);
-                let offset = offset_to_commit(committed.committed_offset, before, here.get(&partition).copied(), *end);
+                let rewind = image.mirrors.topic(local.id).and_then(|topic| topic.rewind(committed.partition_index));
+                let (own, common_end) = (here.get(&partition).copied(), rewind.map(|rewind| rewind.common_end));
+                let offset = offset_to_commit(committed.committed_offset, before, own, *end, common_end);
                 let kept = here.get(&partition).filter(|_| offset.is_none());
                 is_ahead |= kept.is_some_and(|kept| *kept > committed.committed_offset);
-                // Without the leader epoch, which is that of the source.
-                partitions.extend(offset.map(|offset| {
-                    OffsetCommitRequestPartition::default()
-                        .with_partition_index(committed.partition_index)
-                        .with_committed_offset(offset)
-                        .with_committed_metadata(committed.metadata)
-                }));
+                partitions
+                    .extend(offset.map(|offset| to_commit(committed.partition_index, offset, committed.metadata)));
             }
             if !partitions.is_empty() {
                 topics.push(
@@ -170,12 +268,10 @@ impl<R: Runtime> Mirrors<R> {
     }
 
     async fn coordinator(&self, id: &GroupId, request: Request) -> Result<Response, String> {
-        let client = Client { id: "coreline-mirror".into(), api_version: VERSION, ..Client::default() };
-        self.groups.call(id, &client, request).await.map_err(refused_here)
+        self.groups.call(id, &client(), request).await.map_err(refused_here)
     }
 
-    /// Returns the offsets of a group in this cluster.
-    async fn committed(&self, id: &GroupId) -> Result<Offsets, String> {
+    async fn fetch_offsets(&self, id: &GroupId) -> Result<Vec<OffsetFetchResponseTopics>, String> {
         let group =
             OffsetFetchRequestGroup::default().with_group_id(id.clone()).with_member_epoch(-1).with_topics(None);
         let Response::OffsetFetch(found) =
@@ -186,8 +282,14 @@ impl<R: Runtime> Mirrors<R> {
         if found.error_code != 0 {
             return Err(refused_here(found.error_code.into()));
         }
+        Ok(found.topics)
+    }
+
+    /// Returns the offsets of a group in this cluster.
+    async fn committed(&self, id: &GroupId) -> Result<Offsets, String> {
+        let topics = self.fetch_offsets(id).await?;
         let (image, mut offsets) = (self.shard.image(), Offsets::new());
-        for (topic, found) in found.topics.iter().filter_map(|found| Some((image.topic(&found.name)?.id, found))) {
+        for (topic, found) in topics.iter().filter_map(|found| Some((image.topic(&found.name)?.id, found))) {
             let valid = found.partitions.iter().filter(|partition| partition.committed_offset >= 0);
             offsets.extend(
                 valid.map(|p| (PartitionId { topic, index: PartitionIndex(p.partition_index) }, p.committed_offset)),
@@ -214,6 +316,21 @@ impl<R: Runtime> Mirrors<R> {
     }
 }
 
+fn client() -> Client {
+    Client { id: "coreline-mirror".into(), api_version: VERSION, ..Client::default() }
+}
+
+/// Leaves out the leader epoch, which is that of another log.
+fn to_commit(index: i32, offset: i64, metadata: Option<StrBytes>) -> OffsetCommitRequestPartition {
+    let partition = OffsetCommitRequestPartition::default().with_partition_index(index);
+    partition.with_committed_offset(offset).with_committed_metadata(metadata)
+}
+
+/// Share groups have no committed offsets.
+fn has_offsets(group: &ListedGroup) -> bool {
+    group.protocol_type.as_str() != "share"
+}
+
 fn refused_here(code: ErrorCode) -> String {
     format!("the coordinator in this cluster responded with {}", code.name())
 }
@@ -238,8 +355,7 @@ async fn list_groups<R: Runtime>(
     for listed in join_all(cluster.brokers.keys().map(list)).await {
         match listed {
             Ok((broker, listed)) => {
-                // Share groups have no committed offsets.
-                let with_offsets = listed.into_iter().filter(|group| group.protocol_type.as_str() != "share");
+                let with_offsets = listed.into_iter().filter(has_offsets);
                 groups.extend(with_offsets.map(|group| (group.group_id.clone(), (broker, group))));
             }
             Err(why) => failure = Some(why),

@@ -11,14 +11,17 @@
 //! | `partition` | the state of one mirrored partition on its leader |
 //! | `routing` | finds the leader of each partition at the source |
 //! | `fetcher` | copies records from one broker of the source |
+//! | `fetch_memory` | the memory of all fetchers of a shard |
+//! | `rewinding` | removes the records that were never mirrored, during a reversal |
 //! | `sealing` | ends the source's producers before a promotion |
 //! | `following` | copies topics, settings, ACLs and quotas, on the broker with the lowest id |
 //! | `group_offsets`, `offsets_state` | copies committed offsets, on each broker for the groups that it coordinates |
 //! | `progress` | gathers the progress of all shards and brokers |
-//! | `actions`, `plan`, `promotion` | what operators ask for |
+//! | `actions`, `plan`, `promotion`, `reversal` | what operators ask for |
 
 mod actions;
 mod commands;
+mod fetch_memory;
 mod fetcher;
 mod following;
 mod group_offsets;
@@ -27,6 +30,8 @@ mod partition;
 mod plan;
 mod progress;
 mod promotion;
+mod reversal;
+mod rewinding;
 mod routing;
 mod running;
 mod sealing;
@@ -35,10 +40,12 @@ mod source;
 use crate::coordinator::groups::Groups;
 use crate::cores::messages::{MirrorCall, MirrorReply, Reply, Request};
 use crate::metrics::MirrorReport;
+use crate::net::request_memory::RequestMemory;
 use crate::replication::Replication;
 use crate::shard::Shard;
 use coreline_io::{Runtime, TaskGroup};
 use coreline_shards::ShardId;
+use fetch_memory::FetchMemory;
 use futures_util::future::select;
 use running::Running;
 use std::cell::RefCell;
@@ -50,6 +57,7 @@ use std::rc::Rc;
 pub(crate) struct Mirrors<R: Runtime> {
     shard: Rc<Shard<R>>,
     groups: Rc<Groups<R>>,
+    memory: Rc<FetchMemory>,
     running: RefCell<BTreeMap<String, Rc<Running<R>>>>,
 }
 
@@ -61,7 +69,13 @@ impl<R: Runtime> std::fmt::Debug for Mirrors<R> {
 
 impl<R: Runtime> Mirrors<R> {
     pub(crate) fn new(shard: &Rc<Shard<R>>, _replication: &Rc<Replication<R>>, groups: &Rc<Groups<R>>) -> Rc<Self> {
-        Rc::new(Self { shard: Rc::clone(shard), groups: Rc::clone(groups), running: RefCell::default() })
+        let memory = FetchMemory::new(shard.config.mirror_bytes_of_shard(shard.shards));
+        Rc::new(Self { shard: Rc::clone(shard), groups: Rc::clone(groups), memory, running: RefCell::default() })
+    }
+
+    /// Makes fetches count against the shard's memory for requests. Called once, before [`Self::begin_serving`].
+    pub(crate) fn borrow_from(&self, requests: RequestMemory) {
+        self.memory.requests.get_or_init(|| requests);
     }
 
     /// Called once, before the first connection is accepted.
@@ -94,7 +108,7 @@ impl<R: Runtime> Mirrors<R> {
         for (name, link) in &image.mirrors.links {
             let running = match self.find(name) {
                 Some(running) => running,
-                None => match Running::start(&self.shard, name, link) {
+                None => match Running::start(&self.shard, &self.memory, name, link) {
                     Ok(running) => self.adopt(running),
                     Err(why) => {
                         tracing::error!(mirror = name, "cannot use the settings of the mirror: {why}");
@@ -132,6 +146,7 @@ impl<R: Runtime> Mirrors<R> {
                 Some(running) => running.progress().await,
                 None => Default::default(),
             }),
+            MirrorCall::RewindOffsets(topics) => MirrorReply::Copied(Box::pin(self.rewind_offsets(&topics)).await),
             MirrorCall::CopyOffsets(name) => MirrorReply::Copied(match self.find(&name) {
                 Some(running) => Box::pin(self.copy_offsets(&running, true)).await,
                 None => Err(format!("broker {} does not run the mirror yet", self.shard.node_id())),

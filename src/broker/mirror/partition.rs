@@ -16,6 +16,7 @@ const CONFIRMED_FOR: Duration = Duration::from_secs(2);
 /// What the metadata asks of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Duty {
+    Rewind,
     Copy,
     Pause,
     Stop,
@@ -123,6 +124,7 @@ impl Partition {
         match self.duty.get() {
             Duty::Copy if self.confirmed_end().is_some() => partition_state::FETCHING,
             Duty::Copy => partition_state::CONNECTING,
+            Duty::Rewind => partition_state::REWINDING,
             Duty::Pause => partition_state::PAUSED,
             Duty::Stop => partition_state::STOPPED,
             Duty::Seal if is_replicated && matches!(*self.step.borrow(), Step::Sealed) => partition_state::SEALED,

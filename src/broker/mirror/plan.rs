@@ -2,17 +2,28 @@
 
 use super::Mirrors;
 use super::following::{TOPICS_AT_ONCE, notes};
-use super::source::Source;
-use coreline_io::Runtime;
+use super::source::{EARLIEST, Source, check};
+use coreline_io::{Monotonic, Runtime};
 use coreline_pure::controller::mirrors::Link;
+use coreline_pure::log::batch::{self, BatchError};
+use coreline_pure::mirror::fetch_session::Key;
+use coreline_pure::mirror::first_few;
 use coreline_pure::mirror::source::Cluster;
 use coreline_pure::mirror::topics::{Selection, Surveyor, missing_permissions};
-use kafka_protocol::messages::DescribeLogDirsRequest;
+use coreline_pure::protocol::codec::text;
+use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use kafka_protocol::messages::{DescribeLogDirsRequest, DescribeUserScramCredentialsRequest, FetchRequest, TopicName};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
 
 /// The rate that the estimate assumes without a throttle, in bytes per second.
 const ASSUMED_RATE: u64 = 100 << 20;
 const MIB: f64 = (1 << 20) as f64;
+/// How long the formats of partitions are checked, how many in one fetch, and with how many bytes of each.
+const FORMATS_WITHIN: Duration = Duration::from_secs(60);
+const FORMATS_AT_ONCE: usize = 32;
+const FORMAT_BYTES: i32 = 32 << 10;
 
 impl<R: Runtime> Mirrors<R> {
     pub(super) async fn plan(
@@ -62,13 +73,94 @@ impl<R: Runtime> Mirrors<R> {
                 .map(|missing| format!("Missing permission: {missing}")),
         );
         lines.extend(notes(&survey.conflicts, &unsupported).iter().map(|note| format!("Left out: {note}")));
+        lines.extend(self.old_formats(source, cluster, &names).await);
+        lines.extend(scram_users(source).await);
         lines.push(
-            "Never copied: SCRAM passwords, delegation tokens, broker and group settings, share group state, and records of \
-             formats before Kafka 0.11, at which a topic stops"
+            "Never copied: SCRAM passwords, delegation tokens, broker and group settings, and share group state"
                 .to_owned(),
         );
         Ok(lines)
     }
+
+    /// Names the topics with records from before Kafka 0.11. The format of a log never goes back, so its first batch tells.
+    async fn old_formats(&self, source: &Source<R>, cluster: &Cluster, names: &[&str]) -> Vec<String> {
+        let (mut by_broker, mut unchecked) = (BTreeMap::<i32, Vec<(Key, i32)>>::new(), 0);
+        for (name, topic) in names.iter().filter_map(|name| Some((Arc::<str>::from(*name), cluster.topics.get(*name)?)))
+        {
+            unchecked += topic.leaders.len();
+            for (index, leader) in (0..).zip(&topic.leaders) {
+                by_broker.entry(leader.broker).or_default().push(((Arc::clone(&name), index), leader.epoch));
+            }
+        }
+        let (until, mut is_old, mut failure) = (self.shard.runtime.now().plus(FORMATS_WITHIN), BTreeMap::new(), None);
+        for (broker, partitions) in by_broker {
+            failure = self.read_formats(source, (broker, &partitions), until, &mut is_old).await.err().or(failure);
+        }
+        unchecked -= is_old.len();
+        let mut old: Vec<String> =
+            is_old.iter().filter(|(_, is_old)| **is_old).map(|(key, _)| key.0.to_string()).collect();
+        old.dedup();
+        let found = (!old.is_empty()).then(|| {
+            format!("Left out: these topics stop at records of a format before Kafka 0.11: {}", first_few(&old, ", "))
+        });
+        let unchecked = (unchecked > 0).then(|| {
+            let why = failure.unwrap_or_else(|| "the source did not return their records".to_owned());
+            format!("Not checked: the record format of {unchecked} partitions; {why}")
+        });
+        found.into_iter().chain(unchecked).collect()
+    }
+
+    /// Notes for the partitions of one leader whether their first batch has an old format.
+    async fn read_formats(
+        &self,
+        source: &Source<R>,
+        (broker, partitions): (i32, &[(Key, i32)]),
+        until: Monotonic,
+        is_old: &mut BTreeMap<Key, bool>,
+    ) -> Result<(), String> {
+        let mut starts = source.offsets(broker, partitions, EARLIEST).await?;
+        // Of the batches above the size limit, a response has only the first one. The others are requested again.
+        while let Some(first) = starts.keys().next().cloned() {
+            if self.shard.runtime.now() >= until {
+                return Err(format!("the check was ended after {} s", FORMATS_WITHIN.as_secs()));
+            }
+            let topics = starts.iter().take(FORMATS_AT_ONCE).map(|((name, index), start)| {
+                let partition = FetchPartition::default().with_partition(*index).with_fetch_offset(*start);
+                let partitions = vec![partition.with_partition_max_bytes(FORMAT_BYTES)];
+                FetchTopic::default().with_topic(TopicName(text(name))).with_partitions(partitions)
+            });
+            let request = FetchRequest::default().with_max_bytes(FORMAT_BYTES * FORMATS_AT_ONCE as i32);
+            for topic in source.call(broker, &request.with_topics(topics.collect())).await?.responses {
+                for data in topic.partitions.iter().filter(|data| data.error_code == 0) {
+                    let key = (topic.topic.as_str().into(), data.partition_index);
+                    let records = data.records.as_deref().unwrap_or_default();
+                    if starts.get(&key).is_some_and(|start| !records.is_empty() || data.high_watermark <= *start) {
+                        starts.remove(&key);
+                        is_old.insert(key, matches!(batch::parse_header(records), Err(BatchError::Magic(0 | 1))));
+                    }
+                }
+            }
+            starts.remove(&first);
+        }
+        Ok(())
+    }
+}
+
+/// Names the users whose passwords must be set here.
+async fn scram_users<R: Runtime>(source: &Source<R>) -> Option<String> {
+    let listed = source.call_any(&DescribeUserScramCredentialsRequest::default().with_users(None)).await;
+    let listed =
+        listed.and_then(|found| check("DescribeUserScramCredentials", found.error_code).map(|()| found.results));
+    let users: Vec<String> = match listed {
+        Ok(users) => users.iter().map(|user| user.user.to_string()).collect(),
+        Err(why) => return Some(format!("Not checked: SCRAM users; {why}")),
+    };
+    (!users.is_empty()).then(|| {
+        format!(
+            "Left out: the SCRAM passwords of these users, which `coreline user` can set: {}",
+            first_few(&users, ", ")
+        )
+    })
 }
 
 /// Returns the size of the leaders' logs of some topics; `None` if the source does not tell it.

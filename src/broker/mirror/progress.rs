@@ -48,7 +48,7 @@ impl<R: Runtime> Mirrors<R> {
 
     /// A broker that does not respond is named among the problems.
     pub(super) async fn progress_of_cluster(self: &Rc<Self>, name: &str) -> Progress {
-        let request = DescribeMirrorRequest { name: name.to_owned(), is_local: true };
+        let request = DescribeMirrorRequest { name: name.to_owned(), is_local: true, ..Default::default() };
         let of_broker = async |broker: BrokerId| {
             if broker == self.shard.node_id() {
                 return Ok(self.progress_of_node(name).await);

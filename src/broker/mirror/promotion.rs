@@ -13,18 +13,16 @@ use super::Mirrors;
 use super::actions::invalid;
 use super::commands::submit;
 use super::source::{Listing, Source};
-use crate::cores::messages::{MirrorCall, MirrorReply};
 use coreline_io::{Monotonic, Runtime};
 use coreline_pure::controller::CommandError;
 use coreline_pure::controller::commands::{MirrorCommand, find_link};
 use coreline_pure::controller::mirrors::{LinkState, TopicState};
 use coreline_pure::error_code::ErrorCode;
-use coreline_pure::ids::{BrokerId, LeaderEpoch, TopicId};
+use coreline_pure::ids::{LeaderEpoch, TopicId};
 use coreline_pure::mirror::first_few;
 use coreline_pure::mirror::promotion::{losses, obstacle};
 use coreline_pure::mirror::topics::{CREATED_AGAIN, Surveyor};
 use coreline_pure::protocol::mirror::{Action, AlterMirrorRequest, TopicRow, flag, partition_state};
-use futures_util::future::try_join_all;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -33,8 +31,6 @@ use std::time::Duration;
 /// How long the source must not have been written to.
 const QUIET: Duration = Duration::from_secs(1);
 const POLL: Duration = Duration::from_millis(100);
-/// How long a broker may take to copy group offsets.
-const OFFSETS_WITHIN: Duration = Duration::from_secs(60);
 /// The least time that leaders get to seal their partitions.
 const SEALED_WITHIN: Duration = Duration::from_secs(20);
 
@@ -58,6 +54,9 @@ impl<R: Runtime> Mirrors<R> {
         let until =
             self.shard.runtime.now().plus(Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0)));
         let mut promotion = Promotion { mirrors: self, request, until, epochs: BTreeMap::new(), messages: Vec::new() };
+        if let Some(topic) = promotion.topics(|state| *state == TopicState::Rewinding)?.keys().next() {
+            return Err(invalid(format!("Topic {topic} is still being rewound. See `coreline mirror describe`.")));
+        }
         let ends = if request.flags & flag::FORCE != 0 {
             promotion.give_up_source().await?
         } else {
@@ -65,33 +64,6 @@ impl<R: Runtime> Mirrors<R> {
         };
         promotion.finish(ends).await?;
         Ok(promotion.messages)
-    }
-
-    pub(super) async fn copy_offsets_of_node(self: &Rc<Self>, name: &str) -> Result<Vec<String>, String> {
-        match self.call(self.last_shard(), MirrorCall::CopyOffsets(name.to_owned())).await {
-            Some(MirrorReply::Copied(copied)) => copied,
-            _ => Err(CommandError::stopping().message),
-        }
-    }
-
-    async fn copy_offsets_of_cluster(self: &Rc<Self>, name: &str) -> Result<Vec<String>, String> {
-        let request =
-            AlterMirrorRequest { action: Action::CopyOffsets as i8, name: name.to_owned(), ..Default::default() };
-        let of_broker = async |broker: BrokerId| {
-            if broker == self.shard.node_id() {
-                return self.copy_offsets_of_node(name).await;
-            }
-            let response = self.ask(broker, &request, OFFSETS_WITHIN).await?;
-            response.error_message.map_or(Ok(response.messages), Err)
-        };
-        // If a coordinator moves meanwhile, both its brokers may take a group for that of the other.
-        let coordinators = || self.groups.partition_of("").map(|(topic, _)| topic);
-        let before = coordinators();
-        let notes = try_join_all(self.active_brokers().into_iter().map(of_broker)).await?;
-        if coordinators() != before {
-            return Err("the group coordinators of this cluster have just changed".to_owned());
-        }
-        Ok(notes.concat())
     }
 }
 
@@ -237,8 +209,12 @@ impl<R: Runtime> Promotion<'_, R> {
         {
             return Err(why);
         }
-        let notes =
-            mirrors.copy_offsets_of_cluster(&self.request.name).await.map_err(|why| format!("group offsets: {why}"))?;
+        let request = AlterMirrorRequest {
+            action: Action::CopyOffsets as i8,
+            name: self.request.name.clone(),
+            ..Default::default()
+        };
+        let notes = mirrors.commit_on_all_brokers(&request).await.map_err(|why| format!("group offsets: {why}"))?;
         if self.source_ends(source, topics).await? != quiet.0 {
             return Err(IS_WRITTEN.to_owned());
         }
@@ -264,8 +240,8 @@ impl<R: Runtime> Promotion<'_, R> {
                 .await?;
         }
         let epochs = topics.values().map(|id| (*id, self.epochs.get(id).copied().unwrap_or_default())).collect();
-        submit(shard, name, MirrorCommand::EndPromotion { topics: epochs, ends_link: self.request.topics.is_empty() })
-            .await?;
+        let (ends_link, now_ms) = (self.request.topics.is_empty(), shard.runtime.wall_ms());
+        submit(shard, name, MirrorCommand::EndPromotion { topics: epochs, ends_link, now_ms }).await?;
         self.messages.push(format!("Promoted topics: {}", topics.len()));
         Ok(())
     }

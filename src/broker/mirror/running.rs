@@ -1,5 +1,6 @@
 //! One mirror on one shard: the partitions that the shard leads, and the tasks that work on them.
 
+use super::fetch_memory::FetchMemory;
 use super::offsets_state::OffsetsState;
 use super::partition::{Duty, Partition};
 use super::source::Source;
@@ -33,6 +34,7 @@ pub(super) struct Running<R: Runtime> {
     partitions: RefCell<BTreeMap<PartitionId, Rc<Partition>>>,
     /// The brokers of the source that have a fetcher.
     pub(super) fetchers: RefCell<BTreeSet<i32>>,
+    pub(super) memory: Rc<FetchMemory>,
     /// Notified when a partition begins again, or there is a new verdict.
     pub(super) has_work: Notify,
     /// Stops and warnings to submit. One that is lost is found again, because its partition appends nothing meanwhile.
@@ -53,13 +55,19 @@ pub(super) struct Running<R: Runtime> {
 }
 
 impl<R: Runtime> Running<R> {
-    pub(super) fn start(shard: &Rc<Shard<R>>, name: &str, link: &Link) -> Result<Rc<Self>, String> {
+    pub(super) fn start(
+        shard: &Rc<Shard<R>>,
+        memory: &Rc<FetchMemory>,
+        name: &str,
+        link: &Link,
+    ) -> Result<Rc<Self>, String> {
         let this = Rc::new(Self {
             shard: Rc::clone(shard),
             name: name.to_owned(),
             source: Source::new(shard, name, link)?,
             partitions: RefCell::default(),
             fetchers: RefCell::default(),
+            memory: Rc::clone(memory),
             has_work: Notify::default(),
             verdicts: RefCell::default(),
             rate: Cell::new(0),
@@ -75,6 +83,7 @@ impl<R: Runtime> Running<R> {
         this.spawn("mirror routes", Box::pin(Rc::clone(&this).keep_routing()));
         this.spawn("mirror leaders", Box::pin(Rc::clone(&this).keep_checking_leaders()));
         this.spawn("mirror seals", Box::pin(Rc::clone(&this).keep_sealing()));
+        this.spawn("mirror rewinds", Box::pin(Rc::clone(&this).keep_rewinding()));
         Ok(this)
     }
 
@@ -125,6 +134,7 @@ impl<R: Runtime> Running<R> {
         for (id, mirrored) in image.mirrors.topics_of(&self.name) {
             let duty = match mirrored.state {
                 TopicState::Promoted => continue,
+                TopicState::Rewinding => Duty::Rewind,
                 TopicState::Promoting => Duty::Seal,
                 TopicState::Stopped(_) => Duty::Stop,
                 TopicState::Mirroring if link.state == LinkState::Active => Duty::Copy,

@@ -11,7 +11,8 @@ use coreline_pure::mirror::access;
 use coreline_pure::mirror::fetch_session::Key;
 use coreline_pure::mirror::source::{Cluster, Settings, read_acls, read_quotas};
 use coreline_pure::protocol::codec::text;
-use coreline_pure::protocol::mirror::source_version;
+use coreline_pure::protocol::mirror::{DescribeMirrorRequest, Origin, source_version};
+use coreline_pure::security::settings::ClientSecurity;
 use futures_util::future::try_join_all;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
@@ -72,9 +73,28 @@ pub(super) fn version<Q: Request>() -> i16 {
     source_version(Q::KEY).expect("each request to a source has a schema for its response")
 }
 
+fn all_settings_of(topic: &str) -> DescribeConfigsResource {
+    let resource = DescribeConfigsResource::default().with_resource_type(TOPIC);
+    resource.with_resource_name(text(topic)).with_configuration_keys(None)
+}
+
+/// The Kerberos library takes its keytab and its tickets from the environment of the process, whatever the settings name.
+fn check_kerberos(security: &ClientSecurity) -> Result<(), String> {
+    let kerberos = security.login.as_ref().and_then(|login| login.kerberos.as_ref());
+    for (name, file) in kerberos.iter().flat_map(|kerberos| kerberos.environment()) {
+        if !std::env::var(name).is_ok_and(|set| set.trim_start_matches("FILE:") == file.trim_start_matches("FILE:")) {
+            return Err(format!(
+                "sasl.jaas.config of the source: start every broker with {name} set to the file that it names"
+            ));
+        }
+    }
+    Ok(())
+}
+
 impl<R: Runtime> Source<R> {
     pub(super) fn new(shard: &Shard<R>, name: &str, link: &Link) -> Result<Self, String> {
         let (bootstrap, security) = access::read(&link.access)?;
+        check_kerberos(&security)?;
         let peers =
             Peers::foreign(shard.runtime.clone(), shard.helpers.clone(), security, format!("coreline-mirror-{name}"));
         let (access, cluster_id) = (link.access.clone(), link.source_cluster_id.clone());
@@ -110,7 +130,7 @@ impl<R: Runtime> Source<R> {
         called.map_err(|error| format!("the request to the source at {to} failed: {error}"))
     }
 
-    async fn call_any<Q: Request>(&self, request: &Q) -> Result<Q::Response, String> {
+    pub(super) async fn call_any<Q: Request>(&self, request: &Q) -> Result<Q::Response, String> {
         let all: Vec<Endpoint> = self.bootstrap.iter().chain(self.brokers.borrow().values()).cloned().collect();
         let mut failure = None;
         for turn in (self.turn.get()..).take(all.len().min(ATTEMPTS_MAX)) {
@@ -146,6 +166,23 @@ impl<R: Runtime> Source<R> {
         }
         self.brokers.replace(cluster.brokers.clone());
         Ok(cluster)
+    }
+
+    /// Returns the topics that the source mirrors or has mirrored from a cluster; `None` if the source is not Coreline.
+    /// The settings of one of its topics tell that, because Kafka would log an error for a request that it does not know.
+    pub(super) async fn origins(&self, cluster_id: &str, topic: &str) -> Result<Option<Vec<Origin>>, String> {
+        let request = DescribeConfigsRequest::default().with_resources(vec![all_settings_of(topic)]);
+        let described = self.call_any(&request).await?.results;
+        described
+            .iter()
+            .try_for_each(|result| check(&format!("DescribeConfigs of topic {topic}"), result.error_code))?;
+        if !described.iter().flat_map(|result| &result.configs).any(|config| config.name.starts_with("coreline.")) {
+            return Ok(None);
+        }
+        let request = DescribeMirrorRequest { origins_in: cluster_id.to_owned(), ..Default::default() };
+        let response = self.call_any(&request).await?;
+        check("DescribeMirror, which needs DESCRIBE on the cluster,", response.error_code)?;
+        Ok(Some(response.origins))
     }
 
     /// Asks a leader for an offset of some partitions, each with its leader epoch. Those with an error are left out.
@@ -204,13 +241,8 @@ impl<R: Runtime> Source<R> {
 
     /// Returns the settings of topics, or why they cannot be read.
     pub(super) async fn settings(&self, names: &[&str]) -> Result<BTreeMap<String, Result<Settings, String>>, String> {
-        let resource = |name: &&str| {
-            DescribeConfigsResource::default()
-                .with_resource_type(TOPIC)
-                .with_resource_name(text(name))
-                .with_configuration_keys(None)
-        };
-        let request = DescribeConfigsRequest::default().with_resources(names.iter().map(resource).collect());
+        let request =
+            DescribeConfigsRequest::default().with_resources(names.iter().copied().map(all_settings_of).collect());
         let results = self.call_any(&request).await?.results.into_iter().map(|result| {
             let name = result.resource_name.to_string();
             let checked = check(&format!("DescribeConfigs of topic {name}"), result.error_code);

@@ -19,8 +19,8 @@ use std::time::Duration;
 
 /// The largest answer that is read. The metadata of a million partitions takes about 100 MB.
 const ANSWER_BYTES_MAX: usize = 1 << 30;
-/// The largest response of another cluster: a mirror asks for far less, but a single batch may be large.
-const FOREIGN_BYTES_MAX: usize = 128 << 20;
+/// The largest response of another cluster, unless the caller sets a limit. It holds the metadata of 300,000 partitions.
+const FOREIGN_BYTES_MAX: usize = 16 << 20;
 /// Free space for each read.
 const READ_BYTES: usize = 16 << 10;
 
@@ -36,6 +36,10 @@ struct Shared<S> {
     closed: Cell<bool>,
     /// True if the other node belongs to another cluster, so that its responses are checked before they are decoded.
     is_foreign: Cell<bool>,
+    /// The size of the largest response that is read.
+    bytes_max: Cell<usize>,
+    /// The announced size of a larger one, which has closed the connection.
+    oversize: Cell<Option<usize>>,
     /// When the other node has last sent something.
     heard: Rc<Cell<Monotonic>>,
     /// Why the other node does not accept the certificate of this one, if it has said so.
@@ -62,6 +66,12 @@ impl<S: Stream> Shared<S> {
 
     /// Returns why a request has got no answer, once the connection is closed.
     fn failure(&self) -> PeerError {
+        if let Some(size) = self.oversize.get() {
+            return PeerError::Lost(format!(
+                "the response has {size} bytes, expected at most {}",
+                self.bytes_max.get()
+            ));
+        }
         match &*self.refusal.borrow() {
             Some(why) => PeerError::Distrust(format!("{}: {why}", self.stream.peer_addr())),
             None => PeerError::Lost("the connection was closed".to_owned()),
@@ -117,6 +127,8 @@ impl<R: Runtime> Connection<R> {
             next_id: Cell::new(0),
             closed: Cell::new(false),
             is_foreign: Cell::new(false),
+            bytes_max: Cell::new(ANSWER_BYTES_MAX),
+            oversize: Cell::new(None),
             heard: Rc::default(),
             refusal: RefCell::default(),
         });
@@ -130,6 +142,18 @@ impl<R: Runtime> Connection<R> {
     /// Notes that the other node belongs to another cluster. Call this before the first request.
     pub(super) fn set_foreign(&self, is_foreign: bool) {
         self.shared.is_foreign.set(is_foreign);
+        self.limit_responses(if is_foreign { FOREIGN_BYTES_MAX } else { ANSWER_BYTES_MAX });
+    }
+
+    /// Closes the connection at a response that announces more than `bytes`, before any memory is taken for it.
+    pub fn limit_responses(&self, bytes: usize) {
+        self.shared.bytes_max.set(bytes);
+    }
+
+    /// Returns true if a response was above the limit.
+    #[must_use]
+    pub fn had_oversize_response(&self) -> bool {
+        self.shared.oversize.get().is_some()
     }
 
     /// Returns true if no request can be sent any more.
@@ -284,8 +308,12 @@ async fn read<R: Runtime>(runtime: R, shared: Rc<Shared<Transport<R::Stream>>>, 
             }
         }
         shared.heard.set(runtime.now());
-        let bytes_max = if shared.is_foreign.get() { FOREIGN_BYTES_MAX } else { ANSWER_BYTES_MAX };
+        let bytes_max = shared.bytes_max.get();
         while let Some(answer) = next_answer(&mut buffer, bytes_max) {
+            if answer.is_none() {
+                let announced = buffer.first_chunk().map(|size| u32::from_be_bytes(*size) as usize);
+                shared.oversize.set(announced.filter(|size| *size > bytes_max));
+            }
             let first = shared.waiting.borrow_mut().pop_front();
             match (first, answer) {
                 (Some((id, sender)), Some(answer)) if answer[..4] == id.to_be_bytes() => {

@@ -21,6 +21,8 @@ use std::time::Duration;
 const REFUSALS_MAX: usize = 10_000;
 /// The pause before the same leader is asked again after a refusal. The next leader is asked at once.
 const ASK_AGAIN: Duration = Duration::from_secs(1);
+/// The pause before a leader that is rewinding its log is asked again.
+const REWIND_POLL: Duration = Duration::from_millis(100);
 /// The pause before records are set aside again after a failure.
 const SET_ASIDE_AGAIN: Duration = Duration::from_secs(5);
 /// The shortest time between two warnings that the controller does not decide.
@@ -51,6 +53,11 @@ impl TruncationGuard {
         news: &ReplicaNews,
     ) -> Result<(), ReadError> {
         let (store, leader_epoch) = (&shard.store, LeaderEpoch(news.leader_epoch));
+        if shard.controller.look(|image| image.mirrors.pending_rewind(id).is_some()) {
+            // The leader truncates for the reversal of a mirror. That counts only once the controller has recorded it.
+            shard.runtime.sleep(REWIND_POLL).await;
+            return Ok(());
+        }
         let diverged = Diverged { epoch: LeaderEpoch(news.diverged_epoch), end: Offset(news.diverged_end) };
         let plan = store.plan_truncation(id, diverged).await?;
         let leader = LeaderLog { log_start: Offset(news.log_start), diverged_end: diverged.end };

@@ -16,7 +16,7 @@ use coreline_pure::protocol::mirror::{Action, AlterMirrorRequest, SecuritySettin
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// How long a command may take, besides the wait of a promotion. A new mirror creates its topics first.
+/// How long a command may take, besides the wait of a promotion or a reversal. A new mirror creates its topics first.
 const TIMEOUT: Duration = Duration::from_secs(180);
 
 /// Mirror topics from Kafka or another Coreline cluster with the same offsets, and take them over.
@@ -79,7 +79,7 @@ enum Command {
     },
     /// Compare the records of both clusters by their checksums. Fails if they differ.
     Verify(verify::VerifyArgs),
-    /// Make mirrored topics writable, after their producers and consumers at the source have stopped. This cannot be undone.
+    /// Make mirrored topics writable, after their producers and consumers at the source have stopped.
     Promote {
         /// The name of the mirror.
         name: String,
@@ -93,6 +93,17 @@ enum Command {
         #[arg(long)]
         ignore_warnings: bool,
         /// How long to wait until the source is quiet and the lag is 0.
+        #[arg(long, value_name = "SECONDS", default_value_t = 60)]
+        timeout: u16,
+    },
+    /// On a former source: mirror the Coreline cluster that has promoted its topics, without copying them again. The topics
+    /// become read-only, and their records that were never mirrored are set aside.
+    Reverse {
+        /// The name of the new mirror.
+        name: String,
+        #[command(flatten)]
+        link: LinkArgs,
+        /// How long to wait until the topics follow their new source. The brokers continue after that.
         #[arg(long, value_name = "SECONDS", default_value_t = 60)]
         timeout: u16,
     },
@@ -113,7 +124,7 @@ struct LinkArgs {
     #[arg(long, value_name = "HOST:PORT")]
     from: String,
     /// A properties file with the Kafka client settings for TLS and SASL at the source. Files that it names must exist on
-    /// every broker of this cluster.
+    /// every broker of this cluster. --command-config is for this cluster, and is never sent to the source.
     #[arg(long, value_name = "FILE")]
     source_config: Option<PathBuf>,
     /// A regular expression that the whole name of a topic must match.
@@ -172,8 +183,32 @@ impl LinkArgs {
 ///
 /// # Errors
 /// Returns a message for the user if a cluster cannot be reached or refuses the command, or if `verify` finds a difference.
-pub fn run(MirrorArgs { command, common }: &MirrorArgs) -> Result<String, String> {
-    let wait = Duration::from_secs(if let Command::Promote { timeout, .. } = command { (*timeout).into() } else { 0 });
+pub fn run(args: &MirrorArgs) -> Result<String, String> {
+    let lacks_source_config = match &args.command {
+        Command::Plan(link) | Command::Create { link, .. } | Command::Reverse { link, .. } => {
+            link.source_config.is_none()
+        }
+        Command::Alter { from, source_config, .. } => from.is_some() && source_config.is_none(),
+        _ => false,
+    };
+    execute(args).map_err(|why| {
+        if lacks_source_config && args.common.config.has_file() {
+            format!(
+                "{why}\nNote: --command-config is for the connection to this cluster ({}). If the file has the settings for the \
+                 source, pass it as --source-config.",
+                args.common.bootstrap_server
+            )
+        } else {
+            why
+        }
+    })
+}
+
+fn execute(MirrorArgs { command, common }: &MirrorArgs) -> Result<String, String> {
+    let wait = match command {
+        Command::Promote { timeout, .. } | Command::Reverse { timeout, .. } => Duration::from_secs((*timeout).into()),
+        _ => Duration::ZERO,
+    };
     let connect = || Ok::<_, String>(Client::connect(&common.bootstrap_server, common.options(TIMEOUT + wait)?)?);
     let with_flags = |bits: &[(bool, i32)]| AlterMirrorRequest { flags: flags(bits), ..AlterMirrorRequest::default() };
     let (action, name, request, done) = match command {
@@ -199,6 +234,10 @@ pub fn run(MirrorArgs { command, common }: &MirrorArgs) -> Result<String, String
             let request =
                 AlterMirrorRequest { topics: topics.clone(), timeout_ms: i32::from(*timeout) * 1000, ..request };
             (Action::Promote, name.as_str(), request, None)
+        }
+        Command::Reverse { name, link, timeout } => {
+            let request = AlterMirrorRequest { timeout_ms: i32::from(*timeout) * 1000, ..link.request()? };
+            (Action::Reverse, name.as_str(), request, None)
         }
         Command::Delete { name, delete_topics } => {
             (Action::Delete, name.as_str(), with_flags(&[(*delete_topics, flag::DELETE_TOPICS)]), Some("deleted"))

@@ -40,6 +40,7 @@ pub(super) fn describe(mirror: &MirrorRow, has_partitions: bool, is_json: bool) 
         format!("Throttle:  {throttle}"),
     ];
     lines.extend(mirror.problems.iter().map(|problem| format!("Problem:   {problem}")));
+    lines.extend(mirror.topics.iter().flat_map(|topic| &topic.set_aside).map(|line| format!("Set aside: {line}")));
     let topic_row = |topic: &TopicRow| {
         let (records, ms) = topic.lag();
         vec![topic.name.clone(), topic.state.clone(), records.to_string(), seconds(ms), remark(topic)]
@@ -77,7 +78,7 @@ fn mirror_json(mirror: &MirrorRow, has_partitions: bool) -> Value {
         let (records, ms) = topic.lag();
         let mut value = json!({
             "name": topic.name, "state": topic.state, "lag": records, "lag_ms": ms, "note": topic.note,
-            "written_at_source": topic.written_at_source,
+            "written_at_source": topic.written_at_source, "set_aside": topic.set_aside,
         });
         if has_partitions {
             value["partitions"] = topic.partitions.iter().map(partition).collect();

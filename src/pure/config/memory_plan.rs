@@ -12,6 +12,7 @@ const GIB: u64 = 1 << 30;
 const REQUESTS_MAX: u64 = 128 * MIB;
 const CACHE_MAX: u64 = 64 * MIB;
 const UNFLUSHED_MAX: u64 = 128 * MIB;
+const MIRROR_MAX: u64 = 16 * MIB;
 pub(super) const REPLICA_FETCH_MAX: u64 = 64 * MIB;
 /// Limit on `log.cleaner.dedupe.buffer.size`, and on the number of such buffers that all shards share.
 const DEDUPE_MAX: u64 = 128 * MIB;
@@ -117,6 +118,12 @@ impl BrokerConfig {
     #[must_use]
     pub fn share_bytes_of_shard(&self, shards: usize) -> usize {
         (self.request_bytes_of_shard(shards) / 4).max(SHARE_MIN as usize)
+    }
+
+    /// Returns the bytes that each of `shards` shards takes from its memory for requests while it fetches for a mirror.
+    #[must_use]
+    pub fn mirror_bytes_of_shard(&self, shards: usize) -> usize {
+        (self.request_bytes_of_shard(shards) / 4).min(MIRROR_MAX as usize)
     }
 
     /// Returns the bytes of responses that each of `shards` shards may have lent to the kernel for sends without a copy.

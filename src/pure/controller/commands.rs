@@ -10,7 +10,7 @@
 //! | `stalled_brokers` | demotions of brokers that are slow or stalled |
 //! | `longest_logs`, `refused_truncations` | elections after a comparison of logs, and after a follower's refusal |
 //! | `balancing`, `broker_modes` | the balancer's moves; maintenance and decommissioning |
-//! | `mirrors` | links to other clusters, and their topics |
+//! | `mirrors`, `mirror_reversal` | links to other clusters, and their topics |
 //! | `configs` | settings |
 //! | `producer_ids` | blocks of producer ids |
 //! | `broker_registration`, `brokers` | registrations; heartbeats, voters |
@@ -27,6 +27,7 @@ mod internal_replicas;
 mod isr;
 mod leaders;
 mod longest_logs;
+mod mirror_reversal;
 mod mirrors;
 mod partitions;
 mod producer_ids;
@@ -41,6 +42,7 @@ pub use balancing::{BalanceCommand, Move, check_level as check_balancing_level};
 pub use core_moves::{may_move, may_move_replica, obstacle_to_move};
 pub use internal_replicas::more_internal_replicas;
 pub use leaders::check_election;
+pub use mirror_reversal::{ReversedTopic, RewindStep};
 pub use mirrors::{MirrorCommand, SourceSecurity, SourceTopic, check_new_link, find_link, security_records};
 pub use producer_ids::PRODUCER_ID_BLOCK;
 pub use reassignments::is_reassigning;

@@ -3,7 +3,7 @@
 
 use super::encoding::{DecodeError, Decoder, put_bytes};
 use crate::cow_map::CowMap;
-use crate::ids::TopicId;
+use crate::ids::{BrokerId, PartitionId, TopicId};
 use crate::security::quota::{QuotaEntity, QuotaKey};
 use crate::security::{Acl, Secret};
 use bytes::BytesMut;
@@ -68,14 +68,16 @@ pub struct Link {
 /// The state of a mirrored topic.
 ///
 /// ```text
-/// Mirroring ⇄ Stopped
-///     └─────────┴─▶ Promoting ─▶ Promoted
+/// Rewinding ─▶ Mirroring ⇄ Stopped
+///                  └─────────┴─▶ Promoting ─▶ Promoted
 /// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TopicState {
     /// Its leaders copy from the source.
     #[default]
     Mirroring,
+    /// It was the source of the topic that it is about to mirror. Its leaders remove what that one never got.
+    Rewinding,
     /// It cannot follow the source, for this reason. It keeps its records.
     Stopped(String),
     /// Its leaders copy nothing more, and end the source's producers.
@@ -84,14 +86,39 @@ pub enum TopicState {
     Promoted,
 }
 
-/// A topic that a link has created.
+/// A durable copy of the end of a log, on the disk of one broker.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SetAside {
+    /// The broker.
+    pub broker: BrokerId,
+    /// The directory on that broker.
+    pub directory: String,
+    /// The first offset of the copy.
+    pub start: i64,
+    /// The offset after its last record.
+    pub end: i64,
+}
+
+/// One partition of a reversed topic. See [`crate::mirror::reversal`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Rewind {
+    /// Both clusters have the same records before this offset.
+    pub common_end: i64,
+    /// The copies that leaders have made, at most one for each broker. No replica is truncated while there is none.
+    pub copies: Vec<SetAside>,
+    /// True once no replica that may lead has records from `common_end` on.
+    pub is_done: bool,
+}
+
+/// A topic that a link has created, or has taken over by a reversal.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct MirroredTopic {
     /// The name of the link.
     pub link: String,
     /// The id of the topic at the source; nil if the source has no topic ids.
     pub source_id: Uuid,
-    /// When the topic was created here, in milliseconds since the Unix epoch.
+    /// When the topic was created here, in milliseconds since the Unix epoch. After a reversal, the source's `promoted_ms`.
     pub since_ms: i64,
     /// True once all partitions have caught up. Before that, the source's retention may overtake the copy.
     pub has_caught_up: bool,
@@ -101,6 +128,20 @@ pub struct MirroredTopic {
     pub warning: Option<String>,
     /// From the promotion on: the offset up to which each partition was mirrored.
     pub ends: Vec<i64>,
+    /// When it was promoted, in milliseconds since the Unix epoch. This also identifies the promotion.
+    pub promoted_ms: i64,
+    /// True once the source is known to have reversed the promotion, so that its writes are expected.
+    pub is_reversed: bool,
+    /// The partitions that the topic had when a reversal took it over; empty if the link has created it.
+    pub rewinds: Vec<Rewind>,
+}
+
+impl MirroredTopic {
+    /// Returns how a reversal has rewound a partition.
+    #[must_use]
+    pub fn rewind(&self, index: i32) -> Option<&Rewind> {
+        self.rewinds.get(usize::try_from(index).ok()?)
+    }
 }
 
 /// An ACL or a quota that a link has created, and removes when the source does.
@@ -158,10 +199,21 @@ impl MirrorsImage {
         self.topics.get(&id)
     }
 
-    /// Returns the state of a topic that only its link may write to.
+    /// Returns the state of a topic that only its link may write to. Produce asks for each partition, so this is a single
+    /// comparison in a cluster without mirrors.
+    #[inline]
     #[must_use]
     pub fn read_only(&self, id: TopicId) -> Option<&Arc<MirroredTopic>> {
+        if self.links.is_empty() {
+            return None;
+        }
         self.topic(id).filter(|topic| topic.state != TopicState::Promoted)
+    }
+
+    /// Returns the state of a partition that its leader still has to rewind.
+    #[must_use]
+    pub fn pending_rewind(&self, id: PartitionId) -> Option<&Rewind> {
+        self.topic(id.topic)?.rewind(id.index.0).filter(|rewind| !rewind.is_done)
     }
 
     /// Returns the topics of a link.

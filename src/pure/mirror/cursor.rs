@@ -64,6 +64,9 @@ pub struct Cursor {
     unconfirmed: Option<RecordBatchHeader>,
     /// The source's log start, if it is beyond `end`, and the transactions whose markers may have expired.
     skip: Option<(i64, Vec<ProducerId>)>,
+    /// The log end when the cursor began. A gap there is filled, so that the leader epoch begins at that offset: a follower
+    /// that has other records in the gap would keep them otherwise.
+    began_at: i64,
 }
 
 fn diverged(offset: i64) -> Fault {
@@ -104,7 +107,7 @@ impl Cursor {
         let unconfirmed =
             last.filter(|last| last.next_offset().0 == end && source.start < end && last.record_count > 0);
         let skip = (source.start > end).then_some((source.start, open));
-        Ok(Self { epoch, is_compacted, end, unconfirmed, skip })
+        Ok(Self { epoch, is_compacted, end, unconfirmed, skip, began_at: end })
     }
 
     /// Returns the offset to fetch from.
@@ -164,7 +167,7 @@ impl Cursor {
                 return Err(diverged(base));
             }
             accepted.has_holes |= base > self.fetch_offset() || !is_complete(&header);
-            if self.skip.is_some() || next - self.end > SPAN_MAX {
+            if self.skip.is_some() || next - self.end > SPAN_MAX || self.end == self.began_at {
                 self.bridge(base, now_ms, &mut accepted)?;
             }
             // A copy: the response must not stay in memory with one of its batches.

@@ -1,4 +1,4 @@
-//! The fuzz target for what a source sends. An input is the key of an API in one byte, and then a response.
+//! The fuzz target for what a source sends. An input is the low byte of the key of an API, and then a response.
 
 use super::cursor::{Cursor, LocalEnd};
 use super::source::{Cluster, Settings, read_acls, read_quotas};
@@ -6,13 +6,15 @@ use super::verify::checked_headers;
 use crate::ids::{LeaderEpoch, Offset};
 use crate::log::batch::BatchBuilder;
 use crate::protocol::client_frame::decode_answer;
-use crate::protocol::mirror::{check_source_response, source_version};
+use crate::protocol::mirror::{
+    DescribeMirrorRequest, DescribeMirrorResponse, Origin, check_source_response, source_version,
+};
 use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::messages as m;
 use kafka_protocol::protocol::{Encodable, HeaderVersion, Request};
 
 fn decode<Q: Request>(input: &[u8]) -> Option<Q::Response> {
-    let (_, response) = input.split_first().filter(|(key, _)| i16::from(**key) == Q::KEY)?;
+    let (_, response) = input.split_first().filter(|(key, _)| **key == Q::KEY as u8)?;
     check_source_response(Q::KEY, response).ok()?;
     decode_answer(&mut Bytes::copy_from_slice(response), source_version(Q::KEY)?).ok()
 }
@@ -32,6 +34,8 @@ pub(super) fn uses(input: &[u8]) -> bool {
         decode::<m::OffsetFetchRequest>(input).map(drop),
         decode::<m::DescribeLogDirsRequest>(input).map(drop),
         decode::<m::SaslHandshakeRequest>(input).map(drop),
+        decode::<m::DescribeUserScramCredentialsRequest>(input).map(drop),
+        decode::<DescribeMirrorRequest>(input).map(drop),
     ];
     decoded.iter().any(Option::is_some)
 }
@@ -81,6 +85,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
     use m::describe_client_quotas_response::EntryData;
     use m::describe_configs_response::{DescribeConfigsResourceResult as Config, DescribeConfigsResult};
     use m::describe_log_dirs_response::{DescribeLogDirsResult, DescribeLogDirsTopic};
+    use m::describe_user_scram_credentials_response::DescribeUserScramCredentialsResult as ScramUser;
     use m::fetch_response::{FetchableTopicResponse, PartitionData};
     use m::list_offsets_response::ListOffsetsTopicResponse;
     use m::metadata_response::MetadataResponseTopic;
@@ -129,5 +134,13 @@ pub fn seeds() -> Vec<Vec<u8>> {
             &m::DescribeLogDirsResponse::default().with_results(one(|r: DescribeLogDirsResult| r.with_topics(logs))),
         ),
         seed::<m::SaslHandshakeRequest>(&m::SaslHandshakeResponse::default().with_mechanisms(plain())),
+        seed::<m::DescribeUserScramCredentialsRequest>(
+            &m::DescribeUserScramCredentialsResponse::default()
+                .with_results(one(|user: ScramUser| user.with_credential_infos(plain()))),
+        ),
+        seed::<DescribeMirrorRequest>(&DescribeMirrorResponse {
+            origins: one(|origin| Origin { ends: plain(), ..origin }),
+            ..DescribeMirrorResponse::default()
+        }),
     ]
 }

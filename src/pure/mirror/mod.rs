@@ -11,6 +11,7 @@
 //! | `topics` | which topics to create, update or stop |
 //! | `group_offsets` | which committed offsets to copy |
 //! | `promotion` | what a promotion waits for |
+//! | `reversal` | how a former source becomes the mirror |
 //! | `report` | the response to DescribeMirror |
 //! | `verify` | compares the batches of both clusters |
 //! | `fuzz` | the fuzz target for the responses of a source |
@@ -23,6 +24,7 @@ pub mod group_offsets;
 pub mod own_batches;
 pub mod promotion;
 pub mod report;
+pub mod reversal;
 pub mod source;
 #[cfg(test)]
 mod tests;

@@ -1,5 +1,6 @@
 //! Builds the response to DescribeMirror from the metadata and the progress that brokers report.
 
+use super::reversal;
 use crate::controller::ClusterImage;
 use crate::controller::mirrors::{Link, LinkState, TopicState};
 use crate::protocol::mirror::{MirrorRow, PartitionRow, Progress, TopicRow, partition_state};
@@ -20,6 +21,8 @@ pub fn describe(image: &ClusterImage, name: &str, link: &Link, progress: Progres
         let (state, note) = match &mirrored.state {
             TopicState::Mirroring if !mirrored.has_caught_up => ("copying", None),
             TopicState::Mirroring => ("mirroring", None),
+            TopicState::Rewinding => ("rewinding", None),
+            TopicState::Promoted if mirrored.is_reversed => ("reversed", None),
             TopicState::Stopped(why) => ("stopped", Some(why.clone())),
             TopicState::Promoting => {
                 ("promoting", Some("if this lasts, run `coreline mirror promote` again".to_owned()))
@@ -43,7 +46,8 @@ pub fn describe(image: &ClusterImage, name: &str, link: &Link, progress: Progres
             })
         });
         let (name, state, note) = (local.name.to_string(), state.to_owned(), note.or_else(|| mirrored.warning.clone()));
-        Some(TopicRow { name, state, note, written_at_source, partitions: partitions.collect() })
+        let set_aside = reversal::set_aside(&name, mirrored);
+        Some(TopicRow { name, state, note, written_at_source, set_aside, partitions: partitions.collect() })
     });
     let mut topics: Vec<TopicRow> = topics.collect();
     topics.sort_by(|a, b| a.name.cmp(&b.name));

@@ -1,6 +1,7 @@
 //! DescribeMirror and AlterMirror, APIs of Coreline's own: what `coreline mirror` sends. Each message consists of its
 //! fields in the order in which they are declared here. Also the check of responses that a mirror receives.
 
+use super::ApiKey;
 use super::own_api_codec::{encoded_as_fields, own_api};
 use super::schema::{self, mirror::RESPONSES};
 use bytes::Bytes;
@@ -14,6 +15,8 @@ pub struct DescribeMirrorRequest {
     pub name: String,
     /// True to get only the [`Progress`] of this broker. Brokers ask each other for it.
     pub is_local: bool,
+    /// A cluster id, to get only the [`Origin`]s of the topics from that cluster, which is the one that asks.
+    pub origins_in: String,
 }
 
 /// The state of mirrors.
@@ -27,6 +30,26 @@ pub struct DescribeMirrorResponse {
     pub mirrors: Vec<MirrorRow>,
     /// The response to `is_local`.
     pub local: Progress,
+    /// The response to `origins_in`.
+    pub origins: Vec<Origin>,
+}
+
+/// What a cluster knows of a topic that it mirrors or has mirrored. The fields are those of
+/// [`MirroredTopic`](crate::controller::mirrors::MirroredTopic).
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Origin {
+    /// Its id in the cluster that responds.
+    pub id: Uuid,
+    /// Its id in the cluster that asks.
+    pub source_id: Uuid,
+    /// When it began to be mirrored; after a reversal, the time of the promotion that was reversed.
+    pub since_ms: i64,
+    /// True if it is promoted, and that is not known to have been reversed.
+    pub is_reversible: bool,
+    /// When it was promoted.
+    pub promoted_ms: i64,
+    /// The offset up to which each partition was mirrored.
+    pub ends: Vec<i64>,
 }
 
 /// What a shard, a broker or all brokers know about a mirror besides its metadata.
@@ -75,12 +98,14 @@ pub struct MirrorRow {
 pub struct TopicRow {
     /// Its name.
     pub name: String,
-    /// `copying` until it has first caught up, `mirroring`, `stopped`, `promoting` or `promoted`.
+    /// `rewinding`, `copying` until it has first caught up, `mirroring`, `stopped`, `promoting`, `promoted` or `reversed`.
     pub state: String,
     /// Why it has stopped, or what else the operator should know.
     pub note: Option<String>,
     /// After its promotion: the number of offsets that the source has got since.
     pub written_at_source: i64,
+    /// The records that a reversal has set aside, in words.
+    pub set_aside: Vec<String>,
     /// Its partitions, by index; none after its promotion.
     pub partitions: Vec<PartitionRow>,
 }
@@ -126,6 +151,8 @@ pub mod partition_state {
     pub const CONNECTING: &str = "connecting";
     /// Its leader fetches from the source.
     pub const FETCHING: &str = "fetching";
+    /// Its leader removes the records that were never mirrored, or waits for the rest of its topic.
+    pub const REWINDING: &str = "rewinding";
     /// Its mirror is paused.
     pub const PAUSED: &str = "paused";
     /// Its topic has stopped.
@@ -155,6 +182,10 @@ pub enum Action {
     Delete = 6,
     /// Copy the offsets of the groups that this broker coordinates, now. Brokers send it during a promotion.
     CopyOffsets = 7,
+    /// Create the mirror, and take over the topics that its source has mirrored from this cluster and promoted.
+    Reverse = 8,
+    /// Move the offsets of the groups that this broker coordinates back to the common end. Brokers send it during a reversal.
+    RewindOffsets = 9,
 }
 
 impl Action {
@@ -162,7 +193,18 @@ impl Action {
     #[must_use]
     pub fn from_wire(number: i8) -> Option<Self> {
         use Action as A;
-        let all = [A::Create, A::Plan, A::Alter, A::Pause, A::Resume, A::Promote, A::Delete, A::CopyOffsets];
+        let all = [
+            A::Create,
+            A::Plan,
+            A::Alter,
+            A::Pause,
+            A::Resume,
+            A::Promote,
+            A::Delete,
+            A::CopyOffsets,
+            A::Reverse,
+            A::RewindOffsets,
+        ];
         all.into_iter().find(|action| *action as i8 == number)
     }
 }
@@ -219,9 +261,9 @@ pub struct AlterMirrorRequest {
     pub throttle: i64,
     /// The bits of [`flag`].
     pub flags: i32,
-    /// The topics to promote; empty for all.
+    /// The topics to promote, where empty stands for all; or those whose offsets to rewind.
     pub topics: Vec<String>,
-    /// How long a promotion may wait, in milliseconds.
+    /// How long a promotion or a reversal may wait, in milliseconds.
     pub timeout_ms: i32,
 }
 
@@ -236,11 +278,12 @@ pub struct AlterMirrorResponse {
     pub messages: Vec<String>,
 }
 
-encoded_as_fields!(DescribeMirrorRequest { name, is_local });
-encoded_as_fields!(DescribeMirrorResponse { error_code, error_message, mirrors, local });
+encoded_as_fields!(DescribeMirrorRequest { name, is_local, origins_in });
+encoded_as_fields!(DescribeMirrorResponse { error_code, error_message, mirrors, local, origins });
+encoded_as_fields!(Origin { id, source_id, since_ms, is_reversible, promoted_ms, ends });
 encoded_as_fields!(Progress { partitions, written_at_source, problems });
 encoded_as_fields!(MirrorRow { name, source, source_cluster_id, pattern, state, throttle, topics, problems });
-encoded_as_fields!(TopicRow { name, state, note, written_at_source, partitions });
+encoded_as_fields!(TopicRow { name, state, note, written_at_source, set_aside, partitions });
 encoded_as_fields!(PartitionRow { index, state, end, last_stable, source_end, lag_ms });
 own_api!(DescribeMirror: DescribeMirrorRequest => DescribeMirrorResponse);
 encoded_as_fields!(SecuritySettings { entries });
@@ -259,9 +302,13 @@ encoded_as_fields!(AlterMirrorRequest {
 encoded_as_fields!(AlterMirrorResponse { error_code, error_message, messages });
 own_api!(AlterMirror: AlterMirrorRequest => AlterMirrorResponse);
 
-/// Returns the one version of an API that is sent to other clusters. Kafka 2.8 to 4.4 and Coreline all have it.
+/// Returns the one version of an API that is sent to other clusters. Kafka 2.8 to 4.4 and Coreline all have it,
+/// except for DescribeMirror.
 #[must_use]
 pub fn source_version(key: i16) -> Option<i16> {
+    if key == ApiKey::DescribeMirror as i16 {
+        return Some(0);
+    }
     RESPONSES.iter().find(|(known, ..)| *known as i16 == key).map(|(_, version, ..)| *version)
 }
 
@@ -271,6 +318,10 @@ pub fn source_version(key: i16) -> Option<i16> {
 /// # Errors
 /// It does not follow the schema of [`source_version`], or no such request is sent to other clusters.
 pub fn check_source_response(key: i16, response: &[u8]) -> Result<(), String> {
+    if key == ApiKey::DescribeMirror as i16 {
+        // Coreline's own codec checks counts itself.
+        return Ok(());
+    }
     let found = RESPONSES.iter().find(|(known, ..)| *known as i16 == key);
     let (_, version, flexible, fields) = found.ok_or_else(|| format!("unexpected response of API {key}"))?;
     let body = response.get(4 + usize::from(*flexible)..).ok_or("the response has no header")?;

@@ -9,6 +9,8 @@ use coreline_io::sync::Notified;
 use coreline_pure::ids::{LeaderEpoch, Offset, PartitionId};
 use coreline_pure::log::journal::salvage::LogEnd;
 use coreline_pure::replication::truncation::PlannedTruncation;
+use std::ops::Range;
+use std::path::PathBuf;
 use std::rc::Rc;
 
 impl<R: Runtime> LogStore<R> {
@@ -197,6 +199,33 @@ impl<R: Runtime> LogStore<R> {
         from: Offset,
     ) -> Result<(), ReadError> {
         self.replicas.set_aside_and_truncate(id, leader_epoch, diverged, from).await
+    }
+
+    /// Makes a durable copy of the records from `from` on of a mirrored log that leads. Returns its directory and its offsets.
+    ///
+    /// # Errors
+    /// As [`Self::rewind`]; `KAFKA_STORAGE_ERROR` if the disk has no space for the copy, or a batch cannot be read.
+    pub async fn set_aside(
+        self: &Rc<Self>,
+        id: PartitionId,
+        leader_epoch: LeaderEpoch,
+        from: Offset,
+    ) -> Result<(PathBuf, Range<Offset>), ReadError> {
+        self.replicas.set_aside(id, leader_epoch, from).await
+    }
+
+    /// Durably truncates a mirrored log that leads. A log that begins after `to` is emptied, and begins at 0.
+    ///
+    /// # Errors
+    /// As [`LogStore::read`]; `NOT_LEADER_OR_FOLLOWER` in another leader epoch; `POLICY_VIOLATION` if records from `to` on are
+    /// only in tiered storage.
+    pub async fn rewind(
+        self: &Rc<Self>,
+        id: PartitionId,
+        leader_epoch: LeaderEpoch,
+        to: Offset,
+    ) -> Result<(), ReadError> {
+        self.replicas.rewind(id, leader_epoch, to).await
     }
 
     /// Moves the start of a follower's log to that of its leader, the one of `leader_epoch`. A log that ends before

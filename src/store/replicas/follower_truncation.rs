@@ -15,7 +15,7 @@ use crate::partition::{Log, Partition};
 use crate::reads::read::{check_epoch, with_ends};
 use crate::replicas::fetched::last_epoch;
 use crate::replicas::unreadable::UNREADABLE;
-use crate::replicas::{Diverged, Replicas, check_follows};
+use crate::replicas::{CheckRole, Diverged, Replicas, check_follows};
 use crate::types::{EndOffsets, ReadError, Role, not_leader, read_failed};
 use coreline_io::{Runtime, TaskGroup};
 use coreline_pure::error_code::ErrorCode;
@@ -139,7 +139,7 @@ impl<R: Runtime> Replicas<R> {
         // it: the next startup trusts the files.
         let truncating = async move {
             let _turn = this.turns.turn(id).await;
-            this.truncate_diverged(&partition, leader_epoch, diverged).await
+            this.truncate_diverged(&partition, leader_epoch, diverged, check_follows).await
         };
         self.rt.spawn(TaskGroup::Replication, "truncate a log", truncating).await?;
         self.committed_end(id).await
@@ -158,13 +158,13 @@ impl<R: Runtime> Replicas<R> {
         // It must not end halfway, as in `truncate_to`.
         let truncating = async move {
             let _turn = this.turns.turn(id).await;
-            let aside = this.copy_aside(&partition, leader_epoch, from).await?;
-            this.truncate_diverged(&partition, leader_epoch, diverged).await?;
+            let aside = this.copy_aside(&partition, leader_epoch, from, check_follows).await?;
+            this.truncate_diverged(&partition, leader_epoch, diverged, check_follows).await?;
             this.counters.count(|stats| stats.set_aside_records += aside.records);
             tracing::warn!(
                 partition = %partition.dir_name(),
                 records = aside.records,
-                "removed records that the leader lacks after an unclean election: a copy is in {}",
+                "removed records that the leader lacks after an unclean election or a mirror reversal: a copy is in {}",
                 aside.directory.display()
             );
             Ok(())
@@ -173,17 +173,18 @@ impl<R: Runtime> Replicas<R> {
     }
 
     /// See [`Self::truncate_to`]. The caller has the turn.
-    async fn truncate_diverged(
+    pub(super) async fn truncate_diverged(
         self: &Rc<Self>,
         partition: &Rc<Partition>,
         leader_epoch: LeaderEpoch,
         diverged: Diverged,
+        check_role: CheckRole,
     ) -> Result<(), ReadError> {
         self.loader.load(partition).await?;
         self.loader.remove_refused(partition).await.map_err(read_failed)?;
         self.commits.hold(partition).await;
         let before = self.partitions.with_log(partition, |log, _| log.ends());
-        let cut = check_follows(partition, leader_epoch)
+        let cut = check_role(partition, leader_epoch)
             .and_then(|()| self.partitions.with_log(partition, |log, _| cut(log, diverged)));
         self.locks.unlock(partition);
         let mut noted = Ok(());
@@ -198,8 +199,8 @@ impl<R: Runtime> Replicas<R> {
         let is_whole = match cut?.0 {
             Cut::Nothing | Cut::Done(_) => true,
             Cut::Files(to) => {
-                let still_follows = || check_follows(partition, leader_epoch);
-                let is_cut = self.truncation.cut_segments(partition, Offset(to), still_follows).await?;
+                let keeps_role = || check_role(partition, leader_epoch);
+                let is_cut = self.truncation.cut_segments(partition, Offset(to), keeps_role).await?;
                 if is_cut {
                     self.lists.write_after_truncation().await;
                 }
@@ -233,7 +234,8 @@ impl<R: Runtime> Replicas<R> {
     async fn high_watermark_was(&self, partition: &Partition, before: EndOffsets) {
         let after = partition.with(|log| log.ends().high_watermark).filter(|after| *after < before.high_watermark);
         let Some(after) = after else { return };
-        if has_lost_committed(before, after) {
+        // The records of a mirrored log are at its source, or were set aside.
+        if has_lost_committed(before, after) && !partition.spec.borrow().config.is_mirrored {
             let (name, before) = (partition.dir_name(), before.high_watermark);
             tracing::warn!(partition = %name, %before, %after, "committed records were lost: the leader does not have them");
         }

@@ -7,6 +7,7 @@
 //! | `fetched` | appends batches as a leader has sent them |
 //! | `follower_truncation` | finds where the log of a follower parts from that of its leader, and cuts it there |
 //! | `set_aside` | keeps a copy of the records that a follower removes after an unclean election |
+//! | `rewind` | sets aside and removes the end of a leader's log when a mirror is reversed |
 //! | `log_start` | moves the start of a follower's log; logs that are reset |
 //! | `earlier_producers` | producers whose batches were deleted before a replica began |
 //! | `damaged` | sets corrupt files aside, so that a follower fetches everything again |
@@ -17,6 +18,7 @@ mod earlier_producers;
 mod fetched;
 mod follower_truncation;
 mod log_start;
+mod rewind;
 mod set_aside;
 mod unreadable;
 
@@ -164,6 +166,9 @@ impl<R: Runtime> Replicas<R> {
         }
     }
 }
+
+/// Fails unless a log has the role, in a leader epoch, for which a change of it was begun.
+type CheckRole = fn(&Partition, LeaderEpoch) -> Result<(), ReadError>;
 
 /// Fails unless the log still follows the leader of this epoch. A task that changes a log for its leader checks it when
 /// it comes to its turn: meanwhile the log may have told its end to another leader.

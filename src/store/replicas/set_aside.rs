@@ -1,4 +1,4 @@
-//! Keeps a copy of the records that a follower removes after an unclean election.
+//! Keeps a copy of the records that are removed after an unclean election, or when a mirror is reversed.
 //!
 //! ```text
 //! orders-3.<32 hex digits>-truncated/00000000000000000100.log     whole batches, as in a segment
@@ -7,7 +7,7 @@
 //! after a failure or a crash replaces the files of the earlier one.
 
 use crate::partition::Partition;
-use crate::replicas::{Replicas, check_follows};
+use crate::replicas::{CheckRole, Replicas};
 use crate::types::{Isolation, ReadError, ReadRequest, read_failed};
 use bytes::Bytes;
 use coreline_io::Runtime;
@@ -27,39 +27,41 @@ const FILE_BYTES: usize = 4 << 20;
 pub(super) struct SetAside {
     pub(super) directory: PathBuf,
     pub(super) records: u64,
+    /// The offset after the last batch that was copied.
+    pub(super) end: Offset,
 }
 
 impl<R: Runtime> Replicas<R> {
-    /// Copies the batches from `from` on. The caller has the turn of the partition, which follows the leader of
+    /// Copies the batches from `from` on. The caller has the turn of the partition, which must keep its role in
     /// `leader_epoch`. Batches that cannot be read end the copy: the replica would never get in sync otherwise.
     pub(super) async fn copy_aside(
         self: &Rc<Self>,
         partition: &Rc<Partition>,
         leader_epoch: LeaderEpoch,
         from: Offset,
+        check_role: CheckRole,
     ) -> Result<SetAside, ReadError> {
         let (id, data_dir) = (partition.id, &self.options.data_dir);
         let truncation = u128::from(leader_epoch.0.unsigned_abs()) << 64 | u128::from(from.0.unsigned_abs());
         let topic = partition.spec.borrow().topic.clone();
         let name = directory_aside(&topic, id.index.0, id.topic.0.as_u128() ^ truncation, TRUNCATED_SUFFIX);
-        let mut aside = SetAside { directory: data_dir.join(name), records: 0 };
+        let mut aside = SetAside { directory: data_dir.join(name), records: 0, end: from };
         let (bytes, free) =
             (self.partitions.bytes_from(id, from), self.rt.free_bytes(data_dir).await.map_err(read_failed)?);
         // A part stays free: on a full disk, all partitions would refuse writes.
         if free / 5 * 4 < bytes {
             let message = format!(
-                "{bytes} bytes of committed records must be set aside after an unclean election, and {} has {free} bytes \
-                 free: free some space",
+                "{bytes} bytes of committed records must be set aside, and {} has {free} bytes free: free some space",
                 data_dir.display()
             );
             return Err(ReadError::new(ErrorCode::KafkaStorageError, message));
         }
-        check_follows(partition, leader_epoch)?;
+        check_role(partition, leader_epoch)?;
         self.rt.create_dir_all(&aside.directory).await.map_err(read_failed)?;
         self.rt.sync_dir(data_dir).await.map_err(read_failed)?;
-        let mut offset = from;
         loop {
-            check_follows(partition, leader_epoch)?;
+            let offset = aside.end;
+            check_role(partition, leader_epoch)?;
             if !self.lifecycle.is_open() {
                 return Err(ReadError::new(ErrorCode::NotLeaderOrFollower, "the broker is shutting down"));
             }
@@ -80,7 +82,7 @@ impl<R: Runtime> Replicas<R> {
             let path = aside.directory.join(file_name(first.base_offset.0, FileKind::Log));
             self.rt.write_large_file_atomic(&path, file).await.map_err(read_failed)?;
             aside.records += headers.iter().map(|header| u64::from(header.record_count.unsigned_abs())).sum::<u64>();
-            offset = last.next_offset();
+            aside.end = last.next_offset();
         }
     }
 }

@@ -2,7 +2,8 @@
 
 Starts a Kerberos server of its own on 127.0.0.1, then the two brokers, one after the other. Java's client, librdkafka
 (confluent-kafka) and Coreline's own tool log in at both: as different users, with a wrong key, and with a ticket for another
-service. Then three nodes of Coreline log in at each other. Ends with an error if the brokers let in others, or call them otherwise,
+service. Then three nodes of Coreline log in at each other, and a fourth mirrors Kafka.
+Ends with an error if the brokers let in others, or call them otherwise,
 or if Coreline starts with another keytab than its settings name.
 Uses eight ports from PORT on. Files are below DIRECTORY, also logs and keys.
 Environment: KAFKA (path of scripts/kafka) and what that needs; CORELINE_BIN, built with the feature gssapi.
@@ -206,6 +207,21 @@ def module_of_brokers():
     return f'{MODULE} keyTab="{keytab("brokers")}" principal="kafka/localhost@{REALM}";'
 
 
+def mirror() -> None:
+    """Copies the topic of `observe` to a node of Coreline, which logs in as alice."""
+    port, binary = PORT + 4, os.environ["CORELINE_BIN"]
+    command = [binary, "mirror", "--bootstrap-server", f"127.0.0.1:{port}"]
+    create = [*command, "create", "m", "--from", f"localhost:{SECURE}", "--source-config"]
+    try:
+        run(*CORELINE, "start", port, env={**os.environ, "KRB5_CLIENT_KTNAME": str(keytab("alice")), "KRB5CCNAME": "MEMORY:mirror"})
+        if "KRB5_CLIENT_KTNAME" not in (said := run(*create, properties("bob", "bob/laptop"), check=False)):
+            sys.exit(f"a mirror accepts another keytab than that of its brokers:\n{said}")
+        run(*create, properties("alice", "alice"))
+        eventually("the mirrored record", lambda: '"end": 1' in run(*command, "describe", "m", "--partitions", "--json"))
+    finally:
+        run(*CORELINE, "stop", check=False)
+
+
 def one_broker(is_kafka):
     """Starts a broker with a second listener, for clients with a ticket. Returns what they see."""
     listeners = [f"PLAINTEXT://127.0.0.1:{PLAIN}", f"SASL_PLAINTEXT://127.0.0.1:{SECURE}"]
@@ -219,7 +235,10 @@ def one_broker(is_kafka):
             "sasl.enabled.mechanisms=GSSAPI", "sasl.kerberos.service.name=kafka", f"sasl.kerberos.principal.to.local.rules={RULES}",
             f"listener.name.sasl_plaintext.gssapi.sasl.jaas.config={module_of_brokers()}", "delegation.token.secret.key=for-a-test",
             "group.initial.rebalance.delay.ms=0")
-        return observe()
+        found = observe()
+        if is_kafka:
+            mirror()
+        return found
     finally:
         run(*runner, "stop", check=False)
 

@@ -3,6 +3,7 @@
 //   java Bench.java await SERVERS TOPIC RECORDS        returns when the topic has that many
 //   java Bench.java lag SOURCE TARGET SECONDS          at 10 MB/s: from the source's acknowledgement to a consumer of the mirror
 //   java Bench.java promote SOURCE TARGET PARTITIONS   from the last write at the source to the first one at the mirror
+//   java Bench.java copy SOURCE TARGET PARTITIONS      writes 50 KiB to each partition, and then mirrors them
 // Environment: CORELINE_BIN.
 
 import java.nio.ByteBuffer;
@@ -110,6 +111,17 @@ public class Bench {
         }
     }
 
+    static void copy(String source, String target, int partitions) throws Exception {
+        int records = 50 * partitions;
+        create(source, "many", partitions);
+        try (var producer = producer(source, 16384)) {
+            for (int number = 0; number < records; number++) producer.send(new ProducerRecord<>("many", number / 50, null, new byte[1024]));
+        }
+        mirror(target, "create", "many", "--from", source, "--topics", "many");
+        await(target, "many", partitions, records);
+        mirror(target, "promote", "many");
+    }
+
     public static void main(String[] arguments) throws Exception {
         int number = Integer.parseInt(arguments[3]);
         switch (arguments[0]) {
@@ -117,7 +129,8 @@ public class Bench {
             case "await" -> await(arguments[1], arguments[2], PARTITIONS, number);
             case "lag" -> lag(arguments[1], arguments[2], number);
             case "promote" -> promote(arguments[1], arguments[2], number);
-            default -> throw new IllegalArgumentException("expected fill, await, lag or promote, found " + arguments[0]);
+            case "copy" -> copy(arguments[1], arguments[2], number);
+            default -> throw new IllegalArgumentException("expected fill, await, lag, promote or copy, found " + arguments[0]);
         }
     }
 }

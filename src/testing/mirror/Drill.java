@@ -1,13 +1,16 @@
 // A migration with real clients, as in src/docs/migration.md: applications run against the source while it is mirrored and
 // brokers are killed, and continue against the mirror after its promotion. Nothing may be lost, duplicated or read again.
 //   java Drill.java SOURCE TARGET DIRECTORY [PROTOCOL…]
-// Environment: CORELINE_BIN; FAULTS, shell commands separated by newlines that run while the applications do.
+// Environment: CORELINE_BIN; FAULTS, shell commands separated by newlines that run while the applications do;
+// BACK=1 if the source is Coreline: the mirror is then reversed, and the applications return to the source.
 
 import java.nio.file.*;
 import java.time.Duration;
 import java.util.*;
 import java.util.concurrent.*;
 import java.util.concurrent.atomic.*;
+import java.util.function.Function;
+import java.util.regex.*;
 import java.util.stream.*;
 import org.apache.kafka.clients.admin.*;
 import org.apache.kafka.clients.consumer.*;
@@ -30,6 +33,11 @@ public class Drill {
     static final AtomicLong next = new AtomicLong();
     static String source, target, directory;
     static List<String> protocols;
+    static final boolean goesBack = System.getenv("BACK") != null;
+    /** For each cluster that the applications have run against, in order: the values that each group has read there. */
+    static final List<Map<String, Queue<String>>> read = new ArrayList<>();
+    /** The id of each schema, by subject. */
+    static final Map<String, String> schemas = new HashMap<>();
 
     interface Step {
         void run() throws Exception;
@@ -62,8 +70,31 @@ public class Drill {
     }
 
     static String mirror(int status, String... arguments) throws Exception {
-        Stream<String> command = Stream.of(System.getenv("CORELINE_BIN"), "mirror", "--bootstrap-server", target);
+        return coreline(status, "mirror", target, arguments);
+    }
+
+    static String coreline(int status, String name, String servers, String... arguments) throws Exception {
+        Stream<String> command = Stream.of(System.getenv("CORELINE_BIN"), name, "--bootstrap-server", servers);
         return run(status, Stream.concat(command, Stream.of(arguments)).toList());
+    }
+
+    static String find(String pattern, String text) {
+        Matcher matcher = Pattern.compile(pattern).matcher(text);
+        check(matcher.find(), "expected " + pattern + ", found " + text);
+        return matcher.group(1);
+    }
+
+    /** Checks that a cluster has all schemas with their ids, and that a new one gets another id. */
+    static void registerSchema(String servers) throws Exception {
+        for (var schema : schemas.entrySet()) {
+            String id = find("\"id\": ?(\\d+)", coreline(0, "schema", servers, "show", schema.getKey(), "--json"));
+            check(id.equals(schema.getValue()), schema + " has id " + id);
+        }
+        String subject = "subject" + schemas.size();
+        Path file = Files.writeString(Path.of(directory, subject), "{\"type\": \"fixed\", \"size\": 1, \"name\": \"" + subject + "\"}");
+        String id = find("\"id\": ?(\\d+)", coreline(0, "schema", servers, "register", subject, file.toString(), "--json"));
+        check(!schemas.containsValue(id), "schema id " + id + " is used again");
+        schemas.put(subject, id);
     }
 
     static Map<String, Object> settings(String servers, Object... more) {
@@ -142,14 +173,16 @@ public class Drill {
         return all;
     }
 
-    /** One group for each protocol. `read` gets the values that each has read. */
-    static List<AutoCloseable> consumers(String servers, Map<String, Queue<String>> read) {
+    /** One group for each protocol. */
+    static List<AutoCloseable> consumers(String servers) {
         List<AutoCloseable> all = new ArrayList<>();
+        Map<String, Queue<String>> byGroup = new HashMap<>();
+        read.add(byGroup);
         for (String protocol : protocols) {
             var consumer = consumer(servers, "group.id", protocol, "group.protocol", protocol, "enable.auto.commit", false,
                 "isolation.level", "read_committed", "auto.offset.reset", "earliest");
             consumer.subscribe(READ);
-            Queue<String> values = read.computeIfAbsent(protocol, p -> new ConcurrentLinkedQueue<>());
+            Queue<String> values = byGroup.computeIfAbsent(protocol, p -> new ConcurrentLinkedQueue<>());
             AutoCloseable commitAndClose = () -> {
                 consumer.commitSync(PATIENCE);
                 consumer.close();
@@ -265,6 +298,96 @@ public class Drill {
         return admin.describeConfigs(List.of(resource)).all().get().get(resource).get(key).value();
     }
 
+    /** All clients, running against one cluster. */
+    static class Applications {
+        final String servers;
+        final List<AutoCloseable> producers, consumers;
+        final KafkaStreams streams;
+
+        Applications(String servers) throws Exception {
+            this.servers = servers;
+            registerSchema(servers);
+            producers = producers(servers);
+            consumers = consumers(servers);
+            streams = streams(servers);
+            awaitMoreRecords();
+        }
+
+        void awaitProgress() throws Exception {
+            int counted = readAll(servers, "counts", "read_committed").size();
+            await("consumers and Streams have made progress", () -> read.get(read.size() - 1).values().stream().allMatch(values -> values.size() > 100)
+                && readAll(servers, "counts", "read_committed").size() > counted);
+        }
+
+        void stopReading() throws Exception {
+            streams.close();
+            closeAll(consumers);
+        }
+
+        void stopWriting() throws Exception {
+            awaitMoreRecords();
+            closeAll(producers);
+        }
+
+        /** Stops, and checks the results of all runs together. */
+        void finish() throws Exception {
+            stopWriting();
+            for (String protocol : protocols) {
+                await("group " + protocol + " has read the rest", () ->
+                    read.stream().flatMap(run -> run.get(protocol).stream()).collect(Collectors.toSet()).containsAll(written));
+                // In the first run, brokers were killed, after which a consumer may read again what it has not committed.
+                Set<String> seen = new HashSet<>(read.get(0).get(protocol));
+                read.stream().skip(1).flatMap(run -> run.get(protocol).stream())
+                    .forEach(value -> check(seen.add(value), "group " + protocol + " read " + value + " again"));
+                check(seen.equals(written), "group " + protocol + " read aborted records");
+            }
+            Map<String, String> expected = counts.entrySet().stream().collect(Collectors.toMap(Map.Entry::getKey, entry -> entry.getValue().toString()));
+            await("the counts of Streams are right", () -> table(servers, "counts").equals(expected));
+            check(table(servers, "state").equals(state), "the compacted topic differs after the promotion");
+            for (String topic : READ) {
+                List<String> values = readAll(servers, topic, "read_committed").stream().map(ConsumerRecord::value).toList();
+                check(new HashSet<>(values).size() == values.size(), topic + " has a record twice");
+            }
+            stopReading();
+        }
+    }
+
+    static void checkSame(String promoted) throws Exception {
+        for (String topic : List.of("orders", "events", "counts", "trimmed", "emptied", "late")) {
+            for (String isolation : List.of("read_uncommitted", "read_committed")) {
+                check(exactly(source, topic, isolation).equals(exactly(target, topic, isolation)), topic + " differs with " + isolation);
+            }
+        }
+        check(table(promoted, "state").equals(state), "the compacted topic differs");
+    }
+
+    /** Makes the source a mirror of the target. Returns the records that this has set aside, as text. */
+    static String reverse(String name, String topics) throws Exception {
+        String report = coreline(0, "mirror", source, "reverse", name, "--from", target, "--topics", topics, "--timeout", "180");
+        System.out.print(report);
+        check(report.split("were never mirrored").length == 2, "expected one partition with records to set aside");
+        try (var files = Files.list(Path.of(find("set aside on broker \\d+ in (\\S+)", report)))) {
+            Stream<String> command = Stream.of(System.getenv("CORELINE_BIN"), "log", "dump", "--print-data-log");
+            return run(0, Stream.concat(command, files.map(Path::toString)).toList());
+        }
+    }
+
+    /** Returns the applications to the source while they run against the target. */
+    static Applications goBack(Applications applications, Admin there) throws Exception {
+        check(reverse("back", ".*").contains("payload: stray"), "the late write is not set aside");
+        await("the alert ends", () -> !mirror(0, "describe", "drill").contains("not mirrored"));
+        applications.awaitProgress();
+        System.out.print(coreline(0, "mirror", source, "verify", "back"));
+        applications.stopReading();
+        applications.stopWriting();
+        // Its offsets are not copied while it has a member.
+        await("the session of Streams at the source has ended", () ->
+            there.describeConsumerGroups(List.of("counter")).all().get().get("counter").members().isEmpty());
+        System.out.print(coreline(0, "mirror", source, "promote", "back", "--timeout", "180"));
+        checkSame(source);
+        return new Applications(source);
+    }
+
     static void drill(Admin there, Admin here) throws Exception {
         prepare(there);
         // These get producer ids that the source uses, too.
@@ -273,25 +396,21 @@ public class Drill {
                 early.initTransactions();
             }
         }
-        Map<String, Queue<String>> before = new HashMap<>(), after = new HashMap<>();
-        List<AutoCloseable> producers = producers(source), consumers = consumers(source, before);
-        KafkaStreams streams = streams(source);
-        awaitMoreRecords();
+        Applications applications = new Applications(source);
         System.out.print(mirror(0, "plan", "--from", source) + mirror(0, "create", "drill", "--from", source));
         checkFollowing(there, here);
         checkReadOnly();
+        registerSchema(source);
         for (String fault : System.getenv().getOrDefault("FAULTS", "").lines().toList()) {
             System.out.println("fault: " + fault);
             run(0, List.of("bash", "-c", fault));
             awaitMoreRecords();
         }
-        await("consumers and Streams have made progress", () ->
-            before.values().stream().allMatch(values -> values.size() > 100) && !table(source, "counts").isEmpty());
+        applications.awaitProgress();
         System.out.print(mirror(0, "verify", "drill"));
 
         // Consumers stop first here, so that they have a backlog to continue with.
-        streams.close();
-        closeAll(consumers);
+        applications.stopReading();
         try (var open = producer(source, "transactional.id", "open")) {
             open.initTransactions();
             open.beginTransaction();
@@ -299,43 +418,22 @@ public class Drill {
             check(mirror(1, "promote", "drill", "--timeout", "2").contains("Nothing was changed"), "promoted despite an open transaction");
             open.abortTransaction();
         }
-        awaitMoreRecords();
-        closeAll(producers);
+        applications.stopWriting();
         ConfigResource late = new ConfigResource(ConfigResource.Type.TOPIC, "late");
         there.incrementalAlterConfigs(Map.of(late, List.of(new AlterConfigOp(new ConfigEntry("retention.ms", "987654321"), AlterConfigOp.OpType.SET)))).all().get();
         await("the source has the new setting", () -> setting(there, "late", "retention.ms").equals("987654321"));
         long began = System.nanoTime();
         System.out.print(mirror(0, "promote", "drill", "--timeout", "180"));
         System.out.printf("the promotion took %.1f s%n", (System.nanoTime() - began) / 1e9);
-        for (String topic : List.of("orders", "events", "counts", "trimmed", "emptied", "late")) {
-            for (String isolation : List.of("read_uncommitted", "read_committed")) {
-                check(exactly(source, topic, isolation).equals(exactly(target, topic, isolation)), topic + " differs with " + isolation);
-            }
-        }
-        check(table(target, "state").equals(state), "the compacted topic differs");
+        checkSame(target);
         check(offset(here, "emptied", OffsetSpec.latest()) == 30, "an empty topic continues at the source's offset");
 
-        producers = producers(target);
-        consumers = consumers(target, after);
-        streams = streams(target);
-        awaitMoreRecords();
-        closeAll(producers);
-        for (String protocol : protocols) {
-            Set<String> rest = new HashSet<>(written);
-            rest.removeAll(new HashSet<>(before.get(protocol)));
-            await("group " + protocol + " has read the rest", () -> new HashSet<>(after.get(protocol)).containsAll(rest));
-            check(after.get(protocol).size() == rest.size(), "group " + protocol + " read records again, or aborted ones");
-        }
-        Map<String, String> expected = counts.entrySet().stream().collect(Collectors.toMap(Map.Entry::getKey, entry -> entry.getValue().toString()));
-        await("the counts of Streams are right", () -> table(target, "counts").equals(expected));
-        check(table(target, "state").equals(state), "the compacted topic differs after the promotion");
-        streams.close();
-        closeAll(consumers);
-
+        applications = new Applications(target);
         try (var stray = producer(source)) {
             stray.send(new ProducerRecord<>("events", "stray")).get();
         }
         await("a late write at the source is reported", () -> mirror(0, "describe", "drill").contains("the source has 1 offsets that were not mirrored"));
+        (goesBack ? goBack(applications, there) : applications).finish();
         System.out.print(mirror(0, "describe", "drill") + mirror(0, "delete", "drill"));
     }
 
@@ -359,7 +457,13 @@ public class Drill {
         try (var producer = producer(target)) {
             producer.send(new ProducerRecord<>("forced", "new")).get();
         }
-        check(readAll(target, "forced", "read_committed").stream().map(ConsumerRecord::value).toList().equals(List.of("new")), "the transaction is not aborted");
+        Function<String, List<String>> values = servers -> readAll(servers, "forced", "read_committed").stream().map(ConsumerRecord::value).toList();
+        check(values.apply(target).equals(List.of("new")), "the transaction is not aborted");
+        if (goesBack) {
+            check(reverse("forced", "forced").contains("endTxnMarker: COMMIT"), "the commit marker is not set aside");
+            System.out.print(coreline(0, "mirror", source, "promote", "forced"));
+            check(values.apply(source).equals(List.of("new")), "the transaction is not aborted at the source");
+        }
     }
 
     public static void main(String[] arguments) {

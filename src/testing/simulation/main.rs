@@ -59,6 +59,7 @@ mod links;
 mod lost_files;
 mod lost_writes;
 mod mirror;
+mod mirror_reversal;
 mod mirror_source;
 mod mover;
 mod nemesis;

@@ -24,7 +24,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 const NAME: &str = "m";
-const SECOND: Duration = Duration::from_secs(1);
+pub(crate) const SECOND: Duration = Duration::from_secs(1);
 
 /// Returns a world with the cluster that mirrors: 3 brokers with 2 cores each.
 fn stage(seed: u64) -> (SimWorld, Cluster) {
@@ -67,7 +67,11 @@ async fn start(cluster: &mut Cluster) {
     cluster.hosts.wait_until_ready().await;
 }
 
-async fn try_alter(world: &World, action: Action, request: &AlterMirrorRequest) -> Result<Vec<String>, String> {
+pub(crate) async fn try_alter(
+    world: &World,
+    action: Action,
+    request: &AlterMirrorRequest,
+) -> Result<Vec<String>, String> {
     let request =
         AlterMirrorRequest { action: action as i8, name: NAME.to_owned(), timeout_ms: 5000, ..request.clone() };
     let response =
@@ -75,29 +79,31 @@ async fn try_alter(world: &World, action: Action, request: &AlterMirrorRequest) 
     response.error_message.map_or(Ok(response.messages), Err)
 }
 
-async fn alter(cluster: &mut Cluster, action: Action, flags: i32) -> Vec<String> {
+pub(crate) async fn alter(cluster: &mut Cluster, action: Action, flags: i32) -> Vec<String> {
     let request = AlterMirrorRequest { flags, ..AlterMirrorRequest::default() };
     cluster.until("alter the mirror", async |world| try_alter(world, action, &request).await).await
 }
 
-async fn create(cluster: &mut Cluster, source: String, flags: i32, throttle: i64) {
+/// Raises the feature level to one with mirrors.
+pub(crate) async fn upgrade(cluster: &mut Cluster) {
     let level = FeatureUpdateKey::default().with_feature(text(METADATA_VERSION)).with_max_version_level(RELEASE_4_4);
     let upgrade = UpdateFeaturesRequest::default().with_feature_updates(vec![level]);
-    let request = AlterMirrorRequest { source, pattern: ".*".to_owned(), flags, throttle, ..Default::default() };
     let attempt = async |world: &World| {
-        Connection::open(world, "operator")
-            .await
-            .map_err(lost)?
-            .call(1, &upgrade, REQUEST_TIMEOUT)
-            .await
-            .map_err(lost)?;
-        try_alter(world, Action::Create, &request).await
+        let connection = Connection::open(world, "operator").await.map_err(lost)?;
+        let response = connection.call(1, &upgrade, REQUEST_TIMEOUT).await.map_err(lost)?;
+        if response.error_code == 0 { Ok(()) } else { Err(format!("{response:?}")) }
     };
-    cluster.until("create the mirror", attempt).await;
+    cluster.until("raise the feature level", attempt).await;
+}
+
+async fn create(cluster: &mut Cluster, source: String, flags: i32, throttle: i64) {
+    upgrade(cluster).await;
+    let request = AlterMirrorRequest { source, pattern: ".*".to_owned(), flags, throttle, ..Default::default() };
+    cluster.until("create the mirror", async |world| try_alter(world, Action::Create, &request).await).await;
     cluster.all_in_sync().await;
 }
 
-async fn described(cluster: &mut Cluster, what: &str, holds: impl Fn(&MirrorRow) -> bool) {
+pub(crate) async fn described(cluster: &mut Cluster, what: &str, holds: impl Fn(&MirrorRow) -> bool) {
     let describe = async |world: &World| {
         let connection = Connection::open(world, "operator").await.map_err(lost)?;
         let found = connection.call(0, &DescribeMirrorRequest::default(), 10 * SECOND).await.map_err(lost)?.mirrors;
@@ -110,7 +116,7 @@ async fn described(cluster: &mut Cluster, what: &str, holds: impl Fn(&MirrorRow)
     cluster.until(what, describe).await;
 }
 
-async fn reaches(cluster: &mut Cluster, end: i64) {
+pub(crate) async fn reaches(cluster: &mut Cluster, end: i64) {
     let has_all = |row: &MirrorRow| row.topics[0].state == "mirroring" && row.topics[0].partitions[0].end == end;
     described(cluster, &format!("the mirror reaches offset {end}"), has_all).await;
 }
@@ -123,7 +129,7 @@ async fn notes(cluster: &mut Cluster, state: &str, expected: &str) {
 }
 
 /// Starts both clusters, and a mirror of a topic with 3 records.
-fn with_two(seed: u64, settings: &[(&str, &str)], test: impl AsyncFnOnce(&mut Cluster, &mut Cluster)) {
+pub(crate) fn with_two(seed: u64, settings: &[(&str, &str)], test: impl AsyncFnOnce(&mut Cluster, &mut Cluster)) {
     let (sim, mut target) = stage(seed);
     let mut source = source_cluster(&sim, &target.world);
     sim.block_on(async {
@@ -131,7 +137,9 @@ fn with_two(seed: u64, settings: &[(&str, &str)], test: impl AsyncFnOnce(&mut Cl
         start(&mut target).await;
         source.create(TOPIC, 1, settings).await;
         source.all_in_sync().await;
-        source.write(3).await;
+        for _ in 0..3 {
+            source.write_such(|id| !records::is_tombstone(id)).await;
+        }
         create(&mut target, source.world.servers[0].address().to_string(), 0, 0).await;
         reaches(&mut target, source.end()).await;
         test(&mut source, &mut target).await;
@@ -139,7 +147,7 @@ fn with_two(seed: u64, settings: &[(&str, &str)], test: impl AsyncFnOnce(&mut Cl
 }
 
 /// Checks that all replicas of the mirror have the source's batches, apart from the leader epochs.
-async fn check_same(source: &mut Cluster, target: &mut Cluster) {
+pub(crate) async fn check_same(source: &mut Cluster, target: &mut Cluster) {
     target.continue_from(source);
     target.check_all().await;
     let leader = source.leader().await;
@@ -281,7 +289,7 @@ fn an_unclean_election_at_the_source_stops_the_topic_and_a_forced_promotion_keep
 }
 
 /// Returns the log start and the high watermark.
-async fn range(cluster: &mut Cluster) -> (i64, i64) {
+pub(crate) async fn range(cluster: &mut Cluster) -> (i64, i64) {
     let partition = cluster.partition("a leader", |partition| partition.leader.is_some()).await;
     let ask = async |world: &World| {
         let connection = Connection::open_to(world, "reader", world.any_broker()).await.map_err(lost)?;
@@ -328,13 +336,16 @@ fn offsets_beyond_31_bits_survive_a_power_loss_and_retention_waits_for_the_promo
 }
 
 #[test]
-fn a_source_that_hangs_or_sends_nonsense_harms_nothing() {
+fn a_source_that_is_slow_down_or_sends_nonsense_harms_no_other_topic() {
     run_seeds(2, |seed| {
         with_fake(seed, &[0], 0, async |source, target| {
-            target.create("local", 1, &[]).await;
+            target.create("local", LOCAL_PARTITIONS, &[]).await;
             let faults = [
                 (Conduct::Hung, "no response"),
+                (Conduct::Trickling, "fetch from broker 0 of the source failed: no response"),
+                (Conduct::Down, "connection was closed"),
                 (Conduct::Malformed, "failed to decode"),
+                (Conduct::Oversize, "the response has 20"),
                 (Conduct::Corrupt, "corrupt batch"),
             ];
             for (end, (conduct, problem)) in (1..).zip(faults) {
@@ -345,18 +356,33 @@ fn a_source_that_hangs_or_sends_nonsense_harms_nothing() {
                     row.problems.concat().contains(problem) && row.topics[0].lag().1 > 5000
                 })
                 .await;
-                let batch = records::encode(0, RecordId { producer: 0, number: 0 }, &[10], false, 1, Codec::None, None);
-                target
-                    .until("write to another topic", async |world| {
-                        produce_to(world, world.any_broker(), ("local", 0), ALL, batch.clone()).await
-                    })
-                    .await;
+                check_other_topic(target).await;
                 assert_eq!(range(target).await, (0, end));
                 source.conduct.set(Conduct::Honest);
             }
-            reaches(target, 4).await;
+            reaches(target, 1 + faults.len() as i64).await;
         });
     });
+}
+
+/// Enough for each core of each broker to lead one.
+const LOCAL_PARTITIONS: i32 = 6;
+
+/// Checks that the leaders of the topic `local` acknowledge each write at the first attempt, and without a delay.
+async fn check_other_topic(cluster: &mut Cluster) {
+    let batch = records::encode(0, RecordId { producer: 0, number: 0 }, &[50_000], false, 1, Codec::None, None);
+    let world = Rc::clone(&cluster.world);
+    let connection = Connection::open(&world, "observer").await.expect("no broker has failed");
+    let partitions = replicas::partitions(&world, &connection).await.expect("no broker has failed");
+    let leaders: Vec<_> =
+        partitions.iter().filter(|p| p.topic.0.as_str() == "local").map(|p| (p.index, p.leader)).collect();
+    assert_eq!(leaders.len(), LOCAL_PARTITIONS as usize);
+    for (index, leader) in leaders {
+        let began = world.client.now();
+        let written = produce_to(&world, leader.expect("a leader"), ("local", index), ALL, batch.clone()).await;
+        let took = world.client.now().since(began);
+        assert!(written.is_ok() && took < SECOND / 4, "local-{index}: {written:?} after {took:?} of virtual time");
+    }
 }
 
 #[test]

@@ -34,6 +34,12 @@ pub(crate) enum Conduct {
     Honest,
     /// Reads requests, and never responds.
     Hung,
+    /// Sends the response to a fetch at one byte a second.
+    Trickling,
+    /// Closes each connection at its next request.
+    Down,
+    /// Responds to a fetch with 20 MB of valid batches, whatever it was asked for.
+    Oversize,
     /// Sends responses that cannot be decoded.
     Malformed,
     /// Sends batches with a wrong checksum.
@@ -76,7 +82,17 @@ impl FakeSource {
                 }
             }
             let size = received.get_u32() as usize;
-            let response = self.respond(received.split_to(size).freeze()).await;
+            let is_fetch = (&received[..]).get_i16() == ApiKey::Fetch as i16;
+            let mut response = self.respond(received.split_to(size).freeze()).await;
+            while self.conduct.get() == Conduct::Trickling && is_fetch && response.len() > 1 {
+                self.runtime.sleep(Duration::from_secs(1)).await;
+                if stream.write_all(&mut VecDeque::from([response.split_to(1)])).await.is_err() {
+                    return;
+                }
+            }
+            if self.conduct.get() == Conduct::Down {
+                return;
+            }
             if self.conduct.get() != Conduct::Hung && stream.write_all(&mut VecDeque::from([response])).await.is_err() {
                 return;
             }
@@ -154,6 +170,9 @@ impl FakeSource {
         };
         let mut records: Vec<u8> =
             offsets.iter().filter(|offset| **offset >= from).flat_map(batch).take(request.max_bytes as usize).collect();
+        if self.conduct.get() == Conduct::Oversize {
+            records = records.repeat(20_100_000usize.checked_div(records.len()).unwrap_or(0));
+        }
         match records.get_mut(100) {
             None => self.runtime.sleep(Duration::from_millis(request.max_wait_ms as u64)).await,
             Some(byte) if self.conduct.get() == Conduct::Corrupt => *byte ^= 1,

@@ -83,7 +83,7 @@ async fn write_others(cluster: &mut Cluster, leader: ServerNumber, acks: i16, co
 }
 
 /// Returns the records that a broker has set aside.
-fn set_aside(cluster: &Cluster, broker: ServerNumber) -> Vec<RecordId> {
+pub(crate) fn set_aside(cluster: &Cluster, broker: ServerNumber) -> Vec<RecordId> {
     let files = cluster.hosts.all[broker].copy_directory().into_iter().filter(|(path, _)| path.contains("-truncated/"));
     let batches = files.flat_map(|(_, file)| records::decode(0, &file).expect("whole batches"));
     batches.flat_map(|batch| batch.records).map(|record| record.id).collect()

@@ -111,6 +111,11 @@ impl Cluster {
         (self.acknowledged, self.next) = (source.acknowledged.clone(), source.next);
     }
 
+    /// Leaves out record numbers, so that the next records differ from those that another cluster writes.
+    pub(crate) fn skip_numbers(&mut self, count: u32) {
+        self.next += count;
+    }
+
     /// Kills servers at the same moment. They stay down until [`Self::start`].
     pub(crate) fn kill(&mut self, servers: &[ServerNumber]) {
         for server in servers {

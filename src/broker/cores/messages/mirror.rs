@@ -2,13 +2,15 @@
 
 use coreline_pure::protocol::mirror::Progress;
 
-/// A request about the mirror with this name.
+/// A request about mirrors.
 #[derive(Debug)]
 pub enum MirrorCall {
-    /// What the receiver knows about it.
+    /// What the receiver knows about the mirror with this name.
     Progress(String),
-    /// To the last shard: copy group offsets now, for a promotion.
+    /// To the last shard: copy the group offsets of the mirror with this name now, for a promotion.
     CopyOffsets(String),
+    /// To the last shard: move the group offsets of these topics back, for a reversal.
+    RewindOffsets(Vec<String>),
 }
 
 /// The response to a [`MirrorCall`].
@@ -16,6 +18,6 @@ pub enum MirrorCall {
 pub enum MirrorReply {
     /// To `Progress`.
     Progress(Progress),
-    /// To `CopyOffsets`: notes for the operator, or why some offsets were not copied.
+    /// To the others: notes for the operator, or why some offsets were not committed.
     Copied(Result<Vec<String>, String>),
 }

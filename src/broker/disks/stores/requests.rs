@@ -14,6 +14,8 @@ use coreline_store::{
 };
 use futures_util::future::Either;
 use std::cell::Cell;
+use std::ops::Range;
+use std::path::PathBuf;
 use std::pin::pin;
 use std::rc::Rc;
 
@@ -112,6 +114,8 @@ impl<R: Runtime> Stores<R> {
         fn plan_truncation(id, diverged: Diverged) -> PlannedTruncation;
         fn truncate_to(id, leader_epoch: LeaderEpoch, diverged: Diverged) -> (Offset, LeaderEpoch);
         fn set_aside_and_truncate(id, leader_epoch: LeaderEpoch, diverged: Diverged, from: Offset) -> ();
+        fn set_aside(id, leader_epoch: LeaderEpoch, from: Offset) -> (PathBuf, Range<Offset>);
+        fn rewind(id, leader_epoch: LeaderEpoch, to: Offset) -> ();
         fn follow_log_start(id, leader_epoch: LeaderEpoch, start: Offset) -> ();
         fn take_over_producers(id, leader_epoch: LeaderEpoch, start: Offset, snapshot: Bytes) -> ();
     }

@@ -1,6 +1,7 @@
 //! Commands about mirrors. Brokers send them with what they have seen at the source, possibly late or twice, so each one
 //! is checked against the present state of its link and topics.
 
+use super::mirror_reversal::{self, ReversedTopic, RewindStep};
 use super::partitions::add_partitions;
 use super::topics::create_topic;
 use super::{CommandError, Context, Evaluated, MorePartitions, NewTopic, Outcome, PARTITIONS_PER_COMMAND_MAX};
@@ -94,14 +95,24 @@ pub enum MirrorCommand {
         topics: Vec<(TopicId, LeaderEpoch)>,
         /// True if the link stops following the source once it has no read-only topics.
         ends_link: bool,
+        /// The time, in milliseconds since the Unix epoch.
+        now_ms: i64,
     },
+    /// Create or replace the link, and make these topics read-only, which its source has mirrored and promoted.
+    Reverse(Box<Link>, Vec<ReversedTopic>),
+    /// Leaders have set records aside, or have truncated their logs.
+    Rewind(Vec<RewindStep>),
+    /// Begin to mirror topics whose partitions and group offsets are rewound.
+    EndRewind(Vec<TopicId>),
+    /// The source has reversed the promotions of these topics, which took place at these times.
+    ReversedAtSource(Vec<(TopicId, i64)>),
 }
 
 /// Records, and their description for the log and the operator.
 #[derive(Default)]
-struct Changes {
-    records: Vec<MetadataRecord>,
-    texts: Vec<String>,
+pub(super) struct Changes {
+    pub(super) records: Vec<MetadataRecord>,
+    pub(super) texts: Vec<String>,
 }
 
 impl Changes {
@@ -110,7 +121,7 @@ impl Changes {
         self.texts.push(format!("{name} {text}"));
     }
 
-    fn topic(&mut self, id: TopicId, topic: MirroredTopic) {
+    pub(super) fn topic(&mut self, id: TopicId, topic: MirroredTopic) {
         self.records.push(MetadataRecord::Mirror(MirrorChange::Topic(id, Box::new(topic))));
     }
 }
@@ -172,13 +183,24 @@ fn changes(
 ) -> Result<Changes, CommandError> {
     let mut changes = Changes::default();
     let link = match command {
-        MirrorCommand::Create(link) => link,
+        MirrorCommand::Create(link) | MirrorCommand::Reverse(link, _) => link,
         _ => find_link(image, name)?,
     };
     let own = |id: &TopicId| Some((image.topic_by_id(*id)?, image.mirrors.read_only(*id).filter(|t| t.link == name)?));
     let mirroring = |id: &TopicId| own(id).filter(|(_, topic)| topic.state == TopicState::Mirroring);
     match command {
         MirrorCommand::Create(_) => create(image, name, link, context, &mut changes)?,
+        MirrorCommand::Reverse(_, topics) => {
+            if image.mirrors.links.get(name).is_some_and(|known| known.source_cluster_id == link.source_cluster_id) {
+                changes.link(name, link.clone(), "changed");
+            } else {
+                create(image, name, link, context, &mut changes)?;
+            }
+            mirror_reversal::begin(image, name, topics, &mut changes);
+        }
+        MirrorCommand::Rewind(steps) => mirror_reversal::rewind(image, name, steps, &mut changes),
+        MirrorCommand::EndRewind(ids) => mirror_reversal::end(image, name, ids, &mut changes),
+        MirrorCommand::ReversedAtSource(topics) => mirror_reversal::note_reversed(image, name, topics, &mut changes),
         MirrorCommand::Alter { access, throttle } => {
             let (access, throttle) =
                 (access.as_ref().unwrap_or(&link.access).clone(), throttle.unwrap_or(link.throttle));
@@ -234,7 +256,8 @@ fn changes(
         }
         MirrorCommand::BeginPromotion(topics) => {
             for (id, ends) in topics {
-                let Some((local, topic)) = own(id).filter(|(_, t)| t.state != TopicState::Promoting) else { continue };
+                let may_begin = |state: &TopicState| matches!(state, TopicState::Mirroring | TopicState::Stopped(_));
+                let Some((local, topic)) = own(id).filter(|(_, t)| may_begin(&t.state)) else { continue };
                 if ends.len() != local.partitions.len() {
                     return refuse(format!("Topic {} has just got more partitions. Try again.", local.name));
                 }
@@ -244,11 +267,14 @@ fn changes(
                 );
             }
         }
-        MirrorCommand::EndPromotion { topics, ends_link } => {
+        MirrorCommand::EndPromotion { topics, ends_link, now_ms } => {
             let mut promoted = BTreeSet::new();
             for (id, source_epoch) in topics {
                 let Some((local, topic)) = own(id).filter(|(_, t)| t.state == TopicState::Promoting) else { continue };
-                changes.topic(*id, MirroredTopic { state: TopicState::Promoted, ..(**topic).clone() });
+                changes.topic(
+                    *id,
+                    MirroredTopic { state: TopicState::Promoted, promoted_ms: *now_ms, ..(**topic).clone() },
+                );
                 changes.records.push(new_leader_epochs(local, *source_epoch));
                 promoted.insert(*id);
             }
@@ -280,8 +306,8 @@ fn create(
 }
 
 /// Begins leader epochs above those of the source, because clients ignore metadata with a lower epoch than they have seen.
-/// The new epoch also makes each replica reload its settings, which lifts the write protection.
-fn new_leader_epochs(topic: &TopicImage, source: LeaderEpoch) -> MetadataRecord {
+/// The new epoch also makes each replica reload its settings, which sets or lifts the write protection.
+pub(super) fn new_leader_epochs(topic: &TopicImage, source: LeaderEpoch) -> MetadataRecord {
     let renewed = (0..).zip(&topic.partitions).map(|(index, partition)| {
         let leader_epoch = LeaderEpoch(partition.leader_epoch.0.max(source.0.min(SOURCE_EPOCH_MAX)).saturating_add(1));
         let partition_epoch = partition.partition_epoch.wrapping_add(1);

@@ -1,7 +1,7 @@
 //! Commands about mirrors, and what brokers derive from a source's metadata.
 
 use crate::controller::commands::{
-    MirrorCommand, MorePartitions, SecurityCommand, SourceSecurity, SourceTopic, TopicRef,
+    MirrorCommand, MorePartitions, ReversedTopic, RewindStep, SecurityCommand, SourceSecurity, SourceTopic, TopicRef,
 };
 use crate::controller::elections::ElectionSettings;
 use crate::controller::features::{METADATA_VERSION, RELEASE_4_4};
@@ -156,7 +156,7 @@ fn only_the_link_changes_its_topics_and_it_changes_no_others() {
 fn late_commands_do_not_undo_a_promotion() {
     let mut bed = Bed::new();
     let id = bed.id();
-    let end = MirrorCommand::EndPromotion { topics: vec![(id, LeaderEpoch(40))], ends_link: true };
+    let end = MirrorCommand::EndPromotion { topics: vec![(id, LeaderEpoch(40))], ends_link: true, now_ms: 7 };
     bed.mirror(end.clone()).expect("ignored");
     assert_eq!((bed.state(), bed.image.mirrors.links["m"].state), (TopicState::Mirroring, LinkState::Active));
     assert!(bed.mirror(MirrorCommand::BeginPromotion(vec![(id, vec![5])])).is_err(), "a partition is missing");
@@ -242,4 +242,35 @@ fn settings_follow_unless_they_are_local_or_unsupported() {
         [("max.message.bytes", Some("5000000")), ("retention.ms", Some("604800000")), ("segment.ms", None)]
     );
     assert_eq!(unsupported, ["of.tomorrow=1"]);
+}
+
+#[test]
+fn only_the_current_leader_rewinds_and_a_topic_follows_only_after_all_its_partitions() {
+    let mut bed = Bed::new();
+    let id = bed.id();
+    let reverse = |promoted_ms| {
+        let topic = ReversedTopic { id, source_id: Uuid::from_u128(1), promoted_ms, ends: vec![5] };
+        MirrorCommand::Reverse(Box::new(link()), vec![topic])
+    };
+    bed.mirror(reverse(9)).expect("ignored");
+    assert_eq!(bed.state(), TopicState::Mirroring, "a read-only topic is not taken over");
+    bed.mirror(MirrorCommand::BeginPromotion(vec![(id, vec![5, 6])])).expect("begun");
+    let end = MirrorCommand::EndPromotion { topics: vec![(id, LeaderEpoch(0))], ends_link: true, now_ms: 7 };
+    bed.mirror(end).expect("promoted");
+    bed.mirror(reverse(9)).expect("begun");
+    bed.mirror(MirrorCommand::BeginPromotion(vec![(id, vec![5, 6])])).expect("ignored");
+    let common_ends = bed.image.mirrors.topic(id).expect("mirrored").rewinds.iter().map(|rewind| rewind.common_end);
+    assert_eq!((bed.state(), common_ends.collect()), (TopicState::Rewinding, vec![5, 0]));
+
+    let epoch = bed.image.topic("a").expect("it exists").partitions[0].leader_epoch.0;
+    for (index, epoch, expected) in
+        [(0, epoch, TopicState::Rewinding), (1, epoch - 1, TopicState::Rewinding), (1, epoch, TopicState::Mirroring)]
+    {
+        let partition = bed.image.topic("a").expect("it exists").partition_id(index);
+        let step = RewindStep { partition, leader_epoch: LeaderEpoch(epoch), copy: None };
+        bed.mirror(MirrorCommand::Rewind(vec![step])).expect("carried out or ignored");
+        bed.mirror(MirrorCommand::EndRewind(vec![id])).expect("carried out or ignored");
+        assert_eq!(bed.state(), expected, "partition {index} in epoch {epoch}");
+    }
+    assert!(bed.image.topic("a").expect("it exists").partitions.iter().all(|p| p.leader_epoch.0 == epoch + 1));
 }

@@ -3,8 +3,10 @@ mod records;
 
 use super::fetch_session::{FetchSession, Key, Position};
 use super::group_offsets::offset_to_commit;
+use super::reversal::{Next, next_step};
 use super::{access, fuzz, promotion};
-use crate::controller::mirrors::SourceAccess;
+use crate::controller::mirrors::{Rewind, SetAside, SourceAccess};
+use crate::ids::BrokerId;
 use crate::protocol::mirror::{PartitionRow, TopicRow, check_source_response};
 use crate::security::Secret;
 use proptest::prelude::*;
@@ -92,8 +94,10 @@ fn group_offsets_stay_within_the_log_and_move_back_only_with_the_source() {
         (-1, None, None, None),
     ];
     for (source, before, here, expected) in table {
-        assert_eq!(offset_to_commit(source, before, here, 100), expected, "{source} {before:?} {here:?}");
+        assert_eq!(offset_to_commit(source, before, here, 100, None), expected, "{source} {before:?} {here:?}");
     }
+    let after_reversal = [70, 71].map(|here| offset_to_commit(40, None, Some(here), 100, Some(70)));
+    assert_eq!(after_reversal, [Some(40), None]);
 }
 
 #[test]
@@ -142,5 +146,31 @@ fn wrong_settings_of_a_source_are_named_without_their_values() {
     for (bootstrap, security, expected) in table {
         let why = read(bootstrap, security).expect_err(expected);
         assert!(why.contains(expected) && !why.contains("hunter2"), "{why}");
+    }
+}
+
+#[test]
+fn a_leader_truncates_only_what_it_has_set_aside_itself() {
+    // The broker and the end of a copy, the log end of broker 1, and whether the topic is compacted. The common end is 100.
+    let table = [
+        (None, 100, false, Next::Finish),
+        (None, 100, true, Next::Finish),
+        (None, 130, false, Next::SetAside(100)),
+        (Some((2, 130)), 130, false, Next::SetAside(100)),
+        (Some((1, 120)), 130, false, Next::SetAside(100)),
+        (Some((1, 130)), 130, false, Next::Truncate(100)),
+        (Some((1, 130)), 100, false, Next::Finish),
+        (None, 130, true, Next::SetAside(0)),
+        (Some((1, 130)), 60, true, Next::Truncate(0)),
+    ];
+    for (copy, log_end, is_compacted, expected) in table {
+        let copies =
+            copy.map(|(broker, end)| SetAside { broker: BrokerId(broker), directory: String::new(), start: 0, end });
+        let rewind = Rewind { common_end: 100, copies: Vec::from_iter(copies), is_done: false };
+        assert_eq!(
+            next_step(&rewind, BrokerId(1), log_end, is_compacted),
+            expected,
+            "{copy:?} {log_end} {is_compacted}"
+        );
     }
 }

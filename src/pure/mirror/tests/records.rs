@@ -83,9 +83,10 @@ fn a_source_that_is_not_a_continuation_stops_the_topic() {
     }
     // Only compaction can have removed the last batch.
     assert!(is_stop(accept(false, &batch_of(12, 1, "v")), "other records at offset 8"));
-    assert!(
-        accept(true, &batch_of(12, 1, "v")).is_ok_and(|accepted| accepted.has_holes && accepted.batches.len() == 1)
-    );
+    let accepted = accept(true, &[batch_of(12, 1, "v"), batch_of(15, 1, "v")].concat()).expect("it continues");
+    let shape: Vec<_> =
+        accepted.batches.iter().map(|(header, _)| (header.base_offset.0, header.record_count)).collect();
+    assert_eq!((accepted.has_holes, shape), (true, vec![(10, 0), (12, 1), (15, 1)]), "the epoch begins at the log end");
     assert!(accept(true, &[last.clone(), batch_of(10, 1, "v")].concat()).is_ok_and(|accepted| !accepted.has_holes));
 }
 

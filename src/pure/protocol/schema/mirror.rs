@@ -3,7 +3,7 @@
 use super::{Kind, Schema, field, int8, int16, int32, int32s, int64, structs, text, uuid};
 use crate::protocol::ApiKey;
 
-pub(in crate::protocol) const DESCRIBE_MIRROR: Schema = &[text("name"), int8("is_local")];
+pub(in crate::protocol) const DESCRIBE_MIRROR: Schema = &[text("name"), int8("is_local"), text("origins_in")];
 
 pub(in crate::protocol) const ALTER_MIRROR: Schema = &[
     int8("action"),
@@ -30,7 +30,18 @@ pub(in crate::protocol) const RESPONSES: &[(ApiKey, i16, bool, Schema)] = &[
     (ApiKey::DescribeConfigs, 2, false, DESCRIBE_CONFIGS),
     (ApiKey::DescribeLogDirs, 1, false, DESCRIBE_LOG_DIRS),
     (ApiKey::DescribeClientQuotas, 0, false, DESCRIBE_CLIENT_QUOTAS),
+    (ApiKey::DescribeUserScramCredentials, 0, true, DESCRIBE_SCRAM_USERS),
 ];
+
+const SCRAM_USER: Schema = &[
+    text("user"),
+    int16("error_code"),
+    text("error_message"),
+    structs("credential_infos", &[int8("mechanism"), int32("iterations")]),
+];
+
+const DESCRIBE_SCRAM_USERS: Schema =
+    &[int32("throttle_time_ms"), int16("error_code"), text("error_message"), structs("results", SCRAM_USER)];
 
 const FETCHED_PARTITION: Schema = &[
     int32("partition_index"),

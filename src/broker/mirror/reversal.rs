@@ -1,0 +1,102 @@
+//! Begins and ends a [reversal](coreline_pure::mirror::reversal). Once it has begun, it completes without the request and
+//! without the source: the broker with the lowest id also ends rewinds.
+
+use super::Mirrors;
+use super::actions::{invalid, link_of};
+use super::commands::submit;
+use coreline_io::Runtime;
+use coreline_pure::controller::CommandError;
+use coreline_pure::controller::commands::MirrorCommand;
+use coreline_pure::controller::mirrors::TopicState;
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::mirror::topics::Selection;
+use coreline_pure::mirror::{first_few, reversal};
+use coreline_pure::protocol::mirror::{Action, AlterMirrorRequest, Origin};
+use std::rc::Rc;
+use std::time::Duration;
+
+const POLL: Duration = Duration::from_millis(100);
+
+impl<R: Runtime> Mirrors<R> {
+    /// Describes the topics that are or were mirrored from a cluster.
+    pub(crate) async fn origins(&self, cluster_id: &str) -> Result<Vec<Origin>, CommandError> {
+        self.catch_up().await?;
+        Ok(reversal::origins(&self.shard.image(), cluster_id))
+    }
+
+    pub(super) async fn reverse(self: &Rc<Self>, request: &AlterMirrorRequest) -> Result<Vec<String>, CommandError> {
+        let (shard, name) = (&self.shard, request.name.as_str());
+        let until = shard.runtime.now().plus(Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0)));
+        let mut messages = self.begin_reversal(request).await?;
+        let mut obstacle = None;
+        while shard.image().mirrors.topics_of(name).any(|(_, topic)| topic.state == TopicState::Rewinding) {
+            if shard.runtime.now() >= until || shard.shutdown.is_requested() {
+                let problems = self.describe(name).await?.problems;
+                let why = obstacle.or(problems.into_iter().next()).unwrap_or("not all leaders are done".to_owned());
+                let message = format!(
+                    "The reversal is not complete yet: {why}. The topics are read-only, and the brokers continue. See \
+                     `coreline mirror describe {name}`."
+                );
+                return Err(CommandError::new(ErrorCode::RequestTimedOut, message));
+            }
+            shard.runtime.sleep(POLL).await;
+            obstacle = self.end_rewinds(name).await.err();
+        }
+        let (image, mut count) = (shard.image(), 0);
+        for (id, topic) in image.mirrors.topics_of(name).filter(|(_, t)| !t.rewinds.is_empty()) {
+            let Some(local) = image.topic_by_id(id).filter(|_| topic.state != TopicState::Promoted) else { continue };
+            messages.extend(reversal::set_aside(&local.name, topic));
+            count += 1;
+        }
+        messages.push(format!("Reversed topics: {count}"));
+        Ok(messages)
+    }
+
+    /// Returns why some topics are left out.
+    async fn begin_reversal(&self, request: &AlterMirrorRequest) -> Result<Vec<String>, CommandError> {
+        let (name, mut link) = (request.name.as_str(), link_of(request));
+        let (source, cluster) = self.connect(name, &mut link).await?;
+        let selection = Selection::of(&link).map_err(invalid)?;
+        let (topic, _) = selection.topics(&cluster).next().ok_or_else(|| invalid("No topic of the source matches."))?;
+        let origins = source.origins(&self.shard.image().cluster_id, topic).await.map_err(invalid)?;
+        let origins = origins.ok_or_else(|| invalid("Only a mirror between two Coreline clusters can be reversed."))?;
+        let image = self.shard.image();
+        let (topics, refusals) = reversal::reversible(&image, &selection, &cluster, &origins);
+        let has_begun = image.mirrors.links.get(name).is_some_and(|known| known.source_cluster_id == cluster.id)
+            && image.mirrors.topics_of(name).any(|(_, t)| !t.rewinds.is_empty() && t.state != TopicState::Promoted);
+        if !topics.is_empty() {
+            submit(&self.shard, name, MirrorCommand::Reverse(Box::new(link), topics)).await?;
+        } else if !has_begun && !refusals.is_empty() {
+            return Err(invalid(format!("There is nothing to reverse. {}.", first_few(&refusals, "; "))));
+        } else if !has_begun {
+            return Err(invalid(format!(
+                "There is nothing to reverse: {} has no mirror with topics that are writable here. Send the command to the \
+                 former source, with the promoted cluster in --from. If its mirror was deleted, delete the topics here and use \
+                 `coreline mirror create`.",
+                request.source
+            )));
+        }
+        Ok(refusals)
+    }
+
+    /// Rewinds the group offsets of the topics whose partitions are all rewound, and lets these topics follow the source.
+    pub(super) async fn end_rewinds(self: &Rc<Self>, name: &str) -> Result<(), String> {
+        let (image, mut ids, mut topics) = (self.shard.image(), Vec::new(), Vec::new());
+        for (id, topic) in image.mirrors.topics_of(name).filter(|(_, topic)| topic.state == TopicState::Rewinding) {
+            if topic.rewinds.iter().all(|rewind| rewind.is_done) {
+                ids.push(id);
+                let is_truncated = topic.rewinds.iter().any(|rewind| !rewind.copies.is_empty());
+                topics.extend(image.topic_by_id(id).filter(|_| is_truncated).map(|local| local.name.to_string()));
+            }
+        }
+        if !topics.is_empty() {
+            let (action, name) = (Action::RewindOffsets as i8, name.to_owned());
+            let request = AlterMirrorRequest { action, name, topics, ..Default::default() };
+            self.commit_on_all_brokers(&request).await.map_err(|why| format!("cannot rewind group offsets: {why}"))?;
+        }
+        if !ids.is_empty() {
+            submit(&self.shard, name, MirrorCommand::EndRewind(ids)).await.map_err(|error| error.message)?;
+        }
+        Ok(())
+    }
+}

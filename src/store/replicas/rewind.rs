@@ -1,0 +1,74 @@
+//! Sets aside and removes the end of a leader's log, when a mirror is [reversed](coreline_pure::mirror::reversal). The log
+//! takes no appends in this leader epoch, and its followers learn of the truncation in the next one.
+
+use crate::partition::Partition;
+use crate::replicas::{Diverged, Replicas};
+use crate::types::{ReadError, Role, not_leader};
+use coreline_io::{Runtime, TaskGroup};
+use coreline_pure::error_code::ErrorCode;
+use coreline_pure::ids::{LeaderEpoch, Offset, PartitionId};
+use std::ops::Range;
+use std::path::PathBuf;
+use std::rc::Rc;
+
+fn check_leads_mirrored(partition: &Partition, leader_epoch: LeaderEpoch) -> Result<(), ReadError> {
+    let spec = partition.spec.borrow();
+    let is_right = spec.role != Role::Follower && spec.leader_epoch == leader_epoch && spec.config.is_mirrored;
+    if is_right { Ok(()) } else { Err(not_leader().into()) }
+}
+
+impl<R: Runtime> Replicas<R> {
+    /// Returns the offsets that a rewind to `to` removes. The caller has the turn.
+    async fn surplus(&self, partition: &Rc<Partition>, to: Offset) -> Result<Range<Offset>, ReadError> {
+        self.loader.load(partition).await?;
+        let ends = self.partitions.with_log(partition, |log, _| log.ends())?;
+        if ends.log_start > to && partition.spec.borrow().config.tiering.is_some() {
+            let message = format!(
+                "offsets {to} to {} were never mirrored and are only in tiered storage, where they cannot be set aside; \
+                 read what you need of them, and delete the topic here to copy it again",
+                ends.log_start.0 - 1
+            );
+            return Err(ReadError::new(ErrorCode::PolicyViolation, message));
+        }
+        Ok(to.max(ends.log_start)..ends.log_end)
+    }
+
+    /// See [`crate::LogStore::set_aside`].
+    pub(crate) async fn set_aside(
+        self: &Rc<Self>,
+        id: PartitionId,
+        leader_epoch: LeaderEpoch,
+        from: Offset,
+    ) -> Result<(PathBuf, Range<Offset>), ReadError> {
+        let partition = self.loader.loaded(id).await?;
+        let _turn = self.turns.turn(id).await;
+        let surplus = self.surplus(&partition, from).await?;
+        let aside = self.copy_aside(&partition, leader_epoch, surplus.start, check_leads_mirrored).await?;
+        if aside.end < surplus.end {
+            let message =
+                format!("the records from offset {} on cannot be read, and so cannot be set aside", aside.end);
+            return Err(ReadError::new(ErrorCode::KafkaStorageError, message));
+        }
+        self.counters.count(|stats| stats.set_aside_records += aside.records);
+        Ok((aside.directory, surplus))
+    }
+
+    /// See [`crate::LogStore::rewind`].
+    pub(crate) async fn rewind(
+        self: &Rc<Self>,
+        id: PartitionId,
+        leader_epoch: LeaderEpoch,
+        to: Offset,
+    ) -> Result<(), ReadError> {
+        let partition = self.loader.loaded(id).await?;
+        let this = Rc::clone(self);
+        // It must not end halfway, as in `truncate_to`.
+        let truncating = async move {
+            let _turn = this.turns.turn(id).await;
+            this.surplus(&partition, to).await?;
+            let diverged = Diverged { epoch: leader_epoch, end: to };
+            this.truncate_diverged(&partition, leader_epoch, diverged, check_leads_mirrored).await
+        };
+        self.rt.spawn(TaskGroup::Replication, "rewind a log", truncating).await
+    }
+}
