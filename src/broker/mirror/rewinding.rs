@@ -10,7 +10,7 @@ use coreline_pure::controller::commands::{MirrorCommand, RewindStep};
 use coreline_pure::controller::mirrors::SetAside;
 use coreline_pure::ids::Offset;
 use coreline_pure::mirror::reversal::{Next, next_step};
-use coreline_store::ReadError;
+use coreline_store::{ReadError, Rewinder};
 use futures_util::stream::{self, StreamExt};
 use std::rc::Rc;
 use std::time::Duration;
@@ -71,7 +71,8 @@ impl<R: Runtime> Running<R> {
         let is_compacted = topic_config(&shard.config, &image, topic).0.compacted;
         let copy = match next_step(rewind, broker, ends.log_end.0, is_compacted) {
             Next::SetAside(from) => {
-                let (directory, offsets) = shard.store.set_aside(id, leader_epoch, Offset(from)).await?;
+                let copy = async |logs: Rewinder<R>| logs.set_aside(id, leader_epoch, Offset(from)).await;
+                let (directory, offsets) = shard.store.with_rewinder(id, copy).await?;
                 let (directory, start, end) = (directory.display().to_string(), offsets.start.0, offsets.end.0);
                 tracing::warn!(
                     mirror = self.name,
@@ -81,7 +82,10 @@ impl<R: Runtime> Running<R> {
                 );
                 Some(SetAside { broker, directory, start, end })
             }
-            Next::Truncate(to) => shard.store.rewind(id, leader_epoch, Offset(to)).await.map(|()| None)?,
+            Next::Truncate(to) => {
+                shard.store.with_rewinder(id, async |logs| logs.rewind(id, leader_epoch, Offset(to)).await).await?;
+                None
+            }
             Next::Finish => None,
         };
         Ok(Some(RewindStep { partition: id, leader_epoch, copy }))

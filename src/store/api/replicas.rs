@@ -1,7 +1,7 @@
 //! What replication needs of the logs of leaders and followers.
 
 use crate::LogStore;
-use crate::replicas::Diverged;
+use crate::replicas::{Diverged, Rewinder};
 use crate::types::{AppendError, LeadingGap, ReadError};
 use bytes::Bytes;
 use coreline_io::Runtime;
@@ -9,8 +9,6 @@ use coreline_io::sync::Notified;
 use coreline_pure::ids::{LeaderEpoch, Offset, PartitionId};
 use coreline_pure::log::journal::salvage::LogEnd;
 use coreline_pure::replication::truncation::PlannedTruncation;
-use std::ops::Range;
-use std::path::PathBuf;
 use std::rc::Rc;
 
 impl<R: Runtime> LogStore<R> {
@@ -201,33 +199,6 @@ impl<R: Runtime> LogStore<R> {
         self.replicas.set_aside_and_truncate(id, leader_epoch, diverged, from).await
     }
 
-    /// Makes a durable copy of the records from `from` on of a mirrored log that leads. Returns its directory and its offsets.
-    ///
-    /// # Errors
-    /// As [`Self::rewind`]; `KAFKA_STORAGE_ERROR` if the disk has no space for the copy, or a batch cannot be read.
-    pub async fn set_aside(
-        self: &Rc<Self>,
-        id: PartitionId,
-        leader_epoch: LeaderEpoch,
-        from: Offset,
-    ) -> Result<(PathBuf, Range<Offset>), ReadError> {
-        self.replicas.set_aside(id, leader_epoch, from).await
-    }
-
-    /// Durably truncates a mirrored log that leads. A log that begins after `to` is emptied, and begins at 0.
-    ///
-    /// # Errors
-    /// As [`LogStore::read`]; `NOT_LEADER_OR_FOLLOWER` in another leader epoch; `POLICY_VIOLATION` if records from `to` on are
-    /// only in tiered storage.
-    pub async fn rewind(
-        self: &Rc<Self>,
-        id: PartitionId,
-        leader_epoch: LeaderEpoch,
-        to: Offset,
-    ) -> Result<(), ReadError> {
-        self.replicas.rewind(id, leader_epoch, to).await
-    }
-
     /// Moves the start of a follower's log to that of its leader, the one of `leader_epoch`. A log that ends before
     /// `start` is emptied, and continues at `start`.
     ///
@@ -297,5 +268,11 @@ impl<R: Runtime> LogStore<R> {
     /// another replica `can_lead`. Returns it again only if a follower is stuck for as long again.
     pub async fn find_stuck_follower(self: &Rc<Self>, can_lead: impl Fn(PartitionId) -> bool) -> Option<PartitionId> {
         self.replicas.find_stuck_follower(can_lead).await
+    }
+}
+
+impl<R: Runtime> From<&LogStore<R>> for Rewinder<R> {
+    fn from(store: &LogStore<R>) -> Self {
+        Self(Rc::clone(&store.replicas))
     }
 }

@@ -51,6 +51,7 @@ use coreline_io::Runtime;
 use coreline_pure::error_code::ErrorCode;
 use coreline_pure::id_map::IdMap;
 use coreline_pure::ids::{LeaderEpoch, Offset, PartitionId};
+pub use rewind::Rewinder;
 use std::cell::RefCell;
 use std::rc::Rc;
 

@@ -10,12 +10,10 @@ use coreline_pure::log::journal::salvage::LogEnd;
 use coreline_pure::replication::truncation::PlannedTruncation;
 use coreline_store::{
     AppendError, AppendOrigin, Appended, CommitTimes, CompactionState, Diverged, LeadingGap, LogStore, MirroredBatches,
-    ProducerInfo, ReadError, TxnAppend, TxnMarker, TxnProducer, TxnState, UntilCommitted, VerificationGuard,
+    ProducerInfo, ReadError, Rewinder, TxnAppend, TxnMarker, TxnProducer, TxnState, UntilCommitted, VerificationGuard,
 };
 use futures_util::future::Either;
 use std::cell::Cell;
-use std::ops::Range;
-use std::path::PathBuf;
 use std::pin::pin;
 use std::rc::Rc;
 
@@ -114,10 +112,25 @@ impl<R: Runtime> Stores<R> {
         fn plan_truncation(id, diverged: Diverged) -> PlannedTruncation;
         fn truncate_to(id, leader_epoch: LeaderEpoch, diverged: Diverged) -> (Offset, LeaderEpoch);
         fn set_aside_and_truncate(id, leader_epoch: LeaderEpoch, diverged: Diverged, from: Offset) -> ();
-        fn set_aside(id, leader_epoch: LeaderEpoch, from: Offset) -> (PathBuf, Range<Offset>);
-        fn rewind(id, leader_epoch: LeaderEpoch, to: Offset) -> ();
         fn follow_log_start(id, leader_epoch: LeaderEpoch, start: Offset) -> ();
         fn take_over_producers(id, leader_epoch: LeaderEpoch, start: Offset, snapshot: Bytes) -> ();
+    }
+
+    /// Works with the [`Rewinder`] of the store of a partition.
+    ///
+    /// # Errors
+    /// Those of `work`; `KAFKA_STORAGE_ERROR` if the partition's disk is offline.
+    pub async fn with_rewinder<T>(
+        &self,
+        id: PartitionId,
+        work: impl AsyncFnOnce(Rewinder<R>) -> Result<T, ReadError>,
+    ) -> Result<T, ReadError> {
+        let (store, alarm) = self.of(id).ok_or_else(|| self.refusal(id))?;
+        let work = pin!(work(Rewinder::from(&**store)));
+        match alarm {
+            None => work.await,
+            Some(alarm) => alarm.watch(Patience::UntilOffline, work).await?,
+        }
     }
 
     /// Returns the store for an append whose caller has this patience. Appends do not pile up behind a write that hangs.
