@@ -281,7 +281,9 @@ impl BrokerConfig {
         settings: impl IntoIterator<Item = (String, String)>,
     ) -> Result<Self, Vec<ConfigError>> {
         let settings: Vec<(String, String)> = settings.into_iter().collect();
-        let Recognition { obeyed, unused, mut errors } = recognize_all(&settings);
+        let Recognition { mut obeyed, unused, mut errors } = recognize_all(&settings);
+        // Kafka's default, which stands for no id.
+        obeyed.retain(|key, value| (key.as_str(), value.trim()) != ("broker.id", "-1"));
         match (Reader { explicit: &obeyed }).typed(host) {
             Ok(config) if errors.is_empty() => {
                 config.check_cordoned(config.explicit(super::CORDONED_KEY).unwrap_or_default()).map_err(|e| vec![e])?;
@@ -627,6 +629,7 @@ mod tests {
             assert!(with(&[wrong]).is_err(), "{wrong:?}");
         }
         assert!(with(&[("node.id", "1"), ("broker.id", "2")]).is_err());
+        assert_eq!(with(&[("node.id", "7"), ("broker.id", "-1")]).map(|config| config.node_id).ok(), Some(7));
         let lag = |ms| with(&[("replica.fetch.wait.max.ms", "700"), ("replica.lag.time.max.ms", ms)]);
         assert!(lag("700").is_ok() && lag("699").is_err_and(|errors| errors[0].to_string().contains("is 699")));
         assert!(with(&[("num.partitions", "many"), ("num.partitions", "2")]).is_ok(), "only the last value counts");

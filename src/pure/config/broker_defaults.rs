@@ -77,9 +77,9 @@ pub(super) const GENERAL_KEYS: &[Definition] = &[
         "broker.id",
         Kind::Int,
         None,
-        Rule::AtLeast(0),
+        Rule::AtLeast(-1),
         false,
-        "The former name of node.id. Setting both to different values is an error.",
+        "The former name of node.id. Setting both to different values is an error. -1 is the same as not setting it.",
     ),
     key(
         "listeners",

@@ -47,6 +47,11 @@ impl GroupDefinition {
         Self { max: Some(broker_key), ..self }
     }
 
+    /// Makes the key null unless a group sets it.
+    pub(super) const fn without_default(self) -> Self {
+        Self { key: Definition { default: None, ..self.key }, ..self }
+    }
+
     /// Returns the broker key with the default (`infix` is empty) or a limit (`min.` or `max.`), if there is one.
     fn broker_key(&self, infix: &str) -> Option<&'static str> {
         if infix == "max." && self.max.is_some() {
@@ -79,6 +84,10 @@ impl GroupDefinition {
     }
 }
 
+/// The description of `consumer.assignment.interval.ms` and `share.assignment.interval.ms`.
+pub(super) const ASSIGNED_AT_ONCE: &str =
+    "Accepted for compatibility, and has no effect: partitions are assigned as soon as the members change.";
+
 const CONSUMER_KEYS: &[GroupDefinition] = &[
     group_setting(
         "consumer.heartbeat.interval.ms",
@@ -94,6 +103,7 @@ const CONSUMER_KEYS: &[GroupDefinition] = &[
         Rule::AtLeast(1),
         "The session timeout of this consumer group. A member that sends no heartbeat for this long is removed.",
     ),
+    group_setting("consumer.assignment.interval.ms", Kind::Int, "1000", Rule::AtLeast(0), ASSIGNED_AT_ONCE),
 ];
 
 /// The types of groups whose members send heartbeats.
@@ -154,8 +164,8 @@ pub fn describe_group(broker: &BrokerConfig, own: &BTreeMap<String, String>) -> 
         let synonyms: Vec<Synonym> = values.into_iter().filter_map(synonym).collect();
         Described {
             name: g.key.name,
-            value: synonyms[0].value.clone(),
-            source: synonyms[0].source,
+            value: synonyms.first().and_then(|first| first.value.clone()),
+            source: synonyms.first().map_or(Source::Default, |first| first.source),
             read_only: false,
             kind: g.key.kind,
             doc: g.key.doc,

@@ -1,7 +1,7 @@
 //! The configuration keys of the membership of share groups and of Streams groups.
 
 use super::broker::BrokerConfig;
-use super::group::{GroupDefinition, group_setting, group_value};
+use super::group::{ASSIGNED_AT_ONCE, GroupDefinition, group_setting, group_value};
 use super::key_definition::{Definition, Kind, Rule, key};
 use super::value::Value;
 use std::collections::BTreeMap;
@@ -56,6 +56,7 @@ pub(super) const KEYS: &[Definition] = &[
 
 /// The keys of a group.
 pub(super) const GROUP_KEYS: &[GroupDefinition] = &[
+    group_setting("share.assignment.interval.ms", Kind::Int, "1000", Rule::AtLeast(0), ASSIGNED_AT_ONCE),
     group_setting("share.heartbeat.interval.ms", Kind::Int, "5000", Rule::AtLeast(1), SHARE_HEARTBEAT),
     group_setting("share.session.timeout.ms", Kind::Int, "45000", Rule::AtLeast(1), SHARE_SESSION),
     group_setting("streams.assignment.interval.ms", Kind::Int, "1000", Rule::AtLeast(0), ASSIGNMENT_INTERVAL),
@@ -65,7 +66,8 @@ pub(super) const GROUP_KEYS: &[GroupDefinition] = &[
         "sticky",
         Rule::OneOf(&["sticky"]),
         "The task assignor of a Streams group. There is only one.",
-    ),
+    )
+    .without_default(),
     group_setting("streams.heartbeat.interval.ms", Kind::Int, "5000", Rule::AtLeast(1), STREAMS_HEARTBEAT),
     group_setting("streams.initial.rebalance.delay.ms", Kind::Int, "3000", Rule::AtLeast(0), INITIAL_DELAY),
     group_setting("streams.num.standby.replicas", Kind::Int, "0", Rule::AtLeast(0), STANDBYS)

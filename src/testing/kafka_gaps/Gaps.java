@@ -10,6 +10,7 @@ import java.lang.reflect.Field;
 import java.net.Socket;
 import java.nio.ByteBuffer;
 import java.nio.charset.StandardCharsets;
+import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.HashMap;
 import java.util.List;
@@ -109,8 +110,9 @@ public final class Gaps {
     return ((ConfigDef) field.get(null)).configKeys();
   }
 
-  /** Checks each key on its own, at Kafka's default: one error must not hide the next. */
+  /** Checks each key on its own, at Kafka's default: one error must not hide the next. Then checks all defaults together. */
   private static void brokerSettings(String binary) throws Exception {
+    List<String> all = new ArrayList<>(List.of(binary, "config", "check"));
     for (ConfigKey key : new TreeMap<>(AbstractKafkaConfig.CONFIG_DEF.configKeys()).values()) {
       String value = defaultOf(key);
       String setting = key.name + "=" + Objects.requireNonNullElse(value, "");
@@ -120,8 +122,13 @@ public final class Gaps {
         System.out.printf("broker setting %s: missing%n", key.name);
       } else if (check.waitFor() != 0 && value != null) {
         System.out.printf("broker setting %s: refused at Kafka's default: %s%n", key.name, Arrays.stream(said.split("\n")).findFirst().orElse(""));
+      } else if (value != null) {
+        all.addAll(List.of("--override", setting));
       }
     }
+    Process check = new ProcessBuilder(all).redirectErrorStream(true).start();
+    String said = new String(check.getInputStream().readAllBytes(), StandardCharsets.UTF_8);
+    if (check.waitFor() != 0) System.out.printf("broker settings: refused with all of Kafka's defaults: %s%n", said.lines().filter(line -> line.startsWith("error")).toList());
   }
 
   private static String defaultOf(ConfigKey key) {
