@@ -11,6 +11,7 @@ use coreline_io::Runtime;
 use coreline_pure::controller::features::STREAMS_VERSION;
 use coreline_pure::error_code::ErrorCode;
 use coreline_pure::groups::Request;
+use coreline_pure::groups::streams::Description;
 use coreline_pure::protocol::ResponseFrame;
 use coreline_pure::protocol::streams_group::{self, DescribeResponse, DescribedGroup};
 use coreline_pure::security::acl::Operation;
@@ -31,27 +32,35 @@ pub(super) async fn handle<R: Runtime>(
     let client = client(context);
     let all = request.group_ids.iter().map(async |id| {
         if let Err(error) = require_feature(groups, STREAMS_VERSION) {
-            return DescribedGroup::failed(id, error.code, Some(&error.message));
+            return DescribedGroup::failed(id, error.code, Some(&error.message)).into();
         }
         let result = match check(context, Operation::Describe, id) {
             Ok(()) => groups.call(id, &client, Request::StreamsGroupDescribe(id.clone())).await,
             Err(code) => Err(code),
         };
-        let mut group = response_of!(result, groups::StreamsGroupDescribe)
-            .unwrap_or_else(|code| DescribedGroup::failed(id, code, None));
-        if !may_see_topics(&context.rights, &group) {
+        let mut found = response_of!(result, groups::StreamsGroupDescribe)
+            .unwrap_or_else(|code| DescribedGroup::failed(id, code, None).into());
+        let group = &mut found.group;
+        if !may_see_topics(&context.rights, group) {
             let message = "The described group uses topics that the client is not authorized to describe.";
-            return DescribedGroup::failed(id, ErrorCode::TopicAuthorizationFailed, Some(message));
+            return DescribedGroup::failed(id, ErrorCode::TopicAuthorizationFailed, Some(message)).into();
         }
         if group.error_code == ErrorCode::None.code() {
             let operations = || context.rights.operations(Resource::Group(id));
             group.authorized_operations = request.include_authorized_operations.then(operations);
             group.topology_description_status = if request.include_topology_description { NOT_STORED } else { 0 };
         }
-        group
+        found
     });
-    let response = DescribeResponse { groups: join_all(all).await };
-    Ok(streams_group::respond(&context.request, |buf, version| response.put(buf, version)))
+    let (mut response, mut members) = (DescribeResponse { groups: Vec::new() }, Vec::new());
+    let descriptions: Vec<Description> = join_all(all).await;
+    for each in descriptions {
+        members.push(
+            streams_group::encode_list(each.members(), async || groups.shard().runtime.yield_if_due().await).await,
+        );
+        response.groups.push(each.group);
+    }
+    Ok(streams_group::respond(&context.request, |buf, version| response.put_with(buf, version, &members)))
 }
 
 fn may_see_topics(rights: &Rights, group: &DescribedGroup) -> bool {

@@ -36,8 +36,14 @@ pub(super) async fn handle<R: Runtime>(
     body: Bytes,
 ) -> Result<ResponseFrame, Close> {
     let request = streams_group::parse_heartbeat(&context.request, &body).map_err(Close::because)?;
+    let mut list = None;
     let response = match call(groups, context, request).await {
-        Ok(HeartbeatResult { mut response, topics_to_create }) => {
+        Ok(HeartbeatResult { mut response, endpoints, topics_to_create }) => {
+            if let Some(endpoints) = endpoints {
+                list = Some(
+                    streams_group::encode_list(endpoints.each(), async || shard.runtime.yield_if_due().await).await,
+                );
+            }
             if let Some(problem) = create(&MetadataAccess::of(shard, context), &topics_to_create).await {
                 let code = StatusCode::MissingInternalTopics as i8;
                 for status in response.status.iter_mut().filter(|status| status.status_code == code) {
@@ -48,7 +54,7 @@ pub(super) async fn handle<R: Runtime>(
         }
         Err(refused) => HeartbeatResponse::from(refused),
     };
-    Ok(streams_group::respond(&context.request, |buf, version| response.put(buf, version)))
+    Ok(streams_group::respond(&context.request, |buf, version| response.put_with(buf, version, list.as_deref())))
 }
 
 async fn call<R: Runtime>(

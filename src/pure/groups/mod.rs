@@ -129,7 +129,7 @@ pub enum Response {
     ConsumerGroupHeartbeat(codec::ConsumerGroupHeartbeatResponse),
     ConsumerGroupDescribe(codec::consumer_group_describe_response::DescribedGroup),
     StreamsGroupHeartbeat(streams::HeartbeatResult),
-    StreamsGroupDescribe(streams_group::DescribedGroup),
+    StreamsGroupDescribe(streams::Description),
     ShareGroupHeartbeat(codec::ShareGroupHeartbeatResponse),
     ShareGroupDescribe(codec::share_group_describe_response::DescribedGroup),
     FindShareGroup(Result<share::ShareGroupStatus, CommandError>),

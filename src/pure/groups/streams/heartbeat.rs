@@ -35,7 +35,7 @@ impl StreamsGroup {
         if known_epoch < 0 {
             self.leave(cx, request);
             response.member_epoch = known_epoch;
-            return Ok(HeartbeatResult { response, topics_to_create: Vec::new() });
+            return Ok(HeartbeatResult { response, ..HeartbeatResult::default() });
         }
         let owned = match (&request.active_tasks, &request.standby_tasks, &request.warmup_tasks) {
             (Some(active), Some(standby), Some(warmup)) => Some(Roles::from_ids(active, standby, warmup)),
@@ -73,10 +73,9 @@ impl StreamsGroup {
             response.warmup_tasks = Some(Vec::new());
         }
         response.endpoint_information_epoch = self.endpoints_epoch;
-        if known_epoch == 0 || request.endpoint_information_epoch != self.endpoints_epoch {
-            response.partitions_by_user_endpoint = Some(self.endpoints(&topology, &configured));
-        }
-        Ok(HeartbeatResult { response, topics_to_create: configured.missing.clone() })
+        let has_news = known_epoch == 0 || request.endpoint_information_epoch != self.endpoints_epoch;
+        let endpoints = has_news.then(|| self.endpoints(&topology, &configured));
+        Ok(HeartbeatResult { response, endpoints, topics_to_create: configured.missing.clone() })
     }
 
     /// Checks that the member is known or may join. Returns the static member that it replaces.
@@ -188,7 +187,7 @@ impl StreamsGroup {
         if request.shutdown_application {
             self.shutdown_by.get_or_insert_with(|| request.member_id.clone());
         }
-        let known = |offsets: &[TaskOffset]| -> Vec<TaskOffset> {
+        let known = |offsets: &[TaskOffset]| -> Arc<[TaskOffset]> {
             let each = offsets.iter().filter_map(|task| {
                 let subtopology_id = topology.subtopology(&task.subtopology_id)?.subtopology_id.clone();
                 Some(((subtopology_id.clone(), task.partition), TaskOffset { subtopology_id, ..*task }))

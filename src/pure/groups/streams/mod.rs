@@ -32,6 +32,7 @@ mod target_assignment;
 mod tasks;
 mod topology;
 
+pub use describe::{Description, Endpoints};
 pub use state::StreamsGroup;
 
 use crate::protocol::streams_group::{HeartbeatResponse, TopicInfo};
@@ -39,8 +40,10 @@ use crate::protocol::streams_group::{HeartbeatResponse, TopicInfo};
 /// The result of a heartbeat.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HeartbeatResult {
-    /// The response to the member.
+    /// The response to the member, without the endpoints.
     pub response: HeartbeatResponse,
+    /// The endpoints, unless the member knows them.
+    pub endpoints: Option<Endpoints>,
     /// The internal topics that are missing, with their numbers of partitions. The handler creates them.
     pub topics_to_create: Vec<TopicInfo>,
 }

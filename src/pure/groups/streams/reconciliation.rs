@@ -108,7 +108,7 @@ impl StreamsGroup {
         known_epoch: i32,
         owned: Option<&Roles>,
     ) -> bool {
-        let current = &self.members[id].current;
+        let current = &*self.members[id].current;
         let next = match current.state {
             _ if known_epoch == 0 => self.advance(id, &Current::default(), 0, owned),
             MemberState::Stable if current.epoch == self.assignment_epoch => return false,

@@ -2,7 +2,7 @@
 
 use super::super::coordinator::{Client, Context, Group, Groups, slot_or_new};
 use super::super::requests::{check_texts, not_found};
-use super::{HeartbeatResult, StreamsGroup};
+use super::{Description, HeartbeatResult, StreamsGroup};
 use crate::error_code::{CommandError, ErrorCode};
 use crate::protocol::streams_group::{DescribedGroup, HeartbeatRequest, TaskIds, Topology};
 use std::collections::BTreeSet;
@@ -23,7 +23,7 @@ pub(in crate::groups) fn heartbeat(
     request: &HeartbeatRequest,
 ) -> HeartbeatResult {
     let result = validate(request).and_then(|()| pass_on(cx, groups, client, request));
-    result.unwrap_or_else(|refused| HeartbeatResult { response: refused.into(), topics_to_create: Vec::new() })
+    result.unwrap_or_else(|refused| HeartbeatResult { response: refused.into(), ..HeartbeatResult::default() })
 }
 
 /// A joining member creates the group. It replaces a classic group without members, and keeps its offsets.
@@ -108,11 +108,11 @@ fn validate_topology(topology: &Topology) -> Result<(), CommandError> {
 }
 
 /// Handles StreamsGroupDescribe for one group.
-pub(in crate::groups) fn describe(cx: &Context<'_>, groups: &Groups, id: &Arc<str>) -> DescribedGroup {
+pub(in crate::groups) fn describe(cx: &Context<'_>, groups: &Groups, id: &Arc<str>) -> Description {
     let message = match groups.get(id).map(|slot| &slot.group) {
         Some(Group::Streams(group)) => return group.describe(cx),
         Some(_) => format!("Group {id} is not a streams group."),
         None => format!("Group {id} not found."),
     };
-    DescribedGroup::failed(id, ErrorCode::GroupIdNotFound, Some(&message))
+    DescribedGroup::failed(id, ErrorCode::GroupIdNotFound, Some(&message)).into()
 }

@@ -19,11 +19,12 @@ use std::sync::Arc;
 #[derive(Clone, Debug, Default)]
 pub(super) struct Member {
     pub(super) info: MemberMetadataValue,
-    pub(super) current: Current,
+    /// Descriptions share this and the next three fields with the member.
+    pub(super) current: Arc<Current>,
     pub(super) target: Arc<Roles>,
     /// What the member has last reported about its state stores. Records do not have it.
-    pub(super) task_offsets: Vec<TaskOffset>,
-    pub(super) task_end_offsets: Vec<TaskOffset>,
+    pub(super) task_offsets: Arc<[TaskOffset]>,
+    pub(super) task_end_offsets: Arc<[TaskOffset]>,
     /// The tasks of `task_offsets`.
     pub(super) stored: Arc<Tasks>,
     /// The member is removed when this is due.
@@ -40,7 +41,7 @@ impl Member {
 }
 
 /// The topology of a group. It does not change while the group exists.
-#[derive(Debug)]
+#[derive(Debug, PartialEq, Eq)]
 pub(super) struct GroupTopology {
     /// Its subtopologies are ordered by id.
     pub(super) value: Topology,
@@ -154,7 +155,7 @@ impl StreamsGroup {
                 self.member_or_new(id).target = Arc::new(Roles::from_ids(&active_tasks, &standby_tasks, &warmup_tasks));
             }
             (StreamsKey::CurrentMemberAssignment(id), Some(value)) => {
-                self.member_or_new(id).current = Current::from_record(&key.decode(value)?);
+                self.member_or_new(id).current = Arc::new(Current::from_record(&key.decode(value)?));
             }
             // These tombstones come in one batch with that of their member or their group.
             (_, None) => {}
@@ -203,7 +204,7 @@ impl StreamsGroup {
         cx.effects.divide();
         self.write(cx, StreamsKey::CurrentMemberAssignment(id.clone()), Some(encode(&current.to_record())));
         let member = self.member_or_new(id);
-        let before = std::mem::replace(&mut member.current, current);
+        let before = std::mem::replace(&mut member.current, Arc::new(current));
         if member.info.user_endpoint.is_some() && before.assigned != member.current.assigned {
             self.endpoints_changed();
         }

@@ -58,8 +58,18 @@ impl<T: Copy> Tasks<T> {
     }
 
     fn select<U: Copy>(&self, other: &Tasks<U>, contained: bool) -> Self {
+        let mut rest = &other.0[..];
         let parts = self.0.iter().filter_map(|(subtopology, tasks)| {
-            let others = other.of(subtopology);
+            // Both sets are ordered, and often have the same subtopologies.
+            if rest.first().is_some_and(|(id, _)| !Arc::ptr_eq(id, subtopology)) {
+                rest = &rest[rest.partition_point(|(id, _)| id < subtopology)..];
+            }
+            let mut others = &[][..];
+            if let [(id, found), behind @ ..] = rest
+                && (Arc::ptr_eq(id, subtopology) || id == subtopology)
+            {
+                (others, rest) = (found, behind);
+            }
             let is_in = |partition: &i32| others.binary_search_by_key(partition, |(other, _)| *other).is_ok();
             let kept: Vec<_> = tasks.iter().filter(|(partition, _)| is_in(partition) == contained).copied().collect();
             (!kept.is_empty()).then(|| (subtopology.clone(), kept))

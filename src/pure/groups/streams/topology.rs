@@ -36,7 +36,7 @@ pub(super) struct TaskRange {
 }
 
 /// See the [module](self).
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Configured {
     /// Changes with the ids and numbers of partitions of the topology's topics.
     pub(super) hash: i64,

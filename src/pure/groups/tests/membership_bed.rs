@@ -128,12 +128,15 @@ impl Bed {
         for topic in result.topics_to_create {
             self.topics.set(&topic.name, topic.partitions);
         }
-        result.response
+        let partitions_by_user_endpoint = result.endpoints.map(|endpoints| endpoints.each().collect());
+        HeartbeatResponse { partitions_by_user_endpoint, ..result.response }
     }
 
     pub(super) fn describe(&mut self) -> DescribedGroup {
         match self.ask(1, Request::StreamsGroupDescribe(GROUP.into())) {
-            Response::StreamsGroupDescribe(group) => group,
+            Response::StreamsGroupDescribe(found) => {
+                DescribedGroup { members: found.members().collect(), ..found.group }
+            }
             other => panic!("{other:?}"),
         }
     }

@@ -132,9 +132,14 @@ pub struct DescribeResponse {
 impl DescribeResponse {
     /// Writes the body of the response.
     pub fn put(&self, buf: &mut BytesMut, version: i16) {
+        self.put_with(buf, version, &[]);
+    }
+
+    /// Writes the body of the response. The [encoded lists](super::encode_list) replace the members of the first groups.
+    pub fn put_with(&self, buf: &mut BytesMut, version: i16, members: &[bytes::Bytes]) {
         0_i32.put(buf); // throttle time
         put_length(buf, true, self.groups.len());
-        for group in &self.groups {
+        for (at, group) in self.groups.iter().enumerate() {
             group.error_code.put(buf);
             group.error_message.put(buf);
             group.group_id.put(buf);
@@ -142,7 +147,10 @@ impl DescribeResponse {
             group.group_epoch.put(buf);
             group.assignment_epoch.put(buf);
             group.topology.put(buf);
-            group.members.put(buf);
+            match members.get(at) {
+                Some(list) => buf.extend_from_slice(list),
+                None => group.members.put(buf),
+            }
             group.authorized_operations.unwrap_or(i32::MIN).put(buf);
             if version >= 1 {
                 (-1_i8).put(buf); // no description of the topology

@@ -179,6 +179,11 @@ impl From<CommandError> for HeartbeatResponse {
 impl HeartbeatResponse {
     /// Writes the body of the response.
     pub fn put(&self, buf: &mut BytesMut, version: i16) {
+        self.put_with(buf, version, None);
+    }
+
+    /// Writes the body of the response. If `endpoints` is given, this [encoded list](super::encode_list) replaces its own.
+    pub fn put_with(&self, buf: &mut BytesMut, version: i16, endpoints: Option<&[u8]>) {
         0_i32.put(buf); // throttle time
         self.error_code.put(buf);
         self.error_message.put(buf);
@@ -200,7 +205,10 @@ impl HeartbeatResponse {
             false.put(buf);
         }
         self.endpoint_information_epoch.put(buf);
-        self.partitions_by_user_endpoint.put(buf);
+        match endpoints {
+            Some(list) => buf.extend_from_slice(list),
+            None => self.partitions_by_user_endpoint.put(buf),
+        }
         put_no_tags(buf, true);
     }
 }

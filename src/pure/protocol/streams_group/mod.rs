@@ -16,7 +16,7 @@ pub use heartbeat::{
 };
 
 use super::frame::{begin_response, finish_response};
-use super::wire::{DecodeError, Reader};
+use super::wire::{DecodeError, Reader, put_length};
 use super::{ApiKey, Request, ResponseFrame, schema};
 use bytes::{Bytes, BytesMut};
 use fields::Field;
@@ -41,6 +41,35 @@ pub fn parse_heartbeat(request: &Request, body: &[u8]) -> Result<HeartbeatReques
 /// As [`parse_heartbeat`].
 pub fn parse_describe(request: &Request, body: &[u8]) -> Result<DescribeRequest, DecodeError> {
     DescribeRequest::get(&mut checked(request, body)?, request.header.api_version)
+}
+
+/// An element of a list that grows with the number of tasks.
+pub trait Element {
+    /// Appends the element to a message.
+    fn encode(&self, buf: &mut BytesMut);
+}
+
+impl Element for DescribedMember {
+    fn encode(&self, buf: &mut BytesMut) {
+        self.put(buf);
+    }
+}
+
+impl Element for EndpointToPartitions {
+    fn encode(&self, buf: &mut BytesMut) {
+        self.put(buf);
+    }
+}
+
+/// Encodes a list, and calls `pause` after each element.
+pub async fn encode_list(all: impl ExactSizeIterator<Item = impl Element>, pause: impl AsyncFn()) -> Bytes {
+    let mut buf = BytesMut::new();
+    put_length(&mut buf, true, all.len());
+    for element in all {
+        element.encode(&mut buf);
+        pause().await;
+    }
+    buf.freeze()
 }
 
 /// Returns the response to `request`. `put` gets the version and writes the body.
