@@ -7,8 +7,9 @@ use super::kafka_directory::{Gap, KafkaDirectory, PartitionFiles};
 use super::kafka_metadata::{KafkaMetadata, KafkaPartition, OF_TOPIC};
 use coreline_pure::ids::{LeaderEpoch, TopicId};
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 
-/// Kafka's topics that Coreline does not use: the state of share groups, and that of remote storage.
+/// Kafka's topics that are not copied: the state of share groups, and that of remote storage.
 const LEFT_OUT: [&str; 2] = ["__share_group_state", "__remote_log_metadata"];
 /// How many leader epochs are left out where the metadata are missing: elections without records leave no trace, and
 /// clients do not accept an epoch that is lower than one they have seen.
@@ -23,6 +24,8 @@ const NAMED_MAX: usize = 5;
 pub(super) struct Plan {
     /// Ordered by name.
     pub(super) topics: Vec<PlannedTopic>,
+    /// The directories of the partitions of `__share_group_state`.
+    pub(super) share_state: Vec<PathBuf>,
     /// What the new node would lack. The user has to accept it.
     pub(super) losses: Vec<String>,
     /// What else is left out.
@@ -79,7 +82,7 @@ impl Plan {
             plan.losses.push(format!("{damage}: later changes of topics, settings and users are missing"));
         }
         let mut taken = BTreeSet::new();
-        for topic in expected.iter().filter(|topic| !LEFT_OUT.contains(&topic.name)) {
+        for topic in expected.iter().filter(|topic| topic.name != LEFT_OUT[1]) {
             let settings = metadata.map(|metadata| metadata.settings_of(OF_TOPIC, topic.name)).unwrap_or_default();
             if settings.get("remote.storage.enable").is_some_and(|value| value == "true") {
                 plan.losses.push(format!("{}: records that are only in remote storage are not copied", topic.name));
@@ -89,7 +92,11 @@ impl Plan {
                 taken.insert((topic.name, index));
                 plan_partition((topic, is_compacted), (index, *known), &replicas, &mut plan.losses)
             });
-            let partitions = partitions.collect();
+            let partitions: Vec<PlannedPartition> = partitions.collect();
+            if topic.name == LEFT_OUT[0] {
+                plan.share_state = partitions.into_iter().filter_map(|each| Some(each.files?.path)).collect();
+                continue;
+            }
             plan.topics.push(PlannedTopic { name: topic.name.to_owned(), id: topic.id, partitions });
         }
         plan.note_others(&replicas, &taken);
@@ -98,14 +105,9 @@ impl Plan {
 
     /// Notes which directories are not taken over.
     fn note_others(&mut self, replicas: &Replicas<'_>, taken: &BTreeSet<(&str, i32)>) {
-        let found: BTreeSet<&str> = replicas.keys().map(|(topic, _)| *topic).collect();
-        for topic in LEFT_OUT.into_iter().filter(|topic| found.contains(topic)) {
-            self.notes.push(match topic == LEFT_OUT[0] {
-                true => {
-                    format!("{topic}: share groups lose their progress. Reset their offsets before consumers start")
-                }
-                false => format!("{topic}, which belongs to a Kafka feature that Coreline does not support"),
-            });
+        if replicas.keys().any(|(topic, _)| *topic == LEFT_OUT[1]) {
+            self.notes
+                .push(format!("{}, which belongs to a Kafka feature that Coreline does not support", LEFT_OUT[1]));
         }
         let is_gone = |(topic, _): &&(&str, i32)| !LEFT_OUT.contains(topic);
         let gone: Vec<String> = replicas
@@ -341,7 +343,12 @@ mod tests {
     #[test]
     fn directories_of_deleted_topics_stay_behind() {
         let (old, state) = (TopicId(Uuid::from_u128(2)), TopicId(Uuid::from_u128(3)));
-        let known = applied(&[topic(ORDERS, "orders"), partition(ORDERS, 0, &[1], &[1]), topic(state, LEFT_OUT[0])]);
+        let known = applied(&[
+            topic(ORDERS, "orders"),
+            partition(ORDERS, 0, &[1], &[1]),
+            topic(state, LEFT_OUT[0]),
+            partition(state, 0, &[1], &[1]),
+        ]);
         let one = directory(
             1,
             &[
@@ -354,9 +361,8 @@ mod tests {
         let (plan, found) = planned(&[one], Some(&known));
         assert_eq!(found, [("/kafka-1/orders-0".to_owned(), 4)]);
         assert_eq!(plan.losses, [""; 0]);
-        let feature =
-            "__share_group_state: share groups lose their progress. Reset their offsets before consumers start";
-        assert_eq!(plan.notes, [feature, "gone-0, orders-7: these partitions no longer belong to any topic"]);
+        assert_eq!(plan.share_state, [PathBuf::from("/kafka-1/__share_group_state-0")]);
+        assert_eq!(plan.notes, ["gone-0, orders-7: these partitions no longer belong to any topic"]);
     }
 
     #[test]

@@ -16,6 +16,7 @@
 //! | `metadata_log`, `kafka_metadata` | read Kafka's metadata log, and apply its records |
 //! | `imported_topics` | decides which topics there are, and where each partition comes from |
 //! | `copy` | copies a partition |
+//! | `share_progress` | translates the state of share groups |
 //! | `new_metadata` | makes the metadata of the node |
 //! | `new_directory` | begins and finishes the new directory |
 
@@ -26,6 +27,7 @@ mod kafka_metadata;
 mod metadata_log;
 mod new_directory;
 mod new_metadata;
+mod share_progress;
 #[cfg(test)]
 mod tests;
 
@@ -137,7 +139,9 @@ pub fn run(args: &ImportArgs) -> Result<String, String> {
         records.push(MetadataRecord::Security(secret));
     }
     let jobs = jobs(&plan, &directories, &args.to);
-    let (bytes, damaged) = copy_all(&jobs, args.accept_loss)?;
+    let (bytes, mut damaged) = copy_all(&jobs, args.accept_loss)?;
+    check_accepted(args, &damaged, &directories)?;
+    damaged.extend(share_progress::carry_over(&plan, &jobs)?);
     check_accepted(args, &damaged, &directories)?;
     let properties = MetaProperties {
         node_id,

@@ -6,11 +6,13 @@
 //! | `delivery` | acquires the records of batches that were read |
 //! | `snapshot` | the durable form of a share-partition |
 //! | `progress` | what the group coordinator stores, and how it fences earlier leaders |
+//! | `kafka_state` | reads Kafka's stored state, for an import |
 //! | `session` | share sessions |
 //! | `dead_letter` | the records of dead-letter topics |
 
 pub mod dead_letter;
 pub mod delivery;
+pub mod kafka_state;
 pub mod partition;
 pub mod progress;
 pub mod session;

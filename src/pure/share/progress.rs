@@ -67,7 +67,7 @@ pub struct Stored {
 }
 
 impl Stored {
-    fn encode(&self) -> Bytes {
+    pub(super) fn encode(&self) -> Bytes {
         let mut buf = BytesMut::with_capacity(22 + self.snapshot.len());
         buf.put_i16(0);
         buf.put_i32(self.leader_epoch);

@@ -9,6 +9,7 @@ here=$(cd "$(dirname "$0")" && pwd)
 export CORELINE_HOME=$data
 theirs=$("$KAFKA" home 1) ours=$("$here/coreline.sh" home 1)
 clients() { "$PYTHON" -B "$here/import_state.py" "$1" "127.0.0.1:$port"; }
+queue() { python3 -B "$here/import_share.py" "$1" "127.0.0.1:$port" "$KAFKA_HOME_DIR/lib"; }
 checksums() { (cd "$theirs/data" && find . -type f -exec sha256sum {} + | sort -k 2); }
 import() { "$CORELINE_BIN" import "$theirs/data" --to "$ours/data" 2>&1; }
 
@@ -16,6 +17,7 @@ mkdir -p "$ours"
 "$KAFKA" start "$port" log.cleaner.backoff.ms=500 group.initial.rebalance.delay.ms=0
 trap '"$KAFKA" stop || true' EXIT
 clients fill
+queue fill
 clients read > "$data/before"
 ! said=$(import) || { echo "Kafka runs, and was imported: $said"; exit 1; }
 [[ $said = *'Kafka is running on this directory'* ]] || { echo "unexpected: $said"; exit 1; }
@@ -31,6 +33,7 @@ trap '"$here/coreline.sh" stop || true' EXIT
 clients read > "$data/after"
 diff -u --label "clients of Kafka" --label "clients of Coreline" "$data/before" "$data/after"
 clients go-on
+queue go-on
 "$here/coreline.sh" stop
 trap - EXIT
 "$CORELINE_BIN" log verify "$ours/data"

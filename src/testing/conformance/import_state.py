@@ -109,7 +109,7 @@ def fill():
 
 def read():
     topics = admin.list_topics(timeout=30).topics
-    print("topics", sorted((name, len(topic.partitions)) for name, topic in topics.items()))
+    print("topics", sorted((name, len(topic.partitions)) for name, topic in topics.items() if name != "__share_group_state"))
     for name, partitions, _ in TOPICS:
         resource = ConfigResource(ResourceType.TOPIC, name)
         configs = admin.describe_configs([resource])[resource].result()

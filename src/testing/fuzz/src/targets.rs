@@ -62,6 +62,7 @@ pub(crate) const TARGETS: &[Target] = &[
     Target { name: "metadata", run: metadata, seeds: seeds::metadata },
     Target { name: "node_messages", run: node_messages, seeds: seeds::node_messages },
     Target { name: "client_metrics", run: coreline::telemetry::otlp::fuzz, seeds: seeds::client_metrics },
+    Target { name: "kafka_share_state", run: coreline::share::kafka_state::fuzz, seeds: kafka_share_states },
     Target { name: "placements", run: placements, seeds: seeds::placements },
     Target { name: "properties", run: properties, seeds: seeds::properties },
     Target { name: "txn_index", run: transaction_index, seeds: seeds::txn_indexes },
@@ -414,6 +415,11 @@ impl Topics for NoTopics {
     fn epoch(&self) -> u64 {
         0
     }
+}
+
+/// The value of a snapshot with one acknowledged range, from offset 1 to 5.
+fn kafka_share_states() -> Vec<Vec<u8>> {
+    vec![[&[0; 38][..], &[2], &1_i64.to_be_bytes(), &5_i64.to_be_bytes(), &[2, 0, 1, 0, 0]].concat()]
 }
 
 /// Loads a partition of `__consumer_offsets` into a coordinator, then fires its timers. The input has a key and a value
