@@ -16,6 +16,7 @@ use coreline_client::leaders::{Leaders, Topics};
 use coreline_client::record_reader::{IsolationLevel, PARTITION_BYTES, ReadOptions, Reader, Start};
 use coreline_connection::OffsetSpec;
 use coreline_pure::log::schema_ids::KnownSchemas;
+use coreline_pure::protocol::share::AcknowledgeType;
 use coreline_registry::wire::{Identifier, header_name, identify, with_prefix};
 use serde_json::Value;
 use std::borrow::Cow;
@@ -184,7 +185,10 @@ pub fn run(args: &ConsumeArgs) -> Result<String, String> {
             };
             let groups = Groups::connect(&args.bootstrap_server, connection)?;
             let reader = ShareReader::new(groups, leaders, (group, &args.topic), start)?;
-            (Source::Share(Box::new(reader)), Stop::on_signals_and_closed_output()?)
+            (
+                Source::Share(Box::new(reader), Box::new(|_| AcknowledgeType::Accept)),
+                Stop::on_signals_and_closed_output()?,
+            )
         }
         (None, None) => {
             let mut reader = Reader::new(leaders, options);

@@ -18,7 +18,8 @@ const WAIT: Duration = Duration::from_millis(250);
 pub(super) enum Source {
     Partitions(Box<Reader>),
     Group(Box<GroupReader>),
-    Share(Box<ShareReader>),
+    /// The function says how to acknowledge the printed record with this partition and offset.
+    Share(Box<ShareReader>, Box<dyn Fn((i32, i64)) -> AcknowledgeType>),
 }
 
 impl Source {
@@ -28,7 +29,7 @@ impl Source {
         match self {
             Self::Partitions(reader) => reader.poll(wait),
             Self::Group(reader) => reader.poll(wait),
-            Self::Share(reader) => reader.poll(wait, wanted),
+            Self::Share(reader, _) => reader.poll(wait, wanted),
         }
     }
 
@@ -36,7 +37,7 @@ impl Source {
         match self {
             Self::Partitions(reader) => reader.at_end(),
             Self::Group(reader) => reader.at_end(),
-            Self::Share(reader) => reader.is_drained(),
+            Self::Share(reader, _) => reader.is_drained(),
         }
     }
 
@@ -44,7 +45,7 @@ impl Source {
         match self {
             Self::Partitions(reader) => reader.outage(),
             Self::Group(reader) => reader.outage(),
-            Self::Share(reader) => reader.outage(),
+            Self::Share(reader, _) => reader.outage(),
         }
     }
 
@@ -53,10 +54,10 @@ impl Source {
         match self {
             Self::Partitions(_) => {}
             Self::Group(reader) => reader.processed(part, count),
-            Self::Share(reader) => {
-                part.records[..count]
-                    .iter()
-                    .for_each(|record| reader.acknowledge(part.partition, record.offset, AcknowledgeType::Accept));
+            Self::Share(reader, verdict) => {
+                part.records[..count].iter().for_each(|record| {
+                    reader.acknowledge(part.partition, record.offset, verdict((part.partition, record.offset)))
+                });
             }
         }
     }
@@ -66,7 +67,7 @@ impl Source {
         match self {
             Self::Partitions(_) => Ok(()),
             Self::Group(reader) => reader.close(),
-            Self::Share(reader) => reader.close(),
+            Self::Share(reader, _) => reader.close(),
         }
     }
 }

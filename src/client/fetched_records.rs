@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use coreline_connection::{AbortedTransactions, FetchedBatches};
 use coreline_pure::log::batch::{BatchError, Compression, RecordBatchHeader, batches, check_crc, for_each_record};
+use std::collections::BTreeMap;
 
 /// Limit on the uncompressed records of a batch: the largest array of Kafka's clients.
 const UNCOMPRESSED_BYTES_MAX: usize = i32::MAX as usize;
@@ -34,6 +35,8 @@ pub struct Fetched {
     pub records: Vec<Record>,
     /// The offset after the last complete batch; `None` if there was no complete batch.
     pub next_offset: Option<i64>,
+    /// For a share group, the last offset and the delivery count of each acquired range.
+    pub deliveries: BTreeMap<i64, i16>,
 }
 
 impl Fetched {

@@ -1,20 +1,16 @@
 //! `kafka-console-consumer`: prints the records of topics, either as a member of a group or without one.
 
-use super::client_config::{ClientConfig, read_settings};
+use super::ToolResult;
+use super::client_config::ClientConfig;
+use super::console_output::{Output, named_group};
 use super::consumer_config::{ConsumerConfig, topics};
-use super::message_formatter::Formatter;
-use super::{ToolResult, print};
-use crate::record_printer::{Limits, Source, Stop, print_records};
-use crate::terminal::note;
+use crate::record_printer::Source;
 use clap::Parser;
 use coreline_client::Trouble;
-use coreline_client::fetched_records::{Fetched, Record};
 use coreline_client::leaders::Leaders;
 use coreline_client::record_reader::{IsolationLevel, Reader, Start};
 use coreline_connection::OffsetSpec;
-use std::io::{ErrorKind, Write};
 use std::path::PathBuf;
-use std::time::Duration;
 
 /// Print the records of a topic.
 #[derive(Debug, Parser)]
@@ -43,34 +39,11 @@ pub(super) struct Args {
     /// committed offset.
     #[arg(long)]
     from_beginning: bool,
-    /// Stop after this number of records; -1 means no limit.
-    #[arg(long, allow_hyphen_values = true)]
-    max_messages: Option<i64>,
-    /// Stop if no record arrives for this time; -1 means no timeout.
-    #[arg(long, allow_hyphen_values = true)]
-    timeout_ms: Option<i64>,
     /// The isolation level; by default read_uncommitted.
     #[arg(long, value_enum)]
     isolation_level: Option<IsolationLevel>,
-    /// Kafka's class name of the formatter: DefaultMessageFormatter, LoggingMessageFormatter, NoOpMessageFormatter to
-    /// print nothing; for the internal topics, OffsetsMessageFormatter, GroupMetadataMessageFormatter or
-    /// TransactionLogMessageFormatter.
-    #[arg(long, value_name = "CLASS", default_value = "org.apache.kafka.tools.consumer.DefaultMessageFormatter")]
-    formatter: String,
-    /// Settings of the output, as name=value: print.timestamp, print.partition, print.offset, print.delivery,
-    /// print.epoch, print.headers, print.key, print.value, key.separator, line.separator, headers.separator,
-    /// null.literal, key.deserializer, value.deserializer, headers.deserializer. May be repeated.
-    #[arg(long, visible_alias = "property", value_name = "NAME=VALUE")]
-    formatter_property: Vec<String>,
-    /// A properties file with settings of the output. --formatter-property takes precedence.
-    #[arg(long, value_name = "FILE")]
-    formatter_config: Option<PathBuf>,
-    /// Kafka's class name of the deserializer for keys.
-    #[arg(long, value_name = "CLASS")]
-    key_deserializer: Option<String>,
-    /// Kafka's class name of the deserializer for values.
-    #[arg(long, value_name = "CLASS")]
-    value_deserializer: Option<String>,
+    #[command(flatten)]
+    output: Output,
     /// Skip records that the formatter or a deserializer cannot process, instead of stopping.
     #[arg(long)]
     skip_message_on_error: bool,
@@ -82,56 +55,31 @@ pub(super) struct Args {
     /// A properties file with settings of the consumer. --command-property takes precedence.
     #[arg(long, visible_alias = "consumer.config", env = "CORELINE_COMMAND_CONFIG", value_name = "FILE")]
     command_config: Option<PathBuf>,
-    /// Print shutdown_complete at the end, for Kafka's system tests.
-    #[arg(long)]
-    enable_systest_events: bool,
 }
 
 pub(super) fn run(args: &Args) -> ToolResult {
-    let formatter = formatter(args)?;
     let group = group(args)?;
     let config = consumer_config(args)?;
     let start = start(args, config.otherwise)?;
-    let stop = Stop::on_signals_and_closed_output()?;
-    let mut count = 0;
-    let source = match &group {
+    let open = || match &group {
         Some(group) => join(args, &config, group),
         None => read_partitions(args, &config, start),
     };
-    let done = source.and_then(|source| consume(args, source, &formatter, &stop, &mut count));
-    note(format_args!("Processed a total of {count} messages"));
-    if args.enable_systest_events {
-        print("shutdown_complete\n");
-    }
-    done
+    args.output.consume(open, |_, _, error| {
+        if !args.skip_message_on_error {
+            return Err(error);
+        }
+        tracing::error!("Error processing message, skipping this message: {error}");
+        Ok(())
+    })
 }
 
-fn formatter(args: &Args) -> Result<Formatter, String> {
-    let file = args.formatter_config.as_deref();
-    let mut properties = read_settings(file, "--formatter-property", &args.formatter_property)?;
-    let flags = [("key.deserializer", &args.key_deserializer), ("value.deserializer", &args.value_deserializer)];
-    properties.extend(flags.into_iter().filter_map(|(name, class)| Some((name.to_owned(), class.clone()?))));
-    Formatter::new(&args.formatter, &properties)
-}
-
-/// Returns the group. The flag, a property and the file may all name it, but must agree.
 fn group(args: &Args) -> Result<Option<String>, String> {
-    let of_file = ClientConfig::read(args.command_config.as_deref(), &[])?.take("group.id");
-    let of_property = ClientConfig::read(None, &args.command_property)?.take("group.id");
-    let mut given: Vec<String> = [args.group.clone(), of_file, of_property].into_iter().flatten().collect();
-    given.sort();
-    given.dedup();
-    if given.len() > 1 {
-        return Err(format!(
-            "The group ids provided in different places (directly using '--group', via '--command-property', or via \
-             '--command-config') do not match. Detected group ids: '{}'",
-            given.join("', '")
-        ));
-    }
-    if !given.is_empty() && args.partition.is_some() {
+    let group = named_group(args.group.as_ref(), args.command_config.as_deref(), &args.command_property)?;
+    if group.is_some() && args.partition.is_some() {
         return Err("Options group and partition cannot be specified together.".to_owned());
     }
-    Ok(given.pop())
+    Ok(group)
 }
 
 /// Returns the settings of the consumer. A flag takes precedence over a property, and a property over the flag's
@@ -196,23 +144,6 @@ fn read_partitions(args: &Args, config: &ConsumerConfig, start: Start) -> Result
     Ok(Source::Partitions(Box::new(reader)))
 }
 
-/// Prints records until a limit is reached or `stop` asks for the end.
-fn consume(args: &Args, mut source: Source, formatter: &Formatter, stop: &Stop, count: &mut u64) -> ToolResult {
-    let limits = Limits {
-        records: args.max_messages.and_then(|max| u64::try_from(max).ok()),
-        idle: args.timeout_ms.and_then(|ms| u64::try_from(ms).ok()).map(Duration::from_millis),
-        ..Limits::default()
-    };
-    let mut write = |out: &mut dyn Write, part: &Fetched, record: &Record| match formatter.write(out, part, record) {
-        Err(error) if error.kind() == ErrorKind::InvalidData && args.skip_message_on_error => {
-            tracing::error!("Error processing message, skipping this message: {error}");
-            Ok(())
-        }
-        done => done,
-    };
-    print_records(&mut source, limits, stop, &mut write, count)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -267,7 +198,7 @@ mod tests {
         assert!(try_args("--include t.*").is_ok() && try_args("--include t.* --partition 0").is_err());
         assert!(try_args("--include t.* --offset 5").is_err(), "an offset belongs to a partition");
         // Kafka's scripts write -1 for no limit.
-        assert_eq!(args("--max-messages -1 --timeout-ms -1").max_messages, Some(-1));
+        assert_eq!(args("--max-messages -1 --timeout-ms -1").output.max_messages, Some(-1));
     }
 
     #[test]
@@ -275,10 +206,12 @@ mod tests {
         let file = tempfile::NamedTempFile::new().expect("a file");
         std::fs::write(file.path(), "print.key=true\nkey.separator=:\n").expect("written");
         let file = file.path().display();
-        let set = formatter(&args(&format!("--formatter-config {file} --property key.separator=,"))).expect("valid");
+        let set =
+            args(&format!("--formatter-config {file} --property key.separator=,")).output.formatter().expect("valid");
         let shown = format!("{set:?}");
         assert!(shown.contains("key: true") && shown.contains("key_separator: \",\""), "{shown}");
-        let error = formatter(&args("--value-deserializer Avro --property value.deserializer=StringDeserializer"));
+        let error =
+            args("--value-deserializer Avro --property value.deserializer=StringDeserializer").output.formatter();
         assert!(error.expect_err("the flag counts").contains("Avro"));
     }
 }

@@ -6,7 +6,7 @@ mod csv;
 pub(crate) mod describe;
 pub(crate) mod reset;
 
-use super::client_config::ClientConfig;
+use super::group_tools::{connect, report};
 use super::{ToolResult, print};
 use clap::{ArgGroup, Parser};
 use coreline_client::error_name;
@@ -14,7 +14,6 @@ use coreline_client::groups::{Groups, Listed, TopicPartition, capitalised};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::path::PathBuf;
-use std::time::Duration;
 
 /// The minimum width of a column with names.
 const NAME: usize = 15;
@@ -110,13 +109,7 @@ pub(super) struct Args {
 }
 
 pub(super) fn run(args: &Args) -> ToolResult {
-    execute(args).map_err(|problem| {
-        // Kafka's tool prints errors to standard output. An empty message means that the details are already printed.
-        if !problem.is_empty() {
-            print(&format!("\nError: {problem}\n"));
-        }
-        String::new()
-    })
+    report("", execute(args))
 }
 
 fn execute(args: &Args) -> ToolResult {
@@ -125,7 +118,8 @@ fn execute(args: &Args) -> ToolResult {
         print(&validate_regex_text(regex));
         return Ok(());
     }
-    let mut groups = connect(args).map_err(failed)?;
+    let servers = args.bootstrap_server.as_deref().unwrap_or_default();
+    let mut groups = connect(servers, args.command_config.as_deref(), args.timeout).map_err(failed)?;
     if args.list {
         return list(&mut groups, args).map_err(failed);
     }
@@ -139,13 +133,6 @@ fn execute(args: &Args) -> ToolResult {
     } else {
         reset::run(&mut groups, args, &names)
     }
-}
-
-fn connect(args: &Args) -> Result<Groups, String> {
-    let mut config = ClientConfig::read(args.command_config.as_deref(), &[])?;
-    let options = config.connection(Duration::from_millis(args.timeout.max(1)).into())?;
-    config.warn_of_rest();
-    Groups::connect(args.bootstrap_server.as_deref().unwrap_or_default(), options)
 }
 
 fn validate_regex_text(regex: &str) -> String {

@@ -7,10 +7,16 @@ use clap::Parser;
 use coreline_client::topic_name;
 use coreline_connection::Client;
 use coreline_pure::error_code::ErrorCode;
+use coreline_pure::protocol::ApiKey;
+use coreline_pure::protocol::share::client::Body;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::{BrokerId, ListOffsetsRequest};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
+
+/// The time that asks for the first offset that is not in tiered storage yet (KIP-1023), and the request that it needs.
+const EARLIEST_PENDING_UPLOAD: i64 = -6;
+type Version11 = Body<{ ApiKey::ListOffsets as i16 }, 11, 2>;
 
 /// Print the first or last offsets of partitions, or the offsets at a time.
 #[derive(Debug, Parser)]
@@ -86,7 +92,7 @@ fn timestamp(time: &str) -> Result<i64, String> {
         "max-timestamp" => -3,
         "earliest-local" => -4,
         "latest-tiered" => -5,
-        "earliest-pending-upload" => -6,
+        "earliest-pending-upload" => EARLIEST_PENDING_UPLOAD,
         number => number.parse().map_err(|_| {
             format!("Malformed time argument {number}. Please use -1 or latest / -2 or earliest / -3 or max-timestamp / -4 or earliest-local / -5 or latest-tiered / -6 or earliest-pending-upload, or a specified long format timestamp")
         })?,
@@ -156,7 +162,12 @@ fn list_offsets(
         .with_replica_id(BrokerId(-1))
         .with_timeout_ms(super::TIMEOUT_MS)
         .with_topics(topics.iter().map(topic).collect());
-    let response = client.call(&request)?;
+    let response = match time {
+        EARLIEST_PENDING_UPLOAD => {
+            Version11::response_to::<ListOffsetsRequest>(client.call(&Version11::of(&request)?)?)?
+        }
+        _ => client.call(&request)?,
+    };
     for topic in &response.topics {
         for p in &topic.partitions {
             let name = topic.name.0.to_string();

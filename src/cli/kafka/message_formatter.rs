@@ -72,14 +72,14 @@ impl Formatter {
         };
         match self {
             Self::NoOp => Ok(()),
-            Self::Message(formatter) => out.write_all(&formatter.format(part.partition, record).map_err(invalid)?),
+            Self::Message(formatter) => out.write_all(&formatter.format(part, record).map_err(invalid)?),
             Self::Logging(formatter) => {
                 let text = |bytes: &Option<Bytes>| {
                     bytes.as_ref().map_or_else(|| "null".into(), |b| String::from_utf8_lossy(b).into_owned())
                 };
                 let (time, key, value) = (timestamp(record), text(&record.key), text(&record.value));
                 tracing::info!("{time}, key:{key}, value:{value}");
-                out.write_all(&formatter.format(part.partition, record).map_err(invalid)?)
+                out.write_all(&formatter.format(part, record).map_err(invalid)?)
             }
             Self::Internal(topic, types) => {
                 let Some(key) = &record.key else { return Ok(()) };
@@ -225,7 +225,8 @@ impl MessageFormatter {
         bytes.map_or_else(|| Ok(Bytes::from(self.null.clone())), |bytes| as_.text(bytes))
     }
 
-    fn format(&self, partition: i32, record: &Record) -> Result<Vec<u8>, String> {
+    fn format(&self, part: &Fetched, record: &Record) -> Result<Vec<u8>, String> {
+        let partition = part.partition;
         let mut parts: Vec<Bytes> = Vec::with_capacity(8);
         if self.timestamp {
             parts.push(timestamp(record).into());
@@ -238,7 +239,8 @@ impl MessageFormatter {
         }
         if self.delivery {
             // Only members of share groups know it.
-            parts.push(Bytes::from_static(b"Delivery:NOT_PRESENT"));
+            let count = part.deliveries.range(record.offset..).next().map(|(_, count)| count.to_string());
+            parts.push(format!("Delivery:{}", count.as_deref().unwrap_or("NOT_PRESENT")).into());
         }
         if self.epoch {
             parts.push(format!("Epoch:{}", record.leader_epoch).into());

@@ -2,7 +2,8 @@
 //! accepts the tool's flags and prints the same output. `scripts/install-links DIR` creates the links.
 //!
 //! Each tool is a file. The others are parts of tools: `client_config` has the settings that most of them take from
-//! property files, and `consumer_config` those of consumers; `message_formatter` belongs to `kafka-console-consumer`,
+//! property files, and `consumer_config` those of consumers; `console_output` and `message_formatter` belong to the
+//! console consumers, `group_tools` to the tools for groups,
 //! `date_format` to `kafka-consumer-perf-test`, and `release_versions` to `kafka-features` and `kafka-storage`;
 //! `java_exceptions` names errors as Java does.
 
@@ -12,7 +13,9 @@ pub(super) mod client_config;
 mod cluster;
 pub(super) mod configs;
 mod console_consumer;
+mod console_output;
 mod console_producer;
+mod console_share_consumer;
 mod consumer_config;
 pub(super) mod consumer_groups;
 mod consumer_perf_test;
@@ -22,6 +25,7 @@ mod delete_records;
 mod dump_log;
 mod features;
 mod get_offsets;
+mod group_tools;
 mod groups;
 mod java_exceptions;
 mod leader_election;
@@ -34,6 +38,7 @@ mod release_versions;
 #[cfg(feature = "uring")]
 mod server_start;
 mod server_stop;
+mod share_groups;
 #[cfg(feature = "uring")]
 pub(super) mod storage;
 mod streams_groups;
@@ -84,6 +89,7 @@ fn tool_without_node(program: &Path) -> Option<Tool> {
         "kafka-configs" => |args| run(args, configs::run),
         "kafka-console-consumer" => |args| run(args, console_consumer::run),
         "kafka-console-producer" => |args| run(args, console_producer::run),
+        "kafka-console-share-consumer" => |args| run(args, console_share_consumer::run),
         "kafka-consumer-groups" => |args| run(args, consumer_groups::run),
         "kafka-consumer-perf-test" => |args| run(args, consumer_perf_test::run),
         "kafka-delegation-tokens" => |args| run(args, delegation_tokens::run),
@@ -100,6 +106,7 @@ fn tool_without_node(program: &Path) -> Option<Tool> {
         "kafka-producer-perf-test" => |args| run(args, producer_perf_test::run),
         "kafka-reassign-partitions" => |args| run(args, reassign_partitions::run),
         "kafka-server-stop" => |args| run(args, server_stop::run),
+        "kafka-share-groups" => |args| run(args, share_groups::run),
         "kafka-streams-groups" => |args| run(args, streams_groups::run),
         "kafka-topics" => |args| run(args, topics::run),
         "kafka-transactions" => |args| run(args, transactions::run),
@@ -116,6 +123,7 @@ pub(super) fn commands() -> Vec<Command> {
         configs::Args::command(),
         console_consumer::Args::command(),
         console_producer::Args::command(),
+        console_share_consumer::Args::command(),
         consumer_groups::Args::command(),
         consumer_perf_test::Args::command(),
         delegation_tokens::Args::command(),
@@ -132,6 +140,7 @@ pub(super) fn commands() -> Vec<Command> {
         #[cfg(feature = "uring")]
         server_start::Args::command(),
         server_stop::Args::command(),
+        share_groups::Args::command(),
         #[cfg(feature = "uring")]
         storage::Args::command(),
         streams_groups::Args::command(),

@@ -4,9 +4,9 @@
 
 mod describe;
 
-use super::client_config::ClientConfig;
 use super::consumer_groups::reset::{self, Scope};
 use super::consumer_groups::{deleted_offsets, named_partitions};
+use super::group_tools::{connect, list, report};
 use super::{ToolResult, print};
 use crate::terminal::note;
 use clap::{ArgGroup, Parser};
@@ -16,7 +16,6 @@ use coreline_pure::protocol::streams_group::{DescribedGroup, DescribedSubtopolog
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::path::PathBuf;
-use std::time::Duration;
 
 /// List, describe, reset and delete Streams groups.
 #[derive(Debug, Parser)]
@@ -95,25 +94,16 @@ pub(super) struct Args {
 }
 
 pub(super) fn run(args: &Args) -> ToolResult {
-    execute(args).map_err(|problem| {
-        // Kafka's tool prints errors to standard output. An empty message means that the details are already printed.
-        if !problem.is_empty() {
-            print(&format!("\nError: Executing streams group command failed due to {problem}\n"));
-        }
-        String::new()
-    })
+    report("Executing streams group command failed due to ", execute(args))
 }
 
 fn execute(args: &Args) -> ToolResult {
     if args.topology {
         return Err("--topology is not supported: it needs a plugin of Kafka's brokers".to_owned());
     }
-    let mut config = ClientConfig::read(args.command_config.as_deref(), &[])?;
-    let options = config.connection(Duration::from_millis(args.timeout.max(1)).into())?;
-    config.warn_of_rest();
-    let groups = &mut Groups::connect(&args.bootstrap_server, options)?;
+    let groups = &mut connect(&args.bootstrap_server, args.command_config.as_deref(), args.timeout)?;
     if args.list {
-        return list(groups, args.state.as_deref());
+        return list(groups, "streams", args.state.as_deref());
     }
     let mut names: BTreeSet<String> = args.group.iter().cloned().collect();
     if args.all_groups {
@@ -128,19 +118,6 @@ fn execute(args: &Args) -> ToolResult {
     } else {
         reset_offsets(groups, args, &names)
     }
-}
-
-fn list(groups: &mut Groups, states: Option<&str>) -> ToolResult {
-    let filter = states.unwrap_or_default().split(',').map(|state| state.trim().replace('_', ""));
-    let found = groups.list(&filter.filter(|state| !state.is_empty()).collect::<Vec<_>>(), &["streams".to_owned()])?;
-    let width = found.iter().map(|each| each.group.len()).max().unwrap_or(0).max(15);
-    let line = |group: &str, state: &str| match states {
-        Some(_) => format!("{group:width$} {state}\n"),
-        None => format!("{group}\n"),
-    };
-    let header = states.map(|_| line("GROUP", "STATE"));
-    print(&header.into_iter().chain(found.iter().map(|each| line(&each.group, &each.state))).collect::<String>());
-    Ok(())
 }
 
 fn subtopologies(group: &DescribedGroup) -> impl Iterator<Item = &DescribedSubtopology> {

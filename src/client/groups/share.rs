@@ -23,6 +23,8 @@ pub struct Progress {
     pub start: Option<i64>,
     /// The number of records that are not finished; `None` if it is unknown.
     pub lag: Option<i64>,
+    /// The leader epoch in which the state was written.
+    pub leader_epoch: Option<i32>,
 }
 
 /// Returns the sum of the known lags; `None` if none is known.
@@ -51,7 +53,10 @@ impl Groups {
         for topic in topics.map_err(|error| error_reason(error.code.code(), Some(&error.message)))? {
             for each in topic.partitions {
                 let [start, lag] = [each.start_offset, each.lag].map(|number| (number >= 0).then_some(number));
-                found.insert((topic.name.clone(), each.index), Progress { start, lag });
+                found.insert(
+                    (topic.name.clone(), each.index),
+                    Progress { start, lag, leader_epoch: Some(each.leader_epoch).filter(|epoch| *epoch >= 0) },
+                );
             }
         }
         Ok(found)

@@ -76,9 +76,15 @@ impl ShareReader {
                 return Err(format!("{group}: {why}"));
             }
         }
+        Ok(Self::joining(groups, leaders, (group, topic)))
+    }
+
+    /// Creates a member, which joins with its first poll. `share.auto.offset.reset` decides where a new group begins.
+    #[must_use]
+    pub fn joining(mut groups: Groups, leaders: Leaders, (group, topic): (&str, &str)) -> Self {
         groups.do_not_repeat();
         let random = RandomState::new().hash_one(std::process::id());
-        Ok(Self {
+        Self {
             groups,
             leaders,
             group: group.to_owned(),
@@ -91,7 +97,7 @@ impl ShareReader {
             is_stale: false,
             polls: 0,
             outage: Outage::default(),
-        })
+        }
     }
 
     /// Sends the acknowledgements, and acquires at most `records` records. Waits up to `wait` for the first.
@@ -255,6 +261,7 @@ impl ShareReader {
         held.range_mut(..part.next_offset.unwrap_or(from)).for_each(|(_, kind)| *kind = AcknowledgeType::Gap);
         part.records
             .retain(|record| held.get_mut(&record.offset).map(|kind| *kind = AcknowledgeType::Release).is_some());
+        part.deliveries = data.acquired_records.iter().map(|range| (range.last_offset, range.delivery_count)).collect();
         parts.push(part);
         Ok(())
     }

@@ -77,7 +77,7 @@ mod tests {
         let assignment = BTreeMap::from([("t".to_owned(), vec![0])]);
         let member = Member { client_id: "<b>".to_owned(), assignment, ..Member::default() };
         let group = Description { members: vec![member; 2], ..Description::default() };
-        let progress = [Progress { start: Some(7), lag: Some(1234) }, Progress::default()];
+        let progress = [Progress { start: Some(7), lag: Some(1234), leader_epoch: None }, Progress::default()];
         let partitions = (0..).zip(progress).map(|(index, progress)| (("t".to_owned(), index), progress)).collect();
         let page =
             describe(&group, &partitions, &Params::default()).into_string().replace("</td><td class=\"number\">", "|");

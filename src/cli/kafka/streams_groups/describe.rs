@@ -1,15 +1,11 @@
 //! `--describe`: prints the lag, the members or the state of a Streams group, in the columns of Kafka's tool.
 
+use super::super::group_tools::{GROUP, or_dash, table};
 use super::super::{ToolResult, print};
 use super::Args;
 use coreline_client::groups::{Description, Groups, TopicPartition, rows};
 use coreline_connection::OffsetSpec;
 use coreline_pure::protocol::streams_group::{Assignment, DescribedGroup, DescribedMember, TaskIds};
-
-/// A column: its title, its minimum width, and whether only `--verbose` prints it.
-type Column = (&'static str, usize, bool);
-
-const GROUP: Column = ("GROUP", 15, false);
 
 pub(super) fn run(groups: &mut Groups, args: &Args, name: &str) -> ToolResult {
     let out = if args.members {
@@ -21,20 +17,6 @@ pub(super) fn run(groups: &mut Groups, args: &Args, name: &str) -> ToolResult {
     };
     print(&out);
     Ok(())
-}
-
-fn table<const N: usize>(columns: [Column; N], rows: &[[String; N]], verbose: bool) -> String {
-    let widths: [usize; N] =
-        std::array::from_fn(|at| rows.iter().map(|row| row[at].len()).fold(columns[at].1, usize::max));
-    let line = |row: &[String; N]| {
-        let cells = (0..N).filter(|at| verbose || !columns[*at].2).map(|at| format!("{:1$} ", row[at], widths[at]));
-        cells.collect::<String>().trim_end().to_owned() + "\n"
-    };
-    std::iter::once(&columns.map(|(title, ..)| title.to_owned())).chain(rows).map(line).collect()
-}
-
-fn or_dash(value: Option<impl ToString>) -> String {
-    value.map_or_else(|| "-".to_owned(), |value| value.to_string())
 }
 
 /// Kafka's tool lists only the partitions of running tasks. This one also lists the others with committed offsets.

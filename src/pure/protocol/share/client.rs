@@ -53,6 +53,26 @@ impl<const KEY: i16, const VERSION: i16> Request for Body<KEY, VERSION, 2> {
     type Response = Body<KEY, VERSION, 1>;
 }
 
+impl<const KEY: i16, const VERSION: i16> Body<KEY, VERSION, 2> {
+    /// Encodes a request whose version has the layout of the newest one that the codec crate has.
+    ///
+    /// # Errors
+    /// A field does not fit that version.
+    pub fn of<Q: Request>(request: &Q) -> Result<Self, String> {
+        let mut buf = BytesMut::new();
+        request.encode(&mut buf, Q::VERSIONS.max).map_err(|error| error.to_string())?;
+        Ok(Self(buf.freeze()))
+    }
+
+    /// Decodes the response to such a request.
+    ///
+    /// # Errors
+    /// The bytes are no such response.
+    pub fn response_to<Q: Request>(mut response: Body<KEY, VERSION, 1>) -> Result<Q::Response, String> {
+        Decodable::decode(&mut response.0, Q::VERSIONS.max).map_err(|error| format!("invalid response: {error}"))
+    }
+}
+
 impl FetchRequest {
     /// Encodes a request. Its partitions without valid acknowledgements get none.
     #[must_use]

@@ -1,0 +1,264 @@
+//! `kafka-share-groups`: lists, describes, resets and deletes share groups and their offsets.
+//!
+//! After an error the exit code is 1; that of Kafka's tool is often 0.
+
+use super::consumer_groups::reset::{self, Scope};
+use super::group_tools::{GROUP, connect, list, or_dash, report, table};
+use super::{ToolResult, print};
+use crate::terminal::note;
+use clap::{ArgGroup, Parser};
+use coreline_client::error_name;
+use coreline_client::groups::{Description, Groups, Member};
+use coreline_client::offset_reset::state_with_members;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Write as _;
+use std::path::PathBuf;
+
+/// List, describe, reset and delete share groups.
+#[derive(Debug, Parser)]
+#[command(name = "kafka-share-groups", version)]
+#[command(group(ArgGroup::new("action").required(true).args(["list", "describe", "reset_offsets", "delete", "delete_offsets"])))]
+#[command(group(ArgGroup::new("section").args(["offsets", "members", "state"]).conflicts_with_all(["reset_offsets", "delete", "delete_offsets"])))]
+#[command(group(ArgGroup::new("groups").required(true).args(["list", "group", "all_groups"])))]
+pub(super) struct Args {
+    /// The brokers to connect to, separated by commas.
+    #[arg(long, env = "CORELINE_BOOTSTRAP_SERVER", value_name = "HOST:PORT")]
+    bootstrap_server: String,
+    /// A properties file with settings of the client: client.id, request.timeout.ms, …
+    #[arg(long, env = "CORELINE_COMMAND_CONFIG", value_name = "FILE")]
+    command_config: Option<PathBuf>,
+    /// List share groups.
+    #[arg(long, conflicts_with_all = ["offsets", "members", "verbose"])]
+    list: bool,
+    /// Print the start offsets and the lag of groups; with --members or --state, their members or states.
+    #[arg(long)]
+    describe: bool,
+    /// Change the start offsets of one inactive group.
+    #[arg(long, requires_all = ["target", "mode"], conflicts_with = "all_groups")]
+    reset_offsets: bool,
+    /// Delete inactive groups and their offsets.
+    #[arg(long, conflicts_with = "target")]
+    delete: bool,
+    /// Delete the state of one inactive group in some topics.
+    #[arg(long, requires = "topic", conflicts_with_all = ["target", "all_groups", "all_topics"])]
+    delete_offsets: bool,
+    /// A group; may be repeated.
+    #[arg(long)]
+    group: Vec<String>,
+    /// All share groups.
+    #[arg(long)]
+    all_groups: bool,
+    /// A topic, or with --reset-offsets some of its partitions as TOPIC:0,1; may be repeated.
+    #[arg(long, group = "scope", conflicts_with_all = ["list", "describe", "delete"])]
+    topic: Vec<String>,
+    /// All partitions in which the group has a start offset.
+    #[arg(long, group = "scope", conflicts_with_all = ["list", "describe", "delete"])]
+    all_topics: bool,
+    /// With --describe, print the start offsets and the lag; this is the default.
+    #[arg(long)]
+    offsets: bool,
+    /// With --describe, print the members and their partitions.
+    #[arg(long)]
+    members: bool,
+    /// With --describe, print the states; with --list, print them and list only groups in the given states.
+    #[arg(long, num_args = 0..=1, default_missing_value = "", value_name = "STATES")]
+    state: Option<String>,
+    /// Print more columns.
+    #[arg(long)]
+    verbose: bool,
+    #[command(flatten)]
+    target: reset::Target,
+    /// Store the new offsets.
+    #[arg(long, group = "mode", requires = "reset_offsets")]
+    execute: bool,
+    /// Only print the new offsets.
+    #[arg(long, group = "mode", requires = "reset_offsets")]
+    dry_run: bool,
+    /// Print the new offsets as CSV.
+    #[arg(long, requires = "reset_offsets")]
+    export: bool,
+    /// Timeout in milliseconds for connections, responses, and coordinators that are loading.
+    #[arg(long, default_value_t = 30_000, value_name = "MS")]
+    timeout: u64,
+}
+
+pub(super) fn run(args: &Args) -> ToolResult {
+    report("Executing share group command failed due to ", execute(args))
+}
+
+fn execute(args: &Args) -> ToolResult {
+    let groups = &mut connect(&args.bootstrap_server, args.command_config.as_deref(), args.timeout)?;
+    if args.list {
+        return list(groups, "share", args.state.as_deref());
+    }
+    let mut names: BTreeSet<String> = args.group.iter().cloned().collect();
+    if args.all_groups {
+        names.extend(groups.list(&[], &["share".to_owned()])?.into_iter().map(|found| found.group));
+    }
+    match &args.group[..] {
+        _ if args.describe => names.iter().try_for_each(|name| describe(groups, args, name)),
+        _ if args.delete => delete(groups, &names),
+        [name] if args.delete_offsets => delete_offsets(groups, name, &args.topic),
+        [name] => reset_offsets(groups, args, name),
+        _ => Err("--reset-offsets and --delete-offsets take one --group".to_owned()),
+    }
+}
+
+fn describe(groups: &mut Groups, args: &Args, name: &str) -> ToolResult {
+    let group = groups.describe_as("Share", name)?;
+    if !args.members && args.state.is_none() {
+        return offsets(groups, name, args.verbose).map(|out| print(&out));
+    }
+    if group.members.is_empty() {
+        note(format_args!("\nShare group '{name}' has no active members."));
+    }
+    if !args.members {
+        print(&format!("\n{}", state(&group, args.verbose)));
+    } else if !group.members.is_empty() {
+        print(&format!("\n{}", members(&group, args.verbose)));
+    }
+    Ok(())
+}
+
+fn offsets(groups: &mut Groups, name: &str, verbose: bool) -> Result<String, String> {
+    let rows = groups.share_offsets(name)?.into_iter().map(|((topic, partition), each)| {
+        [
+            name.to_owned(),
+            topic,
+            partition.to_string(),
+            or_dash(each.leader_epoch),
+            or_dash(each.start),
+            or_dash(each.lag),
+        ]
+    });
+    let columns = [
+        GROUP,
+        ("TOPIC", 15, false),
+        ("PARTITION", 10, false),
+        ("LEADER-EPOCH", 13, true),
+        ("START-OFFSET", 13, false),
+        ("LAG", 0, false),
+    ];
+    Ok(match &rows.collect::<Vec<_>>()[..] {
+        [] => format!("\nShare group '{name}' has no offset information.\n"),
+        rows => format!("\n{}", table(columns, rows, verbose)),
+    })
+}
+
+fn members(group: &Description, verbose: bool) -> String {
+    let of_topic = |(topic, partitions): (&String, &Vec<i32>)| {
+        let ordered: BTreeSet<&i32> = partitions.iter().collect();
+        format!("{topic}:{}", ordered.iter().map(ToString::to_string).collect::<Vec<_>>().join(","))
+    };
+    let row = |member: &Member| {
+        [
+            group.group.clone(),
+            member.id.clone(),
+            member.host.clone(),
+            member.client_id.clone(),
+            member.assignment.values().map(Vec::len).sum::<usize>().to_string(),
+            or_dash(member.epoch),
+            member.assignment.iter().map(of_topic).collect::<Vec<_>>().join(";"),
+        ]
+    };
+    let columns = [
+        GROUP,
+        ("CONSUMER-ID", 15, false),
+        ("HOST", 15, false),
+        ("CLIENT-ID", 15, false),
+        ("#PARTITIONS", 12, false),
+        ("MEMBER-EPOCH", 13, true),
+        ("ASSIGNMENT", 0, false),
+    ];
+    table(columns, &group.members.iter().map(row).collect::<Vec<_>>(), verbose)
+}
+
+fn state(group: &Description, verbose: bool) -> String {
+    let Description { group: name, state, epochs, members, coordinator: (address, id), .. } = group;
+    let columns = [
+        GROUP,
+        ("COORDINATOR (ID)", 25, false),
+        ("STATE", 15, false),
+        ("GROUP-EPOCH", 12, true),
+        ("ASSIGNMENT-EPOCH", 17, true),
+        ("#MEMBERS", 0, false),
+    ];
+    let (epoch, assignment_epoch) = (or_dash(epochs.map(|both| both.0)), or_dash(epochs.map(|both| both.1)));
+    let row =
+        [name.clone(), format!("{address}  ({id})"), state.clone(), epoch, assignment_epoch, members.len().to_string()];
+    table(columns, &[row], verbose)
+}
+
+fn delete(groups: &mut Groups, names: &BTreeSet<String>) -> ToolResult {
+    let (mut deleted, mut kept) = (Vec::new(), String::new());
+    for name in names {
+        // DeleteGroups would also delete a group of another type.
+        let result = groups.describe_as("Share", name).and_then(|_| groups.delete(name)?.map_err(error_name));
+        match result {
+            Ok(()) => deleted.push(format!("'{name}'")),
+            Err(why) => drop(write!(kept, "\n* Group '{name}' could not be deleted due to: {why}")),
+        }
+    }
+    let list = deleted.join(", ");
+    if kept.is_empty() {
+        print(&format!("Deletion of requested share groups ({list}) was successful.\n"));
+        return Ok(());
+    }
+    if !deleted.is_empty() {
+        let _ = write!(kept, "\n\nThese share groups were deleted successfully: {list}");
+    }
+    report("Deletion of some share groups failed:", Err(kept))
+}
+
+fn delete_offsets(groups: &mut Groups, name: &str, topics: &[String]) -> ToolResult {
+    let results = match groups.delete_share_offsets(name, topics) {
+        Ok(results) => results,
+        Err(why) => return report("", Err(why)),
+    };
+    let status =
+        |result: &ToolResult| result.as_ref().map_or_else(|why| format!("Error: {why}"), |()| "Successful".to_owned());
+    let rows: Vec<_> = results.iter().map(|(topic, result)| [topic.clone(), status(result)]).collect();
+    print(&format!("\n{}", table([("TOPIC", 15, false), ("STATUS", 0, false)], &rows, false)));
+    if results.values().all(Result::is_ok) { Ok(()) } else { Err(String::new()) }
+}
+
+fn reset_offsets(groups: &mut Groups, args: &Args, name: &str) -> ToolResult {
+    if state_with_members(groups, name)?.is_some() {
+        note(format_args!("Share group '{name}' is not empty."));
+        return Err(String::new());
+    }
+    let plan =
+        reset::plan(groups, &args.target, Scope { topics: &args.topic, all_topics: args.all_topics }, name, true)?;
+    if args.execute {
+        groups.alter_share_offsets(name, &plan)?;
+    }
+    let planned = BTreeMap::from([(name.to_owned(), plan)]);
+    print(&if args.export { reset::export(&planned) } else { reset::table(&planned) });
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_action_and_its_arguments_are_required() {
+        let parses =
+            |line: &str| Args::try_parse_from(format!("tool --bootstrap-server b:1 {line}").split(' ')).is_ok();
+        for right in [
+            "--list --state",
+            "--describe --all-groups --members",
+            "--reset-offsets --group g --topic t --to-latest --dry-run",
+        ] {
+            assert!(parses(right), "{right}");
+        }
+        for wrong in [
+            "--describe",
+            "--list --group g",
+            "--delete-offsets --group g",
+            "--reset-offsets --group g --topic t --to-latest",
+        ] {
+            assert!(!parses(wrong), "{wrong}");
+        }
+    }
+}
