@@ -1,6 +1,6 @@
 //! Fetches and acknowledgements, on the core that owns their partitions.
 
-use super::queue::{QUEUE_BYTES, Queue};
+use super::queue::Queue;
 use super::{Shares, refusal};
 use crate::cores::messages::{Acquire, ShareReply};
 use crate::lease::IN_DOUBT;
@@ -26,38 +26,39 @@ const VERIFIED_EVERY_MS: i64 = 5000;
 const READS_MAX: usize = 16;
 const READ_BYTES_MIN: usize = 4 << 10;
 const READ_BYTES_MAX: usize = 1 << 20;
-/// While the queues of a shard exceed their memory, those with more ranges get no new records. Groups that finish their
-/// records have few ranges, and go on.
-const RANGES_WHEN_SHORT: usize = 16;
+
+fn out_of_memory() -> CommandError {
+    let message = "The share group has reached its memory limit on this core. Finish records, or increase queued.max.request.bytes.";
+    CommandError::new(ErrorCode::UnknownServerError, message)
+}
 
 impl<R: Runtime> Shares<R> {
-    fn is_short_of_memory(&self) -> bool {
-        self.bytes.get() >= self.shard.config.share_bytes_of_shard(self.shard.shards)
-    }
-
     /// Returns the first offset from `from` on that a fetch could acquire now.
     pub(super) fn next_offset(&self, queue: &Queue, state: &SharePartition, from: i64) -> Option<i64> {
-        let is_held_back = state.ranges() > RANGES_WHEN_SHORT && self.is_short_of_memory();
+        let is_held_back = !self.memory.allows(&queue.account, state.ranges() + 1);
         state.next_offset(from, queue.readable_end(state).min(if is_held_back { state.end() } else { i64::MAX }))
     }
 
     /// Returns the queue of a partition, and starts it if there is none.
-    fn open(self: &Rc<Self>, group: &Arc<str>, id: PartitionId) -> Result<Rc<Queue>, CommandError> {
+    fn open(self: &Rc<Self>, session: &SessionKey, id: PartitionId) -> Result<Rc<Queue>, CommandError> {
+        let group = &session.group;
         // A successor may have confirmed acknowledgements that this queue does not know.
         if self.shard.lease.is_in_doubt(id, self.shard.runtime.now()) {
             return Err(CommandError::new(ErrorCode::NotLeaderOrFollower, IN_DOUBT));
         }
         if let Some(queue) = self.find(group, id) {
-            return queue.check().map(|()| queue);
+            queue.check()?;
+            return if queue.has_session(session) || self.memory.admits(group) {
+                Ok(queue)
+            } else {
+                Err(out_of_memory())
+            };
         }
         let leader_epoch = self.leader_epoch(&self.shard.image(), id)?;
-        // Twice the plan, so that groups with many unfinished records cannot keep others from starting.
-        if self.bytes.get() >= 2 * self.shard.config.share_bytes_of_shard(self.shard.shards) {
-            let message = "This core has no memory for more share-partitions. Increase queued.max.request.bytes.";
-            return Err(CommandError::new(ErrorCode::UnknownServerError, message));
+        if !self.memory.admits(group) {
+            return Err(out_of_memory());
         }
-        let queue = Rc::new(Queue::new(Arc::clone(group), id, leader_epoch, self.now_ms()));
-        self.account(&queue, QUEUE_BYTES);
+        let queue = Rc::new(Queue::new(Arc::clone(group), id, leader_epoch, self.memory.open(group), self.now_ms()));
         self.queues.borrow_mut().entry(id).or_default().insert(Arc::clone(group), Rc::clone(&queue));
         self.spawn("share-partition", Box::pin(Rc::clone(self).keep_up(Rc::clone(&queue))));
         Ok(queue)
@@ -68,7 +69,7 @@ impl<R: Runtime> Shares<R> {
         let Acquire { session, partitions, mut allowance, min_bytes, mut max_bytes, waiter } = acquire;
         let (mut results, mut queues, now_ms) = (Vec::new(), Vec::with_capacity(partitions.len()), self.now_ms());
         for id in partitions {
-            match self.open(&session.group, id) {
+            match self.open(&session, id) {
                 Ok(queue) => {
                     queue.used_ms.set(now_ms);
                     if now_ms - queue.verified_ms.get() >= VERIFIED_EVERY_MS {
@@ -138,8 +139,8 @@ impl<R: Runtime> Shares<R> {
     ) -> Result<bool, CommandError> {
         let _turn = queue.turn.acquire(1).await;
         let (store, mut next) = (&self.shard.store, 0);
-        let acquirable = self.update(queue, |state| state.acquirable(queue.readable_end(state))).unwrap_or(0);
-        let fair_share = (acquirable as u64).div_ceil(queue.rivals() as u64 + 1).max(1) as i64;
+        let fair_share =
+            self.update(queue, |state| state.fair_share(queue.readable_end(state), queue.rivals())).unwrap_or(1);
         for _ in 0..READS_MAX {
             self.follow_log_start(queue);
             let wanted = allowance.records.min(fair_share - delivery.count());
@@ -152,7 +153,7 @@ impl<R: Runtime> Shares<R> {
                 max_bytes: bytes.min(*max_bytes),
                 at_least_one: true,
                 isolation: if reads_committed { Isolation::ReadCommitted } else { Isolation::ReadUncommitted },
-                current_leader_epoch: Some(LeaderEpoch(queue.leader_epoch)),
+                current_leader_epoch: Some(LeaderEpoch(queue.leader_epoch.get())),
             };
             let found = match store.read(queue.id, request).await {
                 Ok(found) => found,
@@ -240,6 +241,14 @@ impl<R: Runtime> Shares<R> {
         let acknowledge = |state: &mut SharePartition| {
             if state.settings.backoff_first_ms > 0 && all.iter().any(|each| each.kind == AcknowledgeType::Release) {
                 queue.arm(now_ms + state.settings.backoff_first_ms);
+            }
+            // Each acknowledgement can split a range into three.
+            if !self.memory.allows(&queue.account, state.ranges() + 2 * all.len()) {
+                let mut tried = state.clone();
+                tried.acknowledge(now_ms, &session.member, all)?;
+                if !self.memory.allows(&queue.account, tried.ranges()) {
+                    return Err(out_of_memory());
+                }
             }
             state.acknowledge(now_ms, &session.member, all)
         };

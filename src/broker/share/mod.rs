@@ -10,14 +10,15 @@
 //! ```
 //!
 //! A [`Queue`] is one share-partition while it is in use. It is created by the first fetch, and ends when the partition gets
-//! another leader epoch or core, when the coordinator fences it, or when it is idle. Locks are not durable: after that, records
-//! that were held are delivered again.
+//! another leader or core, when the coordinator fences it, or when it is idle. Locks are not durable: after that, records that
+//! were held are delivered again, and their earlier holders can no longer acknowledge them.
 //!
 //! | file | job |
 //! | --- | --- |
 //! | `fetch` | a fetch on the core of its connection: asks the cores of its partitions, and waits |
 //! | `acquire` | fetches and acknowledgements on the core of their partitions |
 //! | `queue` | the state of a share-partition in use, and its waiting fetches |
+//! | `memory` | the memory of the queues, and its limits |
 //! | `upkeep` | the task of a queue: loads and writes its state, and ends locks |
 //! | `dead_letters` | writes dead letters |
 //! | `brokers` | requests to the coordinator and to leaders, on this broker or another |
@@ -26,6 +27,7 @@ mod acquire;
 mod brokers;
 mod dead_letters;
 mod fetch;
+mod memory;
 mod queue;
 mod upkeep;
 
@@ -48,6 +50,7 @@ use coreline_pure::share::partition::Outcomes;
 use coreline_pure::share::session::SessionKey;
 use coreline_shards::ShardId;
 use futures_util::future::{Either, select};
+use memory::Memory;
 use queue::Queue;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -73,8 +76,7 @@ pub(crate) struct Shares<R: Runtime> {
     groups: Rc<Groups<R>>,
     /// By partition and group.
     queues: RefCell<BTreeMap<PartitionId, ByGroup>>,
-    /// The memory of all queues.
-    bytes: Cell<usize>,
+    memory: Memory,
     /// The settings of groups in the current image; the empty name stands for those without settings of their own.
     settings: RefCell<BTreeMap<Arc<str>, Arc<ShareSettings>>>,
     /// The index of the image that `settings` and `queues` follow.
@@ -109,7 +111,7 @@ impl<R: Runtime> Shares<R> {
             shard: Rc::clone(shard),
             groups: Rc::clone(groups),
             queues: RefCell::default(),
-            bytes: Cell::default(),
+            memory: Memory::new(shard.config.share_bytes_of_shard(shard.shards)),
             settings: RefCell::default(),
             image_index: Cell::default(),
             calls: RefCell::default(),
@@ -180,7 +182,9 @@ impl<R: Runtime> Shares<R> {
         let image = self.shard.image();
         for queue in self.all_queues() {
             match self.leader_epoch(&image, queue.id) {
-                Ok(epoch) if epoch == queue.leader_epoch => {
+                // If an epoch was skipped, another broker may have led the partition meanwhile.
+                Ok(epoch) if matches!(epoch - queue.leader_epoch.get(), 0 | 1) => {
+                    queue.leader_epoch.set(epoch);
                     let settings = self.settings(&queue.group);
                     if queue.state.borrow().as_ref().is_some_and(|state| state.settings != settings) {
                         self.update(&queue, |state| state.settings = settings);
@@ -343,7 +347,7 @@ impl<R: Runtime> Shares<R> {
             }
             pause().await;
         }
-        let (sessions, bytes) = (self.session_count.get(), self.bytes.get());
+        let (sessions, bytes) = (self.session_count.get(), self.memory.used());
         ShareReport {
             sessions,
             bytes,

@@ -4,6 +4,7 @@
 //! another reason, the next one is woken if records are left. So 200 idle consumers cost one wake-up for each commit.
 
 use super::Shares;
+use super::memory::Account;
 use crate::cores::messages::ShareMessage;
 use coreline_io::Runtime;
 use coreline_io::sync::{Notify, Semaphore};
@@ -18,11 +19,6 @@ use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 use std::sync::Arc;
 
-/// The memory of a queue with its task, of one range of its state, and of one session that uses it.
-pub(super) const QUEUE_BYTES: usize = 8 << 10;
-const RANGE_BYTES: usize = 128;
-const SESSION_BYTES: usize = 128;
-
 /// A waiting fetch: the shard of its connection, and its id there.
 pub(super) type WaiterId = (ShardId, u64);
 
@@ -31,7 +27,8 @@ pub(super) type WaiterId = (ShardId, u64);
 pub(super) struct Queue {
     pub(super) group: Arc<str>,
     pub(super) id: PartitionId,
-    pub(super) leader_epoch: i32,
+    /// This broker has led the partition in all epochs from that of the claim to this one.
+    pub(super) leader_epoch: Cell<i32>,
     /// `None` until it is loaded, and after the queue has ended.
     pub(super) state: RefCell<Option<SharePartition>>,
     /// Why the queue serves no more requests.
@@ -61,19 +58,18 @@ pub(super) struct Queue {
     sessions: RefCell<BTreeMap<Arc<str>, (u64, i64)>>,
     /// The waiting fetches, each with the version of its session.
     waiters: RefCell<VecDeque<(WaiterId, i64)>>,
-    /// What [`Shares::bytes`] counts for this queue.
-    bytes: Cell<usize>,
+    pub(super) account: Account,
 }
 
 impl Queue {
-    pub(super) fn new(group: Arc<str>, id: PartitionId, leader_epoch: i32, now_ms: i64) -> Self {
+    pub(super) fn new(group: Arc<str>, id: PartitionId, leader_epoch: i32, account: Account, now_ms: i64) -> Self {
         let none = Default::default();
         let ends =
             EndOffsets { log_start: none, last_stable: none, high_watermark: none, committed: none, log_end: none };
         Self {
             group,
             id,
-            leader_epoch,
+            leader_epoch: Cell::new(leader_epoch),
             state: RefCell::default(),
             error: RefCell::default(),
             ends: Cell::new(ends),
@@ -90,7 +86,7 @@ impl Queue {
             record_bytes: Cell::new(256),
             sessions: RefCell::default(),
             waiters: RefCell::default(),
-            bytes: Cell::new(0),
+            account,
         }
     }
 
@@ -174,15 +170,11 @@ impl<R: Runtime> Shares<R> {
         let mut outcomes = self.outcomes.get();
         outcomes += std::mem::take(&mut state.outcomes);
         self.outcomes.set(outcomes);
-        self.account(queue, QUEUE_BYTES + state.ranges() * RANGE_BYTES + queue.sessions.borrow().len() * SESSION_BYTES);
+        self.memory.update(&queue.account, state.ranges(), queue.sessions.borrow().len());
         if state.dead() > 0 {
             queue.died.notify_all();
         }
         Some(result)
-    }
-
-    pub(super) fn account(&self, queue: &Queue, bytes: usize) {
-        self.bytes.set(self.bytes.get() + bytes - queue.bytes.replace(bytes));
     }
 
     /// Wakes the first fetch in line, if there are records for it.
@@ -217,7 +209,7 @@ impl<R: Runtime> Shares<R> {
     /// Ends a queue. The next fetch creates another one, if the partition is still here.
     pub(super) fn end(&self, queue: &Rc<Queue>, error: CommandError) {
         self.fail(queue, error);
-        self.account(queue, 0);
+        self.memory.close(&queue.group, &queue.account);
         let mut queues = self.queues.borrow_mut();
         if let Some(groups) = queues.get_mut(&queue.id) {
             groups.retain(|_, other| !Rc::ptr_eq(other, queue));

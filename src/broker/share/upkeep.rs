@@ -56,7 +56,7 @@ impl<R: Runtime> Shares<R> {
 
     /// Claims the share-partition and loads its state. Returns the owner epoch.
     async fn load(self: &Rc<Self>, queue: &Queue) -> Result<i64, CommandError> {
-        let epoch = i64::from(queue.leader_epoch);
+        let epoch = i64::from(queue.leader_epoch.get());
         let claim = || ShareCallRequest { epoch, ..ShareCallRequest::about(CLAIM, &[queue.id]) };
         // These are the codes that consumers survive.
         let claimed = self.insist(queue, claim).await.map_err(|error| match error.code {
@@ -84,7 +84,7 @@ impl<R: Runtime> Shares<R> {
 
     /// Applies `share.auto.offset.reset`.
     async fn first_start_offset(&self, queue: &Queue) -> Result<i64, ReadError> {
-        let find = |query| self.shard.store.list_offset(queue.id, query, Some(LeaderEpoch(queue.leader_epoch)));
+        let find = |query| self.shard.store.list_offset(queue.id, query, Some(LeaderEpoch(queue.leader_epoch.get())));
         // First, so that a record which arrives during a search without a result is not skipped.
         let latest = find(OffsetQuery::Latest(Isolation::ReadUncommitted)).await?;
         let found = match self.settings(&queue.group).reset {

@@ -114,7 +114,7 @@ impl BrokerConfig {
         self.queued_request_bytes.map_or(REQUESTS_MAX as usize, |all| all.div_ceil(shards))
     }
 
-    /// Returns the bytes that the share-partitions of each of `shards` shards may take.
+    /// Returns the bytes that the locks and sessions of share groups may take on each of `shards` shards.
     #[must_use]
     pub fn share_bytes_of_shard(&self, shards: usize) -> usize {
         (self.request_bytes_of_shard(shards) / 4).max(SHARE_MIN as usize)
@@ -140,6 +140,7 @@ impl BrokerConfig {
         let of_shard = of_shard.saturating_add(self.replication_bytes_of_shard());
         let of_shard = of_shard.saturating_add(self.tiering_bytes_of_shard());
         let of_shard = of_shard.saturating_add(self.backup_bytes_of_shard());
+        let of_shard = of_shard.saturating_add(self.share_bytes_of_shard(shards) as u64);
         let of_sockets = self.request_bytes_of_shard(shards).saturating_add(self.lent_bytes_of_shard(shards));
         of_shard.saturating_add(of_sockets as u64).saturating_mul(shards as u64)
     }
@@ -219,7 +220,7 @@ mod tests {
         assert_eq!((config.queued_request_bytes, config.cache_bytes), (Some(1_000_000), 2_000_000_000));
         assert_eq!(config.cache_bytes_grown, 0, "it keeps the size that was asked for");
         assert_eq!(config.unflushed_bytes as u64, 25 * MIB);
-        assert_eq!(config.planned_bytes(1), 2_001_250_000 + 25 * MIB);
+        assert_eq!(config.planned_bytes(1), 2_001_250_000 + 25 * MIB + SHARE_MIN);
         let cleaner = |config: &BrokerConfig| crate::config::resolve_cleaner(config, Default::default());
         assert_eq!(cleaner(&config).dedupe_buffer_bytes, 3_000_000);
         config.plan_memory(MemoryPlan::new(64 * GIB, 8));

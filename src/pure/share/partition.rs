@@ -24,6 +24,18 @@ use crate::protocol::share::{AcknowledgeType, Acknowledgement, Acquired};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+/// A fetch may take as many records as a consumer finishes in this time, even if other fetches wait for locks.
+const PORTION_MS: f64 = 100.0;
+/// How much of its weight in [`Pace`] an acknowledgement keeps when another one arrives.
+const PACE_DECAY: f64 = 0.875;
+
+/// How fast one consumer finishes records: decaying sums of accepted records, and of the times for which they were held.
+#[derive(Clone, Copy, Debug, Default)]
+struct Pace {
+    records: f64,
+    held_ms: f64,
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum State {
     Available,
@@ -92,6 +104,7 @@ pub struct SharePartition {
     unfinished: i64,
     available: i64,
     dead: i64,
+    pace: Pace,
 }
 
 impl SharePartition {
@@ -100,7 +113,8 @@ impl SharePartition {
     #[must_use]
     pub fn restore(snapshot: &Snapshot, log_end: i64, settings: Arc<ShareSettings>) -> Self {
         let (end, outcomes, ranges) = (snapshot.end.min(log_end), Outcomes::default(), BTreeMap::new());
-        let mut partition = Self { settings, outcomes, end, ranges, unfinished: 0, available: 0, dead: 0 };
+        let mut partition =
+            Self { settings, outcomes, end, ranges, unfinished: 0, available: 0, dead: 0, pace: Pace::default() };
         for range in snapshot.unfinished.iter().filter(|range| range.first < end) {
             let state = range.dead.map_or(State::Available, State::Dead);
             partition.put(range.first, Range { last: range.last.min(end - 1), deliveries: range.deliveries, state });
@@ -169,6 +183,18 @@ impl SharePartition {
         let room = self.settings.record_locks.min(UNFINISHED_MAX) - self.unfinished;
         let again = self.next_available(0).filter(|first| *first < readable_end).map_or(0, |_| self.available);
         again + room.min(readable_end - self.end).max(0)
+    }
+
+    /// Returns how many records one fetch should take while `rivals` other fetches wait.
+    ///
+    /// A short backlog is divided equally, and so are the free locks among slow consumers. Fast consumers return their
+    /// locks at once, so dividing them would only multiply the requests: 200 consumers would get 10 records each.
+    #[must_use]
+    pub fn fair_share(&self, readable_end: i64, rivals: usize) -> i64 {
+        let part = |records: i64| (records as u64).div_ceil(rivals as u64 + 1).max(1) as i64;
+        let portion = (self.pace.records * PORTION_MS / self.pace.held_ms.max(1.0)) as i64;
+        let backlog = self.available + (readable_end - self.end).max(0);
+        part(self.acquirable(readable_end)).max(portion.min(part(backlog)))
     }
 
     /// Returns the first offset from `from` on that could be acquired now.
@@ -273,10 +299,13 @@ impl SharePartition {
                 return Err(CommandError::new(ErrorCode::InvalidRecordState, message));
             }
         }
+        let (accepted, mut held_ms) = (self.outcomes.accepted, 0);
         for (first, each) in current() {
             self.change(first, each.last, |this, count, mut range| match each.kind {
                 AcknowledgeType::Gap => None,
                 AcknowledgeType::Accept => {
+                    let since_ms = deadline(&range.state).unwrap_or(now_ms) - this.settings.lock_duration_ms;
+                    held_ms = held_ms.max(now_ms - since_ms).max(1);
                     this.outcomes.accepted += count;
                     None
                 }
@@ -296,6 +325,10 @@ impl SharePartition {
                     Some(range)
                 }
             });
+        }
+        if held_ms > 0 {
+            self.pace.records = self.pace.records * PACE_DECAY + (self.outcomes.accepted - accepted) as f64;
+            self.pace.held_ms = self.pace.held_ms * PACE_DECAY + held_ms as f64;
         }
         Ok(())
     }

@@ -54,6 +54,20 @@ fn ack(
 }
 
 #[test]
+fn locks_are_divided_among_slow_consumers_only() {
+    // The time for 500 records, the backlog, and the share of one of 200 consumers.
+    for (held_ms, backlog, share) in
+        [(50, 1_000_000, 1000), (500, 1_000_000, 100), (20_000, 1_000_000, 10), (50, 600, 3)]
+    {
+        let p = &mut partition(|_| {});
+        assert_eq!(p.fair_share(1_000_000, 199), 10, "nothing is known about the consumers yet");
+        take(p, 0, "a", (0, 499), 500);
+        assert!(ack(p, held_ms, "a", (0, 499), Accept));
+        assert_eq!(p.fair_share(500 + backlog, 199), share, "{held_ms} ms, {backlog} records");
+    }
+}
+
+#[test]
 fn one_slow_record_stops_nobody() {
     let p = &mut partition(|_| {});
     assert_eq!(take(p, 0, "slow", (0, 0), 1), [(0, 0, 1)]);

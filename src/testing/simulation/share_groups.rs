@@ -1,9 +1,10 @@
-//! Share consumers that crash, stall and acknowledge late, while brokers lose power, are cut off or delayed, and partitions
+//! Share consumers that crash, stall, renew and acknowledge late, while brokers lose power, are cut off or delayed, and partitions
 //! move between cores.
 //!
 //! | check | when |
 //! | --- | --- |
 //! | No record is delivered after its accept was confirmed. | always |
+//! | Two consumers never both have acknowledgements confirmed for the same time, whichever brokers confirm them. | always |
 //! | No record is delivered while another consumer holds it. | between faults: locks do not survive a failover |
 //! | Each record was accepted or has a dead letter, and the start offset reaches the end. | at the end |
 
@@ -15,8 +16,12 @@ use crate::replicas::{self, Partition};
 use crate::scenario::Scenario;
 use crate::small_cluster::{Cluster, TOPIC, lost, scenario, with_seeded_cluster};
 use crate::world::World;
+use coreline::ids::{PartitionId, PartitionIndex, TopicId};
 use coreline::log::batch;
 use coreline::protocol::move_partition::MovePartitionRequest;
+use coreline::protocol::share::AcknowledgeType::{self, Accept, Reject, Release, Renew};
+use coreline::protocol::share::client::FetchRequest;
+use coreline::protocol::share::{Acknowledgement, FetchLimits, ShareRequest};
 use coreline_io::sim::{SimRng, seeds};
 use coreline_io::{Clock, Monotonic, TaskGroup, Tasks};
 use kafka_protocol::messages as m;
@@ -25,7 +30,6 @@ use m::alter_share_group_offsets_request::{
 };
 use m::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
 use m::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
-use m::share_fetch_request::{AcknowledgementBatch, FetchPartition, FetchTopic};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -34,11 +38,18 @@ use std::time::Duration;
 const GROUP: &str = "queue";
 const DEAD_LETTERS: &str = "dlq.t";
 const LOCK: Duration = Duration::from_secs(1);
+const DELIVERY_LIMIT: i16 = 3;
 const CONSUMERS: usize = 5;
-const ACCEPT: i8 = 1;
-const RELEASE: i8 = 2;
-const REJECT: i8 = 3;
 const INVALID_RECORD_STATE: i16 = 121;
+
+/// A confirmed acknowledgement. It proves that the member could acknowledge the record from `received` to `sent`.
+#[derive(Debug)]
+struct Tenure {
+    member: String,
+    received: Monotonic,
+    sent: Monotonic,
+    confirmed: Monotonic,
+}
 
 /// What the consumers have seen.
 #[derive(Default)]
@@ -47,6 +58,9 @@ struct Ledger {
     confirmed: BTreeMap<i64, Monotonic>,
     /// The records whose accept was confirmed, or has an unknown outcome.
     accepted: BTreeSet<i64>,
+    tenures: BTreeMap<i64, Vec<Tenure>>,
+    /// Who has sent an accept or a reject of a record, or has received its last delivery, and when.
+    endings: BTreeMap<i64, Vec<(String, Monotonic)>>,
     /// The consumer that holds a record, and the earliest end of its lock.
     held: BTreeMap<i64, (usize, Monotonic)>,
     /// Since when there has been no fault; `None` during one.
@@ -55,6 +69,7 @@ struct Ledger {
     redelivered: usize,
     refused: usize,
     exclusive: usize,
+    renewed: usize,
 }
 
 impl Ledger {
@@ -68,6 +83,23 @@ impl Ledger {
                 "offset {offset} is held by {before:?} and by {consumer}"
             );
             self.exclusive += 1;
+        }
+    }
+
+    /// As in Kafka, an acknowledgement of a record that is finished for good may be ignored and confirmed. It proves nothing.
+    fn check_tenures(&self, letters: &BTreeMap<i64, i16>) {
+        for (offset, all) in &self.tenures {
+            let endings = self.endings.get(offset).map_or(&[][..], Vec::as_slice);
+            // The response with the last delivery may have been lost.
+            if endings.is_empty() && letters.get(offset) == Some(&DELIVERY_LIMIT) {
+                continue;
+            }
+            let counts =
+                |own: &&Tenure| endings.iter().all(|(member, at)| *member == own.member || *at > own.confirmed);
+            for (a, b) in all.iter().filter(counts).flat_map(|a| all.iter().filter(counts).map(move |b| (a, b))) {
+                let is_apart = a.member == b.member || a.sent <= b.received || b.sent <= a.received;
+                assert!(is_apart, "two members could acknowledge offset {offset}: {a:?} and {b:?}");
+            }
         }
     }
 
@@ -102,53 +134,79 @@ async fn session(
 ) -> Result<(), Lost> {
     let partition = find(world, TOPIC).await?;
     let connection = Connection::open_to(world, "share consumer", partition.leader.ok_or(Lost)?).await?;
-    let mut held: Vec<i64> = Vec::new();
+    let (member, id) =
+        (format!("{consumer}-{life}"), PartitionId { topic: TopicId(partition.id), index: PartitionIndex(0) });
+    let (mut held, mut received, mut renewals) = (Vec::<i64>::new(), world.handle.now(), 0);
     for epoch in 0.. {
-        let kind = || [RELEASE, RELEASE, REJECT].get(rng.index(10)).copied().unwrap_or(ACCEPT);
-        let acks: Vec<(i64, i8)> = held.drain(..).map(|offset| (offset, kind())).collect();
-        let batch = |(offset, kind): &(i64, i8)| {
-            AcknowledgementBatch::default()
-                .with_first_offset(*offset)
-                .with_last_offset(*offset)
-                .with_acknowledge_types(vec![*kind])
+        let renews = renewals > 0;
+        let kind =
+            || if renews { Renew } else { [Release, Release, Reject].get(rng.index(10)).copied().unwrap_or(Accept) };
+        let acks: Vec<(i64, AcknowledgeType)> = held.drain(..).map(|offset| (offset, kind())).collect();
+        let batches = acks.iter().map(|&(offset, kind)| Acknowledgement { first: offset, last: offset, kind });
+        let limits = FetchLimits {
+            max_wait_ms: 200,
+            max_bytes: 1 << 20,
+            max_records: 1 + rng.below(4) as i32,
+            ..FetchLimits::default()
         };
-        let wanted = FetchPartition::default().with_acknowledgement_batches(acks.iter().map(batch).collect());
-        let request = m::ShareFetchRequest::default()
-            .with_group_id(Some(m::GroupId(text(GROUP))))
-            .with_member_id(Some(text(&format!("{consumer}-{life}"))))
-            .with_share_session_epoch(epoch)
-            .with_max_wait_ms(200)
-            .with_max_records(1 + rng.below(4) as i32)
-            .with_topics(vec![FetchTopic::default().with_topic_id(partition.id).with_partitions(vec![wanted])]);
-        ledger.borrow_mut().let_go(consumer);
+        let request = ShareRequest {
+            group: Some(GROUP.to_owned()),
+            member: Some(member.clone()),
+            epoch,
+            fetch: Some(if renews { FetchLimits::default() } else { limits }),
+            renews,
+            partitions: [(id, Some(batches.collect()))].into(),
+            ..ShareRequest::default()
+        };
         let asked = world.handle.now();
-        let answer = connection.call(1, &request, Duration::from_secs(8)).await;
-        let now = world.handle.now();
+        if !renews {
+            ledger.borrow_mut().let_go(consumer);
+        }
+        for (offset, _) in acks.iter().filter(|(_, kind)| matches!(kind, Accept | Reject)) {
+            ledger.borrow_mut().endings.entry(*offset).or_default().push((member.clone(), asked));
+        }
+        let answer = connection.call(2, &FetchRequest::new(&request), Duration::from_secs(8)).await;
+        let (answer, now) = (answer.map(|body| FetchRequest::read(body).expect("a response")), world.handle.now());
         let found = answer.as_ref().ok().and_then(|answer| answer.responses.first()?.partitions.first());
         {
             let mut ledger = ledger.borrow_mut();
             let outcome = found.map(|found| found.acknowledge_error_code);
             ledger.refused += usize::from(outcome == Some(INVALID_RECORD_STATE));
-            for (offset, _) in acks.iter().filter(|(_, kind)| *kind == ACCEPT && outcome != Some(INVALID_RECORD_STATE))
-            {
-                ledger.accepted.insert(*offset);
+            for (offset, kind) in acks.into_iter().filter(|_| outcome != Some(INVALID_RECORD_STATE)) {
+                ledger.accepted.extend((kind == Accept).then_some(offset));
+                held.extend(renews.then_some(offset));
                 if outcome == Some(0) {
-                    ledger.confirmed.entry(*offset).or_insert(now);
+                    let tenure = Tenure { member: member.clone(), received, sent: asked, confirmed: now };
+                    ledger.tenures.entry(offset).or_default().push(tenure);
+                    ledger.renewed += usize::from(renews);
+                    if kind == Accept {
+                        ledger.confirmed.entry(offset).or_insert(now);
+                    }
                 }
             }
             for range in found.iter().flat_map(|found| &found.acquired_records) {
                 ledger.redelivered += usize::from(range.delivery_count > 1);
-                held.extend(range.first_offset..=range.last_offset);
+                for offset in range.first_offset..=range.last_offset {
+                    held.push(offset);
+                    ledger.deliver(consumer, offset, (asked, now));
+                    if range.delivery_count >= DELIVERY_LIMIT {
+                        ledger.endings.entry(offset).or_default().push((member.clone(), asked));
+                    }
+                }
+                received = now;
             }
-            held.iter().for_each(|offset| ledger.deliver(consumer, *offset, (asked, now)));
             if ledger.is_over || found.is_some_and(|found| found.error_code != 0) {
                 return Ok(());
             }
         }
         assert_eq!(answer?.error_code, 0, "the session is in order");
+        renewals = if held.is_empty() { 0 } else { renewals - u64::from(renews) };
         match rng.below(20) {
+            _ if renewals > 0 => world.client.sleep(LOCK / 4).await,
             0 => return Ok(()),
             1 if !held.is_empty() => world.client.sleep(LOCK + Duration::from_millis(rng.below(500))).await,
+            // Long enough to outlast a failover.
+            2 | 3 if !held.is_empty() => renewals = rng.below(30),
             _ => world.client.sleep(Duration::from_micros(rng.below(30_000))).await,
         }
     }
@@ -199,19 +257,22 @@ async fn start_offset(world: &World) -> Result<i64, String> {
     answer.groups[0].topics.first().map(|topic| topic.partitions[0].start_offset).ok_or_else(|| format!("{answer:?}"))
 }
 
-/// Returns the offsets that the dead letters name.
-async fn dead_letters(world: &World) -> Result<BTreeSet<i64>, Lost> {
+/// Returns the offsets that the dead letters name, with their delivery counts.
+async fn dead_letters(world: &World) -> Result<BTreeMap<i64, i16>, Lost> {
     let partition = find(world, DEAD_LETTERS).await?;
     let connection = Connection::open_to(world, "reader", partition.leader.ok_or(Lost)?).await?;
     let end = replicas::offset_for(replicas::CONSUMER, &connection, &partition, crate::auditor::LATEST)
         .await?
         .map_err(|_| Lost)?;
-    let mut offsets = BTreeSet::new();
+    let mut offsets = BTreeMap::new();
     for bytes in replicas::read(world, &connection, &partition, (0, end)).await?.values() {
         for record in batch::records(&batch::parse_header(bytes).expect("a batch"), bytes) {
             let headers = record.expect("a record").header_fields().expect("headers");
-            let offset = headers.iter().find(|(name, _)| *name == b"__dlq.errors.offset").and_then(|(_, value)| *value);
-            offsets.insert(String::from_utf8_lossy(offset.expect("the header")).parse().expect("a number"));
+            let number = |wanted: &[u8]| -> i64 {
+                let value = headers.iter().find(|(name, _)| *name == wanted).and_then(|(_, value)| *value);
+                String::from_utf8_lossy(value.expect("the header")).parse().expect("a number")
+            };
+            offsets.insert(number(b"__dlq.errors.offset"), number(b"__dlq.errors.delivery.count") as i16);
         }
     }
     Ok(offsets)
@@ -293,9 +354,17 @@ fn no_record_is_lost_held_twice_or_delivered_after_a_confirmed_accept() {
                 cluster.until("read the dead letters", async |world| dead_letters(world).await.map_err(lost)).await;
             let ledger = ledger.borrow();
             let missing: Vec<i64> =
-                (0..end).filter(|offset| !ledger.accepted.contains(offset) && !letters.contains(offset)).collect();
+                (0..end).filter(|offset| !ledger.accepted.contains(offset) && !letters.contains_key(offset)).collect();
             assert_eq!(missing, [0; 0], "these records were neither accepted nor given up");
-            let seen = [ledger.confirmed.len(), letters.len(), ledger.redelivered, ledger.refused, ledger.exclusive];
+            ledger.check_tenures(&letters);
+            let seen = [
+                ledger.confirmed.len(),
+                letters.len(),
+                ledger.redelivered,
+                ledger.refused,
+                ledger.exclusive,
+                ledger.renewed,
+            ];
             assert!(seen.iter().all(|count| *count > 0), "the run has tested too little: {seen:?}");
         });
     }

@@ -1,8 +1,169 @@
-//! Share groups by the command line and in the console of a real node.
+//! Share groups on a real node: the command line, the console, metrics, quotas and limits.
 
 use super::http::{ANY_PORT, send};
-use super::{Node, directory, lines};
+use super::metrics::{self, endpoint, scrape, sum};
+use super::{Node, PATIENCE, directory, lines};
+use coreline_connection::Client;
+use coreline_pure::ids::{PartitionId, PartitionIndex, TopicId};
+use coreline_pure::protocol::share::AcknowledgeType::{self, Accept, Reject, Release, Renew};
+use coreline_pure::protocol::share::client::FetchRequest;
+use coreline_pure::protocol::share::{Acknowledgement, FetchLimits, ShareRequest};
+use kafka_protocol::messages::{MetadataRequest, ShareFetchResponse};
 use serde_json::json;
+
+/// The only member of a group that reads the topic `t` from its beginning.
+struct Member {
+    client: Client,
+    topic: TopicId,
+    request: ShareRequest,
+}
+
+impl Member {
+    fn new(node: &Node, group: &str) -> Self {
+        node.ok(&["consume", "t", "--share", group, "-n", "0"], "");
+        let mut client = Client::connect(&node.address, PATIENCE).expect("connects");
+        let topics = client.call(&MetadataRequest::default().with_topics(None)).expect("metadata").topics;
+        let topic = topics.iter().find(|topic| topic.name.as_ref().is_some_and(|name| name.as_str() == "t"));
+        let request =
+            ShareRequest { group: Some(group.to_owned()), member: Some("m".to_owned()), ..ShareRequest::default() };
+        Self { client, topic: TopicId(topic.expect("the topic").topic_id), request }
+    }
+
+    /// Acknowledges offsets of partition 0, and acquires up to `records` records.
+    fn send(
+        &mut self,
+        acks: impl IntoIterator<Item = (i64, AcknowledgeType)>,
+        records: i32,
+        max_wait_ms: i32,
+    ) -> ShareFetchResponse {
+        let acks: Vec<_> = acks.into_iter().map(|(at, kind)| Acknowledgement { first: at, last: at, kind }).collect();
+        let renews = acks.iter().any(|each| each.kind == Renew);
+        let limits =
+            FetchLimits { max_wait_ms, min_bytes: 1, max_bytes: 1 << 20, max_records: records, acquire_mode: 1 };
+        (self.request.fetch, self.request.renews) =
+            (Some(if renews { FetchLimits::default() } else { limits }), renews);
+        self.request.partitions = [(PartitionId { topic: self.topic, index: PartitionIndex(0) }, Some(acks))].into();
+        let response = self.client.call(&FetchRequest::new(&self.request)).expect("a response");
+        self.request.epoch += 1;
+        FetchRequest::read(response).expect("decodes")
+    }
+
+    /// Returns the offsets that one fetch acquires.
+    fn poll(&mut self, records: i32, max_wait_ms: i32) -> Vec<i64> {
+        let partitions = self.send([], records, max_wait_ms).responses.into_iter().flat_map(|topic| topic.partitions);
+        partitions
+            .flat_map(|each| each.acquired_records)
+            .flat_map(|range| range.first_offset..=range.last_offset)
+            .collect()
+    }
+
+    fn take(&mut self, records: usize) -> Vec<i64> {
+        let mut taken = Vec::new();
+        while taken.len() < records {
+            let found = self.poll((records - taken.len()) as i32, 20_000);
+            assert!(!found.is_empty(), "no more than {} records", taken.len());
+            taken.extend(found);
+        }
+        taken
+    }
+
+    /// Returns the error code.
+    fn acknowledge(&mut self, acks: impl IntoIterator<Item = (i64, AcknowledgeType)>) -> i16 {
+        self.send(acks, 0, 0).responses[0].partitions[0].acknowledge_error_code
+    }
+}
+
+#[test]
+fn the_metrics_count_records_sessions_and_memory() {
+    let dir = directory();
+    let node = Node::start(dir.path(), &[metrics::ANY_PORT, "coreline.cores=2"]);
+    node.ok(&["produce", "t"], &lines(0..20));
+    let mut member = Member::new(&node, "q");
+    assert_eq!(member.take(12), Vec::from_iter(0..12));
+    assert_eq!(
+        member
+            .acknowledge((0..).zip([Accept, Accept, Accept, Accept, Reject, Reject, Reject, Release, Release, Renew])),
+        0
+    );
+    let page = scrape(endpoint(&node));
+    let events =
+        ["acquired", "accepted", "rejected", "released", "renewed", "expired", "delivery_limit", "dead_letter"];
+    assert_eq!(
+        events.map(|event| sum(&page, "coreline_share_records_total", &[("event", event)])),
+        [12., 4., 3., 2., 1., 0., 0., 0.]
+    );
+    let of_group = |name| sum(&page, &format!("coreline_share_group_{name}"), &[("group", "q"), ("topic", "t")]);
+    assert_eq!(["lag", "unfinished_records", "pending_dead_letters"].map(of_group), [13., 5., 0.]);
+    assert_eq!(
+        ["coreline_share_sessions", "coreline_share_memory_bytes"].map(|name| sum(&page, name, &[])),
+        [1., 8192. + 128.]
+    );
+    node.stop();
+}
+
+#[test]
+fn fetched_bytes_count_against_the_consumer_quota() {
+    use kafka_protocol::messages::AlterClientQuotasRequest;
+    use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
+    let dir = directory();
+    let node = Node::start(dir.path(), &["coreline.cores=1"]);
+    node.ok(&["produce", "t"], "small\n");
+    let mut member = Member::new(&node, "q");
+    let everybody = EntityData::default().with_entity_type("client-id".into()).with_entity_name(None);
+    let rate = OpData::default().with_key("consumer_byte_rate".into()).with_value(10_000.0);
+    let quota = EntryData::default().with_entity(vec![everybody]).with_ops(vec![rate]);
+    member.client.call(&AlterClientQuotasRequest::default().with_entries(vec![quota])).expect("a response");
+    let mut fetch = || {
+        let response = member.send([], 1, 20_000);
+        (response.responses[0].partitions[0].acquired_records.len(), response.throttle_time_ms > 0)
+    };
+    assert_eq!(fetch(), (1, false));
+    node.ok(&["produce", "t"], &"x".repeat(900_000));
+    assert_eq!(fetch(), (1, true), "the record is sent, and the client must pause");
+    node.kill();
+}
+
+#[test]
+fn a_consumer_that_finishes_no_record_harms_no_other_group() {
+    const PLANNED: f64 = (4 << 20) as f64;
+    let dir = directory();
+    let locks = ["group.share.partition.max.record.locks=10000", "group.share.max.partition.max.record.locks=10000"];
+    let node = Node::start(
+        dir.path(),
+        &[
+            metrics::ANY_PORT,
+            "coreline.cores=1",
+            "queued.max.request.bytes=8388608",
+            locks[0],
+            locks[1],
+            "group.share.record.lock.duration.ms=60000",
+        ],
+    );
+    node.ok(&["produce", "t"], &lines(0..12_000));
+    let used = || sum(&scrape(endpoint(&node)), "coreline_share_memory_bytes", &[]);
+    // Releasing every other record makes the largest state: a range for each record.
+    let scatter =
+        |member: &mut Member, records: i64| member.acknowledge((0..records).step_by(2).map(|at| (at, Release)));
+    let mut hoarders = ["a", "b", "c", "d"].map(|group| Member::new(&node, group));
+    hoarders.iter_mut().for_each(|member| drop(member.take(9000)));
+    assert_eq!(
+        hoarders.each_mut().map(|member| scatter(member, 9000)),
+        [0, -1, -1, -1],
+        "together they would exceed the plan"
+    );
+    assert_eq!(scatter(&mut hoarders[1], 7000), 0);
+    let mut worker = Member::new(&node, "worker");
+    worker.take(1000);
+    assert_eq!(scatter(&mut worker, 1000), 0, "a small group may have many ranges");
+    assert!((PLANNED / 2.0..PLANNED * 0.6).contains(&used()), "{}", used());
+    assert_eq!(hoarders[0].take(4500).last(), Some(&8998));
+    assert_eq!(hoarders[0].poll(100, 100), [0; 0], "a large group gets no new records");
+    assert_eq!(worker.take(5000).last(), Some(&5499));
+    assert_eq!(node.ok(&["consume", "t", "--share", "other", "--exit"], ""), lines(0..12_000));
+    assert_eq!(hoarders[0].acknowledge((0..9000).map(|at| (at, Accept))), 0);
+    assert_eq!(hoarders[0].take(1), [9000]);
+    node.kill();
+}
 
 #[test]
 fn a_queue_is_consumed_described_and_reset_and_survives_a_kill() {
@@ -42,8 +203,6 @@ fn a_queue_is_consumed_described_and_reset_and_survives_a_kill() {
 
 #[test]
 fn the_number_of_sessions_is_limited_until_a_connection_is_closed() {
-    use coreline_pure::protocol::share::client::FetchRequest;
-    use coreline_pure::protocol::share::{FetchLimits, ShareRequest};
     let dir = directory();
     let node = Node::start(dir.path(), &["coreline.cores=2", "group.share.max.share.sessions=2"]);
     let open = |member: &str| {

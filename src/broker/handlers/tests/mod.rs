@@ -26,6 +26,7 @@ mod reports;
 mod rights;
 mod schemas;
 mod sequence_gaps;
+mod share_groups;
 mod single_node;
 mod steering;
 mod streams_groups;
