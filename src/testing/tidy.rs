@@ -120,6 +120,7 @@ const BROKER_EDGES: &[(&str, &[&str])] = &[
             "coordinator",
             "cores",
             "metrics",
+            "net/request_memory",
             "peers",
             "replication",
             "security",

@@ -81,7 +81,12 @@ class Pod:
             label = re.fullmatch(r"metadata\.labels\['(.*)'\]", path)
             return str(self._metadata["labels"].get(label[1], "")) if label else {"status.hostIP": HOST_IP}[path]
 
-        variables = {one["name"]: one["value"] if "value" in one else field(one["valueFrom"]["fieldRef"]["fieldPath"]) for one in spec["env"]}
+        def looked_up(source: Object) -> str:
+            if key := source.get("secretKeyRef"):
+                return base64.b64decode(self._api.call("GET", f"{CORE}/secrets/{key['name']}")["data"][key["key"]]).decode()
+            return field(source["fieldRef"]["fieldPath"])
+
+        variables = {one["name"]: one["value"] if "value" in one else looked_up(one["valueFrom"]) for one in spec["env"]}
         arguments = [re.sub(r"\$\((\w+)\)", lambda found: variables[found[1]], word) for word in spec["args"]]
         mounts = {mount["mountPath"]: self._volumes[mount["name"]] for mount in spec["volumeMounts"]}
         return Container(self.sandbox, arguments, variables, mounts, "{runAsUser}:{runAsGroup}".format(**self._spec["securityContext"]))
