@@ -29,7 +29,9 @@ const COMMIT_POLL: Duration = Duration::from_millis(1);
 
 /// The backups of one shard. Lives as long as the shard.
 #[derive(Debug)]
-pub(crate) struct Backups<R: Runtime>(Option<(Rc<Brokers<R>>, Rc<Driver<R>>)>);
+pub(crate) struct Backups<R: Runtime>(Option<Enabled<R>>);
+
+type Enabled<R> = (Rc<Brokers<R>>, Rc<Driver<R>>);
 
 impl<R: Runtime> Backups<R> {
     pub(crate) fn new(shard: &Rc<Shard<R>>, transactions: &Rc<Transactions<R>>) -> Self {
