@@ -12,7 +12,7 @@ use coreline_io::{IoErrorKind, Runtime, TaskGroup};
 use coreline_pure::config::DynamicValues;
 use coreline_pure::controller::automatic_voters::VOTERS_MAX;
 use coreline_pure::controller::broker_sessions::Sessions;
-use coreline_pure::controller::commands::{Command, CommandError, Context, Outcome, evaluate};
+use coreline_pure::controller::commands::{Command, CommandError, Context, Evaluation, Outcome};
 use coreline_pure::controller::elections::ElectionSettings;
 use coreline_pure::controller::log_comparison::Comparison;
 use coreline_pure::controller::node_messages::encode_outcomes;
@@ -39,10 +39,14 @@ struct Evaluated {
 }
 
 impl Evaluated {
-    fn add(&mut self, records: Vec<MetadataRecord>) {
-        self.encoded.extend_from_slice(&encode_records(&records));
+    /// Adds the records of one command. There may be one for each topic.
+    async fn add(&mut self, records: Vec<MetadataRecord>, runtime: &impl Runtime) {
         self.lost.add(&self.image, &records);
-        records.iter().for_each(|record| self.image.apply(record));
+        for record in &records {
+            self.encoded.extend_from_slice(&encode_records([record]));
+            self.image.apply(record);
+            runtime.yield_if_due().await;
+        }
         self.records.extend(records);
     }
 }
@@ -179,18 +183,15 @@ impl<R: Runtime> Controller<R> {
     async fn evaluate(&self, base: &ClusterImage, batch: &[Waiting]) -> Evaluated {
         let (outcomes, lost) = (Vec::with_capacity(batch.len()), LostRecords::default());
         let mut done = Evaluated { records: Vec::new(), encoded: BytesMut::new(), image: base.clone(), outcomes, lost };
-        done.add(self.first_users.missing_in(base));
+        done.add(self.first_users.missing_in(base), &self.runtime).await;
         self.note_log_reports(base, batch);
         let elections = self.election_settings();
         for waiting in batch {
-            // When all brokers start, a batch has dozens of commands that each look at all partitions. Meanwhile, this core
-            // must send the heartbeats of Raft and serve its clients.
             self.runtime.yield_if_due().await;
             let Work::Command(command) = &waiting.work else { unreachable!("voters change alone") };
-            let (records, outcome) =
-                self.with_context(base, elections, |context| self.evaluate_one(&done.image, command, context));
+            let (records, outcome) = self.evaluate_one((base, &done.image), command, elections).await;
             self.note_session(command, &outcome);
-            done.add(records);
+            done.add(records, &self.runtime).await;
             done.outcomes.push(outcome);
             if done.encoded.len() >= ENTRY_BYTES {
                 break;
@@ -245,12 +246,12 @@ impl<R: Runtime> Controller<R> {
         }
     }
 
-    /// Evaluates a command, unless its reason is gone since it was sent.
-    fn evaluate_one(
+    /// Evaluates a command on `image`, unless its reason is gone since it was sent. `base` is the committed image.
+    async fn evaluate_one(
         &self,
-        image: &ClusterImage,
+        (base, image): (&ClusterImage, &ClusterImage),
         command: &Command,
-        context: &mut Context<'_>,
+        elections: ElectionSettings,
     ) -> (Vec<MetadataRecord>, Outcome) {
         match command {
             Command::RegisterBroker { id, member: Some(member), .. }
@@ -261,7 +262,15 @@ impl<R: Runtime> Controller<R> {
             Command::UpdateVoter { voter, .. } if !self.replica().raft(|node| node.voters().contains(&voter.id)) => {
                 (Vec::new(), Outcome::Done)
             }
-            _ => evaluate(image, command, context),
+            _ => {
+                let mut evaluation =
+                    self.with_context(base, elections, |context| Evaluation::begin(image, command, context));
+                // Meanwhile, this core must send the heartbeats of Raft and serve its clients.
+                while self.with_context(base, elections, |context| evaluation.step(context)) {
+                    self.runtime.yield_if_due().await;
+                }
+                self.with_context(base, elections, |context| evaluation.finish(context))
+            }
         }
     }
 

@@ -15,6 +15,8 @@
 //! | `producer_ids` | blocks of producer ids |
 //! | `broker_registration`, `brokers` | registrations; heartbeats, voters |
 //! | `security` | ACLs, credentials, quotas, delegation tokens |
+//!
+//! A command that concerns all partitions returns a `sweep`, which an [`Evaluation`] applies to one topic at a time.
 
 mod balancing;
 mod broker_modes;
@@ -23,6 +25,7 @@ mod brokers;
 mod configs;
 mod core_moves;
 mod epoch_renewals;
+mod evaluation;
 mod internal_replicas;
 mod isr;
 mod leaders;
@@ -36,10 +39,12 @@ mod refused_truncations;
 mod replicas;
 mod security;
 mod stalled_brokers;
+mod sweep;
 mod topics;
 
 pub use balancing::{BalanceCommand, Move, check_level as check_balancing_level};
 pub use core_moves::{may_move, may_move_replica, obstacle_to_move};
+pub use evaluation::Evaluation;
 pub use internal_replicas::more_internal_replicas;
 pub use leaders::check_election;
 pub use mirror_reversal::{ReversedTopic, RewindStep};
@@ -60,17 +65,18 @@ use super::features::SupportedLevels;
 use super::image::{ClusterImage, Member, TopicImage};
 use super::log_comparison::{Comparison, LogReport};
 use super::records::MetadataRecord;
-use super::unclean_elections;
 use super::voters::Voter;
 use crate::config::{AlterOperation, Scope};
 use crate::ids::{BrokerId, LeaderEpoch, PartitionId, TopicId};
 use crate::log::journal::salvage::{LogEnd, LogEnds};
 use crate::security::Acl;
 use crate::stalls::Standing;
+use evaluation::Decision;
 use isr::Loss;
 use reassignments::ReassignmentRules;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use sweep::{BrokerChange, Sweep};
 
 /// Maximum number of partitions that one request may create, as in Kafka.
 pub const PARTITIONS_PER_COMMAND_MAX: i64 = 10_000;
@@ -530,18 +536,13 @@ type Evaluated = (Vec<MetadataRecord>, Outcome);
 
 /// Checks a command against an image. Returns the records to commit, and the result to report once they are committed.
 pub fn evaluate(image: &ClusterImage, command: &Command, context: &mut Context<'_>) -> (Vec<MetadataRecord>, Outcome) {
-    let (mut records, outcome) = evaluate_alone(image, command, context);
-    // A follower that leads after its refusal gives up no records: another one that has still more may refuse in turn.
-    if !matches!(command, Command::RefuseTruncations { .. }) {
-        unclean_elections::record(image, &mut records);
-    }
-    reassignments::complete_all(image, &mut records, context);
-    (records, outcome)
+    Evaluation::begin(image, command, context).finish(context)
 }
 
-/// Evaluates a command without the reassignments that it completes.
-fn evaluate_alone(image: &ClusterImage, command: &Command, context: &mut Context<'_>) -> Evaluated {
-    match command {
+/// Evaluates a command without its sweep, and without the reassignments that it completes.
+fn decide(image: &ClusterImage, command: &Command, context: &mut Context<'_>) -> Decision {
+    let only = |sweep| Decision { sweep, records: Vec::new(), outcome: Outcome::Done };
+    Decision::from(match command {
         Command::CreateTopics { topics, validate_only } => {
             topics::create_topics(image, topics, *validate_only, context)
         }
@@ -560,7 +561,7 @@ fn evaluate_alone(image: &ClusterImage, command: &Command, context: &mut Context
         Command::AllocateProducerIds => producer_ids::allocate(image),
         Command::RegisterBroker { id, host, port, rack, served, member } => {
             if let Err(error) = broker_registration::check_registration(image, *id, member.as_ref(), context) {
-                return (Vec::new(), Outcome::Broker(Err(error)));
+                return (Vec::new(), Outcome::Broker(Err(error))).into();
             }
             let record = MetadataRecord::BrokerRegistered {
                 id: *id,
@@ -570,19 +571,19 @@ fn evaluate_alone(image: &ClusterImage, command: &Command, context: &mut Context
                 epoch: broker_registration::next_epoch(image, *id, *served),
                 member: member.clone(),
             };
-            let mut records = broker_registration::leave_partitions(image, *id, member.as_ref(), *served, context);
-            records.push(record);
+            let mut records = vec![record];
             if member.as_ref().is_some_and(|member| broker_registration::is_emptied(image, *id, member, *served)) {
                 // The new directory may come from a backup, with journals of other cores than the metadata say. This
                 // makes the broker empty them before it places its partitions again.
                 records
                     .push(MetadataRecord::ShardsChanged { broker: Some(*id), shards: core_placement::CORES_UNKNOWN });
             }
-            (records, Outcome::Broker(Ok(())))
+            let sweep = broker_registration::leave_partitions(image, *id, member.as_ref(), *served);
+            return Decision { sweep, records, outcome: Outcome::Broker(Ok(())) };
         }
-        Command::Heartbeat { id, epoch, serves, .. } => brokers::heartbeat(image, (*id, *epoch), *serves, context),
-        Command::FenceBrokers { brokers } => brokers::fence(image, brokers, context),
-        Command::UnregisterBroker { id } => brokers::unregister(image, *id, context),
+        Command::Heartbeat { id, epoch, serves, .. } => return brokers::heartbeat(image, (*id, *epoch), *serves),
+        Command::FenceBrokers { brokers } => return brokers::fence(image, brokers, context),
+        Command::UnregisterBroker { id } => return brokers::unregister(image, *id, context),
         Command::UpdateVoter { voter, levels } => brokers::update_voter(image, voter, levels),
         Command::AlterIsr { leader, epoch, changes } => isr::alter(image, (*leader, *epoch), changes, context),
         Command::LoseRecords { broker, epoch, partitions, .. } => {
@@ -595,8 +596,8 @@ fn evaluate_alone(image: &ClusterImage, command: &Command, context: &mut Context
             stalled_brokers::demote_replicas(image, (*broker, *epoch), partitions, context)
         }
         Command::ElectLeaders { election, partitions } => leaders::elect(image, *election, partitions, context),
-        Command::ElectMissingLeaders => (leaders::elect_missing(image, context), Outcome::Done),
-        Command::DemoteBrokers => (stalled_brokers::demote(image, context), Outcome::Done),
+        Command::ElectMissingLeaders => return only(Sweep::settle(image, BrokerChange::default())),
+        Command::DemoteBrokers => return only(Some(stalled_brokers::demote(image, context))),
         Command::ReportLogs { reports, .. } => longest_logs::elect(image, reports.iter().map(|r| r.partition), context),
         Command::ElectLongestLogs { partitions } => longest_logs::elect(image, partitions.iter().copied(), context),
         Command::RefuseTruncations { broker, epoch, refusals } => {
@@ -630,7 +631,7 @@ fn evaluate_alone(image: &ClusterImage, command: &Command, context: &mut Context
             security::add_unknown_users_secret(image, &mut records, context.random);
             (records, outcome)
         }
-    }
+    })
 }
 
 #[cfg(test)]

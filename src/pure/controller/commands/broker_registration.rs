@@ -1,10 +1,9 @@
 //! Decides whether a broker may register, with which epoch, and what that means for its partitions.
 
-use super::leaders::{Brokers, settle_after_restart};
+use super::sweep::{BrokerChange, Sweep};
 use super::{CommandError, Context};
 use crate::controller::features::{SupportedLevels, UnsupportedLevel};
 use crate::controller::image::{ClusterImage, Member};
-use crate::controller::records::MetadataRecord;
 use crate::error_code::ErrorCode;
 use crate::ids::{BrokerId, TopicId};
 use crate::log::partition_metadata::encode_id;
@@ -99,10 +98,7 @@ pub(super) fn leave_partitions(
     id: BrokerId,
     member: Option<&Member>,
     served: Option<i64>,
-    context: &Context<'_>,
-) -> Vec<MetadataRecord> {
-    let Some(member) = member else { return Vec::new() };
-    let is_active = |other| other != id && image.is_active(other);
-    let emptied = is_emptied(image, id, member, served).then_some(id);
-    settle_after_restart(image, Brokers { is_active: &is_active, emptied }, Some(id), context)
+) -> Option<Sweep> {
+    let emptied = is_emptied(image, id, member?, served).then_some(id);
+    Sweep::settle(image, BrokerChange { emptied, restarted: Some(id), ..BrokerChange::to(false, vec![id]) })
 }

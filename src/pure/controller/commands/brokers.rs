@@ -1,6 +1,7 @@
 //! Commands about registered brokers, and about voters.
 
-use super::leaders::{Brokers, settle_all};
+use super::evaluation::Decision;
+use super::sweep::{BrokerChange, Sweep};
 use super::{CommandError, Context, Evaluated, Outcome};
 use crate::controller::balancing::Mode;
 use crate::controller::core_placement::place_all_again;
@@ -16,67 +17,64 @@ fn refused(code: ErrorCode, message: String) -> Evaluated {
     (Vec::new(), Outcome::Broker(Err(CommandError::new(code, message))))
 }
 
-fn not_registered(id: BrokerId) -> Evaluated {
-    refused(ErrorCode::BrokerIdNotRegistered, format!("Broker ID {id} is not currently registered"))
+fn not_registered(id: BrokerId) -> Decision {
+    refused(ErrorCode::BrokerIdNotRegistered, format!("Broker ID {id} is not currently registered")).into()
 }
 
 /// Fences a broker that does not serve clients, and ends that when it does. Its partitions get other leaders, or have one
 /// again.
-pub(super) fn heartbeat(
-    image: &ClusterImage,
-    (id, epoch): (BrokerId, i64),
-    serves: bool,
-    context: &Context<'_>,
-) -> Evaluated {
+pub(super) fn heartbeat(image: &ClusterImage, (id, epoch): (BrokerId, i64), serves: bool) -> Decision {
     if image.balancing.mode(id) == Some(Mode::Decommissioned) {
         // A refusal would end the process, and its supervisor would restart it as a new broker.
-        return (Vec::new(), Outcome::Broker(Ok(())));
+        return (Vec::new(), Outcome::Broker(Ok(()))).into();
     }
     let Some(broker) = image.brokers.get(&id) else { return not_registered(id) };
     if broker.epoch != epoch {
         let message = format!("Expected broker epoch {epoch}, but found broker epoch {}", broker.epoch);
-        return refused(ErrorCode::StaleBrokerEpoch, message);
+        return refused(ErrorCode::StaleBrokerEpoch, message).into();
     }
     if broker.fenced != serves {
-        return (Vec::new(), Outcome::Broker(Ok(())));
+        return (Vec::new(), Outcome::Broker(Ok(()))).into();
     }
-    let is_active = |other| if other == id { serves } else { image.is_active(other) };
-    let mut records = settle_all(image, Brokers { is_active: &is_active, emptied: None }, context);
-    records.push(MetadataRecord::BrokerFenced { id, fenced: !serves });
-    (records, Outcome::Broker(Ok(())))
+    let records = vec![MetadataRecord::BrokerFenced { id, fenced: !serves }];
+    Decision {
+        sweep: Sweep::settle(image, BrokerChange::to(serves, vec![id])),
+        records,
+        outcome: Outcome::Broker(Ok(())),
+    }
 }
 
 /// Fences silent brokers. A broker that was heard of since, or has registered again, is left alone.
-pub(super) fn fence(image: &ClusterImage, brokers: &[(BrokerId, i64)], context: &Context<'_>) -> Evaluated {
+pub(super) fn fence(image: &ClusterImage, brokers: &[(BrokerId, i64)], context: &Context<'_>) -> Decision {
     let is_silent = |(id, epoch): &&(BrokerId, i64)| {
         let broker = image.brokers.get(id).filter(|broker| broker.epoch == *epoch && !broker.fenced);
         broker.is_some() && !(context.is_alive)(*id)
     };
     let silent: Vec<BrokerId> = brokers.iter().filter(is_silent).map(|(id, _)| *id).collect();
     if silent.is_empty() {
-        return (Vec::new(), Outcome::Done);
+        return (Vec::new(), Outcome::Done).into();
     }
-    let is_active = |id| !silent.contains(&id) && image.is_active(id);
-    let mut records = settle_all(image, Brokers { is_active: &is_active, emptied: None }, context);
-    records.extend(silent.iter().map(|id| MetadataRecord::BrokerFenced { id: *id, fenced: true }));
-    (records, Outcome::Done)
+    let records = silent.iter().map(|id| MetadataRecord::BrokerFenced { id: *id, fenced: true }).collect();
+    Decision { sweep: Sweep::settle(image, BrokerChange::to(false, silent)), records, outcome: Outcome::Done }
 }
 
 /// Removes a broker that is gone for good. Partitions without another replica that may lead have no leader then, unless
 /// its directory comes back.
-pub(super) fn unregister(image: &ClusterImage, id: BrokerId, context: &Context<'_>) -> Evaluated {
+pub(super) fn unregister(image: &ClusterImage, id: BrokerId, context: &Context<'_>) -> Decision {
     let Some(broker) = image.brokers.get(&id) else { return not_registered(id) };
     if !broker.fenced || (context.is_alive)(id) {
         let message = format!(
             "Broker ID {id} is running: stop it first. A broker that has crashed can be removed after \
              broker.session.timeout.ms"
         );
-        return refused(ErrorCode::InvalidRequest, message);
+        return refused(ErrorCode::InvalidRequest, message).into();
     }
-    let is_active = |other| other != id && image.is_active(other);
-    let mut records = settle_all(image, Brokers { is_active: &is_active, emptied: None }, context);
-    records.push(MetadataRecord::BrokerUnregistered { id, epoch: broker.epoch });
-    (records, Outcome::Broker(Ok(())))
+    let records = vec![MetadataRecord::BrokerUnregistered { id, epoch: broker.epoch }];
+    Decision {
+        sweep: Sweep::settle(image, BrokerChange::to(false, vec![id])),
+        records,
+        outcome: Outcome::Broker(Ok(())),
+    }
 }
 
 /// Places the partitions of a broker again for a new number of shards. `epoch` is that of the process with these

@@ -2,6 +2,7 @@
 //! concerns. The rules are those of [`elections`](crate::controller::elections).
 
 use super::reassignments::complete_waiting;
+use super::sweep::{BrokerChange, Sweep};
 use super::{CommandError, Context, Election, Evaluated, Outcome};
 use crate::controller::broker_sessions::DiskState;
 use crate::controller::elections::{ElectionRules, ElectionSettings, successor_with_room};
@@ -46,51 +47,23 @@ impl ChangedPartitions {
     }
 }
 
-/// Brokers as they are after a command.
-#[derive(Clone, Copy)]
-pub(super) struct Brokers<'a> {
-    /// Returns true if clients are sent to a broker then.
-    pub(super) is_active: &'a dyn Fn(BrokerId) -> bool,
-    /// A broker that has another disk then.
-    pub(super) emptied: Option<BrokerId>,
-}
-
-/// Returns the records of new leaders and in-sync replicas that follow from a change of the brokers or of settings, and of
-/// reassignments that have only waited for a broker which serves now: one for each topic that changes.
-pub(super) fn settle_all(image: &ClusterImage, brokers: Brokers<'_>, context: &Context<'_>) -> Vec<MetadataRecord> {
-    settle_after_restart(image, brokers, None, context)
-}
-
-/// As [`settle_all`], when the broker `restarted` registers.
-pub(super) fn settle_after_restart(
+/// Returns the partitions of a topic that get new leaders or in-sync replicas after a change of the brokers or of settings,
+/// and those whose reassignments have only waited for a broker which serves now.
+pub(super) fn settle_topic(
     image: &ClusterImage,
-    brokers: Brokers<'_>,
-    restarted: Option<BrokerId>,
+    topic: &TopicImage,
+    change: &BrokerChange,
     context: &Context<'_>,
-) -> Vec<MetadataRecord> {
-    // A node that is a cluster of its own has all replicas, and older versions read its records.
-    if image.brokers.values().all(|broker| broker.member.is_none()) {
-        return Vec::new();
-    }
-    let (Brokers { is_active, emptied }, may_have_ended) = (brokers, context.may_have_ended);
-    let serves = |id: BrokerId| is_active(id) && !may_have_ended(id);
-    let settle_topic = |topic: &TopicImage| {
-        let rules = ElectionRules { emptied, ..context.election_rules(image, topic, is_active) };
-        let settle = |(index, partition): (PartitionIndex, &PartitionImage)| {
-            let settle = || rules.settle(partition, &rules.isr_after(partition, restarted));
-            let settled = if rules.is_settled(partition) { None } else { settle() };
-            Some((index, settled.or_else(|| complete_waiting(image, partition, serves))?))
-        };
-        let partitions: Vec<_> = (0..).map(PartitionIndex).zip(&topic.partitions).filter_map(settle).collect();
-        (!partitions.is_empty()).then_some(MetadataRecord::PartitionsChanged { topic: topic.id, partitions })
+) -> Vec<(PartitionIndex, PartitionImage)> {
+    let is_active = |id| change.is_active(image, id);
+    let serves = |id: BrokerId| is_active(id) && !(context.may_have_ended)(id);
+    let rules = ElectionRules { emptied: change.emptied, ..context.election_rules(image, topic, &is_active) };
+    let settle = |(index, partition): (PartitionIndex, &PartitionImage)| {
+        let settle = || rules.settle(partition, &rules.isr_after(partition, change.restarted));
+        let settled = if rules.is_settled(partition) { None } else { settle() };
+        Some((index, settled.or_else(|| complete_waiting(image, partition, serves))?))
     };
-    image.topics().filter_map(|topic| settle_topic(topic)).collect()
-}
-
-/// Elects a leader for each partition without one, where the settings allow it.
-pub(super) fn elect_missing(image: &ClusterImage, context: &Context<'_>) -> Vec<MetadataRecord> {
-    let is_active = |id| image.is_active(id);
-    settle_all(image, Brokers { is_active: &is_active, emptied: None }, context)
+    (0..).map(PartitionIndex).zip(&topic.partitions).filter_map(settle).collect()
 }
 
 /// Adds to a change of settings what follows for leaders. Replicas are not eligible any more where enough are in sync
@@ -103,7 +76,9 @@ pub(super) fn follow_settings(
     if records.iter().any(ElectionSettings::is_changed_by) {
         let mut after = image.clone();
         records.iter().for_each(|record| after.apply(record));
-        records.extend(elect_missing(&after, context));
+        if let Some(sweep) = Sweep::settle(&after, BrokerChange::default()) {
+            records.extend(after.topics().filter_map(|topic| sweep.visit(&after, topic, context)));
+        }
     }
     (records, outcome)
 }

@@ -3,7 +3,7 @@
 
 use super::*;
 use crate::config::AlterOperation;
-use crate::controller::commands::{Command, ConfigChange, IsrChange, Reassignment, ResourceRef, evaluate};
+use crate::controller::commands::{Command, ConfigChange, Evaluation, IsrChange, Reassignment, ResourceRef, evaluate};
 use crate::controller::elections::{NO_LEADER, displaced, without_room};
 use crate::controller::image::Member;
 use crate::controller::log_comparison::{Comparison, LogReports};
@@ -84,6 +84,12 @@ impl Cluster {
 
     /// Carries out a command, and returns its records.
     fn records_of(&mut self, command: &Command) -> (Vec<MetadataRecord>, Outcome) {
+        let (records, outcome) = self.with_context(|context| evaluate(&self.image, command, context));
+        records.iter().for_each(|record| self.image.apply(record));
+        (records, outcome)
+    }
+
+    fn with_context<T>(&self, evaluate: impl FnOnce(&mut Context<'_>) -> T) -> T {
         let mut random = || 1_u64;
         let mut context = Context {
             num_partitions: 1,
@@ -103,9 +109,7 @@ impl Cluster {
             standing_of: &|id| self.standings.get(&id.0).copied().unwrap_or_default(),
             comparison: self.reports.as_ref().map(|reports| Comparison { reports, now: self.now }),
         };
-        let (records, outcome) = evaluate(&self.image, command, &mut context);
-        records.iter().for_each(|record| self.image.apply(record));
-        (records, outcome)
+        evaluate(&mut context)
     }
 
     fn run(&mut self, command: &Command) -> Outcome {
@@ -559,6 +563,37 @@ fn a_change_of_brokers_takes_one_record_for_each_topic() {
     let leaders: Vec<(i32, i32)> = partitions.iter().map(|(index, after)| (index.0, after.leader.0)).collect();
     assert_eq!(leaders, [(0, 2), (2, 3), (3, 3)]);
     assert!(cluster.records_of(&Command::ElectMissingLeaders).0.is_empty(), "nothing is left to do");
+}
+
+#[test]
+fn commands_about_brokers_examine_one_topic_in_each_step() {
+    let mut cluster = Cluster::new(3, &[&[1, 2, 3]], ElectionSettings::default());
+    for (id, name) in [(8, "u"), (9, "v")] {
+        let (topic, first) = (TopicId(Uuid::from_u128(id)), PartitionIndex(0));
+        let partitions = cluster.image.topic_by_id(TOPIC).unwrap().partitions.to_vec();
+        cluster.image.apply(&MetadataRecord::TopicCreated { id: topic, name: name.into() });
+        cluster.image.apply(&MetadataRecord::PartitionsCreated { topic, first, partitions });
+    }
+    cluster.standings.insert(1, Standing::Stalled);
+    let (id, epoch, disk) = (BrokerId(1), cluster.epoch(1), DiskState::HasRoom);
+    let member = cluster.image.brokers[&id].member.clone();
+    for command in [
+        Command::FenceBrokers { brokers: vec![(id, epoch)] },
+        Command::Heartbeat { id, epoch, serves: false, disk },
+        Command::RegisterBroker { id, host: "h".into(), port: 1, rack: None, served: Some(epoch), member },
+        Command::DemoteBrokers,
+    ] {
+        let mut evaluation = cluster.with_context(|context| Evaluation::begin(&cluster.image, &command, context));
+        let steps = std::iter::repeat_with(|| cluster.with_context(|context| evaluation.step(context)));
+        assert_eq!(steps.take_while(|took| *took).count(), 3, "{command:?}");
+        let (records, _) = cluster.with_context(|context| evaluation.finish(context));
+        let mut after = cluster.image.clone();
+        records.iter().for_each(|record| after.apply(record));
+        assert!(after.topics().all(|topic| topic.partitions[0].leader == BrokerId(2)), "{command:?}: {records:?}");
+    }
+    // The usual heartbeat changes nothing, and examines no topic.
+    let command = Command::Heartbeat { id, epoch, serves: true, disk };
+    assert!(!cluster.with_context(|context| Evaluation::begin(&cluster.image, &command, context).step(context)));
 }
 
 /// Older versions read its metadata.

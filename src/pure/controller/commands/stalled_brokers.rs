@@ -11,30 +11,33 @@
 
 use super::isr::refuse_stale;
 use super::leaders::ChangedPartitions;
+use super::sweep::Sweep;
 use super::{CommandError, Context, Evaluated};
 use crate::controller::broker_sessions::DiskState;
 use crate::controller::elections::{ElectionRules, ElectionSettings};
 use crate::controller::image::{ClusterImage, PartitionImage, TopicImage};
-use crate::controller::records::MetadataRecord;
 use crate::error_code::ErrorCode;
 use crate::ids::{BrokerId, LeaderEpoch, PartitionId, PartitionIndex};
 use crate::stalls::Standing;
 
-/// Returns the records that take leadership away from slow and stalled brokers, and the latter out of the ISR.
-pub(super) fn demote(image: &ClusterImage, context: &Context<'_>) -> Vec<MetadataRecord> {
-    let demoted: Vec<BrokerId> =
-        image.brokers.keys().copied().filter(|id| (context.standing_of)(*id) >= Standing::Slow).collect();
-    let of_topic = |topic: &TopicImage| {
-        let settings = context.elections.of_topic(image, topic);
-        let numbered = (0..).map(PartitionIndex).zip(&topic.partitions);
-        let affected = numbered.filter(|(_, partition)| partition.isr.iter().any(|id| demoted.contains(id)));
-        let changed = affected.filter_map(|(index, before)| {
-            Some((index, demote_in(image, before, settings, context.standing_of, context)?))
-        });
-        let partitions: Vec<_> = changed.collect();
-        (!partitions.is_empty()).then_some(MetadataRecord::PartitionsChanged { topic: topic.id, partitions })
-    };
-    image.topics().filter_map(|topic| of_topic(topic)).collect()
+/// Returns the sweep that takes leadership away from slow and stalled brokers, and the latter out of the ISR.
+pub(super) fn demote(image: &ClusterImage, context: &Context<'_>) -> Sweep {
+    Sweep::Demote(image.brokers.keys().copied().filter(|id| (context.standing_of)(*id) >= Standing::Slow).collect())
+}
+
+/// Returns the partitions of a topic that change when these brokers are demoted.
+pub(super) fn demote_topic(
+    image: &ClusterImage,
+    topic: &TopicImage,
+    demoted: &[BrokerId],
+    context: &Context<'_>,
+) -> Vec<(PartitionIndex, PartitionImage)> {
+    let settings = context.elections.of_topic(image, topic);
+    let numbered = (0..).map(PartitionIndex).zip(&topic.partitions);
+    let affected = numbered.filter(|(_, partition)| partition.isr.iter().any(|id| demoted.contains(id)));
+    let changed = affected
+        .filter_map(|(index, before)| Some((index, demote_in(image, before, settings, context.standing_of, context)?)));
+    changed.collect()
 }
 
 /// Demotes a broker in single partitions. Each change begins a leader epoch, so that the leader forgets how far the broker was.
