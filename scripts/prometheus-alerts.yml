@@ -180,7 +180,7 @@ groups:
           severity: warning
         annotations:
           summary: "Core {{ $labels.shard }} of {{ $labels.instance }} is saturated"
-          description: "This is expected with coreline.poll=dedicated; in that case, remove this rule. Otherwise spread the load with coreline.balance=on, or add cores."
+          description: "This is expected with coreline.poll=dedicated; in that case, remove this rule. Otherwise check that coreline.balance is not off, add partitions, or add cores."
 
       - alert: CorelineGroupFallsBehind
         expr: coreline_group_lag > 10000 and deriv(coreline_group_lag[15m]) > 0

@@ -38,13 +38,16 @@ pub async fn run<R: Runtime>(shard: Rc<Shard<R>>, rules: BalanceRules) {
     }
 }
 
-/// Returns the load of each partition since the last call, and the partition's shard. Returns `None` if the node stops.
+/// Returns the load of each shard's heaviest partitions since the last call, and that of its others. Returns `None` if the node stops.
 async fn partition_loads<R: Runtime>(shard: &Rc<Shard<R>>) -> Option<Vec<Placed>> {
     let replies = join_all(ShardId::all(shard.shards).map(|to| shard.mesh.call(to, Request::PartitionLoads))).await;
-    let mut loads = Vec::new();
-    for reply in replies {
+    let (mut loads, mut placed) = (Vec::new(), Vec::new());
+    for (core, reply) in (0..).zip(replies) {
         match reply {
-            Ok(Reply::PartitionLoads(part)) => loads.extend(part),
+            Ok(Reply::PartitionLoads(part)) => {
+                loads.extend(part.heaviest);
+                placed.push(Placed::rest_of(core, part.rest));
+            }
             Ok(other) => unreachable!("expected partition loads, got {other:?}"),
             Err(_) => return None,
         }
@@ -59,7 +62,6 @@ async fn partition_loads<R: Runtime>(shard: &Rc<Shard<R>>) -> Option<Vec<Placed>
         same
     });
     let image = shard.image();
-    let mut placed = Vec::with_capacity(loads.len());
     for (partition, load) in loads {
         if let Some(topic) = image.topic_by_id(partition.topic)
             && let Some(found) = topic.partition(partition.index.0)

@@ -10,6 +10,7 @@ use crate::metrics::{core_connections, core_load, core_traffic};
 use crate::shard::Shard;
 use coreline_io::sync::{OneshotReceiver, OneshotSender, oneshot};
 use coreline_io::{Runtime, TaskGroup};
+use coreline_pure::controller::core_balancing::LoadSummary;
 use coreline_pure::controller::{ClusterImage, Outcome};
 use coreline_shards::{MeshHandler, ReplyTo, ShardId};
 use std::cell::{OnceCell, RefCell};
@@ -113,7 +114,7 @@ impl<R: Runtime> MeshHandler<BrokerMesh> for MeshRouter<R> {
                 });
             }
             (Request::PartitionLoads, Some(handlers)) => {
-                reply.send(Reply::PartitionLoads(handlers.shard().store.take_activity()));
+                reply.send(Reply::PartitionLoads(LoadSummary::of(handlers.shard().store.take_activity())));
             }
             (Request::Latencies { span, slowest }, Some(handlers)) => {
                 let shard = handlers.shard().clone();

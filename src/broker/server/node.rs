@@ -94,7 +94,7 @@ impl Node {
     pub fn new(config: Arc<BrokerConfig>, fatal: FatalHandler, on_ready: Arc<dyn Fn(&Ready) + Send + Sync>) -> Self {
         let slots = ConnectionSlots::limited(config.connection_rules());
         let steering = config.steering.then(SteeringRules::default);
-        let balance = config.balance.map(BalanceRules::new);
+        let balance = config.balance.map(if config.balances_eagerly { BalanceRules::new } else { BalanceRules::auto });
         let (tune_store, helpers, process) = (None, Blocking::inline(), None);
         let security = guard(&config, config.listeners.iter());
         Self {

@@ -104,7 +104,7 @@ pub(super) async fn open<R: Runtime>(
     if node.config.preallocates_journal {
         store.preallocate_journal();
     }
-    store.count_activity(node.balance.is_some());
+    store.count_activity(node.balance.is_some() && ctx.shards > 1);
     let latencies = Rc::new(Latencies::new(ctx.shard.0));
     latencies.record_stages(node.config.latency);
     let current_request = CurrentRequest::default();

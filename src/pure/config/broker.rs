@@ -184,6 +184,8 @@ pub struct BrokerConfig {
     pub steering: bool,
     /// `coreline.balance.interval.ms`; `None` with `coreline.balance=off`.
     pub balance: Option<Duration>,
+    /// True with `coreline.balance=on`, which also relieves cores that are hardly busy.
+    pub balances_eagerly: bool,
     /// `coreline.io.backend`.
     pub io_backend: IoChoice,
     /// `coreline.poll`.

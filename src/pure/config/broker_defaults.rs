@@ -787,10 +787,10 @@ pub(super) const GENERAL_KEYS: &[Definition] = &[
     key(
         "coreline.balance",
         Kind::String,
-        Some("off"),
-        ON_OFF,
+        Some("auto"),
+        Rule::OneOf(&["auto", "on", "off"]),
         false,
-        "Whether partitions are moved from busy cores to other cores, one at a time. Requests for a partition wait a few milliseconds while it moves. See cores.md.",
+        "Whether partitions are moved from busy cores to other cores, one at a time. With auto, a core must be at least 25 % busy; with on, 1 %. Requests for a partition wait while it moves. See cores.md.",
     ),
     key(
         "coreline.balance.interval.ms",
@@ -798,7 +798,7 @@ pub(super) const GENERAL_KEYS: &[Definition] = &[
         Some("10000"),
         Rule::Between(100, 3_600_000),
         false,
-        "The interval between load measurements with coreline.balance=on. Partitions are moved off a core that was busy in 6 consecutive measurements, and are not moved again for 60 measurements.",
+        "The interval between load measurements of coreline.balance. Partitions are moved off a core that was busy in 6 consecutive measurements, and are not moved again for 60 measurements.",
     ),
     key(
         "coreline.io.backend",

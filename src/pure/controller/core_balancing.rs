@@ -13,10 +13,11 @@
 //! changes from one interval to the next, and the hottest of all may have no partition that can move. With many cores,
 //! one is always hot by chance, so averages are long and a core must stay hot for a while.
 
-use crate::ids::PartitionId;
+use crate::ids::{PartitionId, PartitionIndex, TopicId};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
+use uuid::Uuid;
 
 /// Cost of a request in nanoseconds of a core: about what the benchmarks of small requests show.
 const REQUEST_COST: u64 = 16_000;
@@ -26,8 +27,13 @@ const READ_PART: u64 = 2;
 const HOT_PART: u64 = 4;
 /// A core below this fraction of its time is idle: no move is worth its cost.
 const BUSY_PART: u32 = 100;
+/// The same by default. On a core with less load, requests hardly wait for each other, so a move would cost more latency
+/// than it saves.
+const AUTO_BUSY_PART: u32 = 4;
+/// How many of a core's partitions are candidates for a move. The planner's work must not grow with the partitions.
+const CANDIDATES_MAX: usize = 64;
 /// A move must lower the load of the hotter core by at least this fraction of the mean, or by the average cost of a
-/// partition on that core, if that is less (many small partitions).
+/// candidate on that core, if that is less (many small partitions).
 const GAIN_PART: u64 = 64;
 /// Weight of the last interval in a moving average, as a fraction.
 const LAST_PART: u64 = 8;
@@ -80,6 +86,34 @@ impl BalanceRules {
     pub fn new(interval: Duration) -> Self {
         Self { interval, stay: interval * 60, busy: interval / BUSY_PART }
     }
+
+    /// The rules of `coreline.balance=auto`.
+    #[must_use]
+    pub fn auto(interval: Duration) -> Self {
+        Self { busy: interval / AUTO_BUSY_PART, ..Self::new(interval) }
+    }
+}
+
+/// The load of one core in an interval.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct LoadSummary {
+    /// The partitions with the most load.
+    pub heaviest: Vec<(PartitionId, PartitionLoad)>,
+    /// The sum of all others.
+    pub rest: PartitionLoad,
+}
+
+impl LoadSummary {
+    /// Summarises the loads of all partitions of a core, in linear time.
+    #[must_use]
+    pub fn of(mut loads: Vec<(PartitionId, PartitionLoad)>) -> Self {
+        let mut rest = PartitionLoad::default();
+        if loads.len() > CANDIDATES_MAX {
+            loads.select_nth_unstable_by_key(CANDIDATES_MAX, |(partition, load)| (Reverse(load.cost()), *partition));
+            loads.drain(CANDIDATES_MAX..).for_each(|(_, load)| rest.add(load));
+        }
+        Self { heaviest: loads, rest }
+    }
 }
 
 /// An active partition and its core.
@@ -93,6 +127,19 @@ pub struct Placed {
     pub may_move: bool,
     /// Load since the last call of [`Balancer::plan`].
     pub load: PartitionLoad,
+}
+
+impl Placed {
+    /// Returns what stands for the [rest](LoadSummary::rest) of a core's load.
+    #[must_use]
+    pub fn rest_of(shard: u16, load: PartitionLoad) -> Self {
+        Self { partition: rest_id(shard), shard, may_move: false, load }
+    }
+}
+
+/// No topic has this id.
+fn rest_id(shard: u16) -> PartitionId {
+    PartitionId { topic: TopicId(Uuid::nil()), index: PartitionIndex(shard.into()) }
 }
 
 /// A planned move.
@@ -111,8 +158,7 @@ pub struct Move {
 pub struct Balancer {
     rules: BalanceRules,
     shards: u16,
-    /// Moving average of each partition's cost per interval.
-    averages: BTreeMap<PartitionId, u64>,
+    averages: BTreeMap<PartitionId, Average>,
     /// Time of each partition's last move, failed ones included.
     moved: BTreeMap<PartitionId, Duration>,
     /// For each core, the number of intervals in a row in which it was hot.
@@ -123,12 +169,22 @@ pub struct Balancer {
     spares_first_core: bool,
 }
 
+/// Moving average of a partition's cost per interval.
+#[derive(Clone, Copy, Debug, Default)]
+struct Average {
+    cost: u64,
+    shard: u16,
+    /// True if the last interval has listed the partition.
+    is_listed: bool,
+}
+
 /// Load of a core.
 #[derive(Clone, Copy, Debug, Default)]
 struct ShardCost {
     cost: u64,
-    /// Partitions with a cost above 0.
-    partitions: u64,
+    /// The partitions that may move and have a cost above 0, and the sum of their costs.
+    candidates: u64,
+    candidates_cost: u64,
 }
 
 impl Balancer {
@@ -162,7 +218,10 @@ impl Balancer {
         for (one, cost) in placed.iter().zip(&costs).filter(|(_, cost)| **cost > 0) {
             let shard = shards.get_mut(usize::from(one.shard))?;
             shard.cost += cost;
-            shard.partitions += 1;
+            if one.may_move {
+                shard.candidates += 1;
+                shard.candidates_cost += cost;
+            }
         }
         let mean = shards.iter().map(|shard| shard.cost).sum::<u64>() / shards.len() as u64;
         self.count_hot(&shards, mean);
@@ -180,12 +239,13 @@ impl Balancer {
             }
             // The load of the hotter of the two cores after the move.
             let after = (from.cost - cost).max(cool + cost);
-            let gain_min = (mean / GAIN_PART).min(from.cost / from.partitions);
+            let gain_min = (mean / GAIN_PART).min(from.candidates_cost / from.candidates.max(1));
             let gain = from.cost.saturating_sub(after);
             (gain > 0 && gain >= gain_min).then_some((Reverse(from.cost), one.shard, after, *cost, one.partition))
         };
         let (_, from, _, _, partition) = placed.iter().zip(&costs).filter_map(relieves).min()?;
         self.moved.insert(partition, now);
+        self.averages.entry(partition).and_modify(|average| average.shard = to);
         self.pause = PAUSE_ROUNDS;
         Some(Move { partition, from, to })
     }
@@ -202,27 +262,36 @@ impl Balancer {
     /// Adds the last interval to the moving averages. Returns those of these partitions.
     fn average(&mut self, placed: &[Placed]) -> Vec<u64> {
         self.averages.retain(|_, average| {
-            *average -= average.div_ceil(LAST_PART);
-            *average > 0
+            average.cost -= average.cost.div_ceil(LAST_PART);
+            average.is_listed = false;
+            average.cost > 0
         });
-        let with_last = |one: &Placed| {
+        for one in placed {
             // The sum over all partitions of a core must not overflow.
             let cost = one.load.cost().min(1 << 40);
             let average = self.averages.entry(one.partition).or_default();
-            *average += cost / LAST_PART;
-            *average
-        };
-        placed.iter().map(with_last).collect()
+            *average = Average { cost: average.cost + cost / LAST_PART, shard: one.shard, is_listed: true };
+        }
+        // A partition that is no longer among the heaviest takes its average to the rest. Otherwise a core with many
+        // similar partitions would seem less loaded than it is.
+        let has_rest = |one: &&Placed| one.partition == rest_id(one.shard) && one.load.cost() > 0;
+        let mut rests: BTreeMap<u16, u64> = placed.iter().filter(has_rest).map(|one| (one.shard, 0)).collect();
+        self.averages.retain(|_, average| {
+            let rest = rests.get_mut(&average.shard).filter(|_| !average.is_listed);
+            rest.map(|rest| *rest += average.cost).is_none()
+        });
+        for (shard, cost) in rests {
+            self.averages.entry(rest_id(shard)).and_modify(|rest| rest.cost += cost);
+        }
+        placed.iter().map(|one| self.averages[&one.partition].cost).collect()
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::{PartitionIndex, TopicId};
     use proptest::collection::vec;
     use proptest::prelude::*;
-    use uuid::Uuid;
 
     const INTERVAL: Duration = Duration::from_secs(10);
     /// Load of a core that works all the time.
@@ -256,13 +325,23 @@ mod tests {
         /// Runs one interval with these costs; carries out the planned move, if any.
         fn run_interval(&mut self, costs: &[u64]) -> Option<Move> {
             self.now += INTERVAL;
-            let placed = costs.iter().enumerate().filter(|(_, cost)| **cost > 0).map(|(n, cost)| Placed {
-                partition: id(n),
-                shard: self.places[n],
-                may_move: true,
-                load: PartitionLoad { bytes_in: *cost, ..PartitionLoad::default() },
-            });
-            let planned = self.balancer.plan(self.now, &placed.collect::<Vec<_>>());
+            let mut loads = vec![Vec::new(); usize::from(self.shards)];
+            for (n, cost) in costs.iter().enumerate().filter(|(_, cost)| **cost > 0) {
+                let load = PartitionLoad { bytes_in: *cost, ..PartitionLoad::default() };
+                loads[usize::from(self.places[n])].push((id(n), load));
+            }
+            let mut placed = Vec::new();
+            for (shard, LoadSummary { heaviest, rest }) in (0..).zip(loads.into_iter().map(LoadSummary::of)) {
+                assert!(heaviest.len() <= CANDIDATES_MAX);
+                placed.extend(heaviest.into_iter().map(|(partition, load)| Placed {
+                    partition,
+                    shard,
+                    may_move: true,
+                    load,
+                }));
+                placed.push(Placed::rest_of(shard, rest));
+            }
+            let planned = self.balancer.plan(self.now, &placed);
             if let Some(planned) = planned {
                 let place = &mut self.places[planned.partition.index.0 as usize];
                 assert_eq!(*place, planned.from);
@@ -464,11 +543,35 @@ mod tests {
     }
 
     #[test]
+    fn partitions_that_take_turns_at_being_the_heaviest_keep_their_weight() {
+        // Core 0 has 40 % more load than core 1, which is not enough to be hot.
+        let mut node = Node::new(2, [vec![0; 10], vec![1; 128]].concat());
+        let mut random = Random(7);
+        for _ in 0..100 {
+            let mut costs = vec![WHOLE / 2 * 14 / 100; 10];
+            costs.extend((0..128).map(|_| WHOLE / 2 / 128 + random.below(1_000)));
+            assert_eq!(node.run_interval(&costs), None);
+        }
+    }
+
+    #[test]
     fn idle_partitions_stay() {
         // All partitions on one core, with almost no load.
         let mut node = Node::new(2, vec![0; 10]);
         for _ in 0..100 {
             assert_eq!(node.run_interval(&[1_000_000; 10]), None);
+        }
+    }
+
+    #[test]
+    fn by_default_only_a_busy_core_is_relieved() {
+        for (percent, moves) in [(20, false), (30, true)] {
+            let mut node = Node::new(2, vec![0; 4]);
+            node.balancer = Balancer::new(BalanceRules::auto(INTERVAL), 2);
+            for _ in 0..100 {
+                node.run_interval(&[WHOLE / 400 * percent; 4]);
+            }
+            assert_eq!(!node.moves.is_empty(), moves, "{percent} %: {:?}", node.moves);
         }
     }
 

@@ -20,7 +20,7 @@ use crate::metrics::{CoreLoad, CoreTraffic, ShardReport};
 use bytes::Bytes;
 use coreline_io::Monotonic;
 use coreline_pure::balance::rates::TopicSample;
-use coreline_pure::controller::core_balancing::PartitionLoad;
+use coreline_pure::controller::core_balancing::LoadSummary;
 use coreline_pure::controller::node_messages::{QuorumAnswer, QuorumCall};
 use coreline_pure::controller::{ClusterImage, Command, CommandError, Outcome};
 use coreline_pure::ids::{BrokerId, Offset, PartitionId, TopicId};
@@ -163,8 +163,8 @@ pub enum Reply {
     LogSizes(Vec<(PartitionId, u64, Option<u64>)>),
     /// To `Latencies`.
     Latencies(Snapshot),
-    /// To `PartitionLoads`: the partitions that had any load.
-    PartitionLoads(Vec<(PartitionId, PartitionLoad)>),
+    /// To `PartitionLoads`.
+    PartitionLoads(LoadSummary),
     /// To `Load`.
     Load(Box<CoreLoad>),
     /// To `Traffic`.

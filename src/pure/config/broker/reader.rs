@@ -126,8 +126,9 @@ impl Reader<'_> {
             ),
             core_port: self.value("coreline.core.port").map(|_| self.integer("coreline.core.port") as u16),
             steering: self.text("coreline.steering").as_deref() == Some("on"),
-            balance: (self.text("coreline.balance").as_deref() == Some("on"))
+            balance: (self.text("coreline.balance").as_deref() != Some("off"))
                 .then(|| Duration::from_millis(self.integer("coreline.balance.interval.ms").unsigned_abs())),
+            balances_eagerly: self.text("coreline.balance").as_deref() == Some("on"),
             io_backend: match self.text("coreline.io.backend").as_deref() {
                 Some("io_uring") => IoChoice::IoUring,
                 Some("epoll") => IoChoice::Epoll,
