@@ -11,6 +11,7 @@ use crate::fatal::{ExitReason, FatalHandler};
 use bytes::Bytes;
 use coreline_io::Blocking;
 use coreline_io::sync::{Notify, OneshotReceiver, OneshotSender, Semaphore, oneshot};
+use coreline_pure::controller::image_queue::ImageQueue;
 use coreline_pure::controller::raft_log::{SnapshotFile, encode_snapshot};
 use coreline_pure::controller::raft_node::{
     Effect, Input, NotLeader, Proposed, RaftNode, VoterChange, VoterChangeError,
@@ -18,7 +19,6 @@ use coreline_pure::controller::raft_node::{
 use coreline_pure::controller::records::{decode_records, encode_image, encode_records};
 use coreline_pure::controller::{ClusterImage, MetadataRecord};
 use std::cell::{Cell, RefCell};
-use std::collections::VecDeque;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -52,15 +52,12 @@ struct Position {
     confirmed: u64,
 }
 
-/// Images that may wait to be published. When there are more, the last ones are skipped.
-const IMAGES_MAX: usize = 100;
-
 /// See the [module](self).
 pub(super) struct Replica {
     node: RefCell<RaftNode>,
     image: RefCell<Arc<ClusterImage>>,
     /// Images that are not published yet, in order. `None` until somebody wants them.
-    unpublished: RefCell<Option<VecDeque<Arc<ClusterImage>>>>,
+    unpublished: RefCell<Option<ImageQueue>>,
     /// See [`Self::publish_before_stored`].
     publishes_before_stored: Cell<bool>,
     /// The image that was queued for publishing last, while it is newer than `image`.
@@ -120,15 +117,14 @@ impl Replica {
         self.image.borrow().clone()
     }
 
-    /// Keeps all images from now on, until [`next_image`](Self::next_image) returns them. The shards need each one: a
-    /// partition that moves to another core, and is deleted at once, must be deleted there.
+    /// Keeps the images from now on, until [`next_image`](Self::next_image) returns them.
     pub(super) fn keep_images(&self) {
-        *self.unpublished.borrow_mut() = Some(VecDeque::new());
+        *self.unpublished.borrow_mut() = Some(ImageQueue::after(self.image()));
     }
 
     /// Returns the next image to publish, if there is one.
     pub(super) fn next_image(&self) -> Option<Arc<ClusterImage>> {
-        self.unpublished.borrow_mut().as_mut()?.pop_front()
+        self.unpublished.borrow_mut().as_mut()?.pop()
     }
 
     fn set_image(&self, image: ClusterImage) {
@@ -142,8 +138,7 @@ impl Replica {
 
     fn queue_image(&self, image: &Arc<ClusterImage>) {
         if let Some(unpublished) = &mut *self.unpublished.borrow_mut() {
-            unpublished.truncate(IMAGES_MAX - 1);
-            unpublished.push_back(Arc::clone(image));
+            unpublished.push(Arc::clone(image));
         }
     }
 

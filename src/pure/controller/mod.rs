@@ -17,6 +17,7 @@
 //! | `balancing` | modes of brokers, and the moves and decisions of the balancer |
 //! | `core_balancing` | decides which partition moves to another shard |
 //! | `image`, `broker_list`, `moved_replicas` | the metadata at one index of the log |
+//! | `image_queue` | the images that wait for the shards |
 //! | `partition_names` | names many partitions in one line of the log |
 //! | `core_loads`, `replicas_by_core` | how many partitions each core has, and which ones |
 //! | `security` | ACLs, credentials, quotas and delegation tokens |
@@ -47,6 +48,7 @@ pub mod feature_updates;
 pub mod features;
 pub mod format;
 pub mod image;
+pub mod image_queue;
 pub mod leader_return;
 pub mod log_comparison;
 pub mod meta_properties;
