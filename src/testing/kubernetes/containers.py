@@ -57,7 +57,8 @@ class Runtime:
         self._root, self._hosts, self._numbers = home / "image", home / "hosts", count(2)
         self.logs.mkdir()
         add_program(self._root, program)
-        (self._root / "usr/bin/kafka-cluster.sh").symlink_to("coreline")
+        for tool in ("kafka-cluster.sh", "kafka-get-offsets.sh"):
+            (self._root / "usr/bin" / tool).symlink_to("coreline")
         (self._root / "etc/hosts").touch()
         self._hosts.touch()
         self.set_names({})
