@@ -200,7 +200,8 @@ def tiered(home: Path, program: Path) -> None:
     forward((HOST_IP, 9000), lambda: ("127.0.0.1", store.port))
     release.secret("bucket", {"accessKeyId": KEY, "secretAccessKey": SECRET})
     release.install()
-    release.coreline("topic", "alter", TOPIC, "--config", "remote.storage.enable=true", "--config", "local.retention.ms=1000")
+    # Under continuous writes, the active segment never becomes old enough for local retention.
+    release.coreline("topic", "alter", TOPIC, "--config=remote.storage.enable=true", "--config=local.retention.ms=1000", "--config=segment.ms=2000")
     load = Load({"bootstrap.servers": f"{SERVICE}:9092"})
     offsets = release.command(f"--topic={TOPIC}", "--time=earliest-local", f"--bootstrap-server={SERVICE}:9092", program="kafka-get-offsets.sh")
     eventually("the first records have left the volumes", lambda: all(int(row.split(":")[2]) > 0 for row in run(*offsets).split()))
