@@ -116,6 +116,8 @@ async fn inspect(args: &StoreArgs, verifies: bool) -> Result<Report, String> {
         let manifest = match bucket.manifest(id).await {
             Ok(Some((manifest, _))) if args.topic.as_ref().is_none_or(|topic| *topic == manifest.topic) => manifest,
             Ok(Some(_)) => return Ok(Ok(None)),
+            // The cleanup of a deleted topic may have ended since the listing, and some stores list empty folders.
+            Ok(None) if !bucket.has_objects(id).await? => return Ok(Ok(None)),
             Ok(None) => return Ok(Err(format!("the folder of partition {id} has no manifest"))),
             Err(TierError::Corrupt(problem)) => return Ok(Err(problem)),
             Err(error) => return Err(error),

@@ -165,7 +165,11 @@ impl Bucket {
         Ok(listed.iter().filter_map(|name| Name::parse(&format!("{subfolder}/{name}"))).collect())
     }
 
-    pub(crate) async fn has_objects(&self, id: PartitionId) -> Result<bool, TierError> {
+    /// Returns true if the folder of a partition has an object or a page.
+    ///
+    /// # Errors
+    /// The store cannot be read.
+    pub async fn has_objects(&self, id: PartitionId) -> Result<bool, TierError> {
         for subfolder in self.subfolders(id).await? {
             if !self.names(id, subfolder).await?.is_empty() {
                 return Ok(true);

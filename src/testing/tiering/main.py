@@ -322,7 +322,8 @@ def retention(admin, log):
     first = special_offset(log.name, "earliest")
     assert sum(len(value) for offset, (_, value) in log.records.items() if offset >= first) >= 3_100_000
     until("the expired objects are gone", lambda: all(partition["verified"]["orphans"] == 0 for partition in tier("verify")["partitions"]))
-    assert tier("verify")["problems"] == []
+    problems = tier("verify")["problems"]
+    assert not problems, problems
 
 
 def corruption(store):
@@ -332,6 +333,12 @@ def corruption(store):
     verified = run("tier", "verify", "1.properties")
     assert verified.returncode == 1 and file.name in verified.stderr, verified
     file.write_bytes(intact)
+    stray = file.parents[2] / "00000000-0000-0000-0000-000000000007_0" / file.parent.name / file.name
+    stray.parent.mkdir(parents=True)
+    assert tier("verify")["problems"] == [], "an empty folder is what the cleanup of a deleted topic leaves"
+    stray.write_bytes(intact)
+    assert "has no manifest" in run("tier", "verify", "1.properties").stderr
+    stray.unlink()
 
 
 def refused_start(settings, expected):
