@@ -323,7 +323,8 @@ def make_world(name):
     """Creates a topic with a record, a group with an offset, and a transactional id."""
     name = f"{PREFIX}{name}"
     world = World(name, make_topic(name), name, name)
-    data = {"Name": world.topic, "PartitionData": [{"Index": 0, "Records": batch()}]}
+    # Retention would delete a record with the default timestamp, on Kafka 30 s after its start.
+    data = {"Name": world.topic, "PartitionData": [{"Index": 0, "Records": batch(time_ms=int(time.time() * 1000))}]}
     produce = lambda: errors(ADMIN.answer("Produce", 9, {"Acks": 1, "TimeoutMs": 5000, "TopicData": [data]}))
     eventually("a record", produce, lambda got: got == {0})
     for kind, key in ((0, world.group), (1, world.transaction)):
