@@ -2,6 +2,7 @@
 
 use crate::http::Connector;
 use bytes::Bytes;
+use coreline_io::give_way;
 use coreline_io::objects::{Condition, ObjectError, ObjectStore, Response, Version};
 use coreline_pure::config::BrokerConfig;
 use coreline_pure::config::tiering::{ACCESS_KEY, ACCOUNT_FILE, AMBIENT, CA_FILE, ENDPOINT, REGION, SECRET_KEY};
@@ -95,7 +96,11 @@ impl Cloud {
         let (thread, (_end, ended)) = (runtime.handle().clone(), oneshot::channel());
         std::thread::Builder::new()
             .name("tiering".to_owned())
-            .spawn(move || runtime.block_on(ended))
+            .spawn(move || {
+                // The thread shares its processor with a shard, whose clients should not wait for a transfer.
+                give_way();
+                runtime.block_on(ended)
+            })
             .map_err(no_thread)?;
         Ok(Self { client, prefix, thread, _end })
     }

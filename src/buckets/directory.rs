@@ -41,6 +41,7 @@ impl Directory {
         let (root, path, threads): (_, PathBuf, _) =
             (Arc::clone(&self.root), self.root.join(key), self.threads.clone());
         let job = move || {
+            coreline_io::give_way();
             // Without the root, a missing file does not mean that the object does not exist.
             let result = fs::metadata(&root).and_then(|_| work(&root, &path));
             result.and_then(|result| fs::metadata(&root).map(|_| result)).unwrap_or_else(|error| {

@@ -129,7 +129,7 @@ impl Default for Options {
             has_tiered_topics: false,
             interval: Duration::from_secs(30),
             timeout: Duration::from_secs(120),
-            cache_bytes: 64 << 20,
+            cache_bytes: 128 << 20,
             copy_bytes_per_second: u64::MAX,
             fetch_bytes_per_second: u64::MAX,
             block_bytes: 1 << 20,

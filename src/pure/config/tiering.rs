@@ -105,7 +105,7 @@ pub(super) const KEYS: &[Definition] = &[
     key(
         CACHE_BYTES,
         Kind::Long,
-        Some("67108864"),
+        Some("134217728"),
         Rule::AtLeast(4 << 20),
         "The memory of each shard for records that were downloaded from the object store.",
     ),

@@ -141,12 +141,12 @@ def show(what: str, figure: str, goal: str) -> None:
 
 
 def reads(cluster: Cluster) -> None:
-    store, size = cluster.store, cluster.cold_topic("long", SIZE)
+    store, size = cluster.store, cluster.cold_topic("long", 2 * SIZE)
     rates = []
     for store.delay in (0, DELAY):
         store.read_bytes = 0
         rates.append(size / cluster.bench("consume", "long")["seconds"] / 1e6)
-    show("one consumer, 50 ms per request", f"{rates[1]:.0f} MB/s, {rates[1] / rates[0]:.0%} of {rates[0]:.0f} MB/s without delay", "at least 80%")
+    show(f"one consumer of {size / 1024 / MIB:.0f} GiB, 50 ms per request", f"{rates[1]:.0f} MB/s, {rates[1] / rates[0]:.0%} of {rates[0]:.0f} MB/s without delay", "at least 80%")
     whole, store.read_bytes, before = store.read_bytes / size, 0, cluster.metric("bytesout", "long")
     run("consume", "long", "--bootstrap-server", cluster.server, "--offset", "beginning", "--max-messages", 50 * MIB // RECORD)
     time.sleep(1)
