@@ -113,6 +113,12 @@ impl Search {
                         break;
                     }
                     exhausted[from * brokers + to] = true;
+                    // Otherwise each broker of that rack would cost another search through all candidates.
+                    if !self.candidates[from].iter().any(|at| keeps_racks(placement, *at, from, to)) {
+                        let all = &placement.model.brokers;
+                        let in_rack = (0..brokers).filter(|other| all[*other].rack == all[to].rack);
+                        in_rack.for_each(|other| exhausted[from * brokers + other] = true);
+                    }
                 }
             }
             if moves == before {
@@ -126,7 +132,7 @@ impl Search {
         let (partitions, all) = (&placement.model.partitions, &self.candidates[from]);
         let (start, mut looked_at) = (self.cursors[from], 0);
         let candidates = all[start..].iter().chain(&all[..start]).inspect(|_| looked_at += 1);
-        let suitable = candidates.copied().filter(|at| is_suitable(placement, &partitions[*at], wanted));
+        let suitable = candidates.copied().filter(|at| is_suitable(placement, *at, wanted));
         let bytes = placement.tally(Amount::Bytes);
         let negligible = bytes.tolerance(to) / 16 + 1;
         let best = suitable.take(COMPARED).min_by_key(|at| {
@@ -149,14 +155,21 @@ impl Search {
     }
 }
 
-fn is_suitable(placement: &Placement, partition: &Partition, wanted: Wanted) -> bool {
+/// Returns true if a broker has a replica of a partition, and the spread over racks allows its move to another one.
+fn keeps_racks(placement: &Placement, at: usize, from: usize, to: usize) -> bool {
+    let partition = &placement.model.partitions[at];
+    partition.replicas.contains(&from)
+        && placement.in_rack_of(partition, from, to) <= placement.in_rack_of(partition, from, from)
+}
+
+fn is_suitable(placement: &Placement, at: usize, wanted: Wanted) -> bool {
     let Wanted { from, to, amount, may_overshoot } = wanted;
+    let partition = &placement.model.partitions[at];
     let (tally, moved) = (placement.tally(amount), amount.of(partition));
     let harms_none = |other: &Amount| placement.tally(*other).tolerates(from, to, other.of(partition));
     (may_overshoot || !tally.overshoots(from, to, moved))
         && tally.gains(from, to, moved)
-        && partition.replicas.contains(&from)
-        && placement.in_rack_of(partition, from, to) <= placement.in_rack_of(partition, from, from)
+        && keeps_racks(placement, at, from, to)
         && placement.accepts(partition, to, placement.model.low_percent)
         && Amount::ALL[..amount as usize].iter().all(harms_none)
 }
