@@ -15,7 +15,7 @@ use std::time::Duration;
 /// The interval of decisions.
 pub const PERIOD: Duration = Duration::from_millis(500);
 /// The lowest rate of a broker, in bytes per second. Moves must end even if producers are slow for another reason.
-pub const RATE_MIN: u64 = 8 << 20;
+pub const RATE_MIN: u64 = 4 << 20;
 const RATE_AT_FIRST: u64 = 2 * RATE_MIN;
 /// This rate is no limit in practice.
 pub const RATE_MAX: u64 = 16 << 30;
@@ -86,7 +86,8 @@ pub struct Baseline {
 impl Baseline {
     fn of(counts: &Counts, percent: u32) -> Self {
         let p99 = shortest(counts.p99_class());
-        let late_class = class_of(p99 * percent / 100).max(counts.p99_class() + 1);
+        // Half of the increase is left for what brokers do not see: copies also delay requests in the network and in sockets.
+        let late_class = class_of(p99 * (100 + percent) / 200).max(counts.p99_class() + 1);
         let late_anyway = counts.from(late_class) as f64 / counts.from(0) as f64;
         Self { p99, late_class, late_share: f64::midpoint(late_anyway, 0.01) }
     }
@@ -224,7 +225,7 @@ mod tests {
     #[test]
     fn harmless_copies_are_not_limited() {
         let mut cluster = Cluster::new();
-        cluster.run(40, 1, |_| 0.008);
+        cluster.run(47, 1, |_| 0.008);
         assert!(cluster.pace.rate() > 500 * MIB, "slow requests that the baseline has do not count");
     }
 
@@ -240,7 +241,7 @@ mod tests {
     #[test]
     fn copies_go_on_although_they_always_harm() {
         let (_, rate) = Cluster::new().run(3600, 1, |rate| f64::from(rate > 0));
-        assert!((7..=8).contains(&rate), "{rate} MiB/s");
+        assert!((3..=4).contains(&rate), "{rate} MiB/s");
     }
 
     #[test]

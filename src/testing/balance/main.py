@@ -144,7 +144,7 @@ def disk() -> None:
 def latency() -> None:
     fleet = Fleet(HOME, has_images=False)
     fleet.add(1, 2, 3)
-    fill(fleet, 3000)
+    fill(fleet, 800)
     fleet.ok("topic", "create", "timed", "--partitions", "12", "--replication-factor", "3")
     fleet.add(4, 5)
     writers = [Writer(fleet.servers, "timed", 12, rate=100, record_size=1024, linger_ms=0) for _ in range(2)]
