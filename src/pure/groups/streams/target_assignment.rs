@@ -16,7 +16,7 @@ use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 
 /// A step ends after this many units of work of the [assignor](super::assignor).
-const STEP_UNITS: usize = 1000;
+const STEP_UNITS: usize = 2000;
 
 /// The units of work for reading a member, or for writing its record, besides those for its tasks.
 const MEMBER_UNITS: usize = 8;
