@@ -146,7 +146,11 @@ def reads(cluster: Cluster) -> None:
     for store.delay in (0, DELAY):
         store.read_bytes = 0
         rates.append(size / cluster.bench("consume", "long")["seconds"] / 1e6)
-    show(f"one consumer of {size / 1024 / MIB:.0f} GiB, 50 ms per request", f"{rates[1]:.0f} MB/s, {rates[1] / rates[0]:.0%} of {rates[0]:.0f} MB/s without delay", "at least 80%")
+    show(
+        f"one consumer of {size / 1024 / MIB:.0f} GiB, 50 ms per request",
+        f"{rates[1]:.0f} MB/s, {rates[1] / rates[0]:.0%} of {rates[0]:.0f} MB/s without delay",
+        "at least 80%",
+    )
     whole, store.read_bytes, before = store.read_bytes / size, 0, cluster.metric("bytesout", "long")
     run("consume", "long", "--bootstrap-server", cluster.server, "--offset", "beginning", "--max-messages", 50 * MIB // RECORD)
     time.sleep(1)
@@ -194,26 +198,26 @@ def latency(cluster: Cluster) -> None:
         while not is_over.is_set():
             cluster.bench("consume", "old")
 
-    alone, beside, uploaded, downloaded = [], [], 0, 0
-    p99()
-    for _ in range(5):
-        alone.append(p99())
+    def beside_tiering() -> tuple[float, float, float]:
+        """Returns the p99, and the rates of uploads and downloads in MB/s."""
         is_over = threading.Event()
-        replaying = in_background(lambda is_over=is_over: replay(is_over))
+        replaying = in_background(lambda: replay(is_over))
         cluster.alter("backlog", {"remote.storage.enable": "true", "remote.log.copy.disable": "false"})
-        before = store.written_bytes, store.read_bytes
-        figure = p99()
-        # A round counts only if the uploads have lasted.
-        if cluster.metric("remotecopylagbytes", "backlog") > 0:
-            beside.append(figure)
-            uploaded, downloaded = uploaded + store.written_bytes - before[0], downloaded + store.read_bytes - before[1]
+        written, read = store.written_bytes, store.read_bytes
+        figures = p99(), (store.written_bytes - written) / seconds / 1e6, (store.read_bytes - read) / seconds / 1e6
+        assert cluster.metric("remotecopylagbytes", "backlog") > 0, "the backlog was too small: increase MIB"
         cluster.alter("backlog", {"remote.log.copy.disable": "true"})
         is_over.set()
         replaying.result()
-    assert beside, "the backlog was too small: increase MIB"
-    quiet, loaded, megabytes = statistics.median(alone), statistics.median(beside), 1e6 * seconds * len(beside)
-    load = f"uploads of {uploaded / megabytes:.0f} MB/s and a replay of {downloaded / megabytes:.0f} MB/s"
-    show(f"p99 of a producer beside {load}", f"{loaded:.2f} ms, {loaded / quiet:.2f} times {quiet:.2f} ms; rounds {alone} and {beside}", "at most 1.5 times")
+        return figures
+
+    # On a virtual machine, memory that the mock touches for the first time stops the producer's core for milliseconds.
+    store.discards_data = True
+    p99()
+    rounds = [(p99(), *beside_tiering()) for _ in range(5)]
+    alone, loaded, uploads, downloads = map(statistics.median, zip(*rounds, strict=True))
+    what = f"p99 of a producer beside uploads of {uploads:.0f} MB/s and a replay of {downloads:.0f} MB/s"
+    show(what, f"{loaded:.2f} ms, {loaded / alone:.2f} times {alone:.2f} ms", "at most 1.5 times")
 
 
 def write_history(store: Mock, key: str, count: int) -> None:

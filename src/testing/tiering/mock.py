@@ -16,6 +16,7 @@ class Mock:
         # The names in each folder. Those of folders end with a slash.
         self.folders: defaultdict[str, set[str]] = defaultdict(set)
         self.lock = threading.Lock()
+        self.discards_data = False
         self.delay, self.generation, self.read_bytes, self.written_bytes, self.deletions = 0.0, 1, 0, 0, 0
 
     def put(self, key: str, body: bytes) -> None:
@@ -63,7 +64,7 @@ class Mock:
                     is_met = headers["If-Match"] in (None, now["ETag"]) and not (headers["If-None-Match"] and key in self.objects)
                 if not is_met:
                     return 412, {}, b"<Error><Code>PreconditionFailed</Code></Error>"
-                self.put(key, body)
+                self.put(key, b"" if self.discards_data and key.endswith(".data") else body)
                 self.written_bytes += len(body)
                 return 200, self.version(key), b""
             if key not in self.objects:
