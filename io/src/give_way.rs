@@ -43,8 +43,8 @@ pub fn give_way() {
     }
 }
 
-/// Lets the calling thread wake up on time, for a load generator that must not measure its own delays. It gets no more of the
-/// processor than before, and needs no permission. Where the kernel refuses, nothing changes.
+/// Lets the calling thread wake up on time, also beside a thread that never sleeps. It gets no more of the processor than
+/// before, and needs no permission. Where the kernel refuses, nothing changes.
 pub fn be_punctual() {
     const SHORTEST_SLICE_NANOS: u64 = 100_000;
     let wanted = libc::sched_attr {

@@ -195,6 +195,7 @@ impl<R: Runtime> Tiers<R> {
             && object.blocks.len() < BLOCKS_MAX
         {
             let read = self.logs.read(led.id, led.term.epoch, offset, self.options.block_bytes).await?;
+            self.rt.yield_if_due().await;
             match object.add(&read, limit).map_err(TierError::Local)? {
                 Some(end) => offset = end,
                 None => break,

@@ -4,7 +4,7 @@ use super::EpollRuntime;
 use super::ready::Task;
 use super::shares::UsedShares;
 use crate::counters::add;
-use crate::linux::{STALL, Turns, event_buffer};
+use crate::linux::{STALL, TURN_TIME, Turns, event_buffer};
 use crate::runtime::TaskGroup;
 use futures_util::future::LocalBoxFuture;
 use std::cell::Cell;
@@ -47,7 +47,8 @@ impl Slice {
 
 impl Turns for Rc<Slice> {
     fn is_over(&self) -> bool {
-        self.began.get().elapsed() > SLICE
+        let now = Instant::now();
+        now.duration_since(self.began.get()) > SLICE || now.duration_since(self.last.get()) > TURN_TIME
     }
 
     fn end(&self) -> LocalBoxFuture<'_, ()> {
@@ -92,7 +93,7 @@ impl EpollRuntime {
                     self.run(&task)
                 };
                 shares.ran(task.group, took);
-                if self.0.slice.was_over() {
+                if took > TURN_TIME || self.0.slice.was_over() {
                     break;
                 }
             }

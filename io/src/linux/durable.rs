@@ -15,6 +15,7 @@ use super::copy_memory::CopyMemory;
 use crate::BLOCK;
 use crate::blocking::with_thread_advice;
 use crate::error::{IoError, WriteSyncError};
+use crate::give_way::be_punctual;
 use bytes::{Bytes, BytesMut};
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -179,6 +180,7 @@ impl WriteThread {
         // The thread inherits the shard's core and signal mask.
         let started = thread::Builder::new().name("coreline-writer".to_owned()).spawn(move || {
             raise_priority();
+            be_punctual();
             while let Some(job) = queue.next() {
                 let result = job.run();
                 let Job { file, blocks, answer, under_way, .. } = job;

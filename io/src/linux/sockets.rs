@@ -32,7 +32,9 @@ const EVENTS_MAX: usize = 256;
 /// A transfer of this size is large.
 const LARGE_BYTES: usize = 32 << 10;
 /// After this many bytes of large transfers, about 100 µs of work, other connections get a turn.
-const TURN_BYTES: usize = 256 << 10;
+pub(super) const TURN_BYTES: usize = 256 << 10;
+/// A task that has run for this long without waiting ends its turn, and the set is checked before the next one.
+pub(crate) const TURN_TIME: Duration = Duration::from_micros(250);
 /// A closed socket with lent buffers is reset if its peer takes nothing for this long.
 const LINGERS_FOR: Duration = Duration::from_secs(10);
 
@@ -57,9 +59,10 @@ pub(crate) struct Sockets {
     turns: Box<dyn Turns>,
     /// The bytes of large transfers since other connections last had a turn.
     turn_bytes: Cell<usize>,
-    /// The line of large transfers that wait for a turn. Its first one holds the only permit, and uses these events.
+    /// The line of large transfers that wait for a turn. Its first one holds the only permit.
     line: Rc<Semaphore>,
-    line_events: RefCell<Vec<libc::epoll_event>>,
+    /// The buffer of [`Self::check`].
+    events: RefCell<Vec<libc::epoll_event>>,
     zero_copy: ZeroCopy,
 }
 
@@ -149,9 +152,9 @@ impl Sockets {
         // SAFETY: the kernel just created this descriptor, and nothing else owns it.
         #[allow(unsafe_code)]
         let epoll = unsafe { OwnedFd::from_raw_fd(epoll) };
-        let (slots, turn_bytes, line, line_events) =
+        let (slots, turn_bytes, line, events) =
             (RefCell::default(), Cell::new(0), Semaphore::new(1), event_buffer().into());
-        let sockets = Rc::new(Self { epoll, slots, counters, turns, turn_bytes, line, line_events, zero_copy });
+        let sockets = Rc::new(Self { epoll, slots, counters, turns, turn_bytes, line, events, zero_copy });
         // The event is not a socket: its token belongs to no slot.
         sockets.add(event.as_raw_fd(), libc::EPOLLIN | libc::EPOLLET, u64::MAX)?;
         Ok(sockets)
@@ -202,6 +205,11 @@ impl Sockets {
             self.turn_bytes.set(0);
         }
         count
+    }
+
+    /// Wakes the tasks whose sockets have become ready, between two turns.
+    pub(crate) fn check(&self) {
+        self.deliver(&mut self.events.borrow_mut(), Duration::ZERO);
     }
 
     /// Releases the buffers that the kernel is done with. Returns true if the socket has lent no others.
@@ -274,7 +282,7 @@ impl Sockets {
     async fn wait_in_line(&self) {
         let _first = self.line.acquire(1).await;
         if self.turn_bytes.get() >= TURN_BYTES {
-            self.deliver(&mut self.line_events.borrow_mut(), Duration::ZERO);
+            self.check();
             self.turns.end().await;
             self.turn_bytes.set(0);
         }

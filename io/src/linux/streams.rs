@@ -1,7 +1,7 @@
 //! Listeners and streams: non-blocking system calls; `sockets.rs` says when to make them.
 
 use super::runtime::LinuxRuntime;
-use super::sockets::{Registered, Sockets};
+use super::sockets::{Registered, Sockets, TURN_BYTES};
 use super::zero_copy::Loans;
 use crate::counters::add;
 use crate::error::{IoError, IoErrorKind, IoResult};
@@ -19,8 +19,8 @@ use std::time::Duration;
 
 /// The most parts of one `sendmsg`: `IOV_MAX` of Linux.
 const PARTS_MAX: usize = 1024;
-/// The most bytes of one `sendmsg`: the call copies them and must not hold the core for long.
-const SEND_BYTES_MAX: usize = 1 << 20;
+/// The most bytes of one `sendmsg`. The call copies them, and each step of a small request may have to wait for one such call.
+const SEND_BYTES_MAX: usize = TURN_BYTES;
 
 /// A connection over TCP.
 #[derive(Debug)]

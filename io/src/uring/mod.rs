@@ -32,7 +32,7 @@ use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// More than the operations that a shard has in its rings for one disk. The kernel starts a worker only when it needs one.
 const WORKERS_OF_DISK: u32 = 128;
@@ -150,7 +150,11 @@ impl UringRuntime {
     pub async fn attend<F: Future>(&self, main: F) -> F::Output {
         let mut main = std::pin::pin!(main);
         let counted = self.0.idle.counted();
-        std::future::poll_fn(|cx| counted.poll(main.as_mut(), cx)).await
+        std::future::poll_fn(|cx| {
+            self.0.slice.poll_begins(Instant::now());
+            counted.poll(main.as_mut(), cx)
+        })
+        .await
     }
 
     /// Makes the core check its rings when the result is dropped.

@@ -46,6 +46,14 @@ impl Turns for UringRuntime {
 }
 
 impl UringRuntime {
+    /// Wakes the tasks whose sockets are ready or whose helper threads are done, without a check of the rings.
+    pub(super) fn wake_waiting(&self) {
+        self.0.idle.wake_listed();
+        if let Some(readiness) = &*self.0.readiness.borrow() {
+            readiness.sockets.check();
+        }
+    }
+
     /// Returns this shard's sockets. The first call creates their epoll set.
     pub(crate) fn sockets(&self) -> io::Result<Rc<Sockets>> {
         if let Some(readiness) = &*self.0.readiness.borrow() {

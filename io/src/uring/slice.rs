@@ -14,9 +14,13 @@
 //! again; hence [`CHANNELS`]. One case is left: a wake-up from another thread also completes an operation in the
 //! latency ring. If this happens before the first task of a round has run, the ready tasks wait for the next
 //! [`HEARTBEAT`].
+//!
+//! A single poll has only [`TURN_TIME`]. After a longer one, the sockets and helper threads are checked, which costs much less
+//! than a check of the rings. Shorter slices for all tasks would cost 15 % of the throughput of small requests.
 
 use super::UringRuntime;
 use super::file::cause_of;
+use crate::linux::TURN_TIME;
 use crate::runtime::TaskGroup;
 use std::cell::{Cell, RefCell};
 use std::io::{self, Read, Write};
@@ -42,11 +46,11 @@ const CHANNELS: usize = 3;
 /// The time slice of the running tasks.
 pub(super) struct Slice {
     started: Cell<Instant>,
+    /// The start of the current poll, or the end of its last idle wait.
+    turn_began: Cell<Instant>,
     /// The end of the last poll of a task.
     last: Cell<Instant>,
     round: Cell<Round>,
-    /// The end of the last idle wait.
-    slept_until: Cell<Instant>,
     channels: [PreemptChannel; CHANNELS],
 }
 
@@ -73,14 +77,15 @@ type Round = u64;
 impl Default for Slice {
     fn default() -> Self {
         let now = Instant::now();
-        let (started, last, slept_until) = (Cell::new(now), Cell::new(now), Cell::new(now));
-        Self { started, last, slept_until, round: Cell::new(0), channels: Default::default() }
+        let (started, turn_began, last) = (Cell::new(now), Cell::new(now), Cell::new(now));
+        Self { started, turn_began, last, round: Cell::new(0), channels: Default::default() }
     }
 }
 
 impl Slice {
     /// Records that a poll begins.
     pub(super) fn poll_begins(&self, now: Instant) {
+        self.turn_began.set(now);
         self.poll_begins_by(now, Instant::now);
     }
 
@@ -96,23 +101,20 @@ impl Slice {
     /// Records that the core slept until `now`, during the current poll.
     pub(super) fn slept(&self, now: Instant) {
         self.started.set(now);
-        self.slept_until.set(now);
+        self.turn_began.set(now);
     }
 
-    /// Returns the end of the last idle wait.
-    pub(super) fn slept_until(&self) -> Instant {
-        self.slept_until.get()
-    }
-
-    /// Records that a poll ended.
-    pub(super) fn poll_ended(&self, now: Instant) {
+    /// Records that a poll ended. Returns for how long it has held the core.
+    pub(super) fn poll_ended(&self, now: Instant) -> Duration {
         self.last.set(now);
         self.check(now);
+        now.duration_since(self.turn_began.get())
     }
 
-    /// Returns true if the rings must be checked: the caller then yields.
+    /// Returns true if the rings or the sockets must be checked: the caller then yields.
     pub(super) fn is_over(&self) -> bool {
-        self.check(Instant::now())
+        let now = Instant::now();
+        self.check(now) || now.duration_since(self.turn_began.get()) > TURN_TIME
     }
 
     fn check(&self, now: Instant) -> bool {

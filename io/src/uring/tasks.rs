@@ -2,7 +2,7 @@
 
 use super::UringRuntime;
 use super::idle::CountedTask;
-use crate::linux::STALL;
+use crate::linux::{STALL, TURN_TIME};
 use crate::runtime::TaskGroup;
 use futures_util::future::LocalBoxFuture;
 use glommio::{Latency, Shares, TaskQueueHandle};
@@ -148,12 +148,14 @@ impl Future for Timed {
         let Some((future, counted)) = task.as_mut() else { return Poll::Ready(()) };
         let (slice, idle) = (&self.runtime.0.slice, &self.runtime.0.idle);
         idle.polled();
-        let before = Instant::now();
-        slice.poll_begins(before);
+        slice.poll_begins(Instant::now());
         let polled = counted.poll(future.as_mut(), cx);
         let after = Instant::now();
-        slice.poll_ended(after);
-        let took = after.duration_since(before.max(slice.slept_until()));
+        let took = slice.poll_ended(after);
+        if took > TURN_TIME {
+            // glommio queues a task that has yielded only after this poll, and so behind those that are woken here.
+            self.runtime.wake_waiting();
+        }
         if took > STALL {
             self.runtime.0.stalls.record(self.name, took, after);
         }

@@ -6,8 +6,9 @@ use coreline_io::linux::LinuxRuntime;
 use coreline_io::sync::oneshot;
 use coreline_io::{Clock, Disk, Entropy, ListenOptions, Listener, Meter, Net, OpenOptions, Stream, TaskGroup, Tasks};
 use std::cell::{Cell, RefCell};
+use std::io::Write;
 use std::rc::Rc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 #[test]
 fn tasks_of_all_groups_run_and_are_joined() {
@@ -237,5 +238,37 @@ fn a_busy_background_task_hardly_delays_sockets() {
         assert!(used < Duration::from_secs(2), "the core was busy for {used:?} during twenty round trips");
         done.set(true);
         hog.await;
+    });
+}
+
+/// A time slice is longer than this task's turns together.
+#[test]
+fn a_request_waits_for_2_turns_of_a_long_task_at_most() {
+    on_executor(async |runtime| {
+        let listener = runtime.listen("127.0.0.1:0".parse().expect("address"), ListenOptions::default()).await;
+        let listener = listener.expect("listen");
+        let mut client = std::net::TcpStream::connect(listener.local_addr()).expect("connect");
+        client.set_nodelay(true).expect("an option");
+        let server = listener.accept().await.expect("accept");
+        let received = Rc::new(Cell::new(0));
+        let count = Rc::clone(&received);
+        drop(runtime.spawn(TaskGroup::Requests, "reader", async move {
+            while let Ok(1) = server.read(&mut BytesMut::with_capacity(10)).await {
+                count.set(count.get() + 1);
+            }
+        }));
+        let tasks = runtime.clone();
+        let long = async move {
+            for sent in 1..=20 {
+                client.write_all(b"x").expect("write");
+                for _ in 0..2 {
+                    let begun = Instant::now();
+                    while begun.elapsed() < Duration::from_micros(300) {}
+                    tasks.yield_if_due().await;
+                }
+                assert_eq!(received.get(), sent);
+            }
+        };
+        runtime.spawn(TaskGroup::Requests, "long", long).await;
     });
 }
