@@ -8,8 +8,10 @@
 //!              after 10 minutes, or 30 s at the lowest rate
 //! ```
 //! The baseline is measured again because the load of clients changes: otherwise the morning's traffic would be taken for harm
-//! that the copies do.
+//! that the copies do. It is lowered if producers are faster beside the copies: a stall during the measurement would otherwise
+//! permit any harm.
 
+use std::cmp::min_by_key;
 use std::time::Duration;
 
 /// The interval of decisions.
@@ -100,7 +102,7 @@ impl Baseline {
 
 #[derive(Clone, Debug)]
 enum Phase {
-    Measuring(Box<Counts>),
+    Measuring,
     /// There is no baseline if no producer was active.
     Copying {
         baseline: Option<Baseline>,
@@ -113,6 +115,8 @@ enum Phase {
 pub struct Pace {
     phase: Phase,
     since: Duration,
+    /// The requests of this phase.
+    counts: Box<Counts>,
     rate: u64,
 }
 
@@ -120,7 +124,11 @@ impl Pace {
     /// Begins to measure the baseline.
     #[must_use]
     pub fn new(now: Duration) -> Self {
-        Self { phase: Phase::Measuring(Box::default()), since: now, rate: RATE_AT_FIRST }
+        Self { phase: Phase::Measuring, since: now, counts: Box::default(), rate: RATE_AT_FIRST }
+    }
+
+    fn begin(&mut self, phase: Phase, now: Duration) {
+        (self.phase, self.since, *self.counts) = (phase, now, Counts::default());
     }
 
     /// Returns the bytes per second that each broker may copy.
@@ -138,14 +146,14 @@ impl Pace {
     /// Decides at the end of a period. `percent` is the tolerated p99, relative to the baseline.
     pub fn decide(&mut self, now: Duration, period: &Counts, percent: u32) {
         let (lasted, has_requests) = (now.saturating_sub(self.since), period.from(0) > 0);
+        self.counts.0.iter_mut().zip(period.0).for_each(|(sum, count)| *sum += count);
+        let requests = self.counts.from(0);
         match &mut self.phase {
-            Phase::Measuring(counts) => {
-                counts.0.iter_mut().zip(period.0).for_each(|(sum, count)| *sum += count);
-                let requests = counts.from(0);
+            Phase::Measuring => {
                 let is_enough = requests == 0 || requests >= BASELINE_REQUESTS;
                 if lasted >= if is_enough { BASELINE_TIME.0 } else { BASELINE_TIME.1 } {
-                    let baseline = (requests > 0).then(|| Baseline::of(counts, percent));
-                    (self.phase, self.since) = (Phase::Copying { baseline, unhindered_at: now }, now);
+                    let baseline = (requests > 0).then(|| Baseline::of(&self.counts, percent));
+                    self.begin(Phase::Copying { baseline, unhindered_at: now }, now);
                 }
             }
             // Producers have come. Rare ones must not stop the copies all the time.
@@ -154,13 +162,16 @@ impl Pace {
             }
             Phase::Copying { baseline: None, .. } => self.rate = RATE_MAX,
             Phase::Copying { baseline: Some(baseline), unhindered_at } => {
+                if requests >= BASELINE_REQUESTS && lasted >= BASELINE_TIME.1 {
+                    *baseline = min_by_key(*baseline, Baseline::of(&self.counts, percent), |one| one.p99);
+                }
                 let factor = if has_requests { baseline.factor(period) } else { FACTOR_MAX };
                 self.rate = ((self.rate as f64 * factor) as u64).clamp(RATE_MIN, RATE_MAX);
                 if self.rate >= RATE_AT_FIRST {
                     *unhindered_at = now;
                 }
                 if lasted >= BASELINE_AGE_MAX || now.saturating_sub(*unhindered_at) >= SLOWEST_FOR_MAX {
-                    (self.phase, self.since) = (Phase::Measuring(Box::default()), now);
+                    self.begin(Phase::Measuring, now);
                 }
             }
         }
@@ -220,6 +231,14 @@ mod tests {
     fn the_rate_settles_where_the_p99_just_holds() {
         let (p99_ms, rate) = Cluster::new().run(3600, 1, busy_disk);
         assert!(p99_ms == 1 && (85..115).contains(&rate), "{p99_ms} ms at {rate} MiB/s");
+    }
+
+    #[test]
+    fn a_stall_during_the_measurement_permits_no_harm() {
+        let mut cluster = Cluster::new();
+        cluster.run(1, 1, |_| 0.5);
+        let (p99_ms, rate) = cluster.run(300, 1, busy_disk);
+        assert!(p99_ms == 1 && rate < 115, "{p99_ms} ms at {rate} MiB/s");
     }
 
     #[test]
