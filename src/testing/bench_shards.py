@@ -19,8 +19,10 @@ TOPIC = b"t"
 PARTITIONS = 64
 # A connection moves to the shard of its partition after 32 requests.
 WARM_UP_ROUNDS = 48
-SAMPLES = 5
-SAMPLE_SECONDS = 1.0
+# A shard that gets this many requests in a row has the caches of its core to itself, as on a machine with enough cores.
+WARM_REQUESTS = 30
+SAMPLES = 11
+SAMPLE_SECONDS = 0.5
 IDLE_SECONDS = 2.0
 TIMEOUT_SECONDS = 60
 
@@ -111,48 +113,61 @@ class Client:
             sys.exit(f"Fetch did not return the last record: {response!r}")
 
 
-def microseconds_per_request(node: Node, requests: list[Callable[[], None]]) -> float:
-    """The median of several samples, in each of which the connections take turns."""
-    samples = []
-    for _ in range(SAMPLES):
-        cpu, count, until = node.cpu_seconds(), 0, time.monotonic() + SAMPLE_SECONDS
-        while time.monotonic() < until:
-            for request in requests:
-                request()
-            count += len(requests)
-        samples.append((node.cpu_seconds() - cpu) / count * 1e6)
-    return statistics.median(samples)
-
-
-def measure(binary: str, directory: Path, shards: int) -> dict[str, str]:
-    with running(binary, directory, shards) as node, ExitStack() as stack:
-        create = ["topic", "create", TOPIC.decode(), "--partitions", str(PARTITIONS), "--bootstrap-server", f"{node.host}:{node.port}"]
-        subprocess.run([binary, *create], check=True, stdout=subprocess.DEVNULL, timeout=TIMEOUT_SECONDS)
-        clients = [Client(stack.enter_context(socket.create_connection((node.host, node.port))), partition) for partition in range(PARTITIONS)]
-        time.sleep(IDLE_SECONDS)
-        cpu = node.cpu_seconds()
-        time.sleep(IDLE_SECONDS)
-        idle = (node.cpu_seconds() - cpu) / IDLE_SECONDS
+def microseconds_per_request(node: Node, clients: list[Client], request: Callable[[Client], None], in_a_row: int) -> float:
+    """One sample, in which the connections take turns, each with `in_a_row` requests."""
+    cpu, count, until = node.cpu_seconds(), 0, time.monotonic() + SAMPLE_SECONDS
+    while time.monotonic() < until:
         for client in clients:
-            client.produce()
-        for _ in range(WARM_UP_ROUNDS):
-            for client in clients:
-                client.fetch()
-        fetch = microseconds_per_request(node, [client.fetch for client in clients])
-        produce = microseconds_per_request(node, [client.produce for client in clients])
-        descriptors = node.descriptors()
-        figures = {
-            "I/O backend": "io_uring" if any("io_uring" in target for target in descriptors) else "epoll",
-            "Resident memory": f"{node.status('VmRSS') / 1024:.0f} MiB",
-            "File descriptors": str(len(descriptors)),
-            "Threads": str(node.status("Threads")),
-            "Idle CPU, of one core": f"{idle * 100:.2f} %",
-            "CPU per Produce request": f"{produce:.0f} µs",
-            "CPU per Fetch request": f"{fetch:.0f} µs",
-            "First startup": f"{node.startup_seconds * 1000:.0f} ms",
+            for _ in range(in_a_row):
+                request(client)
+        count += len(clients) * in_a_row
+    return (node.cpu_seconds() - cpu) / count * 1e6
+
+
+def connect(binary: str, node: Node, stack: ExitStack) -> list[Client]:
+    """Returns a connection for each partition, on that partition's shard."""
+    create = ["topic", "create", TOPIC.decode(), "--partitions", str(PARTITIONS), "--bootstrap-server", f"{node.host}:{node.port}"]
+    subprocess.run([binary, *create], check=True, stdout=subprocess.DEVNULL, timeout=TIMEOUT_SECONDS)
+    clients = [Client(stack.enter_context(socket.create_connection((node.host, node.port))), partition) for partition in range(PARTITIONS)]
+    for client in clients:
+        client.produce()
+    for _ in range(WARM_UP_ROUNDS):
+        for client in clients:
+            client.fetch()
+    return clients
+
+
+def measure(binary: str, directories: dict[int, Path]) -> dict[str, list[str]]:
+    """Returns the rows of the table. The nodes run side by side and are sampled in turn, because the speed of a machine drifts."""
+    with ExitStack() as stack:
+        nodes = [stack.enter_context(running(binary, directory, shards)) for shards, directory in directories.items()]
+        loads = [(node, connect(binary, node, stack)) for node in nodes]
+        time.sleep(IDLE_SECONDS)
+        before = [node.cpu_seconds() for node in nodes]
+        time.sleep(IDLE_SECONDS)
+        idle = [(node.cpu_seconds() - cpu) / IDLE_SECONDS for node, cpu in zip(nodes, before, strict=True)]
+
+        def costs(request: Callable[[Client], None], in_a_row: int) -> list[str]:
+            rounds = [[microseconds_per_request(node, clients, request, in_a_row) for node, clients in loads] for _ in range(SAMPLES)]
+            return [f"{statistics.median(samples):.0f} µs" for samples in zip(*rounds, strict=True)]
+
+        fetch, warm_fetch, produce, warm_produce = (costs(request, in_a_row) for request in (Client.fetch, Client.produce) for in_a_row in (1, WARM_REQUESTS))
+        rows = {
+            "I/O backend": ["io_uring" if any("io_uring" in target for target in node.descriptors()) else "epoll" for node in nodes],
+            "Resident memory": [f"{node.status('VmRSS') / 1024:.0f} MiB" for node in nodes],
+            "File descriptors": [str(len(node.descriptors())) for node in nodes],
+            "Threads": [str(node.status("Threads")) for node in nodes],
+            "Idle CPU, of one core": [f"{part * 100:.2f} %" for part in idle],
+            "CPU per Produce request": produce,
+            "CPU per Fetch request": fetch,
+            f"CPU per Produce request, {WARM_REQUESTS} in a row": warm_produce,
+            f"CPU per Fetch request, {WARM_REQUESTS} in a row": warm_fetch,
+            "First startup": [f"{node.startup_seconds * 1000:.0f} ms" for node in nodes],
         }
-    with running(binary, directory, shards) as node:
-        return figures | {"Startup after a clean shutdown": f"{node.startup_seconds * 1000:.0f} ms"}
+    for shards, directory in directories.items():
+        with running(binary, directory, shards) as node:
+            rows.setdefault("Startup after a clean shutdown", []).append(f"{node.startup_seconds * 1000:.0f} ms")
+    return rows
 
 
 def main() -> None:
@@ -161,12 +176,10 @@ def main() -> None:
     parser.add_argument("directory")
     parser.add_argument("shards", type=int, nargs="*", default=[2, 16, 64])
     arguments = parser.parse_args()
-    columns = []
-    for shards in arguments.shards:
-        with tempfile.TemporaryDirectory(prefix="bench-shards-", dir=arguments.directory) as directory:
-            columns.append(measure(arguments.binary, Path(directory), shards))
-    rows = [[f"on {len(os.sched_getaffinity(0))} cores", *(f"{shards} shards" for shards in arguments.shards)], ["---"] * (len(columns) + 1)]
-    rows += [[name, *(column[name] for column in columns)] for name in columns[0]]
+    with tempfile.TemporaryDirectory(prefix="bench-shards-", dir=arguments.directory) as home:
+        figures = measure(arguments.binary, {shards: Path(tempfile.mkdtemp(dir=home)) for shards in arguments.shards})
+    rows = [[f"on {len(os.sched_getaffinity(0))} cores", *(f"{shards} shards" for shards in arguments.shards)], ["---"] * (len(arguments.shards) + 1)]
+    rows += [[name, *row] for name, row in figures.items()]
     print("\n".join(f"| {' | '.join(row)} |" for row in rows))
 
 

@@ -29,6 +29,8 @@ MIB = 1 << 20
 SIZE = int(os.environ.get("MIB", 4096)) * MIB
 RECORD = 16 << 10
 DELAY = 0.05
+# Bytes per second, for uploads and for downloads.
+QUOTAS = [20 * MIB]
 CPUS = sorted(os.sched_getaffinity(0))
 OTHER_CPUS = CPUS[1:] or CPUS
 COLD = {"remote.storage.enable": "true", "local.retention.ms": "1"}
@@ -59,7 +61,7 @@ class Cluster:
         self.start(1)
         self.admin = AdminClient(self.client)
 
-    def start(self, n: int) -> None:
+    def start(self, n: int, quota: int | None = None) -> None:
         settings = {
             "node.id": n,
             "process.roles": "broker,controller" if n == 1 else "broker",
@@ -78,6 +80,7 @@ class Cluster:
             PREFIX + "endpoint": f"http://127.0.0.1:{self.store_port}",
             PREFIX + "access.key.id": KEY,
             PREFIX + "secret.access.key": SECRET,
+            **{f"remote.log.manager.{kind}.max.bytes.per.second": quota for kind in ("copy", "fetch") if quota},
         }
         (HOME / f"{n}.properties").write_text("".join(f"{key}={value}\n" for key, value in settings.items()))
         run("storage", "format", "--config", f"{n}.properties", "--cluster-id", "dGllcmVkLXN0b3JhZ2UtMQ", "--ignore-formatted")
@@ -196,7 +199,11 @@ def latency(cluster: Cluster) -> None:
 
     def replay(is_over: threading.Event) -> None:
         while not is_over.is_set():
-            cluster.bench("consume", "old")
+            with subprocess.Popen([BINARY, "bench", "consume", "--bootstrap-server", cluster.server, "--topic", "old"], stdout=subprocess.DEVNULL) as consumer:
+                while consumer.poll() is None and not is_over.wait(0.02):
+                    pass
+                assert not consumer.returncode, "the replay failed"
+                consumer.kill()
 
     def beside_tiering() -> tuple[float, float, float]:
         """Returns the p99, and the rates of uploads and downloads in MB/s."""
@@ -213,11 +220,14 @@ def latency(cluster: Cluster) -> None:
 
     # On a virtual machine, memory that the mock touches for the first time stops the producer's core for milliseconds.
     store.discards_data = True
-    p99()
-    rounds = [(p99(), *beside_tiering()) for _ in range(5)]
-    alone, loaded, uploads, downloads = map(statistics.median, zip(*rounds, strict=True))
-    what = f"p99 of a producer beside uploads of {uploads:.0f} MB/s and a replay of {downloads:.0f} MB/s"
-    show(what, f"{loaded:.2f} ms, {loaded / alone:.2f} times {alone:.2f} ms", "at most 1.5 times")
+    for quota in (None, *QUOTAS):
+        cluster.stop(1)
+        cluster.start(1, quota)
+        p99()
+        rounds = [(p99(), *beside_tiering()) for _ in range(5)]
+        alone, loaded, uploads, downloads = map(statistics.median, zip(*rounds, strict=True))
+        what = f"p99 of a producer beside uploads of {uploads:.0f} MB/s and a replay of {downloads:.0f} MB/s"
+        show(what, f"{loaded:.2f} ms, {loaded / alone:.2f} times {alone:.2f} ms", "at most 1.5 times")
 
 
 def write_history(store: Mock, key: str, count: int) -> None:
