@@ -69,6 +69,9 @@ fn a_broker_that_leaves_gets_nothing_new_and_may_join_again() {
     assert!(!cluster.image.brokers.contains_key(&leaving));
     let heartbeat = Command::Heartbeat { id: leaving, epoch: 0, serves: true, disk: DiskState::HasRoom };
     assert_eq!(cluster.run(&heartbeat), Outcome::Broker(Ok(())), "its process goes on");
+    let placement = Command::ChangeShards { broker: Some(leaving), epoch: Some(0), shards: 3 };
+    assert_eq!(cluster.run(&placement), Outcome::Done, "also if it is still starting");
+    assert_eq!(cluster.image.shards_of(leaving), 3);
     assert_refused(cluster.command(CancelDecommission(leaving)), "already decommissioned");
     cluster.disks.remove(&leaving);
     cluster.add_brokers("a");

@@ -86,7 +86,9 @@ pub(super) fn change_shards(
     shards: u16,
 ) -> Evaluated {
     let registered = broker.and_then(|id| image.brokers.get(&id)).map(|known| known.epoch);
-    if epoch.is_some() && epoch != registered {
+    // One that is decommissioned while it starts must go on, too: see `heartbeat`.
+    let is_decommissioned = broker.is_some_and(|id| image.balancing.mode(id) == Some(Mode::Decommissioned));
+    if epoch.is_some() && epoch != registered && !is_decommissioned {
         let message = match registered {
             Some(_) => "another process has the same node.id. Use a different node.id for one of them",
             None => "it was unregistered. Restart it",
