@@ -30,7 +30,7 @@ SIZE = int(os.environ.get("MIB", 4096)) * MIB
 RECORD = 16 << 10
 DELAY = 0.05
 # Bytes per second, for uploads and for downloads.
-QUOTAS = [20 * MIB]
+QUOTA = 20 * MIB
 CPUS = sorted(os.sched_getaffinity(0))
 OTHER_CPUS = CPUS[1:] or CPUS
 COLD = {"remote.storage.enable": "true", "local.retention.ms": "1"}
@@ -191,7 +191,7 @@ def latency(cluster: Cluster) -> None:
     cluster.cold_topic("old", SIZE // 8)
     cluster.create("live", {"remote.storage.enable": "true"})
     cluster.create("backlog", {})
-    cluster.fill("backlog", SIZE)
+    cluster.fill("backlog", SIZE * 3 // 2)
 
     def p99() -> float:
         result = cluster.bench("produce", "live", "--rate", 1000, "--seconds", seconds, "--warmup", 0)
@@ -220,7 +220,7 @@ def latency(cluster: Cluster) -> None:
 
     # On a virtual machine, memory that the mock touches for the first time stops the producer's core for milliseconds.
     store.discards_data = True
-    for quota in (None, *QUOTAS):
+    for quota in (None, QUOTA):
         cluster.stop(1)
         cluster.start(1, quota)
         p99()
