@@ -230,7 +230,9 @@ mod tests {
     use crate::linux::{DurableWrites, LinuxOptions, LinuxRuntime};
     use crate::runtime::Tasks;
     use glommio::{LocalExecutorBuilder, Placement};
+    use std::cell::OnceCell;
     use std::future::poll_fn;
+    use std::rc::Rc;
     use std::task::Poll;
 
     /// A clock that advances with each read.
@@ -288,17 +290,18 @@ mod tests {
         LocalExecutorBuilder::new(Placement::Unbound).make().expect("io_uring").run(async {
             let durable = DurableWrites::start().expect("a thread");
             let runtime = UringRuntime::new(LinuxOptions::default(), durable);
-            let (there, mut is_woken) = (runtime.clone(), false);
-            let task = poll_fn(move |cx| {
-                if std::mem::replace(&mut is_woken, true) {
-                    assert_eq!(there.0.idle.listed(), 1);
-                    return Poll::Ready(());
-                }
-                let waker = cx.waker().clone();
-                std::thread::spawn(move || waker.wake()).join().expect("no panic");
-                Poll::Pending
-            });
-            LinuxRuntime::Uring(runtime.clone()).spawn(TaskGroup::Requests, "woken", task).await;
+            let waker = Rc::new(OnceCell::new());
+            let given = Rc::clone(&waker);
+            let task = poll_fn(move |cx| given.set(cx.waker().clone()).map_or(Poll::Ready(()), |()| Poll::Pending));
+            let task = LinuxRuntime::Uring(runtime.clone()).spawn(TaskGroup::Requests, "woken", task);
+            while waker.get().is_none() {
+                runtime.yield_now().await;
+            }
+            // Not in a task: the end of a long poll empties the list, too, and starting a thread can take that long.
+            let waker = waker.get().cloned().expect("the task was polled");
+            std::thread::spawn(move || waker.wake()).join().expect("no panic");
+            assert_eq!(runtime.0.idle.listed(), 1);
+            task.await;
             for _ in 0..100 {
                 if runtime.0.idle.listed() > 0 {
                     runtime.sleep(HEARTBEAT).await;
