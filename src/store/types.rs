@@ -170,7 +170,7 @@ impl StoreOptions {
             journal_file_bytes: 64 << 20,
             journal_fill_bytes: 256 << 10,
             recovery_max: Duration::from_secs(1),
-            commit_pause_max: Duration::from_millis(1),
+            commit_pause_max: Duration::ZERO,
             reserve_bytes: 0,
             group_bytes_max: 1 << 20,
             direct_bytes_min: 128 << 10,

@@ -853,10 +853,10 @@ pub(super) const GENERAL_KEYS: &[Definition] = &[
     key(
         "coreline.commit.pause.max.us",
         Kind::Int,
-        Some("1000"),
+        Some("0"),
         Rule::AtLeast(0),
         false,
-        "The maximum time, in microseconds, that a group commit waits for more records; 0 disables the wait. It waits only while small requests arrive faster than the disk can sync them, and for at most 4 times the duration of a group commit.",
+        "The maximum time, in microseconds, that a group commit waits for more records; 0 disables the wait. The wait saves CPU time and fsyncs, and increases latency. It applies only while small requests arrive faster than the disk can sync them, and lasts at most 4 times as long as a group commit.",
     ),
     key(
         "coreline.latency.objective.ms",

@@ -48,6 +48,7 @@ pub(super) fn small_options(shard: u16, fatals: &Fatals) -> StoreOptions {
     options.journal_file_bytes = 128 << 10;
     // The zeros of a journal file are written in several pieces, so that frames are written in between.
     options.journal_fill_bytes = 8 << 10;
+    options.commit_pause_max = Duration::from_millis(1);
     options.group_bytes_max = 12 << 10;
     options.direct_bytes_min = 24 << 10;
     options.window_bytes_max = 16 << 10;

@@ -86,6 +86,7 @@ fn config(scenario: &Scenario, host: &Host) -> BrokerConfig {
         ("transaction.state.log.num.partitions", "3".to_owned()),
         // The topics take it from the settings, not from the field of `BrokerConfig`.
         ("coreline.durability", durability.to_owned()),
+        ("coreline.commit.pause.max.us", scenario.commit_pause_us.to_string()),
     ]);
     let cleaner = &scenario.cleaner;
     let cleaner = [

@@ -199,6 +199,8 @@ pub(crate) struct Scenario {
     pub(crate) half_sent: usize,
     /// `queued.max.request.bytes`, if it is not the default.
     pub(crate) request_bytes: Option<usize>,
+    /// `coreline.commit.pause.max.us`.
+    pub(crate) commit_pause_us: u64,
     /// The servers of a cluster; `None` for a single server that is a cluster of its own.
     pub(crate) cluster: Option<ClusterPlan>,
     /// What happens after the last fault, if there is more.
@@ -252,6 +254,7 @@ impl Scenario {
             steering: !rng.one_in(4),
             half_sent: pick(rng, &[0, 0, 1, 4]),
             request_bytes: pick(rng, &[None, Some(100_000), Some(10 << 20)]),
+            commit_pause_us: pick(rng, &[0, 0, 1000]),
             cluster: None,
             finale: None,
             log_dirs: &[DATA_DIR],
