@@ -14,6 +14,7 @@
 
 mod abandoned;
 mod disk;
+mod duplicates;
 mod file;
 mod idle;
 mod loan;
@@ -59,6 +60,7 @@ pub(crate) struct Inner {
     /// The executor is about to end: glommio's thread begins no more jobs.
     is_ending: Arc<AtomicBool>,
     durable: DurableWrites,
+    duplicates: duplicates::Duplicates,
     other_disks: OtherDisks,
     /// Created with the first socket.
     readiness: RefCell<Option<Rc<readiness::Readiness>>>,
@@ -97,6 +99,7 @@ impl UringRuntime {
             abandoned: abandoned::Abandoned::default(),
             is_ending: Arc::default(),
             durable,
+            duplicates: duplicates::Duplicates::default(),
             readiness: RefCell::default(),
         }));
         slice::start(&runtime);

@@ -69,7 +69,8 @@ pub(crate) fn append<R: Runtime>(
                 false => Either::Right(store.append_counted(id, batch, origin, txn, until_committed.clone())),
             };
             let appends: Vec<_> = appends.map(begin).collect();
-            Either::Right(all_within(runtime.clone(), within.unwrap_or(Duration::MAX), appends))
+            // In a box: otherwise each append without replicas would copy 3 KiB for it.
+            Either::Right(Box::pin(all_within(runtime.clone(), within.unwrap_or(Duration::MAX), appends)))
         }
     };
     async move {
