@@ -350,7 +350,10 @@ pub enum LeadingGap {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Offer {
     /// Followers can fetch more.
-    Extended,
+    Extended {
+        /// The new batches are those of a [light client](crate::LogStore::favour).
+        is_light: bool,
+    },
     /// An append was rejected, because offered batches were removed in this leader epoch. The log needs a new epoch.
     Retracted(LeaderEpoch),
 }

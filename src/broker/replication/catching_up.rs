@@ -53,7 +53,7 @@ impl<R: Runtime> Replication<R> {
                 continue;
             }
             let begun = self.now();
-            let response = self.request(fetcher, connection, 0).await?;
+            let response = self.request(fetcher, connection, 0, self.catch_up_terms(fetcher)).await?;
             match self.receive(fetcher, response, LeadingGap::Accept).await {
                 Err(End::Moved) => {
                     fetcher.following.borrow_mut().begin();
@@ -104,7 +104,7 @@ impl<R: Runtime> Replication<R> {
         u32::try_from(behind.count()).unwrap_or(u32::MAX)
     }
 
-    pub(super) fn catch_up_terms(&self, fetcher: &Fetcher) -> Terms {
+    fn catch_up_terms(&self, fetcher: &Fetcher) -> Terms {
         let (all, part) = (self.response_bytes_max(), self.setting("replica.fetch.max.bytes"));
         let paced = self.paced_rate(fetcher).and_then(|rate| i32::try_from(pace::response_bytes(rate)).ok());
         let part = part.min(paced.unwrap_or(part));

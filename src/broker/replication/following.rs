@@ -250,17 +250,17 @@ impl<R: Runtime> Replication<R> {
         i32::try_from(response_size::of_follower(memory, connections, wanted)).unwrap_or(i32::MAX)
     }
 
-    /// Returns a setting of followers.
+    /// Returns a setting of replication.
     pub(super) fn setting(&self, key: &str) -> i32 {
         i32::try_from(self.shard.config.integer(key)).unwrap_or(i32::MAX)
     }
 
-    fn keep_up_terms(&self) -> Terms {
+    pub(super) fn keep_up_terms(&self, max_bytes: i32) -> Terms {
         let part = self.setting("replica.fetch.max.bytes").unsigned_abs();
         Terms {
             session: self.shard.id.0.into(),
             max_wait_ms: self.setting("replica.fetch.wait.max.ms"),
-            max_bytes: self.response_bytes_max(),
+            max_bytes,
             lag_bytes_max: i64::try_from(lag_bytes_max(part.into())).unwrap_or(i64::MAX),
         }
     }
@@ -271,11 +271,9 @@ impl<R: Runtime> Replication<R> {
         fetcher: &Fetcher,
         connection: &'a Connection<R>,
         version: i16,
+        terms: Terms,
     ) -> impl Future<Output = Result<ReplicaFetchResponse, End>> + use<'a, R> {
-        let Terms { session, max_wait_ms, max_bytes, lag_bytes_max } = match fetcher.purpose {
-            Purpose::KeepUp => self.keep_up_terms(),
-            Purpose::CatchUp => self.catch_up_terms(fetcher),
-        };
+        let Terms { session, max_wait_ms, max_bytes, lag_bytes_max } = terms;
         let Changes { number, positions, dropped } = fetcher.following.borrow_mut().next_request();
         let position = |(id, end): (PartitionId, LogEnd)| Position {
             topic: id.topic.0,

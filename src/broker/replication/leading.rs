@@ -100,14 +100,14 @@ impl<R: Runtime> Replication<R> {
             }
             None => return,
         }
-        self.wake_followers(id);
+        self.wake_followers(id, false);
         self.move_high_watermark(id);
     }
 
-    /// Wakes the requests of followers that wait for records of a partition.
-    pub(super) fn wake_followers(&self, id: PartitionId) {
+    /// Wakes the requests of followers that wait for records of a partition. `is_light`: a light client has written them.
+    pub(super) fn wake_followers(&self, id: PartitionId, is_light: bool) {
         if let Some(led) = self.led.borrow().get(&id) {
-            led.sessions.iter().filter(|session| session.has_records(id)).for_each(|session| session.wake());
+            led.sessions.iter().filter(|session| session.has_records(id, is_light)).for_each(|session| session.wake());
         }
     }
 

@@ -191,7 +191,7 @@ impl<R: Runtime> Replication<R> {
     fn offer_uncommitted(self: &Rc<Self>) {
         let this = Rc::downgrade(self);
         self.shard.store.offer_uncommitted(Rc::new(move |id, offer| match (this.upgrade(), offer) {
-            (Some(this), Offer::Extended) => this.wake_followers(id),
+            (Some(this), Offer::Extended { is_light }) => this.wake_followers(id, is_light),
             (Some(this), Offer::Retracted(epoch)) => this.renewals.request(id, epoch),
             (None, _) => {}
         }));

@@ -7,9 +7,10 @@ use coreline_io::sync::Notify;
 use coreline_io::{Monotonic, Runtime};
 use coreline_pure::config::tiering::SKIP_UPLOADED;
 use coreline_pure::error_code::ErrorCode;
+use coreline_pure::fair_share::load_meter::LIGHT_REQUEST_BYTES;
 use coreline_pure::ids::{BrokerId, LeaderEpoch, Offset, PartitionId, PartitionIndex, TopicId};
 use coreline_pure::protocol::replica_fetch::{
-    LACKS_PRODUCERS, Position as ToldPosition, ReplicaFetchRequest, ReplicaNews,
+    LACKS_PRODUCERS, LIGHT, ONLY_LIGHT, Position as ToldPosition, ReplicaFetchRequest, ReplicaNews,
 };
 use coreline_pure::replication::response_size;
 use coreline_pure::replication::session::{FetchSession, Position, SentOffsets};
@@ -26,6 +27,8 @@ use std::time::Duration;
 const LOADED_WITHIN: Duration = Duration::from_millis(20);
 /// A session counts as in use for this long after a request. Sessions are counted again after a tenth of this time.
 const LIVE_FOR: Duration = Duration::from_secs(10);
+/// The most bytes of light clients in an answer. Very many of them together are a heavy client, too.
+const LIGHT_BYTES_MAX: usize = 2 * LIGHT_REQUEST_BYTES;
 
 /// What is new in a partition, and its records.
 pub type News = (ReplicaNews, Vec<Bytes>);
@@ -38,6 +41,8 @@ pub type Served = Result<Vec<News>, ErrorCode>;
 struct Limits {
     /// The largest size of all records. The first batch is sent whatever its size.
     max_bytes: usize,
+    /// The same for one partition.
+    partition_max: usize,
     /// A partition in which the follower lacks more gets no records. `None` if each partition is answered: the session
     /// is for those that are far behind.
     lag_bytes_max: Option<u64>,
@@ -78,8 +83,9 @@ impl Serving {
     }
 
     /// Notes that a partition has records. Returns true if the follower may be waiting for them.
-    pub(super) fn has_records(&self, id: PartitionId) -> bool {
-        self.session.borrow_mut().has_records(id)
+    pub(super) fn has_records(&self, id: PartitionId, is_light: bool) -> bool {
+        let mut session = self.session.borrow_mut();
+        if is_light { session.has_light_records(id) } else { session.has_records(id) }
     }
 
     pub(super) fn has_offsets(&self, id: PartitionId) {
@@ -155,9 +161,11 @@ impl<R: Runtime> Replication<R> {
     async fn answer(&self, serving: &Rc<Serving>, request: ReplicaFetchRequest) -> Served {
         let runtime = &self.shard.runtime;
         let until = runtime.now().plus(Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0)));
-        let wanted = usize::try_from(request.max_bytes).unwrap_or(0);
+        let wants_all = request.max_bytes != ONLY_LIGHT;
+        let wanted = if wants_all { usize::try_from(request.max_bytes).unwrap_or(0) } else { LIGHT_BYTES_MAX };
         let limits = Limits {
             max_bytes: response_size::of_leader(self.shard.config.replica_fetch_bytes, self.live_sessions(), wanted),
+            partition_max: self.setting("replica.fetch.max.bytes").unsigned_abs() as usize,
             lag_bytes_max: u64::try_from(request.lag_bytes_max).ok(),
         };
         // A follower whose disk hangs may still ask for more records.
@@ -181,11 +189,15 @@ impl<R: Runtime> Replication<R> {
         }
         loop {
             let woken = serving.woken.notified();
-            self.read_due(serving, limits, &mut news).await;
+            let light_bytes = self.read_light(serving, limits, &mut news).await;
+            if wants_all {
+                let max_bytes = limits.max_bytes.saturating_sub(light_bytes);
+                self.read_due(serving, Limits { max_bytes, ..limits }, &mut news).await;
+            }
             if serving.session.borrow().awaits_acknowledgement() {
                 self.expect_acknowledgement(serving, self.now());
             }
-            if self.tells_offsets_at_once {
+            if self.tells_offsets_at_once && wants_all {
                 self.add_offsets(serving, &mut news);
             }
             let left = until.since(runtime.now());
@@ -203,7 +215,9 @@ impl<R: Runtime> Replication<R> {
         for (news, _) in news.iter().filter(|(news, _)| news.lag_bytes > 0) {
             serving.session.borrow_mut().has_records(id((news.topic, news.index)));
         }
-        self.add_offsets(serving, &mut news);
+        if wants_all {
+            self.add_offsets(serving, &mut news);
+        }
         Ok(news)
     }
 
@@ -308,14 +322,46 @@ impl<R: Runtime> Replication<R> {
         }
     }
 
+    /// Reads the partitions with records of light clients. Returns the number of bytes. A partition that does not fit whole, or
+    /// cannot be read, is left to [`Self::read_due`].
+    async fn read_light(&self, serving: &Serving, limits: Limits, news: &mut Vec<News>) -> usize {
+        let (store, mut bytes) = (&self.shard.store, 0);
+        loop {
+            let Some((id, position)) = serving.session.borrow_mut().next_light() else { return bytes };
+            let left = limits.max_bytes.min(LIGHT_BYTES_MAX).saturating_sub(bytes);
+            let (offset, max_bytes) = (Offset(position.end), left.min(limits.partition_max));
+            let lag_bytes = store.bytes_from(id, offset);
+            let request = ReadRequest {
+                offset,
+                max_bytes,
+                at_least_one: false,
+                isolation: Isolation::Replica,
+                current_leader_epoch: Some(position.leader_epoch),
+            };
+            let read = if lag_bytes <= max_bytes as u64 { store.read(id, request).await.ok() } else { None };
+            let whole = read.filter(|read| !read.records.is_empty() && lag_after(lag_bytes, &read.records) == 0);
+            let Some(read) = whole else {
+                serving.session.borrow_mut().has_records(id);
+                continue;
+            };
+            bytes += read.records.iter().map(Bytes::len).sum::<usize>();
+            let offsets = SentOffsets { high_watermark: read.high_watermark.0, log_start: read.log_start_offset.0 };
+            serving.session.borrow_mut().sent(id, read.end.0, offsets);
+            let SentOffsets { high_watermark, log_start } = offsets;
+            news.push((
+                ReplicaNews { high_watermark, log_start, lag_bytes: LIGHT, ..news_of(id, position) },
+                read.records,
+            ));
+        }
+    }
+
     /// Reads the partitions that may have records, until there is no room for more.
     async fn read_due(&self, serving: &Serving, limits: Limits, news: &mut Vec<News>) {
-        let Limits { max_bytes, lag_bytes_max } = limits;
+        let Limits { max_bytes, partition_max, lag_bytes_max } = limits;
         let (mut left, mut is_first) = (max_bytes, true);
         for id in serving.throttled.take() {
             serving.session.borrow_mut().has_records(id);
         }
-        let partition_max = usize::try_from(self.shard.config.integer("replica.fetch.max.bytes")).unwrap_or(usize::MAX);
         loop {
             let Some((id, position)) = serving.session.borrow_mut().next_due() else { return };
             if left == 0 && !is_first {

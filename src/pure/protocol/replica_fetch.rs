@@ -18,7 +18,8 @@
 //! Version 1 has the same fields, but [streams](STREAMING). In version 0, a partition gets no more records until its next
 //! position arrives. In version 1, each response continues where the previous one ended, so a follower can receive while it
 //! syncs. If such records do not continue its log, it cannot tell a gap of compaction from a lost response, and fetches
-//! them with version 0.
+//! them with version 0. Version 1 also sends the records of light clients first, and marks them as [`LIGHT`]. A follower that
+//! is busy with other records can ask for [only those](ONLY_LIGHT).
 //!
 //! A follower may have two sessions with a core of a leader. One is for partitions near the end of the leader's log,
 //! and says so by `lag bytes max`. The other one is for those that are far behind.
@@ -39,6 +40,12 @@ pub const LACKS_PRODUCERS: i32 = -2;
 /// session decides.
 pub const STREAMING: i16 = 1;
 
+/// The `lag_bytes` of records that light clients have written. The follower lacks nothing else of their partition.
+pub const LIGHT: i64 = -2;
+
+/// The `max_bytes` of a request that asks only for [`LIGHT`] records.
+pub const ONLY_LIGHT: i32 = -1;
+
 /// Asks for new records.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ReplicaFetchRequest {
@@ -54,7 +61,7 @@ pub struct ReplicaFetchRequest {
     pub number: i32,
     /// How long the leader may wait for new records.
     pub max_wait_ms: i32,
-    /// The largest size of all records. The first batch is sent whatever its size.
+    /// The largest size of all records, or [`ONLY_LIGHT`]. The first batch is sent whatever its size.
     pub max_bytes: i32,
     /// A partition in which the follower lacks more bytes than this gets no records, only `lag_bytes`. -1: each gets
     /// records, or is told that the follower has all of them.
@@ -110,7 +117,7 @@ pub struct ReplicaNews {
     pub diverged_epoch: i32,
     /// See `diverged_epoch`; -1 if the follower's log is the beginning of the leader's.
     pub diverged_end: i64,
-    /// About how many bytes the follower lacks besides `records`; -1 if there are only new offsets, or an error.
+    /// About how many bytes the follower lacks besides `records`; -1 if there are only new offsets, or an error; or [`LIGHT`].
     pub lag_bytes: i64,
     /// Whole batches from the follower's position on, or from the end of those that were streamed before.
     pub records: Bytes,

@@ -16,12 +16,14 @@
 //! | `leading/high_watermark` | decides where the high watermark is |
 //! | `session` | what a leader remembers of the partitions that one connection of a follower fetches |
 //! | `following` | the positions that a follower sends to a leader |
+//! | `fetch_pace` | decides when a follower asks for new records, and for how many |
 //! | `catching_up` | the partitions in which a follower is far behind: their turns, and its rests |
 //! | `response_size` | divides the memory for replication among the connections of a core |
 //! | `throttle` | limits the bytes per second for replicas that are not in sync |
 //! | `truncation` | decides whether a follower may remove what its leader does not have |
 
 pub mod catching_up;
+pub mod fetch_pace;
 pub mod following;
 pub mod leading;
 #[cfg(test)]

@@ -35,6 +35,8 @@ struct Fetched {
     answered: bool,
     /// It is in `due`.
     queued: bool,
+    /// It is in `light`.
+    is_light: bool,
     /// It is in `quiet`.
     has_offsets: bool,
 }
@@ -62,6 +64,8 @@ pub struct FetchSession {
     partitions: HashMap<PartitionId, Fetched>,
     /// Partitions that may have records for the follower. Those that it has dropped stay for a while.
     due: VecDeque<PartitionId>,
+    /// Partitions with new records of light clients.
+    light: VecDeque<PartitionId>,
     /// Partitions with a new high watermark or log start, which can wait for the next answer.
     quiet: Vec<PartitionId>,
 }
@@ -93,8 +97,8 @@ impl FetchSession {
             self.due.retain(|id| self.partitions.contains_key(id) && found.insert(*id));
         }
         let offsets = SentOffsets { high_watermark: -1, log_start: -1 };
-        let new =
-            Fetched { position, sent_end: position.end, offsets, answered: false, queued: false, has_offsets: false };
+        let (answered, queued, is_light, has_offsets) = Default::default();
+        let new = Fetched { position, sent_end: position.end, offsets, answered, queued, is_light, has_offsets };
         let fetched = self.partitions.entry(id).or_insert(new);
         self.unacknowledged -= usize::from(fetched.is_unacknowledged());
         let continues = self.streams && !fetched.answered && fetched.position.leader_epoch == position.leader_epoch;
@@ -125,6 +129,17 @@ impl FetchSession {
         true
     }
 
+    /// As [`Self::has_records`], for records of a light client. A session that streams sends them before others.
+    pub fn has_light_records(&mut self, id: PartitionId) -> bool {
+        let Some(fetched) = self.partitions.get_mut(&id).filter(|fetched| self.streams && !fetched.answered) else {
+            return self.has_records(id);
+        };
+        if !std::mem::replace(&mut fetched.is_light, true) {
+            self.light.push_back(id);
+        }
+        true
+    }
+
     /// Notes that a partition has a new high watermark or log start.
     pub fn has_offsets(&mut self, id: PartitionId) {
         // Once: the follower may be away for days while others move the high watermark.
@@ -137,15 +152,12 @@ impl FetchSession {
 
     /// Takes the next partition that may have records, and the offset from which to read them.
     pub fn next_due(&mut self) -> Option<(PartitionId, Position)> {
-        while let Some(id) = self.due.pop_front() {
-            if let Some(fetched) = self.partitions.get_mut(&id) {
-                fetched.queued = false;
-                if !fetched.answered {
-                    return Some((id, Position { end: fetched.sent_end, ..fetched.position }));
-                }
-            }
-        }
-        None
+        next_of(&mut self.due, &mut self.partitions, |fetched| &mut fetched.queued)
+    }
+
+    /// As [`Self::next_due`], for the partitions with records of light clients.
+    pub fn next_light(&mut self) -> Option<(PartitionId, Position)> {
+        next_of(&mut self.light, &mut self.partitions, |fetched| &mut fetched.is_light)
     }
 
     /// Puts a partition back that [`Self::next_due`] has returned: there was no room for its records.
@@ -199,6 +211,23 @@ impl FetchSession {
         let Some(fetched) = self.partitions.get_mut(&id) else { return false };
         std::mem::replace(&mut fetched.offsets, offsets) != offsets
     }
+}
+
+/// Takes the first partition from a queue that may get records, and clears the flag that says that it is in that queue.
+fn next_of(
+    queue: &mut VecDeque<PartitionId>,
+    partitions: &mut HashMap<PartitionId, Fetched>,
+    is_queued: impl Fn(&mut Fetched) -> &mut bool,
+) -> Option<(PartitionId, Position)> {
+    while let Some(id) = queue.pop_front() {
+        if let Some(fetched) = partitions.get_mut(&id) {
+            *is_queued(fetched) = false;
+            if !fetched.answered {
+                return Some((id, Position { end: fetched.sent_end, ..fetched.position }));
+            }
+        }
+    }
+    None
 }
 
 #[cfg(test)]
@@ -428,6 +457,19 @@ mod tests {
             assert!(session.awaits_acknowledgement());
             session.put(id, position(5));
             assert!(!session.awaits_acknowledgement());
+        }
+    }
+
+    #[test]
+    fn light_records_have_a_queue_of_their_own_only_in_a_stream() {
+        for streams in [false, true] {
+            let (mut session, id) = (FetchSession::new(streams), partition(0));
+            session.put(id, position(3));
+            session.next_due();
+            assert!(session.has_light_records(id) && session.has_light_records(id));
+            let found = Some((id, position(3)));
+            assert_eq!((session.next_light(), session.next_due()), if streams { (found, None) } else { (None, found) });
+            assert_eq!((session.next_light(), session.next_due()), (None, None));
         }
     }
 

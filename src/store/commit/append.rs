@@ -42,7 +42,7 @@ impl<R: Runtime> Committer<R> {
                 };
                 let sender = sender.take().expect("not answered yet");
                 log.wait_for(done.end, done.appended, entered, origin.acks == Acks::All, sender);
-                offer = done.added.and_then(|_| self.offer(log));
+                offer = done.added.and_then(|_| self.offer(log, partition.has_light_batches.get()));
                 Ok(done)
             })
         };

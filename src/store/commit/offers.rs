@@ -22,13 +22,13 @@ impl<R: Runtime> Committer<R> {
     }
 
     /// Offers all batches of a leader's log. Returns the news for the hook, if there is any.
-    pub(super) fn offer(&self, log: &mut Log) -> Option<Offer> {
+    pub(super) fn offer(&self, log: &mut Log, is_light: bool) -> Option<Offer> {
         let end = log.end();
         let replica = log.replica.as_mut().filter(|_| self.on_offer.get().is_some())?;
         // On a nearly full disk, each rejected write would cost a leader epoch.
         (!self.lifecycle.disk_was_full_recently()).then(|| {
             replica.offer(end);
-            Offer::Extended
+            Offer::Extended { is_light }
         })
     }
 

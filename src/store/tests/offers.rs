@@ -30,7 +30,7 @@ fn followers_see_uncommitted_batches_only_if_they_are_offered() {
             node.disk_faults(|faults| faults.stuck(DiskOp::Sync, ""));
             let mut appended = pin!(store.append(id(0), batch_of(&[1], 100), LOCAL));
             assert!(appended.as_mut().now_or_never().is_none());
-            assert_eq!(*offers.borrow(), Vec::from_iter(is_offered.then_some(Offer::Extended)));
+            assert_eq!(*offers.borrow(), Vec::from_iter(is_offered.then_some(Offer::Extended { is_light: false })));
             assert_eq!(bytes_of(&store, 0).await.len() > committed, is_offered);
             let diverged = store.find_divergence(id(0), LeaderEpoch(1), (Offset(2), LeaderEpoch(1)), true).await;
             assert_eq!(diverged.expect("it leads").is_none(), is_offered);
@@ -56,7 +56,7 @@ fn a_leader_that_has_retracted_a_batch_rejects_appends_until_the_next_epoch() {
         };
         assert_eq!(write(false).await, Err(ErrorCode::KafkaStorageError));
         assert_eq!(write(true).await, Err(ErrorCode::KafkaStorageError));
-        assert_eq!(offers.take(), [Offer::Extended, Offer::Retracted(LeaderEpoch(1))]);
+        assert_eq!(offers.take(), [Offer::Extended { is_light: false }, Offer::Retracted(LeaderEpoch(1))]);
 
         store.assign(replica(Role::Leader, 2, small_config()));
         assert_eq!(write(false).await, Err(ErrorCode::KafkaStorageError));

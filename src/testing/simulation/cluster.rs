@@ -226,6 +226,11 @@ impl ClusterPlan {
         Self { session_ms: 9000, stall_ms: 250, replication, ..self }
     }
 
+    /// Sets `replica.fetch.max.bytes`.
+    pub(crate) fn with_fetch_bytes(self, fetch_bytes: u64) -> Self {
+        Self { replication: self.replication.map(|replication| Replication { fetch_bytes, ..replication }), ..self }
+    }
+
     /// Gives partitions several replicas, if there are several brokers.
     fn replicate(&mut self, rng: &SimRng) {
         let brokers = self.servers.iter().filter(|server| server.role.is_broker()).count();

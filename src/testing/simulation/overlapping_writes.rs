@@ -41,15 +41,15 @@ fn a_write_waits_for_the_fsync_of_each_replica_but_only_once() {
     });
 }
 
-/// Keeps the journals of all cores busy, until the run ends.
-async fn start_other_producers(cluster: &mut Cluster) {
+/// Keeps all cores busy with records of `bytes`, until the run ends.
+async fn start_other_producers(cluster: &mut Cluster, bytes: usize) {
     const PARTITIONS: i32 = 12;
     cluster.create("other", PARTITIONS, &[]).await;
     // Each server gets requests for each partition, and refuses those that it does not lead.
     for (server, index) in (0..3).flat_map(|server| (0..PARTITIONS).map(move |index| (server, index))) {
         let world = Rc::clone(&cluster.world);
         let id = RecordId { producer: 1, number: 0 };
-        let batch = records::encode(0, id, &[100], false, world.client.wall_ms(), Codec::None, None);
+        let batch = records::encode(0, id, &[bytes], false, world.client.wall_ms(), Codec::None, None);
         drop(cluster.world.client.spawn(TaskGroup::Requests, "other producer", async move {
             loop {
                 if produce_to(&world, server, ("other", index), 1, batch.clone()).await.is_err() {
@@ -69,7 +69,7 @@ fn followers_receive_records_while_they_sync_earlier_ones() {
         let leader = cluster.leader().await;
         cluster.write(1).await;
         (0..3).for_each(|server| cluster.machine(server).disk_faults(|faults| faults.slow(DiskOp::Sync, "", FSYNC)));
-        start_other_producers(cluster).await;
+        start_other_producers(cluster, 100).await;
         cluster.hosts.pass(ms(2000)).await;
         for _ in 0..20 {
             cluster.hosts.pass(ms(cluster.rng.below(40))).await;
@@ -79,6 +79,34 @@ fn followers_receive_records_while_they_sync_earlier_ones() {
             assert!(fsyncs < 2.2, "a write took {fsyncs} fsyncs");
         }
     });
+}
+
+/// The heavy records go directly to slow segments, and the light ones through the journal.
+#[test]
+fn a_light_write_does_not_wait_for_the_heavy_ones_of_followers() {
+    // With the smaller limit, followers have no room for further heavy records.
+    for fetch_bytes in [1 << 20, 80 << 10] {
+        let plan = ClusterPlan::of_three_with_a_controller(&SimRng::new(1)).with_default_timeouts();
+        let cluster = Some(plan.with_fetch_bytes(fetch_bytes));
+        let scenario = Scenario { cluster, journal_file_bytes: 8 << 20, direct_bytes_min: 16 << 10, ..scenario() };
+        with_cluster_of(scenario, &[], async |cluster| {
+            let leader = cluster.leader().await;
+            cluster.write(1).await;
+            start_other_producers(cluster, 70 << 10).await;
+            (0..3).for_each(|server| {
+                cluster.machine(server).disk_faults(|faults| faults.slow(DiskOp::Sync, ".log", FSYNC))
+            });
+            cluster.hosts.pass(ms(300)).await;
+            for _ in 0..30 {
+                cluster.hosts.pass(ms(cluster.rng.below(40))).await;
+                let begun = cluster.world.handle.now();
+                assert!(cluster.try_write(leader, ALL).await);
+                let took = cluster.world.handle.now().since(begun);
+                assert!(took < FSYNC / 2, "with responses of {fetch_bytes} bytes, a write took {took:?}");
+            }
+            assert_eq!(cluster.all_in_sync().await.leader, Some(leader));
+        });
+    }
 }
 
 #[test]

@@ -1,0 +1,224 @@
+//! Decides when a follower asks a leader for new records, and for how many.
+//!
+//! A position is an acknowledgement, so a request follows each commit. If a request is already waiting at the leader, the
+//! leader answers it as soon as it sees the next one. An idle follower sends nothing else. If the leader streams, a
+//! follower also sends requests in these cases:
+//!
+//! | while | it asks for | so that |
+//! | --- | --- | --- |
+//! | its journal is busy | all records, as soon as a response arrives | its next group commit has all records up to then |
+//! | the leader has more than a response can hold | all records, with further requests ahead | a long link stays busy |
+//! | it commits many records, or has no room for more | only light ones | light clients do not wait for heavy ones |
+
+use std::time::Duration;
+
+/// The most responses whose records are being committed. With `replica.fetch.response.max.bytes`, it bounds the memory that
+/// a hung disk holds. Light records have as much room again.
+const COMMITS_MAX: usize = 256;
+/// Committing at most this much takes about one fsync, so the request that acknowledges it comes soon enough.
+pub const SHORT_COMMIT_BYTES: usize = 64 << 10;
+/// The most requests that go ahead. With 1 MiB in each response, they fill 20 ms at 400 MB/s.
+const AHEAD_MAX: usize = 8;
+/// The size of responses on a connection that has light records: these wait until the response before them is transferred.
+const BESIDE_LIGHT_BYTES: usize = 1 << 20;
+/// That size applies for this long after a light record.
+const LIGHT_CLIENT_STAYS: Duration = Duration::from_secs(10);
+
+/// What a request asks for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Wanted {
+    /// All records, up to this many bytes.
+    All(usize),
+    /// Only the records of light clients.
+    Light,
+}
+
+/// What is in progress on a connection.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct InProgress {
+    /// Requests without a response.
+    pub requests: usize,
+    /// Responses whose records are being committed.
+    pub commits: usize,
+    /// The bytes of those records.
+    pub bytes: usize,
+}
+
+/// What a response has.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Response {
+    /// The bytes of its records.
+    pub bytes: usize,
+    /// Some of them are light.
+    pub has_light: bool,
+    /// The leader could not send all records of a partition.
+    pub has_more: bool,
+    /// Its records must wait for a group commit that is in progress.
+    pub waits: bool,
+}
+
+/// The requests of one connection. Times are since any fixed start.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct FetchPace {
+    streams: bool,
+    /// The largest response. Only light records are requested while so many bytes are being committed.
+    bytes_max: usize,
+    /// The last response had to wait for another commit, or the leader had more than it could send.
+    is_busy: bool,
+    /// The number of requests that are sent without waiting for responses or commits.
+    ahead: usize,
+    /// When light records last arrived, if that was recently.
+    light_at: Option<Duration>,
+    /// The newest request is only for light records.
+    omits_heavy: bool,
+}
+
+impl FetchPace {
+    /// Creates the pace of a new connection.
+    #[must_use]
+    pub fn new(streams: bool, bytes_max: usize) -> Self {
+        Self { streams, bytes_max, ..Self::default() }
+    }
+
+    /// Returns true if the leader sends records without waiting for the acknowledgement of earlier ones.
+    #[must_use]
+    pub const fn streams(&self) -> bool {
+        self.streams
+    }
+
+    /// Returns the request that is due, if one is. `has_changes`: the leader lacks new positions.
+    #[must_use]
+    pub fn due(&self, now: InProgress, has_changes: bool) -> Option<Wanted> {
+        let has_room =
+            |times: usize| self.streams && now.commits < times * COMMITS_MAX && now.bytes < times * self.bytes_max;
+        let (is_idle, may_replace) = (now.commits == 0, now.requests <= self.ahead + 1);
+        let wants_all = match now.requests {
+            0 => has_changes || is_idle || self.is_busy,
+            sent => sent <= self.ahead || may_replace && (has_changes || is_idle && self.omits_heavy),
+        };
+        if wants_all && (is_idle || has_room(1)) {
+            return Some(Wanted::All(self.response_bytes()));
+        }
+        let takes_long = now.bytes > SHORT_COMMIT_BYTES || !has_room(1);
+        (takes_long && has_room(2) && (now.requests == 0 || may_replace && has_changes)).then_some(Wanted::Light)
+    }
+
+    /// Notes that a request was sent.
+    pub fn sent(&mut self, wanted: Wanted) {
+        self.omits_heavy = wanted == Wanted::Light;
+    }
+
+    /// Notes a response. `committing` are the bytes of earlier ones, and `bytes_max` is the new limit on a response.
+    pub fn received(&mut self, now: Duration, response: Response, committing: usize, bytes_max: usize) {
+        let Response { bytes, has_light, has_more, waits } = response;
+        // The leader does not tell of the partitions that it has left out.
+        let has_more = has_more || bytes > self.response_bytes() / 2;
+        (self.is_busy, self.bytes_max) = (waits || has_more, bytes_max);
+        self.light_at = if has_light { Some(now) } else { self.light_at.filter(|at| now < *at + LIGHT_CLIENT_STAYS) };
+        self.ahead = match bytes_max.saturating_sub(committing).checked_div(bytes) {
+            // The leader answers a waiting request as soon as the next one arrives, so one was too many.
+            None => self.ahead.saturating_sub(1),
+            // Their responses are read whether or not the disk keeps up, so together they stay within the room that is left.
+            Some(fitting) => {
+                (self.ahead + usize::from(has_more && self.streams)).min(fitting.saturating_sub(1)).min(AHEAD_MAX)
+            }
+        };
+    }
+
+    /// Returns the size of the responses to ask for. The 2 that may still arrive must leave room for light records.
+    fn response_bytes(&self) -> usize {
+        if self.light_at.is_some() { (self.bytes_max / 2).min(BESIDE_LIGHT_BYTES) } else { self.bytes_max }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    const MIB: usize = 1 << 20;
+    const MAX: usize = 10 * MIB;
+    const ALL: Option<Wanted> = Some(Wanted::All(MAX));
+    const LIGHT: Response = Response { bytes: 1000, has_light: true, has_more: false, waits: false };
+
+    fn committing(bytes: usize, requests: usize) -> InProgress {
+        InProgress { requests, commits: usize::from(bytes > 0), bytes }
+    }
+
+    #[test]
+    fn an_idle_follower_sends_one_request_for_each_commit() {
+        let pace = FetchPace::new(true, MAX);
+        assert_eq!(pace.due(committing(1000, 0), false), None);
+        assert_eq!(pace.due(committing(0, 0), true), ALL);
+        assert_eq!(pace.due(committing(0, 1), false), None);
+    }
+
+    #[test]
+    fn light_records_are_requested_and_acknowledged_during_a_long_commit() {
+        let pace = FetchPace::new(true, MAX);
+        assert_eq!(pace.due(committing(MIB, 0), false), Some(Wanted::Light));
+        assert_eq!(pace.due(committing(MIB, 1), false), None);
+        assert_eq!(pace.due(committing(MIB, 1), true), ALL);
+        assert_eq!(pace.due(committing(MAX, 1), true), Some(Wanted::Light));
+        assert_eq!(pace.due(committing(2 * MAX, 0), true), None, "a hung disk");
+        assert_eq!(FetchPace::new(false, MAX).due(committing(MIB, 0), true), None, "the leader cannot stream");
+    }
+
+    #[test]
+    fn a_request_for_light_records_is_replaced_when_all_is_committed() {
+        let mut pace = FetchPace::new(true, MAX);
+        pace.sent(Wanted::Light);
+        assert_eq!(pace.due(committing(0, 1), false), ALL);
+    }
+
+    #[test]
+    fn responses_are_small_only_beside_light_records() {
+        let (mut pace, at) = (FetchPace::new(true, MAX), Duration::from_secs);
+        pace.received(at(1), LIGHT, 0, MAX);
+        pace.received(at(10), Response::default(), 0, MAX);
+        assert_eq!(pace.due(committing(0, 0), false), Some(Wanted::All(MIB)));
+        pace.received(at(11), Response::default(), 0, MAX);
+        assert_eq!(pace.due(committing(0, 0), false), ALL);
+    }
+
+    #[test]
+    fn small_responses_fill_a_long_link_unless_the_disk_is_behind() {
+        let mut pace = FetchPace::new(true, MAX);
+        let full = Response { bytes: MIB, ..LIGHT };
+        (0..20).for_each(|_| pace.received(Duration::ZERO, full, MIB, MAX));
+        assert!(pace.due(committing(MIB, AHEAD_MAX), false).is_some());
+        pace.received(Duration::ZERO, full, MAX - MIB, MAX);
+        assert_eq!(pace.due(committing(MAX - MIB, 1), false), None);
+    }
+
+    proptest! {
+        /// The leader always has records, and commits end at random or never.
+        #[test]
+        fn a_follower_keeps_asking_within_its_memory(streams: bool, steps in prop::collection::vec(any::<(u8, bool)>(), 0..300)) {
+            let mut pace = FetchPace::new(streams, MAX);
+            let (mut requests, mut commits, mut has_changes) = (Vec::new(), Vec::new(), false);
+            for (step, has_light) in steps {
+                let progress = |requests: &[Wanted], commits: &[usize]| {
+                    InProgress { requests: requests.len(), commits: commits.len(), bytes: commits.iter().sum() }
+                };
+                while let Some(wanted) = pace.due(progress(&requests, &commits), has_changes) {
+                    pace.sent(wanted);
+                    requests.push(wanted);
+                    has_changes = false;
+                    prop_assert!(requests.len() <= AHEAD_MAX + 2);
+                }
+                let InProgress { bytes: held, .. } = progress(&requests, &commits);
+                prop_assert!(held <= 3 * MAX, "{held} bytes");
+                prop_assert!(held > 0 || requests.last().is_some_and(|newest| *newest != Wanted::Light), "{pace:?}");
+                if step % 4 == 0 && held > 0 {
+                    commits.remove(0);
+                    has_changes = has_light;
+                } else if !requests.is_empty() && (streams || held == 0) {
+                    let bytes = if let Wanted::All(bytes) = requests.remove(0) { bytes } else { LIGHT.bytes };
+                    pace.received(Duration::ZERO, Response { bytes, has_light, has_more: true, waits: false }, held, MAX);
+                    commits.push(bytes);
+                }
+            }
+        }
+    }
+}
