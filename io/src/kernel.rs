@@ -93,6 +93,7 @@ pub(crate) fn set_up_ring() -> io::Result<OwnedFd> {
 }
 
 /// Sets how many kernel workers may wait for files on behalf of the calling thread. The limit is shared by all its rings.
+#[cfg(feature = "uring")]
 pub(crate) fn allow_ring_workers(count: u32) -> io::Result<()> {
     const IORING_REGISTER_IOWQ_MAX_WORKERS: libc::c_uint = 19;
     let ring = set_up_ring()?;

@@ -11,6 +11,7 @@ pub mod consume;
 pub mod debug_bundle;
 #[cfg(feature = "uring")]
 pub mod demo;
+mod disk_locality;
 pub mod group;
 mod host_facts;
 pub mod import;

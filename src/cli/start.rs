@@ -8,6 +8,7 @@ mod service_manager;
 mod usable_memory;
 
 use super::config::load::{Loaded, environment, load};
+use super::disk_locality::numa_nodes_of_disks;
 use super::kerberos_environment;
 use coreline_admin as admin;
 use coreline_broker::fatal::{ExitReason, end_process};
@@ -24,7 +25,7 @@ use coreline_pure::config::{
 };
 use coreline_pure::log::log_config::Durability;
 use coreline_shards::threads::{ShardsError, ShardsOptions};
-use coreline_shards::{Blocking, CoreSelection, ShutdownHandle, Topology, install_panic_hook, signals};
+use coreline_shards::{Blocking, CoreSelection, ShutdownHandle, install_panic_hook, signals};
 use std::io::Write;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -500,12 +501,6 @@ pub(super) fn read_config(args: &StartArgs) -> Result<BrokerConfig, String> {
         tracing::warn!("{notice}");
     }
     Ok(config)
-}
-
-/// Returns the NUMA nodes whose cores a node prefers.
-pub(crate) fn numa_nodes_of_disks(config: &BrokerConfig) -> Vec<u32> {
-    let topology = Topology::of_machine();
-    config.log_dirs().iter().filter_map(|dir| topology.numa_node_of_directory(dir)).collect()
 }
 
 #[cfg(test)]
