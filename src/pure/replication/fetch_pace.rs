@@ -209,14 +209,19 @@ mod tests {
                 }
                 let InProgress { bytes: held, .. } = progress(&requests, &commits);
                 prop_assert!(held <= 3 * MAX, "{held} bytes");
-                prop_assert!(held > 0 || requests.last().is_some_and(|newest| *newest != Wanted::Light), "{pace:?}");
+                // With nothing to commit, it must not be left waiting for light records. The leader answers all but the
+                // newest request at once.
+                prop_assert!(held > 0 || !matches!(requests[..], [] | [Wanted::Light]), "{pace:?}");
                 if step % 4 == 0 && held > 0 {
                     commits.remove(0);
                     has_changes = has_light;
                 } else if !requests.is_empty() && (streams || held == 0) {
-                    let bytes = if let Wanted::All(bytes) = requests.remove(0) { bytes } else { LIGHT.bytes };
-                    pace.received(Duration::ZERO, Response { bytes, has_light, has_more: true, waits: false }, held, MAX);
-                    commits.push(bytes);
+                    let response = match requests.remove(0) {
+                        Wanted::All(bytes) => Response { bytes, has_light, has_more: true, waits: false },
+                        Wanted::Light => LIGHT,
+                    };
+                    pace.received(Duration::ZERO, response, held, MAX);
+                    commits.push(response.bytes);
                 }
             }
         }
