@@ -14,7 +14,6 @@
 
 mod abandoned;
 mod disk;
-mod duplicates;
 mod file;
 mod idle;
 mod loan;
@@ -60,7 +59,6 @@ pub(crate) struct Inner {
     /// The executor is about to end: glommio's thread begins no more jobs.
     is_ending: Arc<AtomicBool>,
     durable: DurableWrites,
-    duplicates: duplicates::Duplicates,
     other_disks: OtherDisks,
     /// Created with the first socket.
     readiness: RefCell<Option<Rc<readiness::Readiness>>>,
@@ -99,7 +97,6 @@ impl UringRuntime {
             abandoned: abandoned::Abandoned::default(),
             is_ending: Arc::default(),
             durable,
-            duplicates: duplicates::Duplicates::default(),
             readiness: RefCell::default(),
         }));
         slice::start(&runtime);

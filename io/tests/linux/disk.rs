@@ -146,20 +146,15 @@ fn descriptors_of(path: &Path) -> usize {
 
 /// Thousands of files may be open, and all of them written durably.
 #[test]
-fn only_the_file_of_the_last_durable_write_keeps_a_descriptor_for_it() {
+fn a_durable_write_keeps_no_descriptor() {
     let dir = directory();
     on_executor(async |runtime| {
-        let [path, other] = ["a", "b"].map(|name| dir.path().canonicalize().expect("a directory").join(name));
-        let first = written(&runtime, &path, &pattern(BLOCK, 8)).await;
-        let last = written(&runtime, &other, &pattern(BLOCK, 8)).await;
+        let path = dir.path().canonicalize().expect("a directory").join("a");
+        let file = written(&runtime, &path, &pattern(BLOCK, 8)).await;
         let before = descriptors_of(&path);
-        for (seed, file) in (0..).zip([&first, &first, &last, &first, &last]) {
-            file.write_and_sync(0, &[Bytes::from(pattern(BLOCK, seed))]).await.expect("write");
-            assert!(file.read_at(0, BLOCK).await.expect("read") == pattern(BLOCK, seed));
-        }
+        file.write_and_sync(0, &[Bytes::from(pattern(BLOCK, 9))]).await.expect("write");
         assert_eq!(descriptors_of(&path), before);
-        last.close().await.expect("close");
-        assert_eq!(descriptors_of(&other), 0);
+        file.close().await.expect("close");
     });
 }
 
