@@ -41,15 +41,22 @@ fn main() {
         return;
     }
     let scratch = PathBuf::from(variable("OUT_DIR"));
-    let hot_functions = format!("-T{}/{HOT_FUNCTIONS}", variable("CARGO_MANIFEST_DIR"));
-    let mut flags = vec![MERGE_EQUAL_FUNCTIONS];
-    // Not in the build of scripts/release: its packages also run on systems that are older than this one, and its own
-    // profile orders the functions.
-    if variable("OPT_LEVEL") != "3" {
-        flags.push(PACK_RELOCATIONS);
-        flags.extend((variable(HOT_FUNCTIONS_SWITCH) != "off").then_some(hot_functions.as_str()));
+    let add = |flag: &str| {
+        let is_supported = works(flag, &scratch);
+        if is_supported {
+            println!("cargo::rustc-link-arg-bins={flag}");
+        }
+        is_supported
+    };
+    let is_gnu_ld = !add(MERGE_EQUAL_FUNCTIONS);
+    // The packages of scripts/release also run on systems that are older than this one, and their own profile orders the
+    // functions.
+    if variable("OPT_LEVEL") == "3" {
+        return;
     }
-    for flag in flags.into_iter().filter(|flag| works(flag, &scratch)) {
-        println!("cargo::rustc-link-arg-bins={flag}");
+    add(PACK_RELOCATIONS);
+    // GNU ld accepts the script, but takes minutes to match its patterns.
+    if !is_gnu_ld && variable(HOT_FUNCTIONS_SWITCH) != "off" {
+        add(&format!("-T{}/{HOT_FUNCTIONS}", variable("CARGO_MANIFEST_DIR")));
     }
 }
