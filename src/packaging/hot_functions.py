@@ -80,7 +80,7 @@ def linker_script(sections: dict[str, Section], samples_by_workload: dict[str, l
     for workload, samples in samples_by_workload.items():
         counts = Counter(sections[symbol] for symbol in samples if symbol in sections)
         if not counts:
-            sys.exit(f"no sample of {workload} is in a function of the program: expected v0 symbols, as .cargo/config.toml asks for. Unset RUSTFLAGS.")
+            sys.exit(f"no sample of {workload} is in a function of the program: expected a recording of the binary that the link map describes")
         new = {pattern(section.name) for section, count in counts.items() if count >= SAMPLES_MIN or section.size <= SMALL_BYTES} - listed
         # One statement for all: with one for each pattern, linking takes 4 times as long.
         lines += [f"/* {workload} */ *(", *sorted(new), ")"] if new else []

@@ -63,7 +63,7 @@ class Script(unittest.TestCase):
         self.assertEqual(listed(linker_script(known, samples)), ["produce", "send", "tiny", "fetch", "read"])
 
     def test_samples_without_known_symbols_are_refused(self):
-        with self.assertRaisesRegex(SystemExit, "no sample of produce .* Unset RUSTFLAGS"):
+        with self.assertRaisesRegex(SystemExit, "no sample of produce .* that the link map describes"):
             linker_script(sections(send=1), {"produce": ["_ZN2io4send17h0123456789abcdefE"]})
 
     def test_a_function_is_current_with_another_hash_but_not_with_another_name(self):
