@@ -14,6 +14,7 @@ use super::peers::Peers;
 use super::security::ServerSecurity;
 use coreline_io::Runtime;
 use coreline_io::sync::Semaphore;
+use coreline_jobs::Jobs;
 use coreline_pure::config::{BrokerConfig, Endpoint};
 use coreline_pure::controller::{ClusterImage, PartitionImage};
 use coreline_pure::ids::{BrokerId, PartitionId};
@@ -41,6 +42,8 @@ pub struct Shard<R: Runtime> {
     pub mesh: Mesh<BrokerMesh>,
     /// Threads for work that would hold the core.
     pub helpers: Blocking,
+    /// The progress of this shard's background work.
+    pub jobs: Jobs,
     /// Connections to other brokers.
     pub peers: Rc<Peers<R>>,
     /// The newest metadata, and the function that sends commands to the controller.

@@ -17,6 +17,7 @@ use crate::security::outgoing::Outgoing;
 use crate::shard::Shard;
 use coreline_io::sync::Semaphore;
 use coreline_io::{Runtime, TaskGroup};
+use coreline_jobs::Jobs;
 use coreline_pure::config::ListenerId;
 use coreline_pure::controller::ClusterImage;
 use coreline_pure::disks::choice::homes;
@@ -124,6 +125,7 @@ pub(super) async fn open<R: Runtime>(
         config: node.config.clone(),
         store,
         mesh: ctx.mesh.clone(),
+        jobs: Jobs::new(ctx.runtime.clone()),
         peers,
         controller,
         addresses: ports.iter().enumerate().map(|(id, port)| node.config.advertised(ListenerId(id), *port)).collect(),

@@ -2,7 +2,8 @@
 
 use super::commands::CommandError;
 use super::features::{
-    Feature, FeatureLevels, KRAFT_VERSION, METADATA_VERSION, METADATA_VERSIONS, REPLICATION_VERSION, SupportedLevels,
+    FORMAT_VERSION, Feature, FeatureLevels, KRAFT_VERSION, METADATA_VERSION, METADATA_VERSIONS, REPLICATION_VERSION,
+    SupportedLevels,
 };
 use super::image::ClusterImage;
 use super::records::MetadataRecord;
@@ -115,7 +116,7 @@ fn check(image: &ClusterImage, update: &FeatureUpdate, current: i16, controller:
         Some(_) if name == METADATA_VERSION => check_metadata_downgrade(current, *level, *upgrade),
         Some(_) if name == KRAFT_VERSION => refuse("Can't downgrade the version of this feature."),
         // The metadata log may have records that older versions cannot read.
-        Some(_) if name == REPLICATION_VERSION && *level < current => {
+        Some(_) if [FORMAT_VERSION, REPLICATION_VERSION].contains(&name.as_str()) && *level < current => {
             refuse("Can't downgrade the version of this feature.")
         }
         Some(_) => Ok(()),
@@ -136,8 +137,12 @@ pub(super) fn levels_of_new_cluster(image: &ClusterImage) -> Vec<MetadataRecord>
     }
     let is_supported = |(name, level): (&str, i16)| obstacle(image, name, level).is_none();
     // Levels that `kafka-storage format` has stored were chosen by the operator.
-    let is_open = image.features == FeatureLevels::default() && FeatureLevels::newest().changed().all(is_supported);
-    let mut levels = if is_open { FeatureLevels::newest() } else { FeatureLevels::default() };
+    let mut newest = FeatureLevels::newest();
+    if !is_supported((FORMAT_VERSION, newest.level(FORMAT_VERSION))) {
+        newest.set(FORMAT_VERSION, 0);
+    }
+    let is_open = image.features == FeatureLevels::default() && newest.changed().all(is_supported);
+    let mut levels = if is_open { newest } else { FeatureLevels::default() };
     let highest = Feature::find(REPLICATION_VERSION).map_or(0, |feature| feature.max);
     levels.set(
         REPLICATION_VERSION,

@@ -34,6 +34,10 @@ pub const RELEASE_4_4: i16 = 33;
 /// [state of the balancer](super::balancing).
 pub const REPLICATION_VERSION: &str = "coreline.replication.version";
 
+/// Coreline's own feature, of single nodes, too. From level 1 on, a cluster [records the decisions](FeatureLevels::has_recorded_decisions)
+/// that delete or hide data, in formats that release b1b18319 cannot read.
+pub const FORMAT_VERSION: &str = "coreline.format.version";
+
 /// A feature, and the levels of it that this version supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Feature {
@@ -61,6 +65,7 @@ pub static FEATURES: &[Feature] = &[
     feature(SHARE_VERSION, 0, 2, 0),
     feature(STREAMS_VERSION, 0, 1, 0),
     feature("transaction.version", 0, 2, 2),
+    feature(FORMAT_VERSION, 0, 1, 0),
     feature(REPLICATION_VERSION, 0, 3, 0),
 ];
 
@@ -218,7 +223,7 @@ pub static METADATA_VERSIONS: &[MetadataVersion] = &[
 pub struct FeatureLevels(BTreeMap<String, i16>);
 
 impl FeatureLevels {
-    /// Returns the levels with which a new cluster begins: the highest of each of Kafka's features.
+    /// Returns the levels with which a new cluster begins: the highest of each feature that a single node has.
     #[must_use]
     pub fn newest() -> Self {
         let mut levels = Self::default();
@@ -254,6 +259,13 @@ impl FeatureLevels {
              then run `kafka-features upgrade --release-version 4.4`."
         );
         Err(CommandError::new(ErrorCode::UnsupportedVersion, message))
+    }
+
+    /// Returns true from level 1 of [`FORMAT_VERSION`] on, which no node of release b1b18319 supports and which cannot be
+    /// lowered. Only then may disks, buckets and messages between nodes hold what that release cannot read.
+    #[must_use]
+    pub fn has_recorded_decisions(&self) -> bool {
+        self.level(FORMAT_VERSION) >= 1
     }
 
     /// Changes the level of a feature, which this version need not know.
@@ -317,6 +329,7 @@ mod tests {
         assert_eq!(this.check_all(&used), Ok(()));
         let told = |group: (i16, i16)| -> SupportedLevels {
             let others = [
+                (FORMAT_VERSION, (0, 1)),
                 (REPLICATION_VERSION, (0, 3)),
                 (METADATA_VERSION, (7, 33)),
                 ("transaction.version", (0, 2)),

@@ -54,7 +54,7 @@ fn feature_levels_survive_a_restart() {
     };
     let is_on = |node: &Node| {
         let (code, said) = run(node, &["describe"]);
-        assert_eq!((code, said.lines().count()), (Some(0), 6), "{said}");
+        assert_eq!((code, said.lines().count()), (Some(0), 7), "{said}");
         let line = "Feature: group.version\tSupportedMinVersion: 0\tSupportedMaxVersion: 1\tFinalizedVersionLevel: 1\t";
         said.lines().any(|said| said.starts_with(line))
     };

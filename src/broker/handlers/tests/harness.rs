@@ -349,6 +349,7 @@ impl Node {
                     config,
                     store: crate::disks::Stores::one(store),
                     mesh: ctx.mesh.clone(),
+                    jobs: coreline_jobs::Jobs::new(runtime.clone()),
                     peers: Peers::new(runtime.clone(), Blocking::inline(), format!("broker-{id}")),
                     controller,
                     addresses: vec![

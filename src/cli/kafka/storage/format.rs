@@ -275,6 +275,10 @@ fn check(found: &MetaProperties, path: &Path, config: &BrokerConfig, cluster_id:
 
 /// Returns the levels of the release with this `metadata.version`, as far as this version can store them.
 fn levels_of_release(metadata: i16) -> FeatureLevels {
+    let newest = FeatureLevels::newest();
+    if metadata == newest.level(METADATA_VERSION) {
+        return newest;
+    }
     let mut found = FeatureLevels::default();
     found.set(METADATA_VERSION, metadata);
     levels(metadata)

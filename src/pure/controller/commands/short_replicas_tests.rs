@@ -4,7 +4,7 @@
 use super::*;
 use crate::controller::commands::RefusedTruncation;
 use crate::controller::feature_updates::{FeatureUpdate, UpgradeType};
-use crate::controller::features::{REPLICATION_VERSION, SupportedLevels};
+use crate::controller::features::{FORMAT_VERSION, REPLICATION_VERSION, SupportedLevels};
 use crate::controller::log_comparison::{LOADING_MAX, LogReport, ReportedLog};
 use crate::controller::voters::Voter;
 
@@ -251,8 +251,11 @@ fn only_a_new_cluster_raises_the_feature_level_by_itself() {
     let voter = |id: u64| Voter { id, node: BrokerId(id as i32), directory: Uuid::nil(), host: "h".into(), port: 1 };
     let (old, new) = (SupportedLevels::from_iter([]), SupportedLevels::default());
     let released = SupportedLevels::from_iter([(REPLICATION_VERSION.to_owned(), (0, 1))]);
+    let all_but_formats = new.all().filter(|(name, _)| *name != FORMAT_VERSION);
+    let previous: SupportedLevels = all_but_formats.map(|(name, levels)| (name.to_owned(), levels)).collect();
     for (told, restarts, expected) in [
         (vec![(1, &new), (2, &new)], false, 3),
+        (vec![(1, &new), (2, &previous)], false, 3),
         (vec![(1, &new), (2, &released)], false, 1),
         (vec![(1, &new)], false, 0),
         (vec![(1, &new), (2, &old)], false, 0),
@@ -270,6 +273,8 @@ fn only_a_new_cluster_raises_the_feature_level_by_itself() {
         assert_eq!(cluster.image.features.level(REPLICATION_VERSION), expected, "{told:?}, {restarts}");
         let is_newest = cluster.image.features.require_release_4_4("Tests").is_ok();
         assert_eq!(is_newest, expected == 3, "only if all nodes support the levels of 4.4: {told:?}, {restarts}");
+        let has_formats = is_newest && told[1].1 == &new;
+        assert_eq!(cluster.image.features.has_recorded_decisions(), has_formats, "{told:?}, {restarts}");
     }
 }
 

@@ -1,0 +1,67 @@
+//! The kinds of background work.
+
+/// A kind of background work.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Kind {
+    /// A follower copies records from its leader.
+    Replication,
+    /// A log is compacted.
+    Compaction,
+    /// Expired segments are deleted.
+    Retention,
+    /// A replica moves to another broker or disk, also for a decommissioning.
+    Move,
+    /// A lost or corrupt replica is made again.
+    Repair,
+    /// Records are uploaded to the object store, or deleted there.
+    Tiering,
+    /// The cluster is backed up.
+    Backup,
+    /// Records, offsets or ACLs are copied from another cluster.
+    Mirror,
+    /// A share group writes to its dead-letter topic.
+    DeadLetters,
+}
+
+impl Kind {
+    /// All kinds.
+    pub const ALL: [Self; 9] = [
+        Self::Replication,
+        Self::Compaction,
+        Self::Retention,
+        Self::Move,
+        Self::Repair,
+        Self::Tiering,
+        Self::Backup,
+        Self::Mirror,
+        Self::DeadLetters,
+    ];
+
+    /// Returns the name in metrics, in JSON and in messages.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Replication => "replication",
+            Self::Compaction => "compaction",
+            Self::Retention => "retention",
+            Self::Move => "move",
+            Self::Repair => "repair",
+            Self::Tiering => "tiering",
+            Self::Backup => "backup",
+            Self::Mirror => "mirror",
+            Self::DeadLetters => "dead_letters",
+        }
+    }
+
+    /// Returns the next step for a job that has not said what it waits for.
+    pub(crate) const fn next_step(self) -> &'static str {
+        match self {
+            Self::Compaction | Self::Retention => "check the disk and the log of this broker",
+            Self::Replication | Self::Move | Self::Repair | Self::DeadLetters => {
+                "check the disks of the brokers involved, and the network between them"
+            }
+            Self::Tiering | Self::Backup => "check that this broker can reach the object store",
+            Self::Mirror => "check that this broker can reach the source cluster",
+        }
+    }
+}

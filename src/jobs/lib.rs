@@ -1,0 +1,213 @@
+//! The progress of background work, from which a node tells what is stuck.
+//!
+//! Each shard has one [`Jobs`]. Background work holds a [`Job`] for each thing that can be stuck by itself, such as the
+//! uploads of one partition, and tells it what happens. A job that has work to do and does not advance is [`Stuck`].
+//!
+//! ```text
+//! time   0 s        10 s       20 s              70 s          90 s
+//! call   working    advanced   waits_for(503)                  advanced
+//! stuck  ·          ·          ·                 yes, for 60 s ·
+//! ```
+//!
+//! The owner of a job never decides that it is stuck, and need not run for it to be reported: work that hangs in a call is
+//! found like work that fails again and again.
+
+mod kind;
+#[cfg(test)]
+mod tests;
+
+pub use kind::Kind;
+
+use coreline_io::{Clock, Monotonic};
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::fmt;
+use std::rc::Rc;
+use std::time::Duration;
+
+/// By default, a job with work to do may go this long without advancing.
+pub const PATIENCE: Duration = Duration::from_secs(60);
+
+/// The jobs of one shard. Clones share them.
+#[derive(Clone)]
+pub struct Jobs(Rc<Board>);
+
+struct Board {
+    now: Box<dyn Fn() -> Monotonic>,
+    /// Only the jobs that have work, by the order in which they got it. Idle jobs cost a report nothing.
+    busy: RefCell<BTreeMap<u64, Rc<RefCell<Progress>>>>,
+}
+
+#[derive(Debug)]
+struct Progress {
+    kind: Kind,
+    subject: String,
+    patience: Duration,
+    /// `None` while the job is idle.
+    work: Option<Work>,
+}
+
+#[derive(Debug)]
+struct Work {
+    /// The key in [`Board::busy`].
+    key: u64,
+    /// When the job last advanced, or got this work.
+    since: Monotonic,
+    wait: Option<Wait>,
+}
+
+#[derive(Debug)]
+struct Wait {
+    cause: String,
+    next_step: String,
+    needs_operator: bool,
+}
+
+/// A job that has work to do, and does not advance.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Stuck {
+    /// The kind of work.
+    pub kind: Kind,
+    /// What the job works on, such as a partition. Empty if there is only one job of the kind.
+    pub subject: String,
+    /// The time since it last advanced.
+    pub duration: Duration,
+    /// What it waits for.
+    pub cause: String,
+    /// What an operator can do.
+    pub next_step: String,
+}
+
+impl Jobs {
+    /// Creates the jobs of a shard, which measure time by its clock.
+    pub fn new(clock: impl Clock + 'static) -> Self {
+        Self::with_time(move || clock.now())
+    }
+
+    /// Creates jobs that get the time from a function.
+    pub fn with_time(now: impl Fn() -> Monotonic + 'static) -> Self {
+        Self(Rc::new(Board { now: Box::new(now), busy: RefCell::default() }))
+    }
+
+    /// Returns a new job, which is idle. `subject` names what it works on, such as `orders-0`, or is empty.
+    #[must_use]
+    pub fn track(&self, kind: Kind, subject: impl Into<String>) -> Job {
+        let progress = Progress { kind, subject: subject.into(), patience: PATIENCE, work: None };
+        Job { board: Rc::clone(&self.0), progress: Rc::new(RefCell::new(progress)) }
+    }
+
+    /// Returns the jobs that are stuck, in the order in which they got their work.
+    #[must_use]
+    pub fn stuck(&self) -> Vec<Stuck> {
+        let now = (self.0.now)();
+        self.0.busy.borrow().values().filter_map(|progress| progress.borrow().stuck(now)).collect()
+    }
+}
+
+impl fmt::Debug for Jobs {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Jobs").field("busy", &self.0.busy.borrow().len()).finish_non_exhaustive()
+    }
+}
+
+impl Progress {
+    fn is_stuck(&self, now: Monotonic) -> bool {
+        self.work.as_ref().is_some_and(|work| {
+            now.since(work.since) >= self.patience || work.wait.as_ref().is_some_and(|wait| wait.needs_operator)
+        })
+    }
+
+    fn stuck(&self, now: Monotonic) -> Option<Stuck> {
+        let work = self.work.as_ref().filter(|_| self.is_stuck(now))?;
+        let (cause, next_step) = match &work.wait {
+            Some(wait) => (wait.cause.as_str(), wait.next_step.as_str()),
+            None => ("its current step has not finished", self.kind.next_step()),
+        };
+        Some(Stuck {
+            kind: self.kind,
+            subject: self.subject.clone(),
+            duration: now.since(work.since),
+            cause: cause.to_owned(),
+            next_step: next_step.to_owned(),
+        })
+    }
+}
+
+/// One piece of background work. It belongs to the shard of its [`Jobs`], and ends when it is dropped, so that a broker does
+/// not report work that has passed to another one.
+pub struct Job {
+    board: Rc<Board>,
+    progress: Rc<RefCell<Progress>>,
+}
+
+impl Job {
+    /// Sets how long the job may go without advancing, for work whose steps can take longer than [`PATIENCE`].
+    #[must_use]
+    pub fn with_patience(self, patience: Duration) -> Self {
+        self.progress.borrow_mut().patience = patience;
+        self
+    }
+
+    /// Notes that the job has work to do. If it had work before, nothing changes: another attempt is not progress.
+    pub fn working(&self) {
+        self.change(|_, _| {});
+    }
+
+    /// Notes that the job has made progress, and has more to do.
+    pub fn advanced(&self) {
+        self.change(|work, now| (work.since, work.wait) = (now, None));
+    }
+
+    /// Notes that the job has nothing to do.
+    pub fn idle(&self) {
+        let work = self.progress.borrow_mut().work.take();
+        if let Some(work) = work {
+            self.board.busy.borrow_mut().remove(&work.key);
+        }
+    }
+
+    /// Notes why the job does not advance, when that may pass by itself. `cause` and `next_step` are clauses without a
+    /// full stop, such as `the object store does not respond` and `check the network`.
+    pub fn waits_for(&self, cause: impl fmt::Display, next_step: impl fmt::Display) {
+        self.wait(Wait { cause: cause.to_string(), next_step: next_step.to_string(), needs_operator: false });
+    }
+
+    /// As [`waits_for`](Self::waits_for), when only an operator can help. The job is stuck at once.
+    pub fn blocked(&self, cause: impl fmt::Display, next_step: impl fmt::Display) {
+        self.wait(Wait { cause: cause.to_string(), next_step: next_step.to_string(), needs_operator: true });
+    }
+
+    /// Returns true if the job is reported as stuck.
+    #[must_use]
+    pub fn is_stuck(&self) -> bool {
+        self.progress.borrow().is_stuck((self.board.now)())
+    }
+
+    fn wait(&self, wait: Wait) {
+        self.change(|work, _| work.wait = Some(wait));
+    }
+
+    fn change(&self, change: impl FnOnce(&mut Work, Monotonic)) {
+        let now = (self.board.now)();
+        let mut progress = self.progress.borrow_mut();
+        let work = progress.work.get_or_insert_with(|| {
+            let mut busy = self.board.busy.borrow_mut();
+            let key = busy.last_key_value().map_or(0, |(last, _)| last + 1);
+            busy.insert(key, Rc::clone(&self.progress));
+            Work { key, since: now, wait: None }
+        });
+        change(work, now);
+    }
+}
+
+impl Drop for Job {
+    fn drop(&mut self) {
+        self.idle();
+    }
+}
+
+impl fmt::Debug for Job {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.progress.fmt(f)
+    }
+}
