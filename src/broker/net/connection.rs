@@ -11,6 +11,8 @@
 //! A listener with SASL has a gate in front of the service: it answers the requests with which a client authenticates, and
 //! closes the connection at any other one before that.
 //!
+//! A handler may ask to be told when the client has gone (`presence.rs`). Only then is the socket read during a request.
+//!
 //! While the memory for requests is used up, each connection handles one request at a time (`request_memory.rs`).
 //!
 //! A client that has used up a quota is muted: once all its responses are written, none of its requests is served for
@@ -21,6 +23,7 @@
 use super::frames::{Frame, FrameError, FrameReader, Peer};
 use super::max_connections::ConnectionSlot;
 use super::pipeline::{Pipeline, Sent};
+use super::presence::Presence;
 use super::request_memory::{RequestMemory, Reservation};
 use super::service::{Close, Handled, PendingResponse, Service, TimedResponse};
 use super::session::{RequestContext, Session};
@@ -46,10 +49,12 @@ use coreline_shards::ShardId;
 use futures_util::future::{Either, select};
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
+use std::future::poll_fn;
 use std::net::SocketAddr;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::rc::Rc;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 /// A response without records of its own is counted from this size on. That of Forward may have records, too.
@@ -88,6 +93,7 @@ pub struct Connection<S> {
     gate: Option<Gate>,
     slot: ConnectionSlot,
     quotas: KnownQuotas,
+    presence: Presence,
     /// When the last request arrived, or the last response or a piece of it was written.
     last_active: Cell<Monotonic>,
     /// A request is being handled.
@@ -117,6 +123,7 @@ impl<S: Stream> Connection<S> {
             gate,
             slot,
             quotas: KnownQuotas::default(),
+            presence: Presence::default(),
             last_active: Cell::new(now),
             busy: Cell::new(false),
             closing: Cell::new(false),
@@ -190,6 +197,7 @@ impl<S: Stream> Connection<S> {
     /// Closes the connection at once.
     pub fn close_now(&self) {
         self.closing.set(true);
+        self.presence.leave();
         self.pipeline.close();
         self.stream.shutdown();
     }
@@ -304,7 +312,7 @@ impl<S: Stream> Connection<S> {
             }
             let mut timeline = shard.latencies.begin(read_at);
             timeline.mark(Stage::Queue, now.nanos);
-            let result = self.serve_request(shard, frame, timeline, core_nanos.get()).await;
+            let result = self.serve_request(shard, frames, frame, timeline, core_nanos.get()).await;
             self.busy.set(false);
             if let Some(wait) = result? {
                 self.mute(shard, frames, wait).await?;
@@ -411,6 +419,7 @@ impl<S: Stream> Connection<S> {
     async fn serve_request<R, V>(
         self: &Rc<Self>,
         shard: &Environment<R, V>,
+        frames: &mut FrameReader,
         frame: Frame,
         mut timeline: Timeline,
         core_nanos: u64,
@@ -450,9 +459,13 @@ impl<S: Stream> Connection<S> {
             }
         }
         let (rights, usage) = self.begin(shard, &request, size, core_nanos);
-        let session = Rc::clone(&self.session);
-        let context = RequestContext { request, session, timeline, rights: rights.clone(), usage: usage.clone() };
-        let handled = usage.measure(runtime, pin!(shard.service.handle(context, bytes, &mut memory))).await;
+        let (session, presence) = (Rc::clone(&self.session), self.presence.clone());
+        let context =
+            RequestContext { request, session, timeline, rights: rights.clone(), usage: usage.clone(), presence };
+        let handled = {
+            let handling = pin!(shard.service.handle(context, bytes, &mut memory));
+            self.run_handler(frames, pin!(usage.measure(runtime, handling))).await
+        };
         usage.count_time(runtime);
         if rights.are_limited() {
             let principal = &self.session.borrow().identity.principal;
@@ -472,6 +485,35 @@ impl<S: Stream> Connection<S> {
         }
         let throttled = self.session.borrow_mut().throttled_for.take().map(|wait| (QuotaKey::ProducerByteRate, wait));
         Ok(usage.wait().into_iter().chain(throttled).max_by_key(|(_, wait)| *wait))
+    }
+
+    /// Runs a handler to its end, and watches the client once the handler asks for that.
+    async fn run_handler<F: Future>(&self, frames: &mut FrameReader, mut handling: Pin<&mut F>) -> F::Output {
+        self.presence.set_watched(false);
+        let unwatched = poll_fn(|cx| match handling.as_mut().poll(cx) {
+            Poll::Pending if !self.presence.is_watched() => Poll::Pending,
+            polled => Poll::Ready(polled),
+        });
+        let rest = match unwatched.await {
+            Poll::Ready(handled) if !self.presence.is_watched() => return handled,
+            // A client may be gone before a handler that never waits has begun.
+            Poll::Ready(handled) => Either::Left(std::future::ready(handled)),
+            Poll::Pending => Either::Right(handling),
+        };
+        // Boxed, because most connections never get here.
+        let end = Box::pin(frames.read_to_end(&self.stream));
+        // The socket comes first, so that the handler does not act for a client whose end has arrived.
+        match select(end, rest).await {
+            Either::Left((end, rest)) => {
+                self.presence.leave();
+                if let Err(error) = end {
+                    tracing::debug!(peer = %self.peer(), "connection ended: {error}");
+                    self.close_now();
+                }
+                rest.await
+            }
+            Either::Right((handled, _)) => handled,
+        }
     }
 
     /// Writes a response. No other one may be pending.

@@ -199,6 +199,20 @@ impl FrameReader {
         std::future::pending().await
     }
 
+    /// Waits until the client sends no more, whatever frames come before that: they are kept for [`Self::next`]. Behind more
+    /// than [`LARGE_FRAME`] bytes, the end is not seen, and the call waits for ever.
+    ///
+    /// # Errors
+    /// The socket failed.
+    pub async fn read_to_end<S: Stream>(&mut self, stream: &S) -> Result<(), FrameError> {
+        while self.buf.len() <= LARGE_FRAME {
+            if self.fill(stream).await? == 0 {
+                return Ok(());
+            }
+        }
+        std::future::pending().await
+    }
+
     /// Returns true if the next frame is a request of a follower. Its first bytes must have arrived.
     fn is_of_follower(&self) -> bool {
         self.expected == Expected::Requests

@@ -1,5 +1,6 @@
 //! Requests of users who have no connection here: they use the HTTP side of this node, or of another one.
 
+use super::presence::Presence;
 use super::request_memory::Reservation;
 use super::service::{Close, Handled, Service};
 use super::session::{RequestContext, Session};
@@ -91,7 +92,8 @@ pub(crate) fn answer_counted<'a, V: Service>(
             return Err(Close::because(format!("{} requires a dedicated connection", key.name())));
         }
         let (session, timeline) = (Rc::new(RefCell::new(session)), Timeline::unstamped());
-        let context = RequestContext { request, session, timeline, rights: rights.clone(), usage };
+        let context =
+            RequestContext { request, session, timeline, rights: rights.clone(), usage, presence: Presence::default() };
         let handled = service.handle(context, bytes, memory).await?;
         if rights.are_limited() {
             audit::log_refused(&identity.principal, peer, key.name(), rights.take_refused());

@@ -1,5 +1,6 @@
 //! What a connection remembers between requests, and the context of one request.
 
+use super::presence::Presence;
 use super::recent_refusals::RecentRefusals;
 use super::timeline::RequestClient;
 use crate::cores::connection_steering::Touched;
@@ -135,9 +136,19 @@ pub struct RequestContext {
     pub rights: Rights,
     /// What the request uses of the client's quotas.
     pub usage: Usage,
+    /// Whether the client is still there. It is up to date only after [`Self::watch_client`].
+    pub presence: Presence,
 }
 
 impl RequestContext {
+    /// Has the connection watch for its end until the handler returns. Call this in the handler's own task. A
+    /// [pending](super::Handled::Pending) response is not watched.
+    #[must_use]
+    pub fn watch_client(&self) -> Presence {
+        self.presence.set_watched(true);
+        self.presence.clone()
+    }
+
     /// Returns the client that sent the request.
     #[must_use]
     pub fn client(&self) -> RequestClient {

@@ -12,7 +12,7 @@ use crate::handlers::{
 };
 use crate::net::request_memory::RequestMemory;
 use crate::net::timeline::RequestTimeline;
-use crate::net::{RequestContext, Session};
+use crate::net::{Presence, RequestContext, Session};
 use crate::security::quota_usage::Usage;
 use coreline_pure::config::ListenerId;
 use coreline_pure::ids::PartitionId;
@@ -61,6 +61,7 @@ fn context(key: ApiKey, api_version: i16) -> RequestContext {
         timeline: Timeline::unstamped(),
         rights: Rights::unlimited(),
         usage: Usage::default(),
+        presence: Presence::default(),
     }
 }
 

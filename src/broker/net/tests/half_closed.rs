@@ -56,7 +56,8 @@ fn a_client_that_sends_no_more_gets_all_responses() {
     let session = Session::new(address, limits.security.stranger(listener), listener, None);
     let slot = ConnectionSlots::new(1).take(listener, address.ip(), runtime.now()).expect("a free slot");
     let connection = Connection::new(stream, session, None, slot, runtime.now());
-    let mut requests = BytesMut::from(&frame(PRODUCE, 1, b"x")[..]);
+    let mut requests = BytesMut::from(&frame(METADATA, 0, b"watch")[..]);
+    requests.extend_from_slice(&frame(PRODUCE, 1, b"x"));
     requests.extend_from_slice(&frame(PRODUCE, 2, b"y"));
     world.block_on(async {
         let serving = connection.serve(runtime.clone(), Rc::clone(&echo), limits, requests, None);
@@ -64,11 +65,11 @@ fn a_client_that_sends_no_more_gets_all_responses() {
         // The connection notices the end of the requests long before their records are committed.
         runtime.sleep(Duration::from_secs(1)).await;
         let pending = echo.pending.take();
-        assert_eq!(pending.len(), 2);
+        assert_eq!((pending.len(), echo.abandoned.get()), (3, 1));
         pending.into_iter().for_each(|sender| sender.send(()));
         assert!(serving.await.is_none(), "it ends here");
     });
-    assert_eq!(*sent.borrow(), b"\0\0\0\x05\0\0\0\x01x\0\0\0\x05\0\0\0\x02y");
+    assert_eq!(*sent.borrow(), b"\0\0\0\x09\0\0\0\0watch\0\0\0\x05\0\0\0\x01x\0\0\0\x05\0\0\0\x02y");
 }
 
 /// Its responses may wait for hours for a silent replica. Clients that give up come back with new connections.

@@ -6,6 +6,7 @@ mod large_requests;
 mod logins;
 mod moves;
 mod muting;
+mod presence;
 
 use super::connection::ConnectionLimits;
 use super::listener::{self, ListenerOptions, OpenListener};
@@ -31,11 +32,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Responds with the request's body. Responses of pipelined APIs wait until the test releases them. A body of `close`
-/// closes the connection, and one of `huge` gets a response of 2 GiB.
+/// closes the connection, and one of `huge` gets a response of 2 GiB. One of `watch` waits until the test releases it or the
+/// client is gone.
 #[derive(Default)]
 struct Echo {
     handled: RefCell<Vec<(i16, Bytes)>>,
     pending: RefCell<VecDeque<OneshotSender<()>>>,
+    /// The number of requests that have ended because their clients were gone.
+    abandoned: Cell<usize>,
     /// Extra bytes in responses that are not pipelined.
     padding: Cell<usize>,
     /// Responds with the first bytes of the body only.
@@ -79,6 +83,7 @@ impl Service for Echo {
         body: BytesMut,
         _memory: &mut Reservation,
     ) -> Result<Handled, Close> {
+        let client = (&body[..] == b"watch").then(|| context.watch_client());
         let RequestContext { request, timeline, .. } = context;
         let body = body.freeze();
         self.sessions.borrow_mut().push(context.session.borrow().clone());
@@ -90,6 +95,12 @@ impl Service for Echo {
         self.handled.borrow_mut().push((request.header.api_key, body.clone()));
         if &body[..] == b"close" {
             return Err(Close::because("the test says so"));
+        }
+        if let Some(client) = client {
+            let (sender, receiver) = oneshot();
+            self.pending.borrow_mut().push_back(sender);
+            let is_abandoned = client.unless_gone(receiver).await.is_none();
+            self.abandoned.set(self.abandoned.get() + usize::from(is_abandoned));
         }
         let body = if self.short_responses.get() { body.slice(..body.len().min(10)) } else { body };
         let mut frame = begin_response(request.api, 0, request.header.correlation_id, body.len());
