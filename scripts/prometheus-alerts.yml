@@ -235,6 +235,15 @@ groups:
           summary: "The cluster has no recent backup"
           description: "This is expected during the first backup. Otherwise the log of the broker with the lowest id has the reason."
 
+      - alert: CorelineStuckJob
+        expr: coreline_stuck_jobs > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $value }} {{ $labels.kind }} jobs on {{ $labels.instance }} do not advance"
+          description: "coreline status names the jobs, what they wait for, and the next step."
+
       - alert: CorelineNotCompacted
         expr: coreline_uncleanable_partition == 1
         for: 1h

@@ -21,10 +21,11 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// The text names this number of partitions and groups; JSON has all.
 const NAMED_MAX: usize = 10;
 
-/// Print cluster health: controllers, brokers, offline and under-replicated partitions, consumer lag and disk usage.
+/// Print cluster health: controllers, brokers, offline and under-replicated partitions, stuck jobs, consumer lag and
+/// disk usage.
 ///
-/// The exit code is 1 if a broker or controller is unreachable, a broker is fenced, or a partition is offline or
-/// under-replicated.
+/// The exit code is 1 if a broker or controller is unreachable, a broker is fenced, a partition is offline or
+/// under-replicated, or a background job is stuck.
 #[derive(Debug, clap::Args)]
 pub struct StatusArgs {
     #[command(flatten)]
@@ -94,6 +95,9 @@ pub(super) fn to_json(status: &Status) -> Value {
         let (topic, partition) = at;
         json!({ "topic": topic, "partition": partition, "not_in_sync": late })
     };
+    let stuck = status.brokers.iter().flat_map(|broker| {
+        broker.stuck.iter().map(|job| json!({ "broker": broker.id, "kind": job.kind, "message": job.message }))
+    });
     let group = |g: &LaggingGroup| json!({ "group": g.name, "state": g.state, "lag": g.lag });
     let groups = status.groups.as_ref().ok();
     let controllers = status.controllers.as_ref().map(Result::as_ref);
@@ -108,6 +112,7 @@ pub(super) fn to_json(status: &Status) -> Value {
         "partitions": status.partitions,
         "offline_partitions": status.unavailable.iter().map(unavailable).collect::<Vec<_>>(),
         "under_replicated_partitions": status.missing.iter().map(missing).collect::<Vec<_>>(),
+        "stuck_jobs": stuck.collect::<Vec<_>>(),
         "reassigning_partitions": status.reassigning,
         "single_replica_topics": status.single_replica,
         "groups": groups.map(|(count, _)| count),
@@ -147,7 +152,7 @@ fn to_text(status: &Status, colours: bool) -> String {
         if let Some(lag) = status.lag_in_words(broker.id) {
             let _ = writeln!(out, "            {}", paint(&lag, Colour::Yellow, colours));
         }
-        if let Some(problem) = &broker.problem {
+        for problem in broker.problem.iter().chain(broker.stuck.iter().map(|job| &job.message)) {
             let _ = writeln!(out, "            {}", bad(problem));
         }
     }
@@ -284,6 +289,16 @@ mod tests {
         let json = to_json(&late);
         let first = json!({ "topic": "t", "partition": 0, "not_in_sync": [2, 3] });
         assert_eq!((&json["healthy"], &json["under_replicated_partitions"][0]), (&false.into(), &first));
+    }
+
+    #[test]
+    fn a_stuck_job_is_a_problem() {
+        let mut status = healthy();
+        status.brokers[0]
+            .stuck
+            .push(coreline_client::status::StuckJob { kind: "backup".into(), message: "WHY".into() });
+        assert!(!status.is_healthy() && to_text(&status, false).contains(" GiB free\n            WHY\n"));
+        assert_eq!(to_json(&status)["stuck_jobs"], json!([{ "broker": 1, "kind": "backup", "message": "WHY" }]));
     }
 
     #[test]

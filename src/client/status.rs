@@ -13,7 +13,7 @@ use super::removed_brokers::RemovedBrokers;
 use super::topic_partitions::{PARTITIONS_MAX, describe_topics};
 use coreline_connection::{Client, ConnectOptions, Node};
 use coreline_pure::config::Endpoint;
-use coreline_pure::protocol::describe_health::{DescribeHealthRequest, ProblemRow, SLOW_DISK};
+use coreline_pure::protocol::describe_health::{DescribeHealthRequest, ProblemRow, SLOW_DISK, STUCK};
 use coreline_pure::protocol::describe_node::DescribeNodeRequest;
 use kafka_protocol::messages::{
     DescribeClusterRequest, DescribeClusterResponse, DescribeLogDirsRequest, DescribeQuorumRequest,
@@ -61,6 +61,17 @@ pub struct Broker {
     pub is_fenced: bool,
     /// True if its process accepts connections and responds.
     pub responds: bool,
+    /// Its background work that does not advance.
+    pub stuck: Vec<StuckJob>,
+}
+
+/// Background work that does not advance. The last one of a kind may stand for many.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StuckJob {
+    /// As the label `kind` of the metric `coreline_stuck_jobs`.
+    pub kind: String,
+    /// What is stuck, the cause and the next step.
+    pub message: String,
 }
 
 /// A partition that cannot be read.
@@ -102,13 +113,13 @@ pub struct Status {
 }
 
 impl Status {
-    /// Returns false if a broker or a controller does not answer, if a partition is not available, or if a replica is not in
-    /// sync.
+    /// Returns false if a broker or a controller does not answer, if a partition is not available, if a replica is not in
+    /// sync, or if a job is stuck.
     pub fn is_healthy(&self) -> bool {
         let has_all =
             |quorum: &Quorum| quorum.leading().is_some() && !quorum.voters.iter().any(|voter| quorum.is_silent(voter));
         let has_controllers = self.controllers.as_ref().is_none_or(|found| found.as_ref().is_ok_and(has_all));
-        let has_brokers = self.brokers.iter().all(|broker| broker.problem.is_none());
+        let has_brokers = self.brokers.iter().all(|broker| broker.problem.is_none() && broker.stuck.is_empty());
         self.unavailable.is_empty() && self.missing.is_empty() && has_controllers && has_brokers
     }
 
@@ -250,13 +261,20 @@ fn fenced_brokers(
     fenced.collect()
 }
 
-/// Returns what the health checks of a broker find, with the next step. A slow disk counts only as the reason for replicas
-/// that are not in sync: under heavy load, all disks are slow.
-fn own_problem(node: &Node, options: &ConnectOptions, missing: &MissingReplicas) -> Option<String> {
+/// Returns the worst that the health checks of a broker find, with the next step, and its stuck jobs. A slow disk counts only
+/// as the reason for replicas that are not in sync: under heavy load, all disks are slow.
+fn own_problems(node: &Node, options: &ConnectOptions, missing: &MissingReplicas) -> (Option<String>, Vec<StuckJob>) {
     // On a connection of its own, because Kafka and older versions close it.
-    let response = Client::connect(&node.address, options).ok()?.call_version(&DescribeHealthRequest, 0).ok()?;
-    let counts = |row: &ProblemRow| row.cause != SLOW_DISK || missing.values().any(|late| late.contains(&node.id));
-    response.problems.into_iter().find(counts).map(|row| row.message)
+    let ask = || Client::connect(&node.address, options).ok()?.call_version(&DescribeHealthRequest, 0).ok();
+    let (mut worst, mut stuck) = (None, Vec::new());
+    for ProblemRow { cause, message } in ask().unwrap_or_default().problems {
+        if let Some(kind) = cause.strip_prefix(STUCK) {
+            stuck.push(StuckJob { kind: kind.to_owned(), message });
+        } else if cause != SLOW_DISK || missing.values().any(|late| late.contains(&node.id)) {
+            worst.get_or_insert(message);
+        }
+    }
+    (worst, stuck)
 }
 
 /// Asks a broker for its version, its directories and its problems.
@@ -266,12 +284,12 @@ fn broker(node: &Node, options: &ConnectOptions, missing: &MissingReplicas) -> B
         Ok(client) => client,
         Err(error) => return Broker { problem: Some(error.to_string()), ..found },
     };
-    let own_problem = own_problem(node, options, missing);
+    let (own_problem, stuck) = own_problems(node, options, missing);
     let directories = client.call(&DescribeLogDirsRequest::default().with_topics(Some(Vec::new())));
     // The last request, because brokers that are not Coreline's close the connection.
     let described = client.call_version(&DescribeNodeRequest, 0).ok();
     let (version, io_backend) = described.map(|answer| (answer.version, answer.io_backend)).unzip();
-    let found = Broker { version, io_backend, responds: true, ..found };
+    let found = Broker { version, io_backend, responds: true, stuck, ..found };
     match directories {
         Err(error) => Broker { problem: own_problem.or(Some(error.to_string())), ..found },
         Ok(answer) => {
@@ -359,6 +377,7 @@ pub mod samples {
             problem: None,
             is_fenced: false,
             responds: true,
+            stuck: Vec::new(),
         };
         let groups = Ok((5, Vec::new()));
         let (cluster_id, mut quorum) = ("id".to_owned(), three());

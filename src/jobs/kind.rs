@@ -37,7 +37,7 @@ impl Kind {
         Self::DeadLetters,
     ];
 
-    /// Returns the name in metrics, in JSON and in messages.
+    /// Returns the name in metrics and in JSON.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -50,6 +50,14 @@ impl Kind {
             Self::Backup => "backup",
             Self::Mirror => "mirror",
             Self::DeadLetters => "dead_letters",
+        }
+    }
+
+    /// Returns the name in messages.
+    pub(crate) const fn noun(self) -> &'static str {
+        match self {
+            Self::DeadLetters => "dead-letter",
+            _ => self.name(),
         }
     }
 

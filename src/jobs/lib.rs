@@ -13,10 +13,12 @@
 //! found like work that fails again and again.
 
 mod kind;
+mod report;
 #[cfg(test)]
 mod tests;
 
 pub use kind::Kind;
+pub use report::Report;
 
 use coreline_io::{Clock, Monotonic};
 use std::cell::RefCell;
@@ -102,6 +104,25 @@ impl Jobs {
         let now = (self.0.now)();
         self.0.busy.borrow().values().filter_map(|progress| progress.borrow().stuck(now)).collect()
     }
+
+    /// Returns the number of stuck jobs, and a few of each kind.
+    #[must_use]
+    pub fn report(&self) -> Report {
+        let (now, mut report) = ((self.0.now)(), Report::default());
+        for progress in self.0.busy.borrow().values().map(|progress| progress.borrow()) {
+            if let Some(work) = progress.stuck_work(now) {
+                report.add(progress.kind, now.since(work.since), || progress.describe(work, now));
+            }
+        }
+        report
+    }
+}
+
+impl Default for Jobs {
+    /// Returns jobs whose time stands still, for tools that nobody asks for a report.
+    fn default() -> Self {
+        Self::with_time(|| Monotonic { nanos: 0 })
+    }
 }
 
 impl fmt::Debug for Jobs {
@@ -111,25 +132,28 @@ impl fmt::Debug for Jobs {
 }
 
 impl Progress {
-    fn is_stuck(&self, now: Monotonic) -> bool {
-        self.work.as_ref().is_some_and(|work| {
+    fn stuck_work(&self, now: Monotonic) -> Option<&Work> {
+        self.work.as_ref().filter(|work| {
             now.since(work.since) >= self.patience || work.wait.as_ref().is_some_and(|wait| wait.needs_operator)
         })
     }
 
     fn stuck(&self, now: Monotonic) -> Option<Stuck> {
-        let work = self.work.as_ref().filter(|_| self.is_stuck(now))?;
+        self.stuck_work(now).map(|work| self.describe(work, now))
+    }
+
+    fn describe(&self, work: &Work, now: Monotonic) -> Stuck {
         let (cause, next_step) = match &work.wait {
             Some(wait) => (wait.cause.as_str(), wait.next_step.as_str()),
             None => ("its current step has not finished", self.kind.next_step()),
         };
-        Some(Stuck {
+        Stuck {
             kind: self.kind,
             subject: self.subject.clone(),
             duration: now.since(work.since),
             cause: cause.to_owned(),
             next_step: next_step.to_owned(),
-        })
+        }
     }
 }
 
@@ -180,7 +204,7 @@ impl Job {
     /// Returns true if the job is reported as stuck.
     #[must_use]
     pub fn is_stuck(&self) -> bool {
-        self.progress.borrow().is_stuck((self.board.now)())
+        self.progress.borrow().stuck_work((self.board.now)()).is_some()
     }
 
     fn wait(&self, wait: Wait) {

@@ -1,14 +1,16 @@
 //! The cleaner's queue: which partitions it must check and when, which it cannot clean, and for which a compaction was
 //! requested. Commits and flushes add to it; [`crate::compaction`] serves it.
 
+use crate::failing_partitions::FailingPartitions;
 use coreline_io::sync::Notify;
+use coreline_jobs::{Jobs, Kind};
 use coreline_pure::ids::PartitionId;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::{Rc, Weak};
 
 /// The work of a shard's cleaner.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct CleanerQueue {
     /// Partitions to check, with the earliest time of the check: wall clock, milliseconds.
     due: RefCell<BTreeMap<PartitionId, i64>>,
@@ -26,9 +28,26 @@ pub(crate) struct CleanerQueue {
     deferred: RefCell<BTreeMap<PartitionId, Weak<()>>>,
     /// The swap of a cleaned segment waits for free space on the disk, possibly forever.
     waits_for_space: Cell<bool>,
+    /// The partitions whose last cleaning has failed.
+    pub(crate) failing: FailingPartitions,
 }
 
 impl CleanerQueue {
+    pub(crate) fn new(jobs: &Jobs) -> Self {
+        Self {
+            due: RefCell::default(),
+            uncleanable: RefCell::default(),
+            requested: RefCell::default(),
+            wake: Rc::default(),
+            cleaning: Cell::default(),
+            cleaned: Notify::default(),
+            paused: Cell::default(),
+            deferred: RefCell::default(),
+            waits_for_space: Cell::default(),
+            failing: FailingPartitions::new(jobs, Kind::Compaction),
+        }
+    }
+
     /// Schedules a check of a partition for the next round.
     pub(crate) fn mark(&self, id: PartitionId) {
         self.mark_at(id, i64::MIN);
@@ -74,6 +93,7 @@ impl CleanerQueue {
     /// Forgets that a partition could not be cleaned, and schedules a check for the next round.
     pub(crate) fn try_again(&self, id: PartitionId) {
         self.uncleanable.borrow_mut().remove(&id);
+        self.failing.forget(id);
         self.mark(id);
     }
 
@@ -104,6 +124,7 @@ impl CleanerQueue {
         self.uncleanable.borrow_mut().remove(&id);
         self.requested.borrow_mut().remove(&id);
         self.deferred.borrow_mut().remove(&id);
+        self.failing.forget(id);
     }
 
     /// Schedules a check of a partition with new settings. It may have been set aside under the old ones.

@@ -13,6 +13,7 @@
 //! | 1 | `lifecycle`, `common` | `Lifecycle` | open, closing or stopped; failed writes and a full disk |
 //! | 2 | `disk_reserve` | `Reserve` | disk space for deletions on a full disk |
 //! | 2 | `damage` | `Damage` | reports of corrupt replicas and failed reads |
+//! | 2 | `failing_partitions` | `FailingPartitions` | partitions on which compaction or retention is stuck |
 //! | 2 | `cleaner_queue` | `CleanerQueue` | partitions that wait for compaction |
 //! | 2 | `cache` | `BatchCache` | flushed batches in memory |
 //! | 2 | `journal` | `Journal` | the write-ahead log: its ring of files and its size limit |
@@ -49,6 +50,7 @@ mod counters;
 mod damage;
 mod deletion;
 mod disk_reserve;
+mod failing_partitions;
 mod file_names;
 mod files;
 mod flush_queue;

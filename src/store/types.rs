@@ -7,6 +7,7 @@ use crate::shared::shared_disk::SharedDisk;
 use crate::shared::startup_reads::StartupReads;
 use bytes::Bytes;
 use coreline_io::Monotonic;
+use coreline_jobs::Jobs;
 use coreline_pure::error_code::ErrorCode;
 use coreline_pure::ids::{LeaderEpoch, Offset, PartitionId, ProducerEpoch, ProducerId, TopicId};
 pub use coreline_pure::log::append_validation::RecordError;
@@ -119,6 +120,8 @@ pub struct StoreOptions {
     pub startup_reads: StartupReads,
     /// The state of the disk. All shards of a node have the same.
     pub disk: SharedDisk,
+    /// Where compaction and retention report that they are stuck.
+    pub jobs: Jobs,
     /// Helper threads for work that would block the shard's thread too long, such as recompressing batches.
     pub helpers: Blocking,
     /// Returns freed memory to the operating system. Called on a helper thread after a recovery, and when many batches
@@ -195,6 +198,7 @@ impl StoreOptions {
             shared_cleaner: SharedCleaner::default(),
             startup_reads: StartupReads::default(),
             disk: SharedDisk::default(),
+            jobs: Jobs::default(),
             helpers: Blocking::inline(),
             give_back_memory: None,
             fatal,

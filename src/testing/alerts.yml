@@ -35,6 +35,7 @@ tests:
       - {series: 'coreline_mirror_partitions{job="coreline", instance="a", mirror="m", state="stopped"}', values: '1x420'}
       - {series: 'coreline_mirror_partitions{job="coreline", instance="a", mirror="m", state="written_at_source"}', values: '1x420'}
       - {series: 'coreline_backup_age_seconds{job="coreline", instance="a", shard="0"}', values: '0+60x420'}
+      - {series: 'coreline_stuck_jobs{job="coreline", instance="a", kind="tiering"}', values: '2x420'}
       - {series: 'coreline_uncleanable_partition{job="coreline", instance="a", topic="t", partition="0"}', values: '1x420'}
       - {series: 'coreline_objective_state{job="coreline", instance="a", state="unreachable"}', values: '1x420'}
     promql_expr_test:
@@ -67,6 +68,7 @@ tests:
           - {labels: '{alertname="CorelineMirrorStopped"}', value: 1}
           - {labels: '{alertname="CorelineWritesAfterPromotion"}', value: 1}
           - {labels: '{alertname="CorelineBackupTooOld"}', value: 1}
+          - {labels: '{alertname="CorelineStuckJob"}', value: 1}
           - {labels: '{alertname="CorelineNotCompacted"}', value: 1}
           - {labels: '{alertname="CorelineObjectiveUnreachable"}', value: 1}
     alert_rule_test:
@@ -106,6 +108,7 @@ tests:
       - {series: 'coreline_mirror_partitions{job="coreline", instance="a", mirror="m", state="fetching"}', values: '9x420'}
       - {series: 'coreline_mirror_partitions{job="coreline", instance="a", mirror="m", state="written_at_source"}', values: '0x420'}
       - {series: 'coreline_backup_age_seconds{job="coreline", instance="a", shard="0"}', values: '60x400 1700000000 60x19'}
+      - {series: 'coreline_stuck_jobs{job="coreline", instance="a", kind="replication"}', values: '0x400 1x2 0x17'}
       - {series: 'coreline_objective_state{job="coreline", instance="a", state="throttling"}', values: '1x420'}
       - {series: 'coreline_objective_state{job="coreline", instance="a", state="unreachable"}', values: '0x420'}
     promql_expr_test:

@@ -195,6 +195,7 @@ const STORE_LAYERS: &[&str] = &[
     "common",
     "disk_reserve",
     "damage",
+    "failing_partitions",
     "cleaner_queue",
     "cache",
     "journal",

@@ -1,12 +1,13 @@
-//! DescribeHealth, an API of Coreline: the problems that the health checks of this broker find.
+//! DescribeHealth, an API of Coreline: the problems that the health checks of this broker find, and its stuck jobs.
 
 use crate::Shard;
-use crate::metrics::{Problem, problems_of_broker};
+use crate::metrics::{Problem, problems_of_broker, stuck_jobs};
 use crate::net::RequestContext;
 use coreline_io::Runtime;
-use coreline_pure::protocol::describe_health::{DescribeHealthRequest, DescribeHealthResponse, ProblemRow};
+use coreline_pure::protocol::describe_health::{DescribeHealthRequest, DescribeHealthResponse, ProblemRow, STUCK};
 use coreline_pure::security::Resource;
 use coreline_pure::security::acl::Operation;
+use futures_util::future::join;
 
 pub(super) async fn handle<R: Runtime>(
     shard: &Shard<R>,
@@ -20,5 +21,7 @@ pub(super) async fn handle<R: Runtime>(
         cause: problem.cause().to_owned(),
         message: problem.message(&shard.config.data_dir),
     };
-    DescribeHealthResponse { error_code: 0, problems: problems_of_broker(shard).await.iter().map(row).collect() }
+    let (problems, jobs) = join(problems_of_broker(shard), stuck_jobs(shard)).await;
+    let stuck = jobs.messages().map(|(kind, message)| ProblemRow { cause: format!("{STUCK}{}", kind.name()), message });
+    DescribeHealthResponse { error_code: 0, problems: problems.iter().map(row).chain(stuck).collect() }
 }

@@ -35,6 +35,7 @@ pub async fn gather<R: Runtime>(shard: &Shard<R>, handlers: HandlerStats, pause:
         offline: survey.failed_leaders,
         idle: idle_share(shard, &counters),
         objective: shard.describe_objective(),
+        stuck: shard.jobs.report(),
         ..ShardReport::default()
     };
     let samples = &mut report.samples;

@@ -45,6 +45,7 @@ mod request_times;
 mod shard_report;
 mod share_metrics;
 mod steps;
+mod stuck_jobs;
 mod topic_metrics;
 mod write_page;
 
@@ -63,3 +64,4 @@ pub use questions::{EndpointPage, Question};
 pub use shard_report::{CoreLoad, CoreTraffic, HandlerStats, ShardReport};
 pub use share_metrics::{SharePartitionReport, ShareReport};
 pub use steps::Steps;
+pub use stuck_jobs::stuck_jobs;

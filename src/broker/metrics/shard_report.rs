@@ -64,6 +64,8 @@ pub struct ShardReport {
     pub shares: super::share_metrics::ShareReport,
     /// The mirrored partitions that this shard leads.
     pub mirrors: super::mirror_report::MirrorReport,
+    /// The background work that does not advance.
+    pub stuck: coreline_jobs::Report,
     /// Partitions that cannot be compacted.
     pub uncleanable: Vec<(Arc<str>, i32)>,
 }

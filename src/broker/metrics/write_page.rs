@@ -65,6 +65,10 @@ fn put_node(page: &mut Page, node: &NodeReport) {
         let is_found = node.problems.iter().any(|problem| problem.cause() == cause);
         page.whole(Family::NodeProblem, &[("cause", cause)], u64::from(is_found));
     }
+    for kind in coreline_jobs::Kind::ALL {
+        let count: usize = node.shards.iter().map(|shard| shard.stuck.count(kind)).sum();
+        page.whole(Family::StuckJobs, &[("kind", kind.name())], count as u64);
+    }
     if let Some((disks, troubles)) = &node.log_dirs {
         disks.configured().zip(troubles).for_each(|((_, dir), trouble)| put_log_dir(page, dir, *trouble));
     }

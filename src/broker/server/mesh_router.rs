@@ -195,6 +195,9 @@ impl<R: Runtime> MeshHandler<BrokerMesh> for MeshRouter<R> {
                 let may_be_replaced = handlers.replication().may_be_replaced();
                 reply.send(Reply::Health { disk_is_full, unfinished_write, may_be_replaced });
             }
+            (Request::StuckJobs, Some(handlers)) => {
+                reply.send(Reply::StuckJobs(Box::new(handlers.shard().jobs.report())));
+            }
             (Request::Check { lease, symptom }, Some(handlers)) => {
                 handlers.shard().symptom.set(symptom);
                 reply.send(Reply::Checked(handlers.replication().check(lease)));

@@ -69,8 +69,9 @@ async fn open_stores<R: Runtime>(
     ctx: &ShardContext<R, BrokerMesh>,
     node: &Node,
     image: &ClusterImage,
+    jobs: &Jobs,
 ) -> Result<Rc<Stores<R>>, StoreError> {
-    let options = store_options(ctx, node);
+    let options = StoreOptions { jobs: jobs.clone(), ..store_options(ctx, node) };
     let Some(disks) = node.disks.get() else {
         return LogStore::open(ctx.runtime.clone(), options).await.map(Stores::one);
     };
@@ -96,7 +97,8 @@ pub(super) async fn open<R: Runtime>(
         .map_err(|message| ServerError::new(ExitReason::Configuration, message))?;
     node.config.check_backups().map_err(|message| ServerError::new(ExitReason::Configuration, message))?;
     let image = controller.image();
-    let store = open_stores(ctx, node, &image).await.map_err(|e| store_error(&e))?;
+    let jobs = Jobs::new(ctx.runtime.clone());
+    let store = open_stores(ctx, node, &image, &jobs).await.map_err(|e| store_error(&e))?;
     apply_image(&ctx.runtime, &store, &node.config, ctx.shard, &ClusterImage::default(), &image).await;
     let me = BrokerId(node.config.node_id);
     let is_here = |id: &PartitionId| image.partition(*id).is_some_and(|partition| partition.is_on(me));
@@ -125,7 +127,7 @@ pub(super) async fn open<R: Runtime>(
         config: node.config.clone(),
         store,
         mesh: ctx.mesh.clone(),
-        jobs: Jobs::new(ctx.runtime.clone()),
+        jobs,
         peers,
         controller,
         addresses: ports.iter().enumerate().map(|(id, port)| node.config.advertised(ListenerId(id), *port)).collect(),

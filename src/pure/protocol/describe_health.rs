@@ -1,4 +1,5 @@
-//! DescribeHealth, an API of Coreline's own: `coreline status` and the console ask each broker what its health checks find.
+//! DescribeHealth, an API of Coreline's own: `coreline status` and the console ask each broker what its health checks find,
+//! and which of its background jobs are stuck.
 //!
 //! ```text
 //! request  v0:  nothing
@@ -9,6 +10,9 @@ use super::own_api_codec::{encoded_as_fields, own_api};
 
 /// The cause that fails no health check by itself, because all nodes may be slow alike.
 pub const SLOW_DISK: &str = "slow_disk";
+
+/// The cause of a stuck job is this, followed by the kind of the job. Those fail no health check.
+pub const STUCK: &str = "stuck_";
 
 /// Asks a broker for its problems.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -26,7 +30,7 @@ pub struct DescribeHealthResponse {
 /// One problem.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ProblemRow {
-    /// As the label `cause` of the metric `coreline_node_problem`.
+    /// As the label `cause` of the metric `coreline_node_problem`, or see [`STUCK`].
     pub cause: String,
     /// What is wrong, and the next step.
     pub message: String,

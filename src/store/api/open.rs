@@ -61,7 +61,7 @@ impl<R: Runtime> LogStore<R> {
         let activity = Rc::new(Activity::default());
         let turns = Rc::new(Turns::default());
         let reserve = Rc::new(Reserve::new(journal.dir(), options.reserve_bytes));
-        let cleaner_queue = Rc::new(CleanerQueue::default());
+        let cleaner_queue = Rc::new(CleanerQueue::new(&options.jobs));
         let damage = Damage::new(&common);
         let cache = BatchCache::new(&common);
         let high_watermarks = HighWatermarks::new(&common, saved_high_watermarks);

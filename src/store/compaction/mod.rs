@@ -160,7 +160,10 @@ impl<R: Runtime> Compactor<R> {
                     self.give_up(&partition, CleanError::Changed);
                 }
                 Ok((found, generation)) if found.wanted => candidates.push(((partition, generation), found)),
-                Ok((found, _)) => found.look_again_ms.into_iter().for_each(|at| self.cleaner_queue.mark_at(id, at)),
+                Ok((found, _)) => {
+                    self.cleaner_queue.failing.forget(id);
+                    found.look_again_ms.into_iter().for_each(|at| self.cleaner_queue.mark_at(id, at));
+                }
                 Err(error) => self.give_up(&partition, error),
             }
             // After a restart or a change of settings, thousands may be due. Most need no I/O.
@@ -178,8 +181,9 @@ impl<R: Runtime> Compactor<R> {
             let _ = self.retention.delete_dead_segments(&partition).await;
         }
         self.cleaner_queue.end_cleaning();
-        if let Err(error) = cleaned {
-            self.give_up(&partition, error);
+        match cleaned {
+            Ok(_) => self.cleaner_queue.failing.forget(partition.id),
+            Err(error) => self.give_up(&partition, error),
         }
         self.lifecycle.is_open()
     }
@@ -328,6 +332,9 @@ impl<R: Runtime> Compactor<R> {
             CleanError::Changed => self.cleaner_queue.postpone(partition.id, later),
             CleanError::Later(why) => {
                 tracing::warn!(partition = %partition.dir_name(), why, "failed to compact the partition; will retry");
+                if self.partitions.get_active(partition.id).is_some() {
+                    self.cleaner_queue.failing.failed(partition, why);
+                }
                 self.cleaner_queue.postpone(partition.id, later);
             }
             CleanError::Uncleanable(why) => {
@@ -340,6 +347,8 @@ impl<R: Runtime> Compactor<R> {
                     why,
                     "failed to compact the partition; will not retry until a restart or a change of its configuration"
                 );
+                let next_step = "repair the cause, then run coreline log compact or restart the broker";
+                self.cleaner_queue.failing.given_up(partition, &why, next_step);
                 self.cleaner_queue.mark_uncleanable(partition.id, why);
             }
         }

@@ -102,6 +102,7 @@ impl<R: Runtime> Compactor<R> {
                 return Err(CleanError::Changed);
             }
             self.cleaner_queue.set_stuck(true);
+            self.cleaner_queue.failing.failed(partition, error);
             partition.changed.notify_all();
             self.rt.sleep(RETRY_AFTER).await;
         }

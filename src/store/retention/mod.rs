@@ -30,6 +30,7 @@ use crate::cleaner_queue::CleanerQueue;
 use crate::commit::Committer;
 use crate::common::Common;
 use crate::counters::Counters;
+use crate::failing_partitions::FailingPartitions;
 use crate::file_names::DELETED_FILE_SUFFIX;
 use crate::files::guard::WriteGuard;
 use crate::files::{PartitionFiles, PartitionPath};
@@ -45,6 +46,7 @@ use crate::segment_locks::SegmentLocks;
 use crate::segments::SegmentWriter;
 use crate::types::{EndOffsets, PartitionSpec, ReadError, Role, StoreError, StoreOptions, not_leader, store_failed};
 use coreline_io::{DirContents, IoError, IoErrorKind, IoResult, Runtime};
+use coreline_jobs::Kind;
 use coreline_pure::error_code::ErrorCode;
 use coreline_pure::ids::{Offset, PartitionId};
 use coreline_pure::log::batch;
@@ -76,6 +78,7 @@ pub(crate) struct Retention<R: Runtime> {
     commits: Rc<Committer<R>>,
     loader: Rc<Loader<R>>,
     untimed: UntimedSegments,
+    failing: FailingPartitions,
 }
 
 impl<R: Runtime> Retention<R> {
@@ -108,6 +111,7 @@ impl<R: Runtime> Retention<R> {
             commits: Rc::clone(commits),
             loader: Rc::clone(loader),
             untimed: UntimedSegments::default(),
+            failing: FailingPartitions::new(&common.options.jobs, Kind::Retention),
         })
     }
 
@@ -168,12 +172,14 @@ impl<R: Runtime> Retention<R> {
             let Some(partition) = self.partitions.get_active(id) else { continue };
             if let Err(error) = self.retain(&partition).await {
                 tracing::warn!(partition = %partition.dir_name(), %error, "failed to apply retention; will retry at the next retention check");
+                self.failing.failed(&partition, error);
             }
             if self.partitions.len() > self.options.pack_above_partitions {
                 partition.pack();
             }
             self.rt.yield_if_due().await;
         }
+        self.failing.end_pass();
         self.untimed.forget_all_but(|id| self.partitions.get(id).is_some());
     }
 
@@ -194,8 +200,9 @@ impl<R: Runtime> Retention<R> {
             if self.rt.wall_ms() < due_ms {
                 return Ok(());
             }
-            if self.loader.load(partition).await.is_err() {
+            if let Err(error) = self.loader.load(partition).await {
                 // The load has logged the reason. The next check tries again: perhaps nobody else uses the log.
+                self.failing.failed(partition, error);
                 return Ok(());
             }
         }
@@ -274,6 +281,7 @@ impl<R: Runtime> Retention<R> {
         };
         if let Err(error) = self.removals.sweep(partition).await {
             tracing::warn!(partition = %partition.dir_name(), %error, "failed to delete expired segments; will retry at the next retention check");
+            self.failing.failed(partition, error);
             self.locks.unlock(partition);
             return Ok(());
         }

@@ -509,6 +509,8 @@ fn what_cannot_be_cleaned_is_set_aside_and_the_rest_goes_on() {
         until(&node, || is_set_aside() && store.compacted_end(id(1)).is_some_and(|end| end.0 > 20)).await;
         assert_eq!(store.uncleanable(10), [("topic0".into(), 0)], "it is named");
         assert_eq!(store.uncleanable(0), []);
+        let stuck = || Vec::from_iter(store.options.jobs.stuck().into_iter().map(|stuck| (stuck.kind, stuck.subject)));
+        assert_eq!(stuck(), [(coreline_jobs::Kind::Compaction, "topic0-0".to_owned())]);
         assert_eq!(store.compacted_end(id(0)), Some(Offset(0)));
         let left = survivors(&store, 1, 0, 100_000).await.len();
         assert!(left < 20, "{left} records are left of 40 with one key");
@@ -518,6 +520,7 @@ fn what_cannot_be_cleaned_is_set_aside_and_the_rest_goes_on() {
         until(&node, is_set_aside).await;
         store.reconfigure(id(0), std::sync::Arc::new(small_config()));
         assert!(!is_set_aside(), "it is not to be compacted any more");
+        assert_eq!(stuck(), []);
         store.reconfigure(id(0), std::sync::Arc::new(ten_batches_a_segment()));
         until(&node, is_set_aside).await;
         store.delete(id(0)).await.expect("deleted");

@@ -96,7 +96,8 @@ pub(super) fn spec(n: u32, epoch: i32, config: LogConfig) -> PartitionSpec {
 
 /// Opens a store with the partitions `0..partitions` at leader epoch `epoch`.
 pub(super) async fn open(node: &SimNode, fatals: &Fatals, partitions: u32, epoch: i32) -> Store {
-    let store = LogStore::open(node.runtime(), dying_options(0, fatals)).await.expect("the store opens");
+    let options = StoreOptions { jobs: coreline_jobs::Jobs::new(node.runtime()), ..dying_options(0, fatals) };
+    let store = LogStore::open(node.runtime(), options).await.expect("the store opens");
     for n in 0..partitions {
         store.assign(spec(n, epoch, small_config()));
     }

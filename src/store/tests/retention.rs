@@ -389,9 +389,12 @@ fn retention_loads_a_log_again_that_could_not_be_loaded() {
             });
             store.retention.retain_all().await;
             store.load_end_offsets(id(0)).await.expect_err("it cannot be loaded");
+            node.runtime().sleep(coreline_jobs::PATIENCE).await;
+            let stuck = || Vec::from_iter(store.options.jobs.stuck().into_iter().map(|job| (job.kind, job.subject)));
+            assert_eq!(stuck(), [(coreline_jobs::Kind::Retention, "topic0-0".to_owned())], "full: {is_full}");
             node.disk_faults(|f| f.clear());
             store.retention.retain_all().await;
-            assert_eq!(start(&store), 5);
+            assert_eq!((start(&store), stuck()), (5, vec![]));
         });
     }
 }

@@ -56,6 +56,7 @@ fn about(node: &Node<'_>) -> Markup {
     }
     html! {
         @if let Some(problem) = node.told.and_then(|told| told.problem.as_ref()) { (notice(Mood::Bad, problem)) }
+        @for job in node.told.iter().flat_map(|told| &told.stuck) { (notice(Mood::Bad, &job.message)) }
         (facts(known))
     }
 }

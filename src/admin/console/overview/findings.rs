@@ -128,7 +128,8 @@ fn about_controllers(status: &Status) -> Vec<Finding> {
 
 fn about_broker(status: &Status, broker: &Broker) -> Vec<Finding> {
     let (id, page) = (broker.id, || node(broker.id));
-    let problem = broker.problem.as_ref().map(|why| Finding::new(Mood::Bad, format!("Broker {id}: {why}"), "", page()));
+    let problems = broker.problem.iter().chain(broker.stuck.iter().map(|job| &job.message));
+    let problems = problems.map(|why| Finding::new(Mood::Bad, format!("Broker {id}: {why}"), "", page()));
     let behind = status.lag_in_words(id).map(|lag| {
         let help = "It is missing recent changes to topics, settings and ACLs. Check whether its cores or its disk are \
              overloaded.";
@@ -148,7 +149,7 @@ fn about_broker(status: &Status, broker: &Broker) -> Vec<Finding> {
                     reassign partitions to other brokers, or add disk space.";
         Some(Finding::new(mood, what, help, page()))
     });
-    problem.into_iter().chain(behind).chain(disks).collect()
+    problems.chain(behind).chain(disks).collect()
 }
 
 /// Begins a sentence about some things.
@@ -203,6 +204,13 @@ mod tests {
     #[test]
     fn nothing_is_wrong_with_a_healthy_cluster() {
         assert_eq!(whats(&healthy(), true), [""; 0]);
+    }
+
+    #[test]
+    fn a_stuck_job_is_a_finding() {
+        let mut sick = healthy();
+        sick.brokers[0].stuck.push(coreline_client::status::StuckJob { kind: "backup".into(), message: "WHY".into() });
+        assert_eq!(whats(&sick, true), ["Broker 1: WHY"]);
     }
 
     #[test]

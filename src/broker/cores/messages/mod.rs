@@ -130,6 +130,8 @@ pub enum Request {
     Report,
     /// Whether the receiver serves clients.
     Health,
+    /// The receiver's background work that does not advance.
+    StuckJobs,
     /// The node's regular check for stalls.
     Check {
         /// Until when the receiver can be sure of its leaderships; `None` before the first heartbeat.
@@ -196,6 +198,8 @@ pub enum Reply {
         /// True if the sender refuses requests because other brokers may lead its partitions.
         may_be_replaced: bool,
     },
+    /// To `StuckJobs`.
+    StuckJobs(Box<coreline_jobs::Report>),
     /// To `Check`.
     Checked(CoreSample),
     /// To `Partitions`.
