@@ -24,6 +24,7 @@
 //! | `cache`, `reader` | downloads in bounded memory; reads and searches |
 //! | `cleanup` | deletes orphans, and the objects of deleted topics |
 //! | `rewind` | takes a manifest back to the state of a backup |
+//! | `missing` | finds the objects that a manifest names and the store lacks, and lets readers skip them |
 //! | `verify` | checks all objects of a partition |
 
 mod bucket;
@@ -33,6 +34,7 @@ mod encoding;
 mod fuzz;
 mod manifest;
 mod metered;
+mod missing;
 mod object;
 mod reader;
 mod rewind;

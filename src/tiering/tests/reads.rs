@@ -227,6 +227,24 @@ fn reading_ahead_hides_the_delay_and_wastes_little_wherever_a_consumer_stops() {
     }
 }
 
+#[test]
+fn objects_that_are_missing_are_listed_and_can_be_skipped() {
+    let (single, id) = (Single::new(1, 0..40, small_options()), partition(0));
+    let is_lost =
+        |key: &String| key.ends_with(".data") && [8, 16, 72].iter().any(|base| key.contains(&format!("/{base:020}-")));
+    single.bucket.borrow_mut().objects.retain(|key, _| !is_lost(key));
+    single.world.block_on(async {
+        let bucket = Bucket::new(Rc::new(single.store.clone()), "one");
+        let (manifest, _) = bucket.manifest(id).await.expect("intact").expect("a manifest");
+        assert_eq!(bucket.missing_offsets(id, &manifest).await, Ok(vec![8..24, 72..80]));
+        bucket.skip_missing(id).await.expect("no faults");
+        let store = Rc::new(single.store.clone());
+        let restarted = Tiers::new(single.tiers.rt.clone(), store, "one", single.broker.clone(), small_options());
+        let left = [single.broker.between(0, 8), single.broker.between(24, 72)].concat();
+        assert_eq!(consume(&restarted, id, 80).await, Ok((0, left)));
+    });
+}
+
 /// A broker that has seen only that tiering was switched off gives up the objects, after the leader has switched it on again.
 #[test]
 fn local_records_stay_if_their_objects_were_given_up_meanwhile() {

@@ -1,0 +1,72 @@
+//! Finds the objects that a manifest names and the store lacks, as in an incomplete copy of a bucket. It downloads only pages.
+
+use crate::TierError;
+use crate::bucket::Bucket;
+use crate::manifest::{Entry, Manifest, Walk};
+use coreline_io::objects::ObjectError;
+use coreline_pure::ids::PartitionId;
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+impl Bucket {
+    /// Returns the objects of the log that exist, and the offsets of the others.
+    async fn inventory(
+        &self,
+        id: PartitionId,
+        manifest: &Manifest,
+    ) -> Result<(Vec<Entry>, Vec<Range<i64>>), TierError> {
+        let (mut names, mut present, mut missing) = (BTreeSet::new(), Vec::new(), Vec::<Range<i64>>::new());
+        for subfolder in self.subfolders(id).await? {
+            names.extend(self.names(id, subfolder).await?);
+        }
+        let mut walk = Walk::after(&manifest.entries, manifest.start);
+        while let Some(entry) = walk.next_entry() {
+            if entry.name.is_page {
+                match self.entries_of(id, &entry).await {
+                    Err(TierError::Corrupt(_)) => {}
+                    entries => {
+                        walk.descend(entries?);
+                        continue;
+                    }
+                }
+            } else if names.contains(&entry.name) {
+                present.push(entry);
+                continue;
+            }
+            match missing.last_mut().filter(|last| last.end == entry.name.base) {
+                Some(last) => last.end = entry.end,
+                None => missing.push(entry.name.base.max(manifest.start)..entry.end),
+            }
+        }
+        Ok((present, missing))
+    }
+
+    /// Returns the offsets in a manifest whose objects are missing, or whose pages are missing or corrupt.
+    ///
+    /// # Errors
+    /// The store cannot be read.
+    pub async fn missing_offsets(&self, id: PartitionId, manifest: &Manifest) -> Result<Vec<Range<i64>>, TierError> {
+        Ok(self.inventory(id, manifest).await?.1)
+    }
+
+    /// Takes the [missing offsets](Self::missing_offsets) out of a manifest, so that readers skip them. Only an operator who
+    /// accepts their loss may decide that.
+    ///
+    /// # Errors
+    /// The manifest cannot be read or written.
+    pub async fn skip_missing(&self, id: PartitionId) -> Result<(), TierError> {
+        while let Some((mut manifest, version)) = self.manifest(id).await? {
+            let (present, missing) = self.inventory(id, &manifest).await?;
+            if missing.is_empty() {
+                break;
+            }
+            // The next upload moves the entries to a page again.
+            (manifest.entries, manifest.expired_bytes) = (present, 0);
+            match self.put_manifest(id, &mut manifest, Some(version)).await {
+                Err(TierError::Store(ObjectError::Conflict)) => {}
+                written => return written.map(drop),
+            }
+        }
+        Ok(())
+    }
+}
