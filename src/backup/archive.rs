@@ -1,7 +1,7 @@
 //! Reads and writes the objects of backups.
 //!
 //! ```text
-//! backup/head                  names the index of the last complete backup
+//! backup/head                  names the index of the last complete backup, and that of a later partial one
 //! backup/<attempt>-<random>    an index or a chunk; immutable
 //! ```
 

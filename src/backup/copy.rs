@@ -2,6 +2,14 @@
 //!
 //! Normally only the new records are uploaded. If compaction has changed any of them, it may have removed a tombstone whose key
 //! is still in the chain. The chain then begins again at the log start, as it does once compaction has halved the log.
+//!
+//! Retention and DeleteRecords do not wait for a backup. If they delete records that are not uploaded yet, the chain begins again
+//! at the new log start, or is empty at the cut.
+//!
+//! ```text
+//! chain 0..100, cut 150, log start now 120    gives the chain 120..150
+//! chain 0..100, cut 150, log start now 170    gives the chain 150..150
+//! ```
 
 use crate::format::{Chain, Chunk, Name, Tiered};
 use crate::messages::{Report, Task};
@@ -36,15 +44,16 @@ impl<R: Runtime> Worker<R> {
         let own = tasks.iter().filter(|task| self.session.borrow().measured.contains_key(&task.id));
         let copy = async |task: &Task| {
             self.rt.yield_if_due().await;
-            let mut chain = task.chain.clone();
+            let mut chain = if task.chain.is_valid() { task.chain.clone() } else { Chain::default() };
             let result = self.copy(attempt, task, &mut chain, deadline).await;
             (task.id, chain, result)
         };
         let mut copies = stream::iter(own).map(copy).buffer_unordered(UPLOADS_MAX);
         while let Some((id, chain, result)) = copies.next().await {
+            assert!(chain.is_valid(), "the chunks of {id} do not fit {}..{}", chain.start, chain.end);
             report.chains.push((id, chain, result == Ok(true)));
             if let Err(why) = result {
-                report.failure = Some(format!("{}: {why}", self.local.image().partition_name(id)));
+                report.add_gap(id, &self.local.image().partition_name(id), why);
             }
         }
     }
@@ -68,7 +77,11 @@ impl<R: Runtime> Worker<R> {
         if self.rt.now() >= deadline && !task.is_tiered {
             return Ok(false);
         }
-        let start = tiered.as_ref().map_or(cut.start, |tiered| tiered.end.min(cut.stable));
+        let mut start = tiered.as_ref().map_or(cut.start, |tiered| tiered.end.min(cut.stable));
+        if chain.begun_in == attempt {
+            // An earlier turn may have found that records were deleted.
+            start = start.max(chain.start).min(cut.end);
+        }
         let log = self.local.facts(id, cut.epoch).await?;
         let is_compacted = self.check_paused(attempt, task)?;
         let is_outdated = is_compacted && chain.bytes() > 2 * log.bytes + self.chunk_bytes / 8;
@@ -80,7 +93,8 @@ impl<R: Runtime> Worker<R> {
         chain.chunks.retain(|chunk| chunk.end > start);
         let small = chain.chunks.iter().rev().take_while(|chunk| chunk.bytes < self.chunk_bytes / 2).count();
         let first_small = chain.chunks.len() - small;
-        if small >= SMALL_CHUNKS_MAX && chain.end < cut.end {
+        // The chunks may have the only copy of records that were deleted after the cut.
+        if small >= SMALL_CHUNKS_MAX && chain.end < cut.end && (task.is_tiered || log.start <= start) {
             chain.end = chain.chunks[first_small].base.max(start);
             chain.last_epoch = log.epochs.epoch_of(Offset(chain.end - 1)).unwrap_or_default();
             chain.chunks.truncate(first_small);
@@ -90,11 +104,23 @@ impl<R: Runtime> Worker<R> {
             if !std::mem::take(&mut is_first) && self.rt.now() >= deadline {
                 return Ok(false);
             }
-            self.extend(attempt, task, chain).await?;
+            if let Err(why) = self.extend(attempt, task, chain).await {
+                let log_start = match &mut tiered {
+                    Some(tiered) => {
+                        *tiered = self.local.upload_tiered(id, 0).await?;
+                        tiered.start
+                    }
+                    None => self.local.facts(id, cut.epoch).await?.start,
+                };
+                if log_start <= chain.end {
+                    return Err(why);
+                }
+                *chain = Chain::empty(log_start.min(cut.end), attempt);
+            }
         }
         chain.checked_in = cut.epoch;
-        chain.tiered =
-            tiered.map(|tiered| Tiered { start: tiered.start, last_epoch: tiered.epochs.epoch_of(Offset(start - 1)) });
+        let last = Offset(chain.start - 1);
+        chain.tiered = tiered.map(|tiered| Tiered { start: tiered.start, last_epoch: tiered.epochs.epoch_of(last) });
         let mut session = self.session.borrow_mut();
         if session.attempt == attempt {
             session.measured.remove(&id);
@@ -113,7 +139,7 @@ impl<R: Runtime> Worker<R> {
 
     /// Uploads one chunk, or lets the chain begin again.
     async fn extend(&self, attempt: u64, task: &Task, chain: &mut Chain) -> Result<(), String> {
-        let name = Name { attempt, random: self.rt.next_u64() };
+        let name = Name::of_chunk(attempt, self.rt.next_u64());
         let mut chunk = Chunk { name, base: chain.end, end: chain.end, ..Chunk::default() };
         let (mut parts, mut last_epoch, mut is_whole) = (Vec::new(), chain.last_epoch, true);
         while chunk.end < task.cut.end && chunk.bytes < self.chunk_bytes {

@@ -9,14 +9,16 @@
 //! While no commit is under way, each committed transaction is below all high watermarks with its records and markers. Any other
 //! has no commit marker, and a restore aborts it. Holding requests back only makes such a period likely. The proof is that every
 //! coordinator is the same after it as before, so a slow or dead node fails the attempt, and cannot spoil the cut.
+//!
+//! A [lenient](Mode::Lenient) attempt goes on after a failure, and notes what its cut lacks.
 
 use crate::driver::Cluster;
-use crate::format::partitions;
+use crate::format::{Gaps, partitions};
 use crate::messages::{Call, Ends, Phase, Quiet, Report, Step};
 use crate::worker::HOLD_MAX;
 use coreline_io::Runtime;
 use coreline_pure::controller::ClusterImage;
-use coreline_pure::ids::PartitionId;
+use coreline_pure::ids::{BrokerId, PartitionId};
 use coreline_pure::protocol::topic_name::STATE_TOPIC;
 use futures_util::future::join_all;
 use std::collections::BTreeMap;
@@ -27,44 +29,95 @@ use std::time::Duration;
 const BEGIN_WITHIN: Duration = Duration::from_secs(60);
 const METADATA_POLL: Duration = Duration::from_millis(10);
 
-/// The metadata, and the offsets of all their partitions.
+const NO_LEADER: &str = "it has no leader";
+
+/// What an attempt does if a part of the cluster fails.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Mode {
+    /// It fails.
+    Strict,
+    /// It takes a partial backup.
+    Lenient,
+}
+
+/// The metadata, and the offsets of their partitions. Each partition is either in `ends` or in `gaps`.
 pub(crate) struct Cut {
     pub(crate) time_ms: i64,
     pub(crate) image: Arc<ClusterImage>,
     pub(crate) ends: BTreeMap<PartitionId, Ends>,
+    pub(crate) gaps: Gaps,
+    /// Why it may split a transaction, if it may.
+    pub(crate) split: Option<String>,
 }
 
-/// Sends a call to all active brokers.
-pub(crate) async fn ask_all(cluster: &dyn Cluster, call: Call, timeout: Duration) -> Result<Report, String> {
-    let image = cluster.image();
-    let brokers = image.brokers.keys().filter(|broker| image.is_active(**broker));
-    let mut report = Report::merged(join_all(brokers.map(|broker| cluster.call(*broker, &call, timeout))).await);
-    report.failure.take().map_or(Ok(report), Err)
+/// The brokers that take part in an attempt.
+pub(crate) struct Participants<'a> {
+    cluster: &'a dyn Cluster,
+    attempt: u64,
+    mode: Mode,
+    brokers: Vec<BrokerId>,
+    /// The last failure of each broker that was not one of single partitions.
+    failures: BTreeMap<BrokerId, String>,
 }
 
-pub(crate) async fn take<R: Runtime>(rt: &R, cluster: &dyn Cluster, attempt: u64) -> Result<Cut, String> {
-    let ask = |step, timeout| ask_all(cluster, Call { attempt, step }, timeout);
-    // No commit should wait for an attempt that is certain to fail.
-    let image = cluster.image();
-    for topic in image.topics() {
-        if let Some(index) = topic.partitions.iter().position(|partition| image.leader_of(partition).is_none()) {
-            return Err(format!("{}-{index} has no leader", topic.name));
+impl<'a> Participants<'a> {
+    /// Begins with all active brokers.
+    pub(crate) fn new(cluster: &'a dyn Cluster, attempt: u64, mode: Mode) -> Self {
+        let image = cluster.image();
+        let brokers = image.brokers.keys().copied().filter(|broker| image.is_active(*broker)).collect();
+        Self { cluster, attempt, mode, brokers, failures: BTreeMap::new() }
+    }
+
+    /// Sends a call to all of them. Only a strict attempt gets an error.
+    pub(crate) async fn ask(&mut self, step: Step, timeout: Duration) -> Result<Report, String> {
+        let call = Call { attempt: self.attempt, step };
+        let reports = join_all(self.brokers.iter().map(|broker| self.cluster.call(*broker, &call, timeout))).await;
+        for (broker, report) in self.brokers.iter().zip(&reports) {
+            self.failures.extend(report.general_failure().map(|why| (*broker, why.clone())));
+        }
+        match Report::merged(reports) {
+            Report { failure: Some(why), .. } if self.mode == Mode::Strict => Err(why),
+            report => Ok(report),
         }
     }
-    ask(Step::Begin, BEGIN_WITHIN).await?;
-    let time_ms = rt.wall_ms();
-    let measured = async {
-        ask(Step::Hold, HOLD_MAX).await?;
-        let mut reports = vec![ask(Step::Drain, HOLD_MAX).await?];
+
+    /// Returns what is known before the offsets were read, with those offsets, and what is known after that.
+    async fn measure(&mut self) -> Result<(Report, Report), String> {
+        self.ask(Step::Hold, HOLD_MAX).await?;
+        let mut reports = vec![self.ask(Step::Drain, HOLD_MAX).await?];
         for phase in [Phase::Offsets, Phase::Records, Phase::Schemas] {
-            reports.push(ask(Step::Measure(phase), HOLD_MAX).await?);
+            reports.push(self.ask(Step::Measure(phase), HOLD_MAX).await?);
         }
-        Ok::<_, String>((Report::merged(reports), ask(Step::Confirm, HOLD_MAX).await?))
-    };
-    let measured = measured.await;
+        Ok((Report::merged(reports), self.ask(Step::Confirm, HOLD_MAX).await?))
+    }
+
+    /// Says why the leader of a partition has reported nothing about it.
+    fn silence(&self, image: &ClusterImage, id: PartitionId) -> String {
+        match image.partition(id).and_then(|partition| image.leader_of(partition)) {
+            Some(leader) => self.failures.get(&leader).map_or("it is new, or its leader has changed", String::as_str),
+            None => NO_LEADER,
+        }
+        .to_owned()
+    }
+}
+
+pub(crate) async fn take<R: Runtime>(rt: &R, all: &mut Participants<'_>) -> Result<Cut, String> {
+    let (cluster, is_strict) = (all.cluster, all.mode == Mode::Strict);
+    // No commit should wait for an attempt that is certain to fail.
+    let image = cluster.image();
+    for topic in image.topics().filter(|_| is_strict) {
+        if let Some(index) = topic.partitions.iter().position(|partition| image.leader_of(partition).is_none()) {
+            return Err(format!("{}-{index}: {NO_LEADER}", topic.name));
+        }
+    }
+    all.ask(Step::Begin, BEGIN_WITHIN).await?;
+    // Nor for a broker that does not respond.
+    all.brokers.retain(|broker| !all.failures.contains_key(broker));
+    let time_ms = rt.wall_ms();
+    let measured = all.measure().await;
     // A shard that misses this releases the requests by itself.
-    let _ = ask(Step::Release, HOLD_MAX).await;
-    let (before, after) = measured?;
+    let _ = all.ask(Step::Release, HOLD_MAX).await;
+    let (mut before, after) = measured?;
     let deadline = rt.now().plus(HOLD_MAX);
     while cluster.image().index < before.metadata_index.max(after.metadata_index) {
         if rt.now() >= deadline {
@@ -73,8 +126,18 @@ pub(crate) async fn take<R: Runtime>(rt: &R, cluster: &dyn Cluster, attempt: u64
         rt.sleep(METADATA_POLL).await;
     }
     let image = cluster.image();
-    check_quiet(&image, before.coordinators, after.coordinators)?;
-    Ok(Cut { time_ms, ends: ends_of(&image, before.ends)?, image })
+    let split = check_quiet(&image, before.coordinators, after.coordinators).err();
+    // The offsets of an earlier leader may be outdated.
+    let is_current =
+        |(id, ends): &(PartitionId, Ends)| image.partition(*id).is_some_and(|p| p.leader_epoch == ends.epoch);
+    let ends: BTreeMap<_, _> = before.ends.into_iter().filter(is_current).collect();
+    let gap = |id| (id, before.gaps.remove(&id).unwrap_or_else(|| all.silence(&image, id)));
+    let gaps: Gaps = partitions(&image).filter(|id| !ends.contains_key(id)).map(gap).collect();
+    let first_gap = gaps.first_key_value().map(|(id, why)| format!("{}: {why}", image.partition_name(*id)));
+    match first_gap.or(split.clone()) {
+        Some(why) if is_strict => Err(why),
+        _ => Ok(Cut { time_ms, image, ends, gaps, split }),
+    }
 }
 
 /// Checks that no commit was under way between two descriptions of the coordinators.
@@ -88,19 +151,10 @@ fn check_quiet(image: &ClusterImage, mut before: Vec<Quiet>, mut after: Vec<Quie
     for (index, partition) in topic.partitions.iter().enumerate() {
         let current = (topic.partition_id(index), partition.leader_epoch);
         if before.binary_search_by_key(&current, |quiet| (quiet.id, quiet.epoch)).is_err() {
-            return Err(format!("the leader of {STATE_TOPIC}-{index} has changed"));
+            return Err(format!(
+                "the coordinator of {STATE_TOPIC}-{index} is offline, has moved, or cannot finish a commit"
+            ));
         }
     }
     Ok(())
-}
-
-/// Returns the offsets that the current leaders have reported. Those of an earlier leader may be outdated.
-fn ends_of(image: &ClusterImage, reported: Vec<(PartitionId, Ends)>) -> Result<BTreeMap<PartitionId, Ends>, String> {
-    let is_current =
-        |(id, ends): &(PartitionId, Ends)| image.partition(*id).is_some_and(|p| p.leader_epoch == ends.epoch);
-    let ends: BTreeMap<_, _> = reported.into_iter().filter(is_current).collect();
-    match partitions(image).find(|id| !ends.contains_key(id)) {
-        Some(id) => Err(format!("{} is new, or its leader has changed", image.partition_name(id))),
-        None => Ok(ends),
-    }
 }

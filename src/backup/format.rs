@@ -1,5 +1,7 @@
 //! The formats of a backup. A chunk holds Kafka's batches, unchanged. The head and an index are a magic number, the fields in
 //! the encoding of `postcard`, and a CRC-32C of both.
+//!
+//! Fields that release b1b18319 lacks are [appended]. That release ignores them, and they are left out while they are empty.
 
 use crate::plan::Plan;
 use bytes::Bytes;
@@ -8,7 +10,7 @@ use coreline_pure::controller::records::decode_records;
 use coreline_pure::ids::{LeaderEpoch, PartitionId, TopicId};
 use coreline_pure::protocol::topic_name::STATE_TOPIC;
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
 
@@ -30,6 +32,15 @@ pub(crate) fn unseal<T: DeserializeOwned>(magic: &[u8; 4], bytes: &[u8]) -> Resu
     postcard::from_bytes(body).map_err(|_| "its fields are invalid")
 }
 
+/// Reads a field at the end of a format, which earlier releases do not write. `postcard` does not tell the end of the input from
+/// other errors, but the checksum has excluded those.
+pub(crate) fn appended<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(input: D) -> Result<T, D::Error> {
+    Ok(T::deserialize(input).unwrap_or_default())
+}
+
+/// These bits of its random number mark the name of an index, so that a listing finds the backups.
+const INDEX_MARK: u64 = 0xffff << 48;
+
 /// The name of a chunk or an index.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Name {
@@ -45,8 +56,23 @@ impl fmt::Display for Name {
 }
 
 impl Name {
+    pub(crate) const fn of_index(attempt: u64, random: u64) -> Self {
+        Self { attempt, random: random | INDEX_MARK }
+    }
+
+    pub(crate) const fn of_chunk(attempt: u64, random: u64) -> Self {
+        Self { attempt, random: random >> 1 }
+    }
+
+    /// Returns true if the name is marked as that of an index. Release b1b18319 sets the mark only by chance.
+    #[must_use]
+    pub const fn is_marked_as_index(self) -> bool {
+        self.random & INDEX_MARK == INDEX_MARK
+    }
+
     /// Returns `None` for any name that this program would not have given.
-    pub(crate) fn parse(text: &str) -> Option<Self> {
+    #[must_use]
+    pub fn parse(text: &str) -> Option<Self> {
         let (attempt, random) = text.split_once('-')?;
         let name = Self { attempt: attempt.parse().ok()?, random: u64::from_str_radix(random, 16).ok()? };
         Some(name).filter(|name| name.to_string() == text)
@@ -101,15 +127,55 @@ impl Chain {
     pub fn bytes(&self) -> u64 {
         self.chunks.iter().fold(0, |sum, chunk| sum.saturating_add(chunk.bytes))
     }
+
+    /// Returns true if the chunks are in order, do not overlap, and end within `start..=end`.
+    pub(crate) fn is_valid(&self) -> bool {
+        let is_within = |chunk: &Chunk| self.start.max(chunk.base) < chunk.end && chunk.end <= self.end;
+        self.start <= self.end && self.chunks.iter().all(is_within) && self.chunks.is_sorted_by(|a, b| a.end <= b.base)
+    }
 }
 
-/// The contents of an index: one complete backup.
+/// The partitions that could not be copied, each with the reason.
+pub type Gaps = BTreeMap<PartitionId, String>;
+
+/// What an index says about itself, from level 1 of `coreline.format.version` on.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Details {
+    /// The time of the cut.
+    pub time_ms: i64,
+    /// These partitions have their chains of an earlier backup, or empty ones.
+    pub gaps: Gaps,
+    /// Why the cut may split a transaction, if it may.
+    pub split: Option<String>,
+    /// Partitions whose first records were deleted between the cut and their upload, each with the number of those offsets.
+    pub purged: BTreeMap<PartitionId, i64>,
+    /// The effective [defaults](crate::defaults) of the broker that took the backup.
+    pub defaults: BTreeMap<String, String>,
+}
+
+impl Details {
+    /// Says why the backup is partial; `None` if it is complete.
+    #[must_use]
+    pub fn shortfall(&self, image: &ClusterImage) -> Option<String> {
+        const NAMED_MAX: usize = 5;
+        let Some(why) = self.gaps.values().next() else { return self.split.clone() };
+        let names: Vec<String> = self.gaps.keys().take(NAMED_MAX).map(|id| image.partition_name(*id)).collect();
+        let more = self.gaps.len() - names.len();
+        let more = if more > 0 { format!(" and {more} more") } else { String::new() };
+        Some(format!("{}{more} cannot be copied: {why}", names.join(", ")))
+    }
+}
+
+/// The contents of an index: one backup.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Backup {
     /// The records of a snapshot of the cluster metadata.
     pub(crate) metadata: Vec<u8>,
     /// A chain for each partition, except those of `__transaction_state`.
     pub chains: BTreeMap<PartitionId, Chain>,
+    /// A backup without them is complete.
+    #[serde(deserialize_with = "appended", skip_serializing_if = "Option::is_none")]
+    pub details: Option<Details>,
 }
 
 impl Backup {
@@ -128,6 +194,12 @@ impl Backup {
         }
     }
 
+    /// Returns true if it lacks the newest records of a partition, or may split a transaction.
+    #[must_use]
+    pub fn is_partial(&self) -> bool {
+        self.details.as_ref().is_some_and(|details| !details.gaps.is_empty() || details.split.is_some())
+    }
+
     /// Returns all chunks.
     pub fn chunks(&self) -> impl Iterator<Item = (PartitionId, &Chunk)> {
         self.chains.iter().flat_map(|(id, chain)| chain.chunks.iter().map(|chunk| (*id, chunk)))
@@ -141,7 +213,7 @@ pub(crate) fn partitions(image: &ClusterImage) -> impl Iterator<Item = Partition
     topics.flat_map(|topic| (0..topic.partitions.len()).map(|index| topic.partition_id(index)))
 }
 
-/// The last complete backup.
+/// A backup that the head names.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Latest {
     /// The name of its index.
@@ -163,8 +235,26 @@ pub struct Head {
     pub(crate) metadata_index: u64,
     /// The last complete backup.
     pub latest: Option<Latest>,
-    /// Topics of that backup that have been deleted since.
+    /// Topics of that backup, or of the partial one, that have been deleted since.
     pub deleted: Vec<TopicId>,
     /// The restore of that backup, until the restored cluster has a backup of its own.
     pub restore: Option<Plan>,
+    /// Empty below level 1 of `coreline.format.version`.
+    #[serde(deserialize_with = "appended", skip_serializing_if = "Additions::is_empty")]
+    pub additions: Additions,
+}
+
+/// The fields of the head that release b1b18319 lacks.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Additions {
+    /// The last partial backup, if it is newer than the complete one.
+    pub partial: Option<Latest>,
+    /// The broker settings that the restore sets for the whole cluster, so that retention deletes no more than before.
+    pub kept_defaults: BTreeMap<String, String>,
+}
+
+impl Additions {
+    fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
 }

@@ -1,8 +1,8 @@
 //! The fuzz target for what is read from the object store and from other brokers.
 
-use crate::format::{Backup, Chain, Chunk, HEAD, Head, INDEX, Name, seal, unseal};
+use crate::format::{Additions, Backup, Chain, Chunk, Details, HEAD, Head, INDEX, Name, seal, unseal};
 use crate::messages::{Call, MESSAGE, Report, Step, decode, encode};
-use crate::{Plan, Rebuild};
+use crate::{Limits, Plan, Rebuild};
 use coreline_pure::controller::{ClusterImage, MetadataRecord};
 use coreline_pure::ids::{LeaderEpoch, Offset, PartitionId};
 use coreline_pure::log::batch::BatchBuilder;
@@ -22,7 +22,8 @@ pub fn fuzz(bytes: &[u8]) {
     let (id, chain) = (PartitionId::default(), Chain { start: 1, end: 1000, ..Chain::default() });
     for name in ["t", OFFSETS_TOPIC] {
         let image = ClusterImage::from_records(0, &[MetadataRecord::TopicCreated { id: id.topic, name: name.into() }]);
-        let mut rebuild = Rebuild::new(&Plan::default(), &image, id, &chain);
+        let mut rebuild =
+            Rebuild::new(&Plan::default(), &image, id, &chain).with_limits(Limits::new(&image, [(id, 0)]));
         if rebuild.add(bytes).is_ok() {
             let _ = rebuild.finish();
         }
@@ -32,9 +33,11 @@ pub fn fuzz(bytes: &[u8]) {
 /// Returns a valid input of each format for [`fuzz`].
 #[must_use]
 pub fn fuzz_seeds() -> Vec<Vec<u8>> {
-    let head = Head { latest: Some(Default::default()), restore: Some(Plan::default()), ..Head::default() };
+    let additions = Additions { partial: Some(Default::default()), ..Additions::default() };
+    let head = Head { latest: Some(Default::default()), restore: Some(Plan::default()), additions, ..Head::default() };
+    let details = Some(Details { gaps: [(PartitionId::default(), "a".to_owned())].into(), ..Details::default() });
     let chain = Chain { chunks: vec![Chunk::default()], ..Chain::default() };
-    let backup = Backup { metadata: Vec::new(), chains: [(PartitionId::default(), chain)].into() };
+    let backup = Backup { metadata: Vec::new(), chains: [(PartitionId::default(), chain)].into(), details };
     let call = Call { attempt: 1, step: Step::Copy(Vec::new()) };
     let sealed = [seal(HEAD, &head), seal(INDEX, &backup), encode(&call), encode(&Report::failed("a".to_owned()))];
     let batch = BatchBuilder::default().push(5, Some(&[0, 2, 0, 0]), Some(b"a")).build(Offset(1), LeaderEpoch(0));

@@ -9,17 +9,21 @@
 //! | `format`, `archive` | the formats in the object store, and their reads and writes |
 //! | `messages` | what the driver asks of the shards of all brokers |
 //! | `cut` | finds a cut that splits no transaction |
-//! | `driver` | takes backups at an interval, and deletes what they no longer need |
+//! | `driver`, `attempt` | takes backups at an interval, and reports what keeps them from completing; the steps of one |
+//! | `defaults` | the settings of the brokers that a restore keeps |
 //! | `worker`, `copy` | the part of each shard: holds commits back, reports offsets, uploads chunks |
 //! | `plan` | the nodes and the metadata of a restored cluster |
-//! | `rebuild` | turns chunks into the files of a partition |
+//! | `rebuild`, `limits` | turns chunks into the files of a partition; keeps committed offsets within the restored records |
 
 mod archive;
+mod attempt;
 mod copy;
 mod cut;
+pub mod defaults;
 mod driver;
 mod format;
 mod fuzz;
+mod limits;
 mod messages;
 mod plan;
 mod rebuild;
@@ -29,9 +33,10 @@ mod worker;
 mod tests;
 
 pub use archive::Archive;
-pub use driver::{Cluster, Driver};
-pub use format::{Backup, Chain, Chunk, Head, Latest, Name, Tiered};
+pub use driver::{Cluster, Driver, Schedule};
+pub use format::{Additions, Backup, Chain, Chunk, Details, Gaps, Head, Latest, Name, Tiered};
 pub use fuzz::{fuzz, fuzz_seeds};
+pub use limits::Limits;
 pub use messages::{Call, Ends, Quiet, Report, decode, encode};
 pub use plan::{Nodes, Plan};
 pub use rebuild::{Files, Rebuild};

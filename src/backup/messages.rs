@@ -1,6 +1,6 @@
 //! What the driver asks of a broker. Each shard of the broker gets every call, and their reports are merged.
 
-use crate::format::{Chain, seal, unseal};
+use crate::format::{Chain, Gaps, appended, seal, unseal};
 use bytes::Bytes;
 use coreline_pure::ids::{LeaderEpoch, PartitionId};
 use coreline_pure::log::schema_ids;
@@ -113,7 +113,11 @@ pub struct Report {
     pub(crate) ends: Vec<(PartitionId, Ends)>,
     /// Chains that have advanced, each with whether it has reached the cut. They are valid even after a failure.
     pub(crate) chains: Vec<(PartitionId, Chain, bool)>,
+    /// The first failure, also of a single partition.
     pub(crate) failure: Option<String>,
+    /// The partitions that have failed. Release b1b18319 does not send them.
+    #[serde(deserialize_with = "appended")]
+    pub(crate) gaps: Gaps,
 }
 
 impl Report {
@@ -121,6 +125,17 @@ impl Report {
     #[must_use]
     pub fn failed(why: String) -> Self {
         Self { failure: Some(why), ..Self::default() }
+    }
+
+    /// Notes that the step has failed for one partition.
+    pub(crate) fn add_gap(&mut self, id: PartitionId, name: &str, why: String) {
+        self.failure.get_or_insert_with(|| format!("{name}: {why}"));
+        self.gaps.insert(id, why);
+    }
+
+    /// Returns the failure unless it is that of single partitions.
+    pub(crate) fn general_failure(&self) -> Option<&String> {
+        self.failure.as_ref().filter(|_| self.gaps.is_empty())
     }
 
     /// Merges reports.
@@ -131,6 +146,7 @@ impl Report {
             all.coordinators.extend(report.coordinators);
             all.ends.extend(report.ends);
             all.chains.extend(report.chains);
+            all.gaps.extend(report.gaps);
             all.failure = all.failure.or(report.failure);
         }
         all

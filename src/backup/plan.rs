@@ -1,6 +1,6 @@
 //! The plan of a restore. The first node stores it in the head, and each node derives the same metadata and logs from it.
 
-use crate::format::Head;
+use crate::format::{Additions, Head};
 use bytes::Bytes;
 use coreline_pure::controller::features::{Feature, REPLICATION_VERSION};
 use coreline_pure::controller::format::{METADATA_DIRECTORY, NewFile, SNAPSHOT};
@@ -86,15 +86,31 @@ impl Head {
         }
     }
 
+    /// Returns true if the backup with these metadata is that of a restored cluster which runs, and in which `node` has a place
+    /// that it has never taken. The node is then late for that restore, and another one would fence the cluster.
+    #[must_use]
+    pub fn awaits(&self, image: &ClusterImage, node: BrokerId, now_ms: i64) -> bool {
+        let is_unseen = |voter: &Voter| voter.node == node && !image.controllers.contains_key(&voter.id);
+        let mut partitions = image.topics().flat_map(|topic| &topic.partitions);
+        let has_place = image.voters.values().any(is_unseen) || partitions.any(|partition| partition.is_on(node));
+        let is_running = self.restore.is_none() && self.obstacle(now_ms).is_some();
+        self.metadata_index >= INDEX_STEP && is_running && has_place && !image.brokers.contains_key(&node)
+    }
+
     /// Begins a new restore of the backup with these metadata. Once this head is stored, no earlier cluster can change it.
     pub fn begin_restore(&mut self, old: &ClusterImage, nodes: Nodes, now_ms: i64, random: u64) -> &Plan {
         let of_partitions = old.topics().flat_map(|topic| &topic.partitions).map(|partition| partition.leader_epoch);
         let of_brokers = old.brokers.values().map(|broker| broker.leader_epoch());
         let last = of_partitions.chain(of_brokers).chain(self.restore.as_ref().map(|plan| plan.epoch)).max();
         self.metadata_index = self.metadata_index.saturating_add(INDEX_STEP);
+        self.additions = Additions::default();
+        // The backup may be older than the last restore.
+        let restores = i32::try_from(self.metadata_index / INDEX_STEP).unwrap_or(i32::MAX);
         self.restore.insert(Plan {
             nodes,
-            epoch: LeaderEpoch(last.unwrap_or_default().0.saturating_add(EPOCH_STEP)),
+            epoch: LeaderEpoch(
+                last.unwrap_or_default().0.saturating_add(EPOCH_STEP).max(restores.saturating_mul(EPOCH_STEP)),
+            ),
             metadata_index: self.metadata_index,
             time_ms: now_ms,
             deleted: self.deleted.clone(),
@@ -105,16 +121,27 @@ impl Head {
 }
 
 impl Plan {
-    /// Returns the id of a node's metadata directory. It differs for each restore.
+    /// Returns an id for a node's metadata directory that differs for each restore.
     #[must_use]
     pub fn directory(&self, node: BrokerId) -> Uuid {
         Uuid::from_u64_pair(self.random, u64::from(node.0.unsigned_abs()) | self.metadata_index & !(INDEX_STEP - 1))
     }
 
-    fn voters(&self) -> Vec<Voter> {
+    /// Returns true if this restore has written the directory of `node` that has these properties.
+    #[must_use]
+    pub fn has_written(&self, node: BrokerId, found: &MetaProperties) -> bool {
+        let directory = self.directory(node);
+        found.voter_id == Some(voter_id(directory)) || found.directory_id == Some(encode_id(TopicId(directory)))
+    }
+
+    /// A node that was a voter keeps the id of its directory: by that id, a disk that is later formatted with the original
+    /// `--initial-controllers` is recognized as its replacement. Its number in Raft is new, so its old disk cannot vote.
+    fn voters(&self, old: &ClusterImage) -> Vec<Voter> {
         let voter = |(node, (host, port)): (&BrokerId, &(String, u16))| {
-            let directory = self.directory(*node);
-            Voter { id: voter_id(directory), node: *node, directory, host: host.clone(), port: *port }
+            let new = self.directory(*node);
+            let before = old.voters.values().find(|voter| voter.node == *node && !voter.directory.is_nil());
+            let directory = before.map_or(new, |voter| voter.directory);
+            Voter { id: voter_id(new), node: *node, directory, host: host.clone(), port: *port }
         };
         self.nodes.controllers.iter().map(voter).collect()
     }
@@ -151,7 +178,7 @@ impl Plan {
         let is_single = self.nodes.controllers.is_empty();
         let level = Feature::find(REPLICATION_VERSION).filter(|_| !is_single).map_or(0, |feature| feature.max);
         records.push(M::FeatureLevelChanged { name: REPLICATION_VERSION.to_owned(), level });
-        records.push(M::VotersChanged { voters: self.voters() });
+        records.push(M::VotersChanged { voters: self.voters(old) });
         Ok(ClusterImage::from_snapshot(self.metadata_index, records))
     }
 
@@ -198,10 +225,11 @@ impl Plan {
         let file = |name: &str, bytes: Bytes| (format!("{METADATA_DIRECTORY}/{name}"), bytes);
         let files =
             vec![file(&log_name(snapshot.index), log_after(&snapshot)), file(SNAPSHOT, encode_snapshot(&snapshot))];
+        let as_voter = image.voters.get(&voter_id(directory));
         let properties = MetaProperties {
             node_id: node.0,
             cluster_id: image.cluster_id.clone(),
-            directory_id: Some(encode_id(TopicId(directory))),
+            directory_id: Some(encode_id(TopicId(as_voter.map_or(directory, |voter| voter.directory)))),
             // Partitions that are created later begin at the epoch of their broker.
             broker_epoch: Some(self.epoch.0.into()),
             voter_id: (!is_single).then(|| voter_id(directory)),

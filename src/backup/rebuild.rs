@@ -3,13 +3,15 @@
 //! - Transactions that are open at the cut get an abort marker.
 //! - Producers are forgotten. Those that still run are ahead of the log, and their sequence numbers would be refused.
 //! - Groups lose their members. Those that still run may have read beyond the cut, and must not commit such an offset.
+//! - Committed offsets are lowered to their [`Limits`].
 
 use crate::format::Chain;
+use crate::limits::Limits;
 use crate::plan::Plan;
 use coreline_pure::controller::ClusterImage;
 use coreline_pure::groups::records::GroupMetadataValue;
 use coreline_pure::ids::{LeaderEpoch, Offset, PartitionId};
-use coreline_pure::log::batch::{self, BatchBuilder, RecordBatchHeader};
+use coreline_pure::log::batch::{self, BatchBuilder, RecordBatchHeader, TRANSACTIONAL};
 use coreline_pure::log::compression::DECOMPRESSED_BYTES_MAX;
 use coreline_pure::log::leader_epochs::LeaderEpochs;
 use coreline_pure::log::producer_state::ProducerStates;
@@ -31,6 +33,7 @@ pub struct Rebuild {
     /// The topic and the index, as checkpoint files have them.
     label: String,
     has_groups: bool,
+    limits: Limits,
     /// The source of a mirror ends its transactions, and its next record must get the next offset.
     is_mirrored: bool,
     epoch: LeaderEpoch,
@@ -54,6 +57,7 @@ impl Rebuild {
         Self {
             label: format!("{topic} {}", id.index),
             has_groups: topic == OFFSETS_TOPIC,
+            limits: Limits::default(),
             is_mirrored: image.mirrors.read_only(id.topic).is_some(),
             epoch: plan.epoch,
             time_ms: plan.time_ms,
@@ -65,6 +69,21 @@ impl Rebuild {
             epochs: LeaderEpochs::default(),
             files: Files::new(),
         }
+    }
+
+    /// Sets the limits for the committed offsets in this partition.
+    #[must_use]
+    pub fn with_limits(self, limits: Limits) -> Self {
+        Self { limits, ..self }
+    }
+
+    /// Leaves out the offsets before `end`, whose chunk is lost. Empty batches stand for them, so that the log has no hole.
+    #[must_use]
+    pub fn skip_to(&mut self, end: i64) -> Files {
+        for (header, bytes) in fillers(self.end..end.min(self.cut), self.epochs.latest().unwrap_or_default()) {
+            self.write(&header, &bytes);
+        }
+        std::mem::take(&mut self.files)
     }
 
     /// Adds the next chunk.
@@ -83,7 +102,7 @@ impl Rebuild {
             if next.is_none() || self.segment.is_some() && base < self.end {
                 return Err(format!("a batch begins at offset {base}, expected {}..{}", self.end, self.cut));
             }
-            if !self.has_groups || header.is_transactional() {
+            if !self.has_groups || header.is_control() || header.is_transactional() && self.limits.is_empty() {
                 self.write(&header, bytes);
             } else if let Some(bytes) = self.without_members(&header, bytes)? {
                 self.write(&batch::parse_header(&bytes).map_err(|error| error.to_string())?, &bytes);
@@ -95,6 +114,10 @@ impl Rebuild {
     /// Returns what is left of a batch of `__consumer_offsets`.
     fn without_members(&self, header: &RecordBatchHeader, bytes: &[u8]) -> Result<Option<Vec<u8>>, String> {
         let (mut kept, mut count) = (BatchBuilder::default(), 0);
+        if header.is_transactional() {
+            let producer = (header.producer_id, header.producer_epoch);
+            kept = kept.attributes(TRANSACTIONAL).producer(producer.0, producer.1, header.base_sequence);
+        }
         let read = batch::for_each_record(header, bytes, DECOMPRESSED_BYTES_MAX, |record| {
             let kind = record.key.and_then(<[u8]>::first_chunk).map_or(-1, |kind| i16::from_be_bytes(*kind));
             let classic =
@@ -105,8 +128,9 @@ impl Rebuild {
                 GroupMetadataValue { protocol: None, leader: None, current_state_timestamp_ms, members, ..group }
                     .encode()
             });
+            let changed = emptied.or_else(|| self.limits.lower(record.key?, record.value?));
             if !MEMBERS.contains(&kind) {
-                kept.push(record.timestamp, record.key, emptied.as_deref().or(record.value));
+                kept.push(record.timestamp, record.key, changed.as_deref().or(record.value));
                 count += 1;
             }
         });
@@ -147,9 +171,7 @@ impl Rebuild {
     /// Ends the log. The node builds the indexes.
     #[must_use]
     pub fn finish(mut self) -> Files {
-        for (header, bytes) in fillers(self.end..self.cut, self.epochs.latest().unwrap_or_default()) {
-            self.write(&header, &bytes);
-        }
+        self.files = self.skip_to(self.cut);
         // Tells consumers where the epochs of the old cluster end.
         self.epochs.note(self.epoch, Offset(self.end));
         if !self.is_mirrored {

@@ -40,6 +40,8 @@ pub struct LogFacts {
 pub trait Local {
     /// Returns the newest metadata.
     fn image(&self) -> Arc<ClusterImage>;
+    /// Checks that this broker sees the object store of the cluster.
+    fn check_store(&self) -> LocalBoxFuture<'_, Result<(), String>>;
     /// Returns the partitions that this shard leads according to `image`.
     fn led(&self, image: &ClusterImage) -> Vec<(PartitionId, LeaderEpoch)>;
     /// Describes the transaction coordinators. Returns `None` while a commit is under way, or one of them is being loaded.
@@ -64,6 +66,7 @@ pub trait Local {
 pub(crate) struct Session {
     pub(crate) attempt: u64,
     last_call: Monotonic,
+    has_checked_store: bool,
     /// The partitions that were measured here, each with the token that pauses its compaction.
     pub(crate) measured: BTreeMap<PartitionId, Option<Rc<()>>>,
 }
@@ -139,15 +142,21 @@ impl<R: Runtime> Worker<R> {
             Step::Begin => {
                 let image = self.local.image();
                 for (id, epoch) in self.local.led(&image) {
-                    self.ends(&image, id, epoch).await?;
+                    self.ends(&image, id, epoch, report).await;
                 }
             }
             Step::Hold => self.held_until.set(Some(self.rt.now().plus(HOLD_MAX))),
             Step::Drain => report.coordinators = self.drain().await?,
-            Step::Measure(phase) => report.ends = self.measure(*attempt, *phase).await?,
+            Step::Measure(phase) => self.measure(*attempt, *phase, report).await?,
             Step::Confirm => report.coordinators = self.local.coordinators().await?.unwrap_or_default(),
             Step::Release => self.release(),
-            Step::Copy(tasks) => self.copy_all(*attempt, tasks, report).await,
+            Step::Copy(tasks) => {
+                if !self.session.borrow().has_checked_store {
+                    self.local.check_store().await?;
+                    self.session.borrow_mut().has_checked_store = true;
+                }
+                self.copy_all(*attempt, tasks, report).await;
+            }
             Step::End => {
                 self.session.take();
                 self.release();
@@ -156,9 +165,16 @@ impl<R: Runtime> Worker<R> {
         Ok(())
     }
 
-    async fn ends(&self, image: &ClusterImage, id: PartitionId, epoch: LeaderEpoch) -> Result<Ends, String> {
+    /// Returns the offsets of a log, or notes in the report why they are not known.
+    async fn ends(
+        &self,
+        image: &ClusterImage,
+        id: PartitionId,
+        epoch: LeaderEpoch,
+        report: &mut Report,
+    ) -> Option<Ends> {
         self.rt.yield_if_due().await;
-        self.local.ends(id, epoch).await.map_err(|why| format!("{}: {why}", image.partition_name(id)))
+        self.local.ends(id, epoch).await.map_err(|why| report.add_gap(id, &image.partition_name(id), why)).ok()
     }
 
     async fn drain(&self) -> Result<Vec<Quiet>, String> {
@@ -174,17 +190,18 @@ impl<R: Runtime> Worker<R> {
         }
     }
 
-    async fn measure(&self, attempt: u64, phase: Phase) -> Result<Vec<(PartitionId, Ends)>, String> {
-        let (image, mut all) = (self.local.image(), Vec::new());
+    async fn measure(&self, attempt: u64, phase: Phase, report: &mut Report) -> Result<(), String> {
+        let image = self.local.image();
         for (id, epoch) in self.local.led(&image) {
             if image.topic_by_id(id.topic).and_then(|topic| Phase::of(&topic.name)) == Some(phase) {
                 // First, because compaction must not remove a record below the cut for one above it.
                 let token = self.local.pause_compaction(id);
-                all.push((id, self.ends(&image, id, epoch).await?));
+                let Some(ends) = self.ends(&image, id, epoch, report).await else { continue };
                 self.check_session(attempt)?;
                 self.session.borrow_mut().measured.insert(id, token);
+                report.ends.push((id, ends));
             }
         }
-        Ok(all)
+        Ok(())
     }
 }

@@ -5,8 +5,11 @@ use crate::cores::messages::{Reply, Request};
 use crate::lease::IN_DOUBT;
 use crate::shard::Shard;
 use bytes::Bytes;
-use coreline_backup::{Archive, Call, Cluster, Driver, Ends, Local, LogFacts, Quiet, Report, Worker, decode, encode};
+use coreline_backup::{
+    Archive, Call, Cluster, Driver, Ends, Local, LogFacts, Quiet, Report, Schedule, Worker, decode, defaults, encode,
+};
 use coreline_io::{Runtime, TaskGroup};
+use coreline_jobs::Kind;
 use coreline_pure::config::backup::INTERVAL;
 use coreline_pure::controller::ClusterImage;
 use coreline_pure::error_code::ErrorCode;
@@ -41,7 +44,9 @@ impl<R: Runtime> Backups<R> {
                 Logs { shard: Rc::clone(shard), transactions: Rc::clone(transactions), tiers: Rc::clone(&tiers) };
             let worker = Worker::new(runtime.clone(), archive.clone(), Rc::new(logs));
             let brokers = Rc::new(Brokers { shard: Rc::clone(shard), tiers, worker });
-            (Rc::clone(&brokers), Rc::new(Driver::new(runtime.clone(), archive, brokers, interval)))
+            let schedule = Schedule { interval, delete_delay: shard.config.backup_delete_delay() };
+            let job = shard.jobs.track(Kind::Backup, "");
+            (Rc::clone(&brokers), Rc::new(Driver::new(runtime.clone(), archive, brokers, schedule, job)))
         }))
     }
 
@@ -146,6 +151,10 @@ impl<R: Runtime> Cluster for Brokers<R> {
         usize::from(self.shard.id.0) + 1 == self.shard.shards && first(&self.image()) == Some(self.shard.node_id())
     }
 
+    fn defaults(&self, image: &ClusterImage) -> defaults::Defaults {
+        defaults::effective(&self.shard.config, image)
+    }
+
     fn check_store(&self) -> LocalBoxFuture<'_, Result<(), String>> {
         Box::pin(async { self.tiers.check().await.map_err(|error| error.to_string()) })
     }
@@ -173,6 +182,11 @@ impl<R: Runtime> Logs<R> {
 impl<R: Runtime> Local for Logs<R> {
     fn image(&self) -> Arc<ClusterImage> {
         self.shard.image()
+    }
+
+    fn check_store(&self) -> LocalBoxFuture<'_, Result<(), String>> {
+        let failed = |error| format!("broker {}: {error}", self.shard.node_id());
+        Box::pin(async move { self.tiers.check().await.map_err(failed) })
     }
 
     fn led(&self, image: &ClusterImage) -> Vec<(PartitionId, LeaderEpoch)> {

@@ -1,5 +1,7 @@
 //! Tests on a simulated object store, with a model of a cluster.
 
+mod compatibility;
+mod failures;
 mod model;
 mod restores;
 mod simulation;

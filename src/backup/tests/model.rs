@@ -1,11 +1,13 @@
 //! Three brokers with real workers and drivers. Each log exists once, and its leader is the one that the metadata name.
 
-use crate::{Archive, Call, Cluster, Driver, Ends, Local, LogFacts, Quiet, Report, Worker, decode, encode};
+use crate::{Archive, Call, Cluster, Driver, Ends, Local, LogFacts, Quiet, Report, Schedule, Worker, decode, encode};
 use bytes::Bytes;
 use coreline_io::objects::{SimBucket, SimObjects};
 use coreline_io::sim::SimRuntime;
 use coreline_io::sync::oneshot;
 use coreline_io::{Clock, Entropy, TaskGroup, Tasks};
+use coreline_jobs::{Jobs, Kind};
+use coreline_pure::controller::features::FORMAT_VERSION;
 use coreline_pure::controller::{ClusterImage, MetadataRecord, PartitionImage};
 use coreline_pure::ids::{BrokerId, LeaderEpoch, Offset, PartitionId, PartitionIndex, TopicId};
 use coreline_pure::log::batch::{self, RecordBatchHeader};
@@ -50,6 +52,7 @@ pub(super) fn first_image() -> ClusterImage {
         records.push(MetadataRecord::TopicCreated { id: topic, name: name.into() });
         records.push(MetadataRecord::PartitionsCreated { topic, first: PartitionIndex(0), partitions });
     }
+    records.push(MetadataRecord::FeatureLevelChanged { name: FORMAT_VERSION.to_owned(), level: 1 });
     ClusterImage::from_records(1, &records)
 }
 
@@ -60,6 +63,8 @@ pub(super) struct Log {
     pub(super) batches: Vec<(RecordBatchHeader, Vec<u8>)>,
     pub(super) epochs: LeaderEpochs,
     pub(super) paused: Weak<()>,
+    /// The log start moves here just before the next read.
+    pub(super) next_start: Option<i64>,
 }
 
 pub(super) struct World {
@@ -74,6 +79,8 @@ pub(super) struct World {
     pub(super) has_faults: Cell<bool>,
     /// The brokers that think they should take the backups, as bits.
     pub(super) drivers: Cell<u64>,
+    pub(super) delete_delay: Cell<Duration>,
+    pub(super) jobs: Jobs,
 }
 
 impl World {
@@ -89,6 +96,8 @@ impl World {
             workers: RefCell::default(),
             has_faults: Cell::new(false),
             drivers: Cell::new(1),
+            delete_delay: Cell::default(),
+            jobs: Jobs::new(rt.clone()),
         });
         world.workers.replace((0..3).map(|broker| world.new_worker(broker)).collect());
         world
@@ -106,7 +115,9 @@ impl World {
     }
 
     pub(super) fn driver(self: &Rc<Self>, broker: i32) -> Driver<SimRuntime> {
-        Driver::new(self.rt.clone(), self.archive(), Rc::new(Broker(Rc::downgrade(self), BrokerId(broker))), INTERVAL)
+        let cluster = Rc::new(Broker(Rc::downgrade(self), BrokerId(broker)));
+        let schedule = Schedule { interval: INTERVAL, delete_delay: self.delete_delay.get() };
+        Driver::new(self.rt.clone(), self.archive(), cluster, schedule, self.jobs.track(Kind::Backup, ""))
     }
 
     pub(super) fn below(&self, limit: u64) -> u64 {
@@ -184,6 +195,10 @@ impl Local for Broker {
         self.world().image.borrow().clone()
     }
 
+    fn check_store(&self) -> LocalBoxFuture<'_, Result<(), String>> {
+        Box::pin(ready(Ok(())))
+    }
+
     fn led(&self, image: &ClusterImage) -> Vec<(PartitionId, LeaderEpoch)> {
         let all = image
             .topics()
@@ -225,6 +240,7 @@ impl Local for Broker {
 
     fn read(&self, id: PartitionId, epoch: LeaderEpoch, offset: i64) -> LocalBoxFuture<'_, Result<Bytes, String>> {
         self.look((id, epoch), move |log| {
+            log.start = log.next_start.take().unwrap_or(log.start);
             let first = log.batches.partition_point(|(header, _)| header.next_offset().0 <= offset);
             let read = log.batches[first..].iter().take(20).map(|(_, bytes)| &bytes[..]).collect::<Vec<_>>().concat();
             if offset < log.start { Err("out of range".into()) } else { Ok(read.into()) }
@@ -243,6 +259,10 @@ impl Local for Broker {
 impl Cluster for Broker {
     fn image(&self) -> Arc<ClusterImage> {
         Local::image(self)
+    }
+
+    fn defaults(&self, _: &ClusterImage) -> BTreeMap<String, String> {
+        BTreeMap::new()
     }
 
     fn drives(&self) -> bool {

@@ -2,12 +2,18 @@
 
 use super::model::{first_image, id};
 use crate::format::{HEAD, seal, unseal};
-use crate::{Chain, Head, Nodes, Plan, Rebuild, fuzz, fuzz_seeds};
-use coreline_pure::groups::records::Key;
-use coreline_pure::ids::{BrokerId, LeaderEpoch, Offset};
-use coreline_pure::log::batch::{self, BatchBuilder};
+use crate::{Chain, Head, Latest, Limits, Nodes, Plan, Rebuild, fuzz, fuzz_seeds};
+use coreline_pure::controller::MetadataRecord;
+use coreline_pure::controller::voters::{Voter, parse_directory_id};
+use coreline_pure::groups::records::{Key, OffsetCommitValue};
+use coreline_pure::groups::share::records::ShareKey;
+use coreline_pure::ids::{BrokerId, LeaderEpoch, Offset, ProducerEpoch, ProducerId};
+use coreline_pure::log::batch::{self, BatchBuilder, TRANSACTIONAL};
 use coreline_pure::protocol::topic_name::OFFSETS_TOPIC;
+use coreline_pure::share::progress::Stored;
+use coreline_pure::share::snapshot::{Snapshot, Unfinished};
 use proptest::prelude::*;
+use uuid::Uuid;
 
 fn nodes(ids: impl IntoIterator<Item = i32> + Clone) -> Nodes {
     let ids = || ids.clone().into_iter().map(BrokerId);
@@ -22,6 +28,7 @@ proptest! {
     fn a_head_is_read_again_and_any_changed_byte_is_noticed(attempt: u64, random: u64, at: usize, flip in 1..=255_u8) {
         let mut head = Head { attempt, ..Head::default() };
         head.begin_restore(&first_image(), nodes(1..4), 5, random);
+        head.additions.partial = (random % 2 == 0).then(Latest::default);
         let mut bytes = seal(HEAD, &head).to_vec();
         prop_assert_eq!(unseal(HEAD, &bytes), Ok(head));
         let at = at % bytes.len();
@@ -103,4 +110,80 @@ fn groups_keep_their_offsets_and_lose_their_members() {
         end = header.next_offset();
     }
     assert_eq!((&keys[..], end), (&kept[..], Offset(5)));
+}
+
+#[test]
+fn a_voter_keeps_the_id_of_its_directory_and_gets_a_new_number() {
+    let (mut old, mut head, directory) = (first_image(), Head::default(), Uuid::from_u128(77));
+    let voter = Voter { id: 5, node: BrokerId(1), directory, host: "old".into(), port: 1 };
+    old.apply(&MetadataRecord::VotersChanged { voters: vec![voter] });
+    let plan = head.begin_restore(&old, nodes(1..3), 0, 9).clone();
+    let new = plan.image(&old).expect("brokers");
+    for (node, expected) in [(BrokerId(1), directory), (BrokerId(2), plan.directory(BrokerId(2)))] {
+        let (_, properties) = plan.node_files(&new, node);
+        let voter = &new.voters[&properties.voter_id.expect("a voter")];
+        assert_eq!((voter.node, voter.directory), (node, expected));
+        assert_eq!(properties.directory_id.as_deref().and_then(parse_directory_id), Some(expected));
+        assert!(voter.id != 5 && plan.has_written(node, &properties));
+        assert!(!head.begin_restore(&old, nodes(1..3), 0, 9).has_written(node, &properties));
+    }
+}
+
+#[test]
+fn a_node_that_is_late_for_a_restore_does_not_begin_another_while_the_cluster_runs() {
+    let mut head = Head { written_ms: 1000, interval_ms: 1000, ..Head::default() };
+    let mut image = head.begin_restore(&first_image(), nodes(0..3), 0, 0).image(&first_image()).expect("brokers");
+    let id = BrokerId(0);
+    image.apply(&MetadataRecord::BrokerRegistered {
+        id,
+        host: "h".into(),
+        port: 1,
+        rack: None,
+        epoch: 0,
+        member: None,
+    });
+    assert!(!head.awaits(&image, BrokerId(2), 2000), "it can still join the plan");
+    head.restore = None;
+    let awaited = |now_ms| Vec::from_iter((0..4).filter(|node| head.awaits(&image, BrokerId(*node), now_ms)));
+    assert_eq!((awaited(2000), awaited(4000)), (vec![1, 2], vec![]));
+}
+
+#[test]
+fn no_restored_offset_is_ahead_of_its_records() {
+    let commit = |topic: &str, offset| {
+        let (metadata, topic_id) = ("".into(), id(topic, 0).topic);
+        let value = OffsetCommitValue {
+            offset,
+            leader_epoch: -1,
+            metadata,
+            commit_timestamp_ms: 0,
+            expire_timestamp_ms: -1,
+            topic_id,
+        };
+        (Key::OffsetCommit { group: "g".into(), topic: topic.into(), partition: 0 }.encode(), value.encode().to_vec())
+    };
+    let share = |end, ranges: &[(i64, i64)]| {
+        let range = |(first, last): &(i64, i64)| Unfinished { first: *first, last: *last, deliveries: 1, dead: None };
+        let value = [&[0; 22][..], &Snapshot { end, unfinished: ranges.iter().map(range).collect() }.encode()].concat();
+        assert!(Stored::decode(&value).is_ok());
+        (Key::Share { group: "s".into(), key: ShareKey::Progress(id("plain", 0)) }.encode(), value)
+    };
+    let before =
+        [commit("plain", 130), commit("plain", 90), commit("table", 130), share(130, &[(95, 105), (120, 121)])];
+    let after = [commit("plain", 100), commit("plain", 90), commit("table", 130), share(100, &[(95, 99)])];
+    let transactional =
+        || BatchBuilder::default().attributes(TRANSACTIONAL).producer(ProducerId(3), ProducerEpoch(1), 0);
+    for builder in [BatchBuilder::default, transactional] {
+        let [before, after] = [&before, &after].map(|records| {
+            let mut batch: BatchBuilder = builder();
+            for (key, value) in records {
+                batch.push(0, Some(key), Some(value));
+            }
+            batch.build(Offset(0), LeaderEpoch(0))
+        });
+        let (image, chain) = (first_image(), Chain { end: 4, ..Chain::default() });
+        let rebuild = Rebuild::new(&Plan::default(), &image, id(OFFSETS_TOPIC, 0), &chain);
+        let files = rebuild.with_limits(Limits::new(&image, [(id("plain", 0), 100)])).add(&before).expect("valid");
+        assert_eq!(files[0].1, after);
+    }
 }

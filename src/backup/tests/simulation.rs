@@ -2,6 +2,7 @@
 //! the clients did. `CORELINE_SEEDS` sets the number of seeds, and `CORELINE_SEED` replays one.
 
 use super::model::{INTERVAL, World, id};
+use crate::cut::Mode;
 use crate::{Archive, Nodes, Rebuild};
 use coreline_io::objects::{ObjectFaults, SimBucket, SimObjects};
 use coreline_io::sim::{SimOptions, SimWorld};
@@ -164,6 +165,12 @@ async fn check_restore(world: &World, truth: &Truth) -> Option<(i64, usize)> {
     let (mut head, _) = archive.head().await.expect("intact")?;
     let latest = head.latest?;
     let backup = archive.backup(latest.index).await.expect("no faults").expect("the index exists");
+    assert!(!backup.is_partial(), "a partial backup counts as complete");
+    if let Some(partial) = head.additions.partial {
+        let partial = archive.backup(partial.index).await.expect("no faults").expect("the index exists");
+        let names = archive.names().await.expect("no faults");
+        assert!(partial.chunks().all(|(_, chunk)| names.contains(&chunk.name)), "the partial backup lacks a chunk");
+    }
     let (old, nodes) =
         (backup.image().expect("valid"), Nodes { brokers: [(BrokerId(7), None)].into(), ..Nodes::default() });
     let plan = head.begin_restore(&old, nodes, 0, 0);
@@ -274,7 +281,7 @@ fn simulate(seed: u64) -> usize {
         world.bucket.borrow_mut().finish_late_writes();
         let (driver, archive) = (world.driver(0), world.archive());
         let back_up = async || {
-            driver.back_up().await?;
+            driver.back_up(Mode::Strict).await?;
             let index = archive.head().await?.and_then(|(head, _)| head.latest).expect("a backup").index;
             let chunks: BTreeSet<_> = archive.backup(index).await??.chunks().map(|(_, chunk)| chunk.name).collect();
             assert_eq!(archive.names().await?, chunks.iter().copied().chain([index]).collect());

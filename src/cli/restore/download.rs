@@ -2,7 +2,7 @@
 
 use super::{Restore, patiently};
 use crate::log::data_dir::{names, sync_dir, write_file};
-use coreline_backup::{Archive, Chain, Files, Rebuild};
+use coreline_backup::{Archive, Chain, Files, Limits, Rebuild};
 use coreline_client::in_words::bytes;
 use coreline_pure::ids::PartitionId;
 use coreline_pure::log::partition_metadata;
@@ -23,6 +23,7 @@ struct Download<'a> {
     restore: &'a Restore,
     archive: &'a Archive,
     accepts_loss: bool,
+    limits: Limits,
     lost: RefCell<Vec<String>>,
     /// Partitions and bytes.
     total: (usize, u64),
@@ -41,7 +42,8 @@ pub(super) async fn replicas(
     let chains: Vec<_> = restore.backup.chains.iter().filter(|(id, chain)| is_here(**id) && chain.end > 0).collect();
     let total = (chains.len(), chains.iter().map(|(_, chain)| chain.bytes()).sum());
     let (lost, done, shown) = (RefCell::default(), Cell::default(), Cell::new(Instant::now()));
-    let download = Download { restore, archive, accepts_loss, lost, total, done, shown };
+    let limits = Limits::of(&restore.backup, &restore.new);
+    let download = Download { restore, archive, accepts_loss, limits, lost, total, done, shown };
     let mut sizes = vec![(0, 0); log_dirs.len()];
     let replicas = stream::iter(chains).map(|(id, chain)| {
         let disk = (0..sizes.len()).min_by_key(|disk| sizes[*disk]).unwrap_or(0);
@@ -87,7 +89,7 @@ impl Download<'_> {
         }
         fs::create_dir(&directory).map_err(failed)?;
         let (image, archive) = (&self.restore.new, self.archive);
-        let mut rebuild = Rebuild::new(&self.restore.plan, image, id, chain);
+        let mut rebuild = Rebuild::new(&self.restore.plan, image, id, chain).with_limits(self.limits.clone());
         let read = async |chunk| (chunk, patiently(async || archive.chunk(chunk).await).await);
         let mut chunks = stream::iter(&chain.chunks).map(read).buffered(CHUNKS_AT_ONCE);
         while let Some((chunk, read)) = chunks.next().await {
@@ -97,7 +99,10 @@ impl Download<'_> {
                     let files = rebuild.add(&bytes).map_err(|why| format!("{}: {why}", offsets()))?;
                     append(&directory, files).map_err(failed)?;
                 }
-                Err(why) if self.accepts_loss => self.lost.borrow_mut().push(format!("{}: {why}", offsets())),
+                Err(why) if self.accepts_loss => {
+                    self.lost.borrow_mut().push(format!("{}: {why}", offsets()));
+                    append(&directory, rebuild.skip_to(chunk.end)).map_err(failed)?;
+                }
                 Err(why) => return Err(format!("{}: {why}. To continue without them, add --accept-loss", offsets())),
             }
             self.advance(0, chunk.bytes);

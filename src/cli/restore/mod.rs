@@ -8,18 +8,20 @@
 //! 5. metadata    last, because it lets the node start
 //! ```
 
+mod choice;
 mod download;
 mod survey;
+mod tiered;
 
 use crate::import::NewDirectory;
 use crate::log::data_dir::{properties_of_any, random_bytes};
 use crate::table::printable;
 use crate::tier::{StoreSettings, now_ms};
-use coreline_backup::{Archive, Backup, Head, Nodes, Plan};
+use choice::Choice;
+use coreline_backup::{Archive, Backup, Head, Name, Nodes, Plan, defaults};
 use coreline_io::objects::Version;
 use coreline_pure::config::{BrokerConfig, NamedController};
 use coreline_pure::controller::ClusterImage;
-use coreline_pure::controller::voters::parse_directory_id;
 use coreline_pure::ids::BrokerId;
 use coreline_tiering::Bucket;
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -27,7 +29,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use survey::Survey;
-pub(crate) use survey::check_tiered;
+pub(crate) use tiered::check_tiered;
 
 const REQUESTS_AT_ONCE: usize = 16;
 /// How often a request to the object store is tried, a second apart.
@@ -47,6 +49,9 @@ pub(crate) struct RestoreArgs {
     /// The controllers of the new cluster. By default those in controller.quorum.voters.
     #[arg(long, value_name = "ID@HOST:PORT,...", value_delimiter = ',', value_parser = parse_controller)]
     controllers: Vec<NamedController>,
+    /// Restore this backup instead of the last complete one. The plan names a partial or an earlier backup if that has more records.
+    #[arg(long, value_name = "NAME", value_parser = parse_backup)]
+    backup: Option<Name>,
     /// Carry out the plan. The old cluster can then no longer use the object store.
     #[arg(long)]
     execute: bool,
@@ -65,6 +70,11 @@ fn parse_broker(text: &str) -> Result<(BrokerId, Option<String>), String> {
     let (id, rack) = text.split_once(':').map_or((text, None), |(id, rack)| (id, Some(rack.trim().to_owned())));
     let id = id.trim().parse().ok().filter(|id| *id >= 0).ok_or("expected a node id, such as 1 or 1:rack-a")?;
     Ok((BrokerId(id), rack))
+}
+
+fn parse_backup(text: &str) -> Result<Name, String> {
+    Name::parse(text.trim())
+        .ok_or_else(|| "expected a name from the plan, such as 0000000042-ffff0123456789ab".to_owned())
 }
 
 fn parse_controller(text: &str) -> Result<NamedController, String> {
@@ -130,28 +140,46 @@ struct Restore {
     obstacle: Option<String>,
     plan: Plan,
     backup: Backup,
-    backup_ms: i64,
+    choice: Choice,
     old: ClusterImage,
     new: ClusterImage,
 }
 
 impl Restore {
-    async fn read(archive: &Archive, nodes: &Nodes, node: BrokerId) -> Result<Self, String> {
-        let no_backup = "the object store has no complete backup: coreline.backup.interval.ms was not set, or the \
-                         first backup did not finish";
-        let (mut head, version) = archive.head().await?.ok_or(no_backup)?;
-        let latest = head.latest.ok_or(no_backup)?;
-        let backup = archive.backup(latest.index).await??;
+    async fn read(
+        archive: &Archive,
+        nodes: &Nodes,
+        config: &BrokerConfig,
+        wanted: Option<Name>,
+    ) -> Result<Self, String> {
+        let node = BrokerId(config.node_id);
+        let (mut head, version) = archive.head().await?.ok_or(choice::NO_BACKUP)?;
+        let (choice, backup) = Choice::make(archive, &head, wanted).await?;
         let old = backup.image()?;
-        let (plan, replaces, obstacle) = match head.plan_to_join(nodes, node) {
+        let joined = head.plan_to_join(nodes, node).filter(|_| head.latest == Some(choice.latest));
+        let (plan, replaces, obstacle) = match joined {
             Some(plan) => (plan.clone(), None, None),
             None => {
+                if head.awaits(&old, node, now_ms()) {
+                    return Err(format!(
+                        "the restored cluster is running without node {node}, and has replaced the backup that it was \
+                         restored from. Do not restore this node: run `coreline storage format` with the cluster id {}, \
+                         and start it. It copies its replicas from the other nodes",
+                        printable(&old.cluster_id)
+                    ));
+                }
                 let (obstacle, random) = (head.obstacle(now_ms()), u128::from_be_bytes(random_bytes()) as u64);
-                (head.begin_restore(&old, nodes.clone(), now_ms(), random).clone(), Some(version), obstacle)
+                let plan = head.begin_restore(&old, nodes.clone(), now_ms(), random).clone();
+                head.latest = Some(choice.latest);
+                if let Some(details) = &backup.details {
+                    head.additions.kept_defaults = defaults::to_keep(&details.defaults, config, &old);
+                }
+                (plan, Some(version), obstacle)
             }
         };
-        let new = plan.image(&old)?;
-        Ok(Self { node, head, replaces, obstacle, plan, backup, backup_ms: latest.time_ms, old, new })
+        let mut new = plan.image(&old)?;
+        defaults::keep(&mut new, &head.additions.kept_defaults);
+        Ok(Self { node, head, replaces, obstacle, plan, backup, choice, old, new })
     }
 
     /// Notes in the head that this node is complete, and checks that no other restore has replaced this one.
@@ -183,29 +211,29 @@ async fn restore(args: &RestoreArgs) -> Result<(), String> {
     let config = args.settings.config()?;
     let (nodes, node) = (args.nodes(&config)?, BrokerId(config.node_id));
     let (bucket, archive) = StoreSettings::open(&config).await?;
-    let read = async || patiently(async || Restore::read(&archive, &nodes, node).await).await;
+    let read_once = async || Restore::read(&archive, &nodes, &config, args.backup).await;
     // Without a backup, waiting does not help.
-    if patiently(async || archive.head().await).await?.is_none_or(|(head, _)| head.latest.is_none()) {
-        return Restore::read(&archive, &nodes, node).await.map(drop);
+    let head = patiently(async || archive.head().await).await?;
+    if head.is_none_or(|(head, _)| head.latest.is_none() && args.backup.is_none()) {
+        return read_once().await.map(drop);
     }
+    let read = async || patiently(&read_once).await;
     let mut restore = read().await?;
-    let survey = Survey::take(&restore, &bucket, &archive).await?;
+    let survey = Survey::take(&restore, &config, &bucket, &archive).await?;
     crate::print_output(&if args.json { survey.json(&restore) } else { survey.text(&restore) });
     if !args.execute {
         eprintln!("\nNothing was changed. To restore, repeat the command with --execute on each node.");
         return Ok(());
     }
     let paths: Vec<&PathBuf> = [&config.data_dir].into_iter().chain(config.other_dirs()).collect();
-    if let Some(found) = properties_of_any(&config.data_dir).ok().flatten() {
-        let directory = found.directory_id.as_deref().and_then(parse_directory_id);
-        if restore.replaces.is_none() && directory == Some(restore.plan.directory(node)) {
-            eprintln!("\nNode {node} is already restored.");
-            return Ok(());
-        }
+    let found = properties_of_any(&config.data_dir).ok().flatten();
+    if restore.replaces.is_none() && found.is_some_and(|found| restore.plan.has_written(node, &found)) {
+        eprintln!("\nNode {node} is already restored.");
+        return Ok(());
     }
     if !survey.losses.is_empty() && !args.accept_loss {
         return Err(
-            "the backup has lost records, as the plan shows. To continue without them, add --accept-loss".into()
+            "the restore would lose records, as the plan shows. To continue without them, add --accept-loss".into()
         );
     }
     // A mistake on this node must not fence a cluster.
@@ -227,6 +255,9 @@ async fn restore(args: &RestoreArgs) -> Result<(), String> {
     };
     let directories: Vec<NewDirectory> = paths.iter().enumerate().map(begin).collect::<Result<_, _>>()?;
     rewind_manifests(&restore, &bucket, args.accept_loss).await?;
+    for id in &survey.lacking_objects {
+        patiently(async || bucket.skip_missing(*id).await).await?;
+    }
     let lost = download::replicas(&restore, &archive, config.log_dirs(), args.accept_loss).await?;
     lost.iter().for_each(|loss| eprintln!("lost: {}", printable(loss)));
     patiently(async || restore.note_finished(&archive).await).await?;

@@ -1,25 +1,30 @@
 //! What a restore would do, and what it cannot bring back.
 
-use super::{REQUESTS_AT_ONCE, Restore, patiently};
+use super::choice::{earlier_backup, when};
+use super::tiered::Manifests;
+use super::{Restore, patiently};
 use crate::table::{printable, table};
-use crate::tier::now_ms;
-use coreline_backup::{Archive, Chain};
+use coreline_backup::defaults::{self, Difference};
+use coreline_backup::{Archive, Backup, Details};
 use coreline_client::in_words::{bytes, counted};
+use coreline_pure::config::BrokerConfig;
 use coreline_pure::controller::TopicImage;
-use coreline_pure::ids::{BrokerId, Offset, PartitionId};
+use coreline_pure::ids::{BrokerId, PartitionId};
 use coreline_pure::log::schema_ids;
 use coreline_pure::protocol::topic_name::STATE_TOPIC;
-use coreline_tiering::{Bucket, TierError};
-use futures_util::{StreamExt, stream};
+use coreline_tiering::Bucket;
 use serde_json::json;
 use std::fmt::Write;
 
 #[derive(Default)]
 pub(super) struct Survey {
-    /// Records that the backup should have, and has not.
+    /// Records that the backup should have and has not, or that the restored node would delete.
     pub(super) losses: Vec<String>,
+    /// The partitions whose manifests name objects that are missing.
+    pub(super) lacking_objects: Vec<PartitionId>,
     /// What else is left out.
-    notes: Vec<String>,
+    pub(super) notes: Vec<String>,
+    warnings: Vec<String>,
 }
 
 /// One topic of the plan.
@@ -37,32 +42,14 @@ impl Row<'_> {
     }
 }
 
-/// Compares the chain of a tiered partition with its manifest. The inner error is a loss.
-pub(crate) async fn check_tiered(
-    bucket: &Bucket,
-    id: PartitionId,
-    chain: &Chain,
-) -> Result<Result<i64, String>, TierError> {
-    let Some(tiered) = chain.tiered.filter(|tiered| tiered.start < chain.start) else { return Ok(Ok(0)) };
-    let why = match bucket.manifest(id).await {
-        Ok(Some((manifest, _))) if manifest.closed_ms.is_none() => {
-            let epochs = manifest.epochs.epoch_of(Offset(chain.start - 1)).zip(tiered.last_epoch);
-            if manifest.end >= chain.start && epochs.is_none_or(|(now, then)| now == then) {
-                return Ok(Ok((manifest.start.min(chain.start) - tiered.start).max(0)));
-            }
-            "an unclean election after the backup has set some of them aside".to_owned()
-        }
-        Ok(Some(_)) => "the topic was deleted or tiered storage was disabled after the backup".to_owned(),
-        Ok(None) => "its manifest is missing".to_owned(),
-        Err(TierError::Corrupt(why)) => why,
-        Err(error) => return Err(error),
-    };
-    Ok(Err(format!("the tiered records before offset {}: {why}", chain.start)))
-}
-
 impl Survey {
-    pub(super) async fn take(restore: &Restore, bucket: &Bucket, archive: &Archive) -> Result<Self, String> {
-        let Restore { old, new, backup, plan, .. } = restore;
+    pub(super) async fn take(
+        restore: &Restore,
+        config: &BrokerConfig,
+        bucket: &Bucket,
+        archive: &Archive,
+    ) -> Result<Self, String> {
+        let Restore { new, backup, choice, .. } = restore;
         let (mut survey, names) = (Self::default(), patiently(async || archive.names().await).await?);
         for (id, chunk) in
             backup.chunks().filter(|(id, chunk)| new.partition(*id).is_some() && !names.contains(&chunk.name))
@@ -70,30 +57,95 @@ impl Survey {
             let (name, why) = (new.partition_name(id), Archive::missing(chunk.name));
             survey.losses.push(format!("{name}: offsets {} to {}: {why}", chunk.base, chunk.end - 1));
         }
-        let chains = backup.chains.iter().filter(|(id, _)| new.partition(**id).is_some());
-        let check = async |(id, chain)| {
-            (id, patiently(async || check_tiered(bucket, PartitionId::clone(id), chain).await).await)
+        let manifests = Manifests::read(bucket).await?;
+        manifests.survey(restore, &mut survey);
+        let is_whole = |other: &Backup| {
+            let mut chains = other.chains.iter().filter(|(id, _)| !restore.plan.deleted.contains(&id.topic));
+            chains.all(|(id, chain)| {
+                manifests.has_all(*id, chain) && chain.chunks.iter().all(|c| names.contains(&c.name))
+            })
         };
-        let mut checks = stream::iter(chains).map(check).buffered(REQUESTS_AT_ONCE);
-        while let Some((id, checked)) = checks.next().await {
-            match checked? {
-                Ok(0) => {}
-                Ok(count) => survey.notes.push(format!(
-                    "the first {} of {}, which retention or DeleteRecords removed after the backup",
-                    counted(count, "offset"),
-                    new.partition_name(*id)
-                )),
-                Err(loss) => survey.losses.push(format!("{}: {loss}", new.partition_name(*id))),
+        if !survey.losses.is_empty()
+            && let Some((other, _)) = patiently(async || earlier_backup(archive, &names, &is_whole).await).await?
+        {
+            let (time, name) = (when(other.time_ms), other.index);
+            survey
+                .warnings
+                .push(format!("the backup of {time} has all its objects. To restore that one, add --backup {name}"));
+        }
+        survey.warnings.extend(choice.warning.clone());
+        match &backup.details {
+            Some(details) => {
+                survey.add_shortfall(restore, details);
+                survey.add_defaults(restore, defaults::differences(&details.defaults, config, new));
+            }
+            None => survey.add_unknown_defaults(restore, config),
+        }
+        survey.add_metadata(restore);
+        Ok(survey)
+    }
+
+    fn add_shortfall(&mut self, Restore { new, backup, .. }: &Restore, details: &Details) {
+        for (id, why) in details.gaps.iter().filter(|(id, _)| new.partition(**id).is_some()) {
+            let (name, end) = (new.partition_name(*id), backup.chains.get(id).map_or(0, |chain| chain.end));
+            self.notes.push(format!("{name} from offset {end} on, which could not be copied: {why}"));
+        }
+        for (id, count) in details.purged.iter().filter(|(id, _)| new.partition(**id).is_some()) {
+            let (count, name) = (counted(*count, "offset"), new.partition_name(*id));
+            self.notes.push(format!(
+                "the first {count} of {name}, which retention or DeleteRecords removed during the backup"
+            ));
+        }
+        if backup.is_partial() {
+            let effect = "Transactions may be restored in part, and applications may skip input whose results are lost";
+            self.warnings.push(format!("this backup is partial. {effect}"));
+        }
+    }
+
+    fn add_defaults(&mut self, restore: &Restore, differences: Vec<Difference>) {
+        for (name, value) in &restore.head.additions.kept_defaults {
+            self.warnings.push(format!(
+                "{name}={value} of the old brokers becomes a dynamic default of the cluster, because the new \
+                 configuration would delete more. It takes precedence over the configuration files"
+            ));
+        }
+        for difference in differences.iter().filter(|_| restore.plan.nodes.brokers.contains_key(&restore.node)) {
+            let Difference { name, before, now } = difference;
+            if difference.deletes_more() {
+                let advice = "Set the old value in its configuration file";
+                self.losses
+                    .push(format!("what this node would delete with {name}={now} instead of {before}. {advice}"));
+            } else {
+                self.notes.push(format!("the setting {name}={before} of the old brokers; this node has {now}"));
             }
         }
+    }
+
+    fn add_unknown_defaults(&mut self, Restore { new, .. }: &Restore, config: &BrokerConfig) {
+        let inherits = |topic: &TopicImage| {
+            !topic.internal && ["retention.ms", "retention.bytes"].iter().any(|key| !topic.configs.contains_key(*key))
+        };
+        let topics: Vec<&str> = new.topics().filter(|topic| inherits(topic)).map(|topic| &*topic.name).collect();
+        let now = defaults::effective(config, new);
+        let shown =
+            ["log.retention.ms", "log.retention.bytes", "log.cleanup.policy"].map(|key| format!("{key}={}", now[key]));
+        if !topics.is_empty() {
+            self.warnings.push(format!(
+                "the backup does not have the settings of the old brokers. Check that {} will not delete records of: {}",
+                shown.join(", "),
+                topics.join(", ")
+            ));
+        }
+    }
+
+    fn add_metadata(&mut self, Restore { old, plan, .. }: &Restore) {
         let deleted = plan.deleted.iter().filter_map(|id| old.topic_by_id(*id));
-        survey.notes.extend(deleted.map(|topic| format!("topic {}, which was deleted after the backup", topic.name)));
+        self.notes.extend(deleted.map(|topic| format!("topic {}, which was deleted after the backup", topic.name)));
         for (broker, settings) in old.broker_configs.iter().filter_map(|(id, settings)| Some(((*id)?, settings))) {
             let keys: Vec<&str> = settings.keys().map(String::as_str).collect();
-            survey.notes.push(format!("the dynamic settings of broker {broker}: {}", keys.join(", ")));
+            self.notes.push(format!("the dynamic settings of broker {broker}: {}", keys.join(", ")));
         }
-        survey.notes.push("transactional ids, open transactions and the members of groups".to_owned());
-        Ok(survey)
+        self.notes.push("transactional ids, open transactions and the members of groups".to_owned());
     }
 
     fn rows(restore: &Restore) -> Vec<Row<'_>> {
@@ -111,14 +163,12 @@ impl Survey {
     }
 
     pub(super) fn text(&self, restore: &Restore) -> String {
-        let Restore { new, plan, node, backup_ms, .. } = restore;
+        let Restore { new, plan, node, choice, .. } = restore;
         let (rows, security) = (Self::rows(restore), &new.security);
-        let time =
-            jiff::Timestamp::from_millisecond(*backup_ms).map_or_else(|_| "?".to_owned(), |time| format!("{time:.0}"));
-        let age = now_ms().saturating_sub(*backup_ms) / 1000;
+        let time = when(choice.latest.time_ms);
         let list = |ids: Vec<&BrokerId>| ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
         let mut text = format!(
-            "Cluster {} has a backup of {time}, {age} s ago. Later writes are lost.\nBrokers: {}\n",
+            "Cluster {} has a backup of {time}. Later writes are lost.\nBrokers: {}\n",
             printable(&new.cluster_id),
             list(plan.nodes.brokers.keys().collect())
         );
@@ -144,7 +194,8 @@ impl Survey {
         );
         let lines =
             self.notes.iter().map(|note| ("Not restored", note)).chain(self.losses.iter().map(|loss| ("LOST", loss)));
-        for (label, line) in lines.chain(restore.obstacle.iter().map(|obstacle| ("Warning", obstacle))) {
+        let warnings = self.warnings.iter().chain(&restore.obstacle).map(|warning| ("Warning", warning));
+        for (label, line) in lines.chain(warnings) {
             let _ = writeln!(text, "{label}: {}", printable(line));
         }
         text
@@ -159,7 +210,9 @@ impl Survey {
         };
         let nodes = &restore.plan.nodes;
         let plan = json!({
-            "cluster_id": restore.new.cluster_id, "backup_time_ms": restore.backup_ms, "node_id": restore.node.0,
+            "cluster_id": restore.new.cluster_id, "backup_time_ms": restore.choice.latest.time_ms, "node_id": restore.node.0,
+            "backup": restore.choice.latest.index.to_string(), "is_partial": restore.backup.is_partial(),
+            "kept_settings": restore.head.additions.kept_defaults, "advice": self.warnings,
             "brokers": Vec::from_iter(nodes.brokers.keys()), "controllers": Vec::from_iter(nodes.controllers.keys()),
             "topics": Vec::from_iter(Self::rows(restore).into_iter().map(topic)),
             "left_out": self.notes, "lost": self.losses, "warning": restore.obstacle,

@@ -2,7 +2,7 @@
 
 use super::{PARTITIONS_AT_ONCE, now_ms};
 use crate::restore::check_tiered;
-use coreline_backup::{Archive, Head};
+use coreline_backup::{Archive, Head, Latest};
 use coreline_client::in_words::{bytes, counted};
 use coreline_tiering::Bucket;
 use futures_util::{StreamExt, stream};
@@ -15,7 +15,7 @@ pub(super) struct BackupReport {
     pub(super) partitions: usize,
     chunks: usize,
     bytes: u64,
-    /// The objects that it does not name; `None` unless it was verified.
+    /// The older objects that it does not name, such as those of replaced backups; `None` unless it was verified.
     orphans: Option<usize>,
     pub(super) problems: Vec<String>,
 }
@@ -94,7 +94,13 @@ impl BackupReport {
     }
 
     pub(super) fn text(&self) -> String {
-        let Some(latest) = self.head.latest else { return "Backup: the first one is not complete yet\n".to_owned() };
+        let partial = self.head.additions.partial.map_or_else(String::new, |Latest { index, time_ms }| {
+            let age = now_ms().saturating_sub(time_ms) / 1000;
+            format!("Partial backup: {age} s old; `coreline restore --backup {index}` prints what it lacks\n")
+        });
+        let Some(latest) = self.head.latest else {
+            return format!("Backup: the first one is not complete yet\n{partial}");
+        };
         let mut text = format!(
             "Backup: {} s old, {}, {} ({})",
             now_ms().saturating_sub(latest.time_ms) / 1000,
@@ -108,13 +114,14 @@ impl BackupReport {
         if let Some(plan) = &self.head.restore {
             text += &format!("; restored on {} of {}", plan.finished.len(), counted(plan.nodes.ids().len(), "node"));
         }
-        text + "\n"
+        text + "\n" + &partial
     }
 
     pub(super) fn json(&self) -> Value {
         json!({
             "time_ms": self.head.latest.map(|latest| latest.time_ms), "interval_ms": self.head.interval_ms,
             "partitions": self.partitions, "chunks": self.chunks, "bytes": self.bytes, "orphans": self.orphans,
+            "partial": self.head.additions.partial.map(|partial| json!({ "name": partial.index.to_string(), "time_ms": partial.time_ms })),
             "restored_nodes": self.head.restore.as_ref().map(|plan| &plan.finished),
         })
     }

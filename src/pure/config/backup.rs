@@ -7,20 +7,37 @@ use std::time::Duration;
 
 /// The interval between backups.
 pub const INTERVAL: &str = "coreline.backup.interval.ms";
+/// How long the objects of replaced backups stay.
+pub const DELETE_DELAY: &str = "coreline.backup.delete.delay.ms";
 
-pub(super) const KEYS: &[Definition] = &[key(
-    INTERVAL,
-    Kind::Long,
-    Some("0"),
-    Rule::Between(0, 86_400_000),
-    "The interval at which the whole cluster is backed up to coreline.remote.storage.url, for coreline restore. A disaster loses this much time, plus the duration of a backup. It must be the same on all brokers. 0 disables backups.",
-)];
+pub(super) const KEYS: &[Definition] = &[
+    key(
+        INTERVAL,
+        Kind::Long,
+        Some("0"),
+        Rule::Between(0, 86_400_000),
+        "The interval at which the whole cluster is backed up to coreline.remote.storage.url, for coreline restore. A disaster loses this much time, plus the duration of a backup. It must be the same on all brokers. 0 disables backups.",
+    ),
+    key(
+        DELETE_DELAY,
+        Kind::Long,
+        Some("900000"),
+        Rule::AtLeast(0),
+        "How long the objects of a backup stay after a newer one has replaced it. A copy of the bucket that takes less time has a whole backup.",
+    ),
+];
 
 impl BrokerConfig {
     /// Returns the interval between backups; `None` if they are disabled.
     #[must_use]
     pub fn backup_interval(&self) -> Option<Duration> {
         Some(Duration::from_millis(self.integer(INTERVAL).unsigned_abs())).filter(|interval| !interval.is_zero())
+    }
+
+    /// Returns how long the objects of replaced backups stay.
+    #[must_use]
+    pub fn backup_delete_delay(&self) -> Duration {
+        Duration::from_millis(self.integer(DELETE_DELAY).unsigned_abs())
     }
 
     /// Checks that backups, if they are enabled, have an object store.

@@ -176,10 +176,14 @@ def advance(applications: list[Application], steps: int) -> None:
 
 def corrupt_restore(cluster: Cluster, store: Directory) -> None:
     """A corrupt chunk interrupts the restore, and a missing one is in the plan."""
-    file = max((file for file in (store.path / "backup").iterdir() if b"event0" in file.read_bytes()), key=lambda file: file.name)
-    intact = file.read_bytes()
-    file.unlink()
-    assert file.name in json.loads(cluster.restore(1, "--json").stdout)["lost"][0]
+    # The store also has chunks that only other backups need.
+    for file in sorted((file for file in (store.path / "backup").iterdir() if b"event0" in file.read_bytes()), reverse=True):
+        intact = file.read_bytes()
+        file.unlink()
+        if file.name in str(json.loads(cluster.restore(1, "--json").stdout)["lost"]):
+            break
+        file.write_bytes(intact)
+    assert not file.exists(), "no plan has noticed a missing chunk"
     refused(cluster.restore(1, "--execute", "--force"), "add --accept-loss")
     file.write_bytes(intact[:-1] + bytes([intact[-1] ^ 1]))
     refused(run("tier", "verify", cluster.file(1)), file.name)
@@ -230,11 +234,13 @@ def main(store: Directory | S3) -> None:
     cluster.wait_for_backup()
     assert 0 <= cluster.backup_age() < 60
 
-    step("one node fails, which stops the backups, and then all disks are lost")
+    step("one node fails, after which the backups are partial, and then all disks are lost")
     cluster.kill(3)
     advance(applications, 5)
     cluster.ask("topic", "delete", "doomed")
     until("the deletion is noted", lambda: "doomed" in str(json.loads(cluster.restore(1, "--json").stdout)["left_out"]))
+    partial = until("there is a partial backup", lambda: cluster.tier("status")["backup"]["partial"])
+    assert "single-0 from offset" in cluster.restore(1, "--backup", partial["name"]).stdout
     backup_time = cluster.tier("status")["backup"]["time_ms"] / 1000
     assert time.time() - backup_time - 0.01 <= cluster.backup_age() <= time.time() - backup_time + 0.01
     refused(cluster.restore(1, "--execute", "--force"), "expected a new or an empty directory")

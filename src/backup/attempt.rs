@@ -1,0 +1,299 @@
+//! One attempt to take a backup. It claims the head, finds a cut, lets the leaders upload what is missing below it, checks that
+//! all chunks exist, writes an index, and names that in the head. It is safe if several brokers try at once: only the last claim
+//! can succeed.
+
+use crate::cut::{self, Cut, Mode, Participants};
+use crate::driver::Driver;
+use crate::format::{Additions, Backup, Chain, Details, Gaps, Head, INDEX, Latest, Name, partitions, seal};
+use crate::messages::{Call, Step, Task};
+use crate::worker::{COPY_WITHIN, HOLD_MAX};
+use coreline_io::Runtime;
+use coreline_io::objects::Version;
+use coreline_pure::config::tiering::is_enabled;
+use coreline_pure::controller::ClusterImage;
+use coreline_pure::controller::records::encode_image;
+use coreline_pure::ids::{BrokerId, PartitionId, TopicId};
+use futures_util::future::join_all;
+use futures_util::{StreamExt, TryStreamExt, stream};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+const TASKS_IN_A_CALL: usize = 1024;
+const DELETIONS_AT_ONCE: usize = 8;
+const CHUNK_MISSING: &str = "a chunk is missing from the object store: it was deleted, or written to another store";
+const REPLACED: &str = "another broker or a restore has changed the backup";
+
+/// The backup that an attempt has taken.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Outcome {
+    Complete,
+    /// With the reason.
+    Partial(String),
+}
+
+/// What the next attempt builds on. It is valid while the head names the same indexes.
+#[derive(Default)]
+pub(crate) struct Known {
+    /// The indexes of the last complete backup and of a later partial one, and the topics of both.
+    complete: Option<Name>,
+    pub(crate) partial: Option<Name>,
+    topics: BTreeSet<TopicId>,
+    /// The index and the chunks of the complete backup, and whether they all exist.
+    complete_objects: BTreeSet<Name>,
+    is_restorable: bool,
+    /// The chains of the newer of both backups. A partial backup keeps them for the partitions that it cannot copy.
+    published: BTreeMap<PartitionId, Chain>,
+    /// Those chains as later attempts have changed them. A failed attempt thus loses no upload.
+    chains: BTreeMap<PartitionId, Chain>,
+}
+
+impl Known {
+    /// Returns the topics of the backups that no longer exist.
+    pub(crate) fn deleted(&self, image: &ClusterImage) -> Vec<TopicId> {
+        self.topics.iter().copied().filter(|id| image.topic_by_id(*id).is_none()).collect()
+    }
+
+    /// Notes a backup that the head names.
+    fn add(&mut self, index: Name, backup: Backup) {
+        if backup.is_partial() {
+            self.partial = Some(index);
+        } else {
+            self.complete_objects = backup.chunks().map(|(_, chunk)| chunk.name).chain([index]).collect();
+            (self.complete, self.partial, self.is_restorable) = (Some(index), None, true);
+            self.topics.clear();
+        }
+        self.topics.extend(backup.chains.keys().map(|id| id.topic));
+        self.published = backup.chains;
+    }
+}
+
+impl<R: Runtime> Driver<R> {
+    /// Makes one attempt.
+    pub(crate) async fn back_up(&self, mode: Mode) -> Result<Outcome, String> {
+        let (head, version) = self.claim().await?;
+        self.note_progress();
+        let attempt = head.attempt;
+        let mut participants = Participants::new(&*self.cluster, attempt, mode);
+        let mut taken = cut::take(&self.rt, &mut participants).await;
+        if let Ok(cut) = &mut taken {
+            let gaps = self.copy(attempt, cut).await;
+            cut.gaps.extend(gaps);
+        }
+        // A shard that misses this ends the attempt by itself later.
+        let _ = participants.ask(Step::End, HOLD_MAX).await;
+        let mut cut = taken?;
+        let names = self.archive.names().await?;
+        self.check_objects(&names, &mut cut.gaps).await;
+        let (backup, shortfall) = self.assemble(&cut);
+        if let Some(why) = shortfall.as_ref().filter(|_| mode == Mode::Strict) {
+            return Err(why.clone());
+        }
+        assert_eq!(shortfall.is_some(), backup.is_partial(), "a partial backup must say so");
+        self.rt.yield_if_due().await;
+        let latest = Latest { index: Name::of_index(attempt, self.rt.next_u64()), time_ms: cut.time_ms };
+        self.archive.put(latest.index, vec![seal(INDEX, &backup)]).await?;
+        self.publish(head, version, latest, backup, cut.image.index).await?;
+        self.clean_up(attempt, names).await?;
+        Ok(shortfall.map_or(Outcome::Complete, Outcome::Partial))
+    }
+
+    /// Writes the number of a new attempt to the head, after which no earlier attempt can succeed.
+    async fn claim(&self) -> Result<(Head, Version), String> {
+        let (head, version) = self.archive.head().await?.unzip();
+        // After the read: if another cluster takes the store over from here on, the conditional write fails.
+        self.cluster.check_store().await?;
+        let (mut head, image) = (head.unwrap_or_default(), self.cluster.image());
+        if head.metadata_index > image.index {
+            return Err("the backup belongs to newer metadata than this broker has. If another cluster was restored \
+                        from it, stop this one"
+                .to_owned());
+        }
+        let indexes = [head.latest, head.additions.partial].map(|backup| backup.map(|backup| backup.index));
+        if indexes != [self.known.borrow().complete, self.known.borrow().partial] {
+            self.known.replace(self.load(indexes, head.restore.is_some()).await?);
+        }
+        self.latest_ms.set(head.latest.filter(|_| self.known.borrow().is_restorable).map(|latest| latest.time_ms));
+        if let Some(plan) = &mut head.restore {
+            plan.has_started = true;
+        }
+        let deleted: BTreeSet<TopicId> = self.known.borrow().deleted(&image).into_iter().chain(head.deleted).collect();
+        let head = Head {
+            attempt: head.attempt + 1,
+            written_ms: self.rt.wall_ms(),
+            interval_ms: i64::try_from(self.schedule.interval.as_millis()).unwrap_or(i64::MAX),
+            metadata_index: image.index,
+            deleted: deleted.into_iter().collect(),
+            ..head
+        };
+        let version = self.archive.put_head(&head, version).await?.ok_or(REPLACED)?;
+        Ok((head, version))
+    }
+
+    async fn load(&self, [complete, partial]: [Option<Name>; 2], is_restored: bool) -> Result<Known, String> {
+        let mut known = Known::default();
+        for index in complete.into_iter().chain(partial) {
+            match self.archive.backup(index).await? {
+                // A partial backup that a restore has chosen stands for the complete one.
+                Ok(backup) if Some(index) == complete => known.add(index, Backup { details: None, ..backup }),
+                Ok(backup) => known.add(index, backup),
+                Err(why) => tracing::warn!("uploading a new backup in full: {why}"),
+            }
+        }
+        // A restore changes some logs.
+        let chains = if is_restored { BTreeMap::new() } else { known.published.clone() };
+        Ok(Known { complete, partial, chains, ..known })
+    }
+
+    /// Extends all chains to the cut. Returns the partitions for which that has failed.
+    async fn copy(&self, attempt: u64, Cut { image, ends, .. }: &Cut) -> Gaps {
+        let mut tasks: BTreeMap<BrokerId, VecDeque<Task>> = BTreeMap::new();
+        self.known.borrow_mut().chains.retain(|id, _| image.partition(*id).is_some());
+        for (id, cut) in ends {
+            self.rt.yield_if_due().await;
+            let (Some(topic), Some(partition)) = (image.topic_by_id(id.topic), image.partition(*id)) else { continue };
+            let (is_tiered, known) = (is_enabled(&topic.configs), self.known.borrow());
+            let wanted = (if is_tiered { cut.stable } else { cut.start }, cut.end, cut.epoch, is_tiered);
+            let chain = known.chains.get(id);
+            if chain.is_none_or(|chain| (chain.start, chain.end, chain.checked_in, chain.tiered.is_some()) != wanted) {
+                let task = Task { id: *id, cut: *cut, is_tiered, chain: chain.cloned().unwrap_or_default() };
+                let queue = tasks.entry(partition.leader).or_default();
+                // A log that has lost all records of the last backup may soon lose those of this one.
+                if !is_tiered && cut.start >= task.chain.end.max(1) {
+                    queue.push_front(task);
+                } else {
+                    queue.push_back(task);
+                }
+            }
+        }
+        let copies = tasks.into_iter().map(|(broker, tasks)| self.copy_on(broker, attempt, tasks));
+        join_all(copies).await.into_iter().flatten().collect()
+    }
+
+    async fn copy_on(&self, broker: BrokerId, attempt: u64, mut left: VecDeque<Task>) -> Gaps {
+        let mut gaps = Gaps::new();
+        while !left.is_empty() {
+            let tasks: Vec<Task> = left.drain(..left.len().min(TASKS_IN_A_CALL)).collect();
+            let mut report =
+                self.cluster.call(broker, &Call { attempt, step: Step::Copy(tasks.clone()) }, COPY_WITHIN).await;
+            let mut tasks: BTreeMap<_, _> = tasks.into_iter().map(|task| (task.id, task)).collect();
+            let failure = report.general_failure().cloned();
+            for (id, chain, is_complete) in report.chains {
+                let Some(task) = tasks.remove(&id) else { continue };
+                self.known.borrow_mut().chains.insert(id, chain.clone());
+                match report.gaps.remove(&id) {
+                    Some(why) => drop(gaps.insert(id, why)),
+                    None if is_complete && chain.end >= task.cut.end => {}
+                    None => left.push_back(Task { chain, ..task }),
+                }
+            }
+            let why = failure.clone().unwrap_or_else(|| format!("broker {broker} no longer leads it"));
+            let given_up = if failure.is_some() { std::mem::take(&mut left) } else { VecDeque::new() };
+            gaps.extend(tasks.into_values().chain(given_up).map(|task| (task.id, why.clone())));
+            self.note_progress();
+        }
+        gaps
+    }
+
+    /// Adds the partitions to `gaps` whose chunks are not all among `names`. They are uploaded again next time.
+    async fn check_objects(&self, names: &BTreeSet<Name>, gaps: &mut Gaps) {
+        let mut chains = std::mem::take(&mut self.known.borrow_mut().chains);
+        let mut broken = Vec::new();
+        for (id, chain) in &chains {
+            if chain.chunks.iter().any(|chunk| !names.contains(&chunk.name)) {
+                gaps.insert(*id, CHUNK_MISSING.to_owned());
+                broken.push(*id);
+            }
+            self.rt.yield_if_due().await;
+        }
+        chains.retain(|id, _| broken.binary_search(id).is_err());
+        let mut known = self.known.borrow_mut();
+        known.chains = chains;
+        if !known.complete_objects.is_subset(names) {
+            known.is_restorable = false;
+            self.latest_ms.set(None);
+        }
+    }
+
+    /// Returns the backup of a cut, and why it is partial, if it is.
+    fn assemble(&self, cut: &Cut) -> (Backup, Option<String>) {
+        let (known, now, image) = (self.known.borrow(), self.cluster.image(), &cut.image);
+        let (time_ms, split, defaults) = (cut.time_ms, cut.split.clone(), self.cluster.defaults(image));
+        let (mut chains, mut details) = (BTreeMap::new(), Details { time_ms, split, defaults, ..Details::default() });
+        for id in partitions(image) {
+            let chain = if let Some(why) = cut.gaps.get(&id) {
+                // The head will list a topic that was deleted meanwhile.
+                details.gaps.extend(now.partition(id).map(|_| (id, why.clone())));
+                known.published.get(&id).cloned().unwrap_or_default()
+            } else {
+                let (chain, ends) = (&known.chains[&id], &cut.ends[&id]);
+                assert!(chain.end >= ends.end, "the chain of {id} ends at {}, before the cut {}", chain.end, ends.end);
+                if chain.tiered.is_none() && chain.start > ends.start {
+                    details.purged.insert(id, chain.start - ends.start);
+                }
+                chain.clone()
+            };
+            chains.insert(id, chain);
+        }
+        let shortfall = details.shortfall(&now);
+        let details = image.features.has_recorded_decisions().then_some(details);
+        (Backup { metadata: encode_image(image).into(), chains, details }, shortfall)
+    }
+
+    /// Names a backup in the head that this attempt has claimed.
+    async fn publish(
+        &self,
+        mut head: Head,
+        version: Version,
+        latest: Latest,
+        backup: Backup,
+        metadata_index: u64,
+    ) -> Result<(), String> {
+        assert_eq!(latest.index.attempt, head.attempt, "only the last attempt may publish a backup");
+        if backup.is_partial() {
+            head.additions.partial = Some(latest);
+        } else {
+            head = Head {
+                latest: Some(latest),
+                deleted: Vec::new(),
+                restore: None,
+                additions: Additions::default(),
+                ..head
+            };
+        }
+        let (image, topics) = (self.cluster.image(), backup.chains.keys().map(|id| id.topic));
+        let deleted: BTreeSet<_> = topics.filter(|id| image.topic_by_id(*id).is_none()).chain(head.deleted).collect();
+        head.deleted = deleted.into_iter().collect();
+        (head.written_ms, head.metadata_index) = (self.rt.wall_ms(), head.metadata_index.max(metadata_index));
+        self.archive.put_head(&head, Some(version)).await?.ok_or(REPLACED)?;
+        if !backup.is_partial() {
+            self.latest_ms.set(Some(latest.time_ms));
+        }
+        self.known.borrow_mut().add(latest.index, backup);
+        Ok(())
+    }
+
+    /// Deletes those of `names` that neither the backups in the head nor a later one can name, once they have been unused for the
+    /// delay. Until then, a copy of the bucket that is under way gets all objects of the backup that it has begun with.
+    async fn clean_up(&self, attempt: u64, mut names: BTreeSet<Name>) -> Result<(), String> {
+        let known = self.known.take();
+        for chain in known.published.values().chain(known.chains.values()) {
+            for chunk in &chain.chunks {
+                names.remove(&chunk.name);
+            }
+            self.rt.yield_if_due().await;
+        }
+        let is_unused = |name: &Name| name.attempt <= attempt && !known.complete_objects.contains(name);
+        let (now, before) = (self.rt.now(), self.unused.take());
+        let since = |name| (name, before.get(&name).copied().unwrap_or(now));
+        let unused: BTreeMap<_, _> = names.into_iter().filter(is_unused).map(since).collect();
+        assert!(known.partial.is_none_or(|index| !unused.contains_key(&index)), "the partial backup must stay");
+        let due = unused.iter().filter(|(_, since)| now.since(**since) >= self.schedule.delete_delay);
+        let due: Vec<Name> = due.map(|(name, _)| *name).collect();
+        self.known.replace(known);
+        self.unused.replace(unused);
+        if !due.is_empty() {
+            self.cluster.check_store().await?;
+        }
+        let deletions = stream::iter(due).map(|name| self.archive.delete(name));
+        deletions.buffer_unordered(DELETIONS_AT_ONCE).try_collect().await
+    }
+}

@@ -1,0 +1,168 @@
+//! What backups do if a part of the cluster cannot be copied.
+
+use super::model::{INTERVAL, World, id};
+use crate::attempt::Outcome;
+use crate::cut::Mode;
+use crate::{Archive, Backup, Head, Latest};
+use coreline_io::objects::SimObjects;
+use coreline_io::sim::{SimOptions, SimWorld};
+use coreline_io::{Clock, TaskGroup, Tasks};
+use coreline_pure::controller::features::FORMAT_VERSION;
+use coreline_pure::controller::{MetadataRecord, PartitionImage};
+use coreline_pure::ids::{BrokerId, LeaderEpoch, PartitionId};
+use coreline_pure::log::batch::BatchBuilder;
+use coreline_pure::protocol::topic_name::STATE_TOPIC;
+use std::rc::Rc;
+use std::time::Duration;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+fn simulate(test: impl AsyncFnOnce(&Rc<World>)) {
+    let simulator = SimWorld::new(1, SimOptions::default());
+    let world = World::new(&simulator.node("all").runtime());
+    simulator.block_on(test(&world));
+}
+
+impl World {
+    /// Appends 10 records to each of `plain-0` and `lossy-0` on broker 0, and `table-0` on broker 2.
+    fn produce(&self) {
+        for topic in ["plain", "lossy", "table"].repeat(10) {
+            self.append(id(topic, 0), |offset, epoch| BatchBuilder::default().push(0, None, None).build(offset, epoch));
+        }
+    }
+
+    fn take_offline(&self, id: PartitionId) {
+        let before = self.partition(id);
+        let offline =
+            PartitionImage { leader: BrokerId(-1), leader_epoch: LeaderEpoch(before.leader_epoch.0 + 1), ..before };
+        self.apply(&MetadataRecord::PartitionsChanged { topic: id.topic, partitions: vec![(id.index, offline)] });
+    }
+
+    async fn head(&self) -> Head {
+        self.archive().head().await.expect("intact").expect("a head").0
+    }
+
+    /// Reads a backup, and checks that all its chunks exist.
+    async fn whole(&self, backup: Option<Latest>) -> Backup {
+        let backup =
+            self.archive().backup(backup.expect("a backup").index).await.expect("no faults").expect("an index");
+        let names = self.archive().names().await.expect("no faults");
+        assert!(backup.chunks().all(|(_, chunk)| names.contains(&chunk.name)), "a chunk is missing");
+        backup
+    }
+
+    fn problem(&self) -> String {
+        self.jobs.stuck().into_iter().map(|stuck| stuck.cause).collect()
+    }
+}
+
+fn ends(backup: &Backup) -> [i64; 3] {
+    ["plain", "lossy", "table"].map(|topic| backup.chains[&id(topic, 0)].end)
+}
+
+#[test]
+fn an_offline_partition_is_named_and_holds_up_no_other() {
+    for (offline, expected) in [("plain", [10, 20, 20]), (STATE_TOPIC, [20, 20, 20])] {
+        simulate(async |world| {
+            let driver = Rc::new(world.driver(0));
+            let running = Rc::clone(&driver);
+            drop(world.rt.spawn(TaskGroup::Background, "driver", async move { running.run().await }));
+            world.produce();
+            world.rt.sleep(2 * SECOND).await;
+            assert_eq!(world.problem(), "");
+
+            world.take_offline(id(offline, 0));
+            world.rt.sleep(SECOND).await;
+            world.produce();
+            world.rt.sleep(10 * SECOND).await;
+            let head = world.head().await;
+            assert_eq!(ends(&world.whole(head.latest).await), [10, 10, 10]);
+            assert_eq!(ends(&world.whole(head.additions.partial).await), expected);
+            assert!(world.rt.wall_ms() - head.additions.partial.expect("checked").time_ms < 2000);
+            assert!(driver.age() > Some(10 * SECOND), "the age is that of the complete backup");
+            assert!(world.problem().contains(&format!("{offline}-0")), "{}", world.problem());
+
+            world.elect(id(offline, 0));
+            world.rt.sleep(3 * SECOND).await;
+            let head = world.head().await;
+            assert_eq!((ends(&world.whole(head.latest).await), head.additions.partial), ([20, 20, 20], None));
+            assert!(world.problem().is_empty() && driver.age() < Some(3 * INTERVAL));
+        });
+    }
+}
+
+#[test]
+fn a_cluster_without_a_backup_says_so_and_writes_no_new_format_before_its_upgrade() {
+    simulate(async |world| {
+        world.apply(&MetadataRecord::FeatureLevelChanged { name: FORMAT_VERSION.to_owned(), level: 0 });
+        world.take_offline(id("plain", 0));
+        let driver = world.driver(0);
+        drop(world.rt.spawn(TaskGroup::Background, "driver", async move { driver.run().await }));
+        world.rt.sleep(5 * SECOND).await;
+        assert_eq!(world.problem(), "no complete backup is known: plain-0: it has no leader");
+        assert_eq!(world.head().await.additions.partial, None);
+        world.elect(id("plain", 0));
+        world.rt.sleep(2 * SECOND).await;
+        assert_eq!((world.problem(), world.whole(world.head().await.latest).await.details), (String::new(), None));
+    });
+}
+
+#[test]
+fn chunks_that_a_broker_writes_to_another_store_do_not_make_a_backup() {
+    simulate(async |world| {
+        let driver = world.driver(0);
+        world.produce();
+        assert_eq!(driver.back_up(Mode::Strict).await, Ok(Outcome::Complete));
+        let (good, mut astray) = (world.head().await.latest, world.new_worker(2));
+        let elsewhere = Archive::new(Rc::new(SimObjects::new(world.rt.clone(), &Rc::default())));
+        Rc::get_mut(&mut astray).expect("new").archive = elsewhere;
+        world.workers.borrow_mut()[2] = astray;
+        world.produce();
+        assert!(driver.back_up(Mode::Strict).await.is_err_and(|why| why.starts_with("table-0 cannot be copied")));
+        assert!(matches!(driver.back_up(Mode::Lenient).await, Ok(Outcome::Partial(_))));
+        let head = world.head().await;
+        assert_eq!((head.latest, ends(&world.whole(good).await)), (good, [10, 10, 10]));
+        assert_eq!(ends(&world.whole(head.additions.partial).await), [20, 20, 10]);
+    });
+}
+
+#[test]
+fn records_that_are_deleted_during_a_backup_do_not_stop_it() {
+    for (next_start, start, purged) in [(5, 0, None), (15, 15, Some(15)), (25, 20, Some(20))] {
+        simulate(async |world| {
+            let (driver, plain) = (world.driver(0), id("plain", 0));
+            world.produce();
+            assert_eq!(driver.back_up(Mode::Strict).await, Ok(Outcome::Complete));
+            world.produce();
+            world.log(plain, |log| log.next_start = Some(next_start));
+            assert_eq!(driver.back_up(Mode::Strict).await, Ok(Outcome::Complete));
+            let backup = world.whole(world.head().await.latest).await;
+            assert_eq!((backup.chains[&plain].start, ends(&backup)), (start, [20, 20, 20]));
+            assert_eq!(backup.details.expect("level 1").purged.get(&plain).copied(), purged);
+        });
+    }
+}
+
+#[test]
+fn a_replaced_backup_stays_whole_for_the_delay() {
+    simulate(async |world| {
+        world.delete_delay.set(60 * SECOND);
+        let (driver, archive) = (world.driver(0), world.archive());
+        let back_up = async || {
+            assert_eq!(driver.back_up(Mode::Strict).await, Ok(Outcome::Complete));
+            world.head().await.latest
+        };
+        world.produce();
+        let first = back_up().await;
+        world.log(id("plain", 0), |log| log.start = log.end);
+        for _ in 0..2 {
+            back_up().await;
+            world.whole(first).await;
+            world.rt.sleep(35 * SECOND).await;
+        }
+        back_up().await;
+        let names = archive.names().await.expect("no faults");
+        let (indexes, chunks): (Vec<_>, Vec<_>) = names.into_iter().partition(|name| name.is_marked_as_index());
+        assert_eq!((indexes.iter().map(|index| index.attempt).collect(), chunks.len()), (vec![2, 3, 4], 2));
+    });
+}

@@ -1,0 +1,124 @@
+//! Compares a backup with what tiered storage has now.
+
+use super::survey::Survey;
+use super::{REQUESTS_AT_ONCE, Restore, patiently};
+use coreline_backup::Chain;
+use coreline_client::in_words::{bytes, counted};
+use coreline_pure::ids::{Offset, PartitionId, TopicId};
+use coreline_tiering::{Bucket, Manifest, TierError};
+use futures_util::{StreamExt, TryStreamExt, stream};
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+/// The manifest of a partition, or why it has none.
+type Found = Result<Manifest, String>;
+
+const NO_MANIFEST: &str = "its manifest is missing";
+
+async fn find(bucket: &Bucket, id: PartitionId) -> Result<Found, TierError> {
+    match bucket.manifest(id).await {
+        Ok(Some((manifest, _))) if manifest.closed_ms.is_none() => Ok(Ok(manifest)),
+        Ok(Some(_)) => Ok(Err("the topic was deleted or tiered storage was disabled after the backup".to_owned())),
+        Ok(None) => Ok(Err(NO_MANIFEST.to_owned())),
+        Err(TierError::Corrupt(why)) => Ok(Err(why)),
+        Err(error) => Err(error),
+    }
+}
+
+/// Returns the offsets of a partition that the backup leaves to tiered storage.
+fn needed(chain: &Chain) -> Range<i64> {
+    chain.tiered.map_or(chain.start, |tiered| tiered.start)..chain.start
+}
+
+/// Returns how many of the needed offsets were deleted since the backup. The error is a loss.
+fn compare(chain: &Chain, found: Result<&Manifest, &str>) -> Result<i64, String> {
+    let Some(tiered) = chain.tiered.filter(|_| !needed(chain).is_empty()) else { return Ok(0) };
+    let lost = |why: &str| format!("the tiered records before offset {}: {why}", chain.start);
+    let manifest = found.map_err(lost)?;
+    let epochs = manifest.epochs.epoch_of(Offset(chain.start - 1)).zip(tiered.last_epoch);
+    if manifest.end < chain.start || epochs.is_some_and(|(now, then)| now != then) {
+        return Err(lost("the manifest is older than the backup, or an unclean election has set some of them aside"));
+    }
+    Ok((manifest.start.min(chain.start) - tiered.start).max(0))
+}
+
+/// Compares the chain of a tiered partition with its manifest. The inner error is a loss.
+pub(crate) async fn check_tiered(
+    bucket: &Bucket,
+    id: PartitionId,
+    chain: &Chain,
+) -> Result<Result<i64, String>, TierError> {
+    if needed(chain).is_empty() {
+        return Ok(Ok(0));
+    }
+    Ok(compare(chain, find(bucket, id).await?.as_ref().map_err(String::as_str)))
+}
+
+/// The manifests of all partitions in the store, each with the offsets whose objects are missing.
+pub(super) struct Manifests(BTreeMap<PartitionId, (Found, Vec<Range<i64>>)>);
+
+impl Manifests {
+    pub(super) async fn read(bucket: &Bucket) -> Result<Self, String> {
+        let read = async |id| {
+            let found = find(bucket, id).await?;
+            let missing =
+                if let Ok(manifest) = &found { bucket.missing_offsets(id, manifest).await? } else { Vec::new() };
+            Ok::<_, TierError>((id, (found, missing)))
+        };
+        let ids = patiently(async || bucket.partitions().await).await?;
+        let reads = stream::iter(ids).map(async |id| patiently(async || read(id).await).await);
+        reads.buffer_unordered(REQUESTS_AT_ONCE).try_collect().await.map(Self)
+    }
+
+    fn of(&self, id: PartitionId) -> Result<&Manifest, &str> {
+        self.0.get(&id).map_or(Err(NO_MANIFEST), |(found, _)| found.as_ref().map_err(String::as_str))
+    }
+
+    /// Returns the offsets that a chain needs, and whose objects are missing.
+    fn missing(&self, id: PartitionId, chain: &Chain) -> Vec<Range<i64>> {
+        let (all, needed) = (self.0.get(&id).map_or(&[][..], |(_, missing)| missing), needed(chain));
+        let clipped = all.iter().map(|range| range.start.max(needed.start)..range.end.min(needed.end));
+        clipped.filter(|range| !range.is_empty()).collect()
+    }
+
+    /// Returns true if tiered storage has lost nothing that a chain needs.
+    pub(super) fn has_all(&self, id: PartitionId, chain: &Chain) -> bool {
+        compare(chain, self.of(id)).is_ok() && self.missing(id, chain).is_empty()
+    }
+
+    /// Adds the tiered records to a survey that the backup needs and the store lacks, and those that are newer than the backup.
+    pub(super) fn survey(&self, Restore { old, new, backup, .. }: &Restore, survey: &mut Survey) {
+        for (id, chain) in backup.chains.iter().filter(|(id, _)| new.partition(**id).is_some()) {
+            let (name, missing) = (new.partition_name(*id), self.missing(*id, chain));
+            match compare(chain, self.of(*id)) {
+                Ok(0) => {}
+                Ok(count) => survey.notes.push(format!(
+                    "the first {} of {name}, which retention or DeleteRecords removed after the backup",
+                    counted(count, "offset")
+                )),
+                Err(loss) => survey.losses.push(format!("{name}: {loss}")),
+            }
+            survey.lacking_objects.extend((!missing.is_empty()).then_some(*id));
+            let why = "their objects are missing from tiered storage";
+            survey.losses.extend(
+                missing.iter().map(|lost| format!("{name}: offsets {} to {}: {why}", lost.start, lost.end - 1)),
+            );
+            if let Some(manifest) = self.of(*id).ok().filter(|manifest| manifest.end > chain.end.max(manifest.start)) {
+                let (first, last) = (chain.end.max(manifest.start), manifest.end - 1);
+                survey.notes.push(format!(
+                    "offsets {first} to {last} of {name} in tiered storage, which are newer than the backup"
+                ));
+            }
+        }
+        let mut unknown = BTreeMap::<(&str, TopicId), (usize, u64)>::new();
+        for (id, (found, _)) in self.0.iter().filter(|(id, _)| old.partition(**id).is_none()) {
+            let Some(manifest) = found.as_ref().ok().filter(|manifest| manifest.has_records()) else { continue };
+            let (partitions, size) = unknown.entry((&manifest.topic, id.topic)).or_default();
+            (*partitions, *size) = (*partitions + 1, *size + manifest.bytes());
+        }
+        survey.notes.extend(unknown.into_iter().map(|((name, _), (partitions, size))| {
+            let (partitions, size) = (counted(partitions, "partition"), bytes(size));
+            format!("{partitions} of topic {name} with {size} in tiered storage, which the backup does not know")
+        }));
+    }
+}
