@@ -11,12 +11,14 @@ use coreline_client::settings::{TOPIC, change_settings};
 use coreline_client::topic_changes::{END, Mode, add_partitions, check, create_topics, delete_records, delete_topics};
 use coreline_client::topic_volumes::{Volume, measure};
 use coreline_connection::Client;
+use coreline_pure::config::tiering::{ENABLE, is_enabled};
 use coreline_pure::config::{topic_key, validate_topic};
 use coreline_pure::controller::TopicImage;
 use coreline_pure::security::Resource;
 use coreline_pure::security::acl::Operation;
 use coreline_registry::access::TOPIC as SCHEMAS;
 use maud::html;
+use std::collections::BTreeMap;
 
 /// A change of these settings can delete records.
 const DELETING: [&str; 3] = ["retention.ms", "retention.bytes", "cleanup.policy"];
@@ -120,6 +122,13 @@ async fn create(input: Input) -> Result<Plan, Refusal> {
     Ok(Plan::leading_to(address(&["console", "topics"], &[("q", &name)]), effect, command, send(Mode::Apply)))
 }
 
+/// Returns true if a topic with these settings is tiered, and is not after the changes. `None` resets a setting.
+fn ends_tiering(settings: &BTreeMap<String, String>, changes: &[(String, Option<String>)]) -> bool {
+    let is_off =
+        |value: &Option<String>| !is_enabled(&value.iter().map(|on| (ENABLE.to_owned(), on.clone())).collect());
+    is_enabled(settings) && changes.iter().any(|(key, value)| key == ENABLE && is_off(value))
+}
+
 async fn configure(input: Input) -> Result<Plan, Refusal> {
     let (name, set) = (input.topic()?.name.to_string(), input.pairs("settings")?);
     let reset: Vec<String> = input.lines("reset").map(str::to_owned).collect();
@@ -139,13 +148,18 @@ async fn configure(input: Input) -> Result<Plan, Refusal> {
     if changes.is_empty() {
         return Err(Refusal::wrong("expected at least 1 setting to change or to reset"));
     }
+    let is_untiered = ends_tiering(&input.topic()?.configs, &changes);
+    let held = if is_untiered { Some(contents(&input, &name).await?) } else { None };
     let topic = name.clone();
     let current = input.call(move |client| settings::describe(client, TOPIC, &topic)).await?;
     let rows = changes.iter().map(|(key, value)| {
         let before = current.iter().find(|setting| setting.name == *key).and_then(|setting| setting.value.as_deref());
         [key.as_str(), before.unwrap_or_default(), value.as_deref().unwrap_or("(default)")]
     });
-    let effect = html! { p { "These settings of " strong { (name) } " will change." } (table(["Setting", "Now", "Afterwards"], rows)) };
+    let effect = html! {
+        p { "These settings of " strong { (name) } " will change." @if let Some(held) = &held { " It now holds " (held) "." } }
+        (table(["Setting", "Now", "Afterwards"], rows))
+    };
     let (may_delete, topic) = (changes.iter().any(|(key, _)| DELETING.contains(&key.as_str())), name.clone());
     let apply = input.call(move |client| {
         let refused = change_settings(
@@ -157,8 +171,16 @@ async fn configure(input: Input) -> Result<Plan, Refusal> {
         refused.map_or(Ok(()), |refused| check(&topic, refused.error_code, refused.error_message.as_ref()))
     });
     let plan = Plan::leading_to(page_of(&name), effect, command, apply);
-    let loss = "Records that the new retention or cleanup policy does not keep will be deleted permanently.";
-    Ok(if may_delete { plan.destroying(loss, name) } else { plan })
+    Ok(if is_untiered {
+        plan.destroying("All records of the topic in tiered storage will be deleted permanently.", name)
+    } else if may_delete {
+        plan.destroying(
+            "Records that the new retention or cleanup policy does not keep will be deleted permanently.",
+            name,
+        )
+    } else {
+        plan
+    })
 }
 
 async fn grow(input: Input) -> Result<Plan, Refusal> {
@@ -185,13 +207,20 @@ async fn contents(input: &Input, name: &str) -> Result<String, Refusal> {
         let leaders = &mut Leaders::connect(&work.access.servers, &work.access.options)?;
         Ok(measure(leaders, &[&name], with_sizes)?.remove(&name).unwrap_or_default())
     });
-    let Volume { bytes: size, records } = found.await?;
+    Ok(in_words(found.await?))
+}
+
+fn in_words(Volume { bytes: local, remote_bytes, records }: Volume) -> String {
     let records = match records {
         None => "an unknown number of records".to_owned(),
-        Some(0) => return Ok("no records".to_owned()),
+        Some(0) => return "no records".to_owned(),
         Some(count) => format!("about {}", counted(number(count), "record")),
     };
-    Ok(records + &size.map(|size| format!(" ({})", bytes(size.unsigned_abs()))).unwrap_or_default())
+    match [local, remote_bytes].map(|size| size.map(|size| bytes(size.unsigned_abs()))) {
+        [Some(local), Some(remote)] => format!("{records} ({local} on local disks, {remote} in tiered storage)"),
+        [Some(local), None] => format!("{records} ({local})"),
+        [None, _] => records,
+    }
 }
 
 /// Rejects the removal of records on which the cluster itself depends. A preview could not tell what would be lost.
@@ -243,4 +272,28 @@ async fn delete(input: Input) -> Result<Plan, Refusal> {
     });
     let plan = Plan::leading_to(address(&["console", "topics"], &[]), effect, command, apply);
     Ok(plan.destroying("A deleted topic cannot be recovered.", name))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_way_to_disable_tiered_storage_needs_a_confirmation() {
+        let tiered = BTreeMap::from([(ENABLE.to_owned(), "true".to_owned())]);
+        let change = |key: &str, value: Option<&str>| [(key.to_owned(), value.map(str::to_owned))];
+        assert!(ends_tiering(&tiered, &change(ENABLE, Some("FALSE"))) && ends_tiering(&tiered, &change(ENABLE, None)));
+        assert!(
+            !ends_tiering(&tiered, &change(ENABLE, Some("True")))
+                && !ends_tiering(&tiered, &change("segment.ms", None))
+        );
+        assert!(!ends_tiering(&BTreeMap::new(), &change(ENABLE, None)));
+    }
+
+    #[test]
+    fn a_preview_counts_the_bytes_in_tiered_storage() {
+        let volume = Volume { bytes: Some(0), remote_bytes: Some(3 << 20), records: Some(5) };
+        assert!(in_words(volume).ends_with(&format!("{} in tiered storage)", bytes(3 << 20))));
+        assert!(!in_words(Volume { remote_bytes: None, ..volume }).contains("tiered"));
+    }
 }
