@@ -1,12 +1,16 @@
 //! S3, Google Cloud Storage and Azure Blob Storage. HTTP, TLS and signing run on one thread of their own.
 
 use crate::http::Connector;
+use crate::proxy::Proxy;
+use crate::rejection::Rejection;
+use crate::s3::{self, EntityTags};
 use bytes::Bytes;
 use coreline_io::give_way;
 use coreline_io::objects::{Condition, ObjectError, ObjectStore, Response, Version};
 use coreline_pure::config::BrokerConfig;
-use coreline_pure::config::tiering::{ACCESS_KEY, ACCOUNT_FILE, AMBIENT, CA_FILE, ENDPOINT, REGION, SECRET_KEY};
-use object_store::aws::AmazonS3Builder;
+use coreline_pure::config::tiering::{
+    ACCESS_KEY, ACCOUNT_FILE, AMBIENT, CA_FILE, CREDENTIALS_FILE, ENDPOINT, PROXY, SECRET_KEY,
+};
 use object_store::azure::MicrosoftAzureBuilder;
 use object_store::gcp::GoogleCloudStorageBuilder;
 use object_store::path::Path;
@@ -16,11 +20,13 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
 
-type Client = Arc<dyn object_store::ObjectStore>;
+pub(crate) type Client = Arc<dyn object_store::ObjectStore>;
 
 pub(crate) struct Cloud {
     client: Client,
     prefix: Path,
+    /// Only for S3.
+    tags: Option<Arc<EntityTags>>,
     thread: tokio::runtime::Handle,
     /// Dropping this ends the thread.
     _end: oneshot::Sender<()>,
@@ -29,11 +35,12 @@ pub(crate) struct Cloud {
 /// Builds the client. Without credentials, `object_store` would ask the instance-metadata service, so that is refused here
 /// unless the settings allow it.
 fn client(config: &BrokerConfig, scheme: &str, bucket: &str) -> Result<Client, String> {
-    let setting = |key| config.explicit(key).map(str::trim).filter(|value| !value.is_empty());
+    let setting = |key| crate::setting(config, key);
     let is_ambient = config.flag(Default::default(), AMBIENT);
     let (endpoint, keys) = (setting(ENDPOINT), setting(ACCESS_KEY).zip(setting(SECRET_KEY)));
     let (has_credentials, needed) = match scheme {
         "gs" => (setting(ACCOUNT_FILE).is_some(), ACCOUNT_FILE.to_owned()),
+        "s3" if setting(CREDENTIALS_FILE).is_some() => (true, String::new()),
         _ => (keys.is_some(), format!("{ACCESS_KEY} and {SECRET_KEY}")),
     };
     if !has_credentials && !is_ambient {
@@ -45,20 +52,14 @@ fn client(config: &BrokerConfig, scheme: &str, bucket: &str) -> Result<Client, S
         return Err(format!("{ENDPOINT} must be an http:// or https:// address, but is {other}"));
     }
     let is_plain = endpoint.is_some_and(|endpoint| endpoint.starts_with("http://"));
-    let connector = Connector::new(setting(CA_FILE), is_plain)?;
+    let proxy = setting(PROXY).map(|url| Proxy::new(url, endpoint)).transpose()?;
+    let connector = Connector::new(setting(CA_FILE), is_plain, proxy)?;
     // Few retries: the callers back off, and read the manifest again.
     let backoff = BackoffConfig { max_backoff: Duration::from_secs(2), ..BackoffConfig::default() };
     let retry = RetryConfig { backoff, max_retries: 3, retry_timeout: Duration::from_secs(30) };
     let built = match scheme {
         "s3" => {
-            let mut s3 = if is_ambient { AmazonS3Builder::from_env() } else { AmazonS3Builder::new() };
-            if let Some((id, secret)) = keys {
-                s3 = s3.with_access_key_id(id).with_secret_access_key(secret);
-            }
-            s3 = endpoint.into_iter().fold(s3, AmazonS3Builder::with_endpoint);
-            // Without the setting, the region is that of the environment, or us-east-1.
-            s3 = setting(REGION).into_iter().fold(s3, AmazonS3Builder::with_region);
-            s3 = s3.with_bucket_name(bucket).with_allow_http(is_plain).with_disable_bulk_delete(true);
+            let s3 = s3::builder(config, bucket)?.with_allow_http(is_plain);
             s3.with_retry(retry).with_http_connector(connector).build().map(|store| Arc::new(store) as Client)
         }
         "gs" => {
@@ -78,6 +79,23 @@ fn client(config: &BrokerConfig, scheme: &str, bucket: &str) -> Result<Client, S
         }
     };
     built.map_err(|error| error.to_string())
+}
+
+fn classify(error: Error) -> ObjectError {
+    if let Some(rejection) = Rejection::behind(&error) {
+        let message = rejection.to_string();
+        return if rejection.is_lasting { ObjectError::Refused(message) } else { ObjectError::Unavailable(message) };
+    }
+    match error {
+        Error::AlreadyExists { .. } | Error::Precondition { .. } | Error::NotModified { .. } => ObjectError::Conflict,
+        // A missing object is not an error here, so it is the bucket that is missing.
+        Error::NotFound { .. }
+        | Error::PermissionDenied { .. }
+        | Error::Unauthenticated { .. }
+        | Error::NotSupported { .. }
+        | Error::NotImplemented { .. } => ObjectError::Refused(error.to_string()),
+        _ => ObjectError::Unavailable(error.to_string()),
+    }
 }
 
 impl Cloud {
@@ -102,7 +120,7 @@ impl Cloud {
                 runtime.block_on(ended)
             })
             .map_err(no_thread)?;
-        Ok(Self { client, prefix, thread, _end })
+        Ok(Self { client, prefix, tags: (scheme == "s3").then(Arc::default), thread, _end })
     }
 
     fn run<T: Send + 'static, F>(&self, key: &str, request: impl FnOnce(Client, Path) -> F) -> Response<T>
@@ -111,20 +129,9 @@ impl Cloud {
     {
         let path = Path::from_iter(self.prefix.parts().chain(Path::from(key).parts()));
         let task = self.thread.spawn(request(Arc::clone(&self.client), path));
-        Box::pin(async move {
-            task.await.map_err(|error| ObjectError::Unavailable(error.to_string()))?.map_err(|error| match error {
-                Error::AlreadyExists { .. } | Error::Precondition { .. } | Error::NotModified { .. } => {
-                    ObjectError::Conflict
-                }
-                // A missing object is not an error here, so it is the bucket that is missing.
-                Error::NotFound { .. }
-                | Error::PermissionDenied { .. }
-                | Error::Unauthenticated { .. }
-                | Error::NotSupported { .. }
-                | Error::NotImplemented { .. } => ObjectError::Refused(error.to_string()),
-                _ => ObjectError::Unavailable(error.to_string()),
-            })
-        })
+        Box::pin(
+            async move { task.await.map_err(|error| ObjectError::Unavailable(error.to_string()))?.map_err(classify) },
+        )
     }
 }
 
@@ -150,8 +157,15 @@ impl ObjectStore for Cloud {
                 PutMode::Update(UpdateVersion { e_tag: tag, version: generation })
             }
         };
+        let tags = self.tags.clone();
         self.run(key, async move |client, path| {
-            let put = client.put_opts(&path, parts.into_iter().collect(), mode.into()).await?;
+            let payload = parts.into_iter().collect();
+            let put = match (tags, mode) {
+                (Some(tags), PutMode::Update(UpdateVersion { e_tag: Some(tag), .. })) => {
+                    tags.replace(&client, &path, payload, &tag).await?
+                }
+                (_, mode) => client.put_opts(&path, payload, mode.into()).await?,
+            };
             Ok(Version { tag: put.e_tag, generation: put.version })
         })
     }

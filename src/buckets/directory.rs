@@ -79,8 +79,9 @@ fn get(path: &Path, range: Option<Range<u64>>) -> io::Result<Option<(Bytes, Vers
 
 fn write(path: &Path, parts: &[Bytes]) -> io::Result<()> {
     let mut file = File::create(path)?;
-    parts.iter().try_for_each(|part| file.write_all(part))?;
-    file.sync_all()
+    let written = parts.iter().try_for_each(|part| file.write_all(part)).and_then(|()| file.sync_all());
+    // In a full store, partial files would take all the space that deletions free.
+    written.inspect_err(|_| drop(fs::remove_file(path)))
 }
 
 fn lock(folder: &Path) -> io::Result<File> {
@@ -183,6 +184,15 @@ mod tests {
         assert_eq!(block_on(store.list("a/b")), Ok(vec!["manifest".to_owned()]));
         assert_eq!(block_on(store.delete("a/b/manifest")), Ok(()));
         assert_eq!(block_on(store.list("a")), Ok(Vec::new()));
+    }
+
+    #[test]
+    fn a_failed_write_leaves_no_file() {
+        let root = tempfile::tempdir().expect("a directory");
+        std::os::unix::fs::symlink("/dev/full", root.path().join("object")).expect("a link");
+        let store = Directory::open(root.path()).expect("opened");
+        assert!(block_on(store.put("object", vec!["records".into()], Condition::Unique)).is_err());
+        assert_eq!(block_on(store.list("")), Ok(Vec::new()));
     }
 
     #[test]

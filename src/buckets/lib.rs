@@ -4,17 +4,29 @@
 //! | --- | --- |
 //! | `directory` | a directory, local or on NFS |
 //! | `cloud` | S3, Google Cloud Storage and Azure Blob Storage, through the `object_store` crate |
-//! | `http` | the HTTP client of `cloud` |
+//! | `s3` | the settings of S3, credentials that rotate, and servers that differ in their conditional writes |
+//! | `http`, `proxy` | the HTTP client of `cloud` |
+//! | `rejection` | tells lasting error responses from passing ones |
 
 mod cloud;
 mod directory;
 mod http;
+mod proxy;
+mod rejection;
+mod s3;
+#[cfg(test)]
+mod server_tests;
 
 use coreline_io::objects::SharedObjectStore;
 use coreline_pure::config::BrokerConfig;
-use coreline_pure::config::tiering::URL;
+use coreline_pure::config::tiering::{KMS_KEY, URL};
 use std::path::Path;
 use std::sync::Arc;
+
+/// Returns the value of a setting, unless it is empty.
+fn setting<'a>(config: &'a BrokerConfig, key: &str) -> Option<&'a str> {
+    config.explicit(key).map(str::trim).filter(|value| !value.is_empty())
+}
 
 /// Opens the object store that the settings name, without a request to it. Returns `None` if they name none.
 ///
@@ -26,6 +38,9 @@ pub fn open(config: &BrokerConfig) -> Result<Option<SharedObjectStore>, String> 
         return Ok(None);
     }
     let url = config.text(URL);
+    if setting(config, KMS_KEY).is_some() && !url.trim().starts_with("s3://") {
+        return Err(format!("{KMS_KEY} is only for s3://. Remove it, and set the key in the store itself"));
+    }
     let opened =
         match url.trim().split_once("://") {
             Some(("file", path)) if path.starts_with('/') => {
@@ -43,7 +58,7 @@ pub fn open(config: &BrokerConfig) -> Result<Option<SharedObjectStore>, String> 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coreline_pure::config::tiering::{ACCESS_KEY, ENDPOINT, SECRET_KEY};
+    use coreline_pure::config::tiering::{ACCESS_KEY, CREDENTIALS_FILE, ENDPOINT, PATH_STYLE, PROXY, SECRET_KEY};
 
     type Settings<'a> = &'a [(&'a str, &'a str)];
 
@@ -51,7 +66,11 @@ mod tests {
     #[test]
     fn incomplete_settings_are_refused_with_advice() {
         let keys = [(ACCESS_KEY, "id"), (SECRET_KEY, "c2VjcmV0")];
-        let table: [(&str, Settings<'_>, &str); 11] = [
+        let table: [(&str, Settings<'_>, &str); 15] = [
+            ("az://container", &[keys[0], keys[1], (KMS_KEY, "key")], "only for s3://"),
+            ("s3://bucket", &[(CREDENTIALS_FILE, "/no/such/file")], "cannot read /no/such/file"),
+            ("s3://bucket", &[keys[0], keys[1], (PROXY, "socks5://127.0.0.1:1")], "expected http://host:port"),
+            ("s3://bucket", &[keys[0], keys[1], (PATH_STYLE, "false")], "requires a host name"),
             ("bucket", &[], "expected s3://"),
             ("file://relative", &[], "expected s3://"),
             ("file:///no/such/directory", &[], "create it"),

@@ -44,6 +44,7 @@ pages! {
     migration: "migration.md",
     mirroring: "mirroring.md",
     monitoring: "monitoring.md",
+    object_stores: "object-stores.md",
     operations: "operations.md",
     performance: "performance.md",
     platforms: "platforms.md",

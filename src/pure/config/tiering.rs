@@ -20,6 +20,18 @@ pub const REGION: &str = "coreline.remote.storage.region";
 pub const ACCESS_KEY: &str = "coreline.remote.storage.access.key.id";
 /// The secret access key, or the Azure account key.
 pub const SECRET_KEY: &str = "coreline.remote.storage.secret.access.key";
+/// The session token of temporary credentials for S3.
+pub const SESSION_TOKEN: &str = "coreline.remote.storage.session.token";
+/// A file with credentials for S3, which may change while the broker runs.
+pub const CREDENTIALS_FILE: &str = "coreline.remote.storage.credentials.file";
+/// The key with which S3 encrypts the objects.
+pub const KMS_KEY: &str = "coreline.remote.storage.sse.kms.key.id";
+/// Whether the name of an S3 bucket is in the path, and not in the host name.
+pub const PATH_STYLE: &str = "coreline.remote.storage.path.style.access";
+/// Whether writes to S3 have a checksum header.
+pub const CHECKSUM: &str = "coreline.remote.storage.checksum.enable";
+/// The HTTP proxy.
+pub const PROXY: &str = "coreline.remote.storage.proxy.url";
 /// The key file of a Google service account.
 pub const ACCOUNT_FILE: &str = "coreline.remote.storage.service.account.file";
 /// Whether the environment and the instance-metadata service may supply credentials.
@@ -89,6 +101,44 @@ pub(super) const KEYS: &[Definition] = &[
     text(REGION, Some("us-east-1"), "The region of the S3 bucket."),
     text(ACCESS_KEY, None, "The access key id for S3, or the name of the storage account for Azure."),
     key(SECRET_KEY, Kind::Password, None, Rule::Any, "The secret access key for S3, or the account key for Azure."),
+    key(
+        SESSION_TOKEN,
+        Kind::Password,
+        None,
+        Rule::Any,
+        "The session token for S3, if the access key is a temporary one.",
+    ),
+    text(
+        CREDENTIALS_FILE,
+        None,
+        "A file in the format of ~/.aws/credentials, whose default profile is used for S3 instead of the access key settings. Changes take effect within a second.",
+    ),
+    text(
+        KMS_KEY,
+        None,
+        "The id or ARN of the KMS key with which S3 encrypts new objects (SSE-KMS). If not set, the bucket's default encryption applies.",
+    ),
+    key(
+        PATH_STYLE,
+        Kind::Boolean,
+        Some("true"),
+        Rule::Any,
+        "Whether the name of an S3 bucket is sent in the path. If false, it is put in front of the endpoint's host name (virtual-hosted style).",
+    ),
+    key(
+        CHECKSUM,
+        Kind::Boolean,
+        Some("true"),
+        Rule::Any,
+        "Whether writes to S3 have the header x-amz-checksum-sha256, which Object Lock requires. Disable it for a server that rejects the header.",
+    ),
+    key(
+        PROXY,
+        Kind::Password,
+        None,
+        Rule::Any,
+        "The HTTP proxy for the object store, as http://host:port or http://user:password@host:port. Instance-metadata services are reached without it.",
+    ),
     text(ACCOUNT_FILE, None, "The JSON key file of the service account for Google Cloud Storage."),
     key(
         AMBIENT,
