@@ -6,6 +6,7 @@ use crate::producer::REQUEST_TIMEOUT;
 use crate::scenario::{Fault, TopicPlan};
 use crate::topics::{Asked, LifeNumber, Listed};
 use crate::world::{World, fail};
+use coreline::controller::features::{METADATA_VERSION, RELEASE_4_4};
 use coreline::error_code::ErrorCode;
 use coreline_io::Clock;
 use futures_util::future::join;
@@ -14,8 +15,10 @@ use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableT
 use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
+use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
 use kafka_protocol::messages::{
-    CreatePartitionsRequest, CreateTopicsRequest, DeleteRecordsRequest, DeleteTopicsRequest, MetadataRequest, TopicName,
+    CreatePartitionsRequest, CreateTopicsRequest, DeleteRecordsRequest, DeleteTopicsRequest, MetadataRequest,
+    TopicName, UpdateFeaturesRequest,
 };
 use kafka_protocol::protocol::StrBytes;
 use std::rc::Rc;
@@ -123,9 +126,18 @@ async fn create(world: &World, connection: &Connection, plan: &TopicPlan) -> Res
             fail(format!("{connection:?}: {} exists before anybody else created it: a command ran twice", plan.name))
         }
         Some(ErrorCode::TopicAlreadyExists) => Ok(false),
+        Some(ErrorCode::UnsupportedVersion) if world.is_cluster() => upgrade(connection).await.and(Err(Lost)),
         code if is_temporary(world, code) => Err(Lost),
         code => fail(format!("{connection:?}: CreateTopics of {}: {code:?} {:?}", plan.name, topic.error_message)),
     }
+}
+
+/// Raises the feature level that tiered topics need, as their error advises. A new cluster does that by itself only if all its
+/// controllers start before any broker restarts.
+async fn upgrade(connection: &Connection) -> Result<(), Lost> {
+    let level = FeatureUpdateKey::default().with_feature(text(METADATA_VERSION)).with_max_version_level(RELEASE_4_4);
+    let request = UpdateFeaturesRequest::default().with_feature_updates(vec![level]);
+    connection.call(1, &request, REQUEST_TIMEOUT).await.map(drop)
 }
 
 /// Changes a topic until the last fault: adds partitions, deletes records, deletes the topic and creates it again.

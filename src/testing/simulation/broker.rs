@@ -1,5 +1,6 @@
 //! The machines of the servers: each starts, stops and watches the real server on simulated shards.
 
+use crate::bucket;
 use crate::cluster::{Beginning, later_directory};
 use crate::scenario::{NUM_PARTITIONS_MAX, Scenario};
 use crate::topics::ServerNumber;
@@ -96,7 +97,12 @@ fn config(scenario: &Scenario, host: &Host) -> BrokerConfig {
         ("log.cleaner.dedupe.buffer.size", cleaner.dedupe_buffer_bytes.to_string()),
         ("log.cleaner.io.buffer.size", cleaner.io_buffer_bytes.to_string()),
     ];
-    let settings = settings.into_iter().chain(few).chain(cleaner).chain(host.added.iter().cloned());
+    let settings = settings
+        .into_iter()
+        .chain(few)
+        .chain(cleaner)
+        .chain(scenario.features.settings(server))
+        .chain(host.added.iter().cloned());
     let mut config = BrokerConfig::from_settings(settings.map(|(key, value)| (key.to_owned(), value)))
         .unwrap_or_else(|errors| fail(format!("the settings of {} are refused: {errors:?}", server_name(server))));
     // Smaller than the settings allow, so that the journal wraps around and the caches overflow within a second.
@@ -183,6 +189,7 @@ impl Host {
         let interval = Duration::from_millis(if self.world.is_cluster() { 100 } else { 10 });
         let (stay, busy) = (Duration::from_millis(50), Duration::ZERO);
         node.balance = scenario.balances().then_some(BalanceRules { interval, stay, busy });
+        node.object_store = scenario.features.has_object_store().then(|| bucket::of_server(&self.world, self.server));
         let disks = node.disks.clone();
         let shards = start::<BrokerMesh, _, _, _>(self.node(), self.shards, move |ctx| run_shard(ctx, node.clone()));
         let shutdown = shards.shutdown.clone();

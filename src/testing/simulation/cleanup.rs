@@ -13,6 +13,8 @@ pub(crate) struct Cleanup {
     pub(crate) retention_ms: Option<i64>,
     /// `retention.bytes`
     pub(crate) retention_bytes: Option<u64>,
+    /// `remote.storage.enable`
+    pub(crate) tiered: bool,
 }
 
 impl Cleanup {

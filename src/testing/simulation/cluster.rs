@@ -344,7 +344,7 @@ impl Scenario {
         for producer in &mut self.producers {
             producer.pause_ms_max = pick(rng, &[20, 50, 100]);
             producer.record_bytes_max = producer.record_bytes_max.min(2000);
-            // Compression has its seeds among those of single servers.
+            // It is slow in the debug build, so `features` chooses it for few seeds.
             producer.codec = Codec::None;
         }
         self.consumers = self.consumers.min(1);

@@ -439,8 +439,12 @@ impl Consumer {
         let now = oracle.floor(partition, self.teller);
         let (committed, start) = (position.floor.0.min(now.0), position.floor.1.min(now.1));
         let ends = oracle.end_seen(partition, committed, end, "the high watermark");
-        let begins =
-            ends.and_then(|()| oracle.start_seen(partition, start, found.log_start_offset, self.world.broker_ms_max()));
+        // Only a leader that has read the manifest knows where a tiered log begins.
+        let is_unknown = found.log_start_offset == -1 && oracle.life_of(partition).cleanup.tiered;
+        let begins = ends.and_then(|()| match is_unknown {
+            true => Ok(()),
+            false => oracle.start_seen(partition, start, found.log_start_offset, self.world.broker_ms_max()),
+        });
         let read = begins.and_then(|()| oracle.read(partition, asked, position.asked_at, end, &batches));
         oracle.told(partition, self.teller, (end, found.log_start_offset));
         drop(oracle);

@@ -4,6 +4,7 @@
 
 use crate::broker::Hosts;
 use crate::cluster::Replication;
+use crate::cut_off;
 use crate::handovers;
 use crate::kills;
 use crate::lost_files;
@@ -35,11 +36,20 @@ pub(crate) enum Finale {
     Handovers,
     /// See [`lost_files`].
     LostFiles,
+    /// See [`cut_off`].
+    CutOff,
 }
 
 /// What seeds choose from. `CORELINE_BIAS` can choose others, too.
-const CHOSEN: &[Finale] =
-    &[Finale::Kills, Finale::Unreadable, Finale::Retention, Finale::Shrinking, Finale::Handovers, Finale::LostFiles];
+const CHOSEN: &[Finale] = &[
+    Finale::Kills,
+    Finale::Unreadable,
+    Finale::Retention,
+    Finale::Shrinking,
+    Finale::Handovers,
+    Finale::LostFiles,
+    Finale::CutOff,
+];
 
 impl Finale {
     /// Returns the finale with this name in `CORELINE_BIAS`.
@@ -51,6 +61,7 @@ impl Finale {
             "shrinking" => Some(Self::Shrinking),
             "handovers" => Some(Self::Handovers),
             "lost_files" => Some(Self::LostFiles),
+            "cut_off" => Some(Self::CutOff),
             _ => None,
         }
     }
@@ -68,7 +79,7 @@ impl Finale {
     fn fits(self, scenario: &Scenario) -> bool {
         match self {
             Self::Kills | Self::Unreadable | Self::Retention => true,
-            Self::Handovers => scenario.replication().is_some_and(|replication| replication.factor > 1),
+            Self::Handovers | Self::CutOff => scenario.replication().is_some_and(|replication| replication.factor > 1),
             // With `min.insync.replicas=1`, the short replica may be the only one in sync.
             Self::LostFiles => {
                 let is_kept = |replication: Replication| replication.factor > 1 && replication.min_in_sync > 1;
@@ -89,6 +100,7 @@ pub(crate) async fn play(world: &Rc<World>, hosts: &mut Hosts) {
         Some(Finale::Kills) => kills::run(world, hosts).await,
         Some(Finale::Unreadable) => unreadable::run(world, hosts).await,
         Some(Finale::Handovers) => handovers::run(world, hosts).await,
+        Some(Finale::CutOff) => cut_off::run(world, hosts).await,
         Some(Finale::Retention | Finale::Shrinking | Finale::LostFiles) | None => return,
     }
     hosts.wait_until_ready().await;

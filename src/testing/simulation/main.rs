@@ -8,6 +8,9 @@
 //! | file | content |
 //! | --- | --- |
 //! | `scenario`, `cluster` | the choices of a seed: servers, topics, clients, settings, faults |
+//! | `features`, `bucket` | tiering, backups, racks and compression in a seed; the object store and its faults |
+//! | `coverage` | how often pairs of features and rare events were reached |
+//! | `stuck_jobs` | checks that background work finishes |
 //! | `failover`, `lost_writes`, `small_cluster` | replication without seeds: a test for each step, and for rare ways to lose records |
 //! | `short_replicas` | a replica comes back with less than it acknowledged: each defence alone |
 //! | `overlapping_writes` | a leader sends records while it writes them, and may then lose them |
@@ -23,7 +26,7 @@
 //! | `group_oracle` | checks answers about consumer groups; pure |
 //! | `transaction_oracle`, `cycles` | checks answers about transactions; pure |
 //! | `broker`, `nemesis` | the machines of the servers, and the faults that happen to them |
-//! | `finale`, `kills`, `unreadable`, `handovers`, `retention`, `shrinking`, `lost_files` | chains of faults at the end of few seeds |
+//! | `finale`, `kills`, `cut_off`, `unreadable`, `handovers`, `retention`, `shrinking`, `lost_files` | chains of faults at the end of few seeds |
 //! | `probe` | a client that finales use |
 //! | `client`, `links` | a connection, and the way of a client through a cluster |
 //! | `producer`, `consumer`, `groups`, `consumer_member`, `admin`, `auditor`, `mover` | clients |
@@ -37,17 +40,21 @@ mod admin;
 mod auditor;
 mod balancer;
 mod broker;
+mod bucket;
 mod cleanup;
 mod client;
 mod cluster;
 mod committed;
 mod consumer;
 mod consumer_member;
+mod coverage;
+mod cut_off;
 mod cycles;
 mod disk_tests;
 mod disks;
 mod epochs;
 mod failover;
+mod features;
 mod finale;
 mod group_oracle;
 mod groups;
@@ -80,6 +87,7 @@ mod short_replicas;
 mod shrinking;
 mod small_cluster;
 mod stalls;
+mod stuck_jobs;
 mod topics;
 mod transaction_oracle;
 mod transactions;
@@ -158,6 +166,7 @@ fn seeds() {
     let next = AtomicU64::new(chosen.start);
     let failed: Mutex<Vec<(u64, String)>> = Mutex::default();
     let total = Mutex::new(run::Summary::default());
+    let coverage = Mutex::new(coverage::Coverage::default());
     let threads = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
     std::thread::scope(|scope| {
         for _ in 0..threads {
@@ -168,14 +177,18 @@ fn seeds() {
                         return;
                     }
                     match seed(number, false) {
-                        Ok(summary) => total.lock().expect("no panic inside").add(&summary),
+                        Ok(summary) => {
+                            total.lock().expect("no panic inside").add(&summary);
+                            coverage.lock().expect("no panic inside").add(summary.reached);
+                        }
                         Err(message) => failed.lock().expect("no panic inside").push((number, message)),
                     }
                 }
             });
         }
     });
-    println!("{}", total.into_inner().expect("no panic inside"));
+    let coverage = coverage.into_inner().expect("no panic inside");
+    println!("{}\n{coverage}", total.into_inner().expect("no panic inside"));
     let mut failed = failed.into_inner().expect("no panic inside");
     failed.sort();
     let bias = std::env::var("CORELINE_BIAS").map_or_else(|_| String::new(), |bias| format!("CORELINE_BIAS={bias} "));
@@ -183,4 +196,7 @@ fn seeds() {
         println!("\nseed {seed}: {message}\nreplay: {bias}CORELINE_SEED={seed} scripts/sim");
     }
     assert!(failed.is_empty(), "{} of the seeds failed", failed.len());
+    if bias.is_empty() && chosen.end - chosen.start >= coverage::COMPLETE_FROM {
+        assert_eq!(coverage.never_reached(), [], "no run has reached these");
+    }
 }

@@ -39,7 +39,7 @@ pub(crate) struct Nemesis {
     lasting: Vec<End>,
 }
 
-pub(crate) fn ms(ms: u64) -> Duration {
+pub(crate) const fn ms(ms: u64) -> Duration {
     Duration::from_millis(ms)
 }
 

@@ -370,6 +370,13 @@ impl Oracle {
         Ok(())
     }
 
+    /// Returns the offsets of the tombstones that are the last known records of their keys.
+    pub(crate) fn last_tombstones(&self, partition: PartitionNumber) -> impl Iterator<Item = i64> {
+        let known = self.logs[partition as usize].known();
+        let last: BTreeMap<u32, (i64, RecordId)> = known.map(|(at, id)| (key(id), (at, id))).collect();
+        last.into_values().filter(|(_, id)| is_tombstone(*id)).map(|(at, _)| at)
+    }
+
     /// Returns the timestamp of a record, to search for. `at` selects the record, in thousandths of the log.
     pub(crate) fn some_time(&self, partition: PartitionNumber, at: u64) -> Option<i64> {
         let times = &self.logs[partition as usize].times;
@@ -688,7 +695,7 @@ mod tests {
         let same_key = (1..).map(|number| id(1, number)).find(|other| key(*other) == key(first)).expect("one");
         let begins_at = |start: i64, last_sent: RecordId| {
             let mut oracle = oracle();
-            oracle.logs[0].cleanup = Cleanup { compacted: true, retention_ms: Some(100), retention_bytes: None };
+            oracle.logs[0].cleanup = Cleanup { compacted: true, retention_ms: Some(100), ..Cleanup::default() };
             oracle.logs[0].sent.clear();
             oracle.sending(0, first, &vec![0; last_sent.number as usize + 1], true);
             oracle.read(0, 0, 0, 9, &[batch(0, &[first])]).expect("the only record that was seen");

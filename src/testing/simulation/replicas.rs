@@ -2,9 +2,10 @@
 
 use crate::auditor::{EARLIEST, LATEST};
 use crate::client::{Connection, Lost};
+use crate::coverage::Reach;
 use crate::finale::Finale;
 use crate::producer::REQUEST_TIMEOUT;
-use crate::records::HEADER;
+use crate::records::{self, HEADER, ReadRecord};
 use crate::scenario::Fault;
 use crate::topics::ServerNumber;
 use crate::world::{World, fail, server_name};
@@ -20,9 +21,11 @@ use std::rc::Rc;
 use std::time::Duration;
 use uuid::Uuid;
 
-const WHO: &str = "replicas";
+pub(crate) const WHO: &str = "replicas";
 /// From this version on, Fetch names topics by their ids.
 const BY_ID: i16 = 13;
+/// Asks for the first offset on a broker's disk. Followers do not read from the object store.
+const EARLIEST_LOCAL: i64 = -4;
 /// The replica id of a consumer: only leaders answer it.
 pub(crate) const CONSUMER: BrokerId = BrokerId(-1);
 /// The replica id of a tool that compares replicas.
@@ -208,13 +211,22 @@ async fn compare(world: &World, partition: &Partition) -> Result<(), Lost> {
     for other in partition.replicas.iter().copied().filter(|other| *other != leader) {
         let of_other = Connection::open_to(world, WHO, other).await?;
         // One that has led before may have deleted more.
-        let range = (range.0.max(offset(&of_other, partition, EARLIEST).await?), range.1);
+        let range = (range.0.max(offset(&of_other, partition, EARLIEST_LOCAL).await?), range.1);
         let mut first = read(world, &connection, partition, range).await?;
         let mut second = read(world, &of_other, partition, range).await?;
         let (first_newer, second_newer) = (first.split_off(&range.1), second.split_off(&range.1));
         if let Some(what) = difference(&first, &second, is_compacted) {
             let (one, other) = (server_name(leader), server_name(other));
             fail(format!("the logs of {} on {one} and {other} differ: {what}", partition.name()));
+        }
+        if plan.is_some() && is_compacted {
+            let values = [&first, &second].map(|log| values(world, partition, log, range.0));
+            if values[0] != values[1] {
+                // A reader that the cleaner overtakes can miss a tombstone. The run fails if the difference stays.
+                let (one, other) = (server_name(leader), server_name(other));
+                world.doing(WHO, format!("{} has other values on {one} than on {other}: {values:?}", partition.name()));
+                return Err(Lost);
+            }
         }
         // A coordinator that has started may write transaction markers again, also between the two reads.
         if let Some(what) = difference(&first_newer, &second_newer, is_compacted) {
@@ -223,6 +235,30 @@ async fn compare(world: &World, partition: &Partition) -> Result<(), Lost> {
         }
     }
     Ok(())
+}
+
+/// Returns the offset of the value of each key that a reader of a compacted log from offset `start` on ends up with. Replicas
+/// compact by themselves, but must agree on that.
+fn values(world: &World, partition: &Partition, log: &Batches, start: i64) -> BTreeMap<u32, i64> {
+    let oracle = world.oracle.borrow();
+    let known = oracle.topics.by_id(partition.id).and_then(|(_, life)| life.partitions.get(partition.index as usize));
+    // Nobody writes to a partition that the oracle does not know.
+    let Some(&number) = known else { return BTreeMap::new() };
+    let decode = |batch: &Bytes| records::decode(number, batch).unwrap_or_else(|what| fail(what));
+    let all: Vec<ReadRecord> = log.values().flat_map(decode).flat_map(|batch| batch.records).collect();
+    let mut values = BTreeMap::new();
+    for ReadRecord { offset, id, .. } in all.iter().filter(|record| record.offset >= start) {
+        if records::is_tombstone(*id) {
+            values.remove(&records::key(*id));
+        } else {
+            values.insert(records::key(*id), *offset);
+        }
+    }
+    if oracle.last_tombstones(number).any(|offset| offset >= start && all.iter().all(|record| record.offset != offset))
+    {
+        world.reach(Reach::TombstoneRemoved);
+    }
+    values
 }
 
 /// Checks that no broker has set the files of a partition aside as damaged, to fetch them again from others. Nobody else
@@ -261,7 +297,7 @@ pub(crate) async fn offset_for(
         .with_current_leader_epoch(-1);
     let topic = ListOffsetsTopic::default().with_name(partition.topic.clone()).with_partitions(vec![wanted]);
     let request = ListOffsetsRequest::default().with_replica_id(asker).with_topics(vec![topic]);
-    let answer = connection.call(7, &request, REQUEST_TIMEOUT).await?;
+    let answer = connection.call(8, &request, REQUEST_TIMEOUT).await?;
     let found = answer.topics.first().and_then(|topic| topic.partitions.first()).ok_or(Lost)?;
     Ok(if found.error_code == 0 { Ok(found.offset) } else { Err(ErrorCode::from_code(found.error_code)) })
 }

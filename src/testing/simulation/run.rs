@@ -4,9 +4,12 @@ use crate::admin;
 use crate::auditor;
 use crate::balancer;
 use crate::broker::Hosts;
+use crate::bucket;
 use crate::committed;
 use crate::consumer::{Consumer, Until};
+use crate::coverage::Reached;
 use crate::disks;
+use crate::features;
 use crate::finale::{self, Finale};
 use crate::group_oracle::GroupOracle;
 use crate::groups;
@@ -16,6 +19,7 @@ use crate::nemesis::Nemesis;
 use crate::producer::Producer;
 use crate::replicas;
 use crate::scenario::{Bias, Fault, Scenario};
+use crate::stuck_jobs;
 use crate::transaction_oracle::TransactionOracle;
 use crate::transactions;
 use crate::world::{Server, World, fail, server_name};
@@ -39,6 +43,9 @@ const CLUSTERS_ONE_IN: u64 = 3;
 /// In one of this many clusters, partitions have one replica each.
 const SINGLE_REPLICAS_ONE_IN: u64 = 4;
 
+/// One in this many seeds goes on until jobs that do not advance would be reported. Only clusters do, so it is a multiple of 3.
+const OUTWAITS_ONE_IN: u64 = 10 * CLUSTERS_ONE_IN;
+
 /// Totals of one run, or of several.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Summary {
@@ -49,6 +56,7 @@ pub(crate) struct Summary {
     polls: u64,
     virtual_ms: u64,
     trace_hash: u64,
+    pub(crate) reached: Reached,
 }
 
 impl Summary {
@@ -78,6 +86,8 @@ pub(crate) fn scenario(seed: u64) -> Scenario {
     let scenario = disks::choose(seed, scenario, choice.disks);
     let has_event_times = SimRng::new(seed ^ OF_EVENT_TIMES).one_in(EVENT_TIMES_ONE_IN);
     let scenario = Scenario { finale: Finale::choose(seed, &scenario, choice.finale), has_event_times, ..scenario };
+    let outwaits_jobs = choice.outwaits_jobs || seed.is_multiple_of(OUTWAITS_ONE_IN);
+    let scenario = features::choose(seed, Scenario { outwaits_jobs, ..scenario }, choice.object_store);
     balancer::choose(seed, scenario, choice.balancer)
 }
 
@@ -104,6 +114,10 @@ struct Choice {
     disks: bool,
     /// All clusters with replicas have the balancer on.
     balancer: bool,
+    /// All seeds have tiering and backups.
+    object_store: bool,
+    /// All seeds wait for stuck jobs.
+    outwaits_jobs: bool,
     /// All seeds have this finale.
     finale: Option<Finale>,
 }
@@ -118,12 +132,14 @@ fn choice() -> Choice {
             "disk" => choice.faults = Some(Bias::Disk),
             "jbod" => choice.disks = true,
             "balancer" => (choice.clusters, choice.replicas, choice.balancer) = (true, true, true),
+            "bucket" => choice.object_store = true,
+            "jobs" => choice.outwaits_jobs = true,
             "cluster" => choice.clusters = true,
             "replicas" => (choice.clusters, choice.replicas) = (true, true),
             _ => match Finale::named(name) {
                 Some(finale) => choice.finale = Some(finale),
                 None => panic!(
-                    "CORELINE_BIAS={names}: expected none, recovery or disk; cluster, replicas or balancer; jbod; or a finale, such \
+                    "CORELINE_BIAS={names}: expected none, recovery or disk; cluster, replicas or balancer; jbod; bucket; jobs; or a finale, such \
                      as kills; or one of each"
                 ),
             },
@@ -182,6 +198,7 @@ pub(crate) fn run(seed: u64, trace: bool) -> Summary {
         polls: sim.steps(),
         virtual_ms: sim.now().nanos / 1_000_000,
         trace_hash: sim.trace_hash(),
+        reached: world.reached.get(),
     }
 }
 
@@ -233,6 +250,10 @@ async fn play(world: &Rc<World>, transaction_oracle: &Rc<RefCell<TransactionOrac
                 world.doing(disks::MOVER, "starting");
                 spawn(Box::pin(disks::moves(world.clone(), pause_us_max)));
             }
+            if world.scenario.features.has_object_store() {
+                world.doing(bucket::FAULTS, "failing");
+                spawn(Box::pin(bucket::fails(world.clone())));
+            }
             if balancer::is_on(&world) {
                 world.doing(balancer::OPERATOR, "starting");
                 spawn(Box::pin(balancer::operates(world.clone())));
@@ -250,6 +271,13 @@ async fn play(world: &Rc<World>, transaction_oracle: &Rc<RefCell<TransactionOrac
     world.trace(|| "no more faults".to_owned());
     world.finishing.set(true);
     finish(world, nemesis).await;
+    // Before any restart, which would set a stuck follower or job going again.
+    if world.is_replicated() {
+        world.doing(replicas::WHO, "starting");
+        drop(world.client.spawn(TaskGroup::Requests, "workload", replicas::compare_all(world.clone())));
+        finish(world, nemesis).await;
+    }
+    stuck_jobs::none_is_left(world, &mut nemesis.hosts).await;
     let crash = world.scenario.last_crash.then_some(!world.scenario.written);
     nemesis.hosts.restart_all(crash).await;
     nemesis.hosts.wait_until_ready().await;

@@ -5,6 +5,7 @@ use crate::broker::DATA_DIR;
 use crate::cleanup::Cleanup;
 use crate::cluster::ClusterPlan;
 use crate::disks::Sickness;
+use crate::features::Features;
 use crate::finale::Finale;
 use crate::groups::GroupPlan;
 use crate::records::Codec;
@@ -209,6 +210,9 @@ pub(crate) struct Scenario {
     pub(crate) log_dirs: &'static [&'static str],
     /// The longest pause between two moves of replicas to other disks; `None` if there are none.
     pub(crate) disk_moves_us_max: Option<u64>,
+    pub(crate) features: Features,
+    /// After the last fault, the run goes on until a job that does not advance would be reported.
+    pub(crate) outwaits_jobs: bool,
 }
 
 pub(crate) fn pick<T: Copy>(rng: &SimRng, of: &[T]) -> T {
@@ -259,6 +263,8 @@ impl Scenario {
             finale: None,
             log_dirs: &[DATA_DIR],
             disk_moves_us_max: None,
+            features: Features::default(),
+            outwaits_jobs: false,
         }
     }
 }

@@ -1,8 +1,10 @@
 //! The state that all tasks of a run share: the servers, the client's machine, the oracle, random numbers, the trace.
 
+use crate::coverage::{Reach, Reached};
 use crate::oracle::{Oracle, PartitionNumber, Verdict};
 use crate::scenario::Scenario;
 use crate::topics::{Life, ServerNumber};
+use coreline_io::objects::SimObjects;
 use coreline_io::sim::{SimHandle, SimNode, SimRng, SimRuntime};
 use coreline_io::{Clock, Monotonic};
 use std::cell::{Cell, RefCell};
@@ -62,6 +64,9 @@ pub(crate) struct World {
     pub(crate) servers: Vec<Server>,
     pub(crate) scenario: Scenario,
     pub(crate) oracle: RefCell<Oracle>,
+    /// The object store, as each server reaches it.
+    pub(crate) object_clients: Vec<SimObjects<SimRuntime>>,
+    pub(crate) reached: Cell<Reached>,
     /// There will be no more faults: clients finish their work and stop.
     pub(crate) finishing: Cell<bool>,
     /// All servers have started again since the last fault, and nobody writes any more.
@@ -90,6 +95,8 @@ impl World {
     ) -> Rc<Self> {
         FAULTS.with_borrow_mut(Vec::clear);
         Rc::new(Self {
+            object_clients: crate::bucket::clients(&client, servers.len()),
+            reached: Cell::new(Reached::features_of(&scenario)),
             handle,
             client,
             servers,
@@ -106,6 +113,11 @@ impl World {
             trace,
             rng,
         })
+    }
+
+    /// Notes a rare event.
+    pub(crate) fn reach(&self, event: Reach) {
+        self.reached.set(self.reached.get().and(event));
     }
 
     /// Creates a random number generator for one task.
@@ -241,7 +253,8 @@ impl World {
         let oracle = self.oracle.borrow();
         // Compare names: a topic that was deleted and created again has the same directories.
         let (name, unreadable) = (oracle.name(partition), oracle.name(unreadable));
-        if name != unreadable {
+        // The object store has faults of its own.
+        if name != unreadable && !oracle.life_of(partition).cleanup.tiered {
             fail(format!("{name} reports a storage error, but only {unreadable} is unreadable"));
         }
     }

@@ -1,0 +1,93 @@
+//! The object store of a run, and its faults. Each server has a client of its own, so that the store can fail for only one.
+
+use crate::coverage::Reach;
+use crate::nemesis::ms;
+use crate::scenario::pick;
+use crate::topics::ServerNumber;
+use crate::world::{World, server_name};
+use bytes::Bytes;
+use coreline_io::Clock;
+use coreline_io::objects::{Condition, ObjectFaults, ObjectStore, Response, SharedObjectStore, SimObjects, Version};
+use coreline_io::sim::SimRuntime;
+use std::cell::RefCell;
+use std::ops::Range;
+use std::rc::{Rc, Weak};
+use std::sync::Arc;
+use std::time::Duration;
+
+pub(crate) const FAULTS: &str = "faults of the object store";
+
+const HEALTHY: ObjectFaults =
+    ObjectFaults { refused: 0, lost_responses: 0, hung: 0, late_writes: 0, delay: Duration::ZERO, jitter: ms(2) };
+
+thread_local! {
+    /// The run on this thread. A server needs a store that it could send to other threads, but has only this one.
+    static WORLD: RefCell<Weak<World>> = const { RefCell::new(Weak::new()) };
+}
+
+/// Returns a client for each server, of a new and empty store.
+pub(crate) fn clients(clock: &SimRuntime, servers: usize) -> Vec<SimObjects<SimRuntime>> {
+    let bucket = Rc::default();
+    let clients = Vec::from_iter((0..servers).map(|_| SimObjects::new(clock.clone(), &bucket)));
+    clients.iter().for_each(|client| client.faults.set(HEALTHY));
+    clients
+}
+
+/// Returns the store as a server gets it.
+pub(crate) fn of_server(world: &Rc<World>, server: ServerNumber) -> SharedObjectStore {
+    WORLD.set(Rc::downgrade(world));
+    Arc::new(OfServer(server))
+}
+
+struct OfServer(ServerNumber);
+
+impl OfServer {
+    fn client(&self, reached: Option<Reach>) -> SimObjects<SimRuntime> {
+        let world = WORLD.with_borrow(Weak::upgrade).expect("servers run only during their run");
+        reached.into_iter().for_each(|reached| world.reach(reached));
+        world.object_clients[self.0].clone()
+    }
+}
+
+fn is_of_backup(key: &str) -> bool {
+    key.starts_with("backup/")
+}
+
+impl ObjectStore for OfServer {
+    fn get(&self, key: &str, range: Option<Range<u64>>) -> Response<Option<(Bytes, Version)>> {
+        self.client((range.is_some() && !is_of_backup(key)).then_some(Reach::ColdRead)).get(key, range)
+    }
+
+    fn put(&self, key: &str, parts: Vec<Bytes>, condition: Condition) -> Response<Version> {
+        self.client(None).put(key, parts, condition)
+    }
+
+    fn list(&self, folder: &str) -> Response<Vec<String>> {
+        self.client(None).list(folder)
+    }
+
+    fn delete(&self, key: &str) -> Response<()> {
+        let reached = if is_of_backup(key) { Reach::BackupReplaced } else { Reach::ObjectDeleted };
+        self.client(Some(reached)).delete(key)
+    }
+}
+
+/// Lets the store fail for one server or for all, again and again, until the last fault.
+pub(crate) async fn fails(world: Rc<World>) {
+    let (rng, most_ms) = (world.rng(), if world.is_cluster() { 3000 } else { 200 });
+    loop {
+        world.client.sleep(ms(rng.below(most_ms))).await;
+        if world.finishing.get() {
+            return world.done(FAULTS);
+        }
+        let outage = ObjectFaults { refused: 100, ..HEALTHY };
+        let flaky = ObjectFaults { refused: 10, lost_responses: 20, late_writes: 20, ..HEALTHY };
+        let faults = pick(&rng, &[outage, flaky, ObjectFaults { jitter: ms(most_ms / 10), ..HEALTHY }]);
+        let only = rng.one_in(2).then(|| world.any_broker());
+        world.fault(&format!("the object store, for {}: {faults:?}", only.map_or("all".to_owned(), server_name)));
+        let hit = world.object_clients.iter().enumerate().filter(|(server, _)| only.is_none_or(|only| only == *server));
+        hit.for_each(|(_, client)| client.faults.set(faults));
+        world.client.sleep(ms(rng.below(most_ms / 2))).await;
+        world.object_clients.iter().for_each(|client| client.faults.set(HEALTHY));
+    }
+}

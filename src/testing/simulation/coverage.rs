@@ -1,0 +1,123 @@
+//! Counts the runs that had each feature, each pair of features, and each rare event. A check proves nothing about a
+//! combination that no run reaches. Pure.
+
+use crate::records::Codec;
+use crate::scenario::Scenario;
+use std::fmt;
+
+/// With at least this many runs of all kinds, everything must be reached.
+pub(crate) const COMPLETE_FROM: u64 = 2000;
+
+/// A feature that a run has, or a rare event in it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Reach {
+    Replicas,
+    SeveralDisks,
+    Balancer,
+    Racks,
+    Tiering,
+    Backups,
+    Compaction,
+    Compression,
+    Transactions,
+    Groups,
+    /// A leader downloads tiered records.
+    ColdRead,
+    /// A tiered object is deleted.
+    ObjectDeleted,
+    /// Objects of a backup are deleted, because a newer one is complete.
+    BackupReplaced,
+    /// Another broker is elected while a leader is cut off and asked to write.
+    LeaderReplaced,
+    /// The replicas of a compacted partition are compared after a tombstone was removed from one of them.
+    TombstoneRemoved,
+    /// The run goes on until a job that does not advance would be reported.
+    JobsOutwaited,
+}
+
+use Reach::*;
+
+const FEATURES: [Reach; 10] =
+    [Replicas, SeveralDisks, Balancer, Racks, Tiering, Backups, Compaction, Compression, Transactions, Groups];
+const EVENTS: [Reach; 6] = [ColdRead, ObjectDeleted, BackupReplaced, LeaderReplaced, TombstoneRemoved, JobsOutwaited];
+
+/// What one run has reached.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Reached(u32);
+
+impl Reached {
+    pub(crate) fn features_of(scenario: &Scenario) -> Self {
+        let has = [
+            (Replicas, scenario.replication().is_some()),
+            (SeveralDisks, scenario.log_dirs.len() > 1),
+            (Balancer, scenario.cluster.as_ref().is_some_and(|plan| plan.has_balancer)),
+            (Racks, scenario.features.racks > 0),
+            (Tiering, scenario.topics.iter().any(|topic| topic.cleanup.tiered)),
+            (Backups, scenario.features.backups),
+            (Compaction, scenario.topics.iter().any(|topic| topic.intent().cleanup.compacted)),
+            (
+                Compression,
+                scenario.producers.iter().any(|plan| plan.codec != Codec::None && plan.batch_bytes.is_none()),
+            ),
+            (Transactions, scenario.transactions.producers > 0),
+            (Groups, scenario.group_members > 0),
+        ];
+        has.into_iter().filter(|(_, has)| *has).fold(Self::default(), |all, (feature, _)| all.and(feature))
+    }
+
+    pub(crate) const fn and(self, one: Reach) -> Self {
+        Self(self.0 | 1 << one as u32)
+    }
+
+    fn has(self, one: Reach) -> bool {
+        self.and(one) == self
+    }
+}
+
+/// What many runs have reached.
+#[derive(Debug, Default)]
+pub(crate) struct Coverage(Vec<Reached>);
+
+impl Coverage {
+    pub(crate) fn add(&mut self, run: Reached) {
+        self.0.push(run);
+    }
+
+    fn runs_with(&self, one: Reach, other: Reach) -> usize {
+        self.0.iter().filter(|run| run.has(one) && run.has(other)).count()
+    }
+
+    /// Returns the pairs of features and the events that no run has reached.
+    pub(crate) fn never_reached(&self) -> Vec<(Reach, Reach)> {
+        let pairs = FEATURES.iter().enumerate().flat_map(|(at, one)| FEATURES[..at].iter().map(|other| (*other, *one)));
+        pairs
+            .chain(EVENTS.map(|event| (event, event)))
+            .filter(|(one, other)| self.runs_with(*one, *other) == 0)
+            .collect()
+    }
+}
+
+impl fmt::Display for Coverage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "runs with a feature and each of those above it, and with the feature at all:")?;
+        for (at, one) in FEATURES.into_iter().enumerate() {
+            write!(f, "{:>14}", format!("{one:?}"))?;
+            FEATURES[..=at].iter().try_for_each(|other| write!(f, " {:5}", self.runs_with(one, *other)))?;
+            writeln!(f)?;
+        }
+        let events = EVENTS.map(|event| format!("{event:?} {}", self.runs_with(event, event)));
+        write!(f, "runs with an event: {}", events.join(", "))
+    }
+}
+
+#[test]
+fn features_that_never_meet_are_found() {
+    let all_but =
+        |lacking| FEATURES.into_iter().chain(EVENTS).filter(|one| *one != lacking).fold(Reached(0), Reached::and);
+    let mut coverage = Coverage::default();
+    coverage.add(all_but(Racks));
+    coverage.add(all_but(Backups));
+    assert_eq!(coverage.never_reached(), [(Racks, Backups)]);
+    coverage.add(all_but(ColdRead));
+    assert_eq!(coverage.never_reached(), []);
+}
