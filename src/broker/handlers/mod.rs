@@ -122,7 +122,7 @@ use crate::metrics::{PageSource, ShardReport, Steps, gather};
 use crate::mirror::Mirrors;
 use crate::net::request_memory::Reservation;
 use crate::net::timeline::RequestTimeline;
-use crate::net::{Close, Handled, RequestContext, Service, Session, TimedResponse};
+use crate::net::{Close, Handled, RequestContext, Responded, Service, Session, TimedResponse};
 use crate::replication::Replication;
 use crate::self_test::SelfTests;
 use crate::share::Shares;
@@ -147,7 +147,7 @@ use futures_util::future::select;
 use init_producer_id::ProducerIds;
 use kafka_protocol::protocol::{Encodable, Request as CodecRequest};
 use produce::ProduceHandler;
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::pin::pin;
 use std::rc::Rc;
 use support::metadata_access::MetadataAccess;
@@ -549,6 +549,10 @@ impl<R: Runtime> Service for Handlers<R> {
 
     fn end_session(&self, session: &Session) {
         session.share_sessions.iter().for_each(|share| self.shares.end_session(&share.key));
+    }
+
+    fn responded(&self, session: &RefCell<Session>, responded: Responded) -> impl Future<Output = ()> {
+        share_fetch::responded(&self.shares, session, responded)
     }
 
     async fn handle(

@@ -1,9 +1,10 @@
 //! ShareFetch and ShareAcknowledge: checks the request and its session, applies its acknowledgements, and acquires the next
-//! records while these are being written. The response waits for both.
+//! records while these are being written. The response waits for both. Its records count as delivered only
+//! when the connection has [sent it](responded).
 
 use super::support::current_leaders::tell_share_consumer;
 use crate::metrics::TopicFetches;
-use crate::net::RequestContext;
+use crate::net::{RequestContext, Responded, Session};
 use crate::share::{Shares, Wanted, refusal};
 use coreline_io::Runtime;
 use coreline_pure::error_code::{CommandError, ErrorCode};
@@ -15,6 +16,7 @@ use coreline_pure::security::acl::Operation;
 use coreline_pure::share::partition::Allowance;
 use coreline_pure::share::session::{CLOSE, OPEN, SessionKey, ShareSession};
 use futures_util::future::join;
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
@@ -39,6 +41,19 @@ pub(super) async fn handle<R: Runtime>(
         shares.shard().meters.count_error(context.request.api.key, error.code);
     }
     response.encode(&context.request)
+}
+
+/// Tells the partitions whether the records of the last response were sent, and for how long their holder cannot acknowledge.
+pub(super) async fn responded<R: Runtime>(shares: &Shares<R>, connection: &RefCell<Session>, responded: Responded) {
+    let Responded { is_sent, muted_for } = responded;
+    let take = |session: &mut ShareSession| {
+        let is_affected = !session.unsent.is_empty() || !muted_for.is_zero();
+        is_affected.then(|| (session.key.clone(), std::mem::take(&mut session.unsent)))
+    };
+    let affected: Vec<_> = connection.borrow_mut().share_sessions.iter_mut().filter_map(take).collect();
+    for (key, records) in affected {
+        shares.settle(&key, records, is_sent, muted_for).await;
+    }
 }
 
 /// Checks a request and counts it in its session. Returns the session, and its partitions in the order for this fetch.
@@ -104,7 +119,7 @@ async fn begin<R: Runtime>(
 }
 
 fn max_wait<R: Runtime>(shares: &Shares<R>, limits: FetchLimits) -> Duration {
-    // While a fetch waits, nobody notices that its client has gone.
+    // A client whose machine has failed does not close its connection.
     let idle_max = shares.shard().config.connection_idle_ms.map_or(Duration::MAX, Duration::from_millis);
     Duration::from_millis(u64::try_from(limits.max_wait_ms).unwrap_or(0)).min(idle_max)
 }
@@ -151,18 +166,26 @@ async fn serve<R: Runtime>(
         let allowance =
             Allowance { records: i64::from(limits.max_records), is_exact: limits.acquire_mode == 1, is_empty: true };
         let (min_bytes, max_wait) = (size(limits.min_bytes).min(max_bytes), max_wait(shares, limits));
-        Some(shares.fetch(&key, &partitions, Wanted { allowance, min_bytes, max_bytes, max_wait }).await)
+        let (wanted, client) = (Wanted { allowance, min_bytes, max_bytes, max_wait }, context.watch_client());
+        Some(shares.fetch(&key, &partitions, wanted, client.gone()).await)
     };
     let (confirmations, fetched) = join(confirmations, fetch).await;
     for (id, result) in confirmations {
         responses.entry(id).or_default().acknowledge_error = result.err();
     }
-    for (id, result) in fetched.into_iter().flatten() {
+    let mut fetched = fetched.unwrap_or_default();
+    let deliveries = || fetched.iter().filter_map(|(id, result)| Some((*id, result.as_ref().ok()?)));
+    let records: Vec<_> = deliveries().map(|(id, delivery)| (id, delivery.acquired.clone())).collect();
+    if !context.usage.may_deliver(deliveries().map(|(_, delivery)| delivery.bytes).sum(), shard.runtime.now()) {
+        fetched.retain(|_, result| result.is_err());
+        shares.settle(&key, records, false, Duration::ZERO).await;
+    } else if let Some(session) = context.session.borrow_mut().share_sessions.iter_mut().find(|each| each.key == key) {
+        session.unsent = records;
+    }
+    for (id, result) in fetched {
         let response = responses.entry(id).or_default();
         match result {
             Ok(delivery) => {
-                // The records are locked, so they are sent even beyond the quota. The client then waits for longer.
-                context.usage.count_fetched(delivery.bytes, shard.runtime.now());
                 if shard.image().topic_by_id(id.topic).is_some() {
                     shard
                         .meters

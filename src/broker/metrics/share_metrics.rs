@@ -53,6 +53,7 @@ pub(super) fn put_shares(page: &mut Page, shards: &[&ShareReport]) {
         ("renewed", all.renewed),
         ("expired", all.expired),
         ("delivery_limit", all.over_limit),
+        ("dropped", all.dropped),
         ("dead_letter", reports().map(|report| report.dead_letters).sum()),
     ];
     for (event, count) in counts {

@@ -25,7 +25,7 @@ use super::max_connections::ConnectionSlot;
 use super::pipeline::{Pipeline, Sent};
 use super::presence::Presence;
 use super::request_memory::{RequestMemory, Reservation};
-use super::service::{Close, Handled, PendingResponse, Service, TimedResponse};
+use super::service::{Close, Handled, PendingResponse, Responded, Service, TimedResponse};
 use super::session::{RequestContext, Session};
 use crate::cores::connection_hand_over::ConnectionMover;
 use crate::cores::connection_steering::Steering;
@@ -304,6 +304,7 @@ impl<S: Stream> Connection<S> {
             let copied = &shard.meters.frame_copied_bytes;
             copied.set(copied.get() + frames.take_copied() as u64);
             self.busy.set(true);
+            self.presence.set_watched(false);
             let now = runtime.now();
             self.last_active.set(now);
             // Without a new read, the frame arrived together with the one before.
@@ -314,7 +315,13 @@ impl<S: Stream> Connection<S> {
             timeline.mark(Stage::Queue, now.nanos);
             let result = self.serve_request(shard, frames, frame, timeline, core_nanos.get()).await;
             self.busy.set(false);
-            if let Some(wait) = result? {
+            let wait = result?;
+            if self.presence.is_watched() || wait.is_some() {
+                let muted_for = wait.map(|(_, wait)| wait).unwrap_or_default();
+                let responded = Responded { is_sent: !self.presence.is_gone(), muted_for };
+                Box::pin(shard.service.responded(&self.session, responded)).await;
+            }
+            if let Some(wait) = wait {
                 self.mute(shard, frames, wait).await?;
                 // What has arrived meanwhile begins only now.
                 read_at = runtime.now();
@@ -489,7 +496,6 @@ impl<S: Stream> Connection<S> {
 
     /// Runs a handler to its end, and watches the client once the handler asks for that.
     async fn run_handler<F: Future>(&self, frames: &mut FrameReader, mut handling: Pin<&mut F>) -> F::Output {
-        self.presence.set_watched(false);
         let unwatched = poll_fn(|cx| match handling.as_mut().poll(cx) {
             Poll::Pending if !self.presence.is_watched() => Poll::Pending,
             polled => Poll::Ready(polled),

@@ -32,5 +32,5 @@ pub mod timeline;
 
 pub use max_connections::{ConnectionSlot, ConnectionSlots};
 pub use presence::Presence;
-pub use service::{Close, Handled, PendingResponse, Service, TimedResponse};
+pub use service::{Close, Handled, PendingResponse, Responded, Service, TimedResponse};
 pub use session::{ClientSoftware, RequestContext, Session};

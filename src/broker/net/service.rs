@@ -9,6 +9,8 @@ use coreline_pure::controller::ClusterImage;
 use coreline_pure::latency::Timeline;
 use coreline_pure::protocol::ResponseFrame;
 use futures_util::future::LocalBoxFuture;
+use std::cell::RefCell;
+use std::time::Duration;
 
 /// The reason why a connection must be closed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -60,6 +62,15 @@ pub enum Handled {
     Pending(PendingResponse),
 }
 
+/// What a connection has done with a response.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Responded {
+    /// False if the client was [gone](super::Presence) before the response was written.
+    pub is_sent: bool,
+    /// How long the connection will serve no request, because of a quota.
+    pub muted_for: Duration,
+}
+
 /// Handles requests. Each shard has one service.
 pub trait Service: 'static {
     /// What the service stores for a session. It moves with the connection to another shard.
@@ -76,6 +87,12 @@ pub trait Service: 'static {
 
     /// Releases what belongs to a session whose connection has been closed.
     fn end_session(&self, _session: &Session) {}
+
+    /// Is called after a request whose handler has watched its client, or which mutes the connection. If the response cannot be
+    /// written, [`Self::end_session`] is called instead.
+    fn responded(&self, _session: &RefCell<Session>, _responded: Responded) -> impl Future<Output = ()> {
+        std::future::ready(())
+    }
 
     /// Reads the newest metadata: credentials, ACLs and quotas of clients are there.
     fn look<T>(&self, read: impl FnOnce(&ClusterImage) -> T) -> T;

@@ -255,11 +255,18 @@ impl Usage {
         !counted.try_spend(QuotaKey::ConsumerByteRate, now, bytes as f64, bytes as f64)
     }
 
-    /// Counts records that are sent whatever the quota is. The client waits afterwards if they exceed it.
-    pub fn count_fetched(&self, bytes: usize, now: Monotonic) {
-        if let Some(counted) = &self.0 {
-            counted.spend(QuotaKey::ConsumerByteRate, now, bytes as f64);
+    /// Counts records that a ShareFetch response would hold. Returns false if the quota is used up already, and they must not
+    /// be sent now. Otherwise they are sent even beyond the quota, and the client waits afterwards. So it waits for one
+    /// response at most, however many clients share the quota.
+    #[must_use]
+    pub fn may_deliver(&self, bytes: usize, now: Monotonic) -> bool {
+        let Some(counted) = self.0.as_ref().filter(|_| bytes > 0) else { return true };
+        let may = counted.try_spend(QuotaKey::ConsumerByteRate, now, bytes as f64, 0.0);
+        if may {
+            // Tells the client of the debt.
+            counted.spend(QuotaKey::ConsumerByteRate, now, 0.0);
         }
+        may
     }
 
     /// Counts partitions that the client wants to create or delete. Returns false if it must ask again later

@@ -5,7 +5,7 @@ use super::{Shares, refusal};
 use crate::cores::messages::{Acquire, ShareReply};
 use crate::lease::IN_DOUBT;
 use bytes::Bytes;
-use coreline_io::Runtime;
+use coreline_io::{Monotonic, Runtime};
 use coreline_pure::error_code::{CommandError, ErrorCode};
 use coreline_pure::ids::{LeaderEpoch, Offset, PartitionId};
 use coreline_pure::protocol::share::{AcknowledgeType, Acknowledgement};
@@ -14,6 +14,7 @@ use coreline_pure::share::partition::{Allowance, SharePartition};
 use coreline_pure::share::session::SessionKey;
 use coreline_shards::ShardId;
 use coreline_store::{Isolation, ReadRequest};
+use futures_util::FutureExt;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -83,7 +84,7 @@ impl<R: Runtime> Shares<R> {
         }
         let has_enough =
             min_bytes <= 1 || queues.iter().map(|(_, queue)| self.bytes_ready(queue)).sum::<u64>() >= min_bytes as u64;
-        let mut idle = Vec::new();
+        let (mut idle, downloads_until) = (Vec::new(), self.shard.store.fetch_deadline());
         for (version, queue) in queues {
             if !has_enough || allowance.records <= 0 || max_bytes == 0 && !allowance.is_empty {
                 break;
@@ -91,7 +92,8 @@ impl<R: Runtime> Shares<R> {
             let (mut delivery, mut is_stuck) = (Delivery::default(), false);
             if version <= queue.durable.get() && self.first_offset(&queue, 0).is_some() {
                 waiter.into_iter().for_each(|id| queue.remove_waiter((from, id)));
-                let result = self.deliver(&queue, &session, (&mut allowance, &mut max_bytes), &mut delivery).await;
+                let limits = (&mut allowance, &mut max_bytes, downloads_until);
+                let result = self.deliver(&queue, &session, limits, &mut delivery).await;
                 is_stuck = result != Ok(true);
                 match result {
                     _ if !delivery.acquired.is_empty() => results.push((queue.id, Ok(delivery))),
@@ -130,15 +132,25 @@ impl<R: Runtime> Shares<R> {
 
     /// Reads and acquires records of one partition. Returns false if the log had no batch at an offset that is available: to
     /// try again at once would not help.
+    ///
+    /// A fetch waits for the object store only while it has no records, and only until `downloads_until` for all its partitions.
+    /// The downloads continue, and a later attempt finds their records.
     async fn deliver(
         &self,
         queue: &Queue,
         session: &SessionKey,
-        (allowance, max_bytes): (&mut Allowance, &mut usize),
+        (allowance, max_bytes, downloads_until): (&mut Allowance, &mut usize, Monotonic),
         delivery: &mut Delivery,
     ) -> Result<bool, CommandError> {
-        let _turn = queue.turn.acquire(1).await;
         let (store, mut next) = (&self.shard.store, 0);
+        let is_tiered = store.tiered_spec(queue.id).is_some();
+        // The fetch whose turn it is may be waiting for a download.
+        let _turn = if is_tiered && (!allowance.is_empty || self.shard.runtime.now() >= downloads_until) {
+            let Some(turn) = queue.turn.acquire(1).now_or_never() else { return Ok(true) };
+            turn
+        } else {
+            queue.turn.acquire(1).await
+        };
         let fair_share =
             self.update(queue, |state| state.fair_share(queue.readable_end(state), queue.rivals())).unwrap_or(1);
         for _ in 0..READS_MAX {
@@ -155,7 +167,8 @@ impl<R: Runtime> Shares<R> {
                 isolation: if reads_committed { Isolation::ReadCommitted } else { Isolation::ReadUncommitted },
                 current_leader_epoch: Some(LeaderEpoch(queue.leader_epoch.get())),
             };
-            let found = match store.read(queue.id, request).await {
+            let until = if allowance.is_empty { downloads_until } else { Monotonic::default() };
+            let found = match store.read_until(queue.id, request, Some(until)).await {
                 Ok(found) => found,
                 Err(error) => match error.code {
                     // Retention has removed the records during the read.
@@ -168,7 +181,9 @@ impl<R: Runtime> Shares<R> {
             };
             let len: usize = found.records.iter().map(Bytes::len).sum();
             if len == 0 {
-                return Ok(!delivery.acquired.is_empty());
+                // The time has passed, so the fetch does not spin when it is woken at once.
+                let is_downloading = found.behind && is_tiered && self.shard.runtime.now() >= until;
+                return Ok(is_downloading || !delivery.acquired.is_empty());
             }
             // The session may have ended during the read: nothing would release these records.
             if len > *max_bytes && !allowance.is_empty || !queue.has_session(session) {

@@ -14,8 +14,11 @@ use coreline_pure::share::delivery::Delivery;
 use coreline_pure::share::partition::Allowance;
 use coreline_pure::share::session::SessionKey;
 use coreline_shards::ShardId;
+use futures_util::FutureExt;
+use futures_util::future::{Either, select};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
+use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -118,12 +121,13 @@ impl<R: Runtime> Shares<R> {
     }
 
     /// Acquires records of `partitions`, preferring the first ones, and waits for some if there are none. Returns the
-    /// partitions that have records or an error.
+    /// partitions that have records or an error. Once `client_gone` is ready, it acquires nothing more and returns.
     pub(crate) async fn fetch(
         self: &Rc<Self>,
         session: &SessionKey,
         partitions: &[PartitionId],
         wanted: Wanted,
+        client_gone: impl Future<Output = ()>,
     ) -> Results<Delivery> {
         let Wanted { mut allowance, min_bytes, mut max_bytes, max_wait } = wanted;
         let (runtime, waiter) = (&self.shard.runtime, Rc::new(Waiter::default()));
@@ -131,7 +135,11 @@ impl<R: Runtime> Shares<R> {
         self.waiting.borrow_mut().insert(line.id, Rc::clone(&waiter));
         let (deadline, mut results) = (runtime.now().plus(max_wait), Results::new());
         let (mut places, mut image_index) = (Vec::new(), None);
+        let mut client_gone = pin!(client_gone);
         loop {
+            if client_gone.as_mut().now_or_never().is_some() {
+                return results;
+            }
             let mut due = waiter.woken_by.take();
             let index = Some(self.shard.controller.look(|image| image.index));
             if std::mem::replace(&mut image_index, index) != index {
@@ -178,7 +186,11 @@ impl<R: Runtime> Shares<R> {
             }
             if waiter.woken_by.borrow().is_empty() && !waiter.is_over.get() {
                 let left = deadline.since(runtime.now());
-                self.within(if polls { left.min(MIN_BYTES_INTERVAL) } else { left }, waiter.notify.notified()).await;
+                let news = select(client_gone.as_mut(), waiter.notify.notified());
+                let news = self.within(if polls { left.min(MIN_BYTES_INTERVAL) } else { left }, news).await;
+                if matches!(news, Some(Either::Left(_))) {
+                    return results;
+                }
             }
         }
     }

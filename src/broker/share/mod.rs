@@ -4,6 +4,7 @@
 //! core of the connection          core of the partition, on its leader          group coordinator, on any broker
 //! session, fetch ── Acquire ────▶ queue: locks, waiting fetches ── claim ─────▶ snapshot and owner epoch
 //!                ◀─ Wake ───────         │
+//!                ── Settle ─────▶        │
 //!                ── Acknowledge ▶        ├── write: one at a time, for all ───▶ __consumer_offsets, committed
 //!                ◀─ confirmed ──         │   acknowledgements since the last
 //!                                        └── dead letters ────────────────────▶ leader of the dead-letter partition
@@ -17,6 +18,7 @@
 //! | --- | --- |
 //! | `fetch` | a fetch on the core of its connection: asks the cores of its partitions, and waits |
 //! | `acquire` | fetches and acknowledgements on the core of their partitions |
+//! | `settle` | begins the locks of records that were sent, and takes back those that were not |
 //! | `queue` | the state of a share-partition in use, and its waiting fetches |
 //! | `memory` | the memory of the queues, and its limits |
 //! | `upkeep` | the task of a queue: loads and writes its state, and ends locks |
@@ -29,6 +31,7 @@ mod dead_letters;
 mod fetch;
 mod memory;
 mod queue;
+mod settle;
 mod upkeep;
 
 pub(crate) use fetch::Wanted;
@@ -181,9 +184,11 @@ impl<R: Runtime> Shares<R> {
         self.settings.borrow_mut().clear();
         let image = self.shard.image();
         for queue in self.all_queues() {
+            // If an epoch was skipped, another broker may have led the partition meanwhile. Only a mirror truncates the log of
+            // a leader, between two new epochs: the next queue then compares its state with the log.
+            let step_max = i32::from(image.mirrors.read_only(queue.id.topic).is_none());
             match self.leader_epoch(&image, queue.id) {
-                // If an epoch was skipped, another broker may have led the partition meanwhile.
-                Ok(epoch) if matches!(epoch - queue.leader_epoch.get(), 0 | 1) => {
+                Ok(epoch) if (0..=step_max).contains(&(epoch - queue.leader_epoch.get())) => {
                     queue.leader_epoch.set(epoch);
                     let settings = self.settings(&queue.group);
                     if queue.state.borrow().as_ref().is_some_and(|state| state.settings != settings) {
@@ -211,6 +216,12 @@ impl<R: Runtime> Shares<R> {
     fn leader_epoch(&self, image: &ClusterImage, id: PartitionId) -> Result<i32, CommandError> {
         let (shard, epoch) = self.locate(image, id)?;
         if shard == self.shard.id { Ok(epoch) } else { Err(refusal(ErrorCode::NotLeaderOrFollower)) }
+    }
+
+    /// Returns the name of a partition for operators, such as `jobs-0`.
+    fn name_of(&self, id: PartitionId) -> String {
+        let image = self.shard.image();
+        image.topic_by_id(id.topic).map_or_else(|| id.to_string(), |topic| format!("{}-{}", topic.name, id.index.0))
     }
 
     fn now_ms(&self) -> i64 {
@@ -282,6 +293,7 @@ impl<R: Runtime> Shares<R> {
             }
             ShareMessage::Wake(id) => self.waiting.borrow().get(&id).into_iter().for_each(|waiter| waiter.wake(from)),
             ShareMessage::EndWait(id, group, partitions) => self.end_wait((from, id), &group, &partitions),
+            ShareMessage::Settle(settlement) => self.settle_here(&settlement),
             ShareMessage::EndSession(key) => self.end_session_here(&key),
         }
     }

@@ -5,11 +5,12 @@ use super::{Shares, refusal};
 use coreline_io::Runtime;
 use coreline_pure::config::share_keys::OffsetReset;
 use coreline_pure::error_code::{CommandError, ErrorCode};
-use coreline_pure::ids::LeaderEpoch;
+use coreline_pure::ids::{LeaderEpoch, Offset};
 use coreline_pure::protocol::share::call::{CLAIM, ShareCallRequest, ShareCallResponse, WRITE};
+use coreline_pure::share::lineage::Lineage;
 use coreline_pure::share::partition::SharePartition;
 use coreline_pure::share::snapshot::Snapshot;
-use coreline_store::{Isolation, OffsetQuery, ReadError};
+use coreline_store::{EpochEnd, Isolation, OffsetQuery, ReadError};
 use futures_util::future::select;
 use std::pin::pin;
 use std::rc::Rc;
@@ -24,6 +25,8 @@ const FAILED_FOR: Duration = Duration::from_millis(500);
 const IDLE_MS: i64 = 120_000;
 /// The least time between two passes over the locks.
 const TICK_MS: i64 = 10;
+/// The largest number of ranges of dropped records in one line of the log.
+const RANGES_IN_A_LINE: usize = 100;
 
 impl Queue {
     /// Has the timer fire at `at_ms` or earlier.
@@ -69,17 +72,67 @@ impl<R: Runtime> Shares<R> {
             ErrorCode::KafkaStorageError => CommandError::new(error.code, error.message),
             _ => CommandError::new(ErrorCode::NotLeaderOrFollower, error.message),
         };
-        let snapshot = match claimed.payload.is_empty() {
+        let mut snapshot = match claimed.payload.is_empty() {
             true => Snapshot::at(self.first_start_offset(queue).await.map_err(unreadable)?),
             false => Snapshot::decode(&claimed.payload).map_err(|error| invalid(error.to_string()))?,
         };
         let ends = self.shard.store.load_end_offsets(queue.id).await.map_err(unreadable)?;
-        let state = SharePartition::restore(&snapshot, ends.log_end.0, self.settings(&queue.group));
+        let common_end = self.common_end(queue, &mut snapshot, ends.log_end.0).await.map_err(unreadable)?;
+        let state = SharePartition::restore(&snapshot, common_end, self.settings(&queue.group));
         queue.check()?;
         queue.ends.set(ends);
         queue.state.replace(Some(state));
         self.follow_log_start(queue);
         Ok(owner_epoch)
+    }
+
+    /// Returns the offset up to which a stored state is about the records that the log has now, and updates its lineage.
+    async fn common_end(&self, queue: &Queue, snapshot: &mut Snapshot, log_end: i64) -> Result<i64, ReadError> {
+        let (current, mut common_end) = (LeaderEpoch(queue.leader_epoch.get()), snapshot.end.min(log_end));
+        while let Some(epoch) = snapshot.lineage.newest() {
+            let EpochEnd { leader_epoch, end_offset } =
+                self.shard.store.offset_for_leader_epoch(queue.id, epoch, Some(current)).await?;
+            if snapshot.lineage.compare((leader_epoch, end_offset), &mut common_end) {
+                break;
+            }
+        }
+        if snapshot.lineage.newest().is_none() {
+            snapshot.lineage.note(current, Offset(common_end));
+        }
+        if common_end < snapshot.end {
+            tracing::warn!(
+                group = %queue.group,
+                partition = %self.name_of(queue.id),
+                "a share group goes back from offset {} to {common_end}: the log does not have the records that it had passed",
+                snapshot.end
+            );
+        }
+        Ok(common_end)
+    }
+
+    /// Returns the state to store. The records that it drops are logged before they are gone for good.
+    fn next_snapshot(&self, queue: &Queue) -> Option<Snapshot> {
+        let (mut snapshot, dropped) =
+            self.update(queue, |state| (state.snapshot(), std::mem::take(&mut state.dropped)))?;
+        self.log_dropped(
+            queue,
+            &dropped,
+            "they have reached share.delivery.count.limit, and the group has no dead-letter topic",
+        );
+        if !self.shard.controller.look(|image| image.features.has_recorded_decisions()) {
+            snapshot.lineage = Lineage::default();
+        }
+        Some(snapshot)
+    }
+
+    /// Logs the first and last offsets of records that are finished without being accepted, and without a dead letter.
+    pub(super) fn log_dropped(&self, queue: &Queue, ranges: &[(i64, i64)], why: &str) {
+        let text =
+            |(first, last): &(i64, i64)| if first == last { first.to_string() } else { format!("{first}-{last}") };
+        for ranges in ranges.chunks(RANGES_IN_A_LINE) {
+            let offsets = ranges.iter().map(text).collect::<Vec<_>>().join(",");
+            tracing::warn!(group = %queue.group, partition = %self.name_of(queue.id), %offsets, "a share group drops records: {why}");
+        }
     }
 
     /// Applies `share.auto.offset.reset`.
@@ -108,7 +161,7 @@ impl<R: Runtime> Shares<R> {
             let mut sequence = 0;
             let write = || {
                 sequence = queue.version.get();
-                let payload = queue.state.borrow().as_ref().map(|state| state.snapshot().encode()).unwrap_or_default();
+                let payload = self.next_snapshot(queue).map(|snapshot| snapshot.encode()).unwrap_or_default();
                 ShareCallRequest {
                     epoch: owner_epoch,
                     sequence,

@@ -26,6 +26,15 @@ pub struct Origin {
     pub partition: i32,
 }
 
+/// What the dead-letter topic takes.
+#[derive(Clone, Copy, Debug)]
+pub struct Target {
+    /// The size of the largest batch.
+    pub bytes_max: usize,
+    /// True if the topic is compacted. A letter without a key then gets one that no other record has.
+    pub needs_keys: bool,
+}
+
 /// One batch of dead letters.
 #[derive(Debug)]
 pub struct DeadLetters {
@@ -38,6 +47,7 @@ pub struct DeadLetters {
 struct Writer<'a> {
     origin: &'a Origin,
     wall_ms: i64,
+    needs_keys: bool,
     /// The dead records without a letter so far: offset, deliveries and cause.
     due: VecDeque<(i64, i16, Option<Cause>)>,
     builder: BatchBuilder,
@@ -67,6 +77,9 @@ impl Writer<'_> {
             original.and_then(|record| record.header_fields().ok()).unwrap_or_default();
         headers.extend(context.iter().map(|(name, value)| (name.as_bytes(), Some(value.as_bytes()))));
         let (key, value) = original.map_or((None, None), |record| (record.key, record.value));
+        let Origin { group, topic, partition } = self.origin;
+        let own_key = self.needs_keys.then(|| format!("{group}:{topic}:{partition}:{offset}"));
+        let key = key.or(own_key.as_ref().map(String::as_bytes));
         let len = |field: Option<&[u8]>| field.map_or(0, <[u8]>::len);
         let of_headers: usize = headers.iter().map(|(name, value)| HEADER_OVERHEAD + name.len() + len(*value)).sum();
         let size = RECORD_OVERHEAD + len(key) + len(value) + of_headers;
@@ -91,7 +104,7 @@ impl Writer<'_> {
     }
 }
 
-/// Builds a batch of at most `bytes_max` bytes with letters for the first records of `dead`. `originals` is what the log
+/// Builds a batch that fits `target` with letters for the first records of `dead`. `originals` is what the log
 /// has from the first of them on, if the letters are to be copies; they then end where these batches end. A record that is
 /// no longer in the log or cannot be read gets a letter that has only headers.
 ///
@@ -102,12 +115,20 @@ pub fn build(
     origin: &Origin,
     dead: &[Unfinished],
     mut originals: Batches,
-    bytes_max: usize,
+    target: Target,
     wall_ms: i64,
 ) -> DeadLetters {
     let records = dead.iter().flat_map(|range| (range.first..=range.last).map(|at| (at, range.deliveries, range.dead)));
-    let (due, bytes_left) = (records.take(RECORDS_MAX).collect(), bytes_max.saturating_sub(HEADER_LEN));
-    let mut writer = Writer { origin, wall_ms, due, builder: BatchBuilder::default(), offsets: Vec::new(), bytes_left };
+    let (due, bytes_left) = (records.take(RECORDS_MAX).collect(), target.bytes_max.saturating_sub(HEADER_LEN));
+    let mut writer = Writer {
+        origin,
+        wall_ms,
+        needs_keys: target.needs_keys,
+        due,
+        builder: BatchBuilder::default(),
+        offsets: Vec::new(),
+        bytes_left,
+    };
     while let Ok(Some(header)) = originals.peek() {
         if writer.due.front().is_none_or(|(due, ..)| *due > header.last_offset().0) {
             originals.take(header.size_in_bytes(), drop);

@@ -108,6 +108,7 @@ impl Delivery {
             };
             let (first, last, size) = (header.base_offset.0, header.last_offset().0, header.size_in_bytes());
             batches.take(size, drop);
+            partition.note_batch(header.partition_leader_epoch, (first, last));
             added.has_skipped |= partition.skip(added.next, first - 1);
             added.next = last + 1;
             while let Some((producer, _)) = aborted.pop_if(|(_, begin)| *begin <= last) {

@@ -187,7 +187,7 @@ mod tests {
             deliveries,
             dead: None,
         });
-        assert_eq!(found, Some(Snapshot { end: 13, unfinished: unfinished.into() }));
+        assert_eq!(found, Some(Snapshot { unfinished: unfinished.into(), ..Snapshot::at(13) }));
         assert_eq!(apply(state, SNAPSHOT, Some(value(SNAPSHOT, 1, &[]))), Some(Snapshot::at(1)));
         assert_eq!(apply(state, SNAPSHOT, None), None);
     }

@@ -5,6 +5,7 @@
 //! | `partition` | the state machine of a share-partition: locks, acknowledgements and redelivery |
 //! | `delivery` | acquires the records of batches that were read |
 //! | `snapshot` | the durable form of a share-partition |
+//! | `lineage` | the leader epochs of a share-partition, which reveal reused offsets |
 //! | `progress` | what the group coordinator stores, and how it fences earlier leaders |
 //! | `kafka_state` | reads Kafka's stored state, for an import |
 //! | `session` | share sessions |
@@ -13,6 +14,7 @@
 pub mod dead_letter;
 pub mod delivery;
 pub mod kafka_state;
+pub mod lineage;
 pub mod partition;
 pub mod progress;
 pub mod session;

@@ -8,6 +8,9 @@
 //!  Delayed ◀── the same, with a backoff              only with a dead-letter topic
 //! ```
 //!
+//! A delivery counts only once its response was [sent](SharePartition::sent). Until then, a record that loses its holder
+//! returns to `Available` as if it had not been acquired, so no record reaches the delivery limit unseen.
+//!
 //! Only unfinished records are kept, as ranges, and only they count against the lock limit. So one slow record does not
 //! stop the others, however far they get ahead of it:
 //!
@@ -17,15 +20,20 @@
 //!          ▲ start                                 ▲ end
 //! ```
 
+use super::lineage::Lineage;
 use super::snapshot::{Cause, Snapshot, UNFINISHED_MAX, Unfinished};
 use crate::config::share_keys::ShareSettings;
 use crate::error_code::{CommandError, ErrorCode};
+use crate::ids::{LeaderEpoch, Offset};
 use crate::protocol::share::{AcknowledgeType, Acknowledgement, Acquired};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// A fetch may take as many records as a consumer finishes in this time, even if other fetches wait for locks.
 const PORTION_MS: f64 = 100.0;
+/// How much longer than a lock records are held before their response is sent. The response may wait for the write of the
+/// acknowledgements in the same request. The limit frees the records of a client that does not read.
+pub const SENT_WITHIN_MS: i64 = 10_000;
 /// How much of its weight in [`Pace`] an acknowledgement keeps when another one arrives.
 const PACE_DECAY: f64 = 0.875;
 
@@ -40,8 +48,18 @@ struct Pace {
 enum State {
     Available,
     Delayed { until_ms: i64 },
-    Held { member: Arc<str>, until_ms: i64 },
+    Held { member: Arc<str>, until_ms: i64, is_sent: bool },
     Dead(Cause),
+}
+
+impl State {
+    fn is_held_by(&self, member: &str) -> bool {
+        matches!(self, Self::Held { member: holder, .. } if **holder == *member)
+    }
+
+    const fn is_unsent(&self) -> bool {
+        matches!(self, Self::Held { is_sent: false, .. })
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -74,6 +92,8 @@ pub struct Outcomes {
     pub renewed: u64,
     pub expired: u64,
     pub over_limit: u64,
+    /// Finished without a dead letter, although no consumer has accepted them or asked for that.
+    pub dropped: u64,
 }
 
 impl std::ops::AddAssign for Outcomes {
@@ -85,6 +105,7 @@ impl std::ops::AddAssign for Outcomes {
         self.renewed += other.renewed;
         self.expired += other.expired;
         self.over_limit += other.over_limit;
+        self.dropped += other.dropped;
     }
 }
 
@@ -96,8 +117,11 @@ pub struct SharePartition {
     pub settings: Arc<ShareSettings>,
     /// What has happened since the driver last took the counts.
     pub outcomes: Outcomes,
+    /// The first and last offsets of the records that were dropped at the delivery limit since the driver last took them.
+    pub dropped: Vec<(i64, i64)>,
     /// No record from this offset on was delivered.
     end: i64,
+    lineage: Lineage,
     /// The unfinished records, by first offset. The ranges are disjoint and before `end`.
     ranges: BTreeMap<i64, Range>,
     /// The number of offsets in `ranges`, at most [`UNFINISHED_MAX`]; and of those that are available and dead.
@@ -108,23 +132,52 @@ pub struct SharePartition {
 }
 
 impl SharePartition {
-    /// Continues from a stored state. Offsets from `log_end` on are forgotten: the log was truncated, or the start offset
-    /// was set beyond its end, and new records will get these offsets.
+    /// Continues from a stored state. Offsets from `common_end` on are forgotten: the log was truncated, or the start offset
+    /// was set beyond its end, and other records have these offsets or will get them.
     #[must_use]
-    pub fn restore(snapshot: &Snapshot, log_end: i64, settings: Arc<ShareSettings>) -> Self {
-        let (end, outcomes, ranges) = (snapshot.end.min(log_end), Outcomes::default(), BTreeMap::new());
-        let mut partition =
-            Self { settings, outcomes, end, ranges, unfinished: 0, available: 0, dead: 0, pace: Pace::default() };
+    pub fn restore(snapshot: &Snapshot, common_end: i64, settings: Arc<ShareSettings>) -> Self {
+        let end = snapshot.end.min(common_end);
+        let mut partition = Self {
+            settings,
+            outcomes: Outcomes::default(),
+            dropped: Vec::new(),
+            end,
+            lineage: snapshot.lineage.clone(),
+            ranges: BTreeMap::new(),
+            unfinished: 0,
+            available: 0,
+            dead: 0,
+            pace: Pace::default(),
+        };
         for range in snapshot.unfinished.iter().filter(|range| range.first < end) {
             let state = range.dead.map_or(State::Available, State::Dead);
             partition.put(range.first, Range { last: range.last.min(end - 1), deliveries: range.deliveries, state });
         }
+        partition.assert_invariants();
         partition
+    }
+
+    /// Checks all ranges and their counts. This runs for each snapshot, so that a broken state is never stored.
+    fn assert_invariants(&self) {
+        let (mut next, mut unfinished, mut available, mut dead) = (0, 0, 0, 0);
+        for (&first, range) in &self.ranges {
+            assert!(next <= first && first <= range.last, "ranges are disjoint and not empty");
+            let is_held = matches!(range.state, State::Held { .. });
+            assert!(range.deliveries >= i16::from(is_held), "the count includes the current delivery");
+            let records = range.last - first + 1;
+            unfinished += records;
+            available += if range.state == State::Available { records } else { 0 };
+            dead += if matches!(range.state, State::Dead(_)) { records } else { 0 };
+            next = range.last + 1;
+        }
+        assert!(next <= self.end, "only delivered records are unfinished");
+        assert_eq!((unfinished, available, dead), (self.unfinished, self.available, self.dead), "the counts are right");
     }
 
     /// Returns the state to store. As in Kafka, a delivery that a failover interrupts is not counted.
     #[must_use]
     pub fn snapshot(&self) -> Snapshot {
+        self.assert_invariants();
         let mut unfinished: Vec<Unfinished> = Vec::new();
         for (&first, range) in &self.ranges {
             let deliveries = range.deliveries - i16::from(matches!(range.state, State::Held { .. }));
@@ -138,7 +191,7 @@ impl SharePartition {
         }
         let is_new = |range: &mut Unfinished| range.last + 1 == self.end && range.deliveries == 0;
         let end = unfinished.pop_if(is_new).map_or(self.end, |range| range.first);
-        Snapshot { end, unfinished }
+        Snapshot { end, unfinished, lineage: self.lineage.clone() }
     }
 
     /// Returns the share-partition start offset: all records before it are finished.
@@ -213,6 +266,13 @@ impl SharePartition {
         ranges.find(|(_, range)| range.state == State::Available).map(|(first, _)| first.max(from))
     }
 
+    /// Notes the leader epoch of the batch with the offsets `first..=last`, before its records are acquired or skipped.
+    pub fn note_batch(&mut self, epoch: LeaderEpoch, (first, last): (i64, i64)) {
+        if last >= self.end {
+            self.lineage.note(epoch, Offset(first.min(self.end)));
+        }
+    }
+
     /// Finishes the offsets `first..=last`, which have no record to deliver: control batches, aborted transactions, and
     /// what compaction or retention has removed. Records that are held or dead stay. Returns true if the state has changed.
     pub fn skip(&mut self, first: i64, last: i64) -> bool {
@@ -229,7 +289,7 @@ impl SharePartition {
     }
 
     /// Acquires available records of the batch with the offsets `first..=last`, and adds them to `acquired`. Returns true
-    /// if it has acquired any.
+    /// if it has acquired any. Their locks begin with [`Self::sent`].
     pub fn acquire(
         &mut self,
         now_ms: i64,
@@ -239,7 +299,8 @@ impl SharePartition {
         acquired: &mut Vec<Acquired>,
     ) -> bool {
         let before = self.outcomes.acquired;
-        let state = State::Held { member: Arc::clone(member), until_ms: now_ms + self.settings.lock_duration_ms };
+        let until_ms = now_ms + self.settings.lock_duration_ms + SENT_WITHIN_MS;
+        let state = State::Held { member: Arc::clone(member), until_ms, is_sent: false };
         let mut from = first;
         while let Some(offset) =
             self.next_offset(from, last + 1).filter(|_| allowance.records > 0 || !allowance.is_exact)
@@ -284,6 +345,42 @@ impl SharePartition {
         self.outcomes.acquired > before
     }
 
+    /// Notes that a response with these records was sent to the member: their deliveries count, and their locks begin.
+    pub fn sent(&mut self, now_ms: i64, member: &str, records: &[Acquired]) {
+        self.change_unsent(member, records, |this, range| this.locked(now_ms, range));
+    }
+
+    /// Takes back records that were acquired for the member, and that it will not get.
+    pub fn recall(&mut self, member: &str, records: &[Acquired]) {
+        self.change_unsent(member, records, |_, range| undelivered(range));
+    }
+
+    fn change_unsent(&mut self, member: &str, records: &[Acquired], to: impl Fn(&Self, Range) -> Range) {
+        for each in records {
+            self.change(each.first, each.last, |this, _, range| {
+                Some(if range.state.is_unsent() && range.state.is_held_by(member) { to(this, range) } else { range })
+            });
+        }
+    }
+
+    /// Begins the lock of held records, which their holder has.
+    fn locked(&self, now_ms: i64, mut range: Range) -> Range {
+        let State::Held { until_ms, is_sent, .. } = &mut range.state else {
+            unreachable!("only held records have locks")
+        };
+        (*until_ms, *is_sent) = (now_ms + self.settings.lock_duration_ms, true);
+        range
+    }
+
+    /// Extends the locks of a member by the time for which the broker will not read its acknowledgements.
+    pub fn postpone(&mut self, member: &str, by_ms: i64) {
+        for range in self.ranges.values_mut().filter(|range| range.state.is_held_by(member)) {
+            if let State::Held { until_ms, is_sent: true, .. } = &mut range.state {
+                *until_ms = until_ms.saturating_add(by_ms);
+            }
+        }
+    }
+
     /// Applies all acknowledgements, or none. They must be in ascending order. As in Kafka, those before the start offset
     /// are ignored.
     ///
@@ -301,7 +398,7 @@ impl SharePartition {
         }
         let (accepted, mut held_ms) = (self.outcomes.accepted, 0);
         for (first, each) in current() {
-            self.change(first, each.last, |this, count, mut range| match each.kind {
+            self.change(first, each.last, |this, count, range| match each.kind {
                 AcknowledgeType::Gap => None,
                 AcknowledgeType::Accept => {
                     let since_ms = deadline(&range.state).unwrap_or(now_ms) - this.settings.lock_duration_ms;
@@ -311,6 +408,8 @@ impl SharePartition {
                 }
                 AcknowledgeType::Release => {
                     this.outcomes.released += count;
+                    // An acknowledgement proves that the member has the records.
+                    let range = this.locked(now_ms, range);
                     this.end_delivery(Some(now_ms), count, range)
                 }
                 AcknowledgeType::Reject => {
@@ -319,10 +418,7 @@ impl SharePartition {
                 }
                 AcknowledgeType::Renew => {
                     this.outcomes.renewed += count;
-                    if let State::Held { until_ms, .. } = &mut range.state {
-                        *until_ms = now_ms + this.settings.lock_duration_ms;
-                    }
-                    Some(range)
+                    Some(this.locked(now_ms, range))
                 }
             });
         }
@@ -336,7 +432,7 @@ impl SharePartition {
     fn check_holder(&self, member: &str, first: i64, last: i64) -> Result<(), CommandError> {
         let mut next = first;
         for (begin, range) in self.overlapping(first, last) {
-            if begin > next || !matches!(&range.state, State::Held { member: holder, .. } if **holder == *member) {
+            if begin > next || !range.state.is_held_by(member) {
                 break;
             }
             next = range.last + 1;
@@ -351,8 +447,11 @@ impl SharePartition {
 
     /// Releases all records of a member whose session has ended, without a backoff. Returns true if it held any.
     pub fn release(&mut self, member: &str) -> bool {
-        let is_held = |state: &State| matches!(state, State::Held { member: holder, .. } if **holder == *member);
+        let is_held = |state: &State| state.is_held_by(member);
         self.change_where(is_held, |this, count, range| {
+            if range.state.is_unsent() {
+                return Some(undelivered(range));
+            }
             this.outcomes.released += count;
             this.end_delivery(None, count, range)
         })
@@ -362,6 +461,7 @@ impl SharePartition {
     pub fn expire(&mut self, now_ms: i64) -> bool {
         let is_over = |state: &State| deadline(state).is_some_and(|until_ms| until_ms <= now_ms);
         self.change_where(is_over, |this, count, range| match range.state {
+            State::Held { is_sent: false, .. } => Some(undelivered(range)),
             State::Held { .. } => {
                 this.outcomes.expired += count;
                 this.end_delivery(Some(now_ms), count, range)
@@ -393,8 +493,13 @@ impl SharePartition {
 
     /// Returns what becomes of records whose delivery has failed. A backoff counts from `failed_ms`.
     fn end_delivery(&mut self, failed_ms: Option<i64>, count: u64, range: Range) -> Option<Range> {
+        assert!(matches!(range.state, State::Held { is_sent: true, .. }), "only a delivery that was sent can fail");
         if range.deliveries >= self.settings.delivery_limit {
             self.outcomes.over_limit += count;
+            if self.settings.dead_letter_topic.is_none() {
+                self.outcomes.dropped += count;
+                self.dropped.push((range.last + 1 - count as i64, range.last));
+            }
             return self.give_up(range, Cause::DeliveryLimit);
         }
         let state = match (failed_ms, self.settings.backoff_ms(range.deliveries)) {
@@ -471,6 +576,12 @@ impl SharePartition {
         }
         assert!((0..=UNFINISHED_MAX).contains(&self.unfinished), "the state is bounded");
     }
+}
+
+/// Returns held records as they were before they were acquired.
+fn undelivered(range: Range) -> Range {
+    assert!(range.state.is_unsent(), "a delivery that was sent counts");
+    Range { last: range.last, deliveries: range.deliveries - 1, state: State::Available }
 }
 
 const fn deadline(state: &State) -> Option<i64> {

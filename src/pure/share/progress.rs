@@ -155,6 +155,14 @@ impl GroupProgress {
         removed
     }
 
+    /// Lets a share-partition without a start offset begin at offset 0. Returns the value of the record to write, if any.
+    pub fn begin_at_zero(&mut self, partition: PartitionId, wall_ms: i64) -> Option<Bytes> {
+        let stored = Some(self.0.entry(partition).or_default()).filter(|stored| stored.snapshot.is_empty())?;
+        stored.next_owner(wall_ms);
+        stored.snapshot = Snapshot::at(0).encode();
+        Some(stored.encode())
+    }
+
     /// Handles a request, and adds the values of the records to write to `records`. Each may go into a batch of its own.
     ///
     /// # Errors

@@ -4,6 +4,7 @@
 
 use crate::error_code::{CommandError, ErrorCode};
 use crate::ids::PartitionId;
+use crate::protocol::share::Acquired;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -34,13 +35,15 @@ pub struct ShareSession {
     pub epoch: i32,
     /// The partitions to fetch from.
     pub partitions: BTreeSet<PartitionId>,
+    /// The records in the current response, until the connection has tried to send it.
+    pub unsent: Vec<(PartitionId, Vec<Acquired>)>,
 }
 
 impl ShareSession {
     /// Creates the session of a request with the epoch [`OPEN`].
     #[must_use]
     pub const fn new(key: SessionKey) -> Self {
-        Self { key, epoch: OPEN, partitions: BTreeSet::new() }
+        Self { key, epoch: OPEN, partitions: BTreeSet::new(), unsent: Vec::new() }
     }
 
     /// Counts a request, and applies its changes to the partitions.

@@ -3,10 +3,14 @@
 //! ```text
 //! end int64, number of ranges varint,
 //! ranges [distance to the range behind it or to `end`, length − 1, deliveries, cause]   varints, from the last to the first
+//! number of epochs varint, epochs [leader epoch int32, start int64]                     absent if there are none
 //! ```
+//!
+//! Release b1b18319 neither writes nor reads the epochs.
 //!
 //! Finished records take no space, so the size depends on the lock limit alone, not on how far apart the records are.
 
+use super::lineage::Lineage;
 use crate::protocol::wire::{DecodeError, Reader, put_varint};
 use bytes::{BufMut, Bytes, BytesMut};
 
@@ -42,13 +46,15 @@ pub struct Snapshot {
     pub end: i64,
     /// The unfinished records before `end`, in ascending order. All others before `end` are finished.
     pub unfinished: Vec<Unfinished>,
+    /// The leader epochs of the records before `end`, as far as they are known.
+    pub lineage: Lineage,
 }
 
 impl Snapshot {
     /// Creates the state of a share-partition that begins at `offset`.
     #[must_use]
-    pub const fn at(offset: i64) -> Self {
-        Self { end: offset, unfinished: Vec::new() }
+    pub fn at(offset: i64) -> Self {
+        Self { end: offset, ..Self::default() }
     }
 
     /// Returns the share-partition start offset: all records before it are finished.
@@ -79,6 +85,7 @@ impl Snapshot {
             numbers.into_iter().chain(history).for_each(|number| put_varint(&mut buf, number));
             next = range.first;
         }
+        self.lineage.encode(&mut buf);
         buf.freeze()
     }
 
@@ -114,21 +121,26 @@ impl Snapshot {
             unfinished.push(Unfinished { first: next, last: next + length - 1, deliveries, dead });
         }
         unfinished.reverse();
-        Ok(Self { end, unfinished })
+        Ok(Self { end, unfinished, lineage: Lineage::decode(r)? })
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ids::{LeaderEpoch, Offset};
     use proptest::prelude::*;
 
     #[test]
     fn the_format_is_stable() {
         let range = |first, last, deliveries, dead| Unfinished { first, last, deliveries, dead };
         let unfinished = vec![range(3, 3, 2, None), range(10, 14, 1, Some(Cause::Rejected))];
-        let snapshot = Snapshot { end: 20, unfinished };
-        assert_eq!(&snapshot.encode()[..], [0, 0, 0, 0, 0, 0, 0, 20, 2, 0, 5, 4, 1, 1, 0, 6, 0, 2, 0]);
+        let mut snapshot = Snapshot { unfinished, ..Snapshot::at(20) };
+        let of_b1b18319 = [0, 0, 0, 0, 0, 0, 0, 20, 2, 0, 5, 4, 1, 1, 0, 6, 0, 2, 0];
+        assert_eq!(&snapshot.encode()[..], of_b1b18319);
+        assert_eq!(Snapshot::decode(&of_b1b18319).as_ref(), Ok(&snapshot));
+        snapshot.lineage.note(LeaderEpoch(7), Offset(3));
+        assert_eq!(snapshot.encode(), [&of_b1b18319[..], &[1, 0, 0, 0, 7, 0, 0, 0, 0, 0, 0, 0, 3]].concat());
         assert_eq!((snapshot.start(), snapshot.lag(25), snapshot.lag(0)), (3, 11, 6));
     }
 
@@ -140,6 +152,7 @@ mod tests {
                 let (first, dead) = (snapshot.end + distance, [None, Some(Cause::Rejected), Some(Cause::DeliveryLimit)][cause]);
                 snapshot.unfinished.push(Unfinished { first, last: first + length, deliveries, dead });
                 snapshot.end = first + length + 1;
+                snapshot.lineage.note(LeaderEpoch(snapshot.unfinished.len() as i32 + i32::from(deliveries % 3)), Offset(first));
             }
             prop_assert_eq!(Snapshot::decode(&snapshot.encode()), Ok(snapshot));
         }

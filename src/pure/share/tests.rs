@@ -1,8 +1,8 @@
 //! Tests of the state machine with real batches, and a comparison with a model that keeps one entry for each offset.
 
-use super::dead_letter::{self, Origin};
+use super::dead_letter::{self, Origin, Target};
 use super::delivery::{Batches, Delivery, Read};
-use super::partition::{Allowance, SharePartition};
+use super::partition::{Allowance, SENT_WITHIN_MS, SharePartition};
 use super::session::{PARTITIONS_MAX, SessionKey, ShareSession};
 use super::snapshot::{Cause, Snapshot, UNFINISHED_MAX, Unfinished};
 use crate::config::BrokerConfig;
@@ -11,7 +11,7 @@ use crate::error_code::ErrorCode;
 use crate::ids::{LeaderEpoch, Offset, PartitionId, PartitionIndex, ProducerEpoch, ProducerId};
 use crate::log::batch::{self, BatchBuilder, Compression, TRANSACTIONAL};
 use crate::protocol::share::AcknowledgeType::{self, Accept, Reject, Release, Renew};
-use crate::protocol::share::Acknowledgement;
+use crate::protocol::share::{Acknowledgement, Acquired};
 use bytes::Bytes;
 use proptest::prelude::*;
 use std::collections::BTreeMap;
@@ -29,7 +29,20 @@ fn partition(change: impl FnOnce(&mut ShareSettings)) -> SharePartition {
     SharePartition::restore(&Snapshot::at(0), 0, Arc::new(settings))
 }
 
-/// Acquires up to `records` records of one batch. Returns the first offset, last offset and delivery count of each range.
+/// Acquires up to `records` records of one batch, for a response that is not sent yet.
+fn acquire(
+    partition: &mut SharePartition,
+    now_ms: i64,
+    member: &str,
+    batch: (i64, i64),
+    records: i64,
+) -> Vec<Acquired> {
+    let (mut allowance, mut acquired) = (Allowance { records, is_exact: true, is_empty: true }, Vec::new());
+    partition.acquire(now_ms, &member.into(), batch, &mut allowance, &mut acquired);
+    acquired
+}
+
+/// Acquires and sends records. Returns the first offset, last offset and delivery count of each range.
 fn take(
     partition: &mut SharePartition,
     now_ms: i64,
@@ -37,8 +50,8 @@ fn take(
     batch: (i64, i64),
     records: i64,
 ) -> Vec<(i64, i64, i16)> {
-    let (mut allowance, mut acquired) = (Allowance { records, is_exact: true, is_empty: true }, Vec::new());
-    partition.acquire(now_ms, &member.into(), batch, &mut allowance, &mut acquired);
+    let acquired = acquire(partition, now_ms, member, batch, records);
+    partition.sent(now_ms, member, &acquired);
     acquired.iter().map(|range| (range.first, range.last, range.deliveries)).collect()
 }
 
@@ -143,7 +156,47 @@ fn a_record_that_crashes_consumers_takes_no_other_with_it() {
         }
     }
     let dead = Unfinished { first: 37, last: 37, deliveries: 5, dead: Some(Cause::DeliveryLimit) };
-    assert_eq!(p.snapshot(), Snapshot { end: 100, unfinished: vec![dead] });
+    assert_eq!(p.snapshot(), Snapshot { unfinished: vec![dead], ..Snapshot::at(100) });
+    assert_eq!((p.outcomes.dropped, p.dropped.len()), (0, 0));
+}
+
+#[test]
+fn a_delivery_counts_only_if_it_was_sent() {
+    let p = &mut partition(|settings| settings.delivery_limit = 2);
+    for _ in 0..3 {
+        acquire(p, 0, "gone", (0, 1), 2);
+        assert!(p.release("gone"));
+        let held_back = acquire(p, 0, "throttled", (0, 1), 2);
+        p.recall("throttled", &held_back);
+        acquire(p, 0, "deaf", (0, 1), 2);
+        assert!(!p.expire(LOCK_MS) && p.expire(LOCK_MS + SENT_WITHIN_MS));
+    }
+    let acquired = acquire(p, 0, "a", (0, 1), 2);
+    assert_eq!(acquired, [Acquired { first: 0, last: 1, deliveries: 1 }]);
+    p.sent(5000, "a", &acquired);
+    p.recall("a", &acquired);
+    assert_eq!(p.next_deadline(), Some(5000 + LOCK_MS), "the lock begins with the response");
+}
+
+#[test]
+fn the_locks_of_a_muted_member_are_extended() {
+    let p = &mut partition(|_| {});
+    take(p, 0, "muted", (0, 1), 1);
+    take(p, 0, "other", (0, 1), 1);
+    p.postpone("muted", 70_000);
+    assert!(p.expire(LOCK_MS + 69_999));
+    assert!(ack(p, 0, "muted", (0, 0), Accept) && !ack(p, 0, "other", (1, 1), Accept));
+}
+
+#[test]
+fn records_that_are_dropped_at_the_limit_are_counted_and_named() {
+    let p = &mut partition(|settings| settings.delivery_limit = 2);
+    take(p, 0, "a", (0, 9), 10);
+    assert!(p.release("a"));
+    take(p, 0, "a", (0, 9), 10);
+    assert!(ack(p, 0, "a", (2, 3), Release) && ack(p, 0, "a", (0, 1), Reject) && ack(p, 0, "a", (4, 8), Accept));
+    assert!(p.expire(LOCK_MS));
+    assert_eq!((p.outcomes.dropped, &p.dropped[..], p.start()), (3, &[(2, 3), (9, 9)][..], 10));
 }
 
 fn built(base: i64, records: usize, builder: BatchBuilder) -> Vec<u8> {
@@ -200,7 +253,8 @@ fn dead_letters_keep_headers_and_fit_their_topic() {
     let original = built(10, 3, BatchBuilder::default().compression(Compression::Zstd));
     let dead =
         [(9, 9), (11, 14)].map(|(first, last)| Unfinished { first, last, deliveries: 2, dead: Some(Cause::Rejected) });
-    let letters = dead_letter::build(&origin, &dead, in_pieces(&original, 7), 10_000, 99);
+    let target = |bytes_max| Target { bytes_max, needs_keys: false };
+    let letters = dead_letter::build(&origin, &dead, in_pieces(&original, 7), target(10_000), 99);
     assert_eq!(letters.offsets, [9, 11, 12], "those behind the read wait for the next batch");
     let (header, mut found) = (batch::parse_header(&letters.batch).expect("valid"), Vec::new());
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
@@ -214,8 +268,13 @@ fn dead_letters_keep_headers_and_fit_their_topic() {
         format!("topic=t partition=3 offset={offset} group=g delivery.count=2 message=Offset rejected by client.")
     };
     assert_eq!(found[..2], [(None, context(9)), (Some("v1".into()), format!("own=header {}", context(11)))]);
-    let small = dead_letter::build(&origin, &dead[1..], in_pieces(&original, 7), 400, 99);
+    let small = dead_letter::build(&origin, &dead[1..], in_pieces(&original, 7), target(400), 99);
     assert!(small.offsets == [11] && small.batch.len() <= 400);
+    let compacted = Target { needs_keys: true, ..target(10_000) };
+    let keyed = dead_letter::build(&origin, &dead, in_pieces(&original, 7), compacted, 99).batch;
+    let header = batch::parse_header(&keyed).expect("valid");
+    let keys: Vec<_> = batch::records(&header, &keyed).map(|record| record.expect("valid").key.map(text)).collect();
+    assert_eq!(keys, ["g:t:3:9", "key", "key"].map(|key| Some(key.to_owned())));
 }
 
 #[test]
@@ -243,7 +302,7 @@ fn end_deliveries(model: &mut Model, select: impl Fn(i64, &str, i64) -> bool) {
 
 proptest! {
     #[test]
-    fn the_ranges_behave_like_single_offsets(steps in prop::collection::vec((0..12_u8, 0..3_usize, 0..60_i64, 0..8_i64), 1..200)) {
+    fn the_ranges_behave_like_single_offsets(steps in prop::collection::vec((0..13_u8, 0..3_usize, 0..60_i64, 0..8_i64), 1..200)) {
         const END: i64 = 60;
         let (p, mut now_ms) = (&mut partition(|_| {}), 0);
         let mut model: Model = (0..END).map(|offset| (offset, (0, None))).collect();
@@ -286,6 +345,15 @@ proptest! {
                 10 => {
                     p.skip(0, at / 6);
                     model.retain(|offset, (_, holder)| *offset > at / 6 || holder.is_some());
+                }
+                11 => {
+                    // A response that is never sent changes nothing.
+                    let unsent = acquire(p, now_ms, "gone", (0, END - 1), length + 1);
+                    if at % 2 == 0 {
+                        p.recall("gone", &unsent);
+                    } else {
+                        p.release("gone");
+                    }
                 }
                 _ => {
                     let stored = Snapshot::decode(&p.snapshot().encode()).expect("decodes");

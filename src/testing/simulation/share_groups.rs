@@ -1,34 +1,43 @@
 //! Share consumers that crash, stall, renew and acknowledge late, while brokers lose power, are cut off or delayed, and partitions
-//! move between cores.
+//! move between cores. Further tests add partitions, close connections with waiting fetches, and reuse offsets.
 //!
 //! | check | when |
 //! | --- | --- |
 //! | No record is delivered after its accept was confirmed. | always |
 //! | Two consumers never both have acknowledgements confirmed for the same time, whichever brokers confirm them. | always |
 //! | No record is delivered while another consumer holds it. | between faults: locks do not survive a failover |
-//! | Each record was accepted or has a dead letter, and the start offset reaches the end. | at the end |
+//! | No delivery count exceeds the number of times that consumers have received the record. | always |
+//! | Each record was accepted, has a dead letter, or was received as often as the limit says. | once the start offset has passed it |
 
 use crate::client::{Connection, Lost};
 use crate::cluster::ClusterPlan;
 use crate::groups::text;
+use crate::mirror;
+use crate::nemesis::ms;
 use crate::producer::REQUEST_TIMEOUT;
+use crate::records::{self, Codec, RecordId};
 use crate::replicas::{self, Partition};
 use crate::scenario::Scenario;
-use crate::small_cluster::{Cluster, TOPIC, lost, scenario, with_seeded_cluster};
+use crate::small_cluster::{ALL, Cluster, TOPIC, lost, produce_to, scenario, with_seeded_cluster};
 use crate::world::World;
+use coreline::controller::features::FORMAT_VERSION;
 use coreline::ids::{PartitionId, PartitionIndex, TopicId};
 use coreline::log::batch;
+use coreline::protocol::mirror::{Action, AlterMirrorRequest, flag};
 use coreline::protocol::move_partition::MovePartitionRequest;
 use coreline::protocol::share::AcknowledgeType::{self, Accept, Reject, Release, Renew};
 use coreline::protocol::share::client::FetchRequest;
 use coreline::protocol::share::{Acknowledgement, FetchLimits, ShareRequest};
 use coreline_io::sim::{SimRng, seeds};
 use coreline_io::{Clock, Monotonic, TaskGroup, Tasks};
+use futures_util::future::LocalBoxFuture;
 use kafka_protocol::messages as m;
 use m::alter_share_group_offsets_request::{
     AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
 };
-use m::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
+use m::describe_share_group_offsets_request::{
+    DescribeShareGroupOffsetsRequestGroup, DescribeShareGroupOffsetsRequestTopic,
+};
 use m::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -41,6 +50,12 @@ const LOCK: Duration = Duration::from_secs(1);
 const DELIVERY_LIMIT: i16 = 3;
 const CONSUMERS: usize = 5;
 const INVALID_RECORD_STATE: i16 = 121;
+/// The settings of the group. The last one is left out where records are to be dropped.
+const SETTINGS: [(&str, &str); 3] = [
+    ("share.record.lock.duration.ms", "1000"),
+    ("share.delivery.count.limit", "3"),
+    ("errors.deadletterqueue.topic.name", DEAD_LETTERS),
+];
 
 /// A confirmed acknowledgement. It proves that the member could acknowledge the record from `received` to `sent`.
 #[derive(Debug)]
@@ -58,6 +73,8 @@ struct Ledger {
     confirmed: BTreeMap<i64, Monotonic>,
     /// The records whose accept was confirmed, or has an unknown outcome.
     accepted: BTreeSet<i64>,
+    /// How often consumers have received each record.
+    receipts: BTreeMap<i64, i16>,
     tenures: BTreeMap<i64, Vec<Tenure>>,
     /// Who has sent an accept or a reject of a record, or has received its last delivery, and when.
     endings: BTreeMap<i64, Vec<(String, Monotonic)>>,
@@ -73,6 +90,25 @@ struct Ledger {
 }
 
 impl Ledger {
+    fn receive(&mut self, offset: i64, delivery_count: i16) {
+        let receipts = self.receipts.entry(offset).or_default();
+        *receipts += 1;
+        assert!(
+            delivery_count <= *receipts,
+            "offset {offset} has delivery count {delivery_count} at receipt {receipts}"
+        );
+    }
+
+    /// Checks the records before `end`, which the group has finished. `letters` has the delivery count of each dead letter.
+    fn check_finished(&self, end: i64, letters: &BTreeMap<i64, i16>) {
+        let is_unseen = |offset: &i64| {
+            let expected = letters.get(offset).copied().unwrap_or(DELIVERY_LIMIT);
+            !self.accepted.contains(offset) && self.receipts.get(offset).is_none_or(|receipts| *receipts < expected)
+        };
+        let unseen: Vec<i64> = (0..end).filter(is_unseen).collect();
+        assert_eq!(unseen, [0; 0], "these records were given up too early; receipts: {:?}", self.receipts);
+    }
+
     fn deliver(&mut self, consumer: usize, offset: i64, (asked, now): (Monotonic, Monotonic)) {
         let confirmed = self.confirmed.get(&offset).filter(|at| **at < asked);
         assert_eq!(confirmed, None, "offset {offset} is delivered at {now:?}, after its accept was confirmed");
@@ -108,10 +144,12 @@ impl Ledger {
     }
 }
 
-async fn find(world: &World, topic: &str) -> Result<Partition, Lost> {
+async fn find(world: &World, topic: &str, index: i32) -> Result<Partition, Lost> {
     let connection = Connection::open(world, "observer").await?;
     let all = replicas::partitions(world, &connection).await?;
-    all.into_iter().find(|partition| partition.topic.0.as_str() == topic && partition.leader.is_some()).ok_or(Lost)
+    all.into_iter()
+        .find(|each| (each.topic.0.as_str(), each.index) == (topic, index) && each.leader.is_some())
+        .ok_or(Lost)
 }
 
 async fn consume(world: Rc<World>, ledger: Rc<RefCell<Ledger>>, consumer: usize, rng: SimRng) {
@@ -132,7 +170,7 @@ async fn session(
     (consumer, life): (usize, usize),
     rng: &SimRng,
 ) -> Result<(), Lost> {
-    let partition = find(world, TOPIC).await?;
+    let partition = find(world, TOPIC, 0).await?;
     let connection = Connection::open_to(world, "share consumer", partition.leader.ok_or(Lost)?).await?;
     let (member, id) =
         (format!("{consumer}-{life}"), PartitionId { topic: TopicId(partition.id), index: PartitionIndex(0) });
@@ -188,6 +226,7 @@ async fn session(
                 ledger.redelivered += usize::from(range.delivery_count > 1);
                 for offset in range.first_offset..=range.last_offset {
                     held.push(offset);
+                    ledger.receive(offset, range.delivery_count);
                     ledger.deliver(consumer, offset, (asked, now));
                     if range.delivery_count >= DELIVERY_LIMIT {
                         ledger.endings.entry(offset).or_default().push((member.clone(), asked));
@@ -224,18 +263,14 @@ async fn coordinator(world: &World) -> Result<Connection, String> {
 }
 
 /// Configures the group and sets its start offset, which creates it.
-async fn create_group(world: &World) -> Result<(), String> {
+async fn create_group(world: &World, settings: &[(&str, &str)]) -> Result<(), String> {
     let connection = coordinator(world).await?;
-    let settings = [
-        ("share.record.lock.duration.ms", "1000"),
-        ("share.delivery.count.limit", "3"),
-        ("errors.deadletterqueue.topic.name", DEAD_LETTERS),
-    ];
-    let settings =
-        settings.map(|(key, value)| AlterableConfig::default().with_name(text(key)).with_value(Some(text(value))));
+    let settings = settings
+        .iter()
+        .map(|(key, value)| AlterableConfig::default().with_name(text(key)).with_value(Some(text(value))));
     let resource = AlterConfigsResource::default().with_resource_type(32).with_resource_name(text(GROUP));
     let request =
-        m::IncrementalAlterConfigsRequest::default().with_resources(vec![resource.with_configs(settings.into())]);
+        m::IncrementalAlterConfigsRequest::default().with_resources(vec![resource.with_configs(settings.collect())]);
     let configured = connection.call(1, &request, REQUEST_TIMEOUT).await.map_err(lost)?;
     let topic = AlterShareGroupOffsetsRequestTopic::default().with_topic_name(m::TopicName(text(TOPIC)));
     let topic = topic.with_partitions(vec![AlterShareGroupOffsetsRequestPartition::default()]);
@@ -249,17 +284,20 @@ async fn create_group(world: &World) -> Result<(), String> {
     }
 }
 
-async fn start_offset(world: &World) -> Result<i64, String> {
-    let group =
-        DescribeShareGroupOffsetsRequestGroup::default().with_group_id(m::GroupId(text(GROUP))).with_topics(None);
+/// Succeeds if the stored start offset of a partition has reached `end`.
+async fn has_finished(world: &World, index: i32, end: i64) -> Result<(), String> {
+    let topic = DescribeShareGroupOffsetsRequestTopic::default().with_topic_name(m::TopicName(text(TOPIC)));
+    let group = DescribeShareGroupOffsetsRequestGroup::default().with_group_id(m::GroupId(text(GROUP)));
+    let group = group.with_topics(Some(vec![topic.with_partitions(vec![index])]));
     let request = m::DescribeShareGroupOffsetsRequest::default().with_groups(vec![group]);
     let answer = coordinator(world).await?.call(0, &request, REQUEST_TIMEOUT).await.map_err(lost)?;
-    answer.groups[0].topics.first().map(|topic| topic.partitions[0].start_offset).ok_or_else(|| format!("{answer:?}"))
+    let start = answer.groups[0].topics.first().map(|topic| topic.partitions[0].start_offset);
+    if start >= Some(end) { Ok(()) } else { Err(format!("the end is {end}: {answer:?}")) }
 }
 
 /// Returns the offsets that the dead letters name, with their delivery counts.
 async fn dead_letters(world: &World) -> Result<BTreeMap<i64, i16>, Lost> {
-    let partition = find(world, DEAD_LETTERS).await?;
+    let partition = find(world, DEAD_LETTERS, 0).await?;
     let connection = Connection::open_to(world, "reader", partition.leader.ok_or(Lost)?).await?;
     let end = replicas::offset_for(replicas::CONSUMER, &connection, &partition, crate::auditor::LATEST)
         .await?
@@ -276,6 +314,24 @@ async fn dead_letters(world: &World) -> Result<BTreeMap<i64, i16>, Lost> {
         }
     }
     Ok(offsets)
+}
+
+async fn allow_short_locks(cluster: &mut Cluster) {
+    cluster.hosts.all.iter_mut().for_each(|host| host.set("group.share.min.record.lock.duration.ms", "1000"));
+    cluster.hosts.restart_all(None).await;
+    cluster.hosts.wait_until_ready().await;
+}
+
+/// Has the cluster store the leader epochs of share-partitions, and creates the group.
+async fn begin(cluster: &mut Cluster, settings: &[(&str, &str)]) {
+    let level = m::update_features_request::FeatureUpdateKey::default().with_feature(text(FORMAT_VERSION));
+    let upgrade = m::UpdateFeaturesRequest::default().with_feature_updates(vec![level.with_max_version_level(1)]);
+    let attempt = async |world: &World| {
+        let connection = Connection::open(world, "admin").await.map_err(lost)?;
+        let response = connection.call(1, &upgrade, REQUEST_TIMEOUT).await.map_err(lost)?;
+        if response.error_code == 0 { create_group(world, settings).await } else { Err(format!("{response:?}")) }
+    };
+    cluster.until("create the group", attempt).await;
 }
 
 async fn work(cluster: &mut Cluster, rounds: u64) {
@@ -321,11 +377,9 @@ fn no_record_is_lost_held_twice_or_delivered_after_a_confirmed_accept() {
         println!("seed {seed}");
         let plan = Some(ClusterPlan::of_three(&SimRng::new(1)));
         with_seeded_cluster(seed, Scenario { cluster: plan, ..scenario() }, &[], async |cluster| {
-            cluster.hosts.all.iter_mut().for_each(|host| host.set("group.share.min.record.lock.duration.ms", "1000"));
-            cluster.hosts.restart_all(None).await;
-            cluster.hosts.wait_until_ready().await;
+            allow_short_locks(cluster).await;
             cluster.create(DEAD_LETTERS, 1, &[("errors.deadletterqueue.group.enable", "true")]).await;
-            cluster.until("create the group", async |world| create_group(world).await).await;
+            begin(cluster, &SETTINGS).await;
             let ledger = Rc::<RefCell<Ledger>>::default();
             for consumer in 0..CONSUMERS {
                 let consuming = consume(Rc::clone(&cluster.world), Rc::clone(&ledger), consumer, cluster.world.rng());
@@ -341,12 +395,7 @@ fn no_record_is_lost_held_twice_or_delivered_after_a_confirmed_accept() {
                 cause_fault(cluster).await;
             }
             let end = cluster.end();
-            let is_done = async |world: &World| {
-                start_offset(world)
-                    .await
-                    .and_then(|at| if at >= end { Ok(()) } else { Err(format!("at {at} of {end}")) })
-            };
-            cluster.until("all records are finished", is_done).await;
+            cluster.until("all records are finished", async |world| has_finished(world, 0, end).await).await;
             ledger.borrow_mut().is_over = true;
             // The last responses are still on their way.
             cluster.hosts.pass(Duration::from_secs(9)).await;
@@ -356,6 +405,7 @@ fn no_record_is_lost_held_twice_or_delivered_after_a_confirmed_accept() {
             let missing: Vec<i64> =
                 (0..end).filter(|offset| !ledger.accepted.contains(offset) && !letters.contains_key(offset)).collect();
             assert_eq!(missing, [0; 0], "these records were neither accepted nor given up");
+            ledger.check_finished(end, &letters);
             ledger.check_tenures(&letters);
             let seen = [
                 ledger.confirmed.len(),
@@ -368,4 +418,229 @@ fn no_record_is_lost_held_twice_or_delivered_after_a_confirmed_accept() {
             assert!(seen.iter().all(|count| *count > 0), "the run has tested too little: {seen:?}");
         });
     }
+}
+
+/// A consumer of one partition, whose steps a test chooses. Dropping it closes its connection.
+struct Worker {
+    connection: Connection,
+    id: PartitionId,
+    member: String,
+    epoch: i32,
+}
+
+impl Worker {
+    async fn connect(world: &World, index: i32) -> Result<Self, Lost> {
+        let partition = find(world, TOPIC, index).await?;
+        let connection = Connection::open_to(world, "worker", partition.leader.ok_or(Lost)?).await?;
+        let id = PartitionId { topic: TopicId(partition.id), index: PartitionIndex(index) };
+        Ok(Self { connection, id, member: world.rng().below(1 << 60).to_string(), epoch: 0 })
+    }
+
+    /// Sends acknowledgements and a fetch for one record at once. The future returns its offset and its delivery count.
+    fn send(
+        &mut self,
+        ack: Option<(i64, AcknowledgeType)>,
+        max_wait_ms: i32,
+    ) -> impl Future<Output = Result<Option<(i64, i16)>, Lost>> + use<> {
+        let acks = ack.iter().map(|&(offset, kind)| Acknowledgement { first: offset, last: offset, kind });
+        let request = ShareRequest {
+            group: Some(GROUP.to_owned()),
+            member: Some(self.member.clone()),
+            epoch: self.epoch,
+            fetch: Some(FetchLimits { max_wait_ms, min_bytes: 1, max_bytes: 1 << 20, max_records: 1, acquire_mode: 1 }),
+            partitions: [(self.id, Some(acks.collect()))].into(),
+            ..ShareRequest::default()
+        };
+        self.epoch += 1;
+        let response: LocalBoxFuture<'static, _> =
+            Box::pin(self.connection.call(2, &FetchRequest::new(&request), Duration::from_secs(30)));
+        async move {
+            let response = FetchRequest::read(response.await?).expect("a response");
+            let ranges =
+                response.responses.iter().flat_map(|topic| &topic.partitions).flat_map(|each| &each.acquired_records);
+            Ok(ranges.map(|range| (range.first_offset, range.delivery_count)).next())
+        }
+    }
+}
+
+/// Lets workers accept, release, stall and crash at random, until the group has finished a partition up to `end`.
+async fn finish(cluster: &mut Cluster, ledger: &mut Ledger, index: i32, end: i64) {
+    let rng = cluster.rng.fork();
+    let attempt = async |world: &World| {
+        let (mut worker, mut ack) = (Worker::connect(world, index).await.map_err(lost)?, None);
+        while let Some((offset, count)) = worker.send(ack, 100).await.map_err(lost)? {
+            ledger.receive(offset, count);
+            ack = match rng.below(10) {
+                0 | 1 => return Err("the worker has crashed".to_owned()),
+                2 => {
+                    world.client.sleep(LOCK + ms(100)).await;
+                    None
+                }
+                3..=5 => Some((offset, Release)),
+                _ => {
+                    ledger.accepted.insert(offset);
+                    Some((offset, Accept))
+                }
+            };
+        }
+        has_finished(world, index, end).await
+    };
+    cluster.until("finish the records", attempt).await;
+    ledger.check_finished(end, &BTreeMap::new());
+}
+
+/// Writes records to any partition. Returns its end offset.
+async fn write_to(cluster: &mut Cluster, index: i32, count: u32) -> i64 {
+    let mut end = 0;
+    for number in 0..count {
+        let (id, now_ms) = (RecordId { producer: 0, number }, cluster.world.client.wall_ms());
+        let batch = records::encode(index as u32, id, &[100], false, now_ms, Codec::None, None);
+        let write = async |world: &World| {
+            let leader = find(world, TOPIC, index).await.map_err(lost)?.leader.expect("it was looked for");
+            produce_to(world, leader, (TOPIC, index), ALL, batch.clone()).await
+        };
+        end = cluster.until("write a record", write).await + 1;
+    }
+    end
+}
+
+async fn add_partition(cluster: &mut Cluster, index: i32) {
+    let topic = m::create_partitions_request::CreatePartitionsTopic::default().with_name(m::TopicName(text(TOPIC)));
+    let request =
+        m::CreatePartitionsRequest::default().with_topics(vec![topic.with_count(index + 1).with_assignments(None)]);
+    let add = async |world: &World| {
+        let connection = Connection::open(world, "admin").await.map_err(lost)?;
+        let response = connection.call(3, &request.clone().with_timeout_ms(1000), REQUEST_TIMEOUT).await;
+        find(world, TOPIC, index).await.map(drop).map_err(|_| format!("{response:?}"))
+    };
+    cluster.until("add a partition", add).await;
+}
+
+/// A process with more workers than the delivery limit crashes while they wait for records of a finished partition.
+async fn crash_while_waiting(cluster: &mut Cluster, index: i32) {
+    let mut pool = Vec::new();
+    for _ in 0..2 * DELIVERY_LIMIT {
+        let mut worker =
+            cluster.until("connect", async |world| Worker::connect(world, index).await.map_err(lost)).await;
+        drop(worker.send(None, 20_000));
+        pool.push(worker);
+    }
+    cluster.hosts.pass(ms(200)).await;
+    drop(pool);
+    // A response that crosses the end of its connection counts: no broker can tell that from a crash after its receipt.
+    cluster.hosts.pass(ms(5)).await;
+}
+
+/// A worker crashes when its next record is acquired, and the response waits for the write of its acknowledgement.
+async fn crash_before_the_response(cluster: &mut Cluster, ledger: &mut Ledger, index: i32) {
+    let take = async |world: &World| {
+        let mut worker = Worker::connect(world, index).await.map_err(lost)?;
+        let taken = worker.send(None, 1000).await.map_err(lost)?;
+        Ok((worker, taken.ok_or("no record has arrived")?))
+    };
+    let (mut worker, (offset, count)) = cluster.until("take a record", take).await;
+    ledger.receive(offset, count);
+    ledger.accepted.insert(offset);
+    let links = [(0, 1), (0, 2), (1, 2)];
+    links.iter().for_each(|(one, other)| cluster.delay(*one, *other, ms(100)));
+    drop(worker.send(Some((offset, Accept)), 1000));
+    cluster.hosts.pass(ms(20)).await;
+    drop(worker);
+    cluster.hosts.pass(ms(500)).await;
+    links.iter().for_each(|(one, other)| cluster.heal(*one, *other));
+}
+
+#[test]
+fn no_record_is_finished_unseen_through_added_partitions_and_closed_connections() {
+    for seed in seeds(2) {
+        println!("seed {seed}");
+        with_seeded_cluster(seed, scenario(), &[], async |cluster| {
+            allow_short_locks(cluster).await;
+            begin(cluster, &SETTINGS[..2]).await;
+            let mut ledgers = vec![Ledger::default()];
+            for round in 0..6 {
+                let index = if round % 3 == 1 {
+                    add_partition(cluster, ledgers.len() as i32).await;
+                    ledgers.push(Ledger::default());
+                    ledgers.len() as i32 - 1
+                } else {
+                    let index = cluster.rng.index(ledgers.len()) as i32;
+                    crash_while_waiting(cluster, index).await;
+                    index
+                };
+                let (ledger, end) = (&mut ledgers[index as usize], write_to(cluster, index, 8).await);
+                if round == 4 {
+                    // The added partition has records, and the group has not heard of it yet.
+                    cluster.hosts.restart_all(Some(true)).await;
+                    cluster.hosts.wait_until_ready().await;
+                    cluster.all_in_sync().await;
+                } else {
+                    crash_before_the_response(cluster, ledger, index).await;
+                }
+                finish(cluster, ledger, index, end).await;
+            }
+            let dropped = ledgers.iter().map(|ledger| ledger.receipts.len() - ledger.accepted.len()).sum::<usize>();
+            assert!(dropped > 0, "no record has reached the delivery limit");
+        });
+    }
+}
+
+/// Accepts the records of the first partition up to its end. Returns their offsets.
+async fn accept_all(cluster: &mut Cluster) -> Vec<i64> {
+    let (end, mut offsets) = (cluster.end(), Vec::new());
+    let attempt = async |world: &World| {
+        let (mut worker, mut ack) = (Worker::connect(world, 0).await.map_err(lost)?, None);
+        while let Some((offset, _)) = worker.send(ack, 1000).await.map_err(lost)? {
+            offsets.push(offset);
+            ack = Some((offset, Accept));
+        }
+        has_finished(world, 0, end).await
+    };
+    cluster.until("accept the records", attempt).await;
+    offsets
+}
+
+#[test]
+fn records_at_offsets_that_an_unclean_election_has_reused_are_delivered() {
+    let plan = Some(ClusterPlan::of_three_with_a_controller(&SimRng::new(1)));
+    let settings = [("min.insync.replicas", "1"), ("unclean.leader.election.enable", "true")];
+    with_seeded_cluster(1, Scenario { cluster: plan, ..scenario() }, &settings, async |cluster| {
+        begin(cluster, &SETTINGS[1..2]).await;
+        cluster.write(3).await;
+        cluster.check_all().await;
+        let replicas = cluster.all_in_sync().await.replicas;
+        let (ahead, behind) = replicas.split_at(2);
+        cluster.kill(behind);
+        cluster.write(4).await;
+        assert_eq!(accept_all(cluster).await, Vec::from_iter(0..7));
+        cluster.kill(ahead);
+        cluster.start(behind);
+        cluster.partition("an unclean election", |partition| partition.leader == Some(behind[0])).await;
+        cluster.give_up_from(3);
+        // The log is longer than before when the group comes back.
+        cluster.write(6).await;
+        cluster.start(ahead);
+        cluster.check_all().await;
+        assert_eq!(accept_all(cluster).await, Vec::from_iter(3..9));
+    });
+}
+
+#[test]
+fn records_at_offsets_that_a_reversed_mirror_has_reused_are_delivered() {
+    mirror::with_two(1, &[], async |old, new| {
+        begin(old, &SETTINGS[1..2]).await;
+        new.continue_from(old);
+        mirror::alter(new, Action::Promote, flag::FORCE).await;
+        old.write(4).await;
+        assert_eq!(accept_all(old).await, Vec::from_iter(0..7));
+        new.skip_numbers(100);
+        new.write(6).await;
+        mirror::upgrade(old).await;
+        let source = new.world.servers[0].address().to_string();
+        let request = AlterMirrorRequest { source, pattern: ".*".to_owned(), ..AlterMirrorRequest::default() };
+        old.until("reverse the mirror", async |world| mirror::try_alter(world, Action::Reverse, &request).await).await;
+        mirror::reaches(old, new.end()).await;
+        old.continue_from(new);
+        assert_eq!(accept_all(old).await, Vec::from_iter(3..9));
+    });
 }

@@ -102,6 +102,25 @@ fn the_metrics_count_records_sessions_and_memory() {
 }
 
 #[test]
+fn a_record_that_is_dropped_at_the_delivery_limit_is_counted_and_logged() {
+    let dir = directory();
+    let node = Node::start(dir.path(), &[metrics::ANY_PORT, "coreline.cores=1", "group.share.delivery.count.limit=2"]);
+    node.ok(&["produce", "t"], &lines(0..3));
+    let mut member = Member::new(&node, "q");
+    assert_eq!(member.take(3), [0, 1, 2]);
+    assert_eq!(member.acknowledge([(0, Accept), (1, Release), (2, Accept)]), 0);
+    assert_eq!((member.take(1), member.acknowledge([(1, Release)])), (vec![1], 0));
+    assert_eq!(sum(&scrape(endpoint(&node)), "coreline_share_records_total", &[("event", "dropped")]), 1.);
+    let begun = std::time::Instant::now();
+    let says_so =
+        |line: &str| ["drops records", "group=q", "partition=t-0", "offsets=1"].iter().all(|part| line.contains(part));
+    while !node.log().lines().any(says_so) {
+        assert!(begun.elapsed() < PATIENCE, "{}", node.log());
+    }
+    node.kill();
+}
+
+#[test]
 fn fetched_bytes_count_against_the_consumer_quota() {
     use kafka_protocol::messages::AlterClientQuotasRequest;
     use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};

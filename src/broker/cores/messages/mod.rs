@@ -12,7 +12,7 @@ pub use mirror::*;
 pub use partitions::{
     AppendReply, AppendRequest, EpochEndLookup, OffsetLookup, PartitionRead, PartitionReply, PartitionRequest,
 };
-pub use share::{Acquire, ShareMessage, ShareReply, ShareTask};
+pub use share::{Acquire, Settlement, ShareMessage, ShareReply, ShareTask};
 pub use telemetry::{TelemetryCall, TelemetryReply};
 
 use crate::fatal::ExitReason;

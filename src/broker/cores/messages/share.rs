@@ -3,7 +3,7 @@
 
 use coreline_pure::error_code::CommandError;
 use coreline_pure::ids::PartitionId;
-use coreline_pure::protocol::share::Acknowledgement;
+use coreline_pure::protocol::share::{Acknowledgement, Acquired};
 use coreline_pure::security::time_quota::TimeQuota;
 use coreline_pure::share::delivery::Delivery;
 use coreline_pure::share::partition::Allowance;
@@ -22,8 +22,23 @@ pub enum ShareMessage {
     Wake(u64),
     /// The sender's fetch with this id no longer waits for these partitions of a group.
     EndWait(u64, Arc<str>, Vec<PartitionId>),
+    /// The connection of a session is done with a response.
+    Settle(Settlement),
     /// A session has ended: its records are released.
     EndSession(SessionKey),
+}
+
+/// What has become of a response, for the partitions of one shard.
+#[derive(Debug)]
+pub struct Settlement {
+    /// Whose response it is.
+    pub session: SessionKey,
+    /// The records that were acquired for it.
+    pub records: Vec<(PartitionId, Vec<Acquired>)>,
+    /// False if the consumer does not get them.
+    pub is_sent: bool,
+    /// How long the connection will read no acknowledgement.
+    pub muted_ms: i64,
 }
 
 /// A request about share groups.

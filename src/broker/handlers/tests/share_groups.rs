@@ -1,15 +1,27 @@
-//! Share groups: what becomes of locks when a partition gets another leader epoch.
+//! Share groups: locks across leader epochs, quotas and outages of the object store, and records that are given up.
 
 use super::harness::*;
+use super::producing::{produce, topic_data};
 use super::replicas::{NODES, partitions, start_with_group, to_first, write};
+use bytes::Bytes;
+use coreline_io::Clock;
+use coreline_io::objects::{Condition, ObjectFaults, ObjectStore, Response, SimObjects, Version};
+use coreline_io::sim::SimRuntime;
+use coreline_jobs::Stuck;
 use coreline_pure::controller::MetadataRecord;
-use coreline_pure::controller::features::SHARE_VERSION;
+use coreline_pure::controller::features::{METADATA_VERSION, RELEASE_4_4, SHARE_VERSION};
 use coreline_pure::error_code::ErrorCode;
 use coreline_pure::ids::{PartitionId, PartitionIndex};
 use coreline_pure::protocol::codec::text;
 use coreline_pure::protocol::share::client::FetchRequest;
 use coreline_pure::protocol::share::{AcknowledgeType, Acknowledgement, FetchLimits, ShareRequest};
+use futures_util::future::join_all;
 use kafka_protocol::messages as m;
+use std::cell::RefCell;
+use std::ops::Range;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
 
 /// Acknowledges offset 0, or else fetches. Returns the error of the acknowledgement, and the number of acquired ranges.
 async fn send(
@@ -57,4 +69,280 @@ fn a_lock_survives_a_new_epoch_of_the_same_leader_only() {
             assert_eq!((delivered, ErrorCode::from(code)), expected, "leaders {leaders:?}");
         });
     }
+}
+
+const DEAD_LETTERS: (&str, &str) = ("errors.deadletterqueue.topic.name", "dlq.t");
+const TAKES_LETTERS: (&str, &str) = ("errors.deadletterqueue.group.enable", "true");
+const FEW_OFFSETS_PARTITIONS: &[(&str, &str)] = &[("offsets.topic.num.partitions", "1")];
+
+async fn configure(client: &mut Client, settings: &[(&str, &str)]) {
+    use m::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+    let set =
+        |(key, value): &(&str, &str)| AlterableConfig::default().with_name(text(key)).with_value(Some(text(value)));
+    let group = AlterConfigsResource::default().with_resource_type(32).with_resource_name(text("queue"));
+    let request = m::IncrementalAlterConfigsRequest::default()
+        .with_resources(vec![group.with_configs(settings.iter().map(set).collect())]);
+    let response = client.ask(1, &request).await;
+    assert_eq!(response.responses[0].error_code, 0, "{response:?}");
+}
+
+/// Creates the topic `t` with records of 1 kB in batches of one, and a group with these settings that begins at the first.
+async fn start_queue(node: &Node, records: usize, settings: &[(&str, &str)]) -> Client {
+    // The records of these tests have old timestamps.
+    node.create("t", 1, &[("retention.ms", "-1")]).await;
+    let raise = |(name, level): (&str, i16)| MetadataRecord::FeatureLevelChanged { name: name.to_owned(), level };
+    Node::decide(std::slice::from_ref(node), &[(SHARE_VERSION, 2), (METADATA_VERSION, RELEASE_4_4)].map(raise));
+    let mut client = node.connect().await;
+    configure(&mut client, settings).await;
+    let start = m::alter_share_group_offsets_request::AlterShareGroupOffsetsRequestTopic::default();
+    let start = start.with_topic_name(m::TopicName(text("t"))).with_partitions(vec![Default::default()]);
+    let create = m::AlterShareGroupOffsetsRequest::default().with_group_id(m::GroupId(text("queue")));
+    let create = create.with_topics(vec![start]);
+    while client.ask(0, &create).await.error_code != 0 {
+        client.ask(3, &m::FindCoordinatorRequest::default().with_key(text("queue"))).await;
+    }
+    for _ in 0..records {
+        let data = topic_data(12, "t", uuid::Uuid::nil(), vec![(0, Some(batch(&[&"x".repeat(1000)])))]);
+        assert_eq!(write(&mut client, &produce(-1, vec![data])).await, [0]);
+    }
+    client
+}
+
+/// A consumer of `t`.
+struct Worker {
+    client: Client,
+    id: PartitionId,
+    request: ShareRequest,
+}
+
+impl Worker {
+    async fn new(node: &Node, member: usize) -> Self {
+        let (group, member) = (Some("queue".to_owned()), Some(member.to_string()));
+        let (id, request) = (
+            node.image().topic("t").expect("exists").partition_id(0),
+            ShareRequest { group, member, ..Default::default() },
+        );
+        Self { client: node.connect().await, id, request }
+    }
+
+    /// Acknowledges records, which must succeed, and fetches. Returns the offsets, and the throttle time in milliseconds.
+    async fn send(&mut self, (offsets, kind): (&[i64], AcknowledgeType), max_records: i32) -> (Vec<i64>, i32) {
+        let acks = offsets.iter().map(|at| Acknowledgement { first: *at, last: *at, kind });
+        self.request.partitions.insert(self.id, Some(acks.collect()));
+        self.request.fetch =
+            Some(FetchLimits { max_wait_ms: 1000, min_bytes: 1, max_bytes: 1 << 20, max_records, acquire_mode: 1 });
+        let response =
+            FetchRequest::read(self.client.ask(2, &FetchRequest::new(&self.request)).await).expect("decodes");
+        self.request.epoch += 1;
+        let found = || response.responses.iter().flat_map(|topic| &topic.partitions);
+        assert!(
+            response.error_code == 0 && found().all(|each| (each.error_code, each.acknowledge_error_code) == (0, 0)),
+            "{response:?}"
+        );
+        let ranges = found().flat_map(|each| &each.acquired_records);
+        (ranges.flat_map(|range| range.first_offset..=range.last_offset).collect(), response.throttle_time_ms)
+    }
+
+    /// Takes records, and gives them all this acknowledgement.
+    async fn handle(&mut self, records: usize, kind: AcknowledgeType) {
+        let (offsets, _) = self.send((&[], kind), records as i32).await;
+        assert_eq!(offsets.len(), records);
+        self.send((&offsets, kind), 0).await;
+    }
+}
+
+/// Lets the node work for a while. Returns the numbers of unfinished records, of dead letters and of dropped records, and the
+/// jobs that are stuck.
+async fn observe(node: &Node) -> ([u64; 3], Vec<Stuck>) {
+    node.runtime().sleep(Duration::from_secs(5)).await;
+    let (mut sums, mut stuck, all) = ([0; 3], Vec::new(), node.handlers.borrow().clone());
+    for handlers in all {
+        let report = handlers.shares.report(&async || ()).await;
+        let unfinished = report.partitions.iter().map(|each| each.unfinished as u64).sum::<u64>();
+        sums = [sums[0] + unfinished, sums[1] + report.dead_letters, sums[2] + report.outcomes.dropped];
+        stuck.extend(handlers.shard().jobs.stuck());
+    }
+    (sums, stuck)
+}
+
+async fn limit_fetches(client: &mut Client, bytes_per_second: f64) {
+    use m::alter_client_quotas_request::{EntityData, EntryData, OpData};
+    let everybody = EntityData::default().with_entity_type(text("client-id")).with_entity_name(None);
+    let rate = OpData::default().with_key(text("consumer_byte_rate")).with_value(bytes_per_second);
+    let quota = EntryData::default().with_entity(vec![everybody]).with_ops(vec![rate]);
+    assert_eq!(
+        client.ask(1, &m::AlterClientQuotasRequest::default().with_entries(vec![quota])).await.entries[0].error_code,
+        0
+    );
+}
+
+#[test]
+fn a_lock_does_not_run_out_while_its_holder_is_muted() {
+    let node = Node::start(1, FEW_OFFSETS_PARTITIONS);
+    node.world.block_on(async {
+        limit_fetches(&mut start_queue(&node, 1, &[]).await, 10.0).await;
+        let mut worker = Worker::new(&node, 0).await;
+        let (offsets, throttle_ms) = worker.send((&[], AcknowledgeType::Accept), 1).await;
+        assert!(offsets == [0] && throttle_ms > 60_000, "{offsets:?} {throttle_ms}");
+        // It fails if the lock of 30 seconds has expired.
+        assert_eq!(worker.send((&offsets, AcknowledgeType::Accept), 1).await.0, [0; 0]);
+    });
+}
+
+#[test]
+fn workers_that_share_a_quota_get_each_record_once_and_wait_for_one_response_at_most() {
+    let node = Node::start(1, FEW_OFFSETS_PARTITIONS);
+    node.world.block_on(async {
+        limit_fetches(&mut start_queue(&node, 60, &[("share.delivery.count.limit", "2")]).await, 500.0).await;
+        let until = node.runtime().now().plus(Duration::from_secs(150));
+        let work = async |member| {
+            let (mut worker, mut held, mut all, mut throttle_ms) =
+                (Worker::new(&node, member).await, Vec::new(), Vec::new(), 0);
+            while node.runtime().now() < until && (throttle_ms > 0 || !held.is_empty() || worker.request.epoch < 3) {
+                (held, throttle_ms) = worker.send((&held, AcknowledgeType::Accept), 500).await;
+                assert!(throttle_ms < 15_000, "{throttle_ms}");
+                all.extend(&held);
+            }
+            all
+        };
+        let mut all: Vec<i64> = join_all((0..8).map(work)).await.concat();
+        all.sort_unstable();
+        assert_eq!(all, Vec::from_iter(0..60));
+    });
+}
+
+#[test]
+fn records_that_are_dropped_at_the_delivery_limit_are_counted() {
+    let node = Node::start(1, FEW_OFFSETS_PARTITIONS);
+    node.world.block_on(async {
+        start_queue(&node, 3, &[("share.delivery.count.limit", "2")]).await;
+        let mut worker = Worker::new(&node, 0).await;
+        worker.handle(1, AcknowledgeType::Reject).await;
+        worker.handle(2, AcknowledgeType::Release).await;
+        assert_eq!(observe(&node).await.0, [2, 0, 0]);
+        worker.handle(2, AcknowledgeType::Release).await;
+        assert_eq!(observe(&node).await, ([0, 0, 2], Vec::new()));
+    });
+}
+
+#[test]
+fn a_dead_letter_that_its_topic_refuses_does_not_stop_the_partition() {
+    // The setting of the topic, whether letters are copies, and the numbers of letters and of dropped records.
+    let table = [
+        (("cleanup.policy", "compact"), "false", 3, 0),
+        (("cleanup.policy", "compact"), "true", 3, 0),
+        (("max.message.bytes", "600"), "true", 3, 0),
+        (("max.message.bytes", "100"), "true", 0, 3),
+    ];
+    for (setting, copies, letters, dropped) in table {
+        let node = Node::start(1, FEW_OFFSETS_PARTITIONS);
+        node.world.block_on(async {
+            node.create("dlq.t", 1, &[TAKES_LETTERS, setting]).await;
+            start_queue(&node, 3, &[DEAD_LETTERS, ("errors.deadletterqueue.copy.record.enable", copies)]).await;
+            Worker::new(&node, 0).await.handle(3, AcknowledgeType::Reject).await;
+            let (counts, stuck) = observe(&node).await;
+            assert_eq!(counts, [0, letters, dropped], "{setting:?}");
+            let says_so = stuck.iter().any(|job| job.cause.starts_with("records are dropped"));
+            assert_eq!((stuck.len(), says_so), (usize::from(dropped > 0), dropped > 0), "{stuck:?}");
+        });
+    }
+}
+
+#[test]
+fn dead_letters_without_their_topic_are_reported_until_they_are_written_or_given_up() {
+    for is_repaired in [true, false] {
+        let node = Node::start(1, FEW_OFFSETS_PARTITIONS);
+        node.world.block_on(async {
+            let mut admin = start_queue(&node, 3, &[DEAD_LETTERS]).await;
+            Worker::new(&node, 0).await.handle(3, AcknowledgeType::Reject).await;
+            let (counts, stuck) = observe(&node).await;
+            assert_eq!((counts, stuck.len(), stuck[0].subject.as_str()), ([3, 0, 0], 1, "t-0 of group queue"));
+            assert!(stuck[0].cause.contains("topic dlq.t does not exist"), "{stuck:?}");
+            if is_repaired {
+                node.create("dlq.t", 1, &[TAKES_LETTERS]).await;
+            } else {
+                configure(&mut admin, &[(DEAD_LETTERS.0, "")]).await;
+            }
+            assert_eq!(observe(&node).await, (if is_repaired { [0, 3, 0] } else { [0, 0, 3] }, Vec::new()));
+        });
+    }
+}
+
+thread_local! {
+    static OBJECTS: RefCell<Option<SimObjects<SimRuntime>>> = const { RefCell::new(None) };
+}
+
+/// The store in [`OBJECTS`]. Shards take a store that threads can share, but simulated ones all run on the test's thread.
+struct ThreadObjects;
+
+fn objects() -> SimObjects<SimRuntime> {
+    OBJECTS.with_borrow(Clone::clone).expect("the test has set it")
+}
+
+impl ObjectStore for ThreadObjects {
+    fn get(&self, key: &str, range: Option<Range<u64>>) -> Response<Option<(Bytes, Version)>> {
+        objects().get(key, range)
+    }
+
+    fn put(&self, key: &str, parts: Vec<Bytes>, condition: Condition) -> Response<Version> {
+        objects().put(key, parts, condition)
+    }
+
+    fn list(&self, folder: &str) -> Response<Vec<String>> {
+        objects().list(folder)
+    }
+
+    fn delete(&self, key: &str) -> Response<()> {
+        objects().delete(key)
+    }
+}
+
+#[test]
+fn local_records_do_not_wait_for_an_object_store_that_hangs() {
+    const ARCHIVES: i32 = 4;
+    let settings = &[
+        ("offsets.topic.num.partitions", "1"),
+        ("coreline.remote.storage.url", "file:///unused"),
+        ("remote.log.manager.task.interval.ms", "500"),
+    ];
+    let node = Node::start(1, settings);
+    OBJECTS.set(Some(SimObjects::new(node.node.runtime(), &Rc::default())));
+    node.world.block_on(async {
+        let (mut admin, runtime) =
+            (start_queue(&node, 3, &[("share.auto.offset.reset", "earliest")]).await, node.runtime());
+        let all = node.handlers.borrow().clone();
+        for handlers in &all {
+            crate::tiering::start(handlers.shard(), Some(Arc::new(ThreadObjects))).await.expect("it starts");
+        }
+        let tiered = [("remote.storage.enable", "true"), ("local.retention.ms", "1000"), ("retention.ms", "-1")];
+        node.create("archive", ARCHIVES, &tiered).await;
+        let batches = (0..ARCHIVES).map(|index| (index, Some(batch(&["old"])))).collect();
+        write(&mut admin, &produce(-1, vec![topic_data(12, "archive", uuid::Uuid::nil(), batches)])).await;
+        let ids: Vec<_> = (0..ARCHIVES as usize)
+            .map(|index| node.image().topic("archive").expect("exists").partition_id(index))
+            .collect();
+        runtime.sleep(Duration::from_secs(20)).await;
+        let is_remote = |id| {
+            all.iter().any(|each| each.shard().store.local_end_offsets(id).is_some_and(|ends| ends.log_start.0 == 1))
+        };
+        assert!(ids.iter().copied().all(is_remote), "the archive is only in the object store");
+
+        objects().faults.set(ObjectFaults { delay: Duration::from_secs(20), ..ObjectFaults::default() });
+        let (mut worker, mut taken) = (Worker::new(&node, 0).await, Vec::new());
+        worker.request.partitions.extend(ids.iter().map(|id| (*id, Some(Vec::new()))));
+        for expected in 0..3 {
+            let asked = runtime.now();
+            (taken, _) = worker.send((&taken, AcknowledgeType::Accept), 1).await;
+            let took = runtime.now().since(asked);
+            assert!(taken == [expected] && took < Duration::from_secs(1), "{taken:?} after {took:?}");
+        }
+        worker.send((&taken, AcknowledgeType::Accept), 0).await;
+        objects().faults.set(ObjectFaults::default());
+        let (mut archived, until) = (0, runtime.now().plus(Duration::from_secs(25)));
+        while archived < ids.len() && runtime.now() < until {
+            archived += worker.send((&[], AcknowledgeType::Accept), 10).await.0.len();
+        }
+        assert_eq!(archived, ids.len(), "the downloads continue");
+    });
+    OBJECTS.take();
 }

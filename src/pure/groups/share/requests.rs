@@ -111,6 +111,12 @@ pub(in crate::groups) fn progress(
     /// An upper bound of the bytes in a batch of one record, besides the value and the group's id.
     const OVERHEAD: usize = 160;
     let (group, topics, mut records) = (existing(groups, id)?, cx.topics, Vec::new());
+    // A consumer may fetch from a partition before any heartbeat has shown it to the group.
+    if let ProgressRequest::Claim { partition, .. } = &request
+        && let Some(topic) = topics.by_id(partition.topic)
+    {
+        group.begin_added_partitions(cx, topic.id, topic.partitions);
+    }
     let around = Surroundings {
         wall_ms: cx.now.wall_ms,
         is_empty: group.members.is_empty(),

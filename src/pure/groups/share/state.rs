@@ -15,7 +15,7 @@ use super::records::{
     ShareGroupStatePartitionMetadataValue, ShareKey,
 };
 use super::{ShareGroupStatus, TopicPartitionsInfo};
-use crate::ids::{PartitionId, TopicId};
+use crate::ids::{PartitionId, PartitionIndex, TopicId};
 use crate::share::progress::GroupProgress;
 use bytes::Bytes;
 use std::collections::BTreeMap;
@@ -167,8 +167,8 @@ impl ShareGroup {
         self.write(cx, ShareKey::CurrentMemberAssignment(id.clone()), Some(value.encode()));
     }
 
-    /// Changes the topics in which the group may have state, and forgets deleted ones. Returns false, and changes
-    /// nothing, if the log does not take so many.
+    /// Changes the topics in which the group may have state, and forgets deleted ones. Returns false, and keeps
+    /// the earlier ones, if the log does not take so many.
     pub(super) fn put_topics<'a>(
         &mut self,
         cx: &mut Context<'_>,
@@ -178,6 +178,8 @@ impl ShareGroup {
         let mut topics = self.topics.clone();
         topics.retain(|id, topic| cx.topics.id_of(&topic.name) == Some(*id) && !remove.contains(id));
         for Topic { id, name, partitions, .. } in add {
+            // This comes first: after a crash, the earlier number of partitions must still tell which ones were added.
+            self.begin_added_partitions(cx, *id, *partitions);
             topics.insert(*id, TopicPartitionsInfo { id: *id, name: name.clone(), partitions: *partitions });
         }
         if topics != self.topics {
@@ -192,6 +194,18 @@ impl ShareGroup {
             self.topics = topics;
         }
         true
+    }
+
+    /// Lets the partitions that a topic has got since the group last listed it begin at offset 0 (KAFKA-20742). All their
+    /// records are newer than the group's start in the topic, so `share.auto.offset.reset` does not apply.
+    pub(super) fn begin_added_partitions(&mut self, cx: &mut Context<'_>, topic: TopicId, partitions: i32) {
+        for index in self.topics.get(&topic).map_or(partitions, |known| known.partitions)..partitions {
+            let partition = PartitionId { topic, index: PartitionIndex(index) };
+            if let Some(value) = self.progress.begin_at_zero(partition, cx.now.wall_ms) {
+                cx.effects.divide();
+                self.write(cx, ShareKey::Progress(partition), Some(value));
+            }
+        }
     }
 
     /// Deletes the state of the share-partitions of the topics that `select` chooses. Returns their number.

@@ -7,6 +7,7 @@ use crate::groups::share::ShareGroupStatus;
 use crate::groups::{Event, Request, Response};
 use crate::ids::{PartitionId, PartitionIndex, TopicId};
 use crate::share::progress::ProgressRequest;
+use crate::share::snapshot::Snapshot;
 use kafka_protocol::messages::{ShareGroupHeartbeatRequest, TopicName};
 
 /// Returns the error code, the member's epoch, and the number of assigned partitions if the response has an assignment.
@@ -99,4 +100,36 @@ fn the_state_of_share_partitions_is_deleted_with_its_topic_or_its_group() {
     assert_eq!(bed.compacted(), []);
     bed.reload(false);
     assert_eq!(find(&mut bed, false), Err(ErrorCode::GroupIdNotFound));
+}
+
+/// Claims a share-partition, and returns its start offset if it has one.
+fn claim(bed: &mut Bed, topic: TopicId, index: i32) -> Option<i64> {
+    let request =
+        ProgressRequest::Claim { partition: PartitionId { topic, index: PartitionIndex(index) }, leader_epoch: 0 };
+    let Response::ShareProgress(found) = bed.ask(0, Request::ShareProgress { group: GROUP.into(), request }) else {
+        panic!()
+    };
+    Snapshot::decode(&found.expect("it is accepted")[0].1.snapshot).ok().map(|snapshot| snapshot.start())
+}
+
+#[test]
+fn a_partition_that_is_added_to_a_topic_of_the_group_begins_at_offset_0() {
+    let mut bed = Bed::new(|_| {});
+    let (t, other) = (bed.topics.set("t", 1), bed.topics.set("other", 1));
+    assert_eq!(beat(&mut bed, "a", 0, &["t"]), (0, 2, Some(1)));
+    bed.topics.set("t", 2);
+    assert_eq!(beat(&mut bed, "a", 2, &[]), (0, 3, Some(2)));
+    bed.reload(true);
+    assert_eq!([0, 1].map(|index| claim(&mut bed, t, index)), [None, Some(0)]);
+    bed.topics.set("t", 3);
+    assert_eq!(claim(&mut bed, t, 2), Some(0), "before the next heartbeat");
+    beat(&mut bed, "a", -1, &[]);
+    bed.topics.set("t", 5);
+    bed.topics.set("other", 2);
+    // An operator sets the offset of one added partition while the group is empty.
+    bed.ask(0, Request::ChangeShareTopics { group: GROUP.into(), add: vec![t], remove: Vec::new() });
+    progress(&mut bed, ProgressRequest::Reset(vec![(PartitionId { topic: t, index: PartitionIndex(3) }, 7)]));
+    beat(&mut bed, "b", 0, &["t", "other"]);
+    assert_eq!([3, 4].map(|index| claim(&mut bed, t, index)), [Some(7), Some(0)]);
+    assert_eq!(claim(&mut bed, other, 1), None, "the topic is new to the group");
 }
