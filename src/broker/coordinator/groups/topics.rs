@@ -4,6 +4,7 @@ use coreline_pure::controller::image::TopicChange;
 use coreline_pure::controller::{ClusterImage, PartitionImage, TopicImage};
 use coreline_pure::groups::{Topic, Topics};
 use coreline_pure::ids::{BrokerId, TopicId};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The topics of one metadata image. Creating and cloning a view is cheap.
@@ -12,12 +13,18 @@ pub(super) struct TopicsView {
     image: Arc<ClusterImage>,
     /// Grows only when groups would see other topics or racks; images change for other reasons, too.
     epoch: u64,
+    /// The brokers that have a rack. All partitions share these names.
+    racks: Arc<BTreeMap<BrokerId, Arc<str>>>,
+}
+
+fn racks_of(image: &ClusterImage) -> BTreeMap<BrokerId, Arc<str>> {
+    image.brokers.iter().filter_map(|(id, broker)| Some((*id, Arc::from(broker.rack.as_deref()?)))).collect()
 }
 
 impl TopicsView {
     /// Creates a view of the first image.
     pub(super) fn new(image: Arc<ClusterImage>) -> Self {
-        Self { image, epoch: 0 }
+        Self { racks: Arc::new(racks_of(&image)), image, epoch: 0 }
     }
 
     /// Returns the metadata image.
@@ -38,20 +45,22 @@ impl TopicsView {
             Some((Arc::clone(&before.name), before.id))
         });
         let deleted: Vec<_> = deleted.collect();
+        if has_new_racks {
+            self.racks = Arc::new(racks_of(&image));
+        }
         self.image = image;
         self.epoch += u64::from(has_new_racks || is_seen);
         has_changed.then_some(deleted)
     }
 
     fn describe(&self, topic: &TopicImage) -> Topic {
-        let rack = |broker: &BrokerId| self.image.brokers.get(broker)?.rack.as_deref().map(Arc::from);
-        let racked = self.image.brokers.values().any(|r| r.rack.is_some());
+        let rack = |broker: &BrokerId| self.racks.get(broker).cloned();
         let racks = topic.partitions.iter().map(|p| p.replicas.iter().filter_map(rack).collect());
         Topic {
             id: topic.id,
             name: Arc::clone(&topic.name),
             partitions: i32::try_from(topic.partitions.len()).expect("indexes are 31 bits"),
-            racks: if racked { racks.collect() } else { Vec::new() },
+            racks: if self.racks.is_empty() { Vec::new() } else { racks.collect() },
         }
     }
 }

@@ -2,6 +2,7 @@
 //! return a new target assignment. They are stateless: the same input gives the same output.
 
 mod assignment;
+mod classes;
 mod range;
 #[cfg(test)]
 mod tests;
@@ -48,6 +49,9 @@ impl Assignor {
     ///
     /// Every partition of a topic with at least one subscriber is assigned to exactly one of the subscribers.
     /// Subscribed topics that are missing from `topics` do not exist.
+    ///
+    /// The work grows as n log n in the number of partitions plus the size of the subscriptions. Members that share one
+    /// list of topics count it once.
     #[must_use]
     pub fn assign(self, members: &[Member<'_>], topics: &BTreeMap<TopicId, Topic>) -> Vec<Assignment> {
         match self {

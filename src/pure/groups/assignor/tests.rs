@@ -224,6 +224,50 @@ fn invalid_previous_targets_are_ignored() {
     assert_eq!(assigned.iter().map(Assignment::len).collect::<Vec<_>>(), [1, 1]);
 }
 
+/// Assigns 6,000 topics of 12 partitions to groups of these sizes, one after the other. A search of all partitions or
+/// members for each decision would take billions of steps. With `--nocapture`, it prints the time of each assignment.
+fn assign_72_000_partitions(assignor: Assignor, has_racks: bool, sizes: &[usize]) -> Vec<Assignment> {
+    let racks: Vec<&[&str]> = [&["r0", "r1"][..], &["r1", "r2"], &["r2", "r0"]].repeat(if has_racks { 4 } else { 0 });
+    let topics: BTreeMap<TopicId, Topic> = (0..6_000).map(|n| topic(n, 12, &racks)).collect();
+    let subscribed: Vec<TopicId> = topics.keys().copied().collect();
+    let mut targets = Vec::new();
+    for size in sizes {
+        targets.resize(*size, Assignment::EMPTY);
+        let ids: Vec<String> = (0..*size).map(|n| format!("m{n:05}")).collect();
+        let members = ids.iter().zip(&targets).zip(["r0", "r1", "r2"].into_iter().cycle());
+        let members = members.map(|((id, target), rack)| Member {
+            id,
+            instance: None,
+            rack: has_racks.then_some(rack),
+            topics: &subscribed,
+            target,
+        });
+        let (members, began) = (members.collect::<Vec<_>>(), std::time::Instant::now());
+        targets = assignor.assign(&members, &topics);
+        println!("{}, racks: {has_racks}, {size} members: {:?}", assignor.name(), began.elapsed());
+        assert_eq!(targets.iter().map(Assignment::len).sum::<usize>(), 72_000);
+    }
+    targets
+}
+
+#[test]
+fn a_second_member_takes_half_of_72_000_partitions() {
+    for has_racks in [false, true] {
+        let targets = assign_72_000_partitions(Assignor::Uniform, has_racks, &[1, 2]);
+        assert_eq!(targets[1].len(), 36_000);
+        assert!(targets[1].topics().all(|(_, partitions)| partitions.len() == 6), "half of each topic");
+        assert!(!has_racks || targets[1].pairs().all(|(_, partition)| partition % 3 != 2), "all have a replica in r1");
+    }
+}
+
+#[test]
+fn thousands_of_members_share_72_000_partitions() {
+    let targets = assign_72_000_partitions(Assignor::Uniform, true, &[12_000, 24_000]);
+    assert!(targets.iter().all(|target| target.len() == 3));
+    let targets = assign_72_000_partitions(Assignor::Range, false, &[2, 24_000]);
+    assert_eq!(targets.iter().filter(|target| !target.is_empty()).count(), 12);
+}
+
 /// A change of the group between two assignments.
 #[derive(Clone, Debug)]
 enum Change {

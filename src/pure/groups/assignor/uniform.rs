@@ -1,8 +1,7 @@
 //! The uniform assignor: balances the number of partitions over all topics together, as evenly as the subscriptions
 //! allow, and with as few moves as possible.
 //!
-//! Topics with the same subscribers form a *class*. If all members subscribe to the same topics, there is one class.
-//! There are three passes, each over all classes, starting with the class with the fewest subscribers:
+//! There are three passes, each over all [classes](super::classes), starting with the class with the fewest subscribers:
 //! 1. Members keep their partitions, except those that no longer exist and those of topics that they no longer
 //!    subscribe to.
 //! 2. Free partitions go to the subscriber with the fewest partitions. If racks are known, a partition goes to a
@@ -10,12 +9,16 @@
 //!    will reach.
 //! 3. While a member has at least two partitions more than another member of the same class, one partition moves from
 //!    the most to the least loaded member. With one class, the number of moves is minimal.
+//!
+//! Each decision takes the top of a heap or of a list that was sorted once. None searches the members or the partitions.
 
+use super::classes::{Class, classes};
 use super::{Assignment, Member};
 use crate::groups::Topic;
 use crate::ids::TopicId;
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BinaryHeap};
+use std::ops::Range;
 use std::sync::Arc;
 
 /// Maximum number of rounds in the third pass. Every round that moves partitions improves the balance, so the pass ends
@@ -23,171 +26,150 @@ use std::sync::Arc;
 /// only less balanced.
 const ROUNDS_MAX: usize = 32;
 
-/// Topics with the same subscribers.
-struct Class {
-    /// Ascending.
-    topics: Vec<TopicId>,
-    /// Indexes of the members, ascending.
-    subscribers: Vec<usize>,
-}
-
-/// A partition, while it is being assigned.
-struct HeldPartition<'a> {
-    topic: TopicId,
-    partition: i32,
+/// A partition, while it is being assigned. Members are given by their position among the subscribers of its class.
+struct Partition<'a> {
+    /// Position of the topic in its class.
+    topic: usize,
+    index: i32,
     /// Racks with a replica; empty if racks do not matter.
     racks: &'a [Arc<str>],
-    class: u32,
-    /// Index of the topic in its class.
-    place: u32,
-    /// True if the same member had it before.
-    kept: bool,
+    /// The member that had it in the previous assignment.
+    previous: Option<usize>,
+    /// Always set after the second pass.
+    owner: Option<usize>,
 }
 
-struct Balancer<'a> {
-    members: &'a [Member<'a>],
-    topics: &'a BTreeMap<TopicId, Topic>,
-    /// Partitions of each member.
-    held: Vec<Vec<HeldPartition<'a>>>,
-    racks: bool,
+impl Partition<'_> {
+    /// True if a replica is in this rack.
+    fn is_near(&self, rack: Option<&str>) -> bool {
+        rack.is_some_and(|rack| self.racks.iter().any(|own| **own == *rack))
+    }
 }
+
+/// The partitions of a class, ordered by topic and index, and its subscribers.
+struct Pool<'a> {
+    class: Class<'a>,
+    partitions: Vec<Partition<'a>>,
+}
+
+/// Subscribers with their loads; the top is the one with the fewest partitions.
+type LeastLoaded = BinaryHeap<Reverse<(usize, usize)>>;
 
 pub(super) fn assign(members: &[Member<'_>], topics: &BTreeMap<TopicId, Topic>) -> Vec<Assignment> {
-    let classes = classes(members, topics);
-    let racks = members.iter().any(|m| m.rack.is_some()) && topics.values().any(|t| !t.racks.is_empty());
-    let mut balancer = Balancer { members, topics, held: members.iter().map(|_| Vec::new()).collect(), racks };
-    let free = balancer.keep_partitions(&classes);
-    for (class, free) in classes.iter().zip(free) {
-        balancer.assign_free(&class.subscribers, free);
+    let has_racks = members.iter().any(|member| member.rack.is_some());
+    let mut pools: Vec<Pool<'_>> = classes(members, topics).into_iter().map(|c| Pool::new(c, has_racks)).collect();
+    let mut loads = keep_partitions(members, &mut pools);
+    for pool in &mut pools {
+        if has_racks {
+            pool.assign_near(members, &mut loads);
+        }
+        pool.assign_free(&mut loads);
     }
     for _ in 0..ROUNDS_MAX {
         let mut moved = false;
-        for (index, class) in (0..).zip(&classes) {
-            moved |= balancer.balance(index, class);
+        for pool in &mut pools {
+            moved |= pool.balance(members, &mut loads);
         }
         if !moved {
             break;
         }
     }
-    let assignment =
-        |held: &Vec<HeldPartition<'_>>| Assignment::from_pairs(held.iter().map(|h| (h.topic, h.partition)));
-    balancer.held.iter().map(assignment).collect()
-}
-
-/// The classes, ordered by the number of subscribers.
-fn classes(members: &[Member<'_>], topics: &BTreeMap<TopicId, Topic>) -> Vec<Class> {
-    // Members with equal subscriptions are handled together. Otherwise 500 members with 1,000 topics would take 500,000
-    // steps.
-    let mut by_subscription: BTreeMap<&[TopicId], Vec<usize>> = BTreeMap::new();
-    for (i, member) in members.iter().enumerate() {
-        by_subscription.entry(member.topics).or_default().push(i);
-    }
-    let mut subscriptions_of: BTreeMap<TopicId, Vec<usize>> = BTreeMap::new();
-    for (s, subscribed) in by_subscription.keys().enumerate() {
-        for topic in subscribed.iter().filter(|t| topics.contains_key(t)) {
-            subscriptions_of.entry(*topic).or_default().push(s);
-        }
-    }
-    let mut by_subscribers: BTreeMap<Vec<usize>, Vec<TopicId>> = BTreeMap::new();
-    for (topic, subscriptions) in subscriptions_of {
-        by_subscribers.entry(subscriptions).or_default().push(topic);
-    }
-    let groups: Vec<&Vec<usize>> = by_subscription.values().collect();
-    let mut classes: Vec<Class> = by_subscribers
-        .into_iter()
-        .map(|(subscriptions, topics)| {
-            let mut subscribers: Vec<usize> = subscriptions.iter().flat_map(|s| groups[*s].iter().copied()).collect();
-            subscribers.sort_unstable();
-            Class { topics, subscribers }
-        })
-        .collect();
-    classes.sort_by_key(|c| (c.subscribers.len(), c.topics.first().copied()));
-    classes
-}
-
-/// A topic in the first pass.
-struct KeptTopic<'a> {
-    class: u32,
-    place: u32,
-    /// Racks with a replica, by partition.
-    racks: &'a [Vec<Arc<str>>],
-    /// For each partition, whether a member has kept it.
-    partitions: Vec<bool>,
-}
-
-impl<'a> KeptTopic<'a> {
-    fn held(&self, topic: TopicId, partition: i32, kept: bool) -> HeldPartition<'a> {
-        let racks = usize::try_from(partition).ok().and_then(|p| self.racks.get(p)).map_or(&[][..], Vec::as_slice);
-        HeldPartition { topic, partition, racks, class: self.class, place: self.place, kept }
-    }
-}
-
-impl<'a> Balancer<'a> {
-    /// First pass: members keep their partitions. Returns the free partitions of each class.
-    fn keep_partitions(&mut self, classes: &[Class]) -> Vec<Vec<HeldPartition<'a>>> {
-        let mut all: BTreeMap<TopicId, KeptTopic<'a>> = BTreeMap::new();
-        for (class, of_class) in (0..).zip(classes) {
-            for (place, topic) in (0..).zip(&of_class.topics) {
-                let topic = &self.topics[topic];
-                let racks = if self.racks { &topic.racks[..] } else { &[] };
-                let partitions = vec![false; usize::try_from(topic.partitions).unwrap_or(0)];
-                all.insert(topic.id, KeptTopic { class, place, racks, partitions });
+    let mut assigned: Vec<Vec<(TopicId, Vec<i32>)>> = vec![Vec::new(); members.len()];
+    for Pool { class, partitions } in &pools {
+        for partition in partitions {
+            let own = &mut assigned[class.subscribers[partition.owner.expect("the second pass leaves none")]];
+            let topic = class.topics[partition.topic].id;
+            match own.last_mut() {
+                Some((last, indexes)) if *last == topic => indexes.push(partition.index),
+                _ => own.push((topic, vec![partition.index])),
             }
         }
-        for (held, member) in self.held.iter_mut().zip(self.members) {
-            for (topic, partitions) in member.target.topics() {
-                if member.topics.binary_search(&topic).is_err() {
-                    continue;
-                }
-                let Some(of_topic) = all.get_mut(&topic) else { continue };
-                for partition in partitions.iter().copied() {
-                    let taken = usize::try_from(partition).ok().and_then(|p| of_topic.partitions.get_mut(p));
-                    if taken.is_some_and(|taken| !std::mem::replace(taken, true)) {
-                        held.push(of_topic.held(topic, partition, true));
-                    }
+    }
+    assigned.into_iter().map(Assignment::from_parts).collect()
+}
+
+/// First pass: members keep their partitions. Returns the number of partitions of each member.
+fn keep_partitions(members: &[Member<'_>], pools: &mut [Pool<'_>]) -> Vec<usize> {
+    let mut places: BTreeMap<TopicId, (usize, Range<usize>)> = BTreeMap::new();
+    for (number, pool) in pools.iter().enumerate() {
+        let mut start = 0;
+        for topic in &pool.class.topics {
+            let end = start + usize::try_from(topic.partitions).unwrap_or(0);
+            places.insert(topic.id, (number, start..end));
+            start = end;
+        }
+    }
+    let mut loads = vec![0; members.len()];
+    for (member, Member { target, .. }) in members.iter().enumerate() {
+        for (topic, indexes) in target.topics() {
+            let Some((number, range)) = places.get(&topic) else { continue };
+            let pool = &mut pools[*number];
+            let Ok(subscriber) = pool.class.subscribers.binary_search(&member) else { continue };
+            let of_topic = &mut pool.partitions[range.clone()];
+            for index in indexes.iter().filter_map(|index| usize::try_from(*index).ok()) {
+                if let Some(partition) = of_topic.get_mut(index).filter(|partition| partition.owner.is_none()) {
+                    (partition.previous, partition.owner) = (Some(subscriber), Some(subscriber));
+                    loads[member] += 1;
                 }
             }
         }
-        let mut free: Vec<Vec<HeldPartition<'_>>> = classes.iter().map(|_| Vec::new()).collect();
-        for (topic, of_topic) in &all {
-            let left = (0..).zip(&of_topic.partitions).filter(|(_, taken)| !**taken);
-            free[of_topic.class as usize].extend(left.map(|(partition, _)| of_topic.held(*topic, partition, false)));
+    }
+    loads
+}
+
+impl<'a> Pool<'a> {
+    fn new(class: Class<'a>, has_racks: bool) -> Self {
+        let mut partitions = Vec::new();
+        for (position, topic) in class.topics.iter().copied().enumerate() {
+            let mut racks = topic.racks.iter().filter(|_| has_racks).fuse();
+            partitions.extend((0..topic.partitions).map(|index| {
+                let racks = racks.next().map_or(&[][..], Vec::as_slice);
+                Partition { topic: position, index, racks, previous: None, owner: None }
+            }));
         }
-        free
+        Self { class, partitions }
     }
 
-    /// Second pass, for one class: assigns the free partitions.
-    fn assign_free(&mut self, subscribers: &[usize], free: Vec<HeldPartition<'a>>) {
-        let mut left = Vec::with_capacity(free.len());
-        if self.racks {
-            let level = self.final_level(subscribers, free.len());
-            for partition in free {
-                let near = subscribers
-                    .iter()
-                    .copied()
-                    .filter(|m| self.held[*m].len() < level && self.is_near(*m, &partition))
-                    .min_by_key(|m| self.held[*m].len());
-                match near {
-                    Some(member) => self.held[member].push(partition),
-                    None => left.push(partition),
-                }
+    fn least_loaded(&self, loads: &[usize]) -> LeastLoaded {
+        self.class.subscribers.iter().enumerate().map(|(at, member)| Reverse((loads[*member], at))).collect()
+    }
+
+    /// Second pass: assigns free partitions to subscribers in the racks of their replicas.
+    fn assign_near(&mut self, members: &[Member<'_>], loads: &mut [usize]) {
+        let level = self.final_level(loads);
+        let mut by_rack: BTreeMap<&str, LeastLoaded> = BTreeMap::new();
+        for (at, member) in self.class.subscribers.iter().enumerate() {
+            if let Some(rack) = members[*member].rack {
+                by_rack.entry(rack).or_default().push(Reverse((loads[*member], at)));
             }
-        } else {
-            left = free;
         }
-        let mut loads: BTreeSet<(usize, usize)> = subscribers.iter().map(|m| (self.held[*m].len(), *m)).collect();
-        for partition in left {
-            let (_, member) = loads.pop_first().expect("a class has subscribers");
-            self.held[member].push(partition);
-            loads.insert((self.held[member].len(), member));
+        for partition in self.partitions.iter_mut().filter(|partition| partition.owner.is_none()) {
+            let near = partition.racks.iter().filter_map(|rack| Some((by_rack.get(&**rack)?.peek()?.0, &**rack)));
+            let Some(((load, at), rack)) = near.min().filter(|((load, _), _)| *load < level) else { continue };
+            let mut top = by_rack.get_mut(rack).and_then(BinaryHeap::peek_mut).expect("it was just found");
+            *top = Reverse((load + 1, at));
+            partition.owner = Some(at);
+            loads[self.class.subscribers[at]] += 1;
         }
     }
 
-    /// The minimum load of all subscribers after `count` partitions were given one by one to the least loaded.
-    fn final_level(&self, subscribers: &[usize], count: usize) -> usize {
-        let mut loads: Vec<usize> = subscribers.iter().map(|m| self.held[*m].len()).collect();
+    /// Second pass: assigns the partitions that are still free.
+    fn assign_free(&mut self, loads: &mut [usize]) {
+        let mut takers = self.least_loaded(loads);
+        for partition in self.partitions.iter_mut().filter(|partition| partition.owner.is_none()) {
+            let mut top = takers.peek_mut().expect("a class has subscribers");
+            let Reverse((load, at)) = *top;
+            *top = Reverse((load + 1, at));
+            partition.owner = Some(at);
+            loads[self.class.subscribers[at]] += 1;
+        }
+    }
+
+    /// The minimum load of all subscribers after the free partitions were given one by one to the least loaded.
+    fn final_level(&self, loads: &[usize]) -> usize {
+        let mut loads: Vec<usize> = self.class.subscribers.iter().map(|member| loads[*member]).collect();
         loads.sort_unstable();
-        let (mut total, mut level) = (count, 0);
+        let (mut total, mut level) = (self.partitions.iter().filter(|partition| partition.owner.is_none()).count(), 0);
         for (i, load) in loads.iter().enumerate() {
             // Stop if the first i subscribers cannot all get more than this one has.
             if i > 0 && total / i <= *load {
@@ -199,66 +181,97 @@ impl<'a> Balancer<'a> {
         level
     }
 
-    /// True if the member is in a rack with a replica of the partition.
-    fn is_near(&self, member: usize, held: &HeldPartition<'_>) -> bool {
-        self.members[member].rack.is_some_and(|rack| held.racks.iter().any(|r| &**r == rack))
-    }
-
-    /// Third pass, for one class. Returns true if a partition was moved.
-    fn balance(&mut self, index: u32, class: &Class) -> bool {
-        let mut all: BTreeSet<(usize, usize)> = class.subscribers.iter().map(|m| (self.held[*m].len(), *m)).collect();
-        let has_some = |m: usize| self.held[m].iter().any(|h| h.class == index);
-        let mut givers: BTreeSet<(usize, usize)> = all.iter().copied().filter(|(_, m)| has_some(*m)).collect();
-        let mut counts: BTreeMap<usize, Vec<u32>> = BTreeMap::new();
-        let mut moved = false;
-        while let (Some((most, giver)), Some((least, taker))) = (givers.last().copied(), all.first().copied()) {
+    /// Third pass. Returns true if a partition was moved.
+    ///
+    /// The lowest load never falls and the highest load of a giver never rises, so no member both gives and takes within
+    /// one call. Neither heap therefore has to learn of the changes in the other.
+    fn balance(&mut self, members: &[Member<'_>], loads: &mut [usize]) -> bool {
+        let subscribers = &self.class.subscribers;
+        let least = subscribers.iter().map(|member| loads[*member]).min().expect("a class has subscribers");
+        let mut held: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
+        for (at, partition) in self.partitions.iter().enumerate() {
+            if let Some(owner) = partition.owner.filter(|owner| loads[subscribers[*owner]] >= least + 2) {
+                held.entry(owner).or_default().push(at);
+            }
+        }
+        if held.is_empty() {
+            return false;
+        }
+        let rack = |subscriber: usize| members[subscribers[subscriber]].rack;
+        let mut givers: BinaryHeap<(usize, usize)> = held.keys().map(|at| (loads[subscribers[*at]], *at)).collect();
+        let mut takers = self.least_loaded(loads);
+        let mut offers: BTreeMap<usize, Offer<'a>> = BTreeMap::new();
+        while let Some((most, giver)) = givers.pop() {
+            let mut top = takers.peek_mut().expect("a class has subscribers");
+            let Reverse((least, taker)) = *top;
             if most < least + 2 {
                 break;
             }
-            let of_giver = counts.entry(giver).or_insert_with(|| self.count_topics(giver, index, class));
-            let at = self.choose_partition(giver, taker, index, of_giver);
-            let mut partition = self.held[giver].swap_remove(at);
-            of_giver[partition.place as usize] -= 1;
-            let has_more = of_giver.iter().any(|count| *count > 0);
-            if let Some(of_taker) = counts.get_mut(&taker) {
-                of_taker[partition.place as usize] += 1;
+            let offer = offers.entry(giver).or_insert_with(|| Offer::new(&self.partitions, &held[&giver], rack(giver)));
+            let Some(at) = offer.choose(&self.partitions, (giver, rack(giver)), (taker, rack(taker))) else { continue };
+            self.partitions[at].owner = Some(taker);
+            loads[subscribers[giver]] -= 1;
+            loads[subscribers[taker]] += 1;
+            *top = Reverse((least + 1, taker));
+            givers.push((most - 1, giver));
+        }
+        true
+    }
+}
+
+/// A subscriber of a class, and its rack.
+type Subscriber<'a> = (usize, Option<&'a str>);
+
+/// The partitions of one class that a member can give away, as positions in the pool. Each list ends with the partition
+/// that it would give first. A partition is in several lists, and is dropped from the others when it reaches their end.
+#[derive(Default)]
+struct Offer<'a> {
+    all: Vec<usize>,
+    by_rack: BTreeMap<&'a str, Vec<usize>>,
+    /// Those that another member had before, by that member.
+    by_previous: BTreeMap<usize, Vec<usize>>,
+}
+
+impl<'a> Offer<'a> {
+    /// `held` is ascending. Partitions are ranked within their topic, so that the topic of which the giver has most goes
+    /// first, and both members end up with some of each topic.
+    fn new(partitions: &[Partition<'a>], held: &[usize], rack: Option<&str>) -> Self {
+        let mut order = Vec::with_capacity(held.len());
+        for of_topic in held.chunk_by(|a, b| partitions[*a].topic == partitions[*b].topic) {
+            order.extend(of_topic.iter().enumerate().map(|(rank, at)| {
+                let partition = &partitions[*at];
+                (partition.previous != partition.owner, !partition.is_near(rack), rank, Reverse(*at))
+            }));
+        }
+        order.sort_unstable();
+        let mut offer = Self::default();
+        for (is_new, _, _, Reverse(at)) in order {
+            offer.all.push(at);
+            for rack in partitions[at].racks {
+                offer.by_rack.entry(rack).or_default().push(at);
             }
-            partition.kept = self.members[taker].target.contains(partition.topic, partition.partition);
-            self.held[taker].push(partition);
-            moved = true;
-            all.remove(&(most, giver));
-            all.remove(&(least, taker));
-            givers.remove(&(most, giver));
-            givers.remove(&(least, taker));
-            all.extend([(most - 1, giver), (least + 1, taker)]);
-            givers.insert((least + 1, taker));
-            if has_more {
-                givers.insert((most - 1, giver));
+            if let Some(previous) = partitions[at].previous.filter(|_| is_new) {
+                offer.by_previous.entry(previous).or_default().push(at);
             }
         }
-        moved
+        offer
     }
 
-    /// Number of partitions that a member has of each topic of the class.
-    fn count_topics(&self, member: usize, index: u32, class: &Class) -> Vec<u32> {
-        let mut counts = vec![0; class.topics.len()];
-        for held in self.held[member].iter().filter(|h| h.class == index) {
-            counts[held.place as usize] += 1;
+    /// Chooses the partition for `taker`; `None` if the giver has none left. Preferred, in this order: one that the taker
+    /// had before; one that the giver has only just received; one with a replica closer to the taker.
+    fn choose(&mut self, partitions: &[Partition<'_>], giver: Subscriber<'_>, taker: Subscriber<'_>) -> Option<usize> {
+        let last = |list: &mut Vec<usize>| {
+            while list.pop_if(|at| partitions[*at].owner != Some(giver.0)).is_some() {}
+            list.last().copied()
+        };
+        if let Some(returned) = self.by_previous.get_mut(&taker.0).and_then(last) {
+            return Some(returned);
         }
-        counts
-    }
-
-    /// Chooses the partition that `giver` gives to `taker`. Preferred, in this order: one that the giver has only just
-    /// received; one that the taker had before; one with a replica closer to the taker; one of the topic of which the
-    /// giver has most; the last one.
-    fn choose_partition(&self, giver: usize, taker: usize, class: u32, counts: &[u32]) -> usize {
-        let of_class = self.held[giver].iter().enumerate().filter(|(_, h)| h.class == class);
-        let best = of_class.max_by_key(|(_, h)| {
-            let returns = !h.kept && self.members[taker].target.contains(h.topic, h.partition);
-            let near = |m| self.racks && self.is_near(m, h);
-            let nearness = i32::from(near(taker)) - i32::from(near(giver));
-            (!h.kept, returns, nearness, counts[h.place as usize], Reverse(h.place), h.partition)
-        });
-        best.expect("a giver has a partition of the class").0
+        let near = taker.1.and_then(|rack| self.by_rack.get_mut(rack)).and_then(last);
+        near.into_iter().chain(last(&mut self.all)).max_by_key(|at| {
+            let partition = &partitions[*at];
+            let nearness = i32::from(partition.is_near(taker.1)) - i32::from(partition.is_near(giver.1));
+            (partition.previous != partition.owner, nearness)
+        })
     }
 }
