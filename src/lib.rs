@@ -13,7 +13,7 @@ pub use coreline_broker as broker;
 pub use coreline_cli as cli;
 pub use coreline_pure::{
     balance, config, controller, coordinator, disks, error_code, fair_share, groups, id_map, ids, latency, log,
-    metrics, mirror, protocol, replication, security, share, stalls, telemetry, traffic, transactions,
+    metrics, mirror, pattern, protocol, replication, security, share, stalls, telemetry, traffic, transactions,
 };
 pub use coreline_registry as registry;
 pub use coreline_tiering as tiering;

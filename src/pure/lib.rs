@@ -16,6 +16,7 @@ pub mod latency;
 pub mod log;
 pub mod metrics;
 pub mod mirror;
+pub mod pattern;
 pub mod protocol;
 pub mod replication;
 pub mod security;

@@ -7,6 +7,7 @@ use coreline_io::Runtime;
 use coreline_pure::coordinator::{Client, ListPart};
 use coreline_pure::error_code::ErrorCode;
 use coreline_pure::ids::ProducerId;
+use coreline_pure::pattern::Pattern;
 use coreline_pure::protocol::ResponseFrame;
 use coreline_pure::protocol::codec::{self, LastArray, text};
 use coreline_pure::security::Resource;
@@ -17,7 +18,6 @@ use coreline_pure::transactions::{Request, Response};
 use kafka_protocol::messages::list_transactions_response::TransactionState;
 use kafka_protocol::messages::{ListTransactionsRequest, ListTransactionsResponse, TransactionalId};
 use kafka_protocol::protocol::StrBytes;
-use regex::Regex;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -36,42 +36,48 @@ pub(super) async fn handle<R: Runtime>(
     let refused = |code: ErrorCode| {
         codec::encode(&context.request, &ListTransactionsResponse::default().with_error_code(code.code()))
     };
-    let pattern = match request.transactional_id_pattern.as_deref().filter(|pattern| !pattern.is_empty()) {
-        None => None,
-        // As in Kafka, the pattern must match the whole id.
-        Some(pattern) => match Regex::new(&format!("^(?:{pattern})$")) {
-            Ok(regex) => Some(regex),
-            Err(_) => return refused(ErrorCode::InvalidRegularExpression),
-        },
+    let pattern = request.transactional_id_pattern.as_deref().filter(|pattern| !pattern.is_empty());
+    let Ok(pattern) = pattern.map(Pattern::new).transpose() else {
+        return refused(ErrorCode::InvalidRegularExpression);
     };
     let filters = Arc::new(Filters {
         states,
         producer_ids: request.producer_id_filters.iter().map(|id| ProducerId(id.0)).collect(),
         longer_than_ms: if version >= DURATION { request.duration_filter } else { -1 },
-        pattern,
     });
-    let is_seen = |listed: &&Listed| context.rights.sees(Operation::Describe, Resource::TransactionalId(&listed.id));
-    let mut found = LastArray::default();
+    let is_seen = |listed: &Listed| context.rights.sees(Operation::Describe, Resource::TransactionalId(&listed.id));
+    let (mut found, mut unmatched) = (LastArray::default(), Vec::new());
     let step = |after| Request::List { filters: Arc::clone(&filters), after };
     let take = |response: Response| {
         let Response::List(ListPart { entries, rest_after }) = response else {
             unreachable!("a coordinator lists its transactional ids");
         };
-        let seen: Vec<TransactionState> = entries.iter().filter(is_seen).map(to_state).collect();
-        found.extend(&context.request, &seen);
+        let seen = entries.into_iter().filter(is_seen);
+        if pattern.is_some() {
+            unmatched.extend(seen);
+        } else {
+            found.extend(&context.request, &seen.map(|listed| to_state(&listed)).collect::<Vec<_>>());
+        }
         rest_after
     };
-    let listed = transactions.list(|shard| context.covers(shard), &Client::default(), step, take).await;
-    match listed {
-        Ok(()) => {
-            let response = ListTransactionsResponse::default().with_unknown_state_filters(unknown);
-            found.end(&context.request, &response)
-        }
-        Err(code) => refused(code),
+    if let Err(code) = transactions.list(|shard| context.covers(shard), &Client::default(), step, take).await {
+        return refused(code);
     }
+    // A single match may take milliseconds, so the coordinators leave them to this task, which can yield.
+    if let Some(mut matcher) = pattern.as_ref().map(Pattern::matcher) {
+        for listed in &unmatched {
+            match matcher.matches(&listed.id) {
+                Ok(true) => found.extend(&context.request, &[to_state(listed)]),
+                Ok(false) => {}
+                Err(_) => return refused(ErrorCode::InvalidRegularExpression),
+            }
+            transactions.shard().runtime.yield_if_due().await;
+        }
+    }
+    found.end(&context.request, &ListTransactionsResponse::default().with_unknown_state_filters(unknown))
 }
 
-/// Parses names of states. Also returns the unknown names.
+/// Parses names of states, and returns each state once. Also returns the unknown names.
 fn states(names: &[StrBytes]) -> (Vec<State>, Vec<StrBytes>) {
     let mut states = Vec::new();
     let mut unknown = Vec::new();
@@ -83,7 +89,7 @@ fn states(names: &[StrBytes]) -> (Vec<State>, Vec<StrBytes>) {
             None => unknown.push(name.clone()),
         }
     }
-    (states, unknown)
+    (State::ALL.into_iter().filter(|state| states.contains(state)).collect(), unknown)
 }
 
 fn to_state(listed: &Listed) -> TransactionState {

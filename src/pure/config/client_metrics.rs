@@ -4,7 +4,7 @@ use super::describe::{Described, Source, Synonym};
 use super::key_definition::{self, Definition, Kind, Rule};
 use super::value::items;
 use crate::error_code::{CommandError, ErrorCode};
-use regex::{Regex, RegexBuilder};
+use crate::pattern::{Pattern, PatternError};
 use std::collections::BTreeMap;
 
 /// What error messages call the subscriptions.
@@ -22,9 +22,6 @@ pub const SELECTORS: [&str; 6] = [
     "client_source_address",
     "client_source_port",
 ];
-
-/// The limit on the size of one compiled pattern.
-const PATTERN_BYTES_MAX: usize = 256 << 10;
 
 /// The keys of the broker.
 pub(super) const KEYS: &[Definition] = &[
@@ -106,16 +103,16 @@ pub(super) fn check(key: &str, value: &str) -> Result<(), CommandError> {
                 format!("Invalid value {ms} for interval.ms, interval must be between 100 and 3600000 (1 hour)");
             Err(CommandError::new(ErrorCode::InvalidRequest, message))
         }
-        ("match", _) => {
-            patterns(value).map(drop).map_err(|message| CommandError::new(ErrorCode::InvalidConfig, message))
-        }
+        ("match", _) => patterns(value, Pattern::new)
+            .map(drop)
+            .map_err(|message| CommandError::new(ErrorCode::InvalidConfig, message)),
         _ => Ok(()),
     }
 }
 
 /// Parses the value of `match`: each pattern with the index of its selector in [`SELECTORS`]. As in Kafka, the last pattern
 /// of a selector counts.
-fn patterns(text: &str) -> Result<Vec<(usize, Regex)>, String> {
+fn patterns(text: &str, compile: fn(&str) -> Result<Pattern, PatternError>) -> Result<Vec<(usize, Pattern)>, String> {
     let mut last = BTreeMap::new();
     for item in items(text) {
         let expected = || {
@@ -131,13 +128,8 @@ fn patterns(text: &str) -> Result<Vec<(usize, Regex)>, String> {
         );
     }
     let compile = |(selector, pattern): (usize, String)| {
-        let build = |text: &str| {
-            RegexBuilder::new(text).size_limit(PATTERN_BYTES_MAX).dfa_size_limit(PATTERN_BYTES_MAX).build()
-        };
-        // On its own first: the parentheses around it could complete an unbalanced pattern.
-        let whole = build(&pattern).and_then(|_| build(&format!("^(?:{pattern})$")));
-        whole
-            .map(|regex| (selector, regex))
+        compile(&pattern)
+            .map(|compiled| (selector, compiled))
             .map_err(|error| format!("Illegal client matching pattern: {pattern}: {error}"))
     };
     last.into_iter().map(compile).collect()
@@ -163,7 +155,7 @@ pub struct Subscription {
     pub metrics: Vec<String>,
     /// The push interval.
     pub interval_ms: i32,
-    patterns: Vec<(usize, Regex)>,
+    patterns: Vec<(usize, Pattern)>,
 }
 
 impl Subscription {
@@ -174,7 +166,7 @@ impl Subscription {
         Some(Self {
             metrics: items(text("metrics")).map(Into::into).collect(),
             interval_ms: text("interval.ms").parse().unwrap_or(INTERVAL_DEFAULT_MS),
-            patterns: patterns(text("match")).ok()?,
+            patterns: patterns(text("match"), Pattern::stored).ok()?,
         })
     }
 
@@ -198,6 +190,8 @@ mod tests {
             ("", true),
             ("client_id=orders-.*", true),
             ("client_id=orders", false),
+            // Release 0.3.0 accepted this syntax.
+            ("client_id=(?x)[a-z&&[^x]]+ -1", true),
             ("client_id=x|orders", false),
             ("client_id=orders-1, client_software_name = librd.*", true),
             ("client_id=orders-1,client_source_port=8", false),
@@ -208,7 +202,7 @@ mod tests {
                 "{patterns}"
             );
         }
-        for invalid in ["client_id", "user=a", "client_id=a)|(b", "client_id=(a{999}){999}"] {
+        for invalid in ["client_id", "user=a", "client_id=a)|(b", "client_id=(a{999}){999}", "client_id=(?x)a"] {
             assert_eq!(check("match", invalid).map_err(|error| error.code), Err(ErrorCode::InvalidConfig), "{invalid}");
         }
     }
@@ -216,7 +210,7 @@ mod tests {
     proptest! {
         #[test]
         fn accepted_patterns_can_be_used(text in "(client_id=|,|[a-c()|*=\\[\\]{}1]){0,12}") {
-            prop_assert_eq!(check("match", &text).is_ok(), Subscription::parse(&map(&[("match", &text)])).is_some());
+            prop_assert!(check("match", &text).is_err() || Subscription::parse(&map(&[("match", &text)])).is_some());
         }
     }
 }

@@ -442,6 +442,10 @@ impl Coordinator {
                 Some(Group::Streams(group)) => group.on_timer(&mut cx, &timer, number),
                 None => {}
             }
+            if timer.kind == TimerKind::Resolution {
+                // The slices of many groups must not add up in one step. The other deadlines stay due.
+                return;
+            }
         }
     }
 }

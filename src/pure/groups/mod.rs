@@ -52,6 +52,7 @@ use crate::error_code::CommandError;
 use crate::ids::{ProducerId, TopicId};
 use crate::log::transaction_verification::VerificationGuard;
 use crate::protocol::streams_group;
+use crate::security::authorizer::ClientRights;
 use crate::share::progress::{ProgressRequest, ProgressResponse};
 use kafka_protocol::messages as codec;
 use std::sync::Arc;
@@ -223,9 +224,9 @@ pub trait Topics {
     fn names(&self) -> Vec<Arc<str>>;
     /// Changes whenever any topic changes.
     fn epoch(&self) -> u64;
-    /// True if a regular expression of the client may find the topic with this name.
-    fn may_be_found(&self, _name: &str) -> bool {
-        true
+    /// The rights that limit which topics regular expressions find; `None` if they find all.
+    fn rights(&self) -> Option<&ClientRights> {
+        None
     }
     /// Changes whenever regular expressions may find others than before.
     fn names_version(&self) -> u64 {

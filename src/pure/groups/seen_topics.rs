@@ -2,8 +2,6 @@
 
 use super::{Topic, Topics};
 use crate::ids::TopicId;
-use crate::security::Resource;
-use crate::security::acl::Operation;
 use crate::security::authorizer::ClientRights;
 use std::sync::Arc;
 
@@ -35,8 +33,8 @@ impl Topics for SeenTopics<'_> {
         self.topics.names()
     }
 
-    fn may_be_found(&self, name: &str) -> bool {
-        self.rights.allow(Operation::Describe, Resource::Topic(name))
+    fn rights(&self) -> Option<&ClientRights> {
+        Some(self.rights)
     }
 
     fn epoch(&self) -> u64 {

@@ -18,6 +18,8 @@ pub enum TimerKind {
     Sync,
     /// The next step of the assignment of a Streams group.
     Assignment,
+    /// The next slice of the search for the topics of regular expressions.
+    Resolution,
     /// The next search for expired offsets. Belongs to no group.
     OffsetExpiration,
     /// The continuation of a sweep. Belongs to no group.

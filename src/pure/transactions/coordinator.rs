@@ -193,7 +193,7 @@ impl Coordinator {
             }
             Request::List { filters, after } => {
                 let part = ListPart::of(&self.entries, after.as_deref(), |id, Entry { txn, .. }| {
-                    let matches = filters.matches(id, txn, now.wall_ms);
+                    let matches = filters.matches(txn, now.wall_ms);
                     matches.then(|| Listed { id: Arc::clone(id), producer_id: txn.producer.id, state: txn.state })
                 });
                 Verdict::Answer(Response::List(part))

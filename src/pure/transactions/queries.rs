@@ -3,7 +3,7 @@
 use super::transaction::{State, Transaction};
 use super::{Producer, TopicPartition};
 use crate::ids::ProducerId;
-use regex::Regex;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// A transactional id in the response to DescribeTransactions.
@@ -39,25 +39,22 @@ pub struct Listed {
     pub state: State,
 }
 
-/// Filters of ListTransactions.
+/// Filters of ListTransactions. The handler applies the pattern, to the ids that the client may describe.
 #[derive(Clone, Debug, Default)]
 pub struct Filters {
     /// States to return; empty for all.
     pub states: Vec<State>,
     /// Producer ids to return; empty for all.
-    pub producer_ids: Vec<ProducerId>,
+    pub producer_ids: BTreeSet<ProducerId>,
     /// Minimum age of the transaction, exclusive; negative for any age.
     pub longer_than_ms: i64,
-    /// Pattern for transactional ids; `None` for all.
-    pub pattern: Option<Regex>,
 }
 
 impl Filters {
-    pub(super) fn matches(&self, id: &str, txn: &Transaction, now_ms: i64) -> bool {
+    pub(super) fn matches(&self, txn: &Transaction, now_ms: i64) -> bool {
         let age_ms = now_ms.saturating_sub(txn.start_ms);
         (self.states.is_empty() || self.states.contains(&txn.state))
             && (self.producer_ids.is_empty() || self.producer_ids.contains(&txn.producer.id))
             && (self.longer_than_ms < 0 || age_ms > self.longer_than_ms)
-            && self.pattern.as_ref().is_none_or(|pattern| pattern.is_match(id))
     }
 }

@@ -376,6 +376,10 @@ fn an_unknown_partition_refuses_all_partitions() {
         assert_eq!(*listed.transaction_states[0].transaction_state, *"Empty");
         let request = ListTransactionsRequest::default().with_state_filters(vec![text("Empty"), text("Gone")]);
         assert_eq!(client.ask(0, &request).await.unknown_state_filters, [text("Gone")]);
+        for (pattern, count) in [(r"\w{1,32}", 1), ("x.", 0)] {
+            let request = ListTransactionsRequest::default().with_transactional_id_pattern(Some(text(pattern)));
+            assert_eq!(client.ask(2, &request).await.transaction_states.len(), count, "{pattern}");
+        }
         let bad = ListTransactionsRequest::default().with_transactional_id_pattern(Some(text("(")));
         assert_eq!(client.ask(2, &bad).await.error_code, ErrorCode::InvalidRegularExpression.code());
         assert!(node.image().topic(STATE_TOPIC).is_some_and(|topic| topic.internal && topic.partitions.len() == 50));

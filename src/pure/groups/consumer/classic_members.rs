@@ -17,6 +17,7 @@ use kafka_protocol::messages as codec;
 use kafka_protocol::messages::leave_group_request::MemberIdentity;
 use kafka_protocol::messages::leave_group_response::MemberResponse;
 use kafka_protocol::protocol::StrBytes;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// From this version on, a member without an id gets one, and must join again with it (KIP-394).
@@ -170,13 +171,12 @@ impl ConsumerGroup {
         cx: &mut Context<'_>,
         request: &codec::LeaveGroupRequest,
     ) -> codec::LeaveGroupResponse {
-        let mut leaving: Vec<Arc<str>> = Vec::new();
+        let mut leaving = BTreeSet::new();
         let mut responses = Vec::with_capacity(request.members.len());
         for member in &request.members {
             let code = match self.leaving_member(member) {
-                Ok(id) if leaving.contains(&id) => ErrorCode::None,
                 Ok(id) => {
-                    leaving.push(id);
+                    leaving.insert(id);
                     ErrorCode::None
                 }
                 Err(code) => code,
@@ -188,7 +188,7 @@ impl ConsumerGroup {
                     .with_error_code(code as i16),
             );
         }
-        self.fence(cx, &leaving);
+        self.fence(cx, &Vec::from_iter(leaving));
         codec::LeaveGroupResponse::default().with_members(responses)
     }
 

@@ -5,10 +5,15 @@ use super::super::config::GroupsConfig;
 use super::super::coordinator::Topics;
 use super::member::Member;
 use super::state::ConsumerGroup;
+use crate::ids::TopicId;
 use crate::protocol::codec::text;
 use kafka_protocol::messages as codec;
 use kafka_protocol::messages::consumer_group_describe_response as response;
 use kafka_protocol::protocol::StrBytes;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The names of the assigned topics that exist.
+type Names = BTreeMap<TopicId, StrBytes>;
 
 impl ConsumerGroup {
     /// Kafka's name of the group's state. Kafka has another one, `Dead`, for groups that do not exist.
@@ -28,7 +33,11 @@ impl ConsumerGroup {
     /// Describes the group.
     #[must_use]
     pub fn describe(&self, config: &GroupsConfig, topics: &dyn Topics) -> response::DescribedGroup {
-        let members = self.members.iter().map(|(id, member)| describe_member(id, member, topics));
+        // Each topic is read once: that takes as long as it has partitions, and many members may have one of them.
+        let assignments = self.members.values().flat_map(|member| [&member.current.assigned, &member.target]);
+        let ids: BTreeSet<TopicId> = assignments.flat_map(|assignment| assignment.topics().map(|(id, _)| id)).collect();
+        let names: Names = ids.into_iter().filter_map(|id| Some((id, text(&topics.by_id(id)?.name)))).collect();
+        let members = self.members.iter().map(|(id, member)| describe_member(id, member, &names));
         response::DescribedGroup::default()
             .with_group_id(codec::GroupId(text(&self.id)))
             .with_group_state(StrBytes::from_static_str(self.state_name()))
@@ -39,7 +48,7 @@ impl ConsumerGroup {
     }
 }
 
-fn describe_member(id: &str, member: &Member, topics: &dyn Topics) -> response::Member {
+fn describe_member(id: &str, member: &Member, names: &Names) -> response::Member {
     let info = &member.info;
     response::Member::default()
         .with_member_id(text(id))
@@ -51,15 +60,15 @@ fn describe_member(id: &str, member: &Member, topics: &dyn Topics) -> response::
         .with_subscribed_topic_names(info.topics.iter().map(|name| codec::TopicName(text(name))).collect())
         // As in Kafka, a member without expression has an empty one.
         .with_subscribed_topic_regex(Some(text(info.regex.as_deref().unwrap_or_default())))
-        .with_assignment(describe_assignment(&member.current.assigned, topics))
-        .with_target_assignment(describe_assignment(&member.target, topics))
+        .with_assignment(describe_assignment(&member.current.assigned, names))
+        .with_target_assignment(describe_assignment(&member.target, names))
         .with_member_type(i8::from(!member.is_classic()))
 }
 
 /// Deleted topics have no name and are left out.
-fn describe_assignment(assignment: &Assignment, topics: &dyn Topics) -> response::Assignment {
+fn describe_assignment(assignment: &Assignment, names: &Names) -> response::Assignment {
     let parts = assignment.topics().filter_map(|(id, partitions)| {
-        let name = codec::TopicName(text(&topics.by_id(id)?.name));
+        let name = codec::TopicName(names.get(&id)?.clone());
         let described = response::TopicPartitions::default().with_topic_id(id.0).with_topic_name(name);
         Some(described.with_partitions(partitions.to_vec()))
     });

@@ -3,14 +3,13 @@
 use super::super::assignor::Assignment;
 use super::super::coordinator::{Client, Context};
 use super::member::{CurrentAssignment, LEFT_STATIC, MemberInfo, MemberState, sorted_names};
+use super::resolution;
 use super::state::ConsumerGroup;
-use super::subscription::compile;
 use crate::error_code::{CommandError, ErrorCode};
 use crate::ids::TopicId;
 use kafka_protocol::messages as codec;
 use kafka_protocol::messages::consumer_group_heartbeat_response as response;
 use kafka_protocol::protocol::StrBytes;
-use regex::Regex;
 use std::sync::Arc;
 
 /// The changes that a heartbeat makes to its member.
@@ -20,7 +19,7 @@ pub(super) struct Update {
     /// The member that is replaced, if a static member rejoins with another member id.
     pub(super) replaces: Option<Arc<str>>,
     /// A regular expression that no member has used before.
-    pub(super) new_regex: Option<(Arc<str>, Regex)>,
+    pub(super) new_regex: Option<Arc<str>>,
 }
 
 impl ConsumerGroup {
@@ -101,10 +100,8 @@ impl ConsumerGroup {
             return Err(CommandError::new(ErrorCode::FencedMemberEpoch, message));
         }
         apply_request(&mut info, client, request);
-        let new_regex = match info.regex() {
-            Some(regex) if !self.regexes.contains_key(regex) => Some((regex.clone(), compile(regex)?)),
-            _ => None,
-        };
+        let new_regex = info.regex().filter(|regex| !self.regexes.contains_key(*regex)).cloned();
+        new_regex.as_deref().map_or(Ok(()), resolution::check)?;
         Ok(Update { info, replaces, new_regex })
     }
 
@@ -126,12 +123,12 @@ impl ConsumerGroup {
                 self.remove_unused_regex(cx, old);
             }
         }
-        if let Some((regex, compiled)) = &new_regex {
-            self.add_regex(cx, regex, compiled);
+        if let Some(regex) = &new_regex {
+            self.add_regex(cx, regex);
         }
         let before = before.unwrap_or_default();
         let changed = topics != before.topics || regex.as_ref() != before.regex();
-        self.refresh(cx, changed || self.epoch == 0);
+        self.refresh(cx, changed || new_regex.is_some() || self.epoch == 0);
         if self.epoch > self.assignment_epoch {
             self.make_target(cx);
         }
@@ -157,7 +154,7 @@ impl ConsumerGroup {
 
     /// Removes a regular expression that no member uses any more.
     pub(super) fn remove_unused_regex(&mut self, cx: &mut Context<'_>, regex: &Arc<str>) {
-        if self.regexes.contains_key(regex) && self.regex_subscribers(regex) == 0 {
+        if self.regexes.contains_key(regex) && !self.members.values().any(|m| m.info.regex() == Some(regex)) {
             self.remove_regex(cx, regex);
         }
     }
@@ -194,9 +191,22 @@ impl ConsumerGroup {
 
     /// Removes members. The others get the new target assignment with the next heartbeat of any of them.
     pub(super) fn fence(&mut self, cx: &mut Context<'_>, ids: &[Arc<str>]) {
-        if ids.is_empty() {
-            return;
+        if !ids.is_empty() {
+            self.remove_members(cx, ids);
+            self.put_group(cx, self.epoch + 1, self.compute_hash(cx.topics));
         }
+    }
+
+    /// Removes a member whose time is over. All members may expire in one step, so the hash of the topics, which takes as
+    /// long as the group has partitions, is left to the next heartbeat.
+    pub(super) fn expire(&mut self, cx: &mut Context<'_>, id: &Arc<str>) {
+        self.remove_members(cx, std::slice::from_ref(id));
+        let hash = if self.members.is_empty() { self.compute_hash(cx.topics) } else { self.metadata_hash };
+        self.put_group(cx, self.epoch + 1, hash);
+        self.topics_compared = None;
+    }
+
+    fn remove_members(&mut self, cx: &mut Context<'_>, ids: &[Arc<str>]) {
         let regexes: Vec<Arc<str>> = ids.iter().filter_map(|id| self.members.get(id)?.info.regex().cloned()).collect();
         for id in ids {
             self.remove_member(cx, id);
@@ -204,8 +214,6 @@ impl ConsumerGroup {
         for regex in &regexes {
             self.remove_unused_regex(cx, regex);
         }
-        let hash = self.compute_hash(cx.topics);
-        self.put_group(cx, self.epoch + 1, hash);
     }
 }
 

@@ -7,8 +7,8 @@
 //! - a *member's epoch* is the assignment epoch that the member has reached.
 //!
 //! Only records change the state of a group: [`replay`](ConsumerGroup::replay) and the requests use the same functions
-//! of `state`. So a coordinator that replays the log has the same state as the one that wrote it. Only deadlines, and
-//! the time of the last check of the topics, are not in records.
+//! of `state`. So a coordinator that replays the log has the same state as the one that wrote it. Only deadlines, the
+//! time of the last check of the topics, and unfinished searches for topics are not in records.
 //!
 //! | file | job |
 //! | --- | --- |
@@ -18,7 +18,8 @@
 //! | `target_assignment` | which partitions each member is to get |
 //! | `reconciliation` | how a member gets from its current to its target assignment |
 //! | `member` | metadata and current assignment of a member |
-//! | `subscription` | topic names, regular expressions, and the hash of the topics |
+//! | `subscription` | the subscribed topics, and their hash |
+//! | `resolution` | finds the topics of regular expressions, in slices |
 //! | `validate` | invalid requests |
 //! | `describe` | ConsumerGroupDescribe |
 //! | `classic_members` | members of the classic protocol in a consumer group |
@@ -32,6 +33,7 @@ mod heartbeat;
 mod member;
 mod migration;
 mod reconciliation;
+mod resolution;
 mod sessions;
 mod state;
 mod subscription;

@@ -51,6 +51,9 @@ impl ConsumerGroup {
 
     /// Handles an expired timer of the group.
     pub fn on_timer(&mut self, cx: &mut Context<'_>, timer: &Timer, number: u64) {
+        if timer.kind == TimerKind::Resolution {
+            return self.on_resolution_timer(cx, timer, number);
+        }
         let (TimerKind::Session(id) | TimerKind::Rebalance(id)) = &timer.kind else { return };
         let Some(member) = self.members.get_mut(id) else { return };
         let deadline = match &timer.kind {
@@ -58,7 +61,7 @@ impl ConsumerGroup {
             _ => &mut member.rebalance,
         };
         if deadline.take_due(cx.timers, cx.now.monotonic_ms, timer, number) {
-            self.fence(cx, std::slice::from_ref(id));
+            self.expire(cx, id);
         }
     }
 }

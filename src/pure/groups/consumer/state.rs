@@ -9,6 +9,7 @@ use super::super::records_consumer::{
     ConsumerGroupTargetAssignmentMetadataValue,
 };
 use super::member::{CurrentAssignment, Member, MemberInfo, from_record, to_record};
+use super::resolution::Resolution;
 use crate::ids::TopicId;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -46,8 +47,8 @@ pub struct ConsumerGroup {
     pub(super) too_large_at: Option<i32>,
     /// The epoch of the topics when the metadata hash was last compared.
     pub(super) topics_compared: Option<u64>,
-    /// The version of the topic names and the monotonic time of the last refresh of all regular expressions.
-    pub(super) regexes_refreshed: Option<(u64, i64)>,
+    /// The searches for the topics of regular expressions.
+    pub(super) resolution: Resolution,
 }
 
 impl ConsumerGroup {
@@ -68,7 +69,7 @@ impl ConsumerGroup {
             is_deleted: false,
             too_large_at: None,
             topics_compared: None,
-            regexes_refreshed: None,
+            resolution: Resolution::default(),
         }
     }
 
@@ -270,6 +271,7 @@ impl ConsumerGroup {
         let key = Key::ConsumerGroupRegularExpression { group: self.id.clone(), regex: regex.clone() };
         cx.effects.records.push(key.tombstone());
         self.regexes.remove(regex);
+        self.resolution.cancel(regex);
     }
 
     pub(super) fn remove_partition_metadata(&mut self, cx: &mut Context<'_>) {

@@ -11,6 +11,7 @@ use crate::security::authorizer::ClientRights;
 use kafka_protocol::messages as codec;
 use kafka_protocol::messages::consumer_group_heartbeat_request as request;
 use kafka_protocol::protocol::StrBytes;
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use uuid::Uuid;
@@ -20,6 +21,8 @@ use uuid::Uuid;
 pub(super) struct TestTopics {
     pub(super) by_name: BTreeMap<Arc<str>, Topic>,
     pub(super) epoch: u64,
+    /// How often a topic was read by its name.
+    pub(super) reads: Cell<usize>,
 }
 
 impl TestTopics {
@@ -40,6 +43,7 @@ impl TestTopics {
 
 impl Topics for TestTopics {
     fn by_name(&self, name: &str) -> Option<Topic> {
+        self.reads.set(self.reads.get() + 1);
         self.by_name.get(name).cloned()
     }
 

@@ -4,7 +4,7 @@ use super::super::records::Key;
 use super::super::{Request, Response, Topic};
 use super::member::{CurrentAssignment, MemberState};
 use super::reconciliation::Reconciliation;
-use super::subscription::{compile, group_hash, topic_hash};
+use super::subscription::{group_hash, topic_hash};
 use super::test_bed::*;
 use crate::error_code::ErrorCode;
 use crate::ids::TopicId;
@@ -494,24 +494,75 @@ fn expressions_find_only_what_the_member_may_describe() {
     bed.reload();
 }
 
-#[test]
-fn expressions_match_whole_names() {
-    for (regex, name, matches) in [
-        ("a", "a", true),
-        ("a", "ab", false),
-        ("a|ab", "ab", true),
-        ("b", "ab", false),
-        (r"\Qa.b\E.*", "a.b1", true),
-        (r"\Qa.b\E", "axb", false),
-        (r"\Qa|b", "a|b", true),
-        (r"\\Q", r"\Q", true),
-        ("(?i)ORDERS", "orders", true),
-        ("(?x) a # a comment", "a", true),
-        (r"\p{Lu}\d+", "A12", true),
-        ("", "", true),
-    ] {
-        assert_eq!(compile(regex).unwrap().is_match(name), matches, "{regex} on {name}");
+/// Lets time pass until no search is left. Returns the number of steps.
+fn finish_searches(bed: &mut TestBed) -> usize {
+    let mut steps = 0;
+    while bed.coordinator.next_deadline().is_some_and(|at| at <= bed.now.monotonic_ms + 1) {
+        bed.wait(1);
+        steps += 1;
     }
+    steps
+}
+
+#[test]
+fn a_costly_expression_is_resolved_in_slices() {
+    let mut bed = TestBed::new();
+    let names: Vec<String> = (0..8).map(|n| format!("{}{n}", "t".repeat(100))).collect();
+    let ids: Vec<TopicId> = names.iter().map(|name| bed.topics.set(name, 1)).collect();
+    bed.rights = may_read(&[&names[0], &names[6], &names[7]]);
+    let joined = bed.ok(join_regex("a", "(.*){1000}[0-6]"));
+    assert_eq!((joined.member_epoch, assigned(&joined)), (1, Some(Assignment::EMPTY)));
+    assert!(finish_searches(&mut bed) >= 3);
+    assert_eq!(assigned(&bed.ok(heartbeat("a", 1))), Some(Assignment::from_pairs([(ids[0], 0), (ids[6], 0)])));
+
+    // The next coordinator repeats a search that was interrupted.
+    bed.ok(join_regex("b", "(.*){1000}7"));
+    bed.reload();
+    bed.ok(heartbeat("b", 3));
+    assert!(!bed.group().is_subscribed(&names[7]));
+    finish_searches(&mut bed);
+    assert_eq!(assigned(&bed.ok(heartbeat("b", 3))), Some(set(ids[7], &[0])));
+
+    // A search ends with its last subscriber.
+    bed.ok(join_regex("c", "(.*){1000}"));
+    bed.ok(heartbeat("c", -1));
+    finish_searches(&mut bed);
+    assert_eq!(bed.group().regexes.len(), 2);
+}
+
+#[test]
+fn a_stored_expression_of_the_last_release_still_finds_new_topics() {
+    const OLD: &str = "(?x) t-.* # not RE2";
+    let mut bed = TestBed::new();
+    assert_eq!(bed.refused(join_regex("a", OLD)), ErrorCode::InvalidRegularExpression);
+    // The records are those of another expression of the same length, with its text replaced.
+    let stand_in = "x".repeat(OLD.len());
+    bed.ok(join_regex("a", &stand_in));
+    let replaced = |bytes: &bytes::Bytes| {
+        let mut bytes = bytes.to_vec();
+        if let Some(at) = bytes.windows(OLD.len()).position(|text| text == stand_in.as_bytes()) {
+            bytes[at..at + OLD.len()].copy_from_slice(OLD.as_bytes());
+        }
+        bytes
+    };
+    bed.coordinator = super::super::Coordinator::new(GroupsConfig::default(), 2);
+    for record in &bed.log {
+        bed.coordinator.replay(&replaced(&record.key), record.value.as_ref().map(replaced).as_deref(), 0).unwrap();
+    }
+    let t = bed.topics.set("t-1", 1);
+    assert_eq!(assigned(&bed.ok(heartbeat("a", 1))), Some(set(t, &[0])));
+}
+
+#[test]
+fn members_that_expire_together_do_not_each_read_the_topics() {
+    let mut bed = TestBed::new();
+    bed.topics.set("t", 4);
+    for member in 0..20 {
+        bed.ok(join(&format!("m{member}"), &["t"]));
+    }
+    bed.topics.reads.set(0);
+    bed.wait(45_000);
+    assert_eq!((bed.group().members_len(), bed.topics.reads.get()), (0, 0));
 }
 
 /// Expected values from Kafka's own hash library (hash4j, streaming XXH3).

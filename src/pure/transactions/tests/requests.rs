@@ -469,9 +469,8 @@ fn lists_by_state_producer_age_and_pattern() {
     let any = Filters { longer_than_ms: -1, ..Filters::default() };
     assert_eq!(list(any.clone()), "abbc");
     assert_eq!(list(Filters { states: vec![State::Ongoing], ..any.clone() }), "abb");
-    assert_eq!(list(Filters { producer_ids: vec![ProducerId(a.id.0)], ..any.clone() }), "a");
+    assert_eq!(list(Filters { producer_ids: [ProducerId(a.id.0)].into(), ..any.clone() }), "a");
     // As in Kafka, ids without any transaction count as old.
     assert_eq!(list(Filters { longer_than_ms: 999, ..any.clone() }), "ac");
-    assert_eq!(list(Filters { longer_than_ms: 1_000, ..any.clone() }), "c");
-    assert_eq!(list(Filters { pattern: regex::Regex::new("^(?:b+)$").ok(), ..any }), "bb");
+    assert_eq!(list(Filters { longer_than_ms: 1_000, ..any }), "c");
 }
