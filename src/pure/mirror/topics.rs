@@ -7,8 +7,8 @@ use crate::controller::commands::SourceTopic;
 use crate::controller::mirrors::{Link, TopicState};
 use crate::ids::TopicId;
 use crate::log::schema_ids;
+use crate::pattern::Pattern;
 use crate::security::acl::Operation;
-use regex::{Regex, RegexBuilder};
 use std::collections::BTreeMap;
 
 /// A topic counts as deleted when this many consecutive listings lack it: one broker's metadata may be behind.
@@ -19,7 +19,7 @@ pub const CREATED_AGAIN: &str = "the topic was deleted and created again at the 
 /// Decides which topics of a source a link mirrors.
 #[derive(Clone, Debug)]
 pub struct Selection {
-    pattern: Regex,
+    pattern: Pattern,
     has_schemas: bool,
 }
 
@@ -29,9 +29,7 @@ impl Selection {
     /// # Errors
     /// It is no regular expression, or too large.
     pub fn of(link: &Link) -> Result<Self, String> {
-        let compile = |pattern: &str| RegexBuilder::new(pattern).size_limit(1 << 20).build();
-        // Alone first, so that an unbalanced parenthesis cannot escape the anchors.
-        let pattern = compile(&link.topics).and_then(|_| compile(&format!("^(?:{})$", link.topics)));
+        let pattern = Pattern::stored(&link.topics);
         let pattern = pattern.map_err(|error| format!("expected a regular expression for the topics: {error}"))?;
         Ok(Self { pattern, has_schemas: link.extras.schemas })
     }

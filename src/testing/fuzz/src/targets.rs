@@ -63,6 +63,7 @@ pub(crate) const TARGETS: &[Target] = &[
     Target { name: "node_messages", run: node_messages, seeds: seeds::node_messages },
     Target { name: "client_metrics", run: coreline::telemetry::otlp::fuzz, seeds: seeds::client_metrics },
     Target { name: "kafka_share_state", run: coreline::share::kafka_state::fuzz, seeds: kafka_share_states },
+    Target { name: "pattern", run: coreline::pattern::fuzz, seeds: coreline::pattern::fuzz_seeds },
     Target { name: "placements", run: placements, seeds: seeds::placements },
     Target { name: "properties", run: properties, seeds: seeds::properties },
     Target { name: "txn_index", run: transaction_index, seeds: seeds::txn_indexes },
