@@ -8,6 +8,11 @@ use serde::de::DeserializeOwned;
 use std::net::{IpAddr, SocketAddr};
 use std::str::FromStr;
 
+/// The largest form: a schema of the largest size, with all its characters escaped.
+const FORM_BYTES_MAX: usize = 4 << 20;
+/// The most fields of a form. Each takes 50 times as much memory as the `&` that separates it.
+const FORM_FIELDS_MAX: usize = 1000;
+
 /// A request without its body: enough to know who sends it.
 #[derive(Clone, Debug)]
 pub struct Head {
@@ -231,9 +236,17 @@ impl Asked {
     }
 
     /// Reads the body as a form that a browser has sent.
-    #[must_use]
-    pub fn form(&self) -> Params {
-        Params::parse(&self.body)
+    ///
+    /// # Errors
+    /// It is larger than any form of the console.
+    pub fn form(&self) -> Result<Params, Refusal> {
+        let mut separators = self.body.iter().filter(|byte| **byte == b'&');
+        if self.body.len() > FORM_BYTES_MAX || separators.nth(FORM_FIELDS_MAX - 1).is_some() {
+            let most = FORM_BYTES_MAX >> 20;
+            let why = format!("the form is too large: expected at most {most} MiB and {FORM_FIELDS_MAX} fields");
+            return Err(Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, why));
+        }
+        Ok(Params::parse(&self.body))
     }
 
     /// Reads the body as JSON.
@@ -275,6 +288,18 @@ pub(super) mod tests {
         assert_eq!(query.with("q", "a&b").with("empty", "").to_query(), "?n=7&q=a%26b");
         assert_eq!(Params::default().to_query(), "");
         assert!(parts_of("/%ff").is_err());
+    }
+
+    #[test]
+    fn a_form_is_limited_before_it_is_parsed() {
+        let fields = |body: String| {
+            let head = head(Method::POST, "/", &[]);
+            let asked = Asked { user: User::stranger(head.peer), head, body: body.into() };
+            asked.form().map(|form| form.pairs().len()).map_err(|refusal| refusal.status)
+        };
+        assert_eq!(fields(["a"; FORM_FIELDS_MAX].join("&")), Ok(FORM_FIELDS_MAX));
+        assert_eq!(fields(["a"; FORM_FIELDS_MAX + 1].join("&")), Err(StatusCode::PAYLOAD_TOO_LARGE));
+        assert_eq!(fields("a".repeat(FORM_BYTES_MAX + 1)), Err(StatusCode::PAYLOAD_TOO_LARGE));
     }
 
     #[test]

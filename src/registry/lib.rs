@@ -10,6 +10,7 @@
 //! | --- | --- |
 //! | `schema` | types of schemas, compatibility levels, modes, errors: the words of the interface |
 //! | `rest` | requests and answers |
+//! | `tree_size` | how much memory a JSON body would take |
 //! | `access` | which rights a request needs |
 //! | `records` | the records of the topic |
 //! | `subject` | names of subjects and contexts |
@@ -35,6 +36,7 @@ mod state;
 mod subject;
 #[cfg(test)]
 mod tests;
+mod tree_size;
 pub mod wire;
 
 pub use records::TopicRecord;

@@ -1,9 +1,13 @@
 //! Requests and answers of the REST interface, without HTTP.
 
 use super::schema::RestError;
+use super::tree_size;
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
+
+/// The most memory for the objects, arrays and values of a body. A schema is one string in it.
+const TREE_BYTES_MAX: usize = 16 << 20;
 
 /// The method of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,12 +57,20 @@ impl RestRequest {
     /// Reads the body, which is an object.
     ///
     /// # Errors
-    /// It is no JSON, or has not the expected fields.
+    /// It is no JSON, has not the expected fields, or would take too much memory.
     pub fn json<T: DeserializeOwned>(&self) -> Result<T, RestError> {
         // A list would fill the fields of a type in their order. The check of rights reads the body as another type,
         // with fewer fields, and would look at the wrong values.
         if self.body.trim_ascii_start().starts_with(b"[") {
             return Err(RestError::new(400, "invalid request body: expected an object, got an array"));
+        }
+        if tree_size::exceeds(&self.body, TREE_BYTES_MAX) {
+            let most = TREE_BYTES_MAX >> 20;
+            let why = format!(
+                "the request body has too many JSON values: parsed, they would exceed {most} MiB. Send fewer metadata, \
+                 rules or references"
+            );
+            return Err(RestError::new(413, why));
         }
         serde_json::from_slice(&self.body)
             .map_err(|error| RestError::new(400, format!("invalid request body: {error}")))

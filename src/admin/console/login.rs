@@ -34,7 +34,7 @@ pub(super) async fn serve(app: &App, asked: &Asked) -> Result<Answer, Refusal> {
     if asked.head.method != Method::POST {
         return Ok(page("", next_page(asked.query().get("next")), None));
     }
-    let form = asked.form();
+    let form = asked.form()?;
     let (user, next) = (form.get("user").unwrap_or_default(), next_page(form.get("next")));
     let password = Secret::new(form.get("password").unwrap_or_default());
     Ok(match app.logins.begin_session(&asked.head, user, &password, &app.metadata().await?.security).await {

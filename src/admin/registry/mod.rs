@@ -47,6 +47,8 @@ const READ_WITHIN: Duration = Duration::from_secs(5);
 const CHANGE_WITHIN: Duration = Duration::from_secs(20);
 /// Requests that are decided at a time. Large schemas take a thread for seconds.
 pub(super) const DECISIONS_MAX: usize = 8;
+/// A request with a larger body waits for other such requests: a parsed schema may take 300 times the size of its text.
+const SMALL_BODY_BYTES_MAX: usize = 64 << 10;
 /// The largest key or value that is decoded for a page: what it says may take hundreds of times as much memory.
 const SHOWN_BYTES_MAX: usize = 1 << 20;
 
@@ -75,6 +77,8 @@ pub struct SharedRegistry {
     /// Changes of one node wait for each other: they would only shut each other out.
     changes: Arc<Semaphore>,
     decisions: Arc<Semaphore>,
+    /// See [`SMALL_BODY_BYTES_MAX`].
+    large_decisions: Arc<Semaphore>,
     /// See [`Self::for_topic`].
     topic: Option<Arc<str>>,
 }
@@ -130,8 +134,8 @@ impl SharedRegistry {
     /// Creates the registry of a cluster. `access` is for its own requests, and `known` gets the ids of all schemas. It does not
     /// connect before somebody needs a schema.
     pub fn new(access: ClusterAccess, known: KnownSchemas) -> Self {
-        let [changes, decisions] = [1, DECISIONS_MAX].map(|count| Arc::new(Semaphore::new(count)));
-        Self { replica: Replica::new(access, known), changes, decisions, topic: None }
+        let [changes, decisions, large_decisions] = [1, DECISIONS_MAX, 1].map(|count| Arc::new(Semaphore::new(count)));
+        Self { replica: Replica::new(access, known), changes, decisions, large_decisions, topic: None }
     }
 
     /// Returns the same registry for decoding the records of a topic: its subjects tell in which context an id was assigned.
@@ -175,10 +179,14 @@ impl SharedRegistry {
     /// Decides if `user` may do what a request asks for. This may parse schemas, and while others do, even the rights may have
     /// to wait: metrics and health checks are served on the calling thread.
     async fn decide(&self, request: &Arc<UserRequest>) -> Result<Decided, RestError> {
+        let large_place = match request.request.body.len() > SMALL_BODY_BYTES_MAX {
+            true => Some(Arc::clone(&self.large_decisions).acquire_owned().await.map_err(|_| stopping())?),
+            false => None,
+        };
         let place = Arc::clone(&self.decisions).acquire_owned().await.map_err(|_| stopping())?;
         let (replica, request) = (Arc::clone(&self.replica), Arc::clone(request));
         blocking(move || {
-            let _place = place;
+            let _places = (place, large_place);
             request.decide(&replica.state())
         })
         .await
@@ -414,6 +422,24 @@ mod tests {
         assert_eq!(asked.as_mut().now_or_never(), None, "it returns, although the schemas are being changed");
         drop(changing);
         assert_eq!(runtime.block_on(asked).status, 403);
+    }
+
+    #[test]
+    fn large_requests_wait_for_each_other_but_hold_up_no_small_one() {
+        let (registry, runtime) = (registry(Arc::new(Nowhere)), crate::runtime().expect("a runtime"));
+        let [admin, _] = users();
+        let _context = runtime.enter();
+        let other = registry.large_decisions.try_acquire().expect("no request has it");
+        let request = RestRequest { body: vec![b' '; SMALL_BODY_BYTES_MAX + 1].into(), ..schema("1") };
+        let mut large = pin!(registry.ask(&admin, request));
+        // A decision that has begun keeps its place while the schemas are being changed.
+        let changing = registry.replica.state_mut();
+        assert_eq!(large.as_mut().now_or_never(), None);
+        assert_eq!(registry.decisions.available_permits(), DECISIONS_MAX);
+        drop(changing);
+        assert_eq!(runtime.block_on(registry.ask(&admin, schema("1"))).status, 200);
+        drop(other);
+        assert_eq!(runtime.block_on(large).status, 200);
     }
 
     #[test]

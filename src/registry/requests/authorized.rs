@@ -23,9 +23,11 @@ impl Registry {
         let resolved = target::resolved(self, &named);
         let (wanted, about) = access::needed(&resolved);
         let of_alias = (named.path != resolved.path).then(|| access::needed(&named));
-        for (wanted, about) in
-            of_alias.into_iter().chain([(wanted, about.clone())]).chain(access::needed_by_body(&resolved))
-        {
+        for (wanted, about) in of_alias.into_iter().chain([(wanted, about.clone())]) {
+            self.authorize(&resolved, wanted, &about, may)?;
+        }
+        // The body is parsed only for a user who may use the route.
+        for (wanted, about) in access::needed_by_body(&resolved) {
             self.authorize(&resolved, wanted, &about, may)?;
         }
         let sees = |subject: &str| may_use(may, wanted, subject);

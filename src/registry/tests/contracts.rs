@@ -173,3 +173,18 @@ fn what_is_not_supported_is_refused_by_its_name() {
     }
     assert_eq!(bed.send("PUT /config", &json!({ "validateFields": false })).body["validateFields"], false);
 }
+
+#[test]
+fn a_body_is_limited_by_what_it_becomes_in_memory() {
+    let mut bed = TestBed::default();
+    let objects = json!({ "other": vec![json!({ "a": 0 }); 25_000] });
+    for (line, body) in [
+        ("POST /subjects/s", json!({ "schema": "\"int\"", "metadata": objects })),
+        ("PUT /config", json!({ "defaultMetadata": objects })),
+        ("PUT /mode", json!({ "mode": "READONLY", "other": objects })),
+    ] {
+        assert_eq!(bed.send(line, &body).status, 413, "{line}");
+    }
+    let as_text = json!({ "schema": "\"int\"", "metadata": { "properties": { "a": objects.to_string() } } });
+    assert_eq!(bed.send("POST /subjects/s/versions", &as_text).status, 200);
+}

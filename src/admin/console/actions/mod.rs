@@ -328,7 +328,7 @@ pub(super) async fn serve(app: &Arc<App>, asked: &Asked, name: &str) -> Result<A
         return Err(Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, why));
     }
     let is_post = asked.head.method == Method::POST;
-    let values = if is_post { asked.form() } else { asked.query().clone() };
+    let values = if is_post { asked.form()? } else { asked.query().clone() };
     if let Some((operation, resource)) = action.needs.missing(&asked.user, &values) {
         asked.user.check(operation, resource)?;
     }

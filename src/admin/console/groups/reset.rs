@@ -210,13 +210,16 @@ fn parse_offsets(text: &str) -> Result<Offsets, Refusal> {
         (offset >= 0 && index >= 0).then(|| ((topic.to_owned(), index), offset))
     };
     let wrong = || Refusal::wrong("offsets: expected topic:partition:offset,… as this page sends it");
+    if text.split(',').nth(PARTITIONS_MAX).is_some() {
+        return Err(Refusal::wrong(format!("offsets: expected at most {PARTITIONS_MAX} partitions")));
+    }
     text.split(',').map(|part| one(part).ok_or_else(wrong)).collect()
 }
 
 /// Commits the offsets that the page has shown.
 pub(super) async fn act(app: &App, asked: &Asked) -> Result<Answer, Refusal> {
     actions::check_not_off(app)?;
-    let form = asked.form();
+    let form = asked.form()?;
     let (name, offsets) = (form.needed("group")?, parse_offsets(form.get("offsets").unwrap_or_default())?);
     let (group, command) = (name.clone(), command(&name, &offsets));
     let commit = move |work: &Work| -> Result<Option<String>, String> {
@@ -246,6 +249,12 @@ mod tests {
 
     fn at(index: i32) -> TopicPartition {
         ("t".to_owned(), index)
+    }
+
+    #[test]
+    fn a_form_has_no_more_offsets_than_a_page_shows() {
+        assert!(parse_offsets(&["t:0:0"; PARTITIONS_MAX].join(",")).is_ok());
+        assert!(parse_offsets(&["t:0:0"; PARTITIONS_MAX + 1].join(",")).is_err());
     }
 
     #[test]

@@ -9,7 +9,9 @@ use crate::request::Asked;
 use bytes::Bytes;
 use coreline_registry::rest::RestMethod;
 use coreline_registry::schema::SchemaType;
+use hyper::StatusCode;
 use maud::{Markup, html};
+use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
 /// Problems that are shown.
@@ -17,15 +19,20 @@ const PROBLEMS_MAX: usize = 100;
 
 /// Answers the form. A schema is too long for an address, so this is a `POST`, although it changes nothing.
 pub(in crate::console) async fn check(app: &App, asked: &Asked) -> Result<Page, Refusal> {
-    let form = asked.form();
+    let form = asked.form()?;
     let subject = form.needed("subject")?;
+    let path = ["compatibility", "subjects", &subject, "versions"];
+    // The registry checks the user's rights before it misses the body, which takes several times the memory of the form.
+    if let Err(refusal) = ask(app, &asked.user, RestMethod::Post, &path, Bytes::new()).await
+        && refusal.status == StatusCode::FORBIDDEN
+    {
+        return Err(refusal);
+    }
     let text = form.get("schema").unwrap_or_default();
     let kind = form.get("type").unwrap_or(SchemaType::Avro.name());
     let references = form.get("references").unwrap_or_default();
     let answer = match body(kind, text, references) {
-        Ok(body) => {
-            ask(app, &asked.user, RestMethod::Post, &["compatibility", "subjects", &subject, "versions"], body).await
-        }
+        Ok(body) => ask(app, &asked.user, RestMethod::Post, &path, body).await,
         Err(refusal) => Err(refusal),
     };
     let content = html! {
@@ -37,13 +44,12 @@ pub(in crate::console) async fn check(app: &App, asked: &Asked) -> Result<Page, 
 }
 
 fn body(kind: &str, text: &str, references: &str) -> Result<Bytes, Refusal> {
-    let references: Value = match references.trim() {
-        "" => json!([]),
-        references => serde_json::from_str(references)
-            .map_err(|error| Refusal::wrong(format!("the references are not valid JSON: {error}")))?,
-    };
-    let body = json!({ "schemaType": kind, "schema": text, "references": references });
-    Ok(Bytes::from(body.to_string()))
+    // The references stay text: the registry limits what they become in memory.
+    let references = if references.trim().is_empty() { "[]" } else { references };
+    serde_json::from_str::<IgnoredAny>(references)
+        .map_err(|error| Refusal::wrong(format!("the references are not valid JSON: {error}")))?;
+    let (text, kind) = (json!(text), json!(kind));
+    Ok(Bytes::from(format!(r#"{{"references":{references},"schema":{text},"schemaType":{kind}}}"#)))
 }
 
 fn result(answer: Result<Value, Refusal>) -> Markup {
@@ -111,6 +117,6 @@ mod tests {
         assert!(form.contains("<option value=\"JSON\" selected>") && form.matches(" selected").count() == 1, "{form}");
         let body = body("JSON", "{}", "").expect("no references");
         assert_eq!(body, r#"{"references":[],"schema":"{}","schemaType":"JSON"}"#);
-        assert!(super::body("JSON", "{}", "x").is_err());
+        assert!(super::body("JSON", "{}", "x").is_err() && super::body("JSON", "{}", r#"[],"id":1"#).is_err());
     }
 }

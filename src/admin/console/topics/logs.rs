@@ -6,12 +6,13 @@ use coreline_client::{ClusterAccess, error_reason, topic_name};
 use coreline_connection::{FetchLimits, OffsetSpec, Positions};
 use coreline_pure::config::tiering::REMOTE_SIZE_TAG;
 use coreline_pure::error_code::ErrorCode;
-use coreline_pure::log::batch::{Record, RecordBatchHeader, batches, for_each_record};
+use coreline_pure::log::batch::{BatchError, Record, RecordBatchHeader, batches, for_each_record};
 use coreline_pure::log::compression::DECOMPRESSED_BYTES_MAX;
 use kafka_protocol::messages::DescribeLogDirsRequest;
 use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 /// The smallest number of bytes to ask for at a time.
@@ -20,6 +21,12 @@ const BYTES_MIN: i64 = 16 << 10;
 const BYTES_MAX: i64 = 1 << 20;
 /// The bytes of a usual record.
 const RECORD_BYTES: i64 = 1 << 10;
+
+/// What each page may decompress of one batch on its own.
+const SMALL_BATCH_BYTES_MAX: usize = 4 << 20;
+
+/// Held while a larger batch is in memory, so that all pages of the process together have only one.
+static LARGE_BATCH: Mutex<()> = Mutex::new(());
 
 /// A result for each partition; an error says why there is none.
 pub(super) type ByPartition<T> = BTreeMap<i32, Result<T, String>>;
@@ -150,7 +157,8 @@ impl Logs {
     }
 }
 
-/// Shows the records of whole batches that have these offsets. Returns the offset after the last batch.
+/// Shows the records of whole batches that have these offsets. Returns the offset after the last batch that
+/// was read.
 fn read_batches(bytes: &[u8], offsets: &Range<i64>, visitor: &mut dyn Visitor) -> Option<i64> {
     let mut next = None;
     for (header, range) in batches(bytes).map_while(Result::ok) {
@@ -159,13 +167,25 @@ fn read_batches(bytes: &[u8], offsets: &Range<i64>, visitor: &mut dyn Visitor) -
         if !is_wanted || header.is_control() {
             continue;
         }
-        let seen = for_each_record(&header, &bytes[range], DECOMPRESSED_BYTES_MAX, |record| {
-            if offsets.contains(&record.offset.0) {
-                visitor.see(&header, record);
-            }
-        });
+        let mut show = |bytes_max| {
+            for_each_record(&header, &bytes[range.clone()], bytes_max, |record| {
+                if offsets.contains(&record.offset.0) {
+                    visitor.see(&header, record);
+                }
+            })
+        };
+        // A batch is decompressed before its first record is shown, so none is shown twice.
+        let mut seen = show(SMALL_BATCH_BYTES_MAX);
+        if matches!(seen, Err(BatchError::TooLargeUncompressed(_))) {
+            let _alone = LARGE_BATCH.lock().unwrap_or_else(PoisonError::into_inner);
+            seen = show(DECOMPRESSED_BYTES_MAX);
+        }
         if let Err(why) = seen {
             visitor.miss(format!("records from offset {} to {}: {why}", header.base_offset, header.last_offset()));
+        }
+        // One response may have hundreds of batches that each decompress to the limit.
+        if !visitor.may_go_on() {
+            break;
         }
     }
     next
@@ -183,15 +203,19 @@ mod tests {
     struct Notes {
         offsets: Vec<i64>,
         missed: Vec<String>,
+        /// The offsets that were seen while no other page could have a large batch.
+        alone: Vec<i64>,
+        has_left: bool,
     }
 
     impl Visitor for Notes {
         fn may_go_on(&self) -> bool {
-            true
+            !self.has_left
         }
 
         fn see(&mut self, _batch: &RecordBatchHeader, record: &Record<'_>) {
             self.offsets.push(record.offset.0);
+            self.alone.extend(LARGE_BATCH.try_lock().is_err().then_some(record.offset.0));
         }
 
         fn miss(&mut self, why: String) {
@@ -229,6 +253,17 @@ mod tests {
             notes.missed
         );
         assert_eq!(read_batches(&cut[..70], &(0..99), &mut Notes::default()), None);
+    }
+
+    #[test]
+    fn only_one_page_at_a_time_decompresses_a_large_batch() {
+        let record = NewRecord { value: Some(vec![0; SMALL_BATCH_BYTES_MAX].into()), ..NewRecord::default() };
+        let large = encode_batch(&[record], Compression::Zstd, None).expect("encodes");
+        let bytes = [&large[..], &batch(1, Compression::Zstd)].concat();
+        let mut notes = Notes::default();
+        assert_eq!(read_batches(&bytes, &(0..9), &mut notes), Some(4));
+        assert_eq!((notes.offsets, notes.alone), (vec![0, 1, 2, 3], vec![0]));
+        assert_eq!(read_batches(&bytes, &(0..9), &mut Notes { has_left: true, ..Notes::default() }), Some(1));
     }
 
     proptest! {

@@ -129,7 +129,7 @@ fn button(fields: &[(&str, &str)]) -> Markup {
 /// Ends the transaction that the page has shown.
 pub(super) async fn act(app: &App, asked: &Asked) -> Result<Answer, Refusal> {
     actions::check_not_off(app)?;
-    let form = asked.form();
+    let form = asked.form()?;
     let which = which(&form)?;
     let shown: (i64, i16) = (form.parsed("producer", -1)?, form.parsed("epoch", -1)?);
     let to = match &which {
