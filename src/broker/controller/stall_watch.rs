@@ -8,12 +8,13 @@ use crate::cores::messages::{Reply, Request};
 use crate::fatal::ExitReason;
 use coreline_io::{Monotonic, Runtime};
 use coreline_pure::controller::node_messages::NodeRequest;
+use coreline_pure::stalls::activity::Activity;
 use coreline_pure::stalls::self_check::{CoreSample, Report, SelfCheck, Symptom};
 use coreline_pure::stalls::{THRESHOLD_KEY, Thresholds};
 use coreline_shards::ShardId;
 use futures_util::future::{LocalBoxFuture, select};
 use futures_util::stream::{FuturesUnordered, StreamExt};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
@@ -25,7 +26,29 @@ const ACCEPTED_WITHIN: Duration = Duration::from_secs(1);
 #[derive(Default)]
 struct OpenChecks {
     cores: BTreeSet<ShardId>,
-    responses: FuturesUnordered<LocalBoxFuture<'static, (ShardId, CoreSample)>>,
+    responses: FuturesUnordered<LocalBoxFuture<'static, (ShardId, CoreSample, Activity)>>,
+    /// Where each core that has ever responded shows what it is doing.
+    activities: BTreeMap<u16, Activity>,
+}
+
+impl OpenChecks {
+    /// Tells the check the processor time of each core that has not responded.
+    fn note_cpu_times(&self, check: &mut SelfCheck, cores: &[Option<CoreSample>]) {
+        for (core, _) in (0..).zip(cores).filter(|(_, sample)| sample.is_none()) {
+            if let Some(cpu_time) = self.activities.get(&core).and_then(|activity| activity.look().0) {
+                check.note_cpu_time(core, cpu_time);
+            }
+        }
+    }
+
+    /// Says why a core does not respond.
+    fn explain(&self, check: &SelfCheck, core: u16) -> String {
+        match (check.is_busy(core), self.activities.get(&core).and_then(|activity| activity.look().1)) {
+            (true, Some(work)) => format!("it is busy with {work}"),
+            (true, None) => "it is busy with other work than a named request; profile the process".to_owned(),
+            (false, _) => "it does not run; check what else runs on its CPU".to_owned(),
+        }
+    }
 }
 
 impl<R: Runtime> Controller<R> {
@@ -48,11 +71,12 @@ pub(super) async fn watch_stalls<R: Runtime>(controller: Rc<Controller<R>>) {
         };
         let cores = sample_cores(&controller, &mut open, lease, next).await;
         let report = check.check(replica.writer.times.sample(controller.now()), &cores, controller.now());
-        if let Some(core) = check.core_silent_for(thresholds.dead()) {
-            let seconds = thresholds.dead().as_secs_f64();
-            (controller.fatal)(ExitReason::Shard, &format!("core {core} has not responded for {seconds} s"));
+        open.note_cpu_times(&mut check, &cores);
+        if let Some((core, silent)) = check.dead_core() {
+            let (seconds, why) = (silent.as_secs_f64(), open.explain(&check, core));
+            (controller.fatal)(ExitReason::Shard, &format!("core {core} has not responded for {seconds} s: {why}"));
         }
-        note_symptom(&controller, report.symptom);
+        note_symptom(&controller, report.symptom, |core| open.explain(&check, core));
         // A node that is starting up relies on its own copy of the metadata being as new as that of its shards.
         replica.publish_before_stored(check.is_waiting_for_disk() && !cores.is_empty());
         if report != Report::default() {
@@ -76,17 +100,18 @@ async fn sample_cores<R: Runtime>(
         let (mesh, symptom) = (mesh.clone(), controller.own_stalls.symptom.get());
         open.responses.push(Box::pin(async move {
             match mesh.probe(core, Request::Check { lease, symptom }).await {
-                Ok(Reply::Checked(sample)) => (core, sample),
+                Ok(Reply::Checked(sample, activity)) => (core, sample, activity),
                 Ok(other) => unreachable!("expected the sample of a core, got {other:?}"),
                 // The node is shutting down.
-                Err(_) => (core, CoreSample::default()),
+                Err(_) => (core, CoreSample::default(), Activity::default()),
             }
         }));
     }
     let mut samples = vec![None; mesh.count()];
     let collect = async {
-        while let Some((core, sample)) = open.responses.next().await {
+        while let Some((core, sample, activity)) = open.responses.next().await {
             open.cores.remove(&core);
+            open.activities.insert(core.0, activity);
             samples[usize::from(core.0)] = Some(sample);
         }
     };
@@ -94,7 +119,7 @@ async fn sample_cores<R: Runtime>(
     samples
 }
 
-fn note_symptom<R: Runtime>(controller: &Controller<R>, symptom: Option<Symptom>) {
+fn note_symptom<R: Runtime>(controller: &Controller<R>, symptom: Option<Symptom>, explain: impl Fn(u16) -> String) {
     if controller.own_stalls.symptom.replace(symptom) == symptom {
         return;
     }
@@ -105,7 +130,7 @@ fn note_symptom<R: Runtime>(controller: &Controller<R>, symptom: Option<Symptom>
             tracing::warn!("a write to {directory} hangs; check the disk and the kernel log")
         }
         Some(Symptom::StoppedCore(core)) => {
-            tracing::warn!("core {core} is not responding; check what else runs on its CPU");
+            tracing::warn!("core {core} is not responding: {}", explain(core));
         }
         None => tracing::info!("the disk and all cores are responding normally again"),
     }

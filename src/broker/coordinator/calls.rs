@@ -12,8 +12,10 @@ use coreline_pure::error_code::ErrorCode;
 use coreline_pure::ids::PartitionId;
 use coreline_pure::latency::{Flush, Stage, Timeline};
 use coreline_pure::security::time_quota::TimeQuota;
+use coreline_pure::stalls::activity::{self, Work};
 use coreline_shards::ShardId;
 use coreline_store::CommitTimes;
+use std::fmt;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -154,7 +156,12 @@ impl<R: Runtime, K: Kind> Coordinators<R, K> {
         match message {
             CoordinatorMessage::Request { token, partition, request, quota } => {
                 let arrived = self.shard.runtime.now();
-                self.submit(partition, token, ReplyTarget::Remote(from, arrived), *request);
+                let work = name_if_costly::<K>(&request);
+                let submit = || self.submit(partition, token, ReplyTarget::Remote(from, arrived), *request);
+                match work {
+                    Some(work) => activity::step(&work, || self.shard.runtime.now().nanos, submit),
+                    None => submit(),
+                }
                 quota.count_since(arrived.nanos, || self.shard.runtime.now().nanos);
             }
             CoordinatorMessage::Cancel { token, partition } => self.cancel(partition, token),
@@ -233,6 +240,12 @@ impl<R: Runtime, K: Kind> Coordinators<R, K> {
             let _ = mesh.post(to, K::event(message)).await;
         });
     }
+}
+
+/// Names a request from another shard. One from the same shard runs within its handler, which has a name.
+fn name_if_costly<K: Kind>((client, request): &ClientRequest<K>) -> Option<Work> {
+    let (api, id, host) = (K::costly_api(request)?, Arc::clone(&client.id), Arc::clone(&client.host));
+    Some(Arc::new(fmt::from_fn(move |f| write!(f, "a request {} of client {id:?} at {host}", api.name()))))
 }
 
 /// A request that was sent to the coordinator. It arrives there before requests that are sent later.

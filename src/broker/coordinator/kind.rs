@@ -5,6 +5,7 @@ use coreline_pure::config::BrokerConfig;
 use coreline_pure::controller::ClusterImage;
 use coreline_pure::coordinator::{Client, Effects, InTransaction, Now, Token};
 use coreline_pure::ids::ProducerId;
+use coreline_pure::protocol::ApiKey;
 use std::fmt::Debug;
 use std::sync::Arc;
 
@@ -61,6 +62,10 @@ pub(crate) trait Kind: Sized + 'static {
 
     /// Returns the transaction to which the records of a request belong; `None` for requests without such records.
     fn transaction(request: &Self::Request) -> Option<InTransaction>;
+    /// Returns the API of a request whose work grows with a group or with the cluster. The log names it if it holds the core.
+    fn costly_api(_request: &Self::Request) -> Option<ApiKey> {
+        None
+    }
     /// Returns true if a request tells that a member is alive. Hardly any of them adds records.
     fn is_heartbeat(request: &Self::Request) -> bool;
     /// Creates the event of a request.

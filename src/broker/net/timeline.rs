@@ -1,13 +1,16 @@
 //! The timeline of a request while its handler runs. Code below the handler finds the timeline through
 //! [`CurrentRequest`] and adds its own stages, for example the hop to another shard.
 
-use coreline_io::Monotonic;
+use coreline_io::{Monotonic, Runtime};
 use coreline_pure::latency::{Stage, Timeline};
+use coreline_pure::protocol::ApiKey;
 use coreline_pure::security::Principal;
+use coreline_pure::stalls::activity::{self, Work};
 use std::cell::{Cell, RefCell};
+use std::fmt;
 use std::future::poll_fn;
 use std::net::SocketAddr;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -37,6 +40,24 @@ impl RequestTimeline {
     #[must_use]
     pub fn new(timeline: Timeline, work: Stage, client: RequestClient) -> Rc<Self> {
         Rc::new(Self { timeline: Cell::new(timeline), work, client })
+    }
+
+    /// Runs the handler so that the log can name the request if it holds the core. Fetch is left out: it is frequent, and
+    /// its work is divided into short steps.
+    pub async fn named<F: Future>(&self, runtime: &impl Runtime, api: ApiKey, handler: F) -> F::Output {
+        let work = (api != ApiKey::Fetch).then(|| -> Work {
+            let RequestClient { address, id, principal } = self.client.clone();
+            Arc::new(fmt::from_fn(move |f| {
+                let id = id.as_deref().unwrap_or_default();
+                write!(f, "a request {} of client {id:?} ({principal}) at {address}", api.name())
+            }))
+        });
+        let mut handler = pin!(handler);
+        poll_fn(|cx| match &work {
+            Some(work) => activity::step(work, || runtime.now().nanos, || handler.as_mut().poll(cx)),
+            None => handler.as_mut().poll(cx),
+        })
+        .await
     }
 
     /// Returns the stages so far.

@@ -15,10 +15,12 @@
 //! | `write_times` | measures the writes that clients wait for |
 //! | `followers` | a leader compares its followers |
 //! | `self_check` | a node turns the measurements of its cores into a report |
+//! | `activity` | which request a core runs, and whether it uses its processor |
 //! | `verdicts` | the active controller compares the reports |
 //! | `probation` | how long a node stays out after a stall |
 //! | `slowest` | the longest duration of the last seconds |
 
+pub mod activity;
 pub mod followers;
 mod probation;
 pub mod self_check;
@@ -77,6 +79,13 @@ impl Thresholds {
     #[must_use]
     pub fn dead(self) -> Duration {
         self.0 * 40
+    }
+
+    /// The same for a core that is busy: 5 minutes. Then it is probably in an endless loop. Before that, an exit would not
+    /// help: the client would send the same request to the next node.
+    #[must_use]
+    pub fn endless(self) -> Duration {
+        self.0 * 1200
     }
 
     /// The interval between two checks of a node's cores: 200 ms, and never more, because checks also renew leases.

@@ -49,12 +49,30 @@ pub struct Report {
     pub silent_leaders: BTreeSet<LeaderCore>,
 }
 
+/// For how long a core has not responded.
+#[derive(Clone, Copy, Debug, Default)]
+struct Silence {
+    /// The number of checks in a row to which it has not responded.
+    missed: u32,
+    /// How many of them it had missed when its processor time last grew.
+    ran_until: Option<u32>,
+    /// Its processor time at the last of them.
+    cpu_time: Option<Duration>,
+}
+
+impl Silence {
+    /// The number of missed checks since it has last run.
+    fn stood(&self) -> u32 {
+        self.missed - self.ran_until.unwrap_or(0)
+    }
+}
+
 /// See the [module](self). Times are those of the node's monotonic clock.
 #[derive(Clone, Debug)]
 pub struct SelfCheck {
     thresholds: Thresholds,
-    /// For each core, the number of checks in a row to which it has not responded.
-    missed: Vec<u32>,
+    /// For each core.
+    silences: Vec<Silence>,
     /// The age of the oldest unfinished write, as far as checks have seen it.
     unfinished: Duration,
     slowest: Slowest,
@@ -68,15 +86,16 @@ impl SelfCheck {
     /// Creates the state before the first check.
     #[must_use]
     pub fn new(thresholds: Thresholds) -> Self {
-        let (missed, episodes, silent) = (Vec::new(), VecDeque::new(), BTreeSet::new());
-        Self { thresholds, missed, unfinished: Duration::ZERO, slowest: Slowest::default(), episodes, silent }
+        let (silences, episodes, silent) = (Vec::new(), VecDeque::new(), BTreeSet::new());
+        Self { thresholds, silences, unfinished: Duration::ZERO, slowest: Slowest::default(), episodes, silent }
     }
 
     /// Evaluates one check: the writes of the metadata log, and the sample of each core, or `None` if it has not responded.
     pub fn check(&mut self, metadata: WriteSample, cores: &[Option<CoreSample>], now: Duration) -> Report {
-        self.missed.resize(cores.len(), 0);
-        for (missed, sample) in self.missed.iter_mut().zip(cores) {
-            *missed = if sample.is_some() { 0 } else { missed.saturating_add(1) };
+        self.silences.resize(cores.len(), Silence::default());
+        for (silence, sample) in self.silences.iter_mut().zip(cores) {
+            let missed = silence.missed.saturating_add(1);
+            *silence = if sample.is_some() { Silence::default() } else { Silence { missed, ..*silence } };
         }
         self.note_writes(cores.iter().flatten().map(|core| core.writes).fold(metadata, WriteSample::max), now);
         let silent = cores.iter().flatten().flat_map(|core| &core.silent_leaders).copied().collect();
@@ -101,7 +120,7 @@ impl SelfCheck {
     }
 
     fn symptom(&self) -> Option<Symptom> {
-        if let Some(core) = self.core_silent_for(self.thresholds.stopped()) {
+        if let Some(core) = self.find_core(|silence| self.lasted(silence.missed) >= self.thresholds.stopped()) {
             Some(Symptom::StoppedCore(core))
         } else if self.unfinished >= self.thresholds.hung() {
             Some(Symptom::HungDisk)
@@ -112,11 +131,37 @@ impl SelfCheck {
         }
     }
 
-    /// Returns a core that has not responded for this long, if there is one.
+    fn lasted(&self, checks: u32) -> Duration {
+        self.thresholds.check_interval() * checks
+    }
+
+    fn find_core(&self, is_wanted: impl Fn(&Silence) -> bool) -> Option<u16> {
+        (0..).zip(&self.silences).find(|(_, silence)| is_wanted(silence)).map(|(core, _)| core)
+    }
+
+    /// Takes the processor time of a core that has missed the last check.
+    pub fn note_cpu_time(&mut self, core: u16, cpu_time: Duration) {
+        let silence = &mut self.silences[usize::from(core)];
+        if silence.cpu_time.replace(cpu_time).is_some_and(|before| before < cpu_time) {
+            silence.ran_until = Some(silence.missed);
+        }
+    }
+
+    /// Returns true if a core does not respond although it runs.
     #[must_use]
-    pub fn core_silent_for(&self, time: Duration) -> Option<u16> {
-        let silent = (0..).zip(&self.missed).find(|(_, missed)| self.thresholds.check_interval() * **missed >= time);
-        silent.map(|(core, _)| core)
+    pub fn is_busy(&self, core: u16) -> bool {
+        let silence = &self.silences[usize::from(core)];
+        silence.ran_until.is_some() && self.lasted(silence.stood()) < self.thresholds.stopped()
+    }
+
+    /// Returns a core because of which the node must exit, and for how long it has not responded.
+    #[must_use]
+    pub fn dead_core(&self) -> Option<(u16, Duration)> {
+        let core = self.find_core(|silence| {
+            self.lasted(silence.stood()) >= self.thresholds.dead()
+                || self.lasted(silence.missed) >= self.thresholds.endless()
+        })?;
+        Some((core, self.lasted(self.silences[usize::from(core)].missed)))
     }
 
     /// Returns true while a slow write is in progress.
@@ -161,6 +206,21 @@ mod tests {
     fn a_core_has_stopped_after_a_second_without_a_response() {
         let stopped = |now| vec![writes(0, 0), writes(0, 0).filter(|_| !(1000..3000).contains(&now))];
         assert_eq!(changes(stopped), [(1800, Some(Symptom::StoppedCore(1))), (3000, None)]);
+    }
+
+    #[test]
+    fn a_core_is_dead_10_seconds_after_it_has_last_run_or_after_5_minutes() {
+        for (runs_for, expected) in [(0, (false, 10_000)), (20_000, (true, 30_000)), (u64::MAX, (true, 300_000))] {
+            let (mut check, mut was_busy) = (SelfCheck::new(DEFAULT), false);
+            let dead = (200..).step_by(200).find_map(|now| {
+                check.check(WriteSample::default(), &[writes(0, 0), None], ms(now));
+                check.note_cpu_time(1, ms(now.min(runs_for)));
+                was_busy |= check.is_busy(1);
+                check.dead_core()
+            });
+            assert_eq!((was_busy, dead), (expected.0, Some((1, ms(expected.1)))));
+            assert_eq!(check.is_busy(1), runs_for == u64::MAX);
+        }
     }
 
     #[test]

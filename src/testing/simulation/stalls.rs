@@ -15,12 +15,15 @@ use crate::topics::ServerNumber;
 use crate::world::World;
 use coreline::broker::fatal::ExitReason;
 use coreline::error_code::ErrorCode;
+use coreline::stalls::activity::Activity;
 use coreline_io::sim::{DiskFaults, DiskOp, SimRng, run_seeds};
 use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
 use kafka_protocol::messages::{GroupId, OffsetCommitRequest, OffsetFetchRequest, TopicName};
 use std::cell::Cell;
 use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 /// The request timeout of the producer.
@@ -290,6 +293,26 @@ fn a_node_exits_when_a_core_stays_stopped() {
         cluster.hosts.all[server].may_exit_with = vec![ExitReason::Shard];
         cluster.hosts.pass(ms(2000)).await;
         assert_eq!(processes(cluster), 2);
+        cluster.write(5).await;
+        cluster.check_all().await;
+    });
+}
+
+#[test]
+fn a_node_outlasts_a_core_that_is_only_busy() {
+    with_brokers(async |cluster| {
+        // All simulated cores share this thread, and so this clock, which grows whenever it is read.
+        let reads = AtomicU64::new(0);
+        Activity::own().set_cpu_clock(Some(Arc::new(move || Some(ms(reads.fetch_add(200, Ordering::Relaxed))))));
+        // The watch learns of a core's clock from its first response.
+        cluster.hosts.pass(ms(1000)).await;
+        let server = cluster.leader().await;
+        let end = Stall::StoppedCore(1).begin(cluster, server);
+        cluster.hosts.pass(ms(15_000)).await;
+        assert_ne!(partition_at(cluster, others(server)[0]).await.leader, Some(server));
+        end();
+        Activity::own().set_cpu_clock(None);
+        assert_eq!(cluster.world.servers[server].processes.get(), 1);
         cluster.write(5).await;
         cluster.check_all().await;
     });

@@ -23,6 +23,7 @@ use coreline_pure::error_code::{CommandError, ErrorCode};
 use coreline_pure::groups::config::{GroupConfigs, GroupsConfig};
 use coreline_pure::groups::{Coordinator, Ended, Event, Rebalance, Request, Response};
 use coreline_pure::ids::{ProducerEpoch, ProducerId};
+use coreline_pure::protocol::ApiKey;
 use rebalance_log::RebalanceLog;
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -161,6 +162,21 @@ impl Kind for GroupKind {
         let Request::TxnOffsetCommit { request, guard, .. } = request else { return None };
         let (producer_id, producer_epoch) = (ProducerId(request.producer_id.0), ProducerEpoch(request.producer_epoch));
         Some(InTransaction { producer_id, producer_epoch, guard: *guard })
+    }
+
+    fn costly_api(request: &Request) -> Option<ApiKey> {
+        Some(match request {
+            Request::JoinGroup(_) => ApiKey::JoinGroup,
+            Request::SyncGroup(_) => ApiKey::SyncGroup,
+            Request::LeaveGroup(_) => ApiKey::LeaveGroup,
+            Request::OffsetFetch { .. } => ApiKey::OffsetFetch,
+            Request::OffsetDelete(_) => ApiKey::OffsetDelete,
+            Request::ConsumerGroupHeartbeat(_) => ApiKey::ConsumerGroupHeartbeat,
+            Request::ConsumerGroupDescribe(_) => ApiKey::ConsumerGroupDescribe,
+            Request::ShareGroupHeartbeat(_) => ApiKey::ShareGroupHeartbeat,
+            Request::StreamsGroupHeartbeat(_) => ApiKey::StreamsGroupHeartbeat,
+            _ => return None,
+        })
     }
 
     fn is_heartbeat(request: &Request) -> bool {
