@@ -597,6 +597,7 @@ impl<R: Runtime> Service for Handlers<R> {
         let bytes = body.len();
         let handler = Box::pin(self.handle_decoded(&context, body.freeze(), memory, &timeline));
         let handling = self.shard.current_request.run(&timeline, handler);
+        let handling = timeline.named(&self.shard.runtime, context.request.api.key, handling);
         let frame = match HeavyRequests::is_heavy(bytes) {
             false => handling.await?,
             true => Box::pin(self.heavy.run(&self.shard.runtime, handling)).await?,

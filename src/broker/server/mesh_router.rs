@@ -12,6 +12,7 @@ use coreline_io::sync::{OneshotReceiver, OneshotSender, oneshot};
 use coreline_io::{Runtime, TaskGroup};
 use coreline_pure::controller::core_balancing::LoadSummary;
 use coreline_pure::controller::{ClusterImage, Outcome};
+use coreline_pure::stalls::activity::Activity;
 use coreline_shards::{MeshHandler, ReplyTo, ShardId};
 use std::cell::{OnceCell, RefCell};
 use std::rc::Rc;
@@ -200,7 +201,7 @@ impl<R: Runtime> MeshHandler<BrokerMesh> for MeshRouter<R> {
             }
             (Request::Check { lease, symptom }, Some(handlers)) => {
                 handlers.shard().symptom.set(symptom);
-                reply.send(Reply::Checked(handlers.replication().check(lease)));
+                reply.send(Reply::Checked(handlers.replication().check(lease), Activity::own()));
             }
             (Request::Report, Some(handlers)) => {
                 let handlers = handlers.clone();

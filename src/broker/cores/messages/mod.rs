@@ -29,6 +29,7 @@ use coreline_pure::protocol::balance::{DescribeBalanceResponse, Scope};
 use coreline_pure::protocol::describe_connections::DescribeConnectionsResponse;
 use coreline_pure::protocol::self_test::{Measurement, Step};
 use coreline_pure::security::time_quota::TimeQuota;
+use coreline_pure::stalls::activity::Activity;
 use coreline_pure::stalls::self_check::{CoreSample, Symptom};
 use coreline_shards::{HandOff, MeshProtocol, ShardId};
 use coreline_store::{Handed, Isolation};
@@ -201,7 +202,7 @@ pub enum Reply {
     /// To `StuckJobs`.
     StuckJobs(Box<coreline_jobs::Report>),
     /// To `Check`.
-    Checked(CoreSample),
+    Checked(CoreSample, Activity),
     /// To `Partitions`.
     Partitions {
         /// The answer.
