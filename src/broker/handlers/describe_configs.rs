@@ -17,6 +17,7 @@ use kafka_protocol::messages::describe_configs_response::{
 };
 use kafka_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 use kafka_protocol::protocol::StrBytes;
+use std::collections::BTreeSet;
 
 pub(super) async fn handle<R: Runtime>(
     node: &MetadataAccess<'_, R>,
@@ -30,10 +31,8 @@ pub(super) async fn handle<R: Runtime>(
             .with_resource_type(wanted.resource_type)
             .with_resource_name(wanted.resource_name.clone());
         let (kind, name) = (wanted.resource_type, wanted.resource_name.as_str());
-        let is_wanted = |key: &str| match &wanted.configuration_keys {
-            Some(keys) if !keys.is_empty() => keys.iter().any(|k| k.as_str() == key),
-            _ => true,
-        };
+        let keys: BTreeSet<&str> = wanted.configuration_keys.iter().flatten().map(|key| key.as_str()).collect();
+        let is_wanted = |key: &str| keys.is_empty() || keys.contains(key);
         let found = check_rights(node, Operation::DescribeConfigs, kind, name).and_then(|()| {
             if kind == BROKER_LOGGER {
                 let loggers = broker_loggers::describe(node, name)?;
