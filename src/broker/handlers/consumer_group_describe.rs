@@ -3,6 +3,7 @@
 
 use super::metadata::NO_OPERATIONS;
 use super::support::group_client::{check, check_consumer_protocol, client};
+use super::support::in_rounds::in_rounds;
 use super::support::repeated_names::remove_repeated;
 use super::support::response_of::response_of;
 use crate::coordinator::groups::Groups;
@@ -13,7 +14,6 @@ use coreline_pure::groups::Request;
 use coreline_pure::protocol::codec::text;
 use coreline_pure::security::acl::Operation;
 use coreline_pure::security::{Resource, Rights};
-use futures_util::future::join_all;
 use kafka_protocol::messages::consumer_group_describe_response::DescribedGroup;
 use kafka_protocol::messages::{ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, GroupId};
 use std::rc::Rc;
@@ -39,7 +39,7 @@ pub(super) async fn handle<R: Runtime>(
             if has_operations { context.rights.operations(Resource::Group(&id)) } else { NO_OPERATIONS };
         if may_see_topics(&context.rights, &group) { group } else { hidden(id) }
     });
-    ConsumerGroupDescribeResponse::default().with_groups(join_all(all).await)
+    ConsumerGroupDescribeResponse::default().with_groups(in_rounds(&groups.shard().runtime, all).await)
 }
 
 fn may_see_topics(rights: &Rights, group: &DescribedGroup) -> bool {

@@ -1,6 +1,7 @@
 //! DeleteGroups: deletes empty groups with their offsets. All coordinators are asked at the same time.
 
 use super::support::group_client::client;
+use super::support::in_rounds::in_rounds;
 use super::support::response_of::response_of;
 use crate::coordinator::groups::Groups;
 use crate::net::RequestContext;
@@ -8,7 +9,6 @@ use coreline_io::Runtime;
 use coreline_pure::groups::Request;
 use coreline_pure::security::Resource;
 use coreline_pure::security::acl::Operation;
-use futures_util::future::join_all;
 use kafka_protocol::messages::delete_groups_response::DeletableGroupResult;
 use kafka_protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse};
 use std::rc::Rc;
@@ -32,5 +32,5 @@ pub(super) async fn handle<R: Runtime>(
             DeletableGroupResult::default().with_group_id(id.clone()).with_error_code(code.code())
         })
     });
-    DeleteGroupsResponse::default().with_results(join_all(all).await)
+    DeleteGroupsResponse::default().with_results(in_rounds(&groups.shard().runtime, all).await)
 }

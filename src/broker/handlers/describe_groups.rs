@@ -2,6 +2,7 @@
 
 use super::metadata::NO_OPERATIONS;
 use super::support::group_client::client;
+use super::support::in_rounds::in_rounds;
 use super::support::repeated_names::remove_repeated;
 use super::support::response_of::response_of;
 use crate::coordinator::groups::Groups;
@@ -11,7 +12,6 @@ use coreline_pure::error_code::ErrorCode;
 use coreline_pure::groups::Request;
 use coreline_pure::security::Resource;
 use coreline_pure::security::acl::Operation;
-use futures_util::future::join_all;
 use kafka_protocol::messages::describe_groups_response::DescribedGroup;
 use kafka_protocol::messages::{DescribeGroupsRequest, DescribeGroupsResponse};
 use std::rc::Rc;
@@ -42,5 +42,5 @@ pub(super) async fn handle<R: Runtime>(
         }
         group
     });
-    DescribeGroupsResponse::default().with_groups(join_all(all).await)
+    DescribeGroupsResponse::default().with_groups(in_rounds(&groups.shard().runtime, all).await)
 }

@@ -1,6 +1,7 @@
 //! DescribeTransactions: the state of transactional ids (KIP-664). All coordinators are asked at the same time. Topics
 //! that the client may not describe are left out.
 
+use super::support::in_rounds::in_rounds;
 use super::support::repeated_names::remove_repeated;
 use super::support::response_of::response_of;
 use super::support::transaction_client::{by_topic, check};
@@ -14,7 +15,6 @@ use coreline_pure::security::acl::Operation;
 use coreline_pure::security::{Resource, Rights};
 use coreline_pure::transactions::Request;
 use coreline_pure::transactions::queries::Described;
-use futures_util::future::join_all;
 use kafka_protocol::messages::describe_transactions_response::{TopicData, TransactionState};
 use kafka_protocol::messages::{DescribeTransactionsRequest, DescribeTransactionsResponse, TopicName};
 use std::rc::Rc;
@@ -37,7 +37,7 @@ pub(super) async fn handle<R: Runtime>(
         };
         state.with_transactional_id(id)
     });
-    DescribeTransactionsResponse::default().with_transaction_states(join_all(all).await)
+    DescribeTransactionsResponse::default().with_transaction_states(in_rounds(&transactions.shard().runtime, all).await)
 }
 
 async fn describe<R: Runtime>(transactions: &Rc<Transactions<R>>, id: &str) -> Result<Described, ErrorCode> {

@@ -6,6 +6,7 @@ use crate::coordinator::groups::Groups;
 use crate::net::RequestContext;
 use coreline_io::Runtime;
 use coreline_pure::coordinator::ListPart;
+use coreline_pure::error_code::ErrorCode;
 use coreline_pure::groups::{Request, Response};
 use coreline_pure::protocol::ResponseFrame;
 use coreline_pure::protocol::codec::{self, LastArray};
@@ -14,11 +15,21 @@ use coreline_pure::security::acl::Operation;
 use kafka_protocol::messages::{ListGroupsRequest, ListGroupsResponse};
 use std::rc::Rc;
 
+/// The most states and types in the filters of a request; there are about a dozen. Each is compared with every group.
+const FILTERS_MAX: usize = 100;
+
 pub(super) async fn handle<R: Runtime>(
     groups: &Rc<Groups<R>>,
     context: &RequestContext,
-    request: ListGroupsRequest,
+    mut request: ListGroupsRequest,
 ) -> ResponseFrame {
+    let refused =
+        |code: ErrorCode| codec::encode(&context.request, &ListGroupsResponse::default().with_error_code(code.code()));
+    if request.states_filter.len() + request.types_filter.len() > FILTERS_MAX {
+        return refused(ErrorCode::InvalidRequest);
+    }
+    // Blanks are removed once here, rather than for each group.
+    request.states_filter.iter_mut().chain(&mut request.types_filter).for_each(|name| *name = codec::text(name.trim()));
     // As in Kafka, who may describe the cluster sees all groups.
     let sees_all = context.rights.sees(Operation::Describe, Resource::Cluster);
     let is_seen = |group: &str| sees_all || context.rights.sees(Operation::Describe, Resource::Group(group));
@@ -33,9 +44,8 @@ pub(super) async fn handle<R: Runtime>(
         rest_after
     };
     let listed = groups.list(|shard| context.covers(shard), &client, step, take).await;
-    let response = ListGroupsResponse::default();
     match listed {
-        Ok(()) => found.end(&context.request, &response),
-        Err(code) => codec::encode(&context.request, &response.with_error_code(code.code())),
+        Ok(()) => found.end(&context.request, &ListGroupsResponse::default()),
+        Err(code) => refused(code),
     }
 }

@@ -14,6 +14,7 @@ use coreline_pure::security::acl::Operation;
 use kafka_protocol::messages::offset_delete_request::OffsetDeleteRequestPartition;
 use kafka_protocol::messages::offset_delete_response::{OffsetDeleteResponsePartition, OffsetDeleteResponseTopic};
 use kafka_protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse, TopicName};
+use std::collections::HashMap;
 use std::rc::Rc;
 
 pub(super) async fn handle<R: Runtime>(
@@ -28,6 +29,7 @@ pub(super) async fn handle<R: Runtime>(
     }
     let mut unknown = Vec::new();
     for topic in &mut request.topics {
+        groups.shard().runtime.yield_if_due().await;
         if let Err(code) = context.rights.check(Operation::Read, Resource::Topic(&topic.name)) {
             unknown.push(refused(topic.name.clone(), &std::mem::take(&mut topic.partitions), code));
             continue;
@@ -46,11 +48,14 @@ pub(super) async fn handle<R: Runtime>(
         // With an error of the whole group, the response has no partitions.
         Ok(response) if response.error_code != ErrorCode::None.code() => response,
         Ok(mut response) => {
+            let mut places: HashMap<_, _> = response.topics.iter().map(|topic| topic.name.clone()).zip(0..).collect();
             for refused in unknown {
-                match response.topics.iter_mut().find(|topic| topic.name == refused.name) {
+                let at = *places.entry(refused.name.clone()).or_insert(response.topics.len());
+                match response.topics.get_mut(at) {
                     Some(topic) => topic.partitions.extend(refused.partitions),
                     None => response.topics.push(refused),
                 }
+                groups.shard().runtime.yield_if_due().await;
             }
             response
         }

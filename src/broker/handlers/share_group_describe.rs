@@ -2,6 +2,7 @@
 //! members have a topic that the client may not describe is not shown.
 
 use super::support::group_client::{check, client};
+use super::support::in_rounds::in_rounds;
 use super::support::repeated_names::remove_repeated;
 use super::support::response_of::response_of;
 use crate::coordinator::groups::{Groups, HIDDEN_TOPICS, require_feature};
@@ -13,7 +14,6 @@ use coreline_pure::groups::Request;
 use coreline_pure::protocol::codec::text;
 use coreline_pure::security::acl::Operation;
 use coreline_pure::security::{Resource, Rights};
-use futures_util::future::join_all;
 use kafka_protocol::messages::share_group_describe_response::DescribedGroup;
 use kafka_protocol::messages::{ShareGroupDescribeRequest, ShareGroupDescribeResponse};
 use std::rc::Rc;
@@ -43,7 +43,7 @@ pub(super) async fn handle<R: Runtime>(
         }
         group
     });
-    ShareGroupDescribeResponse::default().with_groups(join_all(all).await)
+    ShareGroupDescribeResponse::default().with_groups(in_rounds(&groups.shard().runtime, all).await)
 }
 
 fn may_see_topics(rights: &Rights, group: &DescribedGroup) -> bool {

@@ -2,6 +2,7 @@
 //! group whose topology has a topic that the client may not describe is not shown.
 
 use super::support::group_client::{check, client};
+use super::support::in_rounds::in_rounds;
 use super::support::repeated_names::remove_repeated;
 use super::support::response_of::response_of;
 use crate::coordinator::groups::{Groups, require_feature};
@@ -16,7 +17,6 @@ use coreline_pure::protocol::ResponseFrame;
 use coreline_pure::protocol::streams_group::{self, DescribeResponse, DescribedGroup};
 use coreline_pure::security::acl::Operation;
 use coreline_pure::security::{Resource, Rights};
-use futures_util::future::join_all;
 use std::rc::Rc;
 
 /// The status of a topology's description (KIP-1331) that only a plugin could store.
@@ -53,7 +53,7 @@ pub(super) async fn handle<R: Runtime>(
         found
     });
     let (mut response, mut members) = (DescribeResponse { groups: Vec::new() }, Vec::new());
-    let descriptions: Vec<Description> = join_all(all).await;
+    let descriptions: Vec<Description> = in_rounds(&groups.shard().runtime, all).await;
     for each in descriptions {
         members.push(
             streams_group::encode_list(each.members(), async || groups.shard().runtime.yield_if_due().await).await,

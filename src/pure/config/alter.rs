@@ -142,16 +142,13 @@ pub fn alter(
 
 fn appended(now: &str, more: &str) -> String {
     let mut all: Vec<&str> = items(now).collect();
-    for item in items(more) {
-        if !all.contains(&item) {
-            all.push(item);
-        }
-    }
+    let mut seen: BTreeSet<&str> = all.iter().copied().collect();
+    all.extend(items(more).filter(|item| seen.insert(item)));
     all.join(",")
 }
 
 fn subtracted(now: &str, less: &str) -> String {
-    let gone: Vec<&str> = items(less).collect();
+    let gone: BTreeSet<&str> = items(less).collect();
     items(now).filter(|item| !gone.contains(item)).collect::<Vec<_>>().join(",")
 }
 
@@ -167,6 +164,14 @@ mod tests {
     ) -> Result<Option<String>, ErrorCode> {
         let operations = [(key.to_owned(), operation, value.map(str::to_owned))];
         alter(scope, &BTreeMap::new(), &operations).map(|mut c| c.remove(0).1).map_err(|r| r.code)
+    }
+
+    /// Comparing each item with all others would take 5 billion steps.
+    #[test]
+    fn a_list_of_100_000_items_is_appended_and_subtracted() {
+        let list = (0..100_000).map(|n| n.to_string()).collect::<Vec<_>>().join(",");
+        assert_eq!(appended("0,1", &list), list);
+        assert_eq!(subtracted(&list, &list[2..]), "0");
     }
 
     #[test]

@@ -3,6 +3,7 @@
 use super::connection_settings::address_limits;
 use super::key_definition::{Kind, Rule};
 use crate::security::settings::SettingError;
+use std::collections::BTreeSet;
 
 /// What is shown instead of a secret, as in Kafka.
 pub(super) const HIDDEN: &str = "[hidden]";
@@ -169,9 +170,9 @@ fn some_of(words: &[&str], items: &[String]) -> Result<(), String> {
     if items.is_empty() {
         return Err(format!("must contain one or more of {}", words.join(", ")));
     }
-    let twice = items.iter().enumerate().find(|(n, item)| items[..*n].contains(item));
-    match twice {
-        Some((_, item)) => Err(format!("{item} is listed twice")),
+    let mut seen = BTreeSet::new();
+    match items.iter().find(|item| !seen.insert(*item)) {
+        Some(item) => Err(format!("{item} is listed twice")),
         None => any_of(words, items),
     }
 }

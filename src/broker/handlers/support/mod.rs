@@ -13,6 +13,7 @@ pub(super) mod delegation_tokens;
 pub(super) mod fetch_wakeup;
 pub(super) mod forward;
 pub(super) mod group_client;
+pub(super) mod in_rounds;
 pub(super) mod internal_topics;
 pub(crate) mod metadata_access;
 pub(super) mod missing_topics;

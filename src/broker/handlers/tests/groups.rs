@@ -161,6 +161,11 @@ fn commits_in_every_version_are_fetched_in_every_version_on_every_shard() {
         }
         let listed = client.ask(5, &ListGroupsRequest::default()).await;
         assert_eq!((listed.error_code, listed.groups.len()), (0, 12));
+        for (filters, expected) in [(100, (0, 12)), (101, (ErrorCode::InvalidRequest.code(), 0))] {
+            let filtered = ListGroupsRequest::default().with_states_filter(vec![text(" empty "); filters]);
+            let listed = client.ask(5, &filtered).await;
+            assert_eq!((listed.error_code, listed.groups.len()), expected);
+        }
         let names = (0..12).map(|n| group(&format!("group-{n}"))).chain([group("none"), group("none")]);
         let deleted = client.ask(2, &DeleteGroupsRequest::default().with_groups_names(names.collect())).await;
         let codes: Vec<i16> = deleted.results.iter().map(|r| r.error_code).collect();
@@ -452,6 +457,23 @@ fn a_member_joins_commits_and_leaves_in_every_version() {
             assert_eq!((deleted.error_code, codes), (0, vec![0, ErrorCode::UnknownTopicOrPartition.code()]));
             assert_eq!(fetch_one(&mut client, &name, "t", 0).await, (-1, 0));
         }
+    });
+}
+
+/// A search of the response for each of these topics would take a billion steps.
+#[test]
+fn offset_delete_refuses_50_000_unknown_topics() {
+    let node = Node::start(1, NO_DELAY);
+    node.world.block_on(async {
+        node.create("t", 1, &[]).await;
+        let mut client = ready(&node).await;
+        assert_eq!(commit_codes(&mut client, 8, &commit("g", &[("t", 0, 1, "")])).await, [0]);
+        let topic = OffsetDeleteRequestTopic::default().with_partitions(vec![OffsetDeleteRequestPartition::default()]);
+        let topics = (0..50_000).map(|n| topic.clone().with_name(text(&format!("t{n:05}")).into()));
+        let delete = OffsetDeleteRequest::default().with_group_id(group("g")).with_topics(topics.collect());
+        let deleted = client.ask(0, &delete).await;
+        let codes: Vec<i16> = deleted.topics.iter().flat_map(|t| &t.partitions).map(|p| p.error_code).collect();
+        assert_eq!(codes, [ErrorCode::UnknownTopicOrPartition.code(); 50_000]);
     });
 }
 
