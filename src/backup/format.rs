@@ -232,7 +232,7 @@ pub struct Head {
     /// The interval between backups.
     pub interval_ms: i64,
     /// A driver with older metadata must not write. A restore raises it beyond the reach of the old cluster.
-    pub(crate) metadata_index: u64,
+    pub metadata_index: u64,
     /// The last complete backup.
     pub latest: Option<Latest>,
     /// Topics of that backup, or of the partial one, that have been deleted since.

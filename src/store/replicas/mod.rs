@@ -12,6 +12,7 @@
 //! | `earlier_producers` | producers whose batches were deleted before a replica began |
 //! | `damaged` | sets corrupt files aside, so that a follower fetches everything again |
 //! | `unreadable` | finds corruption of logs in use, after a read has failed |
+//! | `uploaded` | lets a leader that has lost records continue after those in the object store |
 
 mod damaged;
 mod earlier_producers;
@@ -21,6 +22,7 @@ mod log_start;
 mod rewind;
 mod set_aside;
 mod unreadable;
+mod uploaded;
 
 use crate::checkpoints::high_watermarks::HighWatermarks;
 use crate::checkpoints::segment_lists::SegmentLists;

@@ -22,7 +22,7 @@
 //! before it, and the next load removes renamed files.
 
 mod producer_expiration;
-mod tiered;
+pub(crate) mod tiered;
 mod untimed_segments;
 
 use crate::checkpoints::states::{Invalidated, StateCheckpoints};

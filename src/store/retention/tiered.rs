@@ -75,7 +75,7 @@ impl<R: Runtime> Retention<R> {
 }
 
 /// Fails unless the log is tiered, leads in this epoch, and stays on this shard.
-fn check_leads(partition: &Partition, epoch: LeaderEpoch) -> Result<(), ReadError> {
+pub(crate) fn check_leads(partition: &Partition, epoch: LeaderEpoch) -> Result<(), ReadError> {
     let spec = partition.spec.borrow();
     let leads = spec.role != Role::Follower && spec.leader_epoch == epoch && !partition.leaving.get();
     if leads && spec.config.tiering.is_some() { Ok(()) } else { Err(not_leader().into()) }

@@ -35,6 +35,7 @@
 //! | `compaction_on_demand` | the answers to a request for a compaction |
 //! | `shared_cleaner` | stores that share the memory and the rate for compaction |
 //! | `compacted_replicas` | replicas that copy a compacted log |
+//! | `tiered` | leaders that skip the records which only the object store has |
 //! | `txn` | transactions |
 //! | `txn_simulation`, `txn_compaction` | transactions over crashes and compactions |
 //! | `real_disk` | a real disk, with io_uring and without |
@@ -75,6 +76,7 @@ mod shared_cleaner;
 mod short_logs;
 mod simulation;
 mod states;
+mod tiered;
 mod txn;
 mod txn_compaction;
 mod txn_simulation;

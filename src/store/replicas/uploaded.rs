@@ -1,0 +1,67 @@
+//! Lets the tiered log of a leader continue after the records that the object store has, when it has lost them.
+//!
+//! ```text
+//! object store   [ 0 ‥ 300 )
+//! leader         [ 0 ‥ 120 )     → [ 300 )     elected uncleanly, and has taken no append since
+//! ```
+
+use crate::partition::{Partition, Phase};
+use crate::recovery::journal_contents::Recovered;
+use crate::replicas::{Replicas, Rewinder};
+use crate::retention::tiered::check_leads;
+use crate::types::{ReadError, read_failed};
+use coreline_io::{Runtime, TaskGroup};
+use coreline_pure::ids::{LeaderEpoch, Offset, PartitionId};
+use coreline_pure::log::journal::Entry;
+use std::ops::Range;
+use std::rc::Rc;
+
+impl<R: Runtime> Rewinder<R> {
+    /// Empties a tiered log that leads in `epoch`, and continues it after `skipped`. The object store must have all its records,
+    /// and those offsets. Returns false, and changes nothing, unless the log ends where they begin and has no open transaction.
+    ///
+    /// # Errors
+    /// As [`crate::LogStore::read`].
+    pub async fn skip_uploaded(
+        &self,
+        id: PartitionId,
+        epoch: LeaderEpoch,
+        skipped: Range<Offset>,
+    ) -> Result<bool, ReadError> {
+        assert!(skipped.start < skipped.end, "the log moves forward");
+        let (this, partition) = (Rc::clone(&self.0), self.0.loader.loaded(id).await?);
+        // It must not end halfway, as in `truncate_to`.
+        let skipping = async move {
+            let _turn = this.turns.turn(id).await;
+            this.loader.load(&partition).await?;
+            this.truncation.change_files(&partition, async || this.skip_held(&partition, epoch, skipped).await).await
+        };
+        self.0.rt.spawn(TaskGroup::Replication, "skip uploaded records", skipping).await
+    }
+}
+
+impl<R: Runtime> Replicas<R> {
+    async fn skip_held(
+        self: &Rc<Self>,
+        partition: &Rc<Partition>,
+        epoch: LeaderEpoch,
+        Range { start: end, end: start }: Range<Offset>,
+    ) -> Result<bool, ReadError> {
+        let _guard = self.files.invalidate(partition).await.map_err(read_failed)?;
+        check_leads(partition, epoch)?;
+        // The marker of an open transaction may be among the skipped records.
+        if partition.with(|log| log.end() == end.0 && log.ends().last_stable == end) != Some(true) {
+            return Ok(false);
+        }
+        // From here on, appends wait for the load, and get offsets after the skipped ones.
+        self.truncation.unload(partition, end.0);
+        partition.with_phase(|phase| *phase = Phase::Loading(Vec::new()));
+        let journaled = self.commits.journal_entry(Entry::LogStart { partition: partition.id, start }).await;
+        if journaled.is_ok() {
+            // A load empties a log that ends before its start.
+            self.contents.put(partition.id, Recovered { log_start: Some(start.0), ..Recovered::default() });
+        }
+        self.loader.spawn_load(Rc::clone(partition));
+        journaled.map(|()| true).map_err(|code| ReadError::new(code, "the new start of the log could not be journaled"))
+    }
+}

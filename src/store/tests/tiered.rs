@@ -1,0 +1,63 @@
+//! Tests of leaders that skip the records which only the object store has.
+
+use super::harness::*;
+use super::replicas::{append, crash_all, ends, open_as, replica};
+use crate::*;
+use coreline_io::sim::SimNode;
+use coreline_pure::ids::{LeaderEpoch, Offset};
+use coreline_pure::log::log_config::{LogConfig, Tiering};
+use futures_util::future::join;
+
+async fn open_tiered(node: &SimNode, fatals: &Fatals, epoch: i32) -> Store {
+    let store = open_as(node, fatals, Role::Alone, epoch).await;
+    store.assign(replica(Role::Alone, epoch, LogConfig { tiering: Some(Tiering::default()), ..small_config() }));
+    store
+}
+
+#[test]
+fn a_leader_continues_after_the_uploaded_records_also_after_a_crash() {
+    for kept in [0, 3] {
+        let ((world, node), fatals) = (world(kept), Fatals::default());
+        world.block_on(async {
+            let store = open_tiered(&node, &fatals, 1).await;
+            append(&store, 0..kept).await;
+            let rewinder = Rewinder::from(&*store);
+            let skip = |end: u64| rewinder.skip_uploaded(id(0), LeaderEpoch(1), Offset(end as i64)..Offset(300));
+            assert_eq!(skip(kept + 1).await, Ok(false), "the log does not end there");
+            assert_eq!(skip(kept).await, Ok(true));
+            assert_eq!(ends(&store), (300, 300, 300));
+            append(&store, kept..kept + 2).await;
+        });
+        crash_all(&[&node]);
+        world.block_on(async {
+            let store = open_tiered(&node, &fatals, 2).await;
+            let read = store.read(id(0), request(300, usize::MAX)).await.expect("readable");
+            assert_eq!(decode(&read), [(300, kept), (301, kept + 1)]);
+            assert_eq!(ends(&store), (300, 302, 302));
+        });
+        assert!(fatals.borrow().is_empty());
+    }
+}
+
+#[test]
+fn an_append_during_the_skip_prevents_it_or_follows_it() {
+    let mut outcomes = std::collections::BTreeSet::new();
+    for delay in 0..40 {
+        let ((world, node), fatals) = (world(delay), Fatals::default());
+        world.block_on(async {
+            let store = open_tiered(&node, &fatals, 1).await;
+            append(&store, 0..1).await;
+            let late = async {
+                coreline_io::Clock::sleep(&node.runtime(), std::time::Duration::from_micros(delay.pow(3))).await;
+                append(&store, 1..2).await;
+            };
+            let rewinder = Rewinder::from(&*store);
+            let (skipped, ()) = join(rewinder.skip_uploaded(id(0), LeaderEpoch(1), Offset(1)..Offset(300)), late).await;
+            let offset = if skipped.expect("it leads") { 300 } else { 1 };
+            assert_eq!(decode(&store.read(id(0), request(offset, usize::MAX)).await.expect("readable")), [(offset, 1)]);
+            outcomes.insert(offset);
+        });
+        assert!(fatals.borrow().is_empty());
+    }
+    assert_eq!(outcomes.len(), 2);
+}
