@@ -1,17 +1,20 @@
-//! `coreline tier`: shows and verifies what tiered storage and the backup have in the object store. It reads the store
+//! `coreline tier`: shows, verifies and hands over what tiered storage and the backup have in the object store. It uses the store
 //! directly, with the settings of a broker, so it also works while the cluster is down.
 
 mod backup;
+mod ownership;
+mod set_aside;
 
 use crate::config::load::{environment, load};
 use crate::table::{printable, table};
 use backup::BackupReport;
 use coreline_backup::Archive;
 use coreline_client::in_words::{bytes, counted};
+use coreline_io::objects::SharedObjectStore;
 use coreline_pure::config::tiering::URL;
 use coreline_pure::config::{BrokerConfig, Override, parse_override};
 use coreline_pure::ids::PartitionId;
-use coreline_tiering::{Bucket, Manifest, TierError, Verified, verify};
+use coreline_tiering::{Bucket, Manifest, Owner, TierError, Verified, verify};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use serde_json::json;
 use std::path::PathBuf;
@@ -32,6 +35,14 @@ enum Action {
     Status(StoreArgs),
     /// Download all objects and check their checksums. The exit code is 1 if any is missing or corrupt.
     Verify(StoreArgs),
+    /// List or print the records that an unclean election or a restore has set aside.
+    SetAside(set_aside::SetAsideArgs),
+    /// Give the object store to an incarnation of the cluster, for example back to production after a restore.
+    ///
+    /// The present owner can then no longer upload, delete or take backups. Stop it first.
+    TakeOver(ownership::TakeOverArgs),
+    /// Let the cluster delete the objects of a topic that it does not know, such as one that is newer than its backup.
+    Discard(ownership::DiscardArgs),
 }
 
 /// Where the settings of the object store come from.
@@ -54,11 +65,13 @@ impl StoreSettings {
         config.map_err(|errors| errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))
     }
 
+    fn store(config: &BrokerConfig) -> Result<Rc<SharedObjectStore>, String> {
+        let store = coreline_buckets::open(config)?.map(Rc::new);
+        store.ok_or_else(|| format!("{URL} is not set: pass a broker's configuration file, or use --override"))
+    }
+
     pub(crate) async fn open(config: &BrokerConfig) -> Result<(Bucket, Archive), String> {
-        let store = coreline_buckets::open(config)?;
-        let store =
-            store.ok_or_else(|| format!("{URL} is not set: pass a broker's configuration file, or use --override"))?;
-        let store = Rc::new(store);
+        let store = Self::store(config)?;
         let bucket = Bucket::of_owner(store.clone()).await.map_err(|error| error.to_string())?;
         Ok((bucket.ok_or("no cluster has used this object store")?, Archive::new(store)))
     }
@@ -89,14 +102,25 @@ struct StoreArgs {
 #[derive(Default)]
 struct Report {
     cluster_id: String,
+    owner: Option<Owner>,
     partitions: Vec<(PartitionId, Manifest, Option<Verified>)>,
     backup: Option<BackupReport>,
     problems: Vec<String>,
 }
 
 pub(crate) fn run(args: &TierArgs) -> ExitCode {
-    let (Action::Status(store) | Action::Verify(store)) = &args.action;
-    match block_on(inspect(store, matches!(args.action, Action::Verify(_)))) {
+    let done = match &args.action {
+        Action::Status(store) => return print_report(store, false),
+        Action::Verify(store) => return print_report(store, true),
+        Action::SetAside(args) => block_on(set_aside::run(args)),
+        Action::TakeOver(args) => block_on(ownership::take_over(args)),
+        Action::Discard(args) => block_on(ownership::discard(args)),
+    };
+    done.inspect_err(|problem| crate::print_error(problem)).map_or(ExitCode::FAILURE, |text| crate::print_output(&text))
+}
+
+fn print_report(store: &StoreArgs, verifies: bool) -> ExitCode {
+    match block_on(inspect(store, verifies)) {
         Ok(report) => {
             let printed = crate::print_output(&if store.json { report.json() } else { report.text() });
             report.problems.iter().for_each(|problem| crate::print_error(&printable(problem)));
@@ -128,6 +152,11 @@ async fn inspect(args: &StoreArgs, verifies: bool) -> Result<Report, String> {
     let ids = bucket.partitions().await.map_err(failed)?;
     let found: Vec<_> = stream::iter(ids).map(look).buffered(PARTITIONS_AT_ONCE).try_collect().await.map_err(failed)?;
     let mut report = Report { cluster_id: bucket.cluster_id().to_owned(), ..Report::default() };
+    match bucket.owner().await {
+        Ok(owner) => report.owner = owner.map(|(owner, _)| owner),
+        Err(TierError::Corrupt(problem)) => report.problems.push(problem),
+        Err(error) => return Err(failed(error)),
+    }
     for found in found {
         match found {
             Ok(partition) => report.partitions.extend(partition),
@@ -162,7 +191,13 @@ impl Report {
         };
         let headings = ["topic", "state", "partition", "log start", "local start", "tiered end", "size", "set aside"];
         let rows: Vec<_> = self.partitions.iter().map(row).collect();
-        let mut text = format!("Cluster {}\n\n{}", printable(&self.cluster_id), table(&headings, 2.., &rows));
+        let mut text = format!("Cluster {}\n", printable(&self.cluster_id));
+        if let Some(Owner { incarnation, previous, .. }) = self.owner {
+            let previous =
+                previous.map_or_else(String::new, |previous| format!(", which took it over from {previous}"));
+            text += &format!("The store belongs to incarnation {incarnation}{previous}\n");
+        }
+        text += &format!("\n{}", table(&headings, 2.., &rows));
         let verified: Vec<_> = self.partitions.iter().filter_map(|(.., verified)| verified.as_ref()).collect();
         if !verified.is_empty() {
             let sum = |field: fn(&Verified) -> u64| verified.iter().map(|verified| field(verified)).sum::<u64>();
@@ -195,8 +230,11 @@ impl Report {
         };
         let partitions: Vec<_> = self.partitions.iter().map(partition).collect();
         let (cluster_id, backup) = (&self.cluster_id, self.backup.as_ref().map(BackupReport::json));
-        let report =
-            json!({"cluster_id": cluster_id, "partitions": partitions, "backup": backup, "problems": self.problems});
+        let report = json!({
+            "cluster_id": cluster_id, "partitions": partitions, "backup": backup, "problems": self.problems,
+            "incarnation": self.owner.map(|owner| owner.incarnation.to_string()),
+            "previous_incarnation": self.owner.and_then(|owner| owner.previous).map(|previous| previous.to_string()),
+        });
         format!("{report:#}\n")
     }
 }

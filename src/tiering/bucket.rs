@@ -2,7 +2,10 @@
 //!
 //! ```text
 //! cluster                                         the id of the cluster that owns this prefix
+//! owner                                           the incarnation of that cluster
 //! <cluster id>/<topic id>_<partition>/manifest
+//! <cluster id>/<topic id>_<partition>/manifest-<restore>      what an incarnation had when it lost the store
+//! <cluster id>/<topic id>_<partition>/discard                 an operator gives up records that the cluster does not know
 //! <cluster id>/<topic id>_<partition>/<sequence / 1024>/<base offset>-<sequence>-<random>.data
 //! <cluster id>/<topic id>_<partition>/<sequence / 1024>/<base offset>-<sequence>-<random>.page
 //! ```
@@ -16,7 +19,7 @@ use coreline_io::objects::{Condition, ObjectError, ObjectStore, Version};
 use coreline_pure::ids::{PartitionId, PartitionIndex, TopicId};
 use std::rc::Rc;
 
-const OWNER: &str = "cluster";
+const CLUSTER: &str = "cluster";
 
 /// A range of an object, with the checksum that it must have unless it has one of its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -79,7 +82,7 @@ impl Bucket {
     /// # Errors
     /// The store cannot be read.
     pub async fn of_owner(store: Rc<dyn ObjectStore>) -> Result<Option<Self>, TierError> {
-        let owner = store.get(OWNER, None).await?;
+        let owner = store.get(CLUSTER, None).await?;
         Ok(owner.map(|(id, _)| Self::new(store, String::from_utf8_lossy(&id).trim())))
     }
 
@@ -89,21 +92,13 @@ impl Bucket {
         &self.cluster_id
     }
 
-    /// Takes the store for this cluster if it has no owner, and checks that it enforces conditional writes. If the cluster
-    /// `has_tiered_topics`, a store without an owner is the wrong one: their logs would silently begin at their local starts.
+    /// Writes the id of this cluster to a store that has none, and checks that the store enforces conditional writes.
     ///
     /// # Errors
-    /// [`ObjectError::Refused`] if the store must not be used; any other error if that is not known.
-    pub async fn check(&self, has_tiered_topics: bool) -> Result<(), TierError> {
-        let put = |condition| self.store.put(OWNER, vec![format!("{}\n", self.cluster_id).into()], condition);
+    /// [`TierError::OtherCluster`] or [`ObjectError::Refused`] if the store must not be used; any other error if that is not known.
+    pub async fn check(&self) -> Result<(), TierError> {
+        let put = |condition| self.store.put(CLUSTER, vec![format!("{}\n", self.cluster_id).into()], condition);
         let mut owner = Self::of_owner(Rc::clone(&self.store)).await?;
-        if owner.is_none() && has_tiered_topics {
-            return Err(refused(format!(
-                "this cluster has tiered topics, but has never used this location. Correct the URL. To continue without the \
-                 uploaded records, create an object named {OWNER} there that contains {}",
-                self.cluster_id
-            )));
-        }
         if owner.is_none() {
             match put(Condition::Absent).await {
                 Ok(_) | Err(ObjectError::Conflict) => owner = Self::of_owner(Rc::clone(&self.store)).await?,
@@ -111,12 +106,7 @@ impl Bucket {
             }
         }
         let owner = owner.ok_or_else(|| refused("an object that was just written cannot be read".to_owned()))?;
-        if owner.cluster_id != self.cluster_id {
-            let (theirs, ours) = (owner.cluster_id, &self.cluster_id);
-            return Err(refused(format!(
-                "it belongs to cluster {theirs}, and this is cluster {ours}; use another prefix"
-            )));
-        }
+        self.check_id(&owner)?;
         let stale = Version { tag: Some(format!("\"{:032x}\"", 1)), generation: Some("1".to_owned()) };
         for (condition, header) in [(Condition::Absent, "If-None-Match"), (Condition::Matches(stale), "If-Match")] {
             match put(condition).await {
@@ -128,7 +118,17 @@ impl Bucket {
         Ok(())
     }
 
-    fn folder_of(&self, id: PartitionId) -> String {
+    /// Checks that the store has the id of this cluster.
+    pub(crate) fn check_id(&self, found: &Self) -> Result<(), TierError> {
+        let (theirs, ours) = (&found.cluster_id, &self.cluster_id);
+        if theirs == ours {
+            return Ok(());
+        }
+        let why = format!("it belongs to cluster {theirs}, and this is cluster {ours}; use another prefix");
+        Err(TierError::OtherCluster(why))
+    }
+
+    pub(crate) fn folder_of(&self, id: PartitionId) -> String {
         format!("{}/{}_{}", self.folder, id.topic, id.index)
     }
 
@@ -183,8 +183,17 @@ impl Bucket {
     /// # Errors
     /// It cannot be read, or is corrupt.
     pub async fn manifest(&self, id: PartitionId) -> Result<Option<(Manifest, Version)>, TierError> {
-        let Some((bytes, version)) = self.store.get(&self.key(id, "manifest"), None).await? else { return Ok(None) };
-        Ok(Some((Manifest::decode(&bytes).map_err(|why| self.corrupt(id, "manifest", why))?, version)))
+        self.read_manifest(id, "manifest").await
+    }
+
+    pub(crate) async fn read_manifest(
+        &self,
+        id: PartitionId,
+        name: &str,
+    ) -> Result<Option<(Manifest, Version)>, TierError> {
+        let Some((bytes, version)) = self.store.get(&self.key(id, name), None).await? else { return Ok(None) };
+        let manifest = Manifest::decode(&bytes).and_then(|manifest| manifest.check_invariants().map(|()| manifest));
+        Ok(Some((manifest.map_err(|why| self.corrupt(id, name, why))?, version)))
     }
 
     /// Replaces the manifest that has the version `before`, or creates it. `next` gets the next sequence number.
@@ -195,6 +204,7 @@ impl Bucket {
         before: Option<Version>,
     ) -> Result<Version, TierError> {
         next.sequence += 1;
+        assert_eq!(next.check_invariants(), Ok(()), "{next:?}");
         let condition = before.map_or(Condition::Absent, Condition::Matches);
         Ok(self.store.put(&self.key(id, "manifest"), vec![next.encode()], condition).await?)
     }

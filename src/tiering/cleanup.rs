@@ -1,19 +1,24 @@
 //! Deletes what no manifest names, and gives up the records of topics that were deleted or are no longer tiered.
 //!
-//! Nothing is deleted without a readable manifest, and only objects with names that this program gives.
+//! Only the incarnation that owns the store deletes, only objects with names that this program gives, and only by a decision
+//! that a manifest or the metadata record. The records of a topic that the cluster does not know are kept and reported.
 
 use crate::TierError;
 use crate::bucket::Bucket;
+use crate::logs::Fate;
 use crate::manifest::{Manifest, Name, Walk};
-use crate::shard::{Led, Orphans, Sweep, Tiers};
+use crate::rewind::SAVED;
+use crate::shard::{Led, Orphans, Sweep, Tiers, report};
 use coreline_io::Runtime;
+use coreline_io::objects::{Condition, ObjectError, Version};
 use coreline_pure::ids::PartitionId;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+const DISCARD: &str = "discard";
 const DELETIONS_AT_ONCE: usize = 8;
-/// The manifest of a deleted topic stays for this many intervals. Without it, an upload that arrives late is never cleaned up.
+/// The manifest of a deleted topic stays for this many intervals. It fences leaders that do not know of the deletion yet.
 const CLOSED_INTERVALS: i64 = 20;
 /// A search of all subfolders waits one more interval for this many writes of the manifest, up to [`INTERVALS_MAX`].
 const WRITES_PER_INTERVAL: u64 = 16_384;
@@ -58,19 +63,55 @@ pub(crate) async fn survey(
     Ok(Survey { orphans, has_records })
 }
 
+impl Bucket {
+    /// Asks the cluster to delete the objects of a partition, if it has no tiered topic with that id.
+    ///
+    /// # Errors
+    /// The store cannot be written.
+    pub async fn discard(&self, id: PartitionId) -> Result<(), TierError> {
+        match self.store.put(&self.key(id, DISCARD), vec![DISCARD.into()], Condition::Absent).await {
+            Ok(_) | Err(ObjectError::Conflict) => Ok(()),
+            Err(error) => Err(error.into()),
+        }
+    }
+}
+
 impl<R: Runtime> Tiers<R> {
     /// Makes one round of cleanup.
     pub(crate) async fn clean_up(&self) {
         self.forget_deleted_topics();
+        let (mut result, mut unknown) = (Ok(()), BTreeSet::new());
         for led in self.all_led() {
-            if let Err(error) = self.sweep_if_due(&led).await {
-                tracing::debug!(partition = %led.id, "failed to delete orphaned objects; will retry: {error}");
-            }
+            result = result.and(self.sweep_if_due(&led).await);
             self.rt.yield_if_due().await;
         }
-        let result = if self.logs.cleans_up() { self.remove_untiered().await } else { Ok(()) };
-        if let (false, Err(error)) = (self.cleanup_fails.replace(result.is_err()), result) {
-            tracing::warn!("failed to look for or delete the objects of deleted topics; will retry: {error}");
+        if self.logs.cleans_up() {
+            result = result.and(self.remove_untiered(&mut unknown).await);
+        }
+        if let (false, Err(error)) = (self.cleanup_fails.replace(result.is_err()), &result) {
+            tracing::warn!("failed to look for or delete objects that are no longer needed; will retry: {error}");
+        }
+        report(&self.cleanup_job, result.as_ref().err());
+        // At first sight, this broker may only be late to learn of a new topic.
+        let before = self.unknown.replace(unknown.clone());
+        if let Some(first) = unknown.intersection(&before).next() {
+            let (count, topic) = (unknown.intersection(&before).count(), first.topic);
+            self.cleanup_job.blocked(
+                format_args!("the object store keeps partitions that the cluster does not know as tiered: {count}"),
+                format_args!(
+                    "`coreline tier status --json` names their topics. To delete one, run `coreline tier discard \
+                     server.properties --topic-id {topic}`"
+                ),
+            );
+        }
+    }
+
+    /// Returns true if the folder of a partition has records that were not given up.
+    pub(crate) async fn has_contents(&self, id: PartitionId) -> Result<bool, TierError> {
+        match self.bucket.manifest(id).await {
+            Ok(Some((manifest, _))) => Ok(manifest.closed_ms.is_none()),
+            Ok(None) | Err(TierError::Corrupt(_)) => self.bucket.has_objects(id).await,
+            Err(error) => Err(error),
         }
     }
 
@@ -79,6 +120,7 @@ impl<R: Runtime> Tiers<R> {
             let Survey { orphans, has_records } = survey(&self.bucket, id, manifest, subfolder).await?;
             let deletions = stream::iter(orphans).map(|name| self.bucket.store.delete(&self.bucket.key(id, name)));
             deletions.buffer_unordered(DELETIONS_AT_ONCE).try_collect::<()>().await?;
+            self.cleanup_job.advanced();
             if has_records && scope == Orphans::Expired {
                 break;
             }
@@ -86,12 +128,29 @@ impl<R: Runtime> Tiers<R> {
         Ok(())
     }
 
+    async fn sweep(&self, led: &Led, Sweep { manifest, scope, .. }: &Sweep) -> Result<(), TierError> {
+        // A manifest that went back, or was rebuilt by another leader, may name what this one does not.
+        let is_successor = |(stored, _): &(Manifest, Version)| {
+            stored.leader_epoch == manifest.leader_epoch && stored.sequence >= manifest.sequence
+        };
+        self.bucket.manifest(led.id).await?.filter(is_successor).ok_or(TierError::NotLeader)?;
+        self.check().await?;
+        self.delete_orphans(led.id, manifest, *scope).await
+    }
+
     async fn sweep_if_due(&self, led: &Led) -> Result<(), TierError> {
         let now = self.rt.now();
         let due = led.sweep.borrow_mut().take_if(|sweep| sweep.due <= now);
-        if let Some(Sweep { manifest, scope, .. }) = due {
-            // A page may be gone because another leader has moved on. The next sweep then uses a newer manifest.
-            self.delete_orphans(led.id, &manifest, scope).await.inspect_err(|_| led.may_have(scope))?;
+        if let Some(sweep) = due {
+            match self.sweep(led, &sweep).await {
+                Ok(()) => {}
+                // A page may be gone because another leader has moved on. The next sweep then uses a newer manifest.
+                Err(TierError::Corrupt(_) | TierError::NotLeader) => led.may_have(sweep.scope),
+                Err(error) => {
+                    led.sweep.replace(Some(sweep));
+                    return Err(error);
+                }
+            }
         }
         if led.orphans.get() == Orphans::None || led.sweep.borrow().is_some() {
             return Ok(());
@@ -115,49 +174,110 @@ impl<R: Runtime> Tiers<R> {
         Ok(())
     }
 
-    /// Removes the records of all partitions that are not tiered. One failure does not stop the others.
-    async fn remove_untiered(&self) -> Result<(), TierError> {
+    /// Removes the records of all partitions that were given up, and notes those that are `unknown`. One failure does not stop
+    /// the others.
+    async fn remove_untiered(&self, unknown: &mut BTreeSet<PartitionId>) -> Result<(), TierError> {
         self.check().await?;
         let mut result = Ok(());
         for id in self.bucket.partitions().await? {
-            if self.logs.untiered_at(id).is_none() {
+            if self.logs.fate(id.topic) == Fate::Tiered {
                 self.cleaned.borrow_mut().remove(&id);
             } else {
-                result = result.and(self.remove(id).await);
+                result = result.and(self.remove(id, unknown).await);
             }
             self.rt.yield_if_due().await;
         }
         result
     }
 
-    async fn remove(&self, id: PartitionId) -> Result<(), TierError> {
-        let Some((manifest, version)) = self.bucket.manifest(id).await? else { return Ok(()) };
-        let Some(index) = self.logs.untiered_at(id) else { return Ok(()) };
-        let now_ms = self.rt.wall_ms();
-        let Some(closed_ms) = manifest.closed_ms else {
-            // With older metadata than the last writer, this broker may not know yet that the topic was created or is tiered.
-            if manifest.metadata_index <= index {
-                let Manifest { sequence, leader_epoch, topic, .. } = manifest;
-                tracing::info!(partition = format!("{topic}-{}", id.index), "deleting the records in the object store");
-                let closed_ms = Some(now_ms.max(0));
-                let mut closed =
-                    Manifest { sequence, leader_epoch, topic, metadata_index: index, closed_ms, ..Manifest::default() };
-                self.bucket.put_manifest(id, &mut closed, Some(version)).await?;
-            }
-            self.cleaned.borrow_mut().remove(&id);
-            return Ok(());
+    async fn remove(&self, id: PartitionId, unknown: &mut BTreeSet<PartitionId>) -> Result<(), TierError> {
+        let stored = match self.bucket.manifest(id).await {
+            Err(TierError::Corrupt(_)) => None,
+            stored => stored?,
         };
+        if let Some((closed, _)) = stored.as_ref().filter(|(manifest, _)| manifest.closed_ms.is_some()) {
+            return self.remove_closed(id, closed).await;
+        }
+        self.cleaned.borrow_mut().remove(&id);
+        let is_discarded = self.bucket.store.get(&self.bucket.key(id, DISCARD), None).await?.is_some();
+        let (fate, index) = (self.logs.fate(id.topic), self.logs.metadata_index());
+        let is_decided = match fate {
+            Fate::Tiered => return Ok(()),
+            Fate::Deleted => true,
+            Fate::Untiered(now) => is_discarded || stored.as_ref().is_some_and(|(old, _)| old.generation < now),
+            Fate::Unknown => is_discarded,
+        };
+        if !is_decided {
+            unknown.extend((stored.is_some() || self.bucket.has_objects(id).await?).then_some(id));
+            return Ok(());
+        }
+        self.check().await?;
+        let Some((manifest, version)) = stored else {
+            // Without a manifest, nothing fences the uploads of a topic that is tiered again meanwhile.
+            if matches!(fate, Fate::Untiered(_)) {
+                unknown.extend(self.bucket.has_objects(id).await?.then_some(id));
+                return Ok(());
+            }
+            return self.remove_folder(id).await;
+        };
+        let Manifest { sequence, leader_epoch, topic, .. } = manifest;
+        let (closed_ms, metadata_index) = (Some(self.rt.wall_ms().max(0)), index);
+        let mut closed = Manifest { sequence, leader_epoch, topic, metadata_index, closed_ms, ..Manifest::default() };
+        match self.bucket.put_manifest(id, &mut closed, Some(version)).await {
+            Ok(_) => {
+                let partition = format!("{}-{}", closed.topic, id.index);
+                tracing::info!(partition, "deleting the records in the object store");
+                // The request must not outlive the records that it was for.
+                if is_discarded {
+                    self.bucket.store.delete(&self.bucket.key(id, DISCARD)).await?;
+                }
+                Ok(())
+            }
+            Err(TierError::Store(ObjectError::Conflict)) => Ok(()),
+            Err(error) => {
+                // A full store takes no write until something is deleted. The metadata have the decision, and a later
+                // generation names no object of this one.
+                if fate == Fate::Deleted || matches!(fate, Fate::Untiered(now) if manifest.generation < now) {
+                    self.delete_orphans(id, &closed, Orphans::Anywhere).await?;
+                }
+                Err(error)
+            }
+        }
+    }
+
+    async fn remove_closed(&self, id: PartitionId, closed: &Manifest) -> Result<(), TierError> {
         let interval_ms = i64::try_from(self.options.interval.as_millis()).unwrap_or(i64::MAX);
-        let is_settled = now_ms.saturating_sub(closed_ms) >= interval_ms.saturating_mul(CLOSED_INTERVALS);
+        let closed_for_ms = self.rt.wall_ms().saturating_sub(closed.closed_ms.expect("it is closed"));
+        let is_settled = closed_for_ms >= interval_ms.saturating_mul(CLOSED_INTERVALS);
         if !self.cleaned.borrow().contains(&id) {
-            self.delete_orphans(id, &manifest, Orphans::Anywhere).await?;
+            self.delete_orphans(id, closed, Orphans::Anywhere).await?;
         }
         // A topic that exists may be tiered again at any time, and a deletion cannot be conditional. A topic id is never reused.
-        if is_settled && manifest.metadata_index <= index && !self.logs.exists(id.topic) {
-            self.bucket.store.delete(&self.bucket.key(id, "manifest")).await?;
+        let is_gone = match self.logs.fate(id.topic) {
+            Fate::Deleted => true,
+            Fate::Unknown => closed.metadata_index <= self.logs.metadata_index(),
+            Fate::Tiered | Fate::Untiered(_) => false,
+        };
+        if is_settled && is_gone {
             self.cleaned.borrow_mut().remove(&id);
+            self.remove_manifests(id).await?;
         } else if is_settled {
             self.cleaned.borrow_mut().insert(id);
+        }
+        Ok(())
+    }
+
+    /// Deletes all objects of a partition whose topic is gone, and which has no readable manifest.
+    async fn remove_folder(&self, id: PartitionId) -> Result<(), TierError> {
+        self.delete_orphans(id, &Manifest { sequence: u64::MAX, ..Manifest::default() }, Orphans::Anywhere).await?;
+        self.remove_manifests(id).await
+    }
+
+    async fn remove_manifests(&self, id: PartitionId) -> Result<(), TierError> {
+        let mut names = self.bucket.store.list(&self.bucket.folder_of(id)).await?;
+        names.retain(|name| name == DISCARD || name.strip_prefix(SAVED).is_some_and(|n| n.parse::<u32>().is_ok()));
+        for name in names.iter().map(String::as_str).chain(["manifest"]) {
+            self.bucket.store.delete(&self.bucket.key(id, name)).await?;
         }
         Ok(())
     }

@@ -1,7 +1,8 @@
 //! The fuzz target for what is read from the object store.
 
 use crate::manifest::{Entry, Manifest, Name};
-use crate::object::{Batches, ObjectBuilder, decode_index, records_by_time};
+use crate::object::{Batches, ObjectBuilder, decode_index, records_by_time, split_object};
+use crate::owner::Owner;
 use bytes::Bytes;
 use coreline_pure::ids::{LeaderEpoch, Offset, ProducerId};
 use coreline_pure::log::batch::BatchBuilder;
@@ -20,9 +21,10 @@ pub fn fuzz_seeds() -> Vec<Vec<u8>> {
     object.add(&batches, 2).expect("a valid batch");
     let (entry, parts) = object.finish(name, 0).expect("not empty");
     let manifest = Manifest { topic: "t".to_owned(), end: 2, entries: vec![entry], ..Manifest::default() };
-    let sealed = [manifest.encode(), Entry::page_of(&[entry], 0, 0).1, parts[2].clone()];
+    let owner = Owner { location: 1, ..Owner::default() };
+    let sealed = [manifest.encode(), Entry::page_of(&[entry], 0, 0).1, parts[2].clone(), owner.encode()];
     let unsealed = sealed.iter().map(|bytes| bytes[..bytes.len() - 4].to_vec());
-    unsealed.chain([parts[..2].concat(), name.to_string().into_bytes()]).collect()
+    unsealed.chain([parts[..2].concat(), name.to_string().into_bytes(), parts.concat()]).collect()
 }
 
 /// Decodes `bytes` as each of the formats, and returns how many accept them. The checksum is added, so that the
@@ -34,6 +36,8 @@ pub(crate) fn decode_all(bytes: &[u8]) -> usize {
     let block = Bytes::copy_from_slice(bytes);
     let results = [
         Manifest::decode(&sealed).is_ok(),
+        Owner::decode(&sealed).is_ok(),
+        split_object(name, &block).is_ok(),
         entry.decode_page(&sealed).is_ok(),
         decode_index(&entry, &sealed).is_ok(),
         records_by_time(&block, (1, i64::MAX), |time| time > 0).is_ok(),

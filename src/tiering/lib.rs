@@ -9,22 +9,28 @@
 //! One manifest for each partition says which objects hold its records. It changes only by conditional writes, and three
 //! rules keep records safe without a clock:
 //!
-//! 1. A leader writes its epoch to the manifest before it does anything else. The writes of earlier leaders then fail.
+//! 1. A leader writes its epoch to the manifest before it changes anything else. The writes of earlier leaders then fail.
 //! 2. Local records are deleted only after a write of the manifest that names their objects and announces that deletion.
 //! 3. The name of an object has the sequence number of the manifest that it is to be added to. Once there is a later manifest
 //!    that does not name the object, none ever will, so it can be deleted.
+//!
+//! They hold within one incarnation of a cluster. A broker proves that its incarnation owns the store before it claims a
+//! manifest or deletes an object.
 //!
 //! | module | purpose |
 //! | --- | --- |
 //! | `manifest`, `object`, `encoding` | the formats, and the decisions that need no I/O |
 //! | `bucket` | the layout of keys; reads and writes of those formats |
 //! | `metered` | timeouts and counters of requests; quotas |
-//! | `shard` | [`Tiers`], the state of one shard, and its interface to the local logs |
+//! | `owner`, `proof` | which incarnation of the cluster owns the store, and how a broker makes sure of that |
+//! | `shard`, `logs` | [`Tiers`], the state of one shard; its interface to the local logs and the metadata |
+//! | `view`, `rebuild` | adapt the stored manifest to the leader's log; rebuild it from the objects |
 //! | `writer` | fencing, uploads and retention |
 //! | `cache`, `reader` | downloads in bounded memory; reads and searches |
 //! | `cleanup` | deletes orphans, and the objects of deleted topics |
-//! | `rewind` | takes a manifest back to the state of a backup |
 //! | `missing` | finds the objects that a manifest names and the store lacks, and lets readers skip them |
+//! | `rewind` | takes a manifest back to the state of a backup, and forward again |
+//! | `set_aside` | lists and reads the records that are set aside |
 //! | `verify` | checks all objects of a partition |
 
 mod bucket;
@@ -32,14 +38,20 @@ mod cache;
 mod cleanup;
 mod encoding;
 mod fuzz;
+mod logs;
 mod manifest;
 mod metered;
 mod missing;
 mod object;
+mod owner;
+mod proof;
 mod reader;
+mod rebuild;
 mod rewind;
+mod set_aside;
 mod shard;
 mod verify;
+mod view;
 mod writer;
 
 #[cfg(test)]
@@ -47,10 +59,13 @@ mod tests;
 
 pub use bucket::Bucket;
 pub use fuzz::{fuzz, fuzz_seeds};
+pub use logs::{BackupFacts, Fate, Identity, Leadership, LocalLogs};
 pub use manifest::Manifest;
 pub use metered::Requests;
 pub use object::Batches;
-pub use shard::{Leadership, LocalLogs, Options, Stats, Tiers};
+pub use owner::{Incarnation, Owner};
+pub use set_aside::SetAside;
+pub use shard::{Options, Stats, Tiers};
 pub use verify::{Verified, verify};
 
 use coreline_io::objects::ObjectError;
@@ -70,4 +85,15 @@ pub enum TierError {
     /// This shard does not lead the partition, or the manifest has a later leader.
     #[error("this broker no longer leads the partition")]
     NotLeader,
+    /// The store has the id of another cluster.
+    #[error("object store: {0}")]
+    OtherCluster(String),
+    /// The store is not the cluster's, or belongs to another incarnation of it.
+    #[error("{cause}; {next_step}")]
+    Blocked {
+        /// What was found.
+        cause: String,
+        /// What an operator can do.
+        next_step: String,
+    },
 }

@@ -11,12 +11,18 @@ use coreline_pure::ids::{LeaderEpoch, Offset};
 use coreline_pure::log::leader_epochs::LeaderEpochs;
 use coreline_pure::log::retention::LocalFacts;
 use std::fmt;
+use std::ops::Range;
 
 const MANIFEST: &[u8; 4] = b"CTM2";
 const PAGE: &[u8; 4] = b"CTP1";
 
 /// How many sequence numbers share a subfolder. This bounds the size of a listing.
 const SUBFOLDER_SEQUENCES: u64 = if cfg!(test) { 8 } else { 1024 };
+
+/// Returns the subfolder of the objects with a sequence number.
+pub(crate) const fn subfolder_of(sequence: u64) -> u64 {
+    sequence / SUBFOLDER_SEQUENCES
+}
 
 /// The name of an object or a page within its partition's folder.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -33,7 +39,7 @@ impl fmt::Display for Name {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let kind = if self.is_page { "page" } else { "data" };
         let Self { base, sequence, random, .. } = self;
-        write!(f, "{}/{base:020}-{sequence}-{random:016x}.{kind}", sequence / SUBFOLDER_SEQUENCES)
+        write!(f, "{}/{base:020}-{sequence}-{random:016x}.{kind}", subfolder_of(*sequence))
     }
 }
 
@@ -190,7 +196,7 @@ pub struct Manifest {
     pub(crate) entries: Vec<Entry>,
     /// The size of the objects in the first page that end before `start`.
     pub(crate) expired_bytes: u64,
-    /// Records that a leader lacked after an unclean election. They are not served, and stay until `retention.ms` is over.
+    /// Records whose offsets were used again after an unclean election or a restore. They are not served, and stay until `retention.ms` is over.
     pub(crate) set_aside: Vec<Entry>,
 }
 
@@ -235,6 +241,20 @@ impl Manifest {
         }
         (manifest.entries, manifest.set_aside) = (fields.list(Entry::get)?, fields.list(Entry::get)?);
         Ok(manifest)
+    }
+
+    /// Checks what readers and retention rely on.
+    pub(crate) fn check_invariants(&self) -> Result<(), Malformed> {
+        if self.start > self.end {
+            return Err("it ends before its start");
+        }
+        if self.entries.iter().any(|entry| entry.end <= self.start.max(entry.name.base) || entry.end > self.end) {
+            return Err("it has an entry outside its offsets");
+        }
+        if self.entries.windows(2).any(|pair| pair[0].end > pair[1].name.base) {
+            return Err("its entries overlap");
+        }
+        Ok(())
     }
 
     /// Returns the size of the uploaded batches.
@@ -292,6 +312,11 @@ impl Manifest {
         Some(mismatch.unwrap_or(local.end).min(local.end)).filter(|offset| *offset < self.end)
     }
 
+    /// Returns true if the log of a new leader lacks the last uploaded records, and has no others in their place.
+    pub(crate) fn continues(&self, local: &LocalFacts) -> bool {
+        self.has_records() && self.divergence(local) == Some(local.end)
+    }
+
     /// Adapts the manifest of earlier leaders to the log of a new one. Returns the offset from which records were set aside.
     pub(crate) fn adopt(&mut self, local: &LocalFacts) -> Option<i64> {
         self.divergence(local).inspect(|at| self.cut_at(*at))
@@ -308,14 +333,14 @@ impl Manifest {
         self.epochs.truncate_from_end(Offset(at));
     }
 
-    /// Lets the log begin where the local one does if that is after the uploaded records and was not announced. This replica
-    /// has then deleted records before the present generation began, and they must not come back.
-    pub(crate) fn follow(&mut self, local: &LocalFacts) {
-        if !self.covers(local.start) {
-            self.set_aside.extend(self.entries.iter().filter(|entry| entry.end <= local.start));
+    /// Lets the uploaded part end where the local log begins, if that is later. Returns the offsets in between, which readers
+    /// skip: the store has gone back, or there were two unclean elections. The records before them stay in the log.
+    pub(crate) fn follow(&mut self, local: &LocalFacts) -> Option<Range<i64>> {
+        let gap = Some(self.end..local.start).filter(|gap| !gap.is_empty())?;
+        if !self.has_records() && !self.covers(local.start) {
             self.begin_at(local.start);
         }
-        // After two unclean elections, the local log may begin after the uploaded records. Readers skip the gap.
-        self.end = self.end.max(local.start);
+        self.end = local.start;
+        Some(gap)
     }
 }

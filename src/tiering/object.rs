@@ -14,6 +14,8 @@ use coreline_pure::log::batch;
 use coreline_pure::log::leader_epochs::LeaderEpochs;
 
 const INDEX: &[u8; 4] = b"CTI1";
+/// Limits the size of an index, if a log has very small segments.
+pub(crate) const BLOCKS_MAX: usize = 256;
 const BAD_BATCH: Malformed = "it has an invalid batch";
 
 /// Whole, consecutive batches.
@@ -116,6 +118,23 @@ pub(crate) fn decode_index(object: &Entry, index: &[u8]) -> Result<Vec<Block>, M
         position += u64::from(block.len);
     }
     Ok(blocks)
+}
+
+/// Returns the blocks of a whole object, each with its checksum, and the position of its index.
+pub(crate) fn split_object(name: Name, object: &Bytes) -> Result<(Vec<(Bytes, u32)>, usize), Malformed> {
+    // An index has 20 bytes, and 24 for each block.
+    let head = [&INDEX[..], &name.random.to_be_bytes()].concat();
+    let mut positions = (1..=BLOCKS_MAX).filter_map(|blocks| object.len().checked_sub(20 + 24 * blocks));
+    let index_at = positions.find(|at| object[*at..].starts_with(&head)).ok_or("it has no index")?;
+    let blocks = decode_index(&Entry { name, end: i64::MAX, ..Entry::default() }, &object[index_at..])?;
+    if blocks.iter().map(|block| u64::from(block.len)).sum::<u64>() != index_at as u64 {
+        return Err("its blocks do not end at its index");
+    }
+    let part = |block: &Block| {
+        let position = block.position as usize;
+        (object.slice(position..position + block.len as usize), block.checksum)
+    };
+    Ok((blocks.iter().map(part).collect(), index_at))
 }
 
 /// Returns the batches of a block from the one with `offset` on that end at or before `limit`, up to `max_bytes`. With

@@ -139,7 +139,7 @@ impl<R: Runtime> Tiers<R> {
     /// An object may be missing because the manifest in memory is outdated.
     fn suspect(self: &Rc<Self>, id: PartitionId, error: &TierError) {
         if let (TierError::Corrupt(_), Ok(led)) = (error, self.led(id)) {
-            self.claim_soon(&led);
+            self.load_soon(&led);
         }
     }
 

@@ -1,9 +1,42 @@
-//! Takes a manifest back to the state of a backup.
+//! Takes a manifest back to the state of a backup, and forward again if the store is given back.
+//!
+//! Before an incarnation replaces the manifest of another one, it saves that beside it, as `manifest-<number of the restore>`.
+//!
+//! ```text
+//!              manifest                                manifest-0   manifest-1
+//! production   0..300
+//! restore      0..200, aside 200..300                  0..300
+//! its uploads  0..250', aside 200..300                 0..300
+//! given back   0..300, aside 200'..250'                0..300       0..250'
+//! ```
 
 use crate::TierError;
 use crate::bucket::Bucket;
-use coreline_io::objects::ObjectError;
+use crate::manifest::{Entry, Manifest};
+use crate::owner::restore_of;
+use coreline_io::objects::{Condition, ObjectError, Version};
 use coreline_pure::ids::{LeaderEpoch, PartitionId};
+
+/// The beginning of the names of saved manifests.
+pub(crate) const SAVED: &str = "manifest-";
+
+impl Manifest {
+    fn all_entries(&self) -> impl Iterator<Item = &Entry> {
+        self.entries.iter().chain(&self.set_aside)
+    }
+
+    fn names(&self, entry: &Entry) -> bool {
+        self.all_entries().any(|own| own.name == entry.name)
+    }
+
+    /// Adapts the manifest of another incarnation for a leader in `epoch`, whose own incarnation has none.
+    pub(crate) fn inherited_in(mut self, epoch: LeaderEpoch) -> Self {
+        if let Some(later) = self.epochs.entries().iter().find(|began| began.epoch > epoch) {
+            self.cut_at(later.start.0);
+        }
+        Self { leader_epoch: self.leader_epoch.min(LeaderEpoch(epoch.0 - 1)), metadata_index: 0, ..self }
+    }
+}
 
 impl Bucket {
     /// Sets the records from offset `at` on aside, where the local log of a restored cluster begins. Leaders and cleaners of the
@@ -23,6 +56,7 @@ impl Bucket {
             if manifest.metadata_index >= metadata_index {
                 return Ok(());
             }
+            self.save_manifest(id, &manifest).await?;
             if at < manifest.end {
                 manifest.cut_at(at);
             }
@@ -32,5 +66,52 @@ impl Bucket {
                 written => return written.map(drop),
             }
         }
+    }
+
+    /// Reads the manifest that the incarnation with this number of a restore had when it lost the partition.
+    pub(crate) async fn saved_manifest(
+        &self,
+        id: PartitionId,
+        restore: u32,
+    ) -> Result<Option<(Manifest, Version)>, TierError> {
+        self.read_manifest(id, &format!("{SAVED}{restore}")).await
+    }
+
+    /// Saves a manifest for its incarnation, unless a later one is saved.
+    pub(crate) async fn save_manifest(&self, id: PartitionId, manifest: &Manifest) -> Result<(), TierError> {
+        let restore = restore_of(manifest.metadata_index);
+        loop {
+            let condition = match self.saved_manifest(id, restore).await? {
+                Some((saved, _)) if saved.sequence >= manifest.sequence => return Ok(()),
+                Some((_, version)) => Condition::Matches(version),
+                None => Condition::Absent,
+            };
+            match self.store.put(&self.key(id, format!("{SAVED}{restore}")), vec![manifest.encode()], condition).await {
+                Err(ObjectError::Conflict) => {}
+                written => return Ok(written.map(drop)?),
+            }
+        }
+    }
+
+    /// Returns a saved manifest without what the `other` incarnation has deleted since. Its uploads are set aside.
+    pub(crate) async fn resume(
+        &self,
+        id: PartitionId,
+        mut own: Manifest,
+        other: &Manifest,
+    ) -> Result<Manifest, TierError> {
+        let uploads: Vec<Entry> = other.all_entries().filter(|entry| !own.names(entry)).copied().collect();
+        let is_aside = |entry: &&Entry| other.set_aside.iter().any(|aside| aside.name == entry.name);
+        let kept_from = own.entries.iter().find(is_aside).map_or(own.end, |entry| entry.name.base);
+        own.begin_at(if other.closed_ms.is_some() { own.end } else { other.start.min(kept_from) });
+        // What the other one had set aside may have expired there.
+        while let Some(first) = own.entries.first().copied().filter(|first| !other.names(first)) {
+            if self.store.get(&self.key(id, first.name), Some(0..1)).await?.is_some() {
+                break;
+            }
+            own.begin_at(first.end);
+        }
+        own.set_aside.extend(uploads);
+        Ok(own)
     }
 }

@@ -3,108 +3,43 @@
 use crate::TierError;
 use crate::bucket::{Bucket, Part};
 use crate::cache::Cache;
-use crate::manifest::Manifest;
+use crate::logs::{LocalLogs, Term};
+use crate::manifest::{Manifest, Name};
 use crate::metered::{Metered, Pace, Requests};
-use crate::object::Batches;
+use crate::proof::Proof;
 use crate::reader::Readers;
+use crate::rebuild::Summary;
 use bytes::Bytes;
 use coreline_io::objects::{ObjectError, ObjectStore, Version};
 use coreline_io::sync::{Notify, Semaphore};
 use coreline_io::{Monotonic, Runtime, TaskGroup};
+use coreline_jobs::{Job, Jobs, Kind};
 use coreline_pure::config::tiering::{OBJECT_BYTES, UPLOADS_MAX};
 use coreline_pure::ids::{LeaderEpoch, PartitionId, TopicId};
 use coreline_pure::log::log_config::LogConfig;
-use coreline_pure::log::retention::{LocalFacts, Policy};
-use futures_util::future::LocalBoxFuture;
 use futures_util::{StreamExt, stream};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
-use std::sync::Arc;
 use std::time::Duration;
 
 /// How long a failed request is remembered, so that readers do not repeat it at once.
 pub(crate) const RETRY_AFTER: Duration = Duration::from_millis(500);
 const BACKOFF_MAX: Duration = Duration::from_secs(30);
-/// How many manifests a shard claims for readers at the same time.
-const CLAIMS_MAX: usize = 32;
+/// How soon a failed check of the store is repeated.
+const CHECK_AGAIN_AFTER: Duration = Duration::from_secs(5);
+/// How many manifests a shard loads for readers at the same time.
+const LOADS_MAX: usize = 32;
 /// How many partitions are added to the metrics without a pause.
 const STATS_STEP: usize = 32;
-
-/// What a shard knows of a tiered partition that it leads.
-#[derive(Clone, Debug)]
-pub struct Leadership {
-    /// The leader epoch.
-    pub epoch: LeaderEpoch,
-    /// An index of the cluster metadata at which the topic is tiered.
-    pub metadata_index: u64,
-    /// The topic's name.
-    pub topic: Arc<str>,
-    /// The topic's settings.
-    pub config: Arc<LogConfig>,
-}
-
-/// A leader epoch and a [generation](coreline_pure::log::log_config::Tiering::generation). When either changes, the manifest in
-/// memory is outdated.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Term {
-    pub(crate) epoch: LeaderEpoch,
-    pub(crate) generation: u32,
-}
-
-impl Term {
-    fn new(epoch: LeaderEpoch, config: &LogConfig) -> Self {
-        Self { epoch, generation: config.tiering.map_or(0, |tiering| tiering.generation) }
-    }
-}
-
-impl Leadership {
-    pub(crate) fn term(&self) -> Term {
-        Term::new(self.epoch, &self.config)
-    }
-}
-
-/// The local logs of a shard, and the cluster metadata.
-pub trait LocalLogs {
-    /// Returns the tiered partitions that this shard leads.
-    fn led(&self) -> Vec<PartitionId>;
-    /// Returns `None` unless the partition is tiered, and this shard leads it.
-    fn leadership(&self, id: PartitionId) -> Option<Leadership>;
-    /// Returns the index of the metadata if, as of that index, the partition does not exist or is not tiered.
-    fn untiered_at(&self, id: PartitionId) -> Option<u64>;
-    /// Returns true if a topic exists.
-    fn exists(&self, topic: TopicId) -> bool;
-    /// Returns true if this shard should clean up after deleted topics. It is safe if several do.
-    fn cleans_up(&self) -> bool;
-    /// Describes a log, and what `policy` would delete of it.
-    fn facts(
-        &self,
-        id: PartitionId,
-        epoch: LeaderEpoch,
-        policy: Policy,
-    ) -> LocalBoxFuture<'_, Result<LocalFacts, TierError>>;
-    /// Reads at least one batch from `offset` on, if there is one below the last stable offset.
-    fn read(
-        &self,
-        id: PartitionId,
-        epoch: LeaderEpoch,
-        offset: i64,
-        max_bytes: usize,
-    ) -> LocalBoxFuture<'_, Result<Batches, TierError>>;
-    /// Deletes the local records before `start`.
-    fn advance_start(
-        &self,
-        id: PartitionId,
-        epoch: LeaderEpoch,
-        start: i64,
-    ) -> LocalBoxFuture<'_, Result<(), TierError>>;
-}
 
 /// The settings of one shard.
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
     /// True if the cluster had tiered topics when the node started.
     pub has_tiered_topics: bool,
+    /// True if this shard checks the store even while it leads nothing, and reports the result for its broker.
+    pub watches_store: bool,
     /// The interval between passes.
     pub interval: Duration,
     /// The timeout of a request. The backends have shorter ones, but a hung network file system has none.
@@ -127,6 +62,7 @@ impl Default for Options {
     fn default() -> Self {
         Self {
             has_tiered_topics: false,
+            watches_store: true,
             interval: Duration::from_secs(30),
             timeout: Duration::from_secs(120),
             cache_bytes: 128 << 20,
@@ -183,30 +119,64 @@ pub(crate) struct Led {
     pub(crate) term: Term,
     /// Held while the manifest or the local log start changes.
     pub(crate) lock: Rc<Semaphore>,
-    /// The last manifest that this leader is known to have written.
+    /// The last manifest that this leader has written, or read for its readers.
     pub(crate) manifest: RefCell<Option<Rc<Manifest>>>,
-    /// The version of `manifest`; `None` if the store may have another one.
+    /// The version of `manifest`; `None` if the store may have another one, or this leader has not claimed it.
     pub(crate) version: RefCell<Option<Version>>,
     /// Those that `sweep` would not delete.
     pub(crate) orphans: Cell<Orphans>,
     pub(crate) sweep: RefCell<Option<Sweep>>,
+    /// The objects that a rebuild of the manifest has downloaded so far.
+    pub(crate) summaries: RefCell<BTreeMap<Name, Summary>>,
     /// The last index or page that was used on each level. With them, a reader advances however small the cache is.
     pub(crate) last_indexes: RefCell<[Option<(Part, Bytes)>; 4]>,
     pub(crate) readers: RefCell<Readers>,
     /// The number and size of the closed segments that are not completely uploaded.
     pub(crate) lag: Cell<(u64, u64)>,
-    pub(crate) failure: RefCell<Option<TierError>>,
-    is_claiming: Cell<bool>,
-    pub(crate) claimed: Notify,
+    /// Why the last pass has failed.
+    failure: RefCell<Option<TierError>>,
+    pub(crate) job: Job,
+    /// Why the last load for readers has failed.
+    load_failure: RefCell<Option<TierError>>,
+    is_loading: Cell<bool>,
+    loaded: Notify,
 }
 
 impl Led {
-    fn manifest_for(&self, local_start: i64) -> Option<Rc<Manifest>> {
+    pub(crate) fn manifest_for(&self, local_start: i64) -> Option<Rc<Manifest>> {
         self.manifest.borrow().clone().filter(|manifest| manifest.covers(local_start))
+    }
+
+    /// Lets readers use a manifest. It has a `version` if this leader has written it.
+    pub(crate) fn publish(&self, manifest: Manifest, version: Option<Version>) {
+        self.manifest.replace(Some(manifest.into()));
+        self.version.replace(version);
+        self.loaded.notify_all();
     }
 
     pub(crate) fn may_have(&self, orphans: Orphans) {
         self.orphans.set(self.orphans.get().max(orphans));
+    }
+}
+
+/// Tells a job how its last attempt has ended.
+pub(crate) fn report(job: &Job, error: Option<&TierError>) {
+    let Some(error) = error else { return job.idle() };
+    match error {
+        TierError::Blocked { cause, next_step } => job.blocked(cause, next_step),
+        TierError::OtherCluster(_) => job.blocked(error, "correct coreline.remote.storage.url"),
+        TierError::Store(ObjectError::Refused(_)) => {
+            job.blocked(error, "check the credentials of this broker, and the permissions of the bucket");
+        }
+        TierError::Store(_) => job.waits_for(error, "check that the object store is reachable and has free space"),
+        TierError::Corrupt(_) => {
+            job.waits_for(error, "run `coreline tier verify`; a manifest that you delete is rebuilt from the objects");
+        }
+        TierError::Local(_) => job.waits_for(error, "check the disk and the log of this broker, and the controllers"),
+        TierError::NotLeader => job.waits_for(
+            "the manifest in the object store is newer than the metadata of this broker",
+            "check that it reaches the controllers; if its data directory is an old copy, use `coreline restore`",
+        ),
     }
 }
 
@@ -222,11 +192,15 @@ pub struct Tiers<R: Runtime> {
     pub(crate) copy_pace: Pace,
     /// Partitions that are not tiered, and of which only a closed manifest is left.
     pub(crate) cleaned: RefCell<BTreeSet<PartitionId>>,
+    /// Partitions of which the last cleanup has found records that the cluster knows nothing about.
+    pub(crate) unknown: RefCell<BTreeSet<PartitionId>>,
     pub(crate) cleanup_fails: Cell<bool>,
+    pub(crate) cleanup_job: Job,
+    pub(crate) proof: Proof,
+    jobs: Jobs,
     metered: Rc<Metered<R>>,
     led: RefCell<BTreeMap<PartitionId, Rc<Led>>>,
-    claims: Rc<Semaphore>,
-    is_checked: Cell<bool>,
+    loads: Rc<Semaphore>,
     backoff: Cell<Duration>,
 }
 
@@ -243,6 +217,7 @@ impl<R: Runtime> Tiers<R> {
         store: Rc<dyn ObjectStore>,
         cluster_id: &str,
         logs: Rc<dyn LocalLogs>,
+        jobs: Jobs,
         options: Options,
     ) -> Rc<Self> {
         let metered = Rc::new(Metered::new(rt.clone(), store, options.timeout));
@@ -254,29 +229,20 @@ impl<R: Runtime> Tiers<R> {
             indexes: Cache::new(rt.clone(), bucket.clone(), for_indexes, u64::MAX),
             copy_pace: Pace::new(options.copy_bytes_per_second),
             cleaned: RefCell::default(),
+            unknown: RefCell::default(),
             cleanup_fails: Cell::new(false),
+            cleanup_job: jobs.track(Kind::Tiering, "cleanup").with_patience(options.timeout),
+            proof: Proof::default(),
             led: RefCell::default(),
-            claims: Semaphore::new(CLAIMS_MAX),
-            is_checked: Cell::new(false),
+            loads: Semaphore::new(LOADS_MAX),
             backoff: Cell::default(),
             rt,
             options,
             bucket,
             logs,
+            jobs,
             metered,
         })
-    }
-
-    /// Checks the store unless that has succeeded before. Nothing else is written until it has.
-    ///
-    /// # Errors
-    /// As [`Bucket::check`].
-    pub async fn check(&self) -> Result<(), TierError> {
-        if !self.is_checked.get() {
-            self.bucket.check(self.options.has_tiered_topics).await?;
-            self.is_checked.set(true);
-        }
-        Ok(())
     }
 
     /// Uploads, applies retention and cleans up, until the future is dropped.
@@ -295,7 +261,31 @@ impl<R: Runtime> Tiers<R> {
                 self.clean_up().await;
             }
         };
-        futures_util::future::join(uploading, cleaning).await;
+        futures_util::future::join3(uploading, cleaning, self.watch_store()).await;
+    }
+
+    /// Repeats the check of the store, so that uploads stop soon after a takeover, and an idle broker reports it, too.
+    async fn watch_store(&self) {
+        let (job, mut logged) = (self.jobs.track(Kind::Tiering, "object store"), None);
+        loop {
+            let mut pause = self.options.interval;
+            if self.options.watches_store {
+                job.working();
+                let failure = self.check().await.err();
+                report(&job, failure.as_ref());
+                match (&logged, &failure) {
+                    (None, Some(error)) => tracing::warn!("the object store cannot be used; will retry: {error}"),
+                    (Some(_), None) => tracing::info!("the object store can be used again"),
+                    _ => {}
+                }
+                pause = if failure.is_some() { pause.min(CHECK_AGAIN_AFTER) } else { pause };
+                logged = failure;
+            } else if !self.led.borrow().is_empty() {
+                // The jobs of the partitions report a refusal.
+                let _ = self.check().await;
+            }
+            self.rt.sleep(pause).await;
+        }
     }
 
     /// Works on each partition once. Returns true if some have more to upload.
@@ -304,6 +294,7 @@ impl<R: Runtime> Tiers<R> {
         let work = async |id| {
             self.rt.yield_if_due().await;
             let Ok(led) = self.led(id) else { return false };
+            led.job.working();
             let result = self.work_on(&led).await;
             self.note(&led, result.as_ref().err());
             if let Err(TierError::Store(ObjectError::Unavailable(_))) = result {
@@ -320,10 +311,12 @@ impl<R: Runtime> Tiers<R> {
 
     /// Records how work on a partition has ended, and logs the first of a series of failures.
     fn note(&self, led: &Led, error: Option<&TierError>) {
-        let Some(leadership) = self.logs.leadership(led.id).filter(|_| error != Some(&TierError::NotLeader)) else {
+        let Ok(leadership) = self.leadership(led) else { return led.job.idle() };
+        report(&led.job, error);
+        if error == Some(&TierError::NotLeader) {
             return;
-        };
-        let partition = || format!("{}-{}", leadership.topic, led.id.index);
+        }
+        let partition = || leadership.partition_name(led.id);
         match (led.failure.replace(error.cloned()), error) {
             (None, Some(error)) => {
                 tracing::warn!(
@@ -338,8 +331,8 @@ impl<R: Runtime> Tiers<R> {
 
     /// Returns the state of a partition in its current term.
     pub(crate) fn led(&self, id: PartitionId) -> Result<Rc<Led>, TierError> {
-        let term = self.logs.leadership(id).ok_or(TierError::NotLeader)?.term();
-        let mut all = self.led.borrow_mut();
+        let leadership = self.logs.leadership(id).ok_or(TierError::NotLeader)?;
+        let (term, mut all) = (leadership.term(), self.led.borrow_mut());
         if let Some(known) = all.get(&id).filter(|known| known.term == term) {
             return Ok(Rc::clone(known));
         }
@@ -351,12 +344,15 @@ impl<R: Runtime> Tiers<R> {
             version: RefCell::default(),
             orphans: Cell::new(Orphans::None),
             sweep: RefCell::default(),
+            summaries: RefCell::default(),
             last_indexes: RefCell::default(),
             readers: RefCell::default(),
             lag: Cell::default(),
             failure: RefCell::default(),
-            is_claiming: Cell::new(false),
-            claimed: Notify::default(),
+            job: self.jobs.track(Kind::Tiering, leadership.partition_name(id)),
+            load_failure: RefCell::default(),
+            is_loading: Cell::new(false),
+            loaded: Notify::default(),
         });
         all.insert(id, Rc::clone(&led));
         Ok(led)
@@ -378,40 +374,39 @@ impl<R: Runtime> Tiers<R> {
         self.led.borrow().get(&id).filter(|led| led.term == Term::new(epoch, config))?.manifest_for(local_start)
     }
 
-    /// As [`Self::known_manifest`], but claims it if necessary. That continues if the future is dropped.
+    /// As [`Self::known_manifest`], but reads it if necessary. That continues if the future is dropped, and writes nothing.
     ///
     /// # Errors
-    /// This shard does not lead the partition, or the claim has failed.
+    /// This shard does not lead the partition, or the manifest cannot be read.
     pub async fn manifest(self: &Rc<Self>, id: PartitionId, local_start: i64) -> Result<Rc<Manifest>, TierError> {
         loop {
             let led = self.led(id)?;
             if let Some(manifest) = led.manifest_for(local_start) {
                 return Ok(manifest);
             }
-            let claimed = led.claimed.notified();
-            self.claim_soon(&led);
-            claimed.await;
-            if let Some(error) = led.failure.borrow().clone().filter(|_| led.version.borrow().is_none()) {
+            let loaded = led.loaded.notified();
+            self.load_soon(&led);
+            loaded.await;
+            if let Some(error) = led.load_failure.borrow().clone().filter(|_| led.manifest_for(local_start).is_none()) {
                 return Err(error);
             }
         }
     }
 
-    /// Reads and claims the manifest again in a task of its own, unless that is under way or has just been done.
-    pub(crate) fn claim_soon(self: &Rc<Self>, led: &Rc<Led>) {
-        if led.is_claiming.replace(true) {
+    /// Reads the manifest again in a task of its own, unless that is under way or has just been done.
+    pub(crate) fn load_soon(self: &Rc<Self>, led: &Rc<Led>) {
+        if led.is_loading.replace(true) {
             return;
         }
         let (this, led) = (Rc::clone(self), Rc::clone(led));
-        drop(self.rt.spawn(TaskGroup::Background, "claim a manifest", async move {
-            let turn = this.claims.acquire(1).await;
-            let result = this.claim_again(&led).await;
+        drop(self.rt.spawn(TaskGroup::Background, "load a manifest", async move {
+            let turn = this.loads.acquire(1).await;
+            led.load_failure.replace(this.reload(&led).await.err());
             drop(turn);
-            this.note(&led, result.as_ref().err());
-            led.claimed.notify_all();
+            led.loaded.notify_all();
             this.rt.sleep(RETRY_AFTER).await;
-            led.is_claiming.set(false);
-            led.claimed.notify_all();
+            led.is_loading.set(false);
+            led.loaded.notify_all();
         }));
     }
 

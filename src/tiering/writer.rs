@@ -4,9 +4,13 @@
 //! again, after which a write that is still under way cannot succeed.
 
 use crate::TierError;
+use crate::logs::Leadership;
 use crate::manifest::{Entry, Manifest, Name, Walk, bytes_of};
-use crate::object::ObjectBuilder;
-use crate::shard::{Leadership, Led, Orphans, Tiers};
+use crate::object::{BLOCKS_MAX, ObjectBuilder};
+use crate::owner::restore_of;
+use crate::proof::Standing;
+use crate::shard::{Led, Orphans, Tiers};
+use crate::view::View;
 use coreline_io::Runtime;
 use coreline_io::objects::{Condition, Version};
 use coreline_pure::ids::{Offset, PartitionId};
@@ -15,8 +19,6 @@ use std::rc::Rc;
 
 /// How many objects of one partition are uploaded before the others get their turn.
 const OBJECTS_IN_A_TURN: usize = 8;
-/// Limits the size of an index, if a log has very small segments.
-const BLOCKS_MAX: usize = 256;
 
 /// Returns what should stay on the local disk.
 fn local_policy(leadership: &Leadership) -> Policy {
@@ -28,7 +30,8 @@ fn local_policy(leadership: &Leadership) -> Policy {
     // The broker's defaults may have changed since the topic's settings were validated.
     let tighter = |local: i64, total: i64| [local, total].into_iter().filter(|limit| *limit >= 0).min().unwrap_or(-1);
     Policy {
-        deletes: config.deletes,
+        // An empty `cleanup.policy` keeps records for ever, but not on the local disk.
+        deletes: config.deletes || copies(leadership),
         retention_ms: tighter(retention_ms, config.retention_ms),
         retention_bytes: tighter(retention_bytes, config.retention_bytes),
     }
@@ -53,11 +56,11 @@ fn lag(local: &LocalFacts, offset: i64) -> (u64, u64) {
 }
 
 impl<R: Runtime> Tiers<R> {
-    fn leadership(&self, led: &Led) -> Result<Leadership, TierError> {
+    pub(crate) fn leadership(&self, led: &Led) -> Result<Leadership, TierError> {
         self.logs.leadership(led.id).filter(|now| now.term() == led.term).ok_or(TierError::NotLeader)
     }
 
-    async fn local(&self, led: &Led) -> Result<LocalFacts, TierError> {
+    pub(crate) async fn local(&self, led: &Led) -> Result<LocalFacts, TierError> {
         self.logs.facts(led.id, led.term.epoch, local_policy(&self.leadership(led)?)).await
     }
 
@@ -72,11 +75,12 @@ impl<R: Runtime> Tiers<R> {
     }
 
     /// Uploads a few objects. Returns true if there may be more.
-    async fn upload_some(&self, led: &Led, wanted: i64) -> Result<bool, TierError> {
+    async fn upload_some(&self, led: &Led, wanted: i64, advanced: impl Fn()) -> Result<bool, TierError> {
         for _ in 0..OBJECTS_IN_A_TURN {
             if !self.upload_next(led, wanted).await? {
                 return Ok(false);
             }
+            advanced();
         }
         Ok(true)
     }
@@ -88,13 +92,13 @@ impl<R: Runtime> Tiers<R> {
     /// This shard does not lead the partition, or a request has failed.
     pub async fn upload_to(&self, id: PartitionId, offset: i64) -> Result<Rc<Manifest>, TierError> {
         let led = self.led(id)?;
-        self.upload_some(&led, offset).await?;
+        self.upload_some(&led, offset, || {}).await?;
         led.manifest.borrow().clone().ok_or(TierError::NotLeader)
     }
 
     /// Does what is due for a partition. Returns true if it has more to upload.
     pub(crate) async fn work_on(&self, led: &Led) -> Result<bool, TierError> {
-        let uploaded = self.upload_some(led, 0).await;
+        let uploaded = self.upload_some(led, 0, || led.job.advanced()).await;
         // Retention must also work if an upload cannot: the bucket may be full, or a local batch corrupt.
         if led.version.borrow().is_some() {
             self.apply_retention(led).await?;
@@ -102,75 +106,84 @@ impl<R: Runtime> Tiers<R> {
         uploaded
     }
 
-    /// Claims the manifest, even if this leader has done so before.
-    pub(crate) async fn claim_again(&self, led: &Led) -> Result<(), TierError> {
-        let _lock = led.lock.acquire(1).await;
-        led.version.take();
-        self.current(led).await.map(drop)
-    }
-
     /// Returns the manifest, claimed by this leader, and the local log. The caller holds the lock.
     async fn current(&self, led: &Led) -> Result<(Manifest, LocalFacts), TierError> {
         let local = self.local(led).await?;
-        let known = led.manifest.borrow().clone().filter(|_| led.version.borrow().is_some());
-        if let Some(manifest) = known.filter(|manifest| manifest.covers(local.start)) {
+        let is_claimed = led.version.borrow().is_some() && self.proof.holds.get();
+        if let Some(manifest) = led.manifest_for(local.start).filter(|_| is_claimed) {
             return Ok(((*manifest).clone(), local));
         }
         led.version.take();
         led.lag.set(lag(&local, led.manifest.borrow().as_ref().map_or(0, |manifest| manifest.end)));
-        self.check().await?;
-        let (stored, version) = self.bucket.manifest(led.id).await?.unzip();
-        if stored.is_none() && self.bucket.has_objects(led.id).await? {
-            // A new manifest would make orphans of them all.
-            let key = self.bucket.key(led.id, "manifest");
-            return Err(TierError::Corrupt(format!(
-                "{key} is missing from the object store, but its folder has objects"
-            )));
+        let view = self.view(led).await?;
+        led.publish(view.manifest.clone(), None);
+        self.claim(led, view).await
+    }
+
+    /// Writes a view as the manifest of this leader.
+    async fn claim(&self, led: &Led, view: View) -> Result<(Manifest, LocalFacts), TierError> {
+        let View { manifest: mut next, version, local, standing, superseded, is_fenced, diverged_at, gap } = view;
+        let (owner, me) = (self.prove(standing).await?, self.logs.identity().incarnation);
+        if is_fenced {
+            return Err(TierError::NotLeader);
         }
-        // Read after the manifest, so that the log has all that another shard has uploaded in this epoch.
-        let local = self.local(led).await?;
+        if let Some(other) = &superseded {
+            // A restore by release b1b18319 writes no owner.
+            if restore_of(other.metadata_index) > owner.map_or(me.restore, |owner| owner.last_restore) {
+                return Err(Standing::Taken(None).refusal(me, self.bucket.cluster_id()).expect("a refusal"));
+            }
+            self.bucket.save_manifest(led.id, other).await?;
+        }
         let leadership = self.leadership(led)?;
-        let mut next = match stored {
-            Some(stored) if stored.leader_epoch > led.term.epoch => return Err(TierError::NotLeader),
-            // Tiered storage was disabled, and this broker does not know that yet.
-            Some(stored)
-                if (stored.closed_ms.is_some() || stored.generation > led.term.generation)
-                    && stored.metadata_index > leadership.metadata_index =>
-            {
-                return Err(TierError::NotLeader);
-            }
-            // Its generation is a later one only if the metadata were recovered from an older state.
-            Some(stored) if stored.closed_ms.is_none() && stored.generation >= led.term.generation => stored,
-            other => {
-                let (sequence, start) = (other.map_or(0, |given_up| given_up.sequence), local.start);
-                Manifest { sequence, leader_epoch: led.term.epoch, start, end: start, ..Manifest::default() }
-            }
-        };
-        if next.leader_epoch < led.term.epoch
-            && let Some(offset) = next.adopt(&local)
-        {
-            tracing::warn!(
-                partition = format!("{}-{}", leadership.topic, led.id.index),
-                offset,
-                "the leader's log differs from the uploaded records, as after an unclean election; those from this offset \
-                 on are set aside in the object store"
-            );
-        }
-        next.follow(&local);
         (next.leader_epoch, next.generation) = (led.term.epoch, led.term.generation);
         next.topic = leadership.topic.to_string();
         led.may_have(Orphans::Anywhere);
+        self.make_pages(led, &mut next).await?;
         self.commit(led, &mut next, version).await?;
+        let partition = leadership.partition_name(led.id);
+        if let objects @ 1.. = led.summaries.take().len() {
+            tracing::warn!(partition, objects, "the manifest was missing or outdated, and is rebuilt from the objects");
+        }
+        if let Some(offset) = diverged_at {
+            tracing::warn!(
+                partition,
+                offset,
+                "the leader's log differs from the uploaded records, as after an unclean election; those from this offset \
+                 on are set aside in the object store, where `coreline tier set-aside` reads them"
+            );
+        }
+        if let Some(gap) = gap.filter(|_| next.has_records()) {
+            let (first, last) = (gap.start, gap.end - 1);
+            tracing::error!(partition, first, last, "neither the object store nor the leader has these offsets");
+        }
         Ok((next, local))
+    }
+
+    /// Moves entries of one level to pages, wherever there are enough of them.
+    async fn make_pages(&self, led: &Led, next: &mut Manifest) -> Result<(), TierError> {
+        for level in 0..u8::MAX {
+            let end = next.entries.iter().rposition(|entry| entry.level == level).map_or(0, |last| last + 1);
+            let first = next.entries[..end].iter().rposition(|entry| entry.level != level).map_or(0, |at| at + 1);
+            let mut pages = Vec::new();
+            for entries in next.entries[first..end].chunks_exact(self.options.page_entries) {
+                let (page, bytes) = Entry::page_of(entries, next.sequence, self.rt.next_u64());
+                self.bucket.store.put(&self.bucket.key(led.id, page.name), vec![bytes], Condition::Unique).await?;
+                pages.push(page);
+            }
+            if pages.is_empty() {
+                break;
+            }
+            next.entries.splice(first..first + pages.len() * self.options.page_entries, pages);
+        }
+        Ok(())
     }
 
     /// Replaces the manifest that has the version `before`. The caller holds the lock.
     async fn commit(&self, led: &Led, next: &mut Manifest, before: Option<Version>) -> Result<(), TierError> {
+        assert_eq!(next.leader_epoch, led.term.epoch, "only a manifest that this leader claims is written");
         next.metadata_index = next.metadata_index.max(self.leadership(led)?.metadata_index);
         let version = self.bucket.put_manifest(led.id, next, before).await?;
-        led.manifest.replace(Some(next.clone().into()));
-        led.version.replace(Some(version));
-        led.claimed.notify_all();
+        led.publish(next.clone(), Some(version));
         Ok(())
     }
 
@@ -212,15 +225,7 @@ impl<R: Runtime> Tiers<R> {
         self.bucket.store.put(&self.bucket.key(led.id, name), parts, Condition::Unique).await?;
         next.entries.push(entry);
         next.end = entry.end;
-        for level in 0..u8::MAX {
-            let higher = next.entries.partition_point(|entry| entry.level > level);
-            if next.entries.len() - higher < self.options.page_entries {
-                break;
-            }
-            let (page, bytes) = Entry::page_of(&next.entries.split_off(higher), next.sequence, self.rt.next_u64());
-            self.bucket.store.put(&self.bucket.key(led.id, page.name), vec![bytes], Condition::Unique).await?;
-            next.entries.push(page);
-        }
+        self.make_pages(led, &mut next).await?;
         self.update(led, &mut next).await?;
         led.orphans.set(orphans);
         drop(lock);
@@ -302,6 +307,7 @@ impl<R: Runtime> Tiers<R> {
             self.update(led, &mut next).await?;
         }
         if local_start > local.start {
+            assert!(local_start <= next.end, "offsets up to {local_start} would be deleted before their upload");
             // If the generation has changed meanwhile, the objects do not count.
             self.logs.advance_start(led.id, self.leadership(led)?.epoch, local_start).await?;
         }

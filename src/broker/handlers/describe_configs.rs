@@ -6,10 +6,11 @@ use super::support::config_resources::{BROKER, BROKER_LOGGER, check_rights, desc
 use super::support::metadata_access::MetadataAccess;
 use super::support::repeated_names::remove_repeated;
 use coreline_io::Runtime;
-use coreline_pure::config::{Described, Kind};
+use coreline_pure::config::{Described, Kind, shared_defaults};
 use coreline_pure::error_code::CommandError;
 use coreline_pure::protocol::codec::{LastArray, text};
 use coreline_pure::protocol::{Request, ResponseFrame};
+use coreline_pure::security::Resource;
 use coreline_pure::security::acl::Operation;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_configs_response::{
@@ -33,7 +34,13 @@ pub(super) async fn handle<R: Runtime>(
         let (kind, name) = (wanted.resource_type, wanted.resource_name.as_str());
         let keys: BTreeSet<&str> = wanted.configuration_keys.iter().flatten().map(|key| key.as_str()).collect();
         let is_wanted = |key: &str| keys.is_empty() || keys.contains(key);
-        let found = check_rights(node, Operation::DescribeConfigs, kind, name).and_then(|()| {
+        // A broker that joins needs no further permission for the defaults that it must share.
+        let is_of_broker = kind == BROKER
+            && !keys.is_empty()
+            && keys.iter().all(|key| shared_defaults::is_key(key))
+            && node.rights.sees(Operation::ClusterAction, Resource::Cluster);
+        let allowed = if is_of_broker { Ok(()) } else { check_rights(node, Operation::DescribeConfigs, kind, name) };
+        let found = allowed.and_then(|()| {
             if kind == BROKER_LOGGER {
                 let loggers = broker_loggers::describe(node, name)?;
                 return Ok(loggers.into_iter().filter(|logger| is_wanted(&logger.name)).collect());

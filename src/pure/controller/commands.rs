@@ -440,6 +440,11 @@ pub enum Command {
     },
     /// Change the mirror with this name. Older versions refuse it.
     Mirror(String, MirrorCommand),
+    /// Give the cluster a [lineage](super::object_store::ObjectStoreImage::lineage) unless it has one. Older versions refuse it.
+    IdentifyObjectStore {
+        /// The [location](super::object_store::ObjectStoreImage::location) that a broker has found in its object store.
+        location: Option<u64>,
+    },
 }
 
 /// The result for one topic of a command.
@@ -626,6 +631,9 @@ fn decide(image: &ClusterImage, command: &Command, context: &mut Context<'_>) ->
             balancing::evaluate(image, command, (*at_ms, *validate_only), context)
         }
         Command::Mirror(name, command) => mirrors::evaluate(image, name, command, context),
+        Command::IdentifyObjectStore { location } => {
+            (Vec::from_iter(super::object_store::identify(image, *location, &mut *context.random)), Outcome::Done)
+        }
         Command::Security(command) => {
             let (mut records, outcome) = security::evaluate(image, command);
             security::add_unknown_users_secret(image, &mut records, context.random);

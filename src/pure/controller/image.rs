@@ -7,6 +7,7 @@ use super::core_loads::CoreLoads;
 use super::features::{FeatureLevels, KRAFT_VERSION, SupportedLevels};
 use super::mirrors::MirrorsImage;
 use super::moved_replicas::MovedReplicas;
+use super::object_store::ObjectStoreImage;
 use super::records::{ConfigResource, MetadataRecord};
 use super::replicas_by_core::ReplicasByCore;
 use super::security::SecurityImage;
@@ -258,6 +259,8 @@ pub struct ClusterImage {
     pub balancing: Arc<BalancingImage>,
     /// Links to other clusters, and the topics that they have created.
     pub mirrors: MirrorsImage,
+    /// Which object store is the cluster's, and whose objects may be deleted.
+    pub object_store: ObjectStoreImage,
 }
 
 /// Returns the name with `_` for each `.`, because metric names cannot tell the two apart; `None` for a name with
@@ -446,6 +449,7 @@ impl ClusterImage {
             MetadataRecord::Security(change) => self.security.apply(change),
             MetadataRecord::Balancing(change) => Arc::make_mut(&mut self.balancing).apply(change),
             MetadataRecord::Mirror(change) => self.mirrors.apply(change),
+            MetadataRecord::ObjectStore(change) => self.object_store.apply(change),
         }
     }
 
@@ -658,6 +662,7 @@ impl ClusterImage {
         records.extend(self.security.to_changes().into_iter().map(MetadataRecord::Security));
         records.extend(self.balancing.to_changes().map(MetadataRecord::Balancing));
         records.extend(self.mirrors.to_changes().map(MetadataRecord::Mirror));
+        records.extend(self.object_store.to_changes().map(MetadataRecord::ObjectStore));
         records
     }
 

@@ -21,6 +21,7 @@
 //! | `partition_names` | names many partitions in one line of the log |
 //! | `core_loads`, `replicas_by_core` | how many partitions each core has, and which ones |
 //! | `security` | ACLs, credentials, quotas and delegation tokens |
+//! | `object_store` | which object store is the cluster's, and whose objects may be deleted |
 //! | `records`, `encoding` | records of the log |
 //! | `raft_node` | one node of the quorum |
 //! | `voters`, `automatic_voters` | who the voters are, and when a node becomes one without being told to |
@@ -57,6 +58,7 @@ mod min_insync_replicas;
 pub mod mirrors;
 mod moved_replicas;
 pub mod node_messages;
+pub mod object_store;
 pub mod partition_names;
 pub mod quorum_followers;
 pub mod quorum_recovery;

@@ -6,6 +6,7 @@ use super::encoding::{DecodeError, Decoder, put_ints, put_option, put_string};
 use super::features::SupportedLevels;
 use super::image::{ClusterImage, Member, NamedAddress, PartitionImage, settings};
 use super::mirrors::MirrorChange;
+use super::object_store::ObjectStoreChange;
 use super::security::SecurityChange;
 use super::voters::Voter;
 use crate::ids::{BrokerId, LeaderEpoch, PartitionIndex, TopicId};
@@ -145,6 +146,8 @@ pub enum MetadataRecord {
     Balancing(BalancingChange),
     /// A mirror or one of its topics changed.
     Mirror(MirrorChange),
+    /// The cluster has identified its object store, or given up objects in it.
+    ObjectStore(ObjectStoreChange),
 }
 
 /// The highest version of a kind's layout. Records with a higher one are refused with an error that says so.
@@ -179,6 +182,7 @@ impl MetadataRecord {
             Self::Security(change) => change.kind(),
             Self::Balancing(change) => change.kind(),
             Self::Mirror(_) => MirrorChange::KIND,
+            Self::ObjectStore(change) => change.kind(),
         }
     }
 
@@ -283,6 +287,7 @@ impl MetadataRecord {
             Self::Security(change) => change.encode(b),
             Self::Balancing(change) => change.encode(b),
             Self::Mirror(change) => change.encode(b),
+            Self::ObjectStore(change) => change.encode(b),
         }
     }
 
@@ -348,6 +353,7 @@ impl MetadataRecord {
             }
             kind if SecurityChange::KINDS.contains(&kind) => Self::Security(SecurityChange::decode(kind, d)?),
             kind if BalancingChange::KINDS.contains(&kind) => Self::Balancing(BalancingChange::decode(kind, d)?),
+            kind if ObjectStoreChange::KINDS.contains(&kind) => Self::ObjectStore(ObjectStoreChange::decode(kind, d)?),
             MirrorChange::KIND => Self::Mirror(MirrorChange::decode(d)?),
             _ => return d.fail_newer("a known kind of metadata record; the log was written by a newer Coreline"),
         })
@@ -638,6 +644,7 @@ pub(super) mod tests {
             (text(), any::<i16>()).prop_map(|(name, level)| MetadataRecord::FeatureLevelChanged { name, level }),
             crate::controller::security::tests::change().prop_map(MetadataRecord::Security),
             crate::controller::balancing::tests::change().prop_map(MetadataRecord::Balancing),
+            crate::controller::object_store::tests::change().prop_map(MetadataRecord::ObjectStore),
         ]
     }
 

@@ -385,7 +385,7 @@ def switching_off(admin, log, store):
     log.check(special_offset(log.name, "earliest"))
     admin.delete_topics([log.name])[log.name].result(60)
     until("the deleted topic has left the store", lambda: (status := tier("status"))["partitions"] == status["problems"] == [])
-    assert KIND != "directory" or [file.name for file in store.path.rglob("[!.]*") if file.is_file()] == ["cluster"]
+    assert KIND != "directory" or sorted(file.name for file in store.path.rglob("[!.]*") if file.is_file()) == ["cluster", "owner"]
 
 
 def main(store):

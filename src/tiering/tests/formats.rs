@@ -3,7 +3,8 @@
 use super::new_batch;
 use crate::fuzz::{decode_all, fuzz_seeds};
 use crate::manifest::{Entry, Manifest, Name};
-use crate::object::{Batches, ObjectBuilder, decode_index, select};
+use crate::object::{Batches, ObjectBuilder, decode_index, select, split_object};
+use crate::owner::{Incarnation, Owner};
 use bytes::Bytes;
 use coreline_pure::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 use coreline_pure::log::txn_marker::{EndTxnMarker, build_marker};
@@ -56,6 +57,23 @@ proptest! {
     }
 
     #[test]
+    fn an_owner_round_trips(lineage in prop::option::of(1..u64::MAX), restores: [u32; 2], location in 1..u64::MAX, index: u64) {
+        let incarnation = Incarnation { lineage, restore: restores[0].min(restores[1]) };
+        let previous = index.is_multiple_of(2).then_some(Incarnation { lineage, restore: restores[0] });
+        let owner = Owner { incarnation, previous, location, last_restore: restores[1], superseded_index: index };
+        prop_assert_eq!(Owner::decode(&owner.encode()), Ok(owner));
+    }
+
+    #[test]
+    fn a_whole_object_is_split_into_its_blocks_and_no_part_of_one_is(batches in 1..9_i64, at: usize) {
+        let (entry, object) = object_of((0..batches).flat_map(|n| new_batch(2 * n, 0, 0)).collect(), &[]);
+        let block = object.slice(..entry.index_at as usize);
+        prop_assert_eq!(split_object(NAME, &object), Ok((vec![(block.clone(), crc32c::crc32c(&block))], block.len())));
+        let at = 1 + at % (object.len() - 1);
+        prop_assert!(split_object(NAME, &object.slice(..at)).is_err() && split_object(NAME, &object.slice(at..)).is_err());
+    }
+
+    #[test]
     fn names_round_trip(base in 0..i64::MAX, sequence: u64, random: u64, is_page: bool) {
         let name = Name { base, sequence, random, is_page };
         prop_assert_eq!(Name::parse(&name.to_string()), Some(name));
@@ -63,7 +81,7 @@ proptest! {
     }
 
     #[test]
-    fn malformed_input_with_a_valid_checksum_does_not_panic(kind in 0..5_usize, at: usize, byte: u8) {
+    fn malformed_input_with_a_valid_checksum_does_not_panic(kind in 0..6_usize, at: usize, byte: u8) {
         let mut bytes = fuzz_seeds().swap_remove(kind);
         prop_assert_eq!(decode_all(&bytes), 1);
         let at = at % bytes.len();

@@ -1,22 +1,30 @@
 //! Tests on a simulated object store, with a model of the local logs.
 
 mod formats;
+mod ownership;
 mod reads;
+mod recovery;
 mod simulation;
 
 use crate::metered::within;
-use crate::{Batches, Leadership, LocalLogs, Options, Stats, TierError, Tiers};
+use crate::{
+    BackupFacts, Batches, Fate, Identity, Incarnation, Leadership, LocalLogs, Options, Stats, TierError, Tiers,
+};
 use bytes::Bytes;
 use coreline_io::objects::{SimBucket, SimObjects};
 use coreline_io::sim::{SimOptions, SimRuntime, SimWorld};
 use coreline_io::{Clock, Entropy};
+use coreline_jobs::Jobs;
+use coreline_pure::controller::object_store::replaces_location;
 use coreline_pure::ids::{LeaderEpoch, Offset, PartitionId, PartitionIndex, TopicId};
 use coreline_pure::log::batch::{self, BatchBuilder};
 use coreline_pure::log::log_config::{LogConfig, Tiering};
 use coreline_pure::log::retention::{LocalFacts, Policy};
 use futures_util::future::LocalBoxFuture;
 use std::cell::{Cell, RefCell};
+use std::ops::Range;
 use std::rc::Rc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
@@ -45,14 +53,21 @@ struct View {
     is_tiered: bool,
     generation: u32,
     is_deleted: bool,
+    /// The metadata have neither the topic nor its deletion.
+    is_unknown: bool,
 }
 
 /// The model of a broker. All its partitions have the same batches.
 #[derive(Default)]
 struct Broker {
     view: Cell<View>,
+    /// The brokers of a cluster share it.
+    identity: Rc<Cell<Identity>>,
+    backup: RefCell<BackupFacts>,
     /// All batches since offset 0, including those that the broker has deleted.
     batches: RefCell<Vec<Bytes>>,
+    /// The batches that followed these before an unclean election. Without them, the log does not skip.
+    lost: RefCell<Vec<Bytes>>,
     starts: RefCell<Vec<i64>>,
     /// The number of batches in a segment, which differs between replicas.
     segment_batches: i64,
@@ -65,7 +80,8 @@ impl Broker {
             LogConfig { retention_ms: -1, retention_bytes, file_delete_delay_ms: 1000, ..LogConfig::default() };
         let view = Cell::new(View { index: 1, leads: true, is_tiered: true, ..View::default() });
         let starts = RefCell::new(vec![0; partitions]);
-        Rc::new(Self { view, starts, segment_batches, config, ..Self::default() })
+        let identity = Rc::new(Cell::new(Identity { is_recorded: true, ..Identity::default() }));
+        Rc::new(Self { view, identity, starts, segment_batches, config, ..Self::default() })
     }
 
     fn start(&self) -> i64 {
@@ -108,12 +124,39 @@ impl LocalLogs for Broker {
         })
     }
 
-    fn untiered_at(&self, _: PartitionId) -> Option<u64> {
-        Some(self.view.get()).filter(|view| !view.is_tiered).map(|view| view.index)
+    fn metadata_index(&self) -> u64 {
+        self.view.get().index
     }
 
-    fn exists(&self, _: TopicId) -> bool {
-        !self.view.get().is_deleted
+    fn identity(&self) -> Identity {
+        let (known, restore) = (self.identity.get(), crate::owner::restore_of(self.metadata_index()));
+        Identity { incarnation: Incarnation { restore, ..known.incarnation }, ..known }
+    }
+
+    fn identify(&self, found: Option<u64>) -> LocalBoxFuture<'_, Result<(), TierError>> {
+        static LINEAGES: AtomicU64 = AtomicU64::new(1);
+        let mut known = self.identity.get();
+        known.incarnation.lineage.get_or_insert_with(|| LINEAGES.fetch_add(1, Ordering::Relaxed));
+        known.location = found.filter(|found| replaces_location(*found, known.location)).or(known.location);
+        self.identity.set(known);
+        Box::pin(async { Ok(()) })
+    }
+
+    fn backup(&self) -> LocalBoxFuture<'_, Result<BackupFacts, TierError>> {
+        Box::pin(async { Ok(self.backup.borrow().clone()) })
+    }
+
+    fn fate(&self, _: TopicId) -> Fate {
+        match self.view.get() {
+            View { is_unknown: true, .. } => Fate::Unknown,
+            View { is_deleted: true, .. } => Fate::Deleted,
+            View { is_tiered: true, .. } => Fate::Tiered,
+            View { generation, .. } => Fate::Untiered(generation),
+        }
+    }
+
+    fn exists(&self, topic: TopicId) -> bool {
+        !matches!(self.fate(topic), Fate::Deleted | Fate::Unknown)
     }
 
     fn cleans_up(&self) -> bool {
@@ -125,13 +168,13 @@ impl LocalLogs for Broker {
         &self,
         id: PartitionId,
         epoch: LeaderEpoch,
-        _: Policy,
+        policy: Policy,
     ) -> LocalBoxFuture<'_, Result<LocalFacts, TierError>> {
         Box::pin(async move {
             let (start, end, step) = (self.check(id, epoch)?, self.end(), self.segment_batches * RECORDS);
             let bases = (start / step..=end / step).map(|n| n * step);
             let segments = bases.map(|base| (base, (step.min(end - base) / RECORDS * *BATCH_BYTES) as u64)).collect();
-            let due = start.max(end / step * step);
+            let due = if policy.deletes { start.max(end / step * step) } else { start };
             let mut facts = LocalFacts {
                 start,
                 due,
@@ -180,6 +223,16 @@ impl LocalLogs for Broker {
             Ok(())
         })
     }
+
+    fn skip(&self, _: PartitionId, _: LeaderEpoch, offsets: Range<i64>) -> LocalBoxFuture<'_, Result<bool, TierError>> {
+        let lost = self.lost.take();
+        let skips = !lost.is_empty() && offsets.start == self.end();
+        if skips {
+            self.batches.borrow_mut().extend_from_slice(&lost[..((offsets.end - offsets.start) / RECORDS) as usize]);
+            self.starts.replace(vec![offsets.end]);
+        }
+        Box::pin(async move { Ok(skips) })
+    }
 }
 
 /// Blocks of 2 batches, objects of 2 blocks, and pages of 3 objects.
@@ -213,23 +266,56 @@ async fn consume(tiers: &Rc<Tiers<SimRuntime>>, id: PartitionId, end: i64) -> Re
 
 /// One broker that has uploaded its records.
 struct Single {
-    world: SimWorld,
+    world: Rc<SimWorld>,
     bucket: Rc<RefCell<SimBucket>>,
     store: SimObjects<SimRuntime>,
     broker: Rc<Broker>,
+    jobs: Jobs,
     tiers: Rc<Tiers<SimRuntime>>,
 }
 
 impl Single {
     fn new(partitions: usize, times: impl IntoIterator<Item = i64>, options: Options) -> Self {
-        let (world, bucket) = (SimWorld::new(1, SimOptions::default()), Rc::default());
+        let (world, bucket) = (Rc::new(SimWorld::new(1, SimOptions::default())), Rc::default());
         let runtime = world.node("a").runtime();
         let (store, broker) = (SimObjects::new(runtime.clone(), &bucket), Broker::new(partitions, 4, -1));
         times.into_iter().for_each(|time| broker.append(time));
-        let tiers = Tiers::new(runtime, Rc::new(store.clone()), "one", broker.clone(), options);
+        let jobs = Jobs::new(runtime.clone());
+        let tiers = Tiers::new(runtime, Rc::new(store.clone()), "one", broker.clone(), jobs.clone(), options);
         world.block_on(async { while tiers.pass().await {} });
-        assert_eq!(broker.start(), broker.end() / 8 * 8);
-        Self { world, bucket, store, broker, tiers }
+        assert!(broker.starts.borrow().iter().all(|start| *start == broker.end() / 8 * 8));
+        Self { world, bucket, store, broker, jobs, tiers }
+    }
+
+    /// Starts a broker on the same store.
+    fn join(&self, broker: &Rc<Broker>) -> Self {
+        let (runtime, bucket) = (self.tiers.rt.clone(), Rc::clone(&self.bucket));
+        let (store, jobs) = (SimObjects::new(runtime.clone(), &bucket), Jobs::new(runtime.clone()));
+        let tiers = Tiers::new(runtime, Rc::new(store.clone()), "one", broker.clone(), jobs.clone(), small_options());
+        Self { world: Rc::clone(&self.world), bucket, store, broker: Rc::clone(broker), jobs, tiers }
+    }
+
+    /// Starts this broker again, in a new leader epoch.
+    fn restart(&self) -> Self {
+        let view = self.broker.view.get();
+        self.broker.view.set(View { epoch: view.epoch + 1, ..view });
+        self.join(&self.broker)
+    }
+
+    /// Returns the log start offset, and the records that only the store has.
+    fn read_all(&self) -> Result<(i64, Vec<u8>), TierError> {
+        self.world.block_on(consume(&self.tiers, partition(0), self.broker.start()))
+    }
+
+    /// Returns the jobs that are stuck, one on a line.
+    fn problems(&self) -> String {
+        let lines =
+            self.jobs.stuck().into_iter().map(|job| format!("{}: {}; {}", job.subject, job.cause, job.next_step));
+        lines.collect::<Vec<_>>().join("\n")
+    }
+
+    fn data_keys(&self) -> Vec<String> {
+        self.keys().into_iter().filter(|key| key.ends_with(".data")).collect()
     }
 
     fn keys(&self) -> Vec<String> {

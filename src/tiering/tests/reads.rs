@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::{Bucket, verify};
-use coreline_io::objects::{ObjectError, ObjectFaults};
+use coreline_io::objects::ObjectFaults;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
 
@@ -98,20 +98,23 @@ fn a_changed_byte_in_any_object_is_reported_and_never_served() {
 }
 
 #[test]
-fn nothing_is_deleted_while_the_manifest_is_missing_or_corrupt() {
-    for replacement in [None, Some(Bytes::from_static(b"not a manifest"))] {
-        let single = Single::new(1, 0..16, small_options());
-        let key = single.keys().into_iter().find(|key| key.ends_with("manifest")).expect("a manifest");
-        single.bucket.borrow_mut().objects.remove(&key);
-        single.bucket.borrow_mut().objects.extend(replacement.map(|bytes| (key, (bytes, 0))));
-        let before = single.keys();
-        (0..16).for_each(|time| single.broker.append(time));
-        single.clean_up_for(10);
-        assert_eq!((single.broker.start(), single.stats().failing), (32, 1));
-        single.broker.view.set(View { index: 2, is_deleted: true, ..View::default() });
+fn nothing_is_deleted_while_the_manifest_is_corrupt() {
+    let single = Single::new(1, 0..16, small_options());
+    let key = single.keys().into_iter().find(|key| key.ends_with("manifest")).expect("a manifest");
+    single.bucket.borrow_mut().objects.insert(key, (Bytes::from_static(b"not a manifest"), 0));
+    let before = single.keys();
+    (0..16).for_each(|time| single.broker.append(time));
+    single.clean_up_for(70);
+    assert_eq!((single.broker.start(), single.stats().failing), (32, 1));
+    assert!(single.problems().contains("is rebuilt from the objects"), "{}", single.problems());
+    for view in [View { is_unknown: true, ..View::default() }, View { generation: 1, ..View::default() }] {
+        single.broker.view.set(View { index: 2, ..view });
         single.clean_up_for(30);
         assert!(before.iter().all(|key| single.keys().contains(key)));
     }
+    single.broker.view.set(View { index: 3, is_deleted: true, ..View::default() });
+    single.clean_up_for(1);
+    assert_eq!(single.keys(), ["cluster", "owner"]);
 }
 
 #[test]
@@ -121,12 +124,12 @@ fn a_deleted_topic_leaves_only_foreign_objects() {
     single.bucket.borrow_mut().objects.insert(foreign.clone(), (Bytes::new(), 0));
     // A broker that does not know of the topic yet must leave it alone.
     let before = single.keys();
-    single.broker.view.set(View { index: 0, is_deleted: true, ..View::default() });
+    single.broker.view.set(View { index: 0, is_unknown: true, ..View::default() });
     single.clean_up_for(30);
     assert_eq!(single.keys(), before);
     single.broker.view.set(View { index: 2, is_deleted: true, ..View::default() });
     single.clean_up_for(30);
-    assert_eq!(single.keys(), ["cluster".to_owned(), foreign]);
+    assert_eq!(single.keys(), ["cluster".to_owned(), foreign, "owner".to_owned()]);
 }
 
 #[test]
@@ -134,12 +137,11 @@ fn a_second_cluster_is_refused_and_writes_nothing() {
     let single = Single::new(1, 0..16, small_options());
     let (before, other) = (single.keys(), Broker::new(1, 4, -1));
     (0..16).for_each(|time| other.append(time));
-    let checked = single.world.block_on(Bucket::new(Rc::new(single.store.clone()), "two").check(false));
-    assert!(
-        matches!(checked, Err(TierError::Store(ObjectError::Refused(why))) if why.contains("belongs to cluster one"))
-    );
-    let tiers =
-        Tiers::new(single.tiers.rt.clone(), Rc::new(single.store.clone()), "two", other.clone(), small_options());
+    let checked = single.world.block_on(Bucket::new(Rc::new(single.store.clone()), "two").check());
+    assert!(matches!(checked, Err(TierError::OtherCluster(why)) if why.contains("belongs to cluster one")));
+    let (rt, store) = (single.tiers.rt.clone(), Rc::new(single.store.clone()));
+    let tiers = Tiers::new(rt, store, "two", other.clone(), single.jobs.clone(), small_options());
+    assert!(matches!(single.world.block_on(tiers.obstacle_to_start(true)), Ok(Some(_))));
     single.world.block_on(tiers.pass());
     assert_eq!((single.keys(), other.start()), (before, 0));
 }
@@ -238,8 +240,7 @@ fn objects_that_are_missing_are_listed_and_can_be_skipped() {
         let (manifest, _) = bucket.manifest(id).await.expect("intact").expect("a manifest");
         assert_eq!(bucket.missing_offsets(id, &manifest).await, Ok(vec![8..24, 72..80]));
         bucket.skip_missing(id).await.expect("no faults");
-        let store = Rc::new(single.store.clone());
-        let restarted = Tiers::new(single.tiers.rt.clone(), store, "one", single.broker.clone(), small_options());
+        let restarted = single.join(&single.broker).tiers;
         let left = [single.broker.between(0, 8), single.broker.between(24, 72)].concat();
         assert_eq!(consume(&restarted, id, 80).await, Ok((0, left)));
     });
@@ -250,15 +251,17 @@ fn objects_that_are_missing_are_listed_and_can_be_skipped() {
 fn local_records_stay_if_their_objects_were_given_up_meanwhile() {
     let single = Single::new(1, [], small_options());
     (0..8).for_each(|time| single.broker.append(time));
-    let (late, rt) = (Broker::new(1, 4, -1), single.tiers.rt.clone());
-    late.view.set(View { index: 2, ..View::default() });
-    let cleaner = Tiers::new(rt, Rc::new(single.store.clone()), "one", late, small_options());
+    let late = Broker::new(1, 4, -1);
+    late.view.set(View { index: 2, generation: 1, ..View::default() });
+    late.identity.set(single.broker.identity.get());
+    let cleaner = single.join(&late).tiers;
     single.world.block_on(async {
         let led = single.tiers.led(partition(0)).expect("led");
         while single.tiers.upload_next(&led, 0).await == Ok(true) {}
         single.broker.view.set(View { index: 3, ..single.broker.view.get() });
         cleaner.clean_up().await;
         cleaner.clean_up().await;
+        assert_eq!(single.data_keys(), [""; 0]);
     });
     single.clean_up_for(2);
     assert_eq!(single.world.block_on(consume(&single.tiers, partition(0), 16)), Ok((0, single.broker.between(0, 16))));

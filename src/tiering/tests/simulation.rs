@@ -24,7 +24,8 @@ struct Node {
 
 impl Node {
     fn start(runtime: &SimRuntime, store: SimObjects<SimRuntime>, broker: Rc<Broker>, cut: i64) -> Self {
-        let tiers = Tiers::new(runtime.clone(), Rc::new(store.clone()), "one", broker.clone(), small_options());
+        let jobs = Jobs::new(runtime.clone());
+        let tiers = Tiers::new(runtime.clone(), Rc::new(store.clone()), "one", broker.clone(), jobs, small_options());
         let ((_running, stopped), running) = (oneshot(), Box::pin(Rc::clone(&tiers).run()));
         drop(runtime.spawn(TaskGroup::Background, "tiers", async move { drop(select(running, stopped).await) }));
         Self { broker, store, tiers, _running, cut }
@@ -161,8 +162,17 @@ impl Cluster {
             "the records from {} to {start} are lost",
             self.may_be_deleted
         );
-        let expected = if start < local_start { broker.between(start, local_start) } else { Vec::new() };
-        assert!(records == expected, "the records from {start} on differ");
+        // What may be deleted can also leave a gap, if one replica has deleted it while the topic was not tiered.
+        let mut next = start / RECORDS * RECORDS;
+        for found in batch::batches(&records) {
+            let (header, range) = found.expect("whole batches");
+            let base = header.base_offset.0;
+            assert!(base == next || (next..=self.may_be_deleted).contains(&base), "offset {base} follows {next}");
+            assert!(records[range] == broker.between(base, base + RECORDS), "the records at {base} differ");
+            next = base + RECORDS;
+        }
+        let is_complete = next.max(start) >= local_start || local_start <= self.may_be_deleted;
+        assert!(is_complete, "the records from {next} to {local_start} are lost");
         Ok(())
     }
 }
@@ -171,8 +181,11 @@ fn simulate(seed: u64) {
     let (world, bucket) = (SimWorld::new(seed, SimOptions::default()), Rc::<RefCell<SimBucket>>::default());
     let (rt, has_retention) = (world.node("all").runtime(), seed.is_multiple_of(3));
     world.block_on(async {
+        // Half of the clusters are below the feature level that records the store.
+        let identity = Rc::new(Cell::new(Identity { is_recorded: seed.is_multiple_of(2), ..Identity::default() }));
         let node = |at: i64| {
-            let broker = Broker::new(1, 3 + at, if has_retention { RETENTION_BYTES } else { -1 });
+            let mut broker = Broker::new(1, 3 + at, if has_retention { RETENTION_BYTES } else { -1 });
+            Rc::get_mut(&mut broker).expect("not shared").identity = Rc::clone(&identity);
             broker.view.set(View { leads: at == 0, ..broker.view.get() });
             Node::start(&rt, SimObjects::new(rt.clone(), &bucket), broker, i64::MAX)
         };

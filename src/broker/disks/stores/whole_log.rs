@@ -13,12 +13,13 @@ use coreline_pure::ids::{LeaderEpoch, Offset, PartitionId};
 use coreline_pure::log::retention::{LocalFacts, Policy};
 use coreline_store::{
     AbortedTransaction, EndOffsets, EpochEnd, HighWatermarkHook, Isolation, LogStore, LogsById, OffsetFound,
-    OffsetQuery, PartitionSpec, ReadError, ReadRequest, ReadResult, Role,
+    OffsetQuery, PartitionSpec, ReadError, ReadRequest, ReadResult, Rewinder, Role,
 };
 use coreline_tiering::{Manifest, TierError, Tiers};
 use futures_util::FutureExt;
 use futures_util::future::{Either, select};
 use std::cell::{Cell, OnceCell};
+use std::ops::Range;
 use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
@@ -440,6 +441,22 @@ impl<R: Runtime> Stores<R> {
         start: Offset,
     ) -> Result<(), ReadError> {
         local!(self, UntilOffline, advance_local_start(id, epoch, start))
+    }
+
+    /// See [`Rewinder::skip_uploaded`].
+    pub(crate) async fn skip_uploaded(
+        &self,
+        id: PartitionId,
+        epoch: LeaderEpoch,
+        skipped: Range<Offset>,
+    ) -> Result<bool, ReadError> {
+        let (store, alarm) = self.of(id).ok_or_else(|| self.refusal(id))?;
+        let rewinder = Rewinder::from(&**store);
+        let work = pin!(rewinder.skip_uploaded(id, epoch, skipped));
+        match alarm {
+            None => work.await,
+            Some(alarm) => alarm.watch(Patience::UntilOffline, work).await?,
+        }
     }
 
     /// Replaces the local starts of tiered logs by those of [`Self::end_offsets`].

@@ -6,6 +6,7 @@ use super::{CommandError, Context, Evaluated, NewTopic, Outcome, TopicOutcome, T
 use crate::config;
 use crate::controller::core_placement::Placer;
 use crate::controller::image::{ClusterImage, PartitionImage, TopicImage};
+use crate::controller::object_store;
 use crate::controller::records::{ConfigResource, MetadataRecord};
 use crate::error_code::ErrorCode;
 use crate::ids::{PartitionIndex, TopicId};
@@ -151,6 +152,7 @@ pub(super) fn delete_topics(image: &ClusterImage, topics: &[TopicRef], context: 
             Ok(t) => {
                 if gone.insert(t.id) {
                     records.push(MetadataRecord::TopicDeleted { id: t.id });
+                    records.extend(object_store::discard(image, t));
                 }
                 Ok((-1, -1))
             }

@@ -1,0 +1,78 @@
+//! `coreline tier take-over` and `discard`: the decisions about the object store that only an operator can make.
+
+use super::{StoreSettings, now_ms};
+use crate::table::printable;
+use coreline_backup::Archive;
+use coreline_client::in_words::counted;
+use coreline_pure::ids::TopicId;
+use coreline_tiering::{Bucket, Incarnation};
+use serde_json::json;
+use uuid::Uuid;
+
+#[derive(Debug, clap::Args)]
+pub(super) struct TakeOverArgs {
+    #[command(flatten)]
+    settings: StoreSettings,
+    /// The incarnation of the cluster that gets the store, as its log and `coreline status` print it.
+    #[arg(long, value_name = "ID")]
+    incarnation: Incarnation,
+    /// The id of the cluster. Only for a location that no cluster has used.
+    #[arg(long, value_name = "ID")]
+    cluster_id: Option<String>,
+    /// Print JSON.
+    #[arg(long)]
+    json: bool,
+}
+
+#[derive(Debug, clap::Args)]
+pub(super) struct DiscardArgs {
+    #[command(flatten)]
+    settings: StoreSettings,
+    /// The id of the topic, as `coreline status` and `coreline tier status --json` print it.
+    #[arg(long, value_name = "ID")]
+    topic_id: Uuid,
+    /// Print JSON.
+    #[arg(long)]
+    json: bool,
+}
+
+pub(super) async fn take_over(args: &TakeOverArgs) -> Result<String, String> {
+    let config = args.settings.config()?;
+    let (bucket, archive) = match &args.cluster_id {
+        None => StoreSettings::open(&config).await?,
+        Some(cluster_id) => {
+            let store = StoreSettings::store(&config)?;
+            (Bucket::new(store.clone(), cluster_id), Archive::new(store))
+        }
+    };
+    let backup_index = archive.head().await?.map_or(0, |(head, _)| head.metadata_index);
+    let owner = bucket.take_over(args.incarnation, backup_index, now_ms()).await.map_err(|error| error.to_string())?;
+    if args.json {
+        let (incarnation, previous) = (owner.incarnation.to_string(), owner.previous.map(|id| id.to_string()));
+        return Ok(format!("{:#}\n", json!({ "incarnation": incarnation, "previous_incarnation": previous })));
+    }
+    let undo = owner.previous.map_or_else(String::new, |previous| {
+        format!("To reverse this, repeat the command with --incarnation {previous}.\n")
+    });
+    Ok(format!(
+        "Incarnation {} of cluster {} owns the object store. Its next backup replaces the present one.\n{undo}",
+        owner.incarnation,
+        printable(bucket.cluster_id())
+    ))
+}
+
+pub(super) async fn discard(args: &DiscardArgs) -> Result<String, String> {
+    let (bucket, _) = StoreSettings::open(&args.settings.config()?).await?;
+    let mut ids = bucket.partitions().await.map_err(|error| error.to_string())?;
+    ids.retain(|id| id.topic == TopicId(args.topic_id));
+    if ids.is_empty() {
+        return Err(format!("the object store has no partition of a topic with the id {}", args.topic_id));
+    }
+    for id in &ids {
+        bucket.discard(*id).await.map_err(|error| error.to_string())?;
+    }
+    if args.json {
+        return Ok(format!("{:#}\n", json!({ "topic_id": args.topic_id.to_string(), "partitions": ids.len() })));
+    }
+    Ok(format!("The cluster deletes {}, unless it has a tiered topic with that id.\n", counted(ids.len(), "partition")))
+}

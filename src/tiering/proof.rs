@@ -1,0 +1,240 @@
+//! Proves that a broker sees the object store of its cluster, and that this incarnation of the cluster owns it.
+//!
+//! ```text
+//! 1. metadata   lineage             a random number, before anything is written to the store
+//! 2. store      lineage, location   each broker that finds no owner writes one, with a random location
+//! 3. metadata   location            the first one counts; a broker that finds another one sees another store
+//! ```
+//! Below the feature level that allows those records, and in a store without an owner, a cluster recognises its store by the
+//! ids of the topics in it.
+
+use crate::TierError;
+use crate::bucket::Bucket;
+use crate::logs::{Fate, Identity};
+use crate::owner::{Incarnation, Owner, restore_of, take_over_by};
+use crate::shard::Tiers;
+use coreline_io::Runtime;
+use coreline_io::objects::{ObjectError, Version};
+use coreline_pure::controller::object_store::{CHOSEN_LOCATIONS, replaces_location};
+use std::cell::Cell;
+use std::rc::Rc;
+
+/// Each of the steps above, and a lost race for each.
+const STEPS_MAX: usize = 6;
+
+/// What a broker has found in its store.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Standing {
+    /// This incarnation owns it. There is no owner below the feature level, unless a restore or an operator has written one.
+    Owned(Option<Owner>),
+    /// It is the cluster's, but has no owner yet, or one without a lineage.
+    Claimable(Option<(Owner, Version)>),
+    /// This incarnation owns it, but the metadata lack its location.
+    Unrecorded(u64),
+    /// Another incarnation owns it, which is not known if the store has no owner. Records may still be read.
+    Taken(Option<Incarnation>),
+    /// It is not the store that has the cluster's records.
+    Elsewhere,
+}
+
+impl Standing {
+    /// Returns why the broker must not write.
+    pub(crate) fn refusal(&self, me: Incarnation, cluster_id: &str) -> Option<TierError> {
+        let take_over = take_over_by(me);
+        let (cause, next_step) = match self {
+            Self::Owned(_) | Self::Claimable(_) | Self::Unrecorded(_) => return None,
+            Self::Taken(owner) => (
+                format!(
+                    "the object store belongs to another incarnation of this cluster{}, as after a restore",
+                    owner.map_or_else(String::new, |owner| format!(" ({owner})"))
+                ),
+                format!(
+                    "if that one is in use, stop this one. If it is lost, `coreline restore` brings its records back. To \
+                     continue with this one, stop that one, and {take_over}"
+                ),
+            ),
+            Self::Elsewhere => (
+                "this broker does not see the cluster's object store: the cluster has never used this location".into(),
+                format!(
+                    "mount the store, or correct coreline.remote.storage.url. Only to continue here without what was \
+                     uploaded, {take_over} with `--cluster-id={cluster_id}`"
+                ),
+            ),
+        };
+        Some(TierError::Blocked { cause, next_step })
+    }
+}
+
+/// What a shard remembers of its checks.
+#[derive(Debug, Default)]
+pub(crate) struct Proof {
+    /// The store has had the id of the cluster, and has enforced conditional writes.
+    is_tested: Cell<bool>,
+    /// The store has had no topics, or some that the cluster knows.
+    is_recognised: Cell<bool>,
+    /// The last check that got a response has passed.
+    pub(crate) holds: Cell<bool>,
+    owner: Cell<Option<Owner>>,
+}
+
+impl<R: Runtime> Tiers<R> {
+    /// Finds out whose the store is, without a write.
+    pub(crate) async fn standing(&self) -> Result<Standing, TierError> {
+        let standing = self.find_standing().await?;
+        if matches!(standing, Standing::Taken(_) | Standing::Elsewhere) {
+            self.proof.holds.set(false);
+        }
+        Ok(standing)
+    }
+
+    async fn find_standing(&self) -> Result<Standing, TierError> {
+        // A location is recorded after its owner is written, and a lineage before.
+        let had_location = self.logs.identity().location.is_some();
+        let stored = self.bucket.owner().await?;
+        if stored.is_none() || !self.proof.is_tested.get() {
+            let was_used = had_location || self.options.has_tiered_topics || self.proof.is_tested.get();
+            match Bucket::of_owner(Rc::clone(&self.bucket.store)).await? {
+                Some(found) => self.bucket.check_id(&found)?,
+                None if was_used => return Ok(Standing::Elsewhere),
+                None => {}
+            }
+        }
+        let Identity { incarnation: me, location, is_recorded } = self.logs.identity();
+        let owner = stored.as_ref().map(|(owner, _)| *owner);
+        let taken = Standing::Taken(owner.map(|owner| owner.incarnation));
+        Ok(match owner {
+            None if had_location => Standing::Elsewhere,
+            Some(owner) if owner.incarnation.restore != me.restore => taken,
+            Some(owner) if owner.incarnation.lineage.is_some() => match owner.location {
+                _ if owner.incarnation != me => taken,
+                found if Some(found) == location => Standing::Owned(Some(owner)),
+                found if replaces_location(found, location) => Standing::Unrecorded(found),
+                _ => Standing::Elsewhere,
+            },
+            Some(owner) if !is_recorded => Standing::Owned(Some(owner)),
+            _ if !self.recognises_contents().await? => taken,
+            _ if is_recorded => Standing::Claimable(stored),
+            _ => Standing::Owned(None),
+        })
+    }
+
+    /// Returns true if the store has a topic that the cluster knows, or none at all.
+    async fn recognises_contents(&self) -> Result<bool, TierError> {
+        if self.proof.is_recognised.get() {
+            return Ok(true);
+        }
+        let (backup, partitions) = (self.logs.backup().await?, self.bucket.partitions().await?);
+        if restore_of(backup.metadata_index) > self.logs.identity().incarnation.restore {
+            return Ok(false);
+        }
+        let mut topics = backup.topics.iter().copied().chain(partitions.iter().map(|id| id.topic));
+        if !topics.any(|topic| self.logs.fate(topic) != Fate::Unknown) {
+            if !backup.topics.is_empty() {
+                return Ok(false);
+            }
+            for id in partitions {
+                if self.has_contents(id).await? {
+                    return Ok(false);
+                }
+            }
+        }
+        self.proof.is_recognised.set(true);
+        Ok(true)
+    }
+
+    /// Checks that this broker sees the cluster's store, that this incarnation owns it, and that it enforces conditional writes.
+    /// It takes a store that is not used. Each call makes a request, because the store can be unmounted or taken over.
+    ///
+    /// # Errors
+    /// [`TierError::Blocked`] or [`ObjectError::Refused`] if the store must not be used; any other error if that is not known.
+    pub async fn check(&self) -> Result<(), TierError> {
+        self.prove(self.standing().await?).await.map(drop)
+    }
+
+    /// As [`Self::check`], with the result of its first request. Returns the owner.
+    pub(crate) async fn prove(&self, mut standing: Standing) -> Result<Option<Owner>, TierError> {
+        for _ in 0..STEPS_MAX {
+            let Identity { incarnation: me, is_recorded, .. } = self.logs.identity();
+            if is_recorded && me.lineage.is_none() {
+                // This also waits for a lineage that another broker has recorded, and written to the store.
+                self.logs.identify(None).await?;
+            } else if let Some(refusal) = standing.refusal(me, self.bucket.cluster_id()) {
+                return Err(refusal);
+            } else {
+                self.test_writes().await?;
+                match standing {
+                    Standing::Owned(owner) => {
+                        self.proof.owner.set(owner);
+                        self.proof.holds.set(true);
+                        return Ok(owner);
+                    }
+                    Standing::Unrecorded(location) => self.logs.identify(Some(location)).await?,
+                    Standing::Claimable(stored) => {
+                        let location = (self.rt.next_u64() % CHOSEN_LOCATIONS).max(1);
+                        let (old, version) = stored.unzip();
+                        let old = old.unwrap_or(Owner { location, last_restore: me.restore, ..Owner::default() });
+                        self.bucket.put_owner(&Owner { incarnation: me, ..old }, version).await?;
+                    }
+                    Standing::Taken(_) | Standing::Elsewhere => unreachable!("{standing:?} is a refusal"),
+                }
+            }
+            standing = self.standing().await?;
+        }
+        Err(ObjectError::Unavailable("the owner of the store is not settled yet".to_owned()).into())
+    }
+
+    async fn test_writes(&self) -> Result<(), TierError> {
+        if !self.proof.is_tested.get() {
+            self.bucket.check().await?;
+            self.proof.is_tested.set(true);
+        }
+        Ok(())
+    }
+
+    /// Returns true if an incarnation that has lost the store wrote a backup with this metadata index, as of the last check.
+    #[must_use]
+    pub fn supersedes(&self, metadata_index: u64) -> bool {
+        self.proof.owner.get().is_some_and(|owner| {
+            let restore = restore_of(metadata_index);
+            metadata_index == owner.superseded_index
+                || restore != owner.incarnation.restore && restore <= owner.last_restore
+        })
+    }
+
+    /// Returns why a node must not start with this store. A cluster that has used it starts whatever the store refuses, and
+    /// serves its local records. This does not change the metadata, which a node cannot do before it has started.
+    ///
+    /// # Errors
+    /// The store cannot be used now, but the node may start.
+    pub async fn obstacle_to_start(&self, has_topics: bool) -> Result<Option<String>, TierError> {
+        let Identity { incarnation: me, location, is_recorded } = self.logs.identity();
+        let has_used = location.is_some() || self.options.has_tiered_topics || has_topics && !is_recorded;
+        let check = async {
+            let standing = self.standing().await?;
+            let Some(refusal) = standing.refusal(me, self.bucket.cluster_id()) else {
+                return self.test_writes().await.map(|()| None);
+            };
+            if standing == Standing::Elsewhere && self.options.has_tiered_topics {
+                return Ok(Some(refusal.to_string()));
+            }
+            if has_used || has_topics || !self.is_used().await? {
+                return Err(refusal);
+            }
+            Ok(Some(
+                "this cluster is empty, but the store has the records of an earlier cluster with the same id. To bring \
+                 them back, empty the data directories, and run `coreline restore` on each node. To begin anew, use \
+                 another prefix"
+                    .to_owned(),
+            ))
+        };
+        match check.await {
+            Err(TierError::Store(ObjectError::Refused(why))) if !has_used => Ok(Some(why)),
+            Err(TierError::OtherCluster(why)) => Ok(Some(why)),
+            checked => checked,
+        }
+    }
+
+    async fn is_used(&self) -> Result<bool, TierError> {
+        Ok(!self.bucket.partitions().await?.is_empty() || !self.logs.backup().await?.topics.is_empty())
+    }
+}

@@ -1,0 +1,271 @@
+//! Other incarnations of the cluster, other stores, and stores that take no writes.
+
+use super::*;
+use coreline_io::objects::{Condition, ObjectError, ObjectStore, Response, Version};
+
+const RESTORED: u64 = (1 << 32) + 1;
+
+fn has_all(single: &Single, keys: &[String]) -> bool {
+    keys.iter().all(|key| single.keys().contains(key))
+}
+
+/// A broker of a cluster that was formatted again, and has no topic.
+fn empty_broker() -> Rc<Broker> {
+    let broker = Broker::new(0, 4, -1);
+    broker.view.set(View { index: 1000, is_unknown: true, ..View::default() });
+    broker
+}
+
+#[test]
+fn an_empty_cluster_with_the_same_id_is_refused_and_changes_nothing() {
+    for is_released in [false, true] {
+        let single = Single::new(1, 0..16, small_options());
+        if is_released {
+            single.bucket.borrow_mut().objects.remove("owner");
+        }
+        let (before, empty) = (single.bucket.borrow().objects.clone(), single.join(&empty_broker()));
+        let obstacle = single.world.block_on(empty.tiers.obstacle_to_start(false));
+        assert!(matches!(&obstacle, Ok(Some(why)) if why.contains("coreline restore")), "{obstacle:?}");
+        // It starts all the same if the store is down at that time.
+        single.world.block_on(within(&empty.tiers.rt, 60 * SECOND, Rc::clone(&empty.tiers).run()));
+        assert!(matches!(single.world.block_on(empty.tiers.check()), Err(TierError::Blocked { .. })));
+        assert_eq!(single.bucket.borrow().objects, before);
+        assert!(empty.problems().contains("coreline restore"), "{}", empty.problems());
+    }
+}
+
+#[test]
+fn an_empty_cluster_recognises_a_backup_without_tiered_topics() {
+    let single = Single::new(0, [], small_options());
+    let broker = empty_broker();
+    broker.backup.replace(BackupFacts { metadata_index: 5, topics: [partition(0).topic].into() });
+    let obstacle = single.world.block_on(single.join(&broker).tiers.obstacle_to_start(false));
+    assert!(matches!(obstacle, Ok(Some(_))), "{obstacle:?}");
+}
+
+/// Release b1b18319 has written these objects: offsets 0 to 15, in two objects.
+#[test]
+fn a_store_of_the_last_release_opens_at_both_feature_levels() {
+    let single = Single::new(1, [], small_options());
+    single.bucket.borrow_mut().objects = include_str!("b1b18319.txt")
+        .lines()
+        .map(|line| {
+            let (key, hex) = line.split_once(' ').expect("a key and its bytes");
+            let byte = |at| u8::from_str_radix(&hex[at..at + 2], 16).expect("hexadecimal");
+            (key.to_owned(), ((0..hex.len()).step_by(2).map(byte).collect(), 0))
+        })
+        .collect();
+    let (broker, released) = (Broker::new(1, 4, -1), single.keys());
+    (0..8).for_each(|time| broker.append(time));
+    broker.starts.replace(vec![16]);
+    for (epoch, is_recorded) in [(1, false), (2, true)] {
+        broker.view.set(View { epoch, ..broker.view.get() });
+        broker.identity.set(Identity { is_recorded, ..Identity::default() });
+        (0..4).for_each(|time| broker.append(time));
+        let upgraded = single.join(&broker);
+        assert_eq!(single.world.block_on(upgraded.tiers.obstacle_to_start(true)), Ok(None));
+        upgraded.clean_up_for(5);
+        assert_eq!(upgraded.read_all(), Ok((0, broker.between(0, broker.end()))));
+        assert_eq!(single.keys().contains(&"owner".to_owned()), is_recorded);
+    }
+    assert!(has_all(&single, &released));
+}
+
+#[test]
+fn records_that_the_cluster_does_not_know_are_kept_and_reported_until_they_are_discarded() {
+    for unknown in [View { is_unknown: true, ..View::default() }, View::default()] {
+        let single = Single::new(1, 0..16, small_options());
+        let before = single.keys();
+        single.broker.view.set(View { index: 1000, ..unknown });
+        single.clean_up_for(30);
+        assert_eq!(single.keys(), before);
+        assert!(single.problems().contains("coreline tier discard"), "{}", single.problems());
+        single.world.block_on(single.tiers.bucket.discard(partition(0))).expect("written");
+        single.clean_up_for(30);
+        assert_eq!((single.data_keys().len(), single.problems()), (0, String::new()));
+    }
+}
+
+#[test]
+fn a_tiered_topic_cannot_be_discarded() {
+    let single = Single::new(1, 0..16, small_options());
+    single.world.block_on(single.tiers.bucket.discard(partition(0))).expect("written");
+    single.clean_up_for(30);
+    assert_eq!(single.read_all(), Ok((0, single.broker.between(0, 32))));
+}
+
+/// Restores a backup that ends at offset 16, and returns the restored cluster.
+fn restore(single: &Single) -> Single {
+    let (old, broker) = (single.broker.identity.get(), Broker::new(1, 4, -1));
+    broker.identity.set(old);
+    broker.view.set(View { index: RESTORED, epoch: 100_000, ..broker.view.get() });
+    broker.batches.replace(single.broker.batches.borrow()[..8].to_vec());
+    broker.starts.replace(vec![16]);
+    single.world.block_on(async {
+        let bucket = &single.tiers.bucket;
+        bucket.take_for_restore(broker.identity().incarnation, 1).await.expect("taken");
+        bucket.rewind(partition(0), 16, LeaderEpoch(100_000), RESTORED).await.expect("rewound");
+    });
+    single.join(&broker)
+}
+
+fn take_over(single: &Single) {
+    let taking = single.tiers.bucket.take_over(single.broker.identity().incarnation, 0, 2);
+    single.world.block_on(taking).expect("taken");
+}
+
+#[test]
+fn a_cluster_reads_all_its_records_after_a_rehearsal_and_one_command_gives_the_store_back() {
+    for uploads_of_rehearsal in [0, 4, 40] {
+        let first = Single::new(1, 0..16, small_options());
+        let rehearsal = restore(&first);
+        (0..uploads_of_rehearsal).for_each(|time| rehearsal.broker.append(time));
+        rehearsal.clean_up_for(5);
+        let production = first.restart();
+        (0..8).for_each(|time| production.broker.append(time));
+        let before = first.bucket.borrow().objects.clone();
+        production.clean_up_for(5);
+        assert_eq!(production.read_all(), Ok((0, production.broker.between(0, 32))));
+        assert_eq!(first.bucket.borrow().objects, before);
+        let advice = format!("take-over server.properties --incarnation {}", production.broker.identity().incarnation);
+        assert!(production.problems().contains(&advice), "{}", production.problems());
+
+        for (owner, other) in [(&production, &rehearsal), (&rehearsal, &production), (&production, &rehearsal)] {
+            take_over(owner);
+            (0..4).for_each(|time| owner.broker.append(time));
+            // The other one still runs.
+            for cluster in [other, owner, other, owner] {
+                cluster.clean_up_for(3);
+            }
+            assert_eq!((owner.broker.start(), owner.problems()), (owner.broker.end(), String::new()));
+            assert!(owner.tiers.supersedes(other.broker.view.get().index));
+            assert!(!owner.tiers.supersedes(owner.broker.view.get().index));
+            for cluster in [owner, other] {
+                assert_eq!(cluster.read_all(), Ok((0, cluster.broker.between(0, cluster.broker.start()))));
+            }
+        }
+        let late_node =
+            first.world.block_on(first.tiers.bucket.take_for_restore(rehearsal.broker.identity().incarnation, 3));
+        assert!(matches!(late_node, Err(TierError::Blocked { .. })), "{late_node:?}");
+        assert_eq!(first.world.block_on(first.tiers.bucket.last_restore_index()), Ok(1 << 32));
+    }
+}
+
+/// That release neither writes an owner, nor saves the manifest.
+#[test]
+fn a_restore_by_the_last_release_fences_the_old_cluster_until_it_takes_the_store_back() {
+    let first = Single::new(1, 0..16, small_options());
+    let owner = first.bucket.borrow().objects["owner"].clone();
+    restore(&first);
+    first.bucket.borrow_mut().objects.retain(|key, _| !key.ends_with("manifest-0"));
+    first.bucket.borrow_mut().objects.insert("owner".to_owned(), owner);
+    let (before, production) = (first.bucket.borrow().objects.clone(), first.restart());
+    production.clean_up_for(5);
+    assert_eq!(production.read_all(), Ok((0, production.broker.between(0, 32))));
+    assert_eq!(first.bucket.borrow().objects, before);
+    let taking = first.tiers.bucket.take_over(production.broker.identity().incarnation, RESTORED, 2);
+    first.world.block_on(taking).expect("taken");
+    production.clean_up_for(5);
+    assert_eq!(production.problems(), "");
+    assert_eq!(production.restart().read_all(), Ok((0, production.broker.between(0, 32))));
+}
+
+#[test]
+fn a_broker_without_the_mount_neither_writes_nor_hides_anything() {
+    let single = Single::new(1, 0..16, small_options());
+    (0..8).for_each(|time| single.broker.append(time));
+    // Another broker may have marked the empty directory before the cluster had recorded its store.
+    let other = Broker::new(0, 4, -1);
+    other.identity.set(Identity { location: None, ..single.broker.identity.get() });
+    let marked = Single { bucket: Rc::default(), ..single.join(&other) }.join(&other);
+    single.world.block_on(marked.tiers.check()).expect("it is empty");
+    for bucket in [Rc::default(), marked.bucket] {
+        let unmounted = Single { bucket, ..single.join(&single.broker) }.restart();
+        let before = unmounted.keys();
+        unmounted.clean_up_for(5);
+        assert!(matches!(unmounted.read_all(), Err(TierError::Blocked { .. })));
+        assert_eq!((unmounted.keys(), single.broker.start()), (before, 32));
+        assert!(unmounted.problems().contains("mount the store"), "{}", unmounted.problems());
+    }
+    let mounted = single.restart();
+    mounted.clean_up_for(5);
+    assert_eq!(mounted.read_all(), Ok((0, single.broker.between(0, 48))));
+}
+
+#[test]
+fn an_operator_can_move_a_cluster_to_another_store_and_the_first_then_counts_no_more() {
+    let single = Single::new(0, [], small_options());
+    single.world.block_on(single.tiers.check()).expect("it is empty");
+    let moved = Single { bucket: Rc::default(), ..single.join(&single.broker) }.restart();
+    let owned = || [&single, &moved].map(|cluster| single.world.block_on(cluster.tiers.check()).is_ok());
+    assert_eq!(owned(), [true, false]);
+    take_over(&moved);
+    single.world.block_on(moved.tiers.check()).expect("taken over");
+    assert_eq!(owned(), [false, true]);
+}
+
+/// A store that fails all writes with this error while it has more than 6 objects.
+struct Full(SimObjects<SimRuntime>, Rc<RefCell<SimBucket>>, ObjectError);
+
+impl ObjectStore for Full {
+    fn get(&self, key: &str, range: Option<Range<u64>>) -> Response<Option<(Bytes, Version)>> {
+        self.0.get(key, range)
+    }
+
+    fn put(&self, key: &str, parts: Vec<Bytes>, condition: Condition) -> Response<Version> {
+        if self.1.borrow().objects.len() > 6 && key != "cluster" || matches!(self.2, ObjectError::Refused(_)) {
+            return Box::pin(std::future::ready(Err(self.2.clone())));
+        }
+        self.0.put(key, parts, condition)
+    }
+
+    fn list(&self, folder: &str) -> Response<Vec<String>> {
+        self.0.list(folder)
+    }
+
+    fn delete(&self, key: &str) -> Response<()> {
+        self.0.delete(key)
+    }
+}
+
+fn with_failing_writes(single: &Single, broker: &Rc<Broker>, error: ObjectError) -> Single {
+    let (joined, store) = (single.join(broker), Rc::new(Full(single.store.clone(), single.bucket.clone(), error)));
+    let tiers = Tiers::new(single.tiers.rt.clone(), store, "one", broker.clone(), joined.jobs.clone(), small_options());
+    Single { tiers, ..joined }
+}
+
+#[test]
+fn a_full_store_is_read_and_reported_and_freed() {
+    let first = Single::new(1, 0..16, small_options());
+    let full = with_failing_writes(&first, &first.restart().broker, ObjectError::Unavailable("no space".to_owned()));
+    assert_eq!(full.read_all(), Ok((0, full.broker.between(0, 32))));
+    full.clean_up_for(10);
+    assert!(full.problems().contains("t-0: object store: no space"), "{}", full.problems());
+    full.broker.view.set(View { index: 2, is_deleted: true, ..View::default() });
+    full.clean_up_for(30);
+    assert_eq!((full.keys(), full.problems()), (vec!["cluster".to_owned(), "owner".to_owned()], String::new()));
+}
+
+#[test]
+fn a_store_that_refuses_writes_stops_only_a_cluster_that_has_never_used_it() {
+    let (used, refusal) = (Single::new(1, 0..16, small_options()), ObjectError::Refused("403".to_owned()));
+    let node = with_failing_writes(&used, &used.restart().broker, refusal.clone());
+    assert_eq!(used.world.block_on(node.tiers.obstacle_to_start(true)), Err(refusal.clone().into()));
+    assert_eq!(node.read_all(), Ok((0, node.broker.between(0, 32))));
+    node.clean_up_for(1);
+    assert!(node.problems().contains("check the credentials"), "{}", node.problems());
+
+    let unused = Single::new(0, [], small_options());
+    let node = with_failing_writes(&unused, &unused.broker, refusal);
+    assert_eq!(unused.world.block_on(node.tiers.obstacle_to_start(false)), Ok(Some("403".to_owned())));
+}
+
+#[test]
+fn incarnations_are_parsed_as_they_are_printed() {
+    for incarnation in [Incarnation::default(), Incarnation { lineage: Some(u64::MAX), restore: 3 }] {
+        assert_eq!(incarnation.to_string().parse(), Ok(incarnation));
+    }
+    assert!(
+        ["", "12-0", "000000000000000g-0", "0000000000000001"].iter().all(|text| text.parse::<Incarnation>().is_err())
+    );
+}

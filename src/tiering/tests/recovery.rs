@@ -1,0 +1,115 @@
+//! Leaders that have lost records, and manifests that are missing or too old.
+
+use super::*;
+use crate::verify;
+
+fn manifest_key(single: &Single) -> String {
+    single.tiers.bucket.key(partition(0), "manifest")
+}
+
+/// Returns the offsets and the batches that are set aside.
+fn set_aside(single: &Single) -> (Vec<i64>, Vec<u8>) {
+    single.world.block_on(async {
+        let (bucket, id) = (&single.tiers.bucket, partition(0));
+        let (manifest, _) = bucket.manifest(id).await.expect("readable").expect("a manifest");
+        let (mut offsets, mut records) = (Vec::new(), Vec::new());
+        for object in bucket.set_aside(id, &manifest).await.expect("readable") {
+            offsets.extend(object.offsets.clone());
+            bucket.read_set_aside(id, &object).await.expect("intact").iter().for_each(|b| records.extend(&b.records));
+        }
+        (offsets, records)
+    })
+}
+
+/// Returns a leader that was elected with only the records before `end`.
+fn elect_uncleanly(single: &Single, end: i64) -> Single {
+    let lost = single.broker.batches.borrow_mut().split_off((end / RECORDS) as usize);
+    single.broker.lost.replace(lost);
+    single.broker.starts.replace(vec![0]);
+    single.restart()
+}
+
+#[test]
+fn a_leader_that_has_lost_uploaded_records_continues_after_them() {
+    for end in [0, 10] {
+        let first = Single::new(1, 0..16, small_options());
+        let (expected, elected) = (first.broker.between(0, 32), elect_uncleanly(&first, end));
+        elected.clean_up_for(5);
+        assert_eq!((elected.broker.start(), elected.read_all()), (32, Ok((0, expected))));
+        assert_eq!(set_aside(&elected).0, [0_i64; 0]);
+    }
+}
+
+#[test]
+fn records_whose_offsets_were_used_again_are_set_aside_and_can_be_read() {
+    let first = Single::new(1, 0..32, small_options());
+    let (diverged, elected) = (first.broker.between(10, 64), elect_uncleanly(&first, 10));
+    (0..27).for_each(|time| elected.broker.append(time));
+    elected.clean_up_for(5);
+    assert_eq!(elected.read_all(), Ok((0, elected.broker.between(0, 64))));
+    assert_eq!(set_aside(&elected), ((10..64).collect(), diverged));
+}
+
+#[test]
+fn a_missing_or_older_manifest_is_rebuilt_from_the_objects() {
+    for (is_missing, is_restarted) in [(true, true), (true, false), (false, true), (false, false)] {
+        let first = Single::new(1, 0..16, small_options());
+        let (key, old) = (manifest_key(&first), first.bucket.borrow().objects[&manifest_key(&first)].clone());
+        (0..16).for_each(|time| first.broker.append(time));
+        first.clean_up_for(5);
+        // The objects now have two histories.
+        let (diverged, second) = (first.broker.between(42, 64), elect_uncleanly(&first, 42));
+        (0..43).for_each(|time| second.broker.append(time));
+        second.clean_up_for(5);
+        first.bucket.borrow_mut().objects.remove(&key);
+        first.bucket.borrow_mut().objects.extend((!is_missing).then_some((key, old)));
+        let (objects, leader) = (first.data_keys(), if is_restarted { second.restart() } else { second });
+        (0..4).for_each(|time| leader.broker.append(time));
+        leader.clean_up_for(10);
+        assert_eq!(leader.restart().read_all(), Ok((0, leader.broker.between(0, 136))));
+        assert!(objects.iter().all(|key| leader.keys().contains(key)));
+        assert_eq!(set_aside(&leader), ((42..64).collect(), diverged));
+        leader.world.block_on(async {
+            let (manifest, _) = leader.tiers.bucket.manifest(partition(0)).await.expect("readable").expect("rebuilt");
+            let verified = verify(&leader.tiers.bucket, partition(0), &manifest).await.expect("readable");
+            assert_eq!((verified.problems, verified.orphans), (Vec::new(), 0));
+            assert!(manifest.entries.len() <= 8, "{} entries are not in pages", manifest.entries.len());
+        });
+    }
+}
+
+#[test]
+fn a_rebuild_keeps_an_object_that_it_cannot_read() {
+    let first = Single::new(1, 0..16, small_options());
+    let corrupt = first.data_keys().remove(1);
+    first.bucket.borrow_mut().objects.remove(&manifest_key(&first));
+    first.bucket.borrow_mut().objects.get_mut(&corrupt).expect("listed").0.truncate(100);
+    let leader = first.restart();
+    leader.clean_up_for(10);
+    assert_eq!(leader.read_all(), Ok((0, [leader.broker.between(0, 8), leader.broker.between(16, 32)].concat())));
+    assert!(leader.keys().contains(&corrupt));
+}
+
+#[test]
+fn a_store_that_has_gone_back_loses_only_what_it_lacks() {
+    let single = Single::new(1, 0..16, small_options());
+    let old = single.bucket.borrow().objects.clone();
+    (0..4).for_each(|time| single.broker.append(time));
+    single.clean_up_for(1);
+    single.bucket.borrow_mut().objects = old;
+    (0..4).for_each(|time| single.broker.append(time));
+    single.clean_up_for(10);
+    let expected = [single.broker.between(0, 32), single.broker.between(40, 48)].concat();
+    assert_eq!(single.restart().read_all(), Ok((0, expected)));
+    assert_eq!(set_aside(&single).0, [0_i64; 0]);
+}
+
+#[test]
+fn an_empty_cleanup_policy_frees_the_local_disk_and_keeps_all_records() {
+    let (single, mut broker) = (Single::new(0, [], small_options()), Broker::new(1, 4, 1));
+    Rc::get_mut(&mut broker).expect("not shared").config.deletes = false;
+    (0..16).for_each(|time| broker.append(time));
+    let leader = single.join(&broker);
+    leader.clean_up_for(5);
+    assert_eq!((broker.start(), leader.read_all()), (32, Ok((0, broker.between(0, 32)))));
+}
