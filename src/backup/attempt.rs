@@ -102,14 +102,15 @@ impl<R: Runtime> Driver<R> {
         // After the read: if another cluster takes the store over from here on, the conditional write fails.
         self.cluster.check_store().await?;
         let (mut head, image) = (head.unwrap_or_default(), self.cluster.image());
-        if head.metadata_index > image.index {
+        let is_superseded = self.cluster.supersedes(head.metadata_index);
+        if head.metadata_index > image.index && !is_superseded {
             return Err("the backup belongs to newer metadata than this broker has. If another cluster was restored \
                         from it, stop this one"
                 .to_owned());
         }
         let indexes = [head.latest, head.additions.partial].map(|backup| backup.map(|backup| backup.index));
         if indexes != [self.known.borrow().complete, self.known.borrow().partial] {
-            self.known.replace(self.load(indexes, head.restore.is_some()).await?);
+            self.known.replace(self.load(indexes, head.restore.is_some() || is_superseded).await?);
         }
         self.latest_ms.set(head.latest.filter(|_| self.known.borrow().is_restorable).map(|latest| latest.time_ms));
         if let Some(plan) = &mut head.restore {

@@ -42,6 +42,10 @@ pub trait Cluster {
     fn defaults(&self, image: &ClusterImage) -> BTreeMap<String, String>;
     /// Checks that the object store belongs to this cluster.
     fn check_store(&self) -> LocalBoxFuture<'_, Result<(), String>>;
+    /// Returns true if an incarnation that has lost the object store wrote the backup with this metadata index.
+    fn supersedes(&self, _metadata_index: u64) -> bool {
+        false
+    }
     /// Passes a call to all shards of a broker.
     fn call<'a>(&'a self, broker: BrokerId, call: &'a Call, timeout: Duration) -> LocalBoxFuture<'a, Report>;
 }

@@ -159,6 +159,10 @@ impl<R: Runtime> Cluster for Brokers<R> {
         Box::pin(async { self.tiers.check().await.map_err(|error| error.to_string()) })
     }
 
+    fn supersedes(&self, metadata_index: u64) -> bool {
+        self.tiers.supersedes(metadata_index)
+    }
+
     fn call<'a>(&'a self, broker: BrokerId, call: &'a Call, timeout: Duration) -> LocalBoxFuture<'a, Report> {
         Box::pin(async move {
             let report = self.call_broker(broker, call, timeout).await;

@@ -23,7 +23,7 @@ use coreline_io::objects::Version;
 use coreline_pure::config::{BrokerConfig, NamedController};
 use coreline_pure::controller::ClusterImage;
 use coreline_pure::ids::BrokerId;
-use coreline_tiering::Bucket;
+use coreline_tiering::{Bucket, Incarnation};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -147,7 +147,7 @@ struct Restore {
 
 impl Restore {
     async fn read(
-        archive: &Archive,
+        (archive, bucket): (&Archive, &Bucket),
         nodes: &Nodes,
         config: &BrokerConfig,
         wanted: Option<Name>,
@@ -169,6 +169,9 @@ impl Restore {
                     ));
                 }
                 let (obstacle, random) = (head.obstacle(now_ms()), u128::from_be_bytes(random_bytes()) as u64);
+                // A restore that the store was taken back from has used a number, too.
+                let last_restore = bucket.last_restore_index().await.map_err(|error| error.to_string())?;
+                head.metadata_index = head.metadata_index.max(last_restore);
                 let plan = head.begin_restore(&old, nodes.clone(), now_ms(), random).clone();
                 head.latest = Some(choice.latest);
                 if let Some(details) = &backup.details {
@@ -211,7 +214,7 @@ async fn restore(args: &RestoreArgs) -> Result<(), String> {
     let config = args.settings.config()?;
     let (nodes, node) = (args.nodes(&config)?, BrokerId(config.node_id));
     let (bucket, archive) = StoreSettings::open(&config).await?;
-    let read_once = async || Restore::read(&archive, &nodes, &config, args.backup).await;
+    let read_once = async || Restore::read((&archive, &bucket), &nodes, &config, args.backup).await;
     // Without a backup, waiting does not help.
     let head = patiently(async || archive.head().await).await?;
     if head.is_none_or(|(head, _)| head.latest.is_none() && args.backup.is_none()) {
@@ -254,6 +257,10 @@ async fn restore(args: &RestoreArgs) -> Result<(), String> {
         _ => NewDirectory::begin_other(path, &marker, &restore.new.cluster_id),
     };
     let directories: Vec<NewDirectory> = paths.iter().enumerate().map(begin).collect::<Result<_, _>>()?;
+    let new = Incarnation::of(&restore.new);
+    if let Some(previous) = patiently(async || bucket.take_for_restore(new, now_ms()).await).await?.previous {
+        eprintln!("\nTo give the object store back, run `coreline tier take-over` with `--incarnation {previous}`.");
+    }
     rewind_manifests(&restore, &bucket, args.accept_loss).await?;
     for id in &survey.lacking_objects {
         patiently(async || bucket.skip_missing(*id).await).await?;
