@@ -110,12 +110,19 @@ impl<R: Runtime> Driver<R> {
         }
         let indexes = [head.latest, head.additions.partial].map(|backup| backup.map(|backup| backup.index));
         if indexes != [self.known.borrow().complete, self.known.borrow().partial] {
-            self.known.replace(self.load(indexes, head.restore.is_some() || is_superseded).await?);
+            let mut known = self.load(indexes, head.restore.is_some() || is_superseded).await?;
+            if is_superseded {
+                // These backups may have the records of another incarnation.
+                (known.published, known.is_restorable) = (BTreeMap::new(), false);
+            }
+            self.known.replace(known);
         }
         self.latest_ms.set(head.latest.filter(|_| self.known.borrow().is_restorable).map(|latest| latest.time_ms));
         if let Some(plan) = &mut head.restore {
             plan.has_started = true;
         }
+        // Another incarnation may have deleted a topic that this one has.
+        head.deleted.retain(|id| image.topic_by_id(*id).is_none());
         let deleted: BTreeSet<TopicId> = self.known.borrow().deleted(&image).into_iter().chain(head.deleted).collect();
         let head = Head {
             attempt: head.attempt + 1,

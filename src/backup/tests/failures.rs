@@ -166,3 +166,22 @@ fn a_replaced_backup_stays_whole_for_the_delay() {
         assert_eq!((indexes.iter().map(|index| index.attempt).collect(), chunks.len()), (vec![2, 3, 4], 2));
     });
 }
+
+#[test]
+fn a_partial_backup_takes_nothing_from_an_incarnation_that_has_lost_the_store() {
+    simulate(async |world| {
+        world.produce();
+        assert_eq!(world.driver(0).back_up(Mode::Strict).await, Ok(Outcome::Complete));
+        let (head, version) = world.archive().head().await.expect("intact").expect("a head");
+        let other = Head { metadata_index: 1 << 32, deleted: vec![id("table", 0).topic], ..head };
+        world.archive().put_head(&other, Some(version)).await.expect("no faults");
+        world.superseded.set(Some(other.metadata_index));
+        world.take_offline(id("plain", 0));
+        let driver = world.driver(0);
+        assert!(matches!(driver.back_up(Mode::Lenient).await, Ok(Outcome::Partial(_))));
+        let head = world.head().await;
+        assert_eq!((ends(&world.whole(head.additions.partial).await), head.deleted), ([0, 10, 10], Vec::new()));
+        assert_eq!(driver.latest_ms.get(), None);
+        world.whole(head.latest).await;
+    });
+}

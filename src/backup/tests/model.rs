@@ -81,6 +81,8 @@ pub(super) struct World {
     pub(super) drivers: Cell<u64>,
     pub(super) delete_delay: Cell<Duration>,
     pub(super) jobs: Jobs,
+    /// The metadata index of an incarnation that the store was taken back from.
+    pub(super) superseded: Cell<Option<u64>>,
 }
 
 impl World {
@@ -97,6 +99,7 @@ impl World {
             has_faults: Cell::new(false),
             drivers: Cell::new(1),
             delete_delay: Cell::default(),
+            superseded: Cell::default(),
             jobs: Jobs::new(rt.clone()),
         });
         world.workers.replace((0..3).map(|broker| world.new_worker(broker)).collect());
@@ -263,6 +266,10 @@ impl Cluster for Broker {
 
     fn defaults(&self, _: &ClusterImage) -> BTreeMap<String, String> {
         BTreeMap::new()
+    }
+
+    fn supersedes(&self, metadata_index: u64) -> bool {
+        self.world().superseded.get() == Some(metadata_index)
     }
 
     fn drives(&self) -> bool {

@@ -13,7 +13,7 @@ use std::ops::Range;
 /// The manifest of a partition, or why it has none.
 type Found = Result<Manifest, String>;
 
-const NO_MANIFEST: &str = "its manifest is missing";
+const NO_MANIFEST: &str = "its manifest is missing. The leader rebuilds it from the objects that still exist";
 
 async fn find(bucket: &Bucket, id: PartitionId) -> Result<Found, TierError> {
     match bucket.manifest(id).await {
@@ -118,7 +118,7 @@ impl Manifests {
         }
         survey.notes.extend(unknown.into_iter().map(|((name, _), (partitions, size))| {
             let (partitions, size) = (counted(partitions, "partition"), bytes(size));
-            format!("{partitions} of topic {name} with {size} in tiered storage, which the backup does not know")
+            format!("{partitions} of topic {name} with {size} in tiered storage, which the backup does not know. They are kept")
         }));
     }
 }
