@@ -2,7 +2,7 @@
 
 use super::support::cluster_rights::check_cluster;
 use crate::Shard;
-use crate::mirror::Mirrors;
+use crate::mirror::{Caller, Mirrors};
 use crate::net::RequestContext;
 use coreline_io::Runtime;
 use coreline_pure::error_code::CommandError;
@@ -17,11 +17,15 @@ pub(super) async fn handle<R: Runtime>(
     request: AlterMirrorRequest,
 ) -> AlterMirrorResponse {
     // Alter on the cluster also allows to create ACLs, so a mirror cannot be used to gain permissions.
-    let is_of_broker = matches!(Action::from_wire(request.action), Some(Action::CopyOffsets | Action::RewindOffsets));
+    let is_of_broker = matches!(
+        Action::from_wire(request.action),
+        Some(Action::CopyOffsets | Action::RewindOffsets | Action::ReportDemand)
+    );
     let needed = if is_of_broker { Operation::ClusterAction } else { Operation::Alter };
     let altered = async {
         check_cluster(&context.rights, needed)?;
-        Box::pin(mirrors.alter(request)).await
+        let client = context.watch_client();
+        Box::pin(mirrors.alter(request, Caller { rights: &context.rights, is_gone: &|| client.is_gone() })).await
     };
     match altered.await {
         Ok(messages) => AlterMirrorResponse { messages, ..AlterMirrorResponse::default() },

@@ -34,7 +34,7 @@ async fn describe<R: Runtime>(
     }
     check_cluster(&context.rights, Operation::Describe)?;
     if !origins_in.is_empty() {
-        return Ok(DescribeMirrorResponse { origins: mirrors.origins(&origins_in).await?, ..Default::default() });
+        return mirrors.origins(&origins_in).await;
     }
     Ok(DescribeMirrorResponse { mirrors: mirrors.describe_all(&name).await?, ..Default::default() })
 }

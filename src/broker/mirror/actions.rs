@@ -12,7 +12,30 @@ use coreline_pure::mirror::source::Cluster;
 use coreline_pure::mirror::topics::{Selection, Surveyor, missing_permissions};
 use coreline_pure::protocol::mirror::{Action, AlterMirrorRequest, flag};
 use coreline_pure::security::Secret;
+use coreline_pure::security::authorizer::Rights;
 use std::rc::Rc;
+
+/// The client that asks for an action.
+#[derive(Clone, Copy)]
+pub(crate) struct Caller<'a> {
+    pub(crate) rights: &'a Rights,
+    /// Returns true once it has closed its connection.
+    pub(crate) is_gone: &'a dyn Fn() -> bool,
+}
+
+impl Caller<'_> {
+    /// Fails if the client has gone. An action that has waited calls this before its first change: an operator who has
+    /// interrupted the command counts on nothing happening later.
+    pub(super) fn check_waits(self) -> Result<(), CommandError> {
+        if (self.is_gone)() {
+            return Err(CommandError::new(
+                ErrorCode::RequestTimedOut,
+                "The client has disconnected. Nothing was changed.",
+            ));
+        }
+        Ok(())
+    }
+}
 
 pub(super) fn invalid(message: impl Into<String>) -> CommandError {
     CommandError::new(ErrorCode::InvalidRequest, message)
@@ -42,31 +65,44 @@ pub(super) fn link_of(request: &AlterMirrorRequest) -> Link {
 
 impl<R: Runtime> Mirrors<R> {
     /// Returns what was done or found, for the operator.
-    pub(crate) async fn alter(self: &Rc<Self>, request: AlterMirrorRequest) -> Result<Vec<String>, CommandError> {
+    pub(crate) async fn alter(
+        self: &Rc<Self>,
+        request: AlterMirrorRequest,
+        caller: Caller<'_>,
+    ) -> Result<Vec<String>, CommandError> {
         let action = Action::from_wire(request.action)
             .ok_or_else(|| invalid(format!("action {} is unknown", request.action)))?;
         let (shard, name) = (&self.shard, request.name.as_str());
-        self.catch_up().await?;
+        if action != Action::ReportDemand {
+            self.catch_up().await?;
+            caller.check_waits()?;
+        }
         if !matches!(action, Action::Create | Action::Plan | Action::Reverse) {
             // Also here, because a controller of an older version could not say what is wrong.
             find_link(&shard.image(), name)?;
         }
         match action {
-            Action::Create => self.create(name, link_of(&request)).await,
+            Action::Create => self.create(name, link_of(&request), caller).await,
             Action::Plan => {
                 let link = link_of(&request);
                 let (source, cluster, selection) = self.look_at_source("plan", &link).await?;
-                self.plan(&link, &source, &cluster, &selection).await.map_err(invalid)
+                let mut lines = self.plan(&link, &source, &cluster, &selection).await.map_err(invalid)?;
+                // Otherwise the plan names the permissions, without which the ACLs may be unreadable.
+                if missing_permissions(&link, &selection, &cluster).is_empty() {
+                    lines.extend(self.check_rights(&link, (&source, &cluster), caller.rights).await?);
+                }
+                Ok(lines)
             }
-            Action::Alter => self.change(&request).await,
+            Action::Alter => self.change(&request, caller).await,
             Action::Pause => submit(shard, name, MirrorCommand::Pause).await.map(|_| Vec::new()),
             Action::Resume => {
                 let accepts_gaps = request.flags & flag::ACCEPT_GAPS != 0;
                 submit(shard, name, MirrorCommand::Resume { accepts_gaps }).await.map(|_| Vec::new())
             }
-            Action::Promote => self.promote(&request).await,
+            Action::Promote => self.promote(&request, caller).await,
             Action::Delete => self.delete(name, request.flags & flag::DELETE_TOPICS != 0).await,
-            Action::Reverse => self.reverse(&request).await,
+            Action::Reverse => self.reverse(&request, caller).await,
+            Action::ReportDemand => Ok(self.demands(name).await.iter().map(u64::to_string).collect()),
             Action::CopyOffsets | Action::RewindOffsets => self.commit_on_node(&request).await.map_err(invalid),
         }
     }
@@ -121,24 +157,27 @@ impl<R: Runtime> Mirrors<R> {
         Ok((source, cluster))
     }
 
-    async fn create(&self, name: &str, mut link: Link) -> Result<Vec<String>, CommandError> {
+    async fn create(&self, name: &str, mut link: Link, caller: Caller<'_>) -> Result<Vec<String>, CommandError> {
         check_new_link(&self.shard.image(), name)?;
         let (source, cluster) = self.connect(name, &mut link).await?;
+        let warnings = self.check_rights(&link, (&source, &cluster), caller.rights).await?;
+        caller.check_waits()?;
         submit(&self.shard, name, MirrorCommand::Create(Box::new(link.clone()))).await?;
         // The link exists now, and tries again by itself.
         Ok(match self.follow((name, &link), (&source, &cluster), &mut Surveyor::default(), true).await {
-            Ok(left) => left.notes.into_iter().chain(left.failures).collect(),
-            Err(why) => vec![why],
+            Ok(left) => [warnings, left.notes, left.failures].concat(),
+            Err(why) => [warnings, vec![why]].concat(),
         })
     }
 
     /// A new address always comes with its own security settings, so the stored secrets cannot be sent elsewhere.
-    async fn change(&self, request: &AlterMirrorRequest) -> Result<Vec<String>, CommandError> {
+    async fn change(&self, request: &AlterMirrorRequest, caller: Caller<'_>) -> Result<Vec<String>, CommandError> {
         let access = (!request.source.is_empty()).then(|| access_of(request));
         if let Some(access) = &access {
             let link = Link { access: access.clone(), ..find_link(&self.shard.image(), &request.name)?.clone() };
             self.look_with_permissions(&request.name, &link).await?;
         }
+        caller.check_waits()?;
         let throttle = u64::try_from(request.throttle).ok();
         submit(&self.shard, &request.name, MirrorCommand::Alter { access, throttle }).await.map(|_| Vec::new())
     }

@@ -11,26 +11,26 @@ use coreline_io::{Monotonic, Runtime};
 use coreline_pure::controller::commands::MirrorCommand;
 use coreline_pure::error_code::ErrorCode;
 use coreline_pure::ids::Offset;
-use coreline_pure::log::batch::{self, HEADER_LEN};
+use coreline_pure::log::batch::{self, HEADER_LEN, RecordBatchHeader};
 use coreline_pure::mirror::cursor::{Cursor, Fault, LocalEnd};
 use coreline_pure::mirror::fetch_session::{FetchSession, Key, Position};
+use coreline_pure::mirror::pace::FETCH_BYTES_MIN;
+use coreline_pure::mirror::topics::is_purged_by_streams;
 use coreline_store::{Acks, AppendError, AppendOrigin, Isolation, MirroredBatches, ReadRequest};
 use futures_util::future::{LocalBoxFuture, join_all};
 use futures_util::stream::{self, StreamExt};
-use kafka_protocol::messages::FetchRequest;
 use kafka_protocol::messages::fetch_response::PartitionData;
+use kafka_protocol::messages::{FetchRequest, FetchResponse};
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Longer than Kafka delays a response for a quota.
-const TIMEOUT: Duration = Duration::from_secs(20);
+/// The longest pause for a quota of the source, which would not read the next request earlier.
+const QUOTA_PAUSE_MAX: Duration = Duration::from_secs(300);
 /// How long the source may end before the log here. Longer than it takes to fence a broker there.
 const SHORT_MAX: Duration = Duration::from_secs(30);
-/// The least that a throttled fetcher asks for.
-const FETCH_BYTES_MIN: u64 = 64 << 10;
 /// What a response needs for a partition, besides its records and the name of its topic.
 const PARTITION_HEADER_BYTES: usize = 64;
 /// How many logs are read at the same time to find their last batch.
@@ -55,7 +55,7 @@ pub(super) struct Fetcher<R: Runtime> {
     largest_batch: Option<(u64, usize)>,
 }
 
-/// Returns true for errors that are expected whenever a leader changes.
+/// Returns true for errors that are expected whenever a leader changes. They are reported only if they last.
 pub(super) fn is_routine(code: ErrorCode) -> bool {
     use ErrorCode as E;
     matches!(
@@ -105,10 +105,10 @@ impl<R: Runtime> Fetcher<R> {
                 return;
             }
             if let Err(why) = self.round(&partitions).await {
-                self.mirror.note_problem(why);
                 self.connection = None;
                 self.session.reset();
-                self.partitions().iter().for_each(|partition| self.mirror.begin_again(partition));
+                self.partitions().iter().for_each(|partition| self.mirror.retry(partition, why.clone()));
+                self.mirror.note_problem(why);
             }
         }
     }
@@ -116,7 +116,7 @@ impl<R: Runtime> Fetcher<R> {
     async fn round(&mut self, partitions: &[Rc<Partition>]) -> Result<(), String> {
         self.locate(partitions).await?;
         let runtime = self.mirror.shard.runtime.clone();
-        let wait = self.mirror.next_fetch.get().since(runtime.now());
+        let wait = self.mirror.throttle.next_fetch().since(runtime.now());
         if !wait.is_zero() {
             runtime.sleep(wait.min(THROTTLE_STEP)).await;
             return Ok(());
@@ -141,6 +141,40 @@ impl<R: Runtime> Fetcher<R> {
         Ok(())
     }
 
+    /// Sends one fetch, of a size that memory, the throttle and the link allow.
+    async fn exchange(
+        &mut self,
+        asked: &BTreeMap<Key, Asked>,
+        wanted: BTreeMap<Key, Position>,
+    ) -> Result<FetchResponse, String> {
+        let mirror = Rc::clone(&self.mirror);
+        let connection = match self.connection.take().filter(|connection| !connection.is_used_up()) {
+            Some(connection) => connection,
+            None => mirror.source.open(self.broker).await?,
+        };
+        let (rate, pace, began) = (mirror.throttle.rate(), mirror.pace.get(), mirror.shard.runtime.now());
+        let throttled = (rate / 2 / mirror.fetchers.borrow().len().max(1) as u64).max(FETCH_BYTES_MIN);
+        // The other half is for the lists of aborted transactions, and for the copies of batches that the log has not taken yet.
+        let max_bytes =
+            (self.memory.bytes() as u64 / 2).min(pace.bytes).min(if rate == 0 { u64::MAX } else { throttled });
+        connection.limit_responses(self.response_bytes_max(asked));
+        let request = self.session.request(wanted, max_bytes as i32);
+        let response = connection.call(version::<FetchRequest>(), &request, pace.timeout).await;
+        let took = mirror.shard.runtime.now().since(began);
+        let response = response.map_err(|error| {
+            if took >= pace.timeout && connection.heard().get() > began.plus(pace.timeout / 2) {
+                mirror.pace.set(pace.after_timeout());
+            }
+            let remedy = "; if a topic has such a large batch, raise its max.message.bytes at the source";
+            let remedy = if connection.had_oversize_response() { remedy } else { "" };
+            format!("a fetch from broker {} of the source failed: {error}{remedy}", self.broker)
+        })?;
+        let records = response.responses.iter().flat_map(|topic| &topic.partitions).flat_map(|data| &data.records);
+        mirror.pace.set(mirror.pace.get().after_response(records.map(|records| records.len() as u64).sum(), took));
+        self.connection = Some(connection);
+        Ok(response)
+    }
+
     /// Sends one fetch and appends its records. Returns their size.
     async fn fetch(
         &mut self,
@@ -148,24 +182,7 @@ impl<R: Runtime> Fetcher<R> {
         wanted: BTreeMap<Key, Position>,
         sent: (Monotonic, i64),
     ) -> Result<u64, String> {
-        let mirror = Rc::clone(&self.mirror);
-        let connection = match self.connection.take().filter(|connection| !connection.is_used_up()) {
-            Some(connection) => connection,
-            None => mirror.source.open(self.broker).await?,
-        };
-        let rate = mirror.rate.get();
-        let throttled = (rate / 2 / mirror.fetchers.borrow().len().max(1) as u64).max(FETCH_BYTES_MIN);
-        // The other half is for the lists of aborted transactions, and for the copies of batches that the log has not taken yet.
-        let max_bytes = (self.memory.bytes() as u64 / 2).min(if rate == 0 { u64::MAX } else { throttled });
-        connection.limit_responses(self.response_bytes_max(asked));
-        let request = self.session.request(wanted, max_bytes as i32);
-        let response = connection.call(version::<FetchRequest>(), &request, TIMEOUT).await;
-        let response = response.map_err(|error| {
-            let remedy = "; if a topic has such a large batch, raise its max.message.bytes at the source";
-            let remedy = if connection.had_oversize_response() { remedy } else { "" };
-            format!("a fetch from broker {} of the source failed: {error}{remedy}", self.broker)
-        })?;
-        self.connection = Some(connection);
+        let (mirror, response) = (Rc::clone(&self.mirror), self.exchange(asked, wanted).await?);
         if matches!(
             ErrorCode::from(response.error_code),
             ErrorCode::FetchSessionIdNotFound | ErrorCode::InvalidFetchSessionEpoch
@@ -174,6 +191,10 @@ impl<R: Runtime> Fetcher<R> {
             return Ok(0);
         }
         check("a fetch", response.error_code)?;
+        let quota_pause =
+            Duration::from_millis(u64::try_from(response.throttle_time_ms).unwrap_or(0)).min(QUOTA_PAUSE_MAX);
+        // Otherwise, a partition that is left out has no news.
+        let is_refused = !quota_pause.is_zero() && response.responses.iter().all(|topic| topic.partitions.is_empty());
         let (mut appends, mut served, mut bytes) = (Vec::new(), None, 0);
         for topic in response.responses {
             let name: Arc<str> = topic.topic.as_str().into();
@@ -190,24 +211,27 @@ impl<R: Runtime> Fetcher<R> {
             }
         }
         self.session.responded(response.session_id, served);
-        if rate > 0 && bytes > 0 {
-            mirror
-                .next_fetch
-                .set(mirror.next_fetch.get().max(sent.0).plus(Duration::from_secs_f64(bytes as f64 / rate as f64)));
-        }
+        mirror.throttle.spend(bytes, sent.0);
         join_all(appends).await;
-        self.conclude(asked, sent).await;
+        if is_refused {
+            let why = "the source throttles the mirror; raise the quota of its user there";
+            asked.values().for_each(|(partition, _)| partition.note_failure(why.to_owned()));
+        } else {
+            self.conclude(asked, sent, bytes > 0).await;
+        }
+        if !quota_pause.is_zero() {
+            mirror.shard.runtime.sleep(quota_pause).await;
+        }
         Ok(bytes)
     }
 
-    /// Notes which partitions have caught up, and moves log starts to those of the source.
-    async fn conclude(&self, asked: &BTreeMap<Key, Asked>, (sent, sent_ms): (Monotonic, i64)) {
+    /// Notes how far the partitions are, and moves log starts to those of the source.
+    async fn conclude(&self, asked: &BTreeMap<Key, Asked>, (sent, sent_ms): (Monotonic, i64), has_records: bool) {
         let (store, mut deletions) = (&self.mirror.shard.store, Vec::new());
-        for (partition, attempt) in asked.values() {
-            let (Some(end), true) = (partition.confirmed_end(), partition.attempt() == *attempt) else { continue };
-            let source = partition.source.get();
+        for (partition, _) in asked.values().filter(|(partition, attempt)| partition.attempt() == *attempt) {
+            partition.note_response(sent, has_records);
+            let (Some(end), source) = (partition.confirmed_end(), partition.source.get()) else { continue };
             if end >= source.last_stable {
-                partition.caught_up.set(sent);
                 partition.uncompacted_ms.set(sent_ms);
             }
             if source.start > partition.followed_start.get()
@@ -217,8 +241,13 @@ impl<R: Runtime> Fetcher<R> {
                 let to = ends.high_watermark.min(Offset(source.start));
                 deletions.push(async move {
                     // After an error, the next round tries again.
-                    if let Ok(start) = store.delete_records(partition.id, to).await {
-                        partition.followed_start.set(start.0);
+                    match store.delete_records(partition.id, to).await {
+                        Ok(start) => partition.followed_start.set(start.0),
+                        Err(error) if is_routine(error.code) => {}
+                        Err(error) => self.mirror.note_problem(format!(
+                            "cannot move the log start of {}: {}",
+                            partition.key.0, error.message
+                        )),
                     }
                 });
             }
@@ -230,9 +259,9 @@ impl<R: Runtime> Fetcher<R> {
     fn receive(&self, partition: &Rc<Partition>, data: &PartitionData) -> Option<Append> {
         if let Err(why) = check(&format!("a fetch of topic {}", partition.key.0), data.error_code) {
             if !is_routine(ErrorCode::from(data.error_code)) {
-                self.mirror.note_problem(why);
+                self.mirror.note_problem(why.clone());
             }
-            self.mirror.begin_again(partition);
+            self.mirror.retry(partition, why);
             return None;
         }
         let start = match &*partition.step.borrow() {
@@ -262,12 +291,17 @@ impl<R: Runtime> Fetcher<R> {
             return None;
         }
         let bytes: usize = accepted.batches.iter().map(|(_, batch)| batch.len()).sum();
-        let batches = MirroredBatches { after: Offset(accepted.after), batches: accepted.batches };
+        let after = Offset(accepted.after);
+        let batches = MirroredBatches { after, batches: accepted.batches };
         let appending = shard.store.append_mirrored(id, batches, AppendOrigin { acks: Acks::Local, now_ms });
         let (mirror, partition, attempt) = (Rc::clone(&self.mirror), Rc::clone(partition), partition.attempt());
         Some(Box::pin(async move {
             match appending.await {
-                Ok(_) => mirror.copied_bytes.set(mirror.copied_bytes.get() + bytes as u64),
+                Ok(appended) => {
+                    assert_eq!(appended.base_offset, after, "{:?} must keep the offsets of its source", partition.key);
+                    mirror.copied_bytes.set(mirror.copied_bytes.get() + bytes as u64);
+                    partition.advance(mirror.shard.runtime.now());
+                }
                 Err(error) if partition.attempt() == attempt => fail_locally(&mirror, &partition, &error),
                 Err(_) => {}
             }
@@ -308,7 +342,8 @@ impl<R: Runtime> Fetcher<R> {
                     .insert(id, MirrorCommand::Stop(id, format!("partition {index}: {why}")));
             }
         }
-        self.mirror.begin_again(partition);
+        let (Fault::Retry(why) | Fault::Short(why) | Fault::Stop(why)) = fault;
+        self.mirror.retry(partition, why.clone());
     }
 
     /// Gives the partitions that were just routed here their cursors.
@@ -330,11 +365,18 @@ impl<R: Runtime> Fetcher<R> {
         let ends = self.mirror.source.offsets(self.broker, &keys, LATEST).await?;
         let mut appends = Vec::new();
         for ((partition, attempt), local) in routed.iter().zip(locals) {
-            match (local, starts.get(&partition.key).zip(ends.get(&partition.key))) {
+            let source = starts.get(&partition.key).zip(ends.get(&partition.key));
+            if let Some((start, end)) = source.filter(|_| partition.attempt() == *attempt) {
+                // Also if the log here fails, so that the lag grows.
+                partition.source.set(SourceOffsets { start: *start, last_stable: *end, end: *end });
+            }
+            match (local, source) {
                 _ if partition.attempt() != *attempt => {}
                 (Err(error), _) => fail_locally(&self.mirror, partition, &error),
                 (Ok(local), Some((start, end))) => appends.extend(self.begin(partition, local, *start..*end)),
-                (Ok(_), None) => self.mirror.begin_again(partition),
+                (Ok(_), None) => {
+                    self.mirror.retry(partition, "its leader at the source does not tell its offsets".to_owned())
+                }
             }
             self.mirror.shard.runtime.yield_if_due().await;
         }
@@ -355,9 +397,7 @@ impl<R: Runtime> Fetcher<R> {
         let is_compacted = topic.configs.get("cleanup.policy").is_some_and(|policy| policy.contains("compact"));
         let written_ms = local.last.map_or(0, |last| last.max_timestamp.min(shard.runtime.wall_ms()));
         partition.uncompacted_ms.set(partition.uncompacted_ms.get().max(written_ms));
-        partition.source.set(SourceOffsets { start: source.start, last_stable: source.end, end: source.end });
-        // Kafka Streams deletes the records of its repartition topics as soon as it has processed them.
-        let may_skip = !mirrored.has_caught_up || topic.name.ends_with("-repartition");
+        let may_skip = !mirrored.has_caught_up || is_purged_by_streams(&topic.name);
         if may_skip && (1..source.start).contains(&local.end) {
             let (partition, from, to) = (image.partition_name(partition.id), local.end, source.start - 1);
             tracing::warn!(
@@ -380,27 +420,36 @@ impl<R: Runtime> Fetcher<R> {
             return Err(AppendError::new(ErrorCode::OffsetNotAvailable, "the last append is not committed yet"));
         }
         if ends.log_start < ends.log_end {
-            let (offset, current_leader_epoch) = (Offset(local.end - 1), Some(partition.epoch));
-            let request = ReadRequest {
-                offset,
-                max_bytes: 1,
-                at_least_one: true,
-                isolation: Isolation::Replica,
-                current_leader_epoch,
-            };
-            let read = store.read(id, request).await?;
-            let header: Vec<u8> = read.records.iter().flatten().copied().take(HEADER_LEN).collect();
-            local.last = batch::parse_header(&header).ok();
+            local.last = self.batch_at(partition, Offset(local.end - 1)).await?;
         }
         let producers = store.producers(id).await?;
         local.open = producers.iter().filter(|p| p.current_txn_start_offset.0 >= 0).map(|p| p.producer_id).collect();
         Ok(local)
     }
+
+    /// Returns the batch with the last offset of a log; `None` if that was deleted.
+    async fn batch_at(&self, partition: &Partition, offset: Offset) -> Result<Option<RecordBatchHeader>, AppendError> {
+        // Only the first reads what is not replicated yet, and only the second what a tiered log has in the object store.
+        for isolation in [Isolation::Replica, Isolation::ReadUncommitted] {
+            let current_leader_epoch = Some(partition.epoch);
+            let request = ReadRequest { offset, max_bytes: 1, at_least_one: true, isolation, current_leader_epoch };
+            match self.mirror.shard.store.read(partition.id, request).await {
+                Ok(read) => {
+                    let header: Vec<u8> = read.records.iter().flatten().copied().take(HEADER_LEN).collect();
+                    return Ok(batch::parse_header(&header).ok());
+                }
+                Err(error) if error.code == ErrorCode::OffsetOutOfRange => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Ok(None)
+    }
 }
 
 fn fail_locally<R: Runtime>(mirror: &Running<R>, partition: &Partition, error: &AppendError) {
+    let why = format!("cannot write topic {}: {}", partition.key.0, error.message);
     if !is_routine(error.code) {
-        mirror.note_problem(format!("cannot write topic {}: {}", partition.key.0, error.message));
+        mirror.note_problem(why.clone());
     }
-    mirror.begin_again(partition);
+    mirror.retry(partition, why);
 }

@@ -3,17 +3,17 @@
 
 use super::Mirrors;
 use super::commands::submit;
+use super::health::see_describe;
 use super::running::Running;
 use super::source::{Listing, Source};
 use coreline_io::Runtime;
-use coreline_pure::controller::commands::{MirrorCommand, SourceTopic, security_records};
+use coreline_jobs::{Job, Kind};
+use coreline_pure::controller::commands::{MirrorCommand, SourceTopic};
 use coreline_pure::controller::mirrors::{Link, LinkState, TopicState};
-use coreline_pure::ids::TopicId;
 use coreline_pure::mirror::first_few;
 use coreline_pure::mirror::reversal::reversed_at_source;
 use coreline_pure::mirror::source::Cluster;
 use coreline_pure::mirror::topics::{Selection, Surveyor, complete};
-use coreline_pure::protocol::mirror::partition_state;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -49,6 +49,7 @@ pub(super) fn notes(conflicts: &[String], unsupported: &BTreeMap<String, Vec<Str
 impl<R: Runtime> Mirrors<R> {
     pub(super) async fn keep_following(self: Rc<Self>, running: Rc<Running<R>>) {
         let mut surveyor = Surveyor::default();
+        let job = self.shard.jobs.track(Kind::Mirror, format!("the topics, ACLs and quotas of {}", running.name));
         for round in 0.. {
             self.shard.runtime.sleep(INTERVAL).await;
             let image = self.shard.image();
@@ -62,9 +63,23 @@ impl<R: Runtime> Mirrors<R> {
             drop(image);
             if let Some(link) = link {
                 self.end_rewinds(&running.name).await.unwrap_or_else(|why| running.note_problem(why));
-                let followed = self.follow_round(&running, &link, &mut surveyor, round % FULL_ROUND_EVERY == 0).await;
-                followed.unwrap_or_else(|why| running.note_problem(why));
+                // A promoted link only watches, and its source may be gone for good.
+                let is_active = link.state == LinkState::Active;
+                if is_active {
+                    job.working()
+                } else {
+                    job.idle()
+                }
+                let followed =
+                    self.follow_round((&running, &job), &link, &mut surveyor, round % FULL_ROUND_EVERY == 0).await;
+                if let Err(why) = followed {
+                    if is_active {
+                        job.waits_for(&why, see_describe(&running.name));
+                    }
+                    running.note_problem(why);
+                }
             } else {
+                job.idle();
                 running.notes.take();
                 running.written_at_source.take();
             }
@@ -73,7 +88,7 @@ impl<R: Runtime> Mirrors<R> {
 
     async fn follow_round(
         self: &Rc<Self>,
-        running: &Running<R>,
+        (running, job): (&Running<R>, &Job),
         link: &Link,
         surveyor: &mut Surveyor,
         is_full: bool,
@@ -81,11 +96,17 @@ impl<R: Runtime> Mirrors<R> {
         let cluster = running.source.metadata(Listing::All).await?;
         if link.state == LinkState::Active {
             let left = self.follow((&running.name, link), (&running.source, &cluster), surveyor, is_full).await?;
+            match left.failures.first() {
+                Some(why) => job.waits_for(why, see_describe(&running.name)),
+                // Other rounds leave out what may have failed.
+                None if is_full => job.idle(),
+                None => {}
+            }
             left.failures.into_iter().for_each(|why| running.note_problem(why));
             if is_full {
                 running.notes.replace(left.notes);
             }
-            self.note_caught_up(&running.name).await?;
+            self.note_caught_up(&running.name, surveyor).await?;
         } else {
             running.notes.take();
         }
@@ -108,7 +129,8 @@ impl<R: Runtime> Mirrors<R> {
         }
         // Before the topics, so that a new topic is not readable for those whom the source denies it.
         if is_full || !survey.changed.is_empty() {
-            left.failures.extend(self.follow_security(name, link, source).await.err());
+            let followed = self.follow_rights((name, link), (source, cluster), &mut left).await;
+            left.failures.extend(followed.err());
         }
         let mut topics = survey.changed;
         topics.extend(survey.unchanged.into_iter().filter(|_| is_full));
@@ -132,7 +154,7 @@ impl<R: Runtime> Mirrors<R> {
             }
             left.failures.extend(self.create_or_update(name, due).await.err());
         }
-        left.notes = notes(&survey.conflicts, &unsupported);
+        left.notes.extend(notes(&survey.conflicts, &unsupported));
         Ok(left)
     }
 
@@ -151,26 +173,14 @@ impl<R: Runtime> Mirrors<R> {
         Ok(())
     }
 
-    async fn follow_security(&self, name: &str, link: &Link, source: &Source<R>) -> Result<(), String> {
-        let security = source.security(link.extras).await?;
-        if !security_records(&self.shard.image(), name, &security).is_empty() {
-            submit(&self.shard, name, MirrorCommand::FollowSecurity(security)).await.map_err(|error| error.message)?;
-        }
-        Ok(())
-    }
-
     /// Ends the first copy of the topics whose partitions have all caught up.
-    async fn note_caught_up(self: &Rc<Self>, name: &str) -> Result<(), String> {
+    async fn note_caught_up(self: &Rc<Self>, name: &str, surveyor: &mut Surveyor) -> Result<(), String> {
         let image = self.shard.image();
         if image.mirrors.topics_of(name).all(|(_, topic)| topic.has_caught_up || topic.state != TopicState::Mirroring) {
             return Ok(());
         }
         let row = self.describe(name).await.map_err(|error| error.message)?;
-        let done = row.topics.iter().filter(|topic| {
-            topic.state == "copying"
-                && topic.partitions.iter().all(|p| p.state == partition_state::FETCHING && p.lag_ms == 0)
-        });
-        let ids: Vec<TopicId> = done.filter_map(|topic| Some(image.topic(&topic.name)?.id)).collect();
+        let ids = surveyor.caught_up(&image, &row.topics);
         if !ids.is_empty() {
             submit(&self.shard, name, MirrorCommand::CaughtUp(ids)).await.map_err(|error| error.message)?;
         }
@@ -186,10 +196,10 @@ impl<R: Runtime> Mirrors<R> {
         let ends = running.source.ends(cluster, &Vec::from_iter(names)).await?;
         // After the ends, which grow as soon as the source has reversed a topic. If it does not tell, they count as writes.
         let origins = match ends.keys().next() {
-            Some(topic) => running.source.origins(&image.cluster_id, topic).await,
+            Some(topic) => running.source.origins(&image.cluster_id, &[topic]).await,
             None => Ok(None),
         };
-        let reversed = reversed_at_source(&image, &running.name, &origins.ok().flatten().unwrap_or_default());
+        let reversed = reversed_at_source(&image, &running.name, &origins.ok().flatten().unwrap_or_default().origins);
         if !reversed.is_empty() {
             running.written_at_source.borrow_mut().retain(|id, _| reversed.iter().all(|(other, _)| other != id));
             let noted = submit(&self.shard, &running.name, MirrorCommand::ReversedAtSource(reversed)).await;

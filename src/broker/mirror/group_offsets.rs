@@ -1,52 +1,87 @@
-//! Copies committed offsets. Each broker does so for the groups that it coordinates, as a client without membership would:
-//! the coordinator then refuses the commit while the group has members here.
+//! Copies the offsets of groups, by the [rules of ownership](coreline_pure::mirror::group_offsets). Each broker does so for the
+//! groups that it coordinates.
 
 use super::Mirrors;
 use super::following::INTERVAL;
-use super::offsets_state::Offsets;
+use super::health::see_describe;
+use super::local_groups::Local;
+use super::offsets_state::{Group, Offsets};
 use super::running::Running;
-use super::source::{Listing, check};
+use super::source::check;
+use super::source_groups::SourceGroups;
 use crate::coordinator::groups::offsets_topic::OFFSETS;
 use crate::cores::messages::{MirrorCall, MirrorReply};
 use coreline_io::Runtime;
-use coreline_pure::controller::CommandError;
-use coreline_pure::controller::mirrors::{LinkState, TopicState};
-use coreline_pure::coordinator::ListPart;
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::groups::{Client, Request, Response};
+use coreline_jobs::Kind;
+use coreline_pure::controller::mirrors::{LinkState, MirroredTopic, TopicState};
+use coreline_pure::controller::{ClusterImage, CommandError};
+use coreline_pure::groups::copied_offsets::Changes;
 use coreline_pure::ids::{BrokerId, PartitionId, PartitionIndex, TopicId};
 use coreline_pure::mirror::first_few;
-use coreline_pure::mirror::group_offsets::offset_to_commit;
+use coreline_pure::mirror::group_offsets::{self as rules, Owner, Step};
 use coreline_pure::protocol::mirror::{Action, AlterMirrorRequest};
-use futures_util::future::{join_all, try_join_all};
+use futures_util::future::try_join_all;
 use futures_util::stream::{self, StreamExt};
-use kafka_protocol::messages::list_groups_response::ListedGroup;
-use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
-use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
-use kafka_protocol::messages::offset_fetch_response::OffsetFetchResponseTopics;
-use kafka_protocol::messages::{GroupId, ListGroupsRequest, OffsetCommitRequest, OffsetFetchRequest};
-use kafka_protocol::protocol::StrBytes;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// How long another broker may take to commit the offsets of its groups.
 const BROKER_TIMEOUT: Duration = Duration::from_secs(60);
 /// How many groups are copied at the same time.
 const GROUPS_AT_ONCE: usize = 32;
-/// The version of OffsetFetch and OffsetCommit that the coordinator assumes.
-const VERSION: i16 = 8;
 
-/// What became of a group.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Copied {
-    /// It has no offsets in mirrored topics.
-    Nothing,
-    Done,
-    /// It has members in this cluster.
-    Refused,
-    /// It has committed higher offsets here than at the source.
-    Ahead,
+/// What an operator should know about a group.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Remark {
+    InUseHere,
+    OwnedHere,
+    OnlyHere,
+    ActiveThere,
+    Repeats,
+}
+
+impl Remark {
+    fn about(self, groups: &[String]) -> String {
+        let text = match self {
+            Self::InUseHere => "These groups have members in this cluster, and keep the offsets that they have here",
+            Self::OwnedHere => {
+                "These groups have been used in this cluster, and keep their offsets here; to copy one again, delete it here"
+            }
+            Self::OnlyHere => "These groups keep offsets from before the reversal, which the source does not have",
+            Self::ActiveThere => "These groups still have members at the source, whose later commits are not copied",
+            Self::Repeats => "These share groups continue at their start offsets, and may repeat records beyond them",
+        };
+        format!("{text}: {}", first_few(groups, ", "))
+    }
+}
+
+/// What all groups of one pass have in common.
+struct Pass<'a, R: Runtime> {
+    running: &'a Running<R>,
+    source: SourceGroups,
+    /// The high watermarks here.
+    ends: Offsets,
+    is_final: bool,
+}
+
+/// Returns a topic that follows this link now. A stopped topic may be another one at the source.
+fn following<'a>(image: &'a ClusterImage, link: &str, id: TopicId) -> Option<&'a Arc<MirroredTopic>> {
+    image.mirrors.topic(id).filter(|topic| topic.link == link && topic.state == TopicState::Mirroring)
+}
+
+/// Returns the offsets that a group has here in the topics of a link, with their owners.
+fn with_owners(image: &ClusterImage, link: &str, group: &Group, local: &Local) -> BTreeMap<PartitionId, (i64, Owner)> {
+    let owned = local.offsets.iter().filter_map(|(id, (offset, is_copy))| {
+        let topic = following(image, link, id.topic)?;
+        let owner = match group.is_share {
+            true => Owner::of_start(topic, local.has_had_members),
+            false => Owner::of_committed(topic, id.index.0, *offset, *is_copy),
+        };
+        Some((*id, (*offset, owner)))
+    });
+    owned.collect()
 }
 
 impl<R: Runtime> Mirrors<R> {
@@ -95,7 +130,8 @@ impl<R: Runtime> Mirrors<R> {
     }
 
     /// Moves the offsets in truncated partitions back to the common end, so that no group skips the records that get those
-    /// offsets next. The others in these partitions are committed again without their leader epochs, which the log may have lost.
+    /// offsets next. The others in these partitions are committed again without their leader epochs, which the log may have lost,
+    /// and share groups forget what they have acknowledged beyond their start.
     pub(super) async fn rewind_offsets(&self, topics: &[String]) -> Result<Vec<String>, String> {
         let image = self.shard.image();
         let rewinding = |name: &String| {
@@ -103,24 +139,19 @@ impl<R: Runtime> Mirrors<R> {
             Some((id, image.mirrors.topic(id).filter(|topic| topic.state == TopicState::Rewinding)?))
                 .filter(|(_, topic)| topic.rewinds.iter().all(|rewind| rewind.is_done))
         };
-        let topics: Option<BTreeMap<_, _>> =
-            topics.iter().map(|name| Some((name.as_str(), rewinding(name)?))).collect();
+        let topics: Option<BTreeMap<_, _>> = topics.iter().map(rewinding).collect();
         let topics = topics.ok_or_else(|| format!("broker {} has other metadata", self.shard.node_id()))?;
         self.check_coordinators()?;
         let mut in_use = Vec::new();
         for group in self.local_groups().await? {
-            let rewound = self.fetch_offsets(&group).await?.into_iter().filter_map(|found| {
-                let (id, mirrored) = topics.get(found.name.as_str())?;
-                let partitions = found.partitions.into_iter().filter(|p| p.committed_offset >= 0).filter_map(|p| {
-                    let rewind = mirrored.rewind(p.partition_index).filter(|rewind| !rewind.copies.is_empty())?;
-                    Some(to_commit(p.partition_index, p.committed_offset.min(rewind.common_end), p.metadata))
-                });
-                let topic = OffsetCommitRequestTopic::default().with_name(found.name).with_topic_id(id.0);
-                Some(topic.with_partitions(partitions.collect())).filter(|topic| !topic.partitions.is_empty())
+            let local = self.read_local(&group).await?;
+            let rewound = local.offsets.iter().filter_map(|(id, (offset, _))| {
+                let rewind = topics.get(&id.topic)?.rewind(id.index.0).filter(|rewind| !rewind.copies.is_empty())?;
+                Some((*id, Some((rewind.common_end.min(*offset), None))))
             });
-            let rewound: Vec<_> = rewound.collect();
-            if !rewound.is_empty() && self.commit(&group, rewound).await? == Copied::Refused {
-                in_use.push(group.to_string());
+            let rewound: Changes = rewound.collect();
+            if !rewound.is_empty() && !self.change_local(&group, local, rewound, false).await? {
+                in_use.push(group.id.to_string());
             }
         }
         if !in_use.is_empty() {
@@ -129,26 +160,17 @@ impl<R: Runtime> Mirrors<R> {
         Ok(Vec::new())
     }
 
-    /// Returns the groups that this broker coordinates, and that may have committed offsets.
-    async fn local_groups(&self) -> Result<Vec<GroupId>, String> {
-        let mut groups = Vec::new();
-        let step = |after| Request::ListGroups { request: ListGroupsRequest::default(), after };
-        let take = |response: Response| {
-            let Response::ListGroups(ListPart { entries, rest_after }) = response else {
-                unreachable!("expected a list of groups")
-            };
-            groups.extend(entries.into_iter().filter(has_offsets).map(|group| group.group_id));
-            rest_after
-        };
-        self.groups.list(|_| true, &client(), step, take).await.map_err(refused_here)?;
-        Ok(groups)
-    }
-
     pub(super) async fn keep_copying_offsets(self: Rc<Self>, running: Rc<Running<R>>) {
+        let job = self.shard.jobs.track(Kind::Mirror, format!("the group offsets of {}", running.name));
         loop {
             self.shard.runtime.sleep(INTERVAL).await;
-            if let Err(why) = self.copy_offsets(&running, false).await {
-                running.note_problem(format!("group offsets: {why}"));
+            job.working();
+            match self.copy_offsets(&running, false).await {
+                Ok(_) => job.idle(),
+                Err(why) => {
+                    job.waits_for(&why, see_describe(&running.name));
+                    running.note_problem(format!("group offsets: {why}"));
+                }
             }
         }
     }
@@ -162,204 +184,123 @@ impl<R: Runtime> Mirrors<R> {
         let _turn = running.offsets.turn.acquire(1).await;
         let link = self.shard.image().mirrors.links.get(&running.name).cloned();
         if !link.is_some_and(|link| link.extras.groups && link.state == LinkState::Active) {
+            running.offsets.note.take();
             return Ok(Vec::new());
         }
-        let (mut groups, mut failure) = list_groups(running, is_final).await?;
-        if !groups.is_empty() {
+        let mut source = running.source.groups(is_final).await?;
+        let mut failure = source.failure.take();
+        if !source.listed.is_empty() {
             OFFSETS.ensure(&self.shard).await.map_err(|_| "the offsets topic cannot be created yet")?;
         }
         if is_final {
             self.check_coordinators()?;
         }
-        groups.retain(|id, _| self.groups.find(id).is_ok());
+        let mut groups: BTreeSet<Group> =
+            source.listed.keys().filter(|group| self.groups.find(&group.id).is_ok()).cloned().collect();
+        // The source may have deleted those that it does not list.
         if failure.is_none() {
-            running.offsets.seen.borrow_mut().retain(|id, _| groups.contains_key(id));
-        }
-        if groups.is_empty() {
-            return failure.map_or(Ok(Vec::new()), Err);
-        }
-        let rows = self.progress_of_cluster(&running.name).await.partitions.into_iter().filter(|(_, row)| row.end >= 0);
-        let ends: Offsets = rows
-            .map(|(id, row)| (PartitionId { topic: TopicId(id), index: PartitionIndex(row.index) }, row.end))
-            .collect();
-        let copies =
-            stream::iter(&groups).map(|(id, (broker, _))| self.copy_group(running, (id, *broker), &ends, is_final));
-        let results: Vec<_> = copies.buffered(GROUPS_AT_ONCE).collect().await;
-        let (mut active_here, mut active_there, mut ahead) = (Vec::new(), Vec::new(), Vec::new());
-        for ((id, (_, listed)), result) in groups.iter().zip(results) {
-            match result {
-                Err(why) => failure = Some(format!("group {}: {why}", id.0)),
-                Ok(Copied::Ahead) => ahead.push(id.to_string()),
-                Ok(Copied::Refused) => active_here.push(id.to_string()),
-                Ok(Copied::Done) if !matches!(listed.group_state.as_str(), "Empty" | "Dead") => {
-                    active_there.push(id.to_string())
+            match self.local_groups().await {
+                Ok(local) => {
+                    groups.extend(local);
+                    running.offsets.seen.borrow_mut().retain(|group, _| groups.contains(group));
                 }
-                Ok(_) => {}
+                Err(why) => failure = Some(why),
             }
         }
-        let notes = [
-            (active_here, "These groups have members in this cluster, and keep the offsets that they have here"),
-            (ahead, "These groups have higher offsets in this cluster than at the source, and keep them"),
-            (active_there, "These groups still have members at the source, whose later commits are not copied"),
-        ];
-        let notes = notes
-            .iter()
-            .filter(|(ids, _)| !ids.is_empty())
-            .map(|(ids, text)| format!("{text}: {}", first_few(ids, ", ")));
-        failure.map_or_else(|| Ok(notes.collect()), Err)
+        let mut pass = Pass { running, source, ends: Offsets::new(), is_final };
+        if !groups.is_empty() {
+            let rows =
+                self.progress_of_cluster(&running.name).await.partitions.into_iter().filter(|(_, row)| row.end >= 0);
+            let id = |topic, index| PartitionId { topic: TopicId(topic), index: PartitionIndex(index) };
+            pass.ends.extend(rows.map(|(topic, row)| (id(topic, row.index), row.end)));
+        }
+        let copies = stream::iter(&groups).map(|group| self.copy_group(&pass, group));
+        let results: Vec<_> = copies.buffered(GROUPS_AT_ONCE).collect().await;
+        let mut remarks: BTreeMap<Remark, Vec<String>> = BTreeMap::new();
+        for (group, result) in groups.iter().zip(results) {
+            match result {
+                Err(why) => failure = Some(format!("group {}: {why}", group.id)),
+                Ok(Some(remark)) => remarks.entry(remark).or_default().push(group.id.to_string()),
+                Ok(None) => {}
+            }
+        }
+        running.offsets.note.replace(remarks.get(&Remark::OwnedHere).map(|groups| Remark::OwnedHere.about(groups)));
+        failure.map_or_else(|| Ok(remarks.iter().map(|(remark, groups)| remark.about(groups)).collect()), Err)
     }
 
-    async fn copy_group(
+    async fn copy_group(&self, pass: &Pass<'_, R>, group: &Group) -> Result<Option<Remark>, String> {
+        let (Pass { running, ends, .. }, listed) = (pass, pass.source.listed.get(group));
+        let before = running.offsets.seen.borrow().get(group).cloned().unwrap_or_default();
+        let local = self.read_local(group).await?;
+        let here = with_owners(&self.shard.image(), &running.name, group, &local);
+        let has = |wanted: Owner| here.values().any(|(_, owner)| *owner == wanted);
+        if listed.is_none() && (has(Owner::Here) || !has(Owner::Source) && before.is_empty()) {
+            return Ok((has(Owner::SourceIfKnown) && !has(Owner::Here) && !group.is_share).then_some(Remark::OnlyHere));
+        }
+        let brokers = listed.map_or(&pass.source.brokers[..], |(broker, _)| std::slice::from_ref(broker));
+        let (found, coordinator) = running.source.offsets_of(group, brokers, pass.is_final).await?;
+        let (image, mut there) = (self.shard.image(), BTreeMap::new());
+        for found in found {
+            let topic = image.topic(&found.topic).filter(|topic| following(&image, &running.name, topic.id).is_some());
+            let Some(topic) = topic else { continue };
+            check("to tell its offsets", found.error_code)?;
+            let id = PartitionId { topic: topic.id, index: PartitionIndex(found.index) };
+            there.extend((found.offset >= 0).then_some((id, (found.offset, found.metadata))));
+        }
+        if has(Owner::Here) {
+            return Ok((!there.is_empty()).then_some(Remark::OwnedHere));
+        }
+        let marks = !group.is_share && image.features.has_recorded_decisions();
+        let (mut seen, mut changes, mut lowered, mut failure) = (Offsets::new(), Changes::new(), BTreeSet::new(), None);
+        let ids: BTreeSet<PartitionId> = there.keys().chain(here.keys()).copied().collect();
+        for id in ids.into_iter().filter(|id| following(&image, &running.name, id.topic).is_some()) {
+            let (source, before) = (there.get(&id).map(|(offset, _)| *offset), before.get(&id).copied());
+            let Some(end) = ends.get(&id).copied() else {
+                seen.extend(before.map(|before| (id, before)));
+                failure = pass.is_final.then(|| format!("{} has no leader", image.partition_name(id)));
+                continue;
+            };
+            seen.extend(source.map(|source| (id, source)));
+            let here = here.get(&id).copied();
+            let Some(step) = (rules::Offsets { source, before, here, end }).step(marks) else { continue };
+            let offset = if let Step::Commit(offset) = step { Some(offset) } else { None };
+            lowered.extend((offset < here.map(|(here, _)| here)).then_some(id.topic));
+            changes.push((id, offset.map(|offset| (offset, there.get(&id).map(|(_, metadata)| metadata.clone())))));
+        }
+        // A topic that is deleted at the source takes its offsets with it. Here, it stops and keeps them.
+        let gone = self.gone_at_source(running, coordinator, &lowered).await?;
+        changes.retain(|(id, _)| !gone.contains(&id.topic));
+        if !changes.is_empty() && !self.change_local(group, local, changes, marks).await? {
+            // What was seen before stays, so that the change is made once the members have left.
+            return failure.map_or(Ok(Some(Remark::InUseHere)), Err);
+        }
+        let remark = match listed {
+            _ if seen.is_empty() => None,
+            Some((_, true)) => Some(Remark::ActiveThere),
+            _ => group.is_share.then_some(Remark::Repeats),
+        };
+        running.offsets.seen.borrow_mut().insert(group.clone(), seen);
+        failure.map_or(Ok(remark), Err)
+    }
+
+    /// Returns those of some topics that a broker of the source no longer has, or no longer shows to the mirror.
+    async fn gone_at_source(
         &self,
         running: &Running<R>,
-        (id, broker): (&GroupId, i32),
-        ends: &Offsets,
-        is_final: bool,
-    ) -> Result<Copied, String> {
-        let request =
-            OffsetFetchRequest::default().with_group_id(id.clone()).with_topics(None).with_require_stable(is_final);
-        let at_source = running.source.call(broker, &request).await?;
-        check("OffsetFetch", at_source.error_code)?;
-        let here = self.committed(id).await?;
-        let (image, mut seen, mut topics, mut failure) = (self.shard.image(), Offsets::new(), Vec::new(), None);
-        let mut is_ahead = false;
-        for topic in at_source.topics {
-            // A stopped topic may be another one at the source by now.
-            let is_mirrored = |id| {
-                image.mirrors.topic(id).is_some_and(|t| t.link == running.name && t.state == TopicState::Mirroring)
-            };
-            let Some(local) = image.topic(&topic.name).filter(|local| is_mirrored(local.id)) else { continue };
-            let mut partitions = Vec::new();
-            for committed in topic.partitions {
-                let partition = PartitionId { topic: local.id, index: PartitionIndex(committed.partition_index) };
-                check("OffsetFetch", committed.error_code)?;
-                let before = running.offsets.seen.borrow().get(id).and_then(|seen| seen.get(&partition).copied());
-                let Some(end) = ends.get(&partition) else {
-                    seen.extend(before.map(|before| (partition, before)));
-                    failure = is_final.then(|| format!("{} has no leader", image.partition_name(partition)));
-                    continue;
-                };
-                seen.insert(partition, committed.committed_offset);
-                let rewind = image.mirrors.topic(local.id).and_then(|topic| topic.rewind(committed.partition_index));
-                let (own, common_end) = (here.get(&partition).copied(), rewind.map(|rewind| rewind.common_end));
-                let offset = offset_to_commit(committed.committed_offset, before, own, *end, common_end);
-                let kept = here.get(&partition).filter(|_| offset.is_none());
-                is_ahead |= kept.is_some_and(|kept| *kept > committed.committed_offset);
-                partitions
-                    .extend(offset.map(|offset| to_commit(committed.partition_index, offset, committed.metadata)));
-            }
-            if !partitions.is_empty() {
-                topics.push(
-                    OffsetCommitRequestTopic::default()
-                        .with_name(topic.name)
-                        .with_topic_id(local.id.0)
-                        .with_partitions(partitions),
-                );
-            }
+        broker: i32,
+        ids: &BTreeSet<TopicId>,
+    ) -> Result<Vec<TopicId>, String> {
+        if ids.is_empty() {
+            return Ok(Vec::new());
         }
-        let copied = match (seen.is_empty(), topics.is_empty()) {
-            (true, _) => Copied::Nothing,
-            (_, true) => Copied::Done,
-            _ => self.commit(id, topics).await?,
+        let image = self.shard.image();
+        let names: Vec<Arc<str>> =
+            ids.iter().filter_map(|id| Some(Arc::clone(&image.topic_by_id(*id)?.name))).collect();
+        let cluster = running.source.metadata_from(broker, &names).await?;
+        let exists = |id: TopicId| {
+            let there = cluster.topics.get(&*image.topic_by_id(id)?.name)?;
+            Some(there.error_code == 0 && !there.replaces(image.mirrors.topic(id)?.source_id))
         };
-        let copied = if is_ahead && copied == Copied::Done { Copied::Ahead } else { copied };
-        running.offsets.seen.borrow_mut().insert(id.clone(), seen);
-        failure.map_or(Ok(copied), Err)
+        Ok(ids.iter().copied().filter(|id| exists(*id) != Some(true)).collect())
     }
-
-    async fn coordinator(&self, id: &GroupId, request: Request) -> Result<Response, String> {
-        self.groups.call(id, &client(), request).await.map_err(refused_here)
-    }
-
-    async fn fetch_offsets(&self, id: &GroupId) -> Result<Vec<OffsetFetchResponseTopics>, String> {
-        let group =
-            OffsetFetchRequestGroup::default().with_group_id(id.clone()).with_member_epoch(-1).with_topics(None);
-        let Response::OffsetFetch(found) =
-            self.coordinator(id, Request::OffsetFetch { group, require_stable: false }).await?
-        else {
-            unreachable!("expected the offsets of a group")
-        };
-        if found.error_code != 0 {
-            return Err(refused_here(found.error_code.into()));
-        }
-        Ok(found.topics)
-    }
-
-    /// Returns the offsets of a group in this cluster.
-    async fn committed(&self, id: &GroupId) -> Result<Offsets, String> {
-        let topics = self.fetch_offsets(id).await?;
-        let (image, mut offsets) = (self.shard.image(), Offsets::new());
-        for (topic, found) in topics.iter().filter_map(|found| Some((image.topic(&found.name)?.id, found))) {
-            let valid = found.partitions.iter().filter(|partition| partition.committed_offset >= 0);
-            offsets.extend(
-                valid.map(|p| (PartitionId { topic, index: PartitionIndex(p.partition_index) }, p.committed_offset)),
-            );
-        }
-        Ok(offsets)
-    }
-
-    async fn commit(&self, id: &GroupId, topics: Vec<OffsetCommitRequestTopic>) -> Result<Copied, String> {
-        let request = OffsetCommitRequest::default()
-            .with_group_id(id.clone())
-            .with_generation_id_or_member_epoch(-1)
-            .with_topics(topics);
-        let Response::OffsetCommit(response) = self.coordinator(id, Request::OffsetCommit(request)).await? else {
-            unreachable!("expected the result of a commit")
-        };
-        let mut codes =
-            response.topics.iter().flat_map(|topic| &topic.partitions).map(|p| ErrorCode::from(p.error_code));
-        match codes.find(|code| code.is_error()) {
-            None => Ok(Copied::Done),
-            Some(ErrorCode::UnknownMemberId) => Ok(Copied::Refused),
-            Some(code) => Err(refused_here(code)),
-        }
-    }
-}
-
-fn client() -> Client {
-    Client { id: "coreline-mirror".into(), api_version: VERSION, ..Client::default() }
-}
-
-/// Leaves out the leader epoch, which is that of another log.
-fn to_commit(index: i32, offset: i64, metadata: Option<StrBytes>) -> OffsetCommitRequestPartition {
-    let partition = OffsetCommitRequestPartition::default().with_partition_index(index);
-    partition.with_committed_offset(offset).with_committed_metadata(metadata)
-}
-
-/// Share groups have no committed offsets.
-fn has_offsets(group: &ListedGroup) -> bool {
-    group.protocol_type.as_str() != "share"
-}
-
-fn refused_here(code: ErrorCode) -> String {
-    format!("the coordinator in this cluster responded with {}", code.name())
-}
-
-/// Returns the groups of the source, each with its coordinator there, and why the list may be incomplete.
-async fn list_groups<R: Runtime>(
-    running: &Running<R>,
-    is_final: bool,
-) -> Result<(BTreeMap<GroupId, (i32, ListedGroup)>, Option<String>), String> {
-    let names = Vec::from_iter(is_final.then(|| OFFSETS.name.into()));
-    let cluster = running.source.metadata(Listing::Named(&names)).await?;
-    // No broker lists the groups of an offline partition. Without permission to describe the topic, that cannot be seen.
-    let mut leaders = cluster.topics.values().flat_map(|topic| &topic.leaders);
-    if leaders.any(|leader| !cluster.brokers.contains_key(&leader.broker)) {
-        return Err("some groups have no coordinator at the source".to_owned());
-    }
-    let list = async |broker: &i32| {
-        let response = running.source.call(*broker, &ListGroupsRequest::default()).await?;
-        check("ListGroups", response.error_code).map(|()| (*broker, response.groups))
-    };
-    let (mut groups, mut failure) = (BTreeMap::new(), None);
-    for listed in join_all(cluster.brokers.keys().map(list)).await {
-        match listed {
-            Ok((broker, listed)) => {
-                let with_offsets = listed.into_iter().filter(has_offsets);
-                groups.extend(with_offsets.map(|group| (group.group_id.clone(), (broker, group))));
-            }
-            Err(why) => failure = Some(why),
-        }
-    }
-    Ok((groups, failure))
 }

@@ -12,10 +12,14 @@
 //! | `routing` | finds the leader of each partition at the source |
 //! | `fetcher` | copies records from one broker of the source |
 //! | `fetch_memory` | the memory of all fetchers of a shard |
+//! | `throttle`, `sharing` | one shard's share of the throttle, and how the brokers divide it |
+//! | `health` | reports partitions that do not advance |
 //! | `rewinding` | removes the records that were never mirrored, during a reversal |
 //! | `sealing` | ends the source's producers before a promotion |
-//! | `following` | copies topics, settings, ACLs and quotas, on the broker with the lowest id |
-//! | `group_offsets`, `offsets_state` | copies committed offsets, on each broker for the groups that it coordinates |
+//! | `following` | copies topics and settings, on the broker with the lowest id |
+//! | `rights` | copies ACLs and quotas, and checks that they do no harm here |
+//! | `group_offsets`, `offsets_state` | copies the offsets of groups, on each broker for those that it coordinates |
+//! | `source_groups`, `local_groups` | those offsets in each of the two clusters |
 //! | `progress` | gathers the progress of all shards and brokers |
 //! | `actions`, `plan`, `promotion`, `reversal` | what operators ask for |
 
@@ -25,6 +29,8 @@ mod fetch_memory;
 mod fetcher;
 mod following;
 mod group_offsets;
+mod health;
+mod local_groups;
 mod offsets_state;
 mod partition;
 mod plan;
@@ -32,10 +38,16 @@ mod progress;
 mod promotion;
 mod reversal;
 mod rewinding;
+mod rights;
 mod routing;
 mod running;
 mod sealing;
+mod sharing;
 mod source;
+mod source_groups;
+mod throttle;
+
+pub(crate) use actions::Caller;
 
 use crate::coordinator::groups::Groups;
 use crate::cores::messages::{MirrorCall, MirrorReply, Reply, Request};
@@ -44,6 +56,7 @@ use crate::net::request_memory::RequestMemory;
 use crate::replication::Replication;
 use crate::shard::Shard;
 use coreline_io::{Runtime, TaskGroup};
+use coreline_jobs::{Job, Kind};
 use coreline_shards::ShardId;
 use fetch_memory::FetchMemory;
 use futures_util::future::select;
@@ -59,6 +72,8 @@ pub(crate) struct Mirrors<R: Runtime> {
     groups: Rc<Groups<R>>,
     memory: Rc<FetchMemory>,
     running: RefCell<BTreeMap<String, Rc<Running<R>>>>,
+    /// The links whose settings this broker cannot use.
+    unusable: RefCell<Vec<Job>>,
 }
 
 impl<R: Runtime> std::fmt::Debug for Mirrors<R> {
@@ -70,7 +85,13 @@ impl<R: Runtime> std::fmt::Debug for Mirrors<R> {
 impl<R: Runtime> Mirrors<R> {
     pub(crate) fn new(shard: &Rc<Shard<R>>, _replication: &Rc<Replication<R>>, groups: &Rc<Groups<R>>) -> Rc<Self> {
         let memory = FetchMemory::new(shard.config.mirror_bytes_of_shard(shard.shards));
-        Rc::new(Self { shard: Rc::clone(shard), groups: Rc::clone(groups), memory, running: RefCell::default() })
+        Rc::new(Self {
+            shard: Rc::clone(shard),
+            groups: Rc::clone(groups),
+            memory,
+            running: RefCell::default(),
+            unusable: RefCell::default(),
+        })
     }
 
     /// Makes fetches count against the shard's memory for requests. Called once, before [`Self::begin_serving`].
@@ -105,6 +126,7 @@ impl<R: Runtime> Mirrors<R> {
         let ended: Vec<_> =
             self.running.borrow_mut().extract_if(.., |name, running| !is_current(name, running)).collect();
         ended.iter().for_each(|(_, running)| running.end());
+        let mut unusable = Vec::new();
         for (name, link) in &image.mirrors.links {
             let running = match self.find(name) {
                 Some(running) => running,
@@ -112,12 +134,16 @@ impl<R: Runtime> Mirrors<R> {
                     Ok(running) => self.adopt(running),
                     Err(why) => {
                         tracing::error!(mirror = name, "cannot use the settings of the mirror: {why}");
+                        let job = self.shard.jobs.track(Kind::Mirror, name.as_str());
+                        job.blocked(why, format!("correct this broker, or run `coreline mirror alter {name}`"));
+                        unusable.push(job);
                         continue;
                     }
                 },
             };
             running.follow_image(&image, link).await;
         }
+        self.unusable.replace(unusable);
         image.index
     }
 
@@ -126,6 +152,7 @@ impl<R: Runtime> Mirrors<R> {
         if self.shard.id == self.last_shard() {
             running.spawn("mirrored topics", Box::pin(Rc::clone(self).keep_following(Rc::clone(&running))));
             running.spawn("mirrored offsets", Box::pin(Rc::clone(self).keep_copying_offsets(Rc::clone(&running))));
+            running.spawn("mirror throttle", Box::pin(Rc::clone(self).keep_sharing(Rc::clone(&running))));
         }
         running
     }
@@ -146,6 +173,13 @@ impl<R: Runtime> Mirrors<R> {
                 Some(running) => running.progress().await,
                 None => Default::default(),
             }),
+            MirrorCall::Demand(name) => {
+                MirrorReply::Demand(self.find(&name).map_or(0, |running| running.throttle.demand()))
+            }
+            MirrorCall::Share(name, share) => {
+                self.find(&name).inspect(|running| running.throttle.set_share(share, self.shard.runtime.now()));
+                MirrorReply::Done
+            }
             MirrorCall::RewindOffsets(topics) => MirrorReply::Copied(Box::pin(self.rewind_offsets(&topics)).await),
             MirrorCall::CopyOffsets(name) => MirrorReply::Copied(match self.find(&name) {
                 Some(running) => Box::pin(self.copy_offsets(&running, true)).await,

@@ -4,6 +4,7 @@ use coreline_io::Monotonic;
 use coreline_pure::ids::{LeaderEpoch, PartitionId};
 use coreline_pure::mirror::cursor::Cursor;
 use coreline_pure::mirror::fetch_session::Key;
+use coreline_pure::mirror::lag::Lag;
 use coreline_pure::mirror::source::Leader;
 use coreline_pure::protocol::mirror::{PartitionRow, partition_state};
 use coreline_store::EndOffsets;
@@ -55,8 +56,12 @@ pub(super) struct Partition {
     pub(super) source: Cell<SourceOffsets>,
     /// The log start that was last taken over from the source.
     pub(super) followed_start: Cell<i64>,
-    /// When it last had all stable records of the source; at first, when this leadership began.
-    pub(super) caught_up: Cell<Monotonic>,
+    /// It counts from the beginning of this leadership.
+    pub(super) lag: Cell<Lag>,
+    /// When it last got records, had all of the source, or got another duty.
+    advanced: Cell<Monotonic>,
+    /// The last error since it advanced.
+    failure: RefCell<Option<String>>,
     /// A wall-clock time, in milliseconds, before which the source cannot have compacted what is still to be copied.
     pub(super) uncompacted_ms: Cell<i64>,
     /// Since when the source has been ending before this log.
@@ -74,7 +79,9 @@ impl Partition {
             attempt: Cell::new(0),
             source: Cell::new(SourceOffsets { start: -1, last_stable: i64::MAX, end: -1 }),
             followed_start: Cell::new(0),
-            caught_up: Cell::new(now),
+            lag: Cell::new(Lag::new(now.since_start())),
+            advanced: Cell::new(now),
+            failure: RefCell::default(),
             uncompacted_ms: Cell::new(since_ms),
             short_since: Cell::new(None),
         }
@@ -89,10 +96,53 @@ impl Partition {
         self.step.replace(Step::Begin);
     }
 
+    pub(super) fn advanced(&self) -> Monotonic {
+        self.advanced.get()
+    }
+
+    pub(super) fn advance(&self, now: Monotonic) {
+        self.advanced.set(now);
+        self.failure.take();
+    }
+
+    /// Remembers an error, which is reported if the partition does not advance for a while.
+    pub(super) fn note_failure(&self, why: String) {
+        self.failure.replace(Some(why));
+    }
+
+    /// Takes the result of a fetch that was sent at this time, and had no error for this partition. With `others_served`, the
+    /// response may have had no space for it.
+    pub(super) fn note_response(&self, sent: Monotonic, others_served: bool) {
+        let (source, end) = (self.source.get(), self.confirmed_end());
+        if let Some(end) = end {
+            self.lag.set(self.lag.get().observe(end, source.end, sent.since_start()));
+        }
+        if end.is_some_and(|end| end >= source.last_stable) {
+            self.failure.take();
+        }
+        if end.is_some_and(|end| end >= source.end) || others_served && self.obstacle().is_none() {
+            self.advance(sent.max(self.advanced.get()));
+        }
+    }
+
+    /// Returns true if the source has stable records that are still to be fetched.
+    pub(super) fn has_backlog(&self) -> bool {
+        matches!(&*self.step.borrow(), Step::Fetching(_, cursor) if cursor.end() < self.source.get().last_stable)
+    }
+
+    /// Returns why it cannot advance, as far as that is known.
+    pub(super) fn obstacle(&self) -> Option<String> {
+        let SourceOffsets { last_stable, end, .. } = self.source.get();
+        let is_held_up = last_stable < end && self.confirmed_end().is_some_and(|end| end >= last_stable);
+        let held_up = || format!("a transaction is open at the source from offset {last_stable} on");
+        self.failure.borrow().clone().or_else(|| is_held_up.then(held_up))
+    }
+
     /// Returns true if the duty has changed.
-    pub(super) fn set_duty(&self, duty: Duty) -> bool {
+    pub(super) fn set_duty(&self, duty: Duty, now: Monotonic) -> bool {
         let has_changed = self.duty.replace(duty) != duty;
         if has_changed {
+            self.advance(now);
             self.begin_again();
         }
         has_changed
@@ -135,8 +185,8 @@ impl Partition {
 
     /// `ends` is `None` if the log is not loaded.
     pub(super) fn row(&self, ends: Option<EndOffsets>, now: Monotonic) -> PartitionRow {
-        let (source, age) = (self.source.get(), now.since(self.caught_up.get()));
-        let is_current = age < CONFIRMED_FOR && self.confirmed_end().is_some_and(|end| end >= source.last_stable);
+        let (source, age) = (self.source.get(), now.since_start().saturating_sub(self.lag.get().complete_at()));
+        let is_current = age < CONFIRMED_FOR && self.confirmed_end().is_some_and(|end| end >= source.end);
         PartitionRow {
             index: self.key.1,
             state: self.state(ends).to_owned(),

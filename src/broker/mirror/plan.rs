@@ -76,7 +76,8 @@ impl<R: Runtime> Mirrors<R> {
         lines.extend(self.old_formats(source, cluster, &names).await);
         lines.extend(scram_users(source).await);
         lines.push(
-            "Never copied: SCRAM passwords, delegation tokens, broker and group settings, and share group state"
+            "Never copied: SCRAM passwords, delegation tokens, broker and group settings, and what share groups have \
+             acknowledged beyond their start offsets"
                 .to_owned(),
         );
         Ok(lines)

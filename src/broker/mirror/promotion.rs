@@ -7,10 +7,10 @@
 //! BeginPromotion   leaders stop fetching, and seal their partitions
 //! EndPromotion     once the markers are on all in-sync replicas
 //! ```
-//! If the broker fails after `BeginPromotion`, the same request to any broker completes the promotion.
+//! Until `BeginPromotion`, a client that disconnects cancels it. If the broker fails after `BeginPromotion`, the same request to any broker completes the promotion.
 
 use super::Mirrors;
-use super::actions::invalid;
+use super::actions::{Caller, invalid};
 use super::commands::submit;
 use super::source::{Listing, Source};
 use coreline_io::{Monotonic, Runtime};
@@ -43,6 +43,7 @@ type Ends = BTreeMap<Arc<str>, Vec<i64>>;
 struct Promotion<'a, R: Runtime> {
     mirrors: &'a Rc<Mirrors<R>>,
     request: &'a AlterMirrorRequest,
+    caller: Caller<'a>,
     until: Monotonic,
     /// The highest leader epoch of each topic at the source.
     epochs: BTreeMap<TopicId, LeaderEpoch>,
@@ -50,10 +51,15 @@ struct Promotion<'a, R: Runtime> {
 }
 
 impl<R: Runtime> Mirrors<R> {
-    pub(super) async fn promote(self: &Rc<Self>, request: &AlterMirrorRequest) -> Result<Vec<String>, CommandError> {
+    pub(super) async fn promote(
+        self: &Rc<Self>,
+        request: &AlterMirrorRequest,
+        caller: Caller<'_>,
+    ) -> Result<Vec<String>, CommandError> {
         let until =
             self.shard.runtime.now().plus(Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0)));
-        let mut promotion = Promotion { mirrors: self, request, until, epochs: BTreeMap::new(), messages: Vec::new() };
+        let mut promotion =
+            Promotion { mirrors: self, request, caller, until, epochs: BTreeMap::new(), messages: Vec::new() };
         if let Some(topic) = promotion.topics(|state| *state == TopicState::Rewinding)?.keys().next() {
             return Err(invalid(format!("Topic {topic} is still being rewound. See `coreline mirror describe`.")));
         }
@@ -62,6 +68,7 @@ impl<R: Runtime> Mirrors<R> {
         } else {
             promotion.catch_up().await?
         };
+        caller.check_waits()?;
         promotion.finish(ends).await?;
         Ok(promotion.messages)
     }
@@ -114,6 +121,7 @@ impl<R: Runtime> Promotion<'_, R> {
     /// Returns the ends here, once all partitions have a leader.
     async fn give_up_source(&mut self) -> Result<Ends, CommandError> {
         loop {
+            self.caller.check_waits()?;
             let rows = self.rows(&self.pending()?).await?;
             let Some(offline) = rows.iter().find(|row| row.partitions.iter().any(|partition| partition.end < 0)) else {
                 self.messages.extend(rows.iter().flat_map(losses));
@@ -148,9 +156,10 @@ impl<R: Runtime> Promotion<'_, R> {
         if self.request.topics.is_empty() && !left.failures.is_empty() {
             return Err(invalid(format!("Not everything is mirrored: {}.", first_few(&left.failures, "; "))));
         }
-        self.messages.extend(left.notes);
+        self.messages.extend(left.notes.into_iter().chain(left.failures));
         let mut quiet = (Ends::new(), mirrors.shard.runtime.now());
         loop {
+            self.caller.check_waits()?;
             let topics = self.pending()?;
             self.check_states(&topics)?;
             match self.try_to_catch_up(&source, &topics, &mut quiet).await {

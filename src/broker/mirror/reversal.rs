@@ -2,35 +2,43 @@
 //! without the source: the broker with the lowest id also ends rewinds.
 
 use super::Mirrors;
-use super::actions::{invalid, link_of};
+use super::actions::{Caller, invalid, link_of};
 use super::commands::submit;
 use coreline_io::Runtime;
 use coreline_pure::controller::CommandError;
 use coreline_pure::controller::commands::MirrorCommand;
 use coreline_pure::controller::mirrors::TopicState;
 use coreline_pure::error_code::ErrorCode;
+use coreline_pure::mirror::copies::Copies;
 use coreline_pure::mirror::topics::Selection;
 use coreline_pure::mirror::{first_few, reversal};
-use coreline_pure::protocol::mirror::{Action, AlterMirrorRequest, Origin};
+use coreline_pure::protocol::mirror::{Action, AlterMirrorRequest, Appended, DescribeMirrorResponse};
 use std::rc::Rc;
 use std::time::Duration;
 
 const POLL: Duration = Duration::from_millis(100);
 
 impl<R: Runtime> Mirrors<R> {
-    /// Describes the topics that are or were mirrored from a cluster.
-    pub(crate) async fn origins(&self, cluster_id: &str) -> Result<Vec<Origin>, CommandError> {
+    /// Describes the topics, ACLs and quotas that are or were mirrored from a cluster.
+    pub(crate) async fn origins(&self, cluster_id: &str) -> Result<DescribeMirrorResponse, CommandError> {
         self.catch_up().await?;
-        Ok(reversal::origins(&self.shard.image(), cluster_id))
+        let image = self.shard.image();
+        let (origins, copies) =
+            (reversal::origins(&image, cluster_id), Appended(Copies::of(&image, cluster_id).encode()));
+        Ok(DescribeMirrorResponse { origins, copies, ..Default::default() })
     }
 
-    pub(super) async fn reverse(self: &Rc<Self>, request: &AlterMirrorRequest) -> Result<Vec<String>, CommandError> {
+    pub(super) async fn reverse(
+        self: &Rc<Self>,
+        request: &AlterMirrorRequest,
+        caller: Caller<'_>,
+    ) -> Result<Vec<String>, CommandError> {
         let (shard, name) = (&self.shard, request.name.as_str());
         let until = shard.runtime.now().plus(Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0)));
-        let mut messages = self.begin_reversal(request).await?;
+        let mut messages = self.begin_reversal(request, caller).await?;
         let mut obstacle = None;
         while shard.image().mirrors.topics_of(name).any(|(_, topic)| topic.state == TopicState::Rewinding) {
-            if shard.runtime.now() >= until || shard.shutdown.is_requested() {
+            if shard.runtime.now() >= until || shard.shutdown.is_requested() || (caller.is_gone)() {
                 let problems = self.describe(name).await?.problems;
                 let why = obstacle.or(problems.into_iter().next()).unwrap_or("not all leaders are done".to_owned());
                 let message = format!(
@@ -53,18 +61,24 @@ impl<R: Runtime> Mirrors<R> {
     }
 
     /// Returns why some topics are left out.
-    async fn begin_reversal(&self, request: &AlterMirrorRequest) -> Result<Vec<String>, CommandError> {
+    async fn begin_reversal(
+        &self,
+        request: &AlterMirrorRequest,
+        caller: Caller<'_>,
+    ) -> Result<Vec<String>, CommandError> {
         let (name, mut link) = (request.name.as_str(), link_of(request));
         let (source, cluster) = self.connect(name, &mut link).await?;
         let selection = Selection::of(&link).map_err(invalid)?;
         let (topic, _) = selection.topics(&cluster).next().ok_or_else(|| invalid("No topic of the source matches."))?;
-        let origins = source.origins(&self.shard.image().cluster_id, topic).await.map_err(invalid)?;
+        let origins = source.origins(&self.shard.image().cluster_id, &[topic]).await.map_err(invalid)?;
         let origins = origins.ok_or_else(|| invalid("Only a mirror between two Coreline clusters can be reversed."))?;
         let image = self.shard.image();
-        let (topics, refusals) = reversal::reversible(&image, &selection, &cluster, &origins);
+        let (topics, refusals) = reversal::reversible(&image, &selection, &cluster, &origins.origins);
         let has_begun = image.mirrors.links.get(name).is_some_and(|known| known.source_cluster_id == cluster.id)
             && image.mirrors.topics_of(name).any(|(_, t)| !t.rewinds.is_empty() && t.state != TopicState::Promoted);
         if !topics.is_empty() {
+            self.check_rights(&link, (&source, &cluster), caller.rights).await?;
+            caller.check_waits()?;
             submit(&self.shard, name, MirrorCommand::Reverse(Box::new(link), topics)).await?;
         } else if !has_begun && !refusals.is_empty() {
             return Err(invalid(format!("There is nothing to reverse. {}.", first_few(&refusals, "; "))));

@@ -76,7 +76,9 @@ impl<R: Runtime> Running<R> {
 
     async fn route(self: &Rc<Self>) -> Result<(), String> {
         let waiting = self.select(|partition| partition.awaits(Duty::Copy));
-        let cluster = self.metadata_of(&waiting).await?;
+        let cluster = self.metadata_of(&waiting).await;
+        let cluster =
+            cluster.inspect_err(|why| waiting.iter().for_each(|partition| partition.note_failure(why.clone())))?;
         let (image, mut brokers) = (self.shard.image(), BTreeSet::new());
         for partition in waiting.iter().filter(|partition| partition.awaits(Duty::Copy)) {
             let ((name, index), id) = (&partition.key, partition.id.topic);
@@ -84,12 +86,15 @@ impl<R: Runtime> Running<R> {
                 continue;
             };
             if let Err(why) = check(&format!("the metadata of topic {name}"), topic.error_code) {
+                partition.note_failure(why.clone());
                 self.note_problem(why);
             } else if topic.replaces(mirrored.source_id) {
                 self.verdicts.borrow_mut().insert(id, MirrorCommand::Stop(id, CREATED_AGAIN.to_owned()));
             } else if let Some(leader) = cluster.leader(name, *index) {
                 partition.step.replace(Step::Routed(leader));
                 brokers.insert(leader.broker);
+            } else {
+                partition.note_failure("it has no leader at the source".to_owned());
             }
         }
         for broker in brokers {

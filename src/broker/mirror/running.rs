@@ -4,6 +4,7 @@ use super::fetch_memory::FetchMemory;
 use super::offsets_state::OffsetsState;
 use super::partition::{Duty, Partition};
 use super::source::Source;
+use super::throttle::Throttle;
 use crate::metrics::MirrorTotals;
 use crate::shard::Shard;
 use coreline_io::sync::Notify;
@@ -12,6 +13,7 @@ use coreline_pure::controller::ClusterImage;
 use coreline_pure::controller::commands::MirrorCommand;
 use coreline_pure::controller::mirrors::{Link, LinkState, TopicState};
 use coreline_pure::ids::{PartitionId, TopicId};
+use coreline_pure::mirror::pace::Pace;
 use coreline_pure::protocol::mirror::Progress;
 use futures_util::future::{LocalBoxFuture, select};
 use std::cell::{Cell, RefCell};
@@ -39,10 +41,9 @@ pub(super) struct Running<R: Runtime> {
     pub(super) has_work: Notify,
     /// Stops and warnings to submit. One that is lost is found again, because its partition appends nothing meanwhile.
     pub(super) verdicts: RefCell<BTreeMap<TopicId, MirrorCommand>>,
-    /// This shard's share of the throttle, in bytes per second; 0 for none.
-    pub(super) rate: Cell<u64>,
-    /// The throttle allows no fetch before this time.
-    pub(super) next_fetch: Cell<Monotonic>,
+    pub(super) throttle: Throttle,
+    /// It outlives the fetchers, which end after an error.
+    pub(super) pace: Cell<Pace>,
     pub(super) copied_bytes: Cell<u64>,
     problems: RefCell<BTreeMap<String, Monotonic>>,
     /// What is not mirrored, as of the last look at the source.
@@ -70,8 +71,8 @@ impl<R: Runtime> Running<R> {
             memory: Rc::clone(memory),
             has_work: Notify::default(),
             verdicts: RefCell::default(),
-            rate: Cell::new(0),
-            next_fetch: Cell::default(),
+            throttle: Throttle::default(),
+            pace: Cell::default(),
             copied_bytes: Cell::new(0),
             problems: RefCell::default(),
             notes: RefCell::default(),
@@ -84,6 +85,7 @@ impl<R: Runtime> Running<R> {
         this.spawn("mirror leaders", Box::pin(Rc::clone(&this).keep_checking_leaders()));
         this.spawn("mirror seals", Box::pin(Rc::clone(&this).keep_sealing()));
         this.spawn("mirror rewinds", Box::pin(Rc::clone(&this).keep_rewinding()));
+        this.spawn("mirror health", Box::pin(Rc::clone(&this).keep_reporting()));
         Ok(this)
     }
 
@@ -110,6 +112,12 @@ impl<R: Runtime> Running<R> {
     pub(super) fn begin_again(&self, partition: &Partition) {
         partition.begin_again();
         self.has_work.notify_all();
+    }
+
+    /// Begins again after an error. Even one that is routine is reported if the partition does not advance for a while.
+    pub(super) fn retry(&self, partition: &Partition, why: String) {
+        partition.note_failure(why);
+        self.begin_again(partition);
     }
 
     /// Reports a problem in `describe`, and logs it unless it is known.
@@ -149,7 +157,7 @@ impl<R: Runtime> Running<R> {
                     let key = (Arc::clone(&topic.name), id.index.0);
                     Rc::new(Partition::new(id, key, partition.leader_epoch, shard.runtime.now(), mirrored.since_ms))
                 });
-                has_work |= partition.set_duty(duty);
+                has_work |= partition.set_duty(duty, shard.runtime.now());
                 own += u128::from(duty == Duty::Copy);
                 led.insert(id, partition);
             }
@@ -157,13 +165,11 @@ impl<R: Runtime> Running<R> {
         }
         for (id, before) in self.partitions.replace(led) {
             if !self.partitions.borrow().get(&id).is_some_and(|now| Rc::ptr_eq(now, &before)) {
-                before.set_duty(Duty::None);
+                before.set_duty(Duty::None, shard.runtime.now());
             }
         }
         let rate = u64::try_from((u128::from(link.throttle) * own).div_ceil(total.max(1))).unwrap_or(u64::MAX);
-        if self.rate.replace(rate) != rate {
-            self.next_fetch.set(Monotonic::default());
-        }
+        self.throttle.set_even(rate, shard.runtime.now());
         if has_work {
             self.has_work.notify_all();
         }
@@ -182,7 +188,7 @@ impl<R: Runtime> Running<R> {
         }
         let problems = self.problems.borrow();
         let recent = problems.iter().filter(|(_, at)| now.since(**at) < PROBLEM_SHOWN_FOR).map(|(why, _)| why);
-        progress.problems = recent.chain(&*self.notes.borrow()).cloned().collect();
+        progress.problems = recent.chain(&*self.notes.borrow()).chain(&*self.offsets.note.borrow()).cloned().collect();
         progress.written_at_source =
             self.written_at_source.borrow().iter().map(|(id, (_, offsets))| (id.0, *offsets)).collect();
         progress

@@ -11,7 +11,7 @@ use coreline_pure::mirror::access;
 use coreline_pure::mirror::fetch_session::Key;
 use coreline_pure::mirror::source::{Cluster, Settings, read_acls, read_quotas};
 use coreline_pure::protocol::codec::text;
-use coreline_pure::protocol::mirror::{DescribeMirrorRequest, Origin, source_version};
+use coreline_pure::protocol::mirror::{DescribeMirrorRequest, DescribeMirrorResponse, source_version};
 use coreline_pure::security::settings::ClientSecurity;
 use futures_util::future::try_join_all;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
@@ -58,6 +58,7 @@ pub(super) struct Source<R: Runtime> {
     brokers: RefCell<BTreeMap<i32, Endpoint>>,
     /// Selects the broker for requests that any can answer. It moves on after each failure.
     turn: Cell<usize>,
+    is_coreline: Cell<Option<bool>>,
 }
 
 /// Returns an error for a code of the source, unless that means success.
@@ -76,6 +77,30 @@ pub(super) fn version<Q: Request>() -> i16 {
 fn all_settings_of(topic: &str) -> DescribeConfigsResource {
     let resource = DescribeConfigsResource::default().with_resource_type(TOPIC);
     resource.with_resource_name(text(topic)).with_configuration_keys(None)
+}
+
+/// Returns a request for all ACLs.
+pub(super) fn all_acls() -> DescribeAclsRequest {
+    DescribeAclsRequest::default()
+        .with_resource_type_filter(ANY)
+        .with_resource_name_filter(None)
+        .with_pattern_type_filter(ANY)
+        .with_principal_filter(None)
+        .with_host_filter(None)
+        .with_operation(ANY)
+        .with_permission_type(ANY)
+}
+
+/// The request must not create a topic: a mirror never changes its source.
+fn metadata_request(listing: Listing<'_>) -> MetadataRequest {
+    let topic = |name: &Arc<str>| MetadataRequestTopic::default().with_name(Some(TopicName(text(name))));
+    let topics = if let Listing::Named(names) = listing { Some(names.iter().map(topic).collect()) } else { None };
+    let has_permissions = matches!(listing, Listing::WithPermissions);
+    MetadataRequest::default()
+        .with_topics(topics)
+        .with_allow_auto_topic_creation(false)
+        .with_include_cluster_authorized_operations(has_permissions)
+        .with_include_topic_authorized_operations(has_permissions)
 }
 
 /// The Kerberos library takes its keytab and its tickets from the environment of the process, whatever the settings name.
@@ -98,7 +123,15 @@ impl<R: Runtime> Source<R> {
         let peers =
             Peers::foreign(shard.runtime.clone(), shard.helpers.clone(), security, format!("coreline-mirror-{name}"));
         let (access, cluster_id) = (link.access.clone(), link.source_cluster_id.clone());
-        Ok(Self { peers, access, cluster_id, bootstrap, brokers: RefCell::default(), turn: Cell::new(0) })
+        Ok(Self {
+            peers,
+            access,
+            cluster_id,
+            bootstrap,
+            brokers: RefCell::default(),
+            turn: Cell::new(0),
+            is_coreline: Cell::new(None),
+        })
     }
 
     /// Asks another broker for metadata from now on.
@@ -143,16 +176,13 @@ impl<R: Runtime> Source<R> {
         Err(failure.expect("there is a bootstrap server"))
     }
 
+    /// Returns what one broker knows about some topics.
+    pub(super) async fn metadata_from(&self, broker: i32, names: &[Arc<str>]) -> Result<Cluster, String> {
+        Ok(Cluster::of(&self.call(broker, &metadata_request(Listing::Named(names))).await?))
+    }
+
     pub(super) async fn metadata(&self, listing: Listing<'_>) -> Result<Cluster, String> {
-        let topic = |name: &Arc<str>| MetadataRequestTopic::default().with_name(Some(TopicName(text(name))));
-        let topics = if let Listing::Named(names) = listing { Some(names.iter().map(topic).collect()) } else { None };
-        let has_permissions = matches!(listing, Listing::WithPermissions);
-        let request = MetadataRequest::default()
-            .with_topics(topics)
-            .with_allow_auto_topic_creation(false)
-            .with_include_cluster_authorized_operations(has_permissions)
-            .with_include_topic_authorized_operations(has_permissions);
-        let cluster = Cluster::of(&self.call_any(&request).await?);
+        let cluster = Cluster::of(&self.call_any(&metadata_request(listing)).await?);
         if cluster.brokers.is_empty()
             || cluster.id.is_empty()
             || !self.cluster_id.is_empty() && cluster.id != self.cluster_id
@@ -168,21 +198,28 @@ impl<R: Runtime> Source<R> {
         Ok(cluster)
     }
 
-    /// Returns the topics that the source mirrors or has mirrored from a cluster; `None` if the source is not Coreline.
-    /// The settings of one of its topics tell that, because Kafka would log an error for a request that it does not know.
-    pub(super) async fn origins(&self, cluster_id: &str, topic: &str) -> Result<Option<Vec<Origin>>, String> {
-        let request = DescribeConfigsRequest::default().with_resources(vec![all_settings_of(topic)]);
-        let described = self.call_any(&request).await?.results;
-        described
-            .iter()
-            .try_for_each(|result| check(&format!("DescribeConfigs of topic {topic}"), result.error_code))?;
-        if !described.iter().flat_map(|result| &result.configs).any(|config| config.name.starts_with("coreline.")) {
+    /// Returns what the source mirrors or has mirrored from a cluster; `None` if the source is not Coreline, or has no topics.
+    /// The settings of some of its topics tell that, because Kafka would log an error for a request that it does not know.
+    pub(super) async fn origins(
+        &self,
+        cluster_id: &str,
+        topics: &[&str],
+    ) -> Result<Option<DescribeMirrorResponse>, String> {
+        if self.is_coreline.get().is_none() && !topics.is_empty() {
+            let resources = topics.iter().copied().map(all_settings_of).collect();
+            let described = self.call_any(&DescribeConfigsRequest::default().with_resources(resources)).await?.results;
+            let best =
+                described.iter().min_by_key(|result| result.error_code != 0).ok_or("the source described no topic")?;
+            check(&format!("DescribeConfigs of topic {}", best.resource_name), best.error_code)?;
+            self.is_coreline.set(Some(best.configs.iter().any(|config| config.name.starts_with("coreline."))));
+        }
+        if self.is_coreline.get() != Some(true) {
             return Ok(None);
         }
         let request = DescribeMirrorRequest { origins_in: cluster_id.to_owned(), ..Default::default() };
         let response = self.call_any(&request).await?;
         check("DescribeMirror, which needs DESCRIBE on the cluster,", response.error_code)?;
-        Ok(Some(response.origins))
+        Ok(Some(response))
     }
 
     /// Asks a leader for an offset of some partitions, each with its leader epoch. Those with an error are left out.
@@ -255,15 +292,7 @@ impl<R: Runtime> Source<R> {
     pub(super) async fn security(&self, extras: Extras) -> Result<SourceSecurity, String> {
         let mut security = SourceSecurity::default();
         if extras.acls {
-            let request = DescribeAclsRequest::default()
-                .with_resource_type_filter(ANY)
-                .with_resource_name_filter(None)
-                .with_pattern_type_filter(ANY)
-                .with_principal_filter(None)
-                .with_host_filter(None)
-                .with_operation(ANY)
-                .with_permission_type(ANY);
-            let response = self.call_any(&request).await?;
+            let response = self.call_any(&all_acls()).await?;
             if response.error_code != ErrorCode::SecurityDisabled.code() {
                 check("DescribeAcls", response.error_code)?;
                 security.acls = Some(read_acls(&response)?);

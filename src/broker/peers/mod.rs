@@ -332,7 +332,15 @@ impl<R: Runtime> Peers<R> {
     /// # Errors
     /// See [`PeerError`].
     pub async fn open(&self, to: &Endpoint, timeout: Duration) -> Result<Connection<R>, PeerError> {
+        // Another cluster may be far away, and TLS and SASL take five more round trips.
+        let rest = if self.is_foreign.get() { timeout.saturating_sub(OPEN_WITHIN) } else { Duration::ZERO };
         let (timeout, accepted) = (timeout.min(OPEN_WITHIN), Cell::new(None));
+        let too_long = async {
+            self.runtime.sleep(timeout).await;
+            if !rest.is_zero() && accepted.get().is_some() {
+                self.runtime.sleep(rest).await;
+            }
+        };
         let place = self.place(to)?;
         let opening = async {
             let mut connection = self.open_first(to, self.resolve(to).await?, &accepted).await?;
@@ -340,12 +348,12 @@ impl<R: Runtime> Peers<R> {
             connection.set_foreign(self.is_foreign.get());
             Ok(connection)
         };
-        match select(pin!(opening), pin!(self.runtime.sleep(timeout))).await {
+        match select(pin!(opening), pin!(too_long)).await {
             Either::Left((opened, _)) => opened,
             Either::Right(_) => Err(match accepted.get() {
                 None => no_connection_within(to, timeout),
                 Some(address) => {
-                    let why = format!("authentication did not complete within {} ms", timeout.as_millis());
+                    let why = format!("authentication did not complete within {} ms", (timeout + rest).as_millis());
                     self.security.note_distrust(address, self.runtime.now(), &why);
                     PeerError::Distrust(format!("{to}: {why}"))
                 }

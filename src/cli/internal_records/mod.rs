@@ -134,6 +134,7 @@ mod tests {
             commit_timestamp_ms: 5,
             expire_timestamp_ms: -1,
             topic_id: TopicId(Uuid::from_u128(1)),
+            is_copy: false,
         };
         let (key_text, payload) = offsets(&key, &value.encode()).key_and_payload();
         assert_eq!(key_text, r#"{"type":"1","data":{"group":"g","topic":"t","partition":2}}"#);

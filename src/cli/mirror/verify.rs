@@ -7,7 +7,7 @@ use coreline_client::leaders::Leaders;
 use coreline_client::{check_code, str_bytes, topic_name};
 use coreline_pure::log::batch::RecordBatchHeader;
 use coreline_pure::mirror::verify::{Comparison, checked_headers};
-use coreline_pure::protocol::mirror::MirrorRow;
+use coreline_pure::protocol::mirror::{MirrorRow, TopicRow};
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
@@ -15,7 +15,7 @@ use kafka_protocol::messages::{DescribeConfigsRequest, FetchRequest, ListOffsets
 use kafka_protocol::protocol::Request;
 use serde_json::{Value, json};
 use std::path::PathBuf;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 const FETCH_BYTES: i32 = 4 << 20;
@@ -24,6 +24,9 @@ const FETCH_VERSION: i16 = 12;
 /// How often one step of a partition may fail in a row: leaders change, and retention moves log starts.
 const ATTEMPTS: u32 = 5;
 const RETRY: Duration = Duration::from_secs(2);
+/// How long the mirror gets to copy what the source had when the command began.
+const CATCH_UP_WITHIN: Duration = Duration::from_secs(30);
+const POLL: Duration = Duration::from_millis(100);
 const TOPIC_RESOURCE: i8 = 2;
 
 #[derive(Debug, clap::Args)]
@@ -121,12 +124,19 @@ fn compare(
     Ok(())
 }
 
-fn compare_partition(source: &mut Side<'_>, here: &mut Side<'_>, last: Option<i64>) -> Result<Comparison, String> {
-    let (mut found, mut next, mut failures) = (Comparison::default(), 0, 0);
+/// Repeats a step for one partition after errors. The step returns with an error whether it has made progress before.
+fn with_retries<T>(
+    source: &mut Side<'_>,
+    here: &mut Side<'_>,
+    mut step: impl FnMut(&mut Side<'_>, &mut Side<'_>) -> Result<T, (String, bool)>,
+) -> Result<T, String> {
+    let mut failures = 0;
     loop {
-        let before = next;
-        let Err(why) = compare(source, here, last, &mut next, &mut found) else { return Ok(found) };
-        failures = if next > before { 1 } else { failures + 1 };
+        let (why, has_advanced) = match step(source, here) {
+            Ok(done) => return Ok(done),
+            Err(failure) => failure,
+        };
+        failures = if has_advanced { 1 } else { failures + 1 };
         if failures == ATTEMPTS {
             return Err(format!("cannot verify {}-{}: {why}", here.topic, here.index));
         }
@@ -135,6 +145,42 @@ fn compare_partition(source: &mut Side<'_>, here: &mut Side<'_>, last: Option<i6
             // If this fails, so does the next attempt, with its own reason.
             let _ = leaders.refresh(None);
         }
+    }
+}
+
+/// Waits until this cluster has reached `source_end`, or until the deadline, and compares the partition.
+fn compare_partition(
+    source: &mut Side<'_>,
+    here: &mut Side<'_>,
+    last: Option<i64>,
+    (source_end, deadline): (i64, Instant),
+) -> Result<Comparison, String> {
+    let end = loop {
+        let end = with_retries(source, here, |_, here| here.offset(-1).map_err(|why| (why, false)))?;
+        if end >= source_end || Instant::now() >= deadline {
+            break end;
+        }
+        std::thread::sleep(POLL);
+    };
+    let (mut found, mut next) = (Comparison::default(), 0);
+    with_retries(source, here, |source, here| {
+        let before = next;
+        compare(source, here, last, &mut next, &mut found).map_err(|why| (why, next > before))
+    })?;
+    if end < source_end {
+        found.difference.get_or_insert_with(|| format!("offsets {end} to {} are not mirrored yet", source_end - 1));
+    }
+    Ok(found)
+}
+
+/// Returns why a topic is not the same as its source, whatever its records are.
+fn known_difference(topic: &TopicRow, source_partitions: Option<usize>) -> Option<String> {
+    let here = topic.partitions.len();
+    match (source_partitions, &topic.note) {
+        (None, _) => Some("the source does not have the topic".to_owned()),
+        (Some(there), _) if there != here => Some(format!("the source has {there} partitions, this cluster {here}")),
+        (_, Some(note)) => Some(format!("{}: {note}", if topic.state == "stopped" { "stopped" } else { "warning" })),
+        (_, None) => None,
     }
 }
 
@@ -160,29 +206,29 @@ pub(super) fn run(args: &VerifyArgs, mirror: &MirrorRow, common: &CommonArgs) ->
         ));
     }
     here.refresh(None)?;
-    let mut results = Vec::new();
-    for topic in topics {
-        let mut total = Comparison::default();
-        if !source.cluster().topics.contains_key(&topic.name) {
-            total.difference = Some("the source does not have the topic".to_owned());
+    let mut targets = Vec::new();
+    for row in topics {
+        let (topic, mut ends) = (row.name.as_str(), Vec::new());
+        let count = source.cluster().topics.get(topic).map(|topic| topic.leaders.len());
+        for index in (0..).take(count.unwrap_or(0).min(row.partitions.len())) {
+            let (source, here) =
+                (&mut Side { leaders: &mut source, topic, index }, &mut Side { leaders: &mut here, topic, index });
+            ends.push(with_retries(source, here, |source, _| source.offset(-1).map_err(|why| (why, false)))?);
         }
-        for index in topic
-            .partitions
-            .iter()
-            .map(|partition| partition.index)
-            .filter(|_| total.difference.is_none())
-            .collect::<Vec<_>>()
-        {
-            let topic = topic.name.as_str();
-            let found = compare_partition(
-                &mut Side { leaders: &mut source, topic, index },
-                &mut Side { leaders: &mut here, topic, index },
-                args.last,
-            )?;
+        targets.push((topic, known_difference(row, count), ends));
+    }
+    let (mut results, deadline) = (Vec::new(), Instant::now() + CATCH_UP_WITHIN);
+    for (topic, difference, ends) in targets {
+        let deadline = if difference.is_some() { Instant::now() } else { deadline };
+        let mut total = Comparison { difference, ..Comparison::default() };
+        for (index, end) in (0..).zip(ends) {
+            let (source, here) =
+                (&mut Side { leaders: &mut source, topic, index }, &mut Side { leaders: &mut here, topic, index });
+            let found = compare_partition(source, here, args.last, (end, deadline))?;
             (total.equal, total.compacted) = (total.equal + found.equal, total.compacted + found.compacted);
             total.difference = total.difference.or(found.difference.map(|what| format!("partition {index}: {what}")));
         }
-        results.push((topic.name.as_str(), total));
+        results.push((topic, total));
     }
     let text = format(&results, common.json);
     let different = results.iter().filter(|(_, found)| found.difference.is_some()).count();
@@ -207,4 +253,19 @@ fn format(results: &[(&str, Comparison)], is_json: bool) -> String {
         1..3,
         &results.iter().map(row).collect::<Vec<_>>(),
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_topic_that_has_stopped_or_lacks_partitions_is_not_the_same() {
+        let mut topic =
+            TopicRow { state: "mirroring".to_owned(), partitions: vec![Default::default()], ..Default::default() };
+        assert_eq!(known_difference(&topic, Some(1)), None);
+        assert_eq!(known_difference(&topic, Some(2)).as_deref(), Some("the source has 2 partitions, this cluster 1"));
+        (topic.state, topic.note) = ("stopped".to_owned(), Some("a gap".to_owned()));
+        assert_eq!(known_difference(&topic, Some(1)).as_deref(), Some("stopped: a gap"));
+    }
 }

@@ -134,6 +134,9 @@ pub struct MirroredTopic {
     pub is_reversed: bool,
     /// The partitions that the topic had when a reversal took it over; empty if the link has created it.
     pub rewinds: Vec<Rewind>,
+    /// True if all group offsets that were ever copied for it are marked, so that one without the mark is a client's.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub marks_copies: bool,
 }
 
 impl MirroredTopic {
@@ -151,6 +154,12 @@ pub enum Copied {
     Acl(Acl),
     /// One limit of an entity.
     Quota(QuotaEntity, QuotaKey),
+}
+
+/// Returns the name that holds the copies of deleted links to a cluster, until another link takes them over. No link can have it.
+#[must_use]
+pub fn left_behind(source_cluster_id: &str) -> String {
+    format!("cluster:{source_cluster_id}")
 }
 
 /// One change of a [`MirrorsImage`]. It is stored as JSON, because such records are rare and small.
@@ -180,7 +189,8 @@ impl MirrorChange {
     }
 }
 
-/// The mirrors of a cluster. Invariant: each topic and each copy belongs to one of `links`.
+/// The mirrors of a cluster. Invariant: each topic belongs to one of `links`, and so does each copy that is not
+/// [`left_behind`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MirrorsImage {
     /// The links by name.
@@ -222,8 +232,13 @@ impl MirrorsImage {
     }
 
     /// Returns the ACLs and quotas that a link has created.
-    pub fn copies_of(&self, link: &str) -> impl Iterator<Item = &Copied> {
+    pub fn copies_of<'a>(&'a self, link: &str) -> impl Iterator<Item = &'a Copied> + use<'a> {
         self.copies.get(link).into_iter().flat_map(|copies| copies.iter())
+    }
+
+    /// Returns the ACLs and quotas that any link has created.
+    pub fn all_copies(&self) -> impl Iterator<Item = &Copied> {
+        self.copies.values().flat_map(|copies| copies.iter())
     }
 
     pub(super) fn forget_topic(&mut self, id: TopicId) {

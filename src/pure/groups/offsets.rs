@@ -154,7 +154,7 @@ impl GroupOffsets {
 ///
 /// A topic may be deleted while the broker with the group's coordinator is down. Its offsets are still there then, and
 /// must not be taken for those of a newer topic with its name.
-fn belongs_to(value: &OffsetCommitValue, id: TopicId) -> bool {
+pub(super) fn belongs_to(value: &OffsetCommitValue, id: TopicId) -> bool {
     value.topic_id.0.is_nil() || id.0.is_nil() || value.topic_id == id
 }
 
@@ -291,6 +291,7 @@ pub(super) fn commit_value(
         commit_timestamp_ms: cx.now.wall_ms,
         expire_timestamp_ms,
         topic_id,
+        is_copy: false,
     })
 }
 

@@ -9,9 +9,7 @@ use super::Record;
 use super::share::records::ShareKey;
 use super::streams::records::StreamsKey;
 use crate::ids::TopicId;
-use crate::protocol::wire::{
-    DecodeError, Reader, put_length, put_no_tags, put_nullable_string, put_string, varint_len,
-};
+use crate::protocol::wire::{DecodeError, Reader, put_length, put_nullable_string, put_string, varint_len};
 use crate::share::progress::RECORD_TYPE as SHARE_PROGRESS;
 use bytes::{BufMut, Bytes, BytesMut};
 use std::sync::Arc;
@@ -242,7 +240,14 @@ pub struct OffsetCommitValue {
     pub expire_timestamp_ms: i64,
     /// Id of the topic; nil if unknown.
     pub topic_id: TopicId,
+    /// True if a mirror has copied it from another cluster, and no client has committed since.
+    pub is_copy: bool,
 }
+
+/// The empty tagged field that stands for [`OffsetCommitValue::is_copy`], and its encoding. Kafka counts its tags from 0, and
+/// skips those that it does not know, as older versions of Coreline do.
+const COPY_TAG: u32 = 10_000;
+const COPY_FIELD: [u8; 3] = [0x80 | (COPY_TAG & 0x7f) as u8, (COPY_TAG >> 7) as u8, 0];
 
 impl OffsetCommitValue {
     /// Decodes versions 0 to 4.
@@ -254,16 +259,17 @@ impl OffsetCommitValue {
             let metadata = Arc::from(r.string(flexible, "metadata")?);
             let commit_timestamp_ms = r.i64("commit timestamp")?;
             let expire_timestamp_ms = if version == 1 { r.i64("expire timestamp")? } else { -1 };
-            let mut topic_id = TopicId::default();
+            let (mut topic_id, mut is_copy) = (TopicId::default(), false);
             if flexible {
                 r.tags(|tag, field| {
+                    is_copy |= tag == COPY_TAG;
                     if tag == 0 {
                         topic_id = TopicId(Reader::new(field).uuid("topic id")?);
                     }
                     Ok(())
                 })?;
             }
-            Ok(Self { offset, leader_epoch, metadata, commit_timestamp_ms, expire_timestamp_ms, topic_id })
+            Ok(Self { offset, leader_epoch, metadata, commit_timestamp_ms, expire_timestamp_ms, topic_id, is_copy })
         })
     }
 
@@ -287,11 +293,13 @@ impl OffsetCommitValue {
         buf.put_i32(self.leader_epoch);
         put_string(&mut buf, true, &self.metadata);
         buf.put_i64(self.commit_timestamp_ms);
-        if self.topic_id.0.is_nil() {
-            put_no_tags(&mut buf, true);
-        } else {
-            buf.put_slice(&[1, 0, 16]);
+        buf.put_u8(u8::from(has_id) + u8::from(self.is_copy));
+        if has_id {
+            buf.put_slice(&[0, 16]);
             buf.put_slice(self.topic_id.0.as_bytes());
+        }
+        if self.is_copy {
+            buf.put_slice(&COPY_FIELD);
         }
         buf.freeze()
     }

@@ -44,6 +44,7 @@ impl Coordinator {
                 Response::OffsetFetch(super::offsets::fetch(topics, groups, client, &group, require_stable))
             }
             Request::OffsetDelete(request) => Response::OffsetDelete(super::offsets::delete(cx, groups, &request)),
+            Request::CopyOffsets(request) => Response::CopyOffsets(super::copied_offsets::copy(cx, groups, &request)),
             Request::DescribeGroup(id) => Response::DescribeGroup(describe_group(groups, client, id)),
             Request::DeleteGroup(id) => Response::DeleteGroup(delete_group(cx, groups, id)),
             Request::ListGroups { request, after } => {

@@ -1,5 +1,6 @@
 //! The fuzz target for what a source sends. An input is the low byte of the key of an API, and then a response.
 
+use super::copies::Copies;
 use super::cursor::{Cursor, LocalEnd};
 use super::source::{Cluster, Settings, read_acls, read_quotas};
 use super::verify::checked_headers;
@@ -7,7 +8,7 @@ use crate::ids::{LeaderEpoch, Offset};
 use crate::log::batch::BatchBuilder;
 use crate::protocol::client_frame::decode_answer;
 use crate::protocol::mirror::{
-    DescribeMirrorRequest, DescribeMirrorResponse, Origin, check_source_response, source_version,
+    Appended, DescribeMirrorRequest, DescribeMirrorResponse, Origin, check_source_response, source_version,
 };
 use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::messages as m;
@@ -35,7 +36,8 @@ pub(super) fn uses(input: &[u8]) -> bool {
         decode::<m::DescribeLogDirsRequest>(input).map(drop),
         decode::<m::SaslHandshakeRequest>(input).map(drop),
         decode::<m::DescribeUserScramCredentialsRequest>(input).map(drop),
-        decode::<DescribeMirrorRequest>(input).map(drop),
+        decode::<m::DescribeShareGroupOffsetsRequest>(input).map(drop),
+        decode::<DescribeMirrorRequest>(input).map(|response| drop(Copies::decode(&response.copies.0))),
     ];
     decoded.iter().any(Option::is_some)
 }
@@ -85,6 +87,9 @@ pub fn seeds() -> Vec<Vec<u8>> {
     use m::describe_client_quotas_response::EntryData;
     use m::describe_configs_response::{DescribeConfigsResourceResult as Config, DescribeConfigsResult};
     use m::describe_log_dirs_response::{DescribeLogDirsResult, DescribeLogDirsTopic};
+    use m::describe_share_group_offsets_response::{
+        DescribeShareGroupOffsetsResponseGroup as ShareGroup, DescribeShareGroupOffsetsResponseTopic as ShareTopic,
+    };
     use m::describe_user_scram_credentials_response::DescribeUserScramCredentialsResult as ScramUser;
     use m::fetch_response::{FetchableTopicResponse, PartitionData};
     use m::list_offsets_response::ListOffsetsTopicResponse;
@@ -138,7 +143,11 @@ pub fn seeds() -> Vec<Vec<u8>> {
             &m::DescribeUserScramCredentialsResponse::default()
                 .with_results(one(|user: ScramUser| user.with_credential_infos(plain()))),
         ),
+        seed::<m::DescribeShareGroupOffsetsRequest>(&m::DescribeShareGroupOffsetsResponse::default().with_groups(one(
+            |group: ShareGroup| group.with_topics(one(|topic: ShareTopic| topic.with_partitions(plain()))),
+        ))),
         seed::<DescribeMirrorRequest>(&DescribeMirrorResponse {
+            copies: Appended(Copies::default().encode()),
             origins: one(|origin| Origin { ends: plain(), ..origin }),
             ..DescribeMirrorResponse::default()
         }),

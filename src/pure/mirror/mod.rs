@@ -7,9 +7,13 @@
 //! | `cursor` | where a partition continues, and which fetched batches it appends |
 //! | `own_batches` | the few batches that a mirror writes itself |
 //! | `fetch_session` | incremental Fetch requests to one broker of the source |
+//! | `lag` | how old the records are that a failure of the source would lose |
+//! | `pace` | the size of fetches, and the shares of the throttle |
 //! | `source` | the topics, settings, ACLs and quotas in a source's responses |
 //! | `topics` | which topics to create, update or stop |
-//! | `group_offsets` | which committed offsets to copy |
+//! | `copies` | which ACLs and quotas of a source came from this cluster |
+//! | `lockout` | whether the ACLs of a source would harm this cluster |
+//! | `group_offsets` | which cluster owns a group, and which offsets to copy or to delete |
 //! | `promotion` | what a promotion waits for |
 //! | `reversal` | how a former source becomes the mirror |
 //! | `report` | the response to DescribeMirror |
@@ -17,11 +21,15 @@
 //! | `fuzz` | the fuzz target for the responses of a source |
 
 pub mod access;
+pub mod copies;
 pub mod cursor;
 pub mod fetch_session;
 pub mod fuzz;
 pub mod group_offsets;
+pub mod lag;
+pub mod lockout;
 pub mod own_batches;
+pub mod pace;
 pub mod promotion;
 pub mod report;
 pub mod reversal;

@@ -8,6 +8,7 @@ use crate::controller::mirrors::{Link, TopicState};
 use crate::ids::TopicId;
 use crate::log::schema_ids;
 use crate::pattern::Pattern;
+use crate::protocol::mirror::{TopicRow, partition_state};
 use crate::security::acl::Operation;
 use std::collections::BTreeMap;
 
@@ -56,10 +57,11 @@ pub struct Survey {
     pub conflicts: Vec<String>,
 }
 
-/// Remembers for how long topics have been missing at the source.
+/// Remembers for how long topics have been missing at the source, and where their first copies end.
 #[derive(Debug, Default)]
 pub struct Surveyor {
     absences: BTreeMap<TopicId, u8>,
+    first_ends: BTreeMap<TopicId, Vec<i64>>,
 }
 
 impl Surveyor {
@@ -107,6 +109,35 @@ impl Surveyor {
         }
         survey
     }
+
+    /// Returns the topics whose first copy is complete: each partition has no lag, or all that the source had when this was
+    /// first called. A source with overlapping transactions is always ahead.
+    pub fn caught_up(&mut self, image: &ClusterImage, rows: &[TopicRow]) -> Vec<TopicId> {
+        let (mut before, mut done) = (std::mem::take(&mut self.first_ends), Vec::new());
+        for row in rows.iter().filter(|row| row.state == "copying") {
+            let Some(id) = image.topic(&row.name).map(|topic| topic.id) else { continue };
+            let mut ends = before.remove(&id).unwrap_or_default();
+            ends.resize(row.partitions.len(), -1);
+            let mut is_done = true;
+            for (partition, first) in row.partitions.iter().zip(&mut ends) {
+                *first = if *first < 0 { partition.source_end } else { *first };
+                let has_all = partition.lag_ms == 0 || (0..=partition.end).contains(first);
+                is_done &= partition.state == partition_state::FETCHING && has_all;
+            }
+            done.extend(is_done.then_some(id));
+            self.first_ends.insert(id, ends);
+        }
+        done
+    }
+}
+
+/// Returns true for the topics from which Kafka Streams deletes records as soon as it has processed them: repartition topics,
+/// and those of foreign-key joins, whose names are in lower case if the join has a name.
+#[must_use]
+pub fn is_purged_by_streams(name: &str) -> bool {
+    let name = name.to_ascii_lowercase();
+    let parts = ["-subscription-registration-", "-subscription-response-"];
+    name.ends_with("-repartition") || name.ends_with("-topic") && parts.iter().any(|part| name.contains(part))
 }
 
 /// Gives a topic its settings. Returns false if the topic here has them, and all partitions.

@@ -2,9 +2,10 @@
 //! fields in the order in which they are declared here. Also the check of responses that a mirror receives.
 
 use super::ApiKey;
-use super::own_api_codec::{encoded_as_fields, own_api};
+use super::own_api_codec::{self, Field, encoded_as_fields, own_api};
 use super::schema::{self, mirror::RESPONSES};
 use bytes::Bytes;
+use kafka_protocol::protocol::buf::{ByteBuf, ByteBufMut};
 use std::fmt;
 use uuid::Uuid;
 
@@ -32,6 +33,26 @@ pub struct DescribeMirrorResponse {
     pub local: Progress,
     /// The response to `origins_in`.
     pub origins: Vec<Origin>,
+    /// Also to `origins_in`: the encoded [`Copies`](crate::mirror::copies::Copies).
+    pub copies: Appended,
+}
+
+/// Bytes at the end of a response, which older versions neither send nor read. They are left out if they are empty.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Appended(pub Bytes);
+
+impl Field for Appended {
+    fn size(&self) -> usize {
+        if self.0.is_empty() { 0 } else { Field::size(&self.0) }
+    }
+
+    fn put<B: ByteBufMut>(&self, buf: &mut B) -> own_api_codec::Result<()> {
+        if self.0.is_empty() { Ok(()) } else { Field::put(&self.0, buf) }
+    }
+
+    fn get<B: ByteBuf>(buf: &mut B) -> own_api_codec::Result<Self> {
+        Ok(Self(if buf.has_remaining() { Field::get(buf)? } else { Bytes::new() }))
+    }
 }
 
 /// What a cluster knows of a topic that it mirrors or has mirrored. The fields are those of
@@ -131,7 +152,7 @@ pub struct PartitionRow {
     pub last_stable: i64,
     /// The high watermark at the source, as last seen; -1 if it is unknown.
     pub source_end: i64,
-    /// The time since the partition was last known to be caught up, in milliseconds.
+    /// For how long the source may have had records that are still missing here, in milliseconds.
     pub lag_ms: i64,
 }
 
@@ -186,6 +207,8 @@ pub enum Action {
     Reverse = 8,
     /// Move the offsets of the groups that this broker coordinates back to the common end. Brokers send it during a reversal.
     RewindOffsets = 9,
+    /// Respond with one number for each core: the bytes per second that it needs of the throttle. Brokers ask each other.
+    ReportDemand = 10,
 }
 
 impl Action {
@@ -204,6 +227,7 @@ impl Action {
             A::CopyOffsets,
             A::Reverse,
             A::RewindOffsets,
+            A::ReportDemand,
         ];
         all.into_iter().find(|action| *action as i8 == number)
     }
@@ -279,7 +303,7 @@ pub struct AlterMirrorResponse {
 }
 
 encoded_as_fields!(DescribeMirrorRequest { name, is_local, origins_in });
-encoded_as_fields!(DescribeMirrorResponse { error_code, error_message, mirrors, local, origins });
+encoded_as_fields!(DescribeMirrorResponse { error_code, error_message, mirrors, local, origins, copies });
 encoded_as_fields!(Origin { id, source_id, since_ms, is_reversible, promoted_ms, ends });
 encoded_as_fields!(Progress { partitions, written_at_source, problems });
 encoded_as_fields!(MirrorRow { name, source, source_cluster_id, pattern, state, throttle, topics, problems });
@@ -303,7 +327,7 @@ encoded_as_fields!(AlterMirrorResponse { error_code, error_message, messages });
 own_api!(AlterMirror: AlterMirrorRequest => AlterMirrorResponse);
 
 /// Returns the one version of an API that is sent to other clusters. Kafka 2.8 to 4.4 and Coreline all have it,
-/// except for DescribeMirror.
+/// except for DescribeMirror, and for DescribeShareGroupOffsets, which only a source with share groups gets.
 #[must_use]
 pub fn source_version(key: i16) -> Option<i16> {
     if key == ApiKey::DescribeMirror as i16 {

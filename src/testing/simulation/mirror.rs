@@ -1,5 +1,8 @@
 //! Mirrors: between two clusters with faults in both, and from a source that misbehaves.
 
+mod group_offsets;
+mod progress;
+
 use crate::auditor::LATEST;
 use crate::client::Connection;
 use crate::cluster::ClusterPlan;
@@ -12,7 +15,7 @@ use crate::run::{Stage, set_up};
 use crate::scenario::Scenario;
 use crate::small_cluster::{ALL, Cluster, TOPIC, lost, produce, produce_to, scenario};
 use crate::world::{PORT, Server, World};
-use coreline::controller::features::{METADATA_VERSION, RELEASE_4_4};
+use coreline::controller::features::{FORMAT_VERSION, METADATA_VERSION, RELEASE_4_4};
 use coreline::protocol::mirror::{Action, AlterMirrorRequest, DescribeMirrorRequest, MirrorRow, flag};
 use coreline_io::Clock;
 use coreline_io::sim::{SimRng, SimWorld, run_seeds};
@@ -86,7 +89,11 @@ pub(crate) async fn alter(cluster: &mut Cluster, action: Action, flags: i32) -> 
 
 /// Raises the feature level to one with mirrors.
 pub(crate) async fn upgrade(cluster: &mut Cluster) {
-    let level = FeatureUpdateKey::default().with_feature(text(METADATA_VERSION)).with_max_version_level(RELEASE_4_4);
+    raise(cluster, METADATA_VERSION, RELEASE_4_4).await;
+}
+
+async fn raise(cluster: &mut Cluster, feature: &str, level: i16) {
+    let level = FeatureUpdateKey::default().with_feature(text(feature)).with_max_version_level(level);
     let upgrade = UpdateFeaturesRequest::default().with_feature_updates(vec![level]);
     let attempt = async |world: &World| {
         let connection = Connection::open(world, "operator").await.map_err(lost)?;
@@ -98,6 +105,8 @@ pub(crate) async fn upgrade(cluster: &mut Cluster) {
 
 async fn create(cluster: &mut Cluster, source: String, flags: i32, throttle: i64) {
     upgrade(cluster).await;
+    // A source that is reversed stays below this level, so that both are tested.
+    raise(cluster, FORMAT_VERSION, 1).await;
     let request = AlterMirrorRequest { source, pattern: ".*".to_owned(), flags, throttle, ..Default::default() };
     cluster.until("create the mirror", async |world| try_alter(world, Action::Create, &request).await).await;
     cluster.all_in_sync().await;

@@ -15,7 +15,7 @@ use kafka_protocol::messages::{FindCoordinatorRequest, GroupId, OffsetCommitRequ
 use std::rc::Rc;
 use std::time::Duration;
 
-async fn coordinator(world: &World, group: &str) -> Result<Connection, String> {
+pub(crate) async fn coordinator(world: &World, group: &str) -> Result<Connection, String> {
     let request = FindCoordinatorRequest::default().with_key(text(group));
     let connection = Connection::open(world, "consumer").await.map_err(lost)?;
     let found = connection.call(3, &request, REQUEST_TIMEOUT).await.map_err(lost)?;
@@ -25,7 +25,7 @@ async fn coordinator(world: &World, group: &str) -> Result<Connection, String> {
     Connection::open_to(world, "consumer", world.server_with_id(found.node_id.0, None)).await.map_err(lost)
 }
 
-async fn commit(cluster: &mut Cluster, group: &str, offset: i64) {
+pub(crate) async fn commit(cluster: &mut Cluster, group: &str, offset: i64) {
     let partition = OffsetCommitRequestPartition::default().with_committed_offset(offset);
     let topic = OffsetCommitRequestTopic::default().with_name(TopicName(text(TOPIC))).with_partitions(vec![partition]);
     let request = OffsetCommitRequest::default().with_group_id(GroupId(text(group))).with_topics(vec![topic]);
@@ -36,12 +36,13 @@ async fn commit(cluster: &mut Cluster, group: &str, offset: i64) {
     cluster.until("commit an offset", attempt).await;
 }
 
-async fn has_offset(cluster: &mut Cluster, group: &str, offset: i64) {
+/// -1 stands for no offset.
+pub(crate) async fn has_offset(cluster: &mut Cluster, group: &str, offset: i64) {
     let request = OffsetFetchRequest::default().with_group_id(GroupId(text(group))).with_topics(None);
     let attempt = async |world: &World| {
         let response = coordinator(world, group).await?.call(7, &request, REQUEST_TIMEOUT).await.map_err(lost)?;
-        let found = response.topics.first().map(|topic| topic.partitions[0].committed_offset);
-        if found == Some(offset) { Ok(()) } else { Err(format!("{response:?}")) }
+        let found = response.topics.first().map_or(-1, |topic| topic.partitions[0].committed_offset);
+        if (response.error_code, found) == (0, offset) { Ok(()) } else { Err(format!("{response:?}")) }
     };
     cluster.until(&format!("group {group} has offset {offset}"), attempt).await;
 }

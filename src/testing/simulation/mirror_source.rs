@@ -5,6 +5,7 @@ use crate::groups::text;
 use crate::small_cluster::TOPIC;
 use crate::world::PORT;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use coreline::error_code::ErrorCode;
 use coreline::ids::{LeaderEpoch, Offset};
 use coreline::log::batch::BatchBuilder;
 use coreline_io::sim::{SimNode, SimRng, SimRuntime};
@@ -44,6 +45,14 @@ pub(crate) enum Conduct {
     Malformed,
     /// Sends batches with a wrong checksum.
     Corrupt,
+    /// Its last record is in an open transaction.
+    InTransaction,
+    /// Responds to a fetch as Kafka does above a quota: with no partitions, and a throttle time.
+    Throttling,
+    /// Responds to a fetch with `NOT_LEADER_OR_FOLLOWER`, although its metadata name it as the leader.
+    NotLeader,
+    /// Sends 10,000 bytes a second.
+    Slow,
 }
 
 pub(crate) struct FakeSource {
@@ -84,9 +93,11 @@ impl FakeSource {
             let size = received.get_u32() as usize;
             let is_fetch = (&received[..]).get_i16() == ApiKey::Fetch as i16;
             let mut response = self.respond(received.split_to(size).freeze()).await;
-            while self.conduct.get() == Conduct::Trickling && is_fetch && response.len() > 1 {
+            let step = if self.conduct.get() == Conduct::Slow { 10_000 } else { 1 };
+            while matches!(self.conduct.get(), Conduct::Trickling | Conduct::Slow) && is_fetch && response.len() > step
+            {
                 self.runtime.sleep(Duration::from_secs(1)).await;
-                if stream.write_all(&mut VecDeque::from([response.split_to(1)])).await.is_err() {
+                if stream.write_all(&mut VecDeque::from([response.split_to(step)])).await.is_err() {
                     return;
                 }
             }
@@ -136,11 +147,22 @@ impl FakeSource {
                 let topic = ListOffsetsTopicResponse::default().with_name(name).with_partitions(vec![partition]);
                 ListOffsetsResponse::default().with_topics(vec![topic]).encode(&mut frame, version)
             }
+            ApiKey::Fetch if self.conduct.get() == Conduct::Throttling => {
+                FetchResponse::default().with_throttle_time_ms(300).encode(&mut frame, version)
+            }
             ApiKey::Fetch => {
-                let records = self.read(&FetchRequest::decode(&mut request, version).expect("valid"), &offsets).await;
+                let (conduct, request) =
+                    (self.conduct.get(), FetchRequest::decode(&mut request, version).expect("valid"));
+                let open = usize::from(conduct == Conduct::InTransaction);
+                let records = self.read(&request, &offsets[..offsets.len() - open]).await;
                 let data = PartitionData::default()
+                    .with_error_code(if conduct == Conduct::NotLeader {
+                        ErrorCode::NotLeaderOrFollower.code()
+                    } else {
+                        0
+                    })
                     .with_log_start_offset(start)
-                    .with_last_stable_offset(end)
+                    .with_last_stable_offset(end - open as i64)
                     .with_high_watermark(end);
                 let topic = FetchableTopicResponse::default()
                     .with_topic(name)

@@ -11,6 +11,10 @@ pub enum MirrorCall {
     CopyOffsets(String),
     /// To the last shard: move the group offsets of these topics back, for a reversal.
     RewindOffsets(Vec<String>),
+    /// The bytes per second that the receiver needs of the throttle of the mirror with this name.
+    Demand(String),
+    /// The receiver's share of that throttle; `None` if the demands are unknown.
+    Share(String, Option<u64>),
 }
 
 /// The response to a [`MirrorCall`].
@@ -18,6 +22,10 @@ pub enum MirrorCall {
 pub enum MirrorReply {
     /// To `Progress`.
     Progress(Progress),
+    /// To `Demand`.
+    Demand(u64),
+    /// To `Share`.
+    Done,
     /// To the others: notes for the operator, or why some offsets were not committed.
     Copied(Result<Vec<String>, String>),
 }

@@ -53,6 +53,7 @@ pub(super) fn begin(image: &ClusterImage, link: &str, topics: &[ReversedTopic], 
             since_ms: topic.promoted_ms,
             state: TopicState::Rewinding,
             rewinds: ends.map(|end| Rewind { common_end: *end, ..Rewind::default() }).collect(),
+            marks_copies: image.features.has_recorded_decisions(),
             ..MirroredTopic::default()
         };
         changes.topic(topic.id, mirrored);

@@ -5,15 +5,19 @@ use super::mirror_reversal::{self, ReversedTopic, RewindStep};
 use super::partitions::add_partitions;
 use super::topics::create_topic;
 use super::{CommandError, Context, Evaluated, MorePartitions, NewTopic, Outcome, PARTITIONS_PER_COMMAND_MAX};
+use crate::config::tiering;
 use crate::controller::core_placement::Placer;
 use crate::controller::image::{ClusterImage, PartitionImage, TopicImage};
-use crate::controller::mirrors::{Copied, Link, LinkState, MirrorChange, MirroredTopic, SourceAccess, TopicState};
+use crate::controller::mirrors::{
+    Copied, Link, LinkState, MirrorChange, MirroredTopic, SourceAccess, TopicState, left_behind,
+};
 use crate::controller::records::{ConfigResource, MetadataRecord};
 use crate::controller::replica_placement::candidates;
 use crate::controller::security::SecurityChange;
 use crate::error_code::ErrorCode;
 use crate::ids::{LeaderEpoch, PartitionIndex, TopicId};
 use crate::security::Acl;
+use crate::security::acl::Operation;
 use crate::security::quota::{QuotaEntity, QuotaKey, QuotaLimit};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -49,6 +53,12 @@ pub struct SourceSecurity {
     pub acls: Option<BTreeSet<Acl>>,
     /// All quotas.
     pub quotas: Option<Vec<(QuotaEntity, QuotaKey, QuotaLimit)>>,
+    /// Those that the source has copied from this cluster, which still decides about them. They are not copied back.
+    #[serde(default)]
+    pub echoes: BTreeSet<Copied>,
+    /// Those that the source copied from this cluster before it was promoted, even if it has deleted them since.
+    #[serde(default)]
+    pub handed_over: BTreeSet<Copied>,
 }
 
 /// A command about one link.
@@ -225,6 +235,9 @@ fn changes(
                     topic.name
                 ));
             }
+            // The copies stay, and a later link to that cluster must remove those that are revoked there by then.
+            let heir = left_behind(&link.source_cluster_id);
+            changes.records.extend(image.mirrors.copies_of(name).map(|copied| ownership(&heir, copied, true)));
             changes.records.push(MetadataRecord::Mirror(MirrorChange::Link(name.to_owned(), None)));
             changes.texts.push(format!("{name} deleted"));
         }
@@ -375,8 +388,13 @@ fn new_topic(
         configs: source.configs.iter().filter_map(|(key, value)| Some((key.clone(), value.clone()?))).collect(),
     };
     let (id, _, mut records) = create_topic(image, &topic, context)?;
-    let mirrored =
-        MirroredTopic { link: name.to_owned(), source_id: source.id, since_ms: now_ms, ..MirroredTopic::default() };
+    let mirrored = MirroredTopic {
+        link: name.to_owned(),
+        source_id: source.id,
+        since_ms: now_ms,
+        marks_copies: image.features.has_recorded_decisions(),
+        ..MirroredTopic::default()
+    };
     records.push(MetadataRecord::Mirror(MirrorChange::Topic(id, Box::new(mirrored))));
     Ok(records)
 }
@@ -388,8 +406,18 @@ fn update_topic(
     source: &SourceTopic,
 ) -> Result<Vec<MetadataRecord>, CommandError> {
     let mirrored = image.mirrors.topic(local.id);
-    if !mirrored.is_some_and(|t| t.link == name && t.state == TopicState::Mirroring && t.source_id == source.id) {
+    let Some(mirrored) =
+        mirrored.filter(|t| t.link == name && t.state == TopicState::Mirroring && t.source_id == source.id)
+    else {
         return Ok(Vec::new());
+    };
+    let policy = source.configs.get("cleanup.policy").and_then(Option::as_deref);
+    if tiering::is_enabled(&local.configs) && policy.is_some_and(|policy| policy.contains("compact")) {
+        // With the old policy, retention would delete after the promotion what the source keeps for ever.
+        let why =
+            "it is compacted at the source and tiered here, which exclude each other; delete it here to copy it again";
+        let stopped = MirroredTopic { state: TopicState::Stopped(why.to_owned()), ..(**mirrored).clone() };
+        return Ok(vec![MetadataRecord::Mirror(MirrorChange::Topic(local.id, Box::new(stopped)))]);
     }
     let changed = source.configs.iter().filter(|(key, value)| local.configs.get(*key) != value.as_ref());
     let resource = ConfigResource::Topic(local.id);
@@ -407,42 +435,83 @@ fn update_topic(
     Ok(records)
 }
 
-/// Returns the records that give this cluster the ACLs and quotas of a source. A link changes or removes only what it has
-/// created itself.
+fn ownership(holder: &str, copied: &Copied, is_owned: bool) -> MetadataRecord {
+    MetadataRecord::Mirror(MirrorChange::Copied(holder.to_owned(), Box::new(copied.clone()), is_owned))
+}
+
+/// Returns the ACLs and quotas here that follow the source of a link, each with the names that hold it so far. `listed` are
+/// those that the source has.
+///
+/// They are those that came from that cluster, by whichever link, unless applications have moved here with them. After a
+/// reversal, they are also those that went there from here.
+fn followed(
+    image: &ClusterImage,
+    name: &str,
+    source: &SourceSecurity,
+    listed: &BTreeSet<Copied>,
+) -> BTreeMap<Copied, Vec<String>> {
+    let (mirrors, mut followed) = (&image.mirrors, BTreeMap::<Copied, Vec<String>>::new());
+    let Some(cluster) = mirrors.links.get(name).map(|link| &link.source_cluster_id) else { return followed };
+    let has_moved = |link: &str| mirrors.topics_of(link).any(|(_, topic)| topic.state == TopicState::Promoted);
+    let links = mirrors.links.iter().filter(|(_, link)| link.source_cluster_id == *cluster).map(|(other, _)| other);
+    for holder in links.filter(|other| *other == name || !has_moved(other)).chain([&left_behind(cluster)]) {
+        mirrors.copies_of(holder).for_each(|copied| followed.entry(copied.clone()).or_default().push(holder.clone()));
+    }
+    if mirrors.topics_of(name).any(|(_, topic)| !topic.rewinds.is_empty()) {
+        let is_adopted = |copied: &&Copied| match copied {
+            // The other cluster has no use for the ACLs of this one's brokers.
+            Copied::Acl(acl) => acl.operation != Operation::ClusterAction && image.security.acls.contains(acl),
+            Copied::Quota(entity, key) => image.security.quotas.of(entity).is_some_and(|all| all.contains_key(key)),
+        };
+        for copied in
+            source.handed_over.union(listed).filter(|copied| !source.echoes.contains(copied)).filter(is_adopted)
+        {
+            followed.entry(copied.clone()).or_default();
+        }
+    }
+    followed
+}
+
+/// Returns the records that give this cluster the ACLs and quotas of a source. A link never changes or removes what this
+/// cluster has created for itself.
 #[must_use]
 pub fn security_records(image: &ClusterImage, name: &str, source: &SourceSecurity) -> Vec<MetadataRecord> {
-    let mut records = Vec::new();
-    let mut push = |change: SecurityChange, copied: Copied, is_owned: bool| {
-        records.push(MetadataRecord::Security(change));
-        records.push(MetadataRecord::Mirror(MirrorChange::Copied(name.to_owned(), Box::new(copied), is_owned)));
+    let acls = source.acls.iter().flatten().map(|acl| (Copied::Acl(acl.clone()), None));
+    let quotas = source.quotas.iter().flatten();
+    let wanted: BTreeMap<Copied, Option<QuotaLimit>> =
+        acls.chain(quotas.map(|(entity, key, limit)| (Copied::Quota(entity.clone(), *key), Some(*limit)))).collect();
+    let followed = followed(image, name, source, &wanted.keys().cloned().collect());
+    let change = |copied: &Copied, exists: bool, limit: Option<QuotaLimit>| {
+        MetadataRecord::Security(match copied.clone() {
+            Copied::Acl(acl) => SecurityChange::Acl { acl, exists },
+            Copied::Quota(entity, key) => SecurityChange::Quota { entity, key, limit },
+        })
     };
-    let owned: BTreeSet<&Copied> = image.mirrors.copies_of(name).collect();
-    for acl in source.acls.iter().flatten().filter(|acl| !image.security.acls.contains(acl)) {
-        push(SecurityChange::Acl { acl: acl.clone(), exists: true }, Copied::Acl(acl.clone()), true);
-    }
-    let mut quotas = BTreeSet::new();
-    for (entity, key, limit) in source.quotas.iter().flatten() {
-        let (copied, here) =
-            (Copied::Quota(entity.clone(), *key), image.security.quotas.of(entity).and_then(|all| all.get(key)));
-        if here.is_none_or(|here| here != limit && owned.contains(&copied)) {
-            push(
-                SecurityChange::Quota { entity: entity.clone(), key: *key, limit: Some(*limit) },
-                copied.clone(),
-                true,
-            );
-        }
-        quotas.insert(copied);
-    }
-    for copied in owned {
-        match copied {
-            Copied::Acl(acl) if source.acls.as_ref().is_some_and(|acls| !acls.contains(acl)) => {
-                push(SecurityChange::Acl { acl: acl.clone(), exists: false }, copied.clone(), false);
+    let mut records = Vec::new();
+    for (copied, limit) in wanted.iter().filter(|(copied, _)| !source.echoes.contains(copied)) {
+        let is_due = match copied {
+            Copied::Acl(acl) => !image.security.acls.contains(acl),
+            Copied::Quota(entity, key) => {
+                let here = image.security.quotas.of(entity).and_then(|all| all.get(key));
+                here.is_none() || here != limit.as_ref() && followed.contains_key(copied)
             }
-            Copied::Quota(entity, key) if source.quotas.is_some() && !quotas.contains(copied) => {
-                push(SecurityChange::Quota { entity: entity.clone(), key: *key, limit: None }, copied.clone(), false);
-            }
-            _ => {}
+        };
+        if is_due {
+            records.extend([change(copied, true, *limit), ownership(name, copied, true)]);
         }
+    }
+    for (copied, holders) in &followed {
+        if !(if matches!(copied, Copied::Acl(_)) { source.acls.is_some() } else { source.quotas.is_some() }) {
+            continue;
+        }
+        let stays = wanted.contains_key(copied);
+        if !stays {
+            records.push(change(copied, false, None));
+        } else if !holders.iter().any(|holder| holder == name) {
+            records.push(ownership(name, copied, true));
+        }
+        let released = holders.iter().filter(|holder| !stays || !image.mirrors.links.contains_key(*holder));
+        records.extend(released.map(|holder| ownership(holder, copied, false)));
     }
     records
 }

@@ -33,8 +33,8 @@ impl Topics for SomeTopics {
         name.starts_with('t').then(|| Topic { id, name: Arc::from(name), partitions: 4, racks: Vec::new() })
     }
 
-    fn by_id(&self, _id: TopicId) -> Option<Topic> {
-        None
+    fn by_id(&self, id: TopicId) -> Option<Topic> {
+        self.by_name("t").filter(|topic| topic.id == id)
     }
 
     fn names(&self) -> Vec<Arc<str>> {
@@ -243,7 +243,7 @@ impl World {
                 metadata: Arc::from(""),
                 commit_timestamp_ms: 0,
                 expire_timestamp_ms: -1,
-                topic_id: TopicId::default(),
+                ..OffsetCommitValue::default()
             };
             let record = key.with(value.encode());
             self.coordinator.replay(&record.key, record.value.as_deref(), 0).expect("our own record");

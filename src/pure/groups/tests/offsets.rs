@@ -2,7 +2,9 @@
 
 use super::harness::*;
 use crate::groups::config::GroupsConfig;
+use crate::groups::copied_offsets::{CopyOffsets, HeldOffsets};
 use crate::groups::{Request, Response, Topics};
+use crate::ids::{PartitionId, PartitionIndex};
 use kafka_protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use kafka_protocol::messages::{ConsumerGroupHeartbeatRequest, OffsetDeleteRequest, TopicName};
 
@@ -328,4 +330,29 @@ fn a_jump_of_the_wall_clock_expires_neither_sessions_nor_offsets_of_members() {
     world.now.wall_ms -= 60 * WEEK;
     world.pass(WEEK);
     assert_eq!(world.offsets(), [offset("t", 0, 4)]);
+}
+
+#[test]
+fn a_copy_is_marked_until_a_client_commits_and_never_overwrites_an_unseen_commit() {
+    let mut world = World::new();
+    let id = PartitionId { topic: SomeTopics.id_of("t").expect("it exists"), index: PartitionIndex(0) };
+    let held = |offset, is_copy| HeldOffsets::from([(id, (offset, is_copy))]);
+    let copy = |world: &mut World, expected, change: Option<Option<i64>>| {
+        let changes = Vec::from_iter(change.map(|offset| (id, offset.map(|offset| (offset, None)))));
+        match world.other(0, Request::CopyOffsets(CopyOffsets { group: GROUP.into(), expected, changes, marks: true }))
+        {
+            Response::CopyOffsets(result) => result.map_err(|code| code.code()),
+            other => panic!("{other:?}"),
+        }
+    };
+    assert_eq!(copy(&mut world, HeldOffsets::new(), Some(Some(5))), Ok(HeldOffsets::new()));
+    world.crash();
+    assert_eq!(copy(&mut world, HeldOffsets::new(), None), Ok(held(5, true)));
+    assert_eq!(world.commit(8, commit("", -1, &[("t", 0, 5)])), [0]);
+    assert_eq!(copy(&mut world, held(5, true), Some(None)), Err(NON_EMPTY_GROUP));
+    assert_eq!(copy(&mut world, held(5, false), Some(None)), Ok(held(5, false)));
+    world.crash();
+    assert_eq!(world.offsets(), []);
+    world.stable(vec![join("")]);
+    assert_eq!(copy(&mut world, HeldOffsets::new(), Some(Some(5))), Err(NON_EMPTY_GROUP));
 }

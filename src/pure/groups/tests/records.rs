@@ -47,7 +47,7 @@ fn offset_value(version: i16) -> OffsetCommitValue {
         metadata: arc("mé"),
         commit_timestamp_ms: 1000,
         expire_timestamp_ms: if version == 1 { 2000 } else { -1 },
-        topic_id: TopicId::default(),
+        ..OffsetCommitValue::default()
     }
 }
 
@@ -221,10 +221,11 @@ proptest! {
     #[test]
     fn offsets_survive_encoding(
         offset: i64, leader_epoch: i32, metadata in ".{0,50}", commit_timestamp_ms: i64, expires: bool, id: u128,
+        is_copy: bool,
     ) {
         let mut value = OffsetCommitValue {
             offset, leader_epoch, metadata: Arc::from(metadata), commit_timestamp_ms,
-            expire_timestamp_ms: -1, topic_id: TopicId(Uuid::from_u128(id)),
+            expire_timestamp_ms: -1, topic_id: TopicId(Uuid::from_u128(id)), is_copy: is_copy && !expires,
         };
         if expires {
             // Version 1 has neither leader epoch nor topic id.

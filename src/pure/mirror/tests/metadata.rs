@@ -1,28 +1,26 @@
 //! Commands about mirrors, and what brokers derive from a source's metadata.
 
-use crate::controller::commands::{
-    MirrorCommand, MorePartitions, ReversedTopic, RewindStep, SecurityCommand, SourceSecurity, SourceTopic, TopicRef,
-};
+use crate::controller::commands::{MirrorCommand, MorePartitions, ReversedTopic, RewindStep, SourceTopic, TopicRef};
 use crate::controller::elections::ElectionSettings;
 use crate::controller::features::{METADATA_VERSION, RELEASE_4_4};
 use crate::controller::mirrors::{Extras, Link, LinkState, SourceAccess, TopicState};
-use crate::controller::records::{decode_records, encode_image, encode_records};
+use crate::controller::records::{ConfigResource, decode_records, encode_image, encode_records};
 use crate::controller::{ClusterImage, Command, Context, MetadataRecord, NewTopic, Outcome, evaluate};
 use crate::ids::{BrokerId, LeaderEpoch, TopicId};
 use crate::mirror::source::{Cluster, Leader, Settings, Topic};
-use crate::mirror::topics::{CREATED_AGAIN, Selection, Surveyor};
-use crate::security::acl::{Operation, PatternKind, Permission, ResourceKind};
-use crate::security::{Acl, Principal, Secret};
+use crate::mirror::topics::{CREATED_AGAIN, Selection, Surveyor, is_purged_by_streams};
+use crate::protocol::mirror::{PartitionRow, TopicRow};
+use crate::security::Secret;
 use kafka_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use uuid::Uuid;
 
 /// A single node.
-struct Bed {
-    image: ClusterImage,
+pub(super) struct Bed {
+    pub(super) image: ClusterImage,
     random: u64,
 }
 
-fn link() -> Link {
+pub(super) fn link() -> Link {
     let security = [("sasl.jaas.config".to_owned(), Secret::new("hunter2"))].into();
     let access = SourceAccess { bootstrap: "old:9092".to_owned(), security };
     Link {
@@ -49,7 +47,7 @@ impl Bed {
     }
 
     /// With the link `m`, and its topic `a`.
-    fn new() -> Self {
+    pub(super) fn new() -> Self {
         let mut bed = Self::without_level();
         bed.image.features.set(METADATA_VERSION, RELEASE_4_4);
         bed.mirror(MirrorCommand::Create(Box::new(link()))).expect("created");
@@ -58,7 +56,7 @@ impl Bed {
     }
 
     /// Also checks that the records and the snapshot survive their encoding, and show no secret.
-    fn run(&mut self, command: &Command) -> Outcome {
+    pub(super) fn run(&mut self, command: &Command) -> Outcome {
         let mut context = Context {
             num_partitions: 1,
             replication_factor: 1,
@@ -86,7 +84,7 @@ impl Bed {
         outcome
     }
 
-    fn mirror(&mut self, command: MirrorCommand) -> Result<Vec<String>, String> {
+    pub(super) fn mirror(&mut self, command: MirrorCommand) -> Result<Vec<String>, String> {
         match self.run(&Command::Mirror("m".to_owned(), command)) {
             Outcome::Decisions(decided) => decided.map_err(|error| error.message),
             other => panic!("{other:?}"),
@@ -99,7 +97,7 @@ impl Bed {
         self.mirror(MirrorCommand::FollowTopics { topics: vec![topic], now_ms: 0 })
     }
 
-    fn id(&self) -> TopicId {
+    pub(super) fn id(&self) -> TopicId {
         self.image.topic("a").expect("it exists").id
     }
 
@@ -112,7 +110,7 @@ impl Bed {
         (topic.partitions.len(), topic.configs.get("retention.ms").map(String::as_str))
     }
 
-    fn create_local(&mut self, name: &str) {
+    pub(super) fn create_local(&mut self, name: &str) {
         let topics =
             vec![NewTopic { name: name.to_owned(), partitions: 1, replication_factor: 1, ..NewTopic::default() }];
         self.run(&Command::CreateTopics { topics, validate_only: false });
@@ -177,25 +175,41 @@ fn late_commands_do_not_undo_a_promotion() {
 }
 
 #[test]
-fn a_link_removes_only_the_acls_that_it_has_copied() {
-    let acl = |user: &str| Acl {
-        resource: ResourceKind::Topic,
-        pattern: PatternKind::Literal,
-        name: "a".to_owned(),
-        principal: Principal::user(user),
-        host: "*".to_owned(),
-        operation: Operation::Read,
-        permission: Permission::Allow,
-    };
+fn a_tiered_topic_stops_instead_of_becoming_compacted() {
     let mut bed = Bed::new();
-    bed.run(&Command::Security(SecurityCommand::CreateAcls(vec![acl("both")])));
-    let steps: [(Option<&[&str]>, _); 3] =
-        [(Some(&["both", "copied"]), [true, true]), (None, [true, true]), (Some(&[]), [true, false])];
-    for (users, expected) in steps {
-        let acls = users.map(|users| users.iter().copied().map(acl).collect());
-        bed.mirror(MirrorCommand::FollowSecurity(SourceSecurity { acls, quotas: None })).expect("followed");
-        assert_eq!(["both", "copied"].map(|user| bed.image.security.acls.contains(&acl(user))), expected);
-    }
+    let (resource, value) = (ConfigResource::Topic(bed.id()), Some("true".to_owned()));
+    bed.image.apply(&MetadataRecord::ConfigChanged { resource, name: "remote.storage.enable".to_owned(), value });
+    let configs = [("cleanup.policy".to_owned(), Some("compact".to_owned()))].into();
+    let topic = SourceTopic { name: "a".to_owned(), id: Uuid::from_u128(1), partitions: 2, replicas: 1, configs };
+    bed.mirror(MirrorCommand::FollowTopics { topics: vec![topic], now_ms: 0 }).expect("carried out");
+    assert!(matches!(bed.state(), TopicState::Stopped(why) if why.contains("tiered here")));
+    assert!(!bed.image.topic("a").expect("it exists").configs.contains_key("cleanup.policy"));
+}
+
+#[test]
+fn the_first_copy_ends_although_the_source_stays_ahead() {
+    let (bed, mut surveyor) = (Bed::new(), Surveyor::default());
+    let found = [(0, -1), (0, 100), (99, 150), (120, 200)].map(|(end, source_end)| {
+        let partition =
+            PartitionRow { state: "fetching".to_owned(), end, source_end, lag_ms: 9000, ..Default::default() };
+        let (name, state) = ("a".to_owned(), "copying".to_owned());
+        surveyor
+            .caught_up(&bed.image, &[TopicRow { name, state, partitions: vec![partition], ..Default::default() }])
+            .len()
+    });
+    assert_eq!(found, [0, 0, 0, 1]);
+}
+
+#[test]
+fn only_the_topics_that_streams_purges_may_skip_records() {
+    let table = [
+        ("shop-counts-repartition", true),
+        ("shop-KTABLE-FK-JOIN-SUBSCRIPTION-REGISTRATION-0000000006-topic", true),
+        ("shop-customers-subscription-response-topic", true),
+        ("shop-KTABLE-FK-JOIN-SUBSCRIPTION-STATE-STORE-0000000010-changelog", false),
+        ("shop-subscription-response-events", false),
+    ];
+    assert_eq!(table.map(|(name, _)| (name, is_purged_by_streams(name))), table);
 }
 
 #[test]

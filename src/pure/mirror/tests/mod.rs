@@ -1,8 +1,8 @@
 mod metadata;
 mod records;
+mod rights;
 
 use super::fetch_session::{FetchSession, Key, Position};
-use super::group_offsets::offset_to_commit;
 use super::reversal::{Next, next_step};
 use super::{access, fuzz, promotion};
 use crate::controller::mirrors::{Rewind, SetAside, SourceAccess};
@@ -78,26 +78,6 @@ fn without_a_session_each_partition_comes_first_in_turn() {
         first
     });
     assert_eq!(firsts, [0, 1, 2, 0]);
-}
-
-#[test]
-fn group_offsets_stay_within_the_log_and_move_back_only_with_the_source() {
-    // At the source, there before, here, and what is committed if the log ends at 100.
-    let table = [
-        (40, None, None, Some(40)),
-        (140, None, Some(40), Some(100)),
-        (140, Some(130), Some(100), None),
-        (40, Some(40), Some(40), None),
-        (40, Some(40), Some(70), None),
-        (40, None, Some(70), None),
-        (10, Some(40), Some(40), Some(10)),
-        (-1, None, None, None),
-    ];
-    for (source, before, here, expected) in table {
-        assert_eq!(offset_to_commit(source, before, here, 100, None), expected, "{source} {before:?} {here:?}");
-    }
-    let after_reversal = [70, 71].map(|here| offset_to_commit(40, None, Some(here), 100, Some(70)));
-    assert_eq!(after_reversal, [Some(40), None]);
 }
 
 #[test]

@@ -31,6 +31,22 @@ pub(in crate::protocol) const RESPONSES: &[(ApiKey, i16, bool, Schema)] = &[
     (ApiKey::DescribeLogDirs, 1, false, DESCRIBE_LOG_DIRS),
     (ApiKey::DescribeClientQuotas, 0, false, DESCRIBE_CLIENT_QUOTAS),
     (ApiKey::DescribeUserScramCredentials, 0, true, DESCRIBE_SCRAM_USERS),
+    (ApiKey::DescribeShareGroupOffsets, 0, true, &[int32("throttle_time_ms"), structs("groups", SHARE_GROUP)]),
+];
+
+const START_OFFSET: Schema = &[
+    int32("partition_index"),
+    int64("start_offset"),
+    int32("leader_epoch"),
+    int16("error_code"),
+    text("error_message"),
+];
+
+const SHARE_GROUP: Schema = &[
+    text("group_id"),
+    structs("topics", &[text("topic_name"), uuid("topic_id"), structs("partitions", START_OFFSET)]),
+    int16("error_code"),
+    text("error_message"),
 ];
 
 const SCRAM_USER: Schema = &[

@@ -1,0 +1,58 @@
+//! What one cluster tells another about the ACLs and quotas that it has copied from there.
+//!
+//! Without it, two clusters that mirror each other would return each other's revoked ACLs, and a former source would not know
+//! which of its ACLs the promoted cluster has revoked.
+
+use crate::controller::ClusterImage;
+use crate::controller::commands::SourceSecurity;
+use crate::controller::mirrors::{Copied, LinkState, left_behind};
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+
+/// The ACLs and quotas that a cluster has copied from the one that asks, even if they were deleted since.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Copies {
+    /// Those about which the cluster that asks still decides.
+    pub echoes: BTreeSet<Copied>,
+    /// Those that a promotion has handed over to the cluster that responds.
+    pub handed_over: BTreeSet<Copied>,
+}
+
+impl Copies {
+    /// Returns what this cluster has copied from the one with this id.
+    #[must_use]
+    pub fn of(image: &ClusterImage, cluster_id: &str) -> Self {
+        let echoes = image.mirrors.copies_of(&left_behind(cluster_id)).cloned().collect();
+        let mut copies = Self { echoes, ..Self::default() };
+        for (name, link) in image.mirrors.links.iter().filter(|(_, link)| link.source_cluster_id == cluster_id) {
+            let set = if link.state == LinkState::Promoted { &mut copies.handed_over } else { &mut copies.echoes };
+            set.extend(image.mirrors.copies_of(name).cloned());
+        }
+        copies
+    }
+
+    /// Encodes it as JSON, like the metadata that it comes from.
+    #[must_use]
+    pub fn encode(&self) -> Bytes {
+        serde_json::to_vec(self).expect("it has no maps").into()
+    }
+
+    /// Decodes it. An older version sends nothing.
+    ///
+    /// # Errors
+    /// The bytes are invalid.
+    pub fn decode(bytes: &[u8]) -> Result<Self, String> {
+        if bytes.is_empty() {
+            return Ok(Self::default());
+        }
+        serde_json::from_slice(bytes).map_err(|error| format!("cannot read which ACLs the source has copied: {error}"))
+    }
+
+    /// Adds it to what was read from the source.
+    pub fn add_to(self, security: &mut SourceSecurity) {
+        security.echoes.extend(self.echoes);
+        security.handed_over.extend(self.handed_over);
+    }
+}
