@@ -16,6 +16,7 @@
 //! | `streams` | groups of Kafka Streams applications, whose tasks are assigned by the coordinator |
 //! | `assignor` | how the coordinator divides partitions among members |
 //! | `offsets` | committed offsets |
+//! | `copied_offsets` | offsets that a mirror copies from another cluster |
 //! | `transactional_offsets` | offsets that are pending until their transaction ends |
 //! | `offset_expiration` | when offsets and empty groups are deleted |
 //! | `timers` | the queue of all deadlines |
@@ -28,6 +29,7 @@ pub mod classic;
 pub mod config;
 pub mod consumer;
 pub mod coordinator;
+pub mod copied_offsets;
 mod group_metrics;
 mod offset_expiration;
 pub mod offsets;
@@ -81,6 +83,7 @@ pub enum Request {
         require_stable: bool,
     },
     OffsetDelete(codec::OffsetDeleteRequest),
+    CopyOffsets(copied_offsets::CopyOffsets),
     DescribeGroup(codec::GroupId),
     DeleteGroup(codec::GroupId),
     /// Lists some groups of this partition: those that follow the id `after`. Empty filters match every group.
@@ -124,6 +127,7 @@ pub enum Response {
     TxnOffsetCommit(codec::TxnOffsetCommitResponse),
     OffsetFetch(codec::offset_fetch_response::OffsetFetchResponseGroup),
     OffsetDelete(codec::OffsetDeleteResponse),
+    CopyOffsets(Result<copied_offsets::HeldOffsets, crate::error_code::ErrorCode>),
     DescribeGroup(codec::describe_groups_response::DescribedGroup),
     DeleteGroup(codec::delete_groups_response::DeletableGroupResult),
     ListGroups(ListPart<codec::list_groups_response::ListedGroup>),
