@@ -333,7 +333,7 @@ async fn accept<R: Runtime>(
     mover.iter().for_each(|mover| handlers.shard().meters.share_routing(mover.counts()));
     let options = ListenerOptions { limits, idle, slots: node.slots.clone(), mover: mover.clone() };
     handlers.begin_serving();
-    handlers.shard().store.several().into_iter().for_each(|disks| disks.begin_serving());
+    handlers.shard().store.several().into_iter().for_each(|disks| disks.begin_serving(&handlers.shard().jobs));
     let shard = Rc::clone(handlers.shard());
     // Dropping `_end` ends the task.
     let (_end, ended) = oneshot::<()>();

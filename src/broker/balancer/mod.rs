@@ -8,11 +8,13 @@
 //! | `pacer` | adapts the rate of moves to the latency of producers |
 //! | `planner` | computes plans |
 //! | `runner` | carries plans out |
+//! | `task` | reports whether the task advances |
 
 mod loads;
 mod pacer;
 mod planner;
 mod runner;
+mod task;
 
 pub(crate) use loads::{measure, move_between_disks, sample};
 pub(crate) use planner::{Planner, planning_shard};

@@ -3,10 +3,11 @@
 
 use super::loads::{call, collect, move_between_disks};
 use super::planner::{Planner, settings};
+use super::task::{Task, TaskProgress, decommissioning};
 use crate::Shard;
 use coreline_io::Runtime;
 use coreline_pure::balance::{DiskMove, Loads, Plan, Schedule, Situation, runner};
-use coreline_pure::controller::balancing::{DECISIONS_MAX, Mode};
+use coreline_pure::controller::balancing::DECISIONS_MAX;
 use coreline_pure::controller::commands::{BalanceCommand, check_balancing_level};
 use coreline_pure::controller::node_messages::QuorumCall;
 use coreline_pure::controller::{ClusterImage, Command, CommandError, Outcome};
@@ -43,23 +44,23 @@ pub(crate) async fn run<R: Runtime>(shard: Rc<Shard<R>>, planner: Rc<Planner>) {
 
 async fn run_rounds<R: Runtime>(shard: Rc<Shard<R>>, planner: Rc<Planner>) {
     let mut runner = Runner { shard, planner, waiting: None, warnings: BTreeSet::new() };
+    let mut progress: Option<TaskProgress> = None;
     loop {
         let image = runner.observe();
         if runner.has_task(&image) {
-            let situation = runner.situation(&image);
+            let (situation, task) = (runner.situation(&image), Task::of(&image));
+            let interval = settings(&runner.shard, &image).interval;
+            progress.take_if(|progress| progress.task != task);
+            let progress = progress.get_or_insert_with(|| TaskProgress::new(&runner.shard.jobs, task, interval));
             drop(image);
             // Boxed, because most nodes never need it.
-            Box::pin(runner.round(&situation)).await;
+            Box::pin(runner.round(&situation, progress)).await;
         } else {
             drop(image);
-            runner.waiting = None;
+            (runner.waiting, progress) = (None, None);
             runner.shard.controller.changed().await;
         }
     }
-}
-
-fn decommissioning(image: &ClusterImage) -> impl Iterator<Item = BrokerId> {
-    image.balancing.modes.iter().filter(|(_, mode)| **mode == Mode::Decommissioning).map(|(id, _)| *id)
 }
 
 /// Returns true if something is in progress, or somebody waits for it.
@@ -107,21 +108,22 @@ impl<R: Runtime> Runner<R> {
         self.warnings = warnings.into_iter().collect();
     }
 
-    /// Has the controller carry out a command, and logs what it has decided.
-    async fn submit(&self, command: BalanceCommand) -> Result<(), CommandError> {
+    /// Has the controller carry out a command. Returns true if it has decided anything.
+    async fn submit(&self, command: BalanceCommand) -> Result<bool, CommandError> {
         let command = Command::Balance { command, at_ms: self.shard.runtime.wall_ms(), validate_only: false };
         match self.shard.controller.submit(command).await? {
-            Outcome::Decisions(decided) => decided.map(drop),
+            Outcome::Decisions(decided) => decided.map(|decisions| !decisions.is_empty()),
             other => unreachable!("expected decisions, got {other:?}"),
         }
     }
 
-    async fn round(&mut self, situation: &Situation) {
+    async fn round(&mut self, situation: &Situation, progress: &TaskProgress) {
         let (interval, mut warnings) = (settings(&self.shard, &self.shard.image()).interval, Vec::new());
-        let has_worked = self.work(situation, interval, &mut warnings).await.unwrap_or_else(|error| {
+        let has_worked = self.work(situation, interval, progress, &mut warnings).await.unwrap_or_else(|error| {
             warnings.push(format!("will retry: {}", error.message));
             false
         });
+        progress.round_ends(&warnings);
         self.warn(warnings);
         if !has_worked {
             let pause = if is_busy(&self.shard.image()) { RETRY.min(interval) } else { interval };
@@ -139,6 +141,7 @@ impl<R: Runtime> Runner<R> {
         &mut self,
         situation: &Situation,
         interval: Duration,
+        progress: &TaskProgress,
         warnings: &mut Vec<String>,
     ) -> Result<bool, CommandError> {
         let (image, waiting) = (self.shard.image(), self.waiting.take());
@@ -160,12 +163,17 @@ impl<R: Runtime> Runner<R> {
         }
         warnings.append(&mut plan.obstacles);
         let is_copying = loads.values().flat_map(|load| &load.replicas).any(|replica| replica.future_disk >= 0);
+        progress.planned(plan.moves.len() + plan.disk_moves.len());
+        // The reassignments of operators may be what the task waits for.
+        if is_copying || !plan.of_operators.is_empty() {
+            progress.advanced();
+        }
         if plan.reason().is_some() || !image.balancing.moves.is_empty() {
             drop(image);
             self.start_disk_moves(&plan.disk_moves).await?;
             let mut schedule = waiting.filter(|(then, _)| then == situation).map(|(_, rest)| rest).unwrap_or_default();
             schedule.update(plan);
-            let has_worked = self.carry_out(&mut schedule, situation, interval).await?;
+            let has_worked = self.carry_out(&mut schedule, situation, interval, progress).await?;
             self.waiting = Some((situation.clone(), schedule));
             return Ok(has_worked);
         }
@@ -174,7 +182,7 @@ impl<R: Runtime> Runner<R> {
                 warnings.extend(image.balancing.is_running.then(|| format!("balancing is paused, because {why}")))
             }
             None if is_copying => {}
-            None if image.balancing.is_running => self.submit(BalanceCommand::Finish).await?,
+            None if image.balancing.is_running => self.submit(BalanceCommand::Finish).await.map(drop)?,
             None if settings(&self.shard, &image).is_automatic => {
                 let reason = self.plan(Scope::Automatic, &loads).await?.reason();
                 if self.planner.memory.borrow_mut().confirms_imbalance(reason.is_some()) {
@@ -201,7 +209,7 @@ impl<R: Runtime> Runner<R> {
                 format!("removed broker {broker} from the controller quorum, because it is being decommissioned");
             self.submit(BalanceCommand::Note(vec![text])).await?;
         }
-        self.submit(BalanceCommand::FinishDecommission(broker)).await
+        self.submit(BalanceCommand::FinishDecommission(broker)).await.map(drop)
     }
 
     /// Starts moves as earlier ones complete, for one interval at most. Returns false if nothing has happened.
@@ -210,6 +218,7 @@ impl<R: Runtime> Runner<R> {
         schedule: &mut Schedule,
         situation: &Situation,
         interval: Duration,
+        progress: &TaskProgress,
     ) -> Result<bool, CommandError> {
         let (until, mut has_worked) = (self.now() + interval, false);
         loop {
@@ -221,9 +230,13 @@ impl<R: Runtime> Runner<R> {
                 return Ok(has_worked);
             }
             has_worked = true;
+            let mut has_started = false;
             if !moves.is_empty() {
                 self.planner.memory.borrow_mut().hold(moves.iter().map(|next| next.partition), self.now());
-                self.submit(BalanceCommand::Move(moves)).await?;
+                has_started = self.submit(BalanceCommand::Move(moves)).await?;
+            }
+            if has_started || is_moving {
+                progress.advanced();
             }
             self.shard.runtime.sleep(STEP).await;
         }

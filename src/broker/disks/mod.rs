@@ -13,13 +13,14 @@
 //! | `shard_disks`, `alarm` | the routes of a shard with several disks; ends waits for a disk that has failed or hangs |
 //! | `placing` | gives new replicas a disk |
 //! | `watch`, `space` | notices failed, hung, slow and full disks |
-//! | `moves`, `copy` | moves replicas between disks |
+//! | `moves`, `copy`, `move_progress` | moves replicas between disks, and reports whether that advances |
 
 mod alarm;
 mod copy;
 mod create;
 mod locate;
 mod log_dir;
+mod move_progress;
 mod moves;
 mod node_disks;
 mod placements;

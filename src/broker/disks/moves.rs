@@ -14,6 +14,7 @@
 use super::alarm::Patience;
 use super::copy::{Copier, FutureReplica, Pace, remove_directory, set_stray_aside};
 use super::log_dir::Trouble;
+use super::move_progress::{MoveProgress, Obstacle};
 use super::node_disks::{Busy, Move};
 use super::shard_disks::{ShardDisks, Switch};
 use super::space::within;
@@ -74,26 +75,45 @@ struct Attempt<'a, R: Runtime> {
 impl<R: Runtime> ShardDisks<R> {
     /// Carries out the requests for partitions of this shard, one after the other.
     pub(super) async fn move_requested(self: &Rc<Self>) {
+        let (progress, mut has_work) = (self.progress(), false);
         for (id, Move { to, .. }) in self.disks.moves() {
             let Some(from) = self.route(id).filter(|_| !self.is_closed.get()) else { continue };
             let Some(spec) = self.slot(from).store.get().and_then(|store| store.spec(id)) else { continue };
             let (name, dir) = (format!("{}-{}", spec.topic, id.index), &self.disks.dir(to).name);
             if from == to {
                 self.disks.end_move(id, to);
-            } else if !self.disks.is_busy(&Self::name_of(&spec), to) {
-                match self.attempt(id, name.clone(), from, to).await {
-                    Ok(()) => tracing::info!("moved the replica {name} to {dir}"),
-                    Err(Stop::Later(why)) => {
-                        tracing::debug!("the move of {name} to {dir} is interrupted: {why}");
-                        self.rt.sleep(PAUSE).await;
-                    }
-                    Err(Stop::Failed(why)) => {
-                        tracing::warn!("failed to move the replica {name} to {dir}; it stays where it is: {why}");
-                        self.disks.end_move(id, to);
-                    }
+                continue;
+            }
+            has_work = true;
+            progress.begins(id, &name, dir);
+            if self.disks.is_busy(&Self::name_of(&spec), to) {
+                progress.waits_for(Obstacle::Name);
+                continue;
+            }
+            match self.attempt(id, name.clone(), from, to).await {
+                Ok(()) => {
+                    tracing::info!("moved the replica {name} to {dir}");
+                    progress.ends();
+                }
+                Err(Stop::Later(why)) => {
+                    tracing::debug!("the move of {name} to {dir} is interrupted: {why}");
+                    progress.is_interrupted(&why);
+                    self.rt.sleep(PAUSE).await;
+                }
+                Err(Stop::Failed(why)) => {
+                    tracing::warn!("failed to move the replica {name} to {dir}; it stays where it is: {why}");
+                    self.disks.end_move(id, to);
+                    progress.ends();
                 }
             }
         }
+        if !has_work {
+            progress.is_idle();
+        }
+    }
+
+    fn progress(&self) -> &MoveProgress {
+        self.moves.get().expect("moves begin when the shard serves")
     }
 
     async fn attempt(self: &Rc<Self>, id: PartitionId, name: String, from: u16, to: u16) -> Result<(), Stop> {
@@ -126,6 +146,7 @@ impl<R: Runtime> Pace for Attempt<'_, R> {
             if disks.may_copy(bytes, rt.now()) {
                 self.copied.set(self.copied.get() + bytes);
                 self.note_progress();
+                self.shard.progress().copies();
                 return Ok(());
             }
             let pause = disks.until_next_copy(rt.now());
@@ -190,11 +211,17 @@ impl<R: Runtime> Attempt<'_, R> {
                 return Err(Stop::Later("the log or the request has changed".to_owned()));
             }
             // The first pass is made in any case, so that the throttle holds for small replicas, too.
-            if version.replace(flushed.version).is_some() && copier.missing_bytes(&flushed) <= MISSING_BYTES_MAX {
+            let missing_bytes = copier.missing_bytes(&flushed);
+            let may_switch = version.replace(flushed.version).is_some() && missing_bytes <= MISSING_BYTES_MAX;
+            if may_switch {
                 if self.is_ready().await && self.hold_appends().await {
                     return self.switch(copier, flushed.version).await;
                 }
+                let hung = self.hung_disk().map(|disk| Obstacle::HungDisk(&disks.dir(disk).name));
+                self.shard.progress().cannot_switch(hung.unwrap_or(Obstacle::Replicas));
                 rt.sleep(PAUSE).await;
+            } else {
+                self.shard.progress().pass_begins(missing_bytes);
             }
             let ends = self.source.end_offsets(self.id).unwrap_or_default();
             let bytes = self.source.bytes_from(self.id, ends.log_start);
@@ -208,10 +235,12 @@ impl<R: Runtime> Attempt<'_, R> {
     async fn is_ready(&self) -> bool {
         let ends = || self.source.end_offsets(self.id).unwrap_or_default();
         let end = ends().log_end;
-        let responds = |disk| self.shard.slot(disk).alarm.trouble() != Some(Trouble::Hung);
         self.soon(|| self.source.may_depart(self.id) || ends().high_watermark >= end).await
-            && responds(self.from)
-            && responds(self.to.disk)
+            && self.hung_disk().is_none()
+    }
+
+    fn hung_disk(&self) -> Option<u16> {
+        [self.from, self.to.disk].into_iter().find(|disk| self.shard.slot(*disk).alarm.trouble() == Some(Trouble::Hung))
     }
 
     async fn soon(&self, holds: impl Fn() -> bool) -> bool {
@@ -311,7 +340,10 @@ impl<R: Runtime> Attempt<'_, R> {
         let target = root.join(&self.name);
         while let Ok(Err(error)) = self.on(self.to.disk, self.future.put_in_place(rt, &target)).await {
             match error.kind {
-                IoErrorKind::StorageFull => rt.sleep(PAUSE).await,
+                IoErrorKind::StorageFull => {
+                    shard.progress().waits_for(Obstacle::Space);
+                    rt.sleep(PAUSE).await;
+                }
                 _ => shard.fail(self.to.disk, &error.to_string()),
             }
         }

@@ -5,10 +5,12 @@
 
 use super::alarm::{Alarm, Patience};
 use super::log_dir::Trouble;
+use super::move_progress::MoveProgress;
 use super::node_disks::{Disks, Name};
 use crate::fatal::ExitReason;
 use coreline_io::sync::{Notify, Semaphore};
 use coreline_io::{Runtime, TaskGroup};
+use coreline_jobs::Jobs;
 use coreline_pure::disks::recognition::Presence;
 use coreline_pure::error_code::ErrorCode;
 use coreline_pure::id_map::{IdMap, walk};
@@ -80,8 +82,8 @@ pub struct ShardDisks<R: Runtime> {
     /// Held while partitions are placed.
     pub(super) placing: Rc<Semaphore>,
     pub(super) switch: Cell<Option<Switch>>,
-    /// False until all shards have dropped what their journals had of partitions of other stores. Nothing moves before that.
-    pub(super) is_serving: Cell<bool>,
+    /// Unset until all shards have dropped what their journals had of partitions of other stores. Nothing moves before that.
+    pub(super) moves: OnceCell<MoveProgress>,
     pub(super) is_closed: Cell<bool>,
     /// Partitions that have got a store, or another one, since [`Self::take_rerouted`].
     rerouted: RefCell<BTreeSet<PartitionId>>,
@@ -122,7 +124,7 @@ impl<R: Runtime> ShardDisks<R> {
             anew: RefCell::default(),
             placing: Semaphore::new(1),
             switch: Cell::new(None),
-            is_serving: Cell::new(false),
+            moves: OnceCell::new(),
             is_closed: Cell::new(false),
             rerouted: RefCell::default(),
             changed: Rc::default(),
@@ -199,8 +201,12 @@ impl<R: Runtime> ShardDisks<R> {
     }
 
     /// Lets moves begin, now that all shards have opened their stores.
-    pub fn begin_serving(&self) {
-        self.is_serving.set(true);
+    pub fn begin_serving(&self, jobs: &Jobs) {
+        self.moves.get_or_init(|| MoveProgress::new(jobs));
+    }
+
+    pub(super) fn is_serving(&self) -> bool {
+        self.moves.get().is_some()
     }
 
     /// Takes a disk offline for the whole node.

@@ -60,16 +60,20 @@ impl<R: Runtime> ShardDisks<R> {
                 dir.written_bytes.fetch_add(written - std::mem::replace(counted, written), Relaxed);
             }
             (0..).zip(&self.slots).for_each(|(disk, _)| self.follow_trouble(disk));
-            if self.is_serving.get() && !self.unplaced.borrow().is_empty() && self.placing.available() > 0 {
+            if self.is_serving() && !self.unplaced.borrow().is_empty() && self.placing.available() > 0 {
                 let this = Rc::clone(&self);
                 drop(self.rt.spawn(TaskGroup::Requests, "place replicas", async move { this.place_all().await }));
             }
-            if let Some(turn) = moving.try_acquire(1).filter(|_| self.is_serving.get() && self.disks.has_moves()) {
-                let this = Rc::clone(&self);
-                drop(self.rt.spawn(TaskGroup::Flush, "move replicas between disks", async move {
-                    this.move_requested().await;
-                    drop(turn);
-                }));
+            match moving.try_acquire(1).zip(self.moves.get()) {
+                Some((turn, _)) if self.disks.has_moves() => {
+                    let this = Rc::clone(&self);
+                    drop(self.rt.spawn(TaskGroup::Flush, "move replicas between disks", async move {
+                        this.move_requested().await;
+                        drop(turn);
+                    }));
+                }
+                Some((_, progress)) => progress.is_idle(),
+                None => {}
             }
             self.rt.sleep(thresholds.check_interval()).await;
         }
