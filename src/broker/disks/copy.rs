@@ -78,7 +78,12 @@ impl FutureReplica {
 }
 
 /// Durably renames the directory `name` of a partition, if there is one. Returns its new path.
-async fn rename_aside<R: Runtime>(rt: &R, log_dir: &Path, name: &str, suffix: &str) -> IoResult<Option<PathBuf>> {
+pub(super) async fn rename_aside<R: Runtime>(
+    rt: &R,
+    log_dir: &Path,
+    name: &str,
+    suffix: &str,
+) -> IoResult<Option<PathBuf>> {
     let (topic, index) = parse_directory(name).expect("the name of a partition");
     let random = u128::from(rt.next_u64()) << 64 | u128::from(rt.next_u64());
     let aside = log_dir.join(directory_aside(topic, index, random, suffix));

@@ -3,8 +3,17 @@
 //!
 //! The record usually has it right. The directories decide where it does not: the node has just gained a disk, or was
 //! imported, or has a new metadata directory, or an operator has moved partition directories while it was stopped.
+//!
+//! A disk that returns may have *old copies*: replicas that the node has given another disk in its absence. The records in
+//! its journal are first moved to their directories. No copy is deleted:
+//!
+//! | the partition | the old copy |
+//! | --- | --- |
+//! | is led by another broker, or its new replica has records | becomes a stray directory |
+//! | its new replica is on an absent disk, and may be needed | stays as it is, until that disk returns |
+//! | otherwise | is the replica again |
 
-use super::copy::{FutureReplica, remove_directory};
+use super::copy::{FutureReplica, remove_directory, rename_aside};
 use super::log_dir::Trouble;
 use super::node_disks::Disks;
 use super::probe::{Refusal, has_journals};
@@ -17,12 +26,15 @@ use coreline_pure::disks::recognition::Presence;
 use coreline_pure::id_map::IdMap;
 use coreline_pure::ids::{BrokerId, PartitionId, PartitionIndex};
 use coreline_pure::log::partition_metadata;
-use coreline_pure::protocol::topic_name::parse_directory;
+use coreline_pure::protocol::topic_name::{STRAY_SUFFIX, parse_directory};
 use coreline_store::{LogStore, PartitionSpec, StoreOptions};
 use smallvec::SmallVec;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+
+/// Where a store keeps the journal's records of partitions that it cannot load.
+const REFUSED: &str = "journal/refused";
 
 /// For each partition of the node, the disks that have a directory with its name.
 type Listing = IdMap<SmallVec<[u16; 4]>>;
@@ -51,13 +63,24 @@ pub(crate) async fn locate<R: Runtime>(
         entries.retain(|id, _| this.is_here(id));
         known.clone()
     });
+    let returns = |disk: u16| before[usize::from(disk)].needs_drain;
     for (disk, _) in disks.online() {
         this.on_disk(disk, this.settle_moves(disk)).await;
-        if drains_all || before[usize::from(disk)].needs_drain {
+        if returns(disk) {
+            this.drain_if(disk, |_| true).await;
+        } else if drains_all {
             this.drain(disk).await;
         }
     }
+    let (led_by_others, old_copies): (Vec<_>, Vec<_>) =
+        this.old_copies(returns).await.into_iter().partition(|(id, _)| this.is_led_by_another(*id));
+    for (id, disk) in led_by_others {
+        this.set_aside(id, disk, "another broker leads the partition").await;
+    }
     let has_moved = if is_recorded { this.follow_directories().await? } else { this.record_first().await? };
+    for (id, disk) in old_copies {
+        this.settle_old_copy(id, disk).await;
+    }
     disks.placements.with(|known, entries| {
         for placement in entries.values() {
             disks.dir(placement.disk).replicas.fetch_add(1, Relaxed);
@@ -88,18 +111,73 @@ impl<R: Runtime> Locator<'_, R> {
         self.image.partition(id).is_some_and(|partition| partition.is_on(self.node))
     }
 
+    fn is_led_by_another(&self, id: PartitionId) -> bool {
+        let leader = self.image.partition(id).and_then(|partition| self.image.leader_of(partition));
+        leader.is_some_and(|leader| leader != self.node)
+    }
+
+    /// Returns true if the replica is recorded on an absent disk, and no directory on another one may take its place: the disk
+    /// is expected back, or the cluster counts on the records there. Otherwise the replica would be made again, empty.
+    fn awaits_disk(&self, id: PartitionId) -> bool {
+        let is_candidate = || self.image.partition(id).is_some_and(|partition| partition.is_candidate(self.node));
+        let recorded = self.disks.disk_of(id).map(|disk| self.disks.dir(disk));
+        recorded.is_some_and(|dir| !dir.is_online() && (dir.is_configured() || is_candidate()))
+    }
+
     /// Does something on a disk, which goes offline if that fails.
     async fn on_disk<T, E: ToString>(&self, disk: u16, work: impl Future<Output = Result<T, E>>) -> Option<T> {
         let done = self.disks.unless_offline(self.rt, disk, work).await?;
         done.map_err(|error| self.disks.fail(self.rt, disk, ExitReason::Damaged, &error.to_string())).ok()
     }
 
-    /// Moves the records of a disk's journals to segments.
+    /// Moves the records of a disk's journals to the segments of the replicas that may be on it.
     async fn drain(&self, disk: u16) {
+        self.drain_if(disk, |id| self.disks.disk_of(id).is_none_or(|recorded| recorded == disk)).await;
+    }
+
+    /// Moves the records of a disk's journals to segments. Those of partitions that are not `wanted` are kept aside.
+    async fn drain_if(&self, disk: u16, wanted: impl Fn(PartitionId) -> bool) {
         let options = self.disks.store_options(self.rt, disk, self.options, || ());
-        let is_on_disk = |id: &PartitionId| self.disks.disk_of(*id).is_none_or(|recorded| recorded == disk);
-        let spec_of = |id: PartitionId| Some(id).filter(is_on_disk).and_then(self.spec_of);
+        let spec_of = |id: PartitionId| Some(id).filter(|id| wanted(*id)).and_then(self.spec_of);
         self.on_disk(disk, LogStore::drain_journals(self.rt, &options, &spec_of)).await;
+    }
+
+    /// Returns the directories on disks that return whose partitions are not recorded there.
+    async fn old_copies(&self, returns: impl Fn(u16) -> bool) -> Vec<(PartitionId, u16)> {
+        let mut copies = Vec::new();
+        for (id, listed) in self.list(returns).await.into_entries() {
+            for disk in listed.into_iter().filter(|disk| self.disks.disk_of(id) != Some(*disk)) {
+                copies.extend(self.holds(disk, id).await.then_some((id, disk)));
+            }
+        }
+        copies
+    }
+
+    /// Deals with an old copy after the placements have followed the directories.
+    async fn settle_old_copy(&self, id: PartitionId, disk: u16) {
+        let Some(recorded) = self.disks.disk_of(id).filter(|recorded| *recorded != disk) else { return };
+        let newer = self.disks.dir(recorded);
+        if newer.is_online() {
+            return self.set_aside(id, disk, &format!("the replica in {} has got records since", newer.name)).await;
+        }
+        tracing::warn!(
+            "{} has an old copy of {}, which is not used, because the replica was made again on an absent disk, last mounted \
+             at {}. Start the node with both disks in log.dirs: the old copy is used if the new one has no records",
+            self.disks.dir(disk).name,
+            self.image.partition_name(id),
+            newer.name
+        );
+    }
+
+    /// Makes an old copy a stray directory. Under its own name, a later startup could take it for the replica.
+    async fn set_aside(&self, id: PartitionId, disk: u16, why: &str) {
+        let (name, dir) = (self.image.partition_name(id), self.disks.dir(disk));
+        if let Some(Some(aside)) = self.on_disk(disk, rename_aside(self.rt, &dir.path, &name, STRAY_SUFFIX)).await {
+            tracing::warn!(
+                "the old copy of {name} is not used, because {why}. Its records are kept in {}: see `coreline log stray list`",
+                aside.display()
+            );
+        }
     }
 
     /// Completes the moves to a disk that were recorded, and has the others begin again.
@@ -136,9 +214,9 @@ impl<R: Runtime> Locator<'_, R> {
             .is_some_and(|file| partition_metadata::decode(&String::from_utf8_lossy(&file)) == Some(id.topic))
     }
 
-    async fn list(&self) -> Listing {
+    async fn list(&self, wanted: impl Fn(u16) -> bool) -> Listing {
         let mut found = Listing::default();
-        for (disk, dir) in self.disks.online() {
+        for (disk, dir) in self.disks.online().filter(|(disk, _)| wanted(*disk)) {
             for entry in self.on_disk(disk, self.rt.list_dir(&dir.path)).await.unwrap_or_default() {
                 let id = parse_directory(&entry.name).and_then(|(topic, index)| {
                     Some(PartitionId { topic: self.image.topic(topic)?.id, index: PartitionIndex(index) })
@@ -153,8 +231,8 @@ impl<R: Runtime> Locator<'_, R> {
     /// Returns the partitions that have no directory on their recorded disk but one on another disk, with that disk.
     async fn misplaced(&self) -> Result<Vec<(PartitionId, u16)>, Refusal> {
         let mut misplaced = Vec::new();
-        for (id, listed) in self.list().await.into_entries() {
-            if self.disks.disk_of(id).is_some_and(|disk| listed.contains(&disk) || !self.disks.dir(disk).is_online()) {
+        for (id, listed) in self.list(|_| true).await.into_entries() {
+            if self.disks.disk_of(id).is_some_and(|disk| listed.contains(&disk)) || self.awaits_disk(id) {
                 continue;
             }
             let mut holders = Vec::new();
@@ -175,6 +253,31 @@ impl<R: Runtime> Locator<'_, R> {
         Ok(misplaced)
     }
 
+    /// As [`Self::misplaced`], after a drain. A directory that was moved while the journal had records of it lacks these. Its
+    /// partition stays with the journal, whose store refuses to load it until the directory is back.
+    async fn misplaced_after_drain(&self) -> Result<Vec<(PartitionId, u16)>, Refusal> {
+        let mut misplaced = self.misplaced().await?;
+        for (disk, dir) in self.disks.online() {
+            let listed = self.disks.unless_offline(self.rt, disk, self.rt.list_dir(&dir.path.join(REFUSED))).await;
+            let refused: BTreeSet<String> = listed.into_iter().flatten().flatten().map(|file| file.name).collect();
+            for (id, holder) in misplaced.iter_mut().filter(|(_, holder)| !refused.is_empty() && *holder != disk) {
+                let was_here = self.disks.disk_of(*id).is_none_or(|recorded| recorded == disk);
+                if was_here && refused.contains(&format!("{}-{}", partition_metadata::encode_id(id.topic), id.index)) {
+                    tracing::error!(
+                        "the directory {} is in {}, but its newest records are in the journal of {}: stop the node, and move \
+                         the directory back. Directories can be moved only after a clean shutdown",
+                        self.image.partition_name(*id),
+                        self.disks.dir(*holder).name,
+                        dir.name
+                    );
+                    *holder = disk;
+                }
+            }
+        }
+        misplaced.retain(|(id, disk)| self.disks.disk_of(*id) != Some(*disk));
+        Ok(misplaced)
+    }
+
     fn place(&self, all: impl IntoIterator<Item = (PartitionId, u16)>) {
         let number = self.disks.placements.next_number();
         for (id, disk) in all {
@@ -190,10 +293,10 @@ impl<R: Runtime> Locator<'_, R> {
         }
         // A replica has no directory while all its records are in the journal. The other directory is then an outdated one.
         let recorded: BTreeSet<u16> = misplaced.iter().filter_map(|(id, _)| self.disks.disk_of(*id)).collect();
-        for disk in recorded {
+        for disk in recorded.into_iter().filter(|disk| self.disks.dir(*disk).is_online()) {
             self.drain(disk).await;
         }
-        let misplaced = self.misplaced().await?;
+        let misplaced = self.misplaced_after_drain().await?;
         for (id, disk) in &misplaced {
             let (name, dir) = (self.image.partition_name(*id), &self.disks.dir(*disk).name);
             tracing::info!("the directory {name} is now in {dir}");
@@ -204,7 +307,7 @@ impl<R: Runtime> Locator<'_, R> {
 
     /// Records the disks of all partitions, on a node that has no record yet.
     async fn record_first(&self) -> Result<bool, Refusal> {
-        let mut used: BTreeSet<u16> = self.list().await.values().flatten().copied().collect();
+        let mut used: BTreeSet<u16> = self.list(|_| true).await.values().flatten().copied().collect();
         for (disk, dir) in self.disks.online() {
             used.extend(has_journals(self.rt, &dir.path).await.then_some(disk));
         }
@@ -217,7 +320,7 @@ impl<R: Runtime> Locator<'_, R> {
             for disk in used {
                 self.drain(disk).await;
             }
-            self.place(self.misplaced().await?);
+            self.place(self.misplaced_after_drain().await?);
         }
         match self.disks.dirs.iter().find(|dir| !dir.is_online()) {
             None => Ok(true),

@@ -13,7 +13,9 @@ use coreline_pure::controller::format::METADATA_DIRECTORY;
 use coreline_pure::controller::meta_properties::{MetaProperties, check_owner, new_id};
 use coreline_pure::controller::voters::parse_directory_id;
 use coreline_pure::disks::METADATA_LINK;
+use coreline_pure::disks::placement_file::KnownDisk;
 use coreline_pure::disks::recognition::{Found, Presence, recognize, same_directory};
+use coreline_pure::protocol::topic_name::parse_directory;
 use futures_util::future::join_all;
 use std::any::Any;
 use std::path::{Path, PathBuf};
@@ -66,6 +68,47 @@ pub(crate) async fn check_metadata_dir<R: Runtime>(rt: &R, config: &BrokerConfig
     Ok(())
 }
 
+/// Returns what a directory has of replicas, in words: the directory of a partition, or a journal that may have records.
+async fn trace_of_replicas<R: Runtime>(rt: &R, dir: &Path) -> Result<Option<String>, IoError> {
+    let is_partition = |name: &str| name != METADATA_DIRECTORY && parse_directory(name).is_some();
+    for entry in rt.list_dir(dir).await?.iter().filter(|entry| entry.is_dir && is_partition(&entry.name)) {
+        if rt.list_dir(&dir.join(&entry.name)).await?.iter().any(|file| file.name.ends_with(".log")) {
+            return Ok(Some(format!("the partition directory {}", entry.name)));
+        }
+    }
+    if has_journals(rt, dir).await {
+        let journals = dir.join("journal");
+        for entry in rt.list_dir(&journals).await?.iter().filter(|entry| entry.name.starts_with("shard-")) {
+            if rt.list_dir(&journals.join(&entry.name)).await?.iter().all(|file| file.name != "clean") {
+                return Ok(Some("a journal whose records may not be in segments yet".to_owned()));
+            }
+        }
+    }
+    Ok(None)
+}
+
+/// Refuses to leave replicas behind in a metadata directory that is not in `log.dirs`. Without a record of placements, as on
+/// a node that had only this directory until now, nothing else would tell them from new, empty ones.
+async fn check_left_behind<R: Runtime>(rt: &R, config: &BrokerConfig, known: &[KnownDisk]) -> Result<(), Refusal> {
+    if config.log_dirs().contains(&config.data_dir) || known.iter().any(|disk| disk.id.is_nil()) {
+        return Ok(());
+    }
+    let shown = config.data_dir.display();
+    let trace = trace_of_replicas(rt, &config.data_dir).await;
+    let Some(trace) = trace.or_else(|error| refuse(format!("failed to look for replicas in {shown}: {error}")))? else {
+        return Ok(());
+    };
+    let problem = format!("the metadata directory {shown} has {trace}, but it is not in log.dirs");
+    if known.is_empty() {
+        return refuse(format!(
+            "{problem}, so its partitions would begin empty. Add {shown} to log.dirs. To use it only for metadata, move its \
+             replicas to other directories afterwards: see \"Remove a disk\" in the manual"
+        ));
+    }
+    tracing::warn!("{problem}; no partition uses these files. If records are missing, add {shown} to log.dirs");
+    Ok(())
+}
+
 /// Returns the disks of a node; `None` if it has only its metadata directory, and never had another.
 pub(crate) async fn probe<R: Runtime>(
     rt: &R,
@@ -78,6 +121,8 @@ pub(crate) async fn probe<R: Runtime>(
     }
     let placements = Placements::read(rt, &config.data_dir, identity.is_one_of_several).await;
     let placements = placements.map_err(|message| (ExitReason::Damaged, message))?;
+    let known = placements.with(|known, _| known.clone());
+    check_left_behind(rt, config, &known).await?;
     if config.quorum.is_alone() && identity.broker_epoch.is_none() && !has_journals(rt, &config.data_dir).await {
         for dir in config.other_dirs() {
             format_if_new(rt, dir, identity).await?;
@@ -86,7 +131,6 @@ pub(crate) async fn probe<R: Runtime>(
     let found = join_all(config.log_dirs().iter().map(|dir| look_at(rt, dir, config, identity))).await;
     let found = config.log_dirs().iter().zip(found).map(|(dir, found)| Ok((absolute(dir), found?)));
     let found: Vec<(String, Found)> = found.collect::<Result<_, Refusal>>()?;
-    let known = placements.with(|known, _| known.clone());
     let recognized = recognize(&found, &known).or_else(refuse)?;
     let (mut dirs, mut locks) = (Vec::new(), Vec::<Box<dyn Any + Send + Sync>>::new());
     for (at, (disk, presence)) in recognized.iter().enumerate() {

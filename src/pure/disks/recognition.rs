@@ -7,6 +7,9 @@
 //! | `/d` is empty, missing or unreadable | the disk is dead, or not mounted | A is offline |
 //! | `/d` has a new, unused id | it was formatted as a replacement | A is replaced |
 //! | `/d` is not in `log.dirs` | | A is removed |
+//!
+//! A disk that was absent, or that has served although the node does not know it, *returns*: it
+//! [needs a drain](KnownDisk::needs_drain), and may have replicas that the node has made again on other disks.
 
 use super::placement_file::KnownDisk;
 use uuid::Uuid;
@@ -50,11 +53,14 @@ pub fn recognize(configured: &[(String, Found)], known: &[KnownDisk]) -> Result<
     let mut all: Vec<(KnownDisk, Presence)> = Vec::new();
     for (path, found) in configured {
         all.push(match found {
-            Found::Formatted { id, .. } => {
+            Found::Formatted { id, has_served } => {
                 if let Some(first) = path_of(*id).filter(|first| *first != path) {
                     return Err(same_directory(first, path));
                 }
-                let needs_drain = known.iter().any(|disk| disk.id == *id && disk.needs_drain);
+                // The node forgets an absent disk once its replicas are elsewhere.
+                let is_forgotten = *has_served && !known.is_empty();
+                let needs_drain =
+                    known.iter().find(|disk| disk.id == *id).map_or(is_forgotten, |disk| disk.needs_drain);
                 (KnownDisk { id: *id, path: path.clone(), needs_drain, is_replaced: false }, Presence::Online)
             }
             Found::Unusable(why) => {
@@ -72,7 +78,8 @@ pub fn recognize(configured: &[(String, Found)], known: &[KnownDisk]) -> Result<
     for disk in known {
         if all.iter().all(|(taken, _)| taken.id != disk.id) {
             let has_successor = configured.iter().any(|(path, found)| *path == disk.path && is_new_and_unused(found));
-            let is_replaced = disk.is_replaced || has_successor;
+            // The metadata directory is here, whatever is at its old path now.
+            let is_replaced = !disk.id.is_nil() && (disk.is_replaced || has_successor);
             let presence = if is_replaced { Presence::Replaced } else { Presence::Removed };
             all.push((KnownDisk { needs_drain: true, is_replaced, ..disk.clone() }, presence));
         }
@@ -125,11 +132,19 @@ mod tests {
             (("/c", 11), vec![(11, Online, false)]),
             (("/b", 0), vec![(11, Offline("empty".to_owned()), true)]),
             (("/b", 2), vec![(2, Online, false), (11, Replaced, true)]),
-            (("/b", 12), vec![(12, Online, false), (11, Removed, true)]),
+            (("/b", 12), vec![(12, Online, true), (11, Removed, true)]),
             (("/c", 2), vec![(2, Online, false), (11, Removed, true)]),
         ] {
             assert_eq!(after(&[("/a", 10), b]), Ok([vec![a.clone()], expected].concat()), "{b:?}");
         }
+    }
+
+    #[test]
+    fn a_new_disk_at_the_old_path_of_the_metadata_directory_does_not_replace_it() {
+        let known = KnownDisk { id: Uuid::nil(), path: "/m".to_owned(), needs_drain: false, is_replaced: false };
+        let new = Found::Formatted { id: Uuid::from_u128(2), has_served: false };
+        let all = recognize(&[("/m".to_owned(), new)], &[known]).expect("accepted");
+        assert_eq!(all[1].1, Presence::Removed);
     }
 
     #[test]

@@ -1,9 +1,12 @@
 //! Three brokers with two log directories each, and the metadata on a third disk. Each test causes one chain of faults.
 
+use crate::broker::DATA_DIR;
 use crate::client::Connection;
 use crate::cluster::{ClusterPlan, later_directory};
 use crate::disks::{DISK_A, DISK_B, Sickness, describe, request_move};
+use crate::groups::text;
 use crate::nemesis::ms;
+use crate::producer::REQUEST_TIMEOUT;
 use crate::records::{self, Codec, RecordId};
 use crate::replicas;
 use crate::scenario::Scenario;
@@ -11,8 +14,12 @@ use crate::small_cluster::{ALL, Cluster, TOPIC, lost, produce_to, scenario, with
 use crate::topics::ServerNumber;
 use coreline::broker::fatal::ExitReason;
 use coreline::error_code::ErrorCode;
+use coreline::protocol::describe_health::{DescribeHealthRequest, STUCK};
 use coreline_io::Clock;
 use coreline_io::sim::{DiskFaults, DiskOp};
+use kafka_protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
+use kafka_protocol::messages::{AlterPartitionReassignmentsRequest, BrokerId, ElectLeadersRequest, TopicName};
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// A topic with partitions on all disks.
@@ -94,6 +101,133 @@ async fn restart(cluster: &mut Cluster, server: ServerNumber) {
     cluster.hosts.all[server].stop().await;
     cluster.start(&[server]);
     cluster.hosts.wait_until_ready().await;
+}
+
+/// Removes a directory of a server that is down, and returns its files by their paths in it.
+fn take_out(cluster: &Cluster, server: ServerNumber, dir: &str) -> Vec<(PathBuf, Vec<u8>)> {
+    let machine = cluster.machine(server);
+    let file =
+        |(path, _): (PathBuf, u64)| Some((path.strip_prefix(dir).ok()?.to_owned(), machine.file_contents(&path)?));
+    let files = machine.files().into_iter().filter_map(file).collect();
+    assert!(machine.remove_path(dir), "there is no {dir}");
+    files
+}
+
+/// Puts these files in the place of a directory.
+fn put_in(cluster: &Cluster, server: ServerNumber, dir: &str, files: &[(PathBuf, Vec<u8>)]) {
+    cluster.machine(server).remove_path(dir);
+    files.iter().for_each(|(path, contents)| cluster.machine(server).put_file(Path::new(dir).join(path), contents));
+}
+
+/// Writes records of which the first are in segments, and the last only in the journals.
+async fn write_to_segments_and_journals(cluster: &mut Cluster) {
+    cluster.write(5).await;
+    cluster.hosts.restart_all(None).await;
+    cluster.hosts.wait_until_ready().await;
+    cluster.all_in_sync().await;
+    cluster.write(5).await;
+}
+
+/// Each broker loses the disk with its replica, which it makes again on the replacement or on its other disk.
+#[test]
+fn replaced_disks_that_return_bring_back_their_segments_and_their_journals() {
+    for (is_on_replacement, restarts) in [(true, 1), (false, 1), (false, 2)] {
+        with_disks(async |cluster| {
+            write_to_segments_and_journals(cluster).await;
+            let mut dirs = Vec::new();
+            for server in 0..3 {
+                dirs.push(disk_of(cluster, server).await);
+            }
+            cluster.kill(&[0, 1, 2]);
+            let shelf: Vec<_> = (0..3).map(|server| take_out(cluster, server, &dirs[server])).collect();
+            for (host, dir) in cluster.hosts.all.iter_mut().zip(&dirs) {
+                host.replace_disk(dir);
+                host.set("cordoned.log.dirs", if is_on_replacement { other_than(dir) } else { dir });
+            }
+            // At its second startup, the node forgets the old disk.
+            for _ in 0..restarts {
+                cluster.start(&[0, 1, 2]);
+                cluster.hosts.wait_until_ready().await;
+                cluster.hosts.pass(ms(1000)).await;
+                cluster.partition("no replica has the records", |found| found.leader.is_none()).await;
+                cluster.kill(&[0, 1, 2]);
+            }
+            (0..3).for_each(|server| put_in(cluster, server, &dirs[server], &shelf[server]));
+            cluster.start(&[0, 1, 2]);
+            cluster.hosts.wait_until_ready().await;
+            let unclean = ElectLeadersRequest::default().with_election_type(1).with_topic_partitions(None);
+            let connection = Connection::open(&cluster.world, "admin").await.expect("the servers are up");
+            connection.call(2, &unclean.with_timeout_ms(1000), REQUEST_TIMEOUT).await.expect("a response");
+            cluster.write(1).await;
+            cluster.check_all().await;
+        });
+    }
+}
+
+#[test]
+fn an_old_copy_on_a_disk_that_returns_does_not_replace_a_newer_one_and_is_kept() {
+    with_disks(async |cluster| {
+        write_to_segments_and_journals(cluster).await;
+        let dir = disk_of(cluster, 0).await;
+        let bytes: usize = cluster.check(0).await.values().map(|batch| batch.len()).sum();
+        cluster.kill(&[0]);
+        let shelf = take_out(cluster, 0, &dir);
+        cluster.hosts.all[0].replace_disk(&dir);
+        cluster.hosts.all[0].set("cordoned.log.dirs", &dir);
+        cluster.start(&[0]);
+        cluster.hosts.wait_until_ready().await;
+        wait_until_on(cluster, 0, (TOPIC, 0), other_than(&dir)).await;
+        cluster.all_in_sync().await;
+        cluster.write(5).await;
+        cluster.kill(&[0, 1, 2]);
+        put_in(cluster, 0, &dir, &shelf);
+        cluster.start(&[0, 1, 2]);
+        cluster.hosts.wait_until_ready().await;
+        cluster.check_all().await;
+        assert_eq!(disk_of(cluster, 0).await, other_than(&dir));
+        let is_kept =
+            |path: &Path| path.to_string_lossy().contains("-stray/") && path.extension() == Some("log".as_ref());
+        let kept: u64 = cluster.machine(0).files().iter().filter(|(path, _)| is_kept(path)).map(|(_, len)| len).sum();
+        assert_eq!(kept, bytes as u64);
+    });
+}
+
+/// The node had one directory, which now is only `metadata.log.dir`.
+#[test]
+fn replicas_are_not_left_behind_in_the_metadata_directory() {
+    for (is_moved, is_clean) in [(false, true), (true, false), (true, true)] {
+        with_cluster(async |cluster| {
+            write_to_segments_and_journals(cluster).await;
+            if is_clean {
+                cluster.hosts.all[0].stop().await;
+            } else {
+                cluster.kill(&[0]);
+            }
+            cluster.hosts.all[0].log_dirs = vec![DISK_A];
+            cluster.hosts.all[0].replace_disk(DISK_A);
+            if is_moved {
+                let files = take_out(cluster, 0, &format!("{DATA_DIR}/{TOPIC}-0"));
+                put_in(cluster, 0, &format!("{DISK_A}/{TOPIC}-0"), &files);
+            }
+            cluster.start(&[0]);
+            let is_complete = is_moved && is_clean;
+            if !is_complete {
+                cluster.hosts.all[0].may_not_start = vec![ExitReason::DataDirectory];
+                let before = processes(cluster, 0);
+                while processes(cluster, 0) < before + 2 {
+                    cluster.hosts.pass(ms(1)).await;
+                    assert!(!cluster.hosts.all[0].is_ready(), "moved: {is_moved}");
+                }
+                cluster.kill(&[0]);
+                cluster.hosts.all[0].log_dirs.push(DATA_DIR);
+                cluster.start(&[0]);
+            }
+            cluster.hosts.wait_until_ready().await;
+            cluster.check_all().await;
+            // A directory without the records of its journal is not used: this replica was fetched again.
+            assert_eq!(disk_of(cluster, 0).await, if is_complete { DISK_A } else { DATA_DIR }, "moved: {is_moved}");
+        });
+    }
 }
 
 #[test]
@@ -273,7 +407,7 @@ fn a_move_survives_a_power_loss_at_any_step() {
             cluster.write(step % 2).await;
             cluster.hosts.pass(Duration::from_micros(u64::from(step * step) * 100)).await;
             for (server, to) in targets.iter().enumerate() {
-                let is_there = |(path, _): &(std::path::PathBuf, u64)| path.starts_with(format!("{to}/{TOPIC}-0"));
+                let is_there = |(path, _): &(PathBuf, u64)| path.starts_with(format!("{to}/{TOPIC}-0"));
                 has_moved[usize::from(cluster.machine(server).files().iter().any(is_there))] += 1;
             }
             cluster.hosts.restart_all(Some(true)).await;
@@ -345,5 +479,54 @@ fn a_move_is_throttled_and_a_failed_target_leaves_the_replica_where_it_is() {
         assert_eq!(listed(cluster, leader, (TOPIC, 0)).await, [(from, false)]);
         cluster.write(5).await;
         cluster.check_all().await;
+    });
+}
+
+async fn reassign(cluster: &Cluster, servers: &[ServerNumber]) {
+    let ids = servers.iter().map(|server| BrokerId(*server as i32 + 1)).collect();
+    let wanted = ReassignablePartition::default().with_replicas(Some(ids));
+    let topic = ReassignableTopic::default().with_name(TopicName(text(TOPIC))).with_partitions(vec![wanted]);
+    let request = AlterPartitionReassignmentsRequest::default().with_timeout_ms(5000).with_topics(vec![topic]);
+    let connection = Connection::open_to(&cluster.world, "admin", servers[0]).await.expect("the server is up");
+    let response = connection.call(0, &request, REQUEST_TIMEOUT).await.expect("a response");
+    assert_eq!(response.responses[0].partitions[0].error_code, 0, "{response:?}");
+}
+
+async fn stuck_moves(cluster: &Cluster, server: ServerNumber) -> String {
+    let connection = Connection::open_to(&cluster.world, "admin", server).await.expect("the server is up");
+    let problems = connection.call(0, &DescribeHealthRequest, REQUEST_TIMEOUT).await.expect("a response").problems;
+    problems.into_iter().filter(|row| row.cause == format!("{STUCK}move")).map(|row| row.message + "\n").collect()
+}
+
+#[test]
+fn moves_to_a_disk_and_to_a_broker_are_reported_while_they_hang() {
+    const RATE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
+    with_disks(async |cluster| {
+        // Several blocks, because the throttle lets the first one pass.
+        cluster.write(100).await;
+        write_to_segments_and_journals(cluster).await;
+        let leader = cluster.leader().await;
+        let (follower, absent) = ((leader + 1) % 3, (leader + 2) % 3);
+        reassign(cluster, &[leader, follower]).await;
+        cluster.all_tell("two replicas", |found| found.replicas.len() == 2).await;
+        cluster.hosts.all[absent].stop().await;
+        cluster.hosts.all[absent].stay_down();
+        reassign(cluster, &[leader, follower, absent]).await;
+        cluster.hosts.all[leader].set(RATE, "1");
+        let to = other_than(&disk_of(cluster, leader).await);
+        assert_eq!(ask_to_move(cluster, leader, (TOPIC, 0), to).await, Some(ErrorCode::None));
+        cluster.hosts.pass(ms(67_000)).await;
+        let stuck = stuck_moves(cluster, leader).await;
+        assert!(
+            stuck.contains(&format!("broker {} is fenced or unregistered; it is needed for t-0", absent + 1)),
+            "{stuck}"
+        );
+        assert!(stuck.contains(&format!("the move of t-0 to {to} copies nothing")), "{stuck}");
+        cluster.hosts.all[leader].set(RATE, "1000000");
+        cluster.start(&[absent]);
+        cluster.check_all().await;
+        wait_until_on(cluster, leader, (TOPIC, 0), to).await;
+        cluster.hosts.pass(ms(5000)).await;
+        assert_eq!(stuck_moves(cluster, leader).await, "");
     });
 }
