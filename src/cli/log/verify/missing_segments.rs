@@ -39,7 +39,23 @@ pub(super) fn missing(directory: &Path, ends: &BTreeMap<PathBuf, i64>) -> Vec<Fi
     let may_hold = directories.may_hold(directory);
     for (id, list) in lists.into_iter().filter(|(id, _)| may_hold(*id)) {
         let Some(topic) = image.topic_by_id(id.topic) else { continue };
-        let partition = directory.join(format!("{}-{}", topic.name, id.index));
+        let replicas = image.partition(id).zip(node);
+        // A list outlives its replica: until the file of its core is written again, and for good if that core is gone.
+        if replicas.is_some_and(|(replicas, node)| !replicas.is_on(node)) {
+            continue;
+        }
+        let name = format!("{}-{}", topic.name, id.index);
+        let mut partition = directory.join(&name);
+        if !partition.exists() {
+            // An operator may have moved it to another log directory, or a new replica has not written anything yet.
+            match directories.all().map(|other| other.join(&name)).find(|moved| topic_of(moved) == Some(id.topic)) {
+                Some(moved) => partition = moved,
+                None if replicas.is_some_and(|(all, node)| all.adding.contains(&node) && !all.is_candidate(node)) => {
+                    continue;
+                }
+                None => {}
+            }
+        }
         let interpret = |journaled: i64| interpret(&partition, id, &list, journaled, ends.get(&partition).copied());
         // The log start offset of the checkpoint may be too low: a change shortly before a crash is only in the journal.
         let problem = interpret(0).and_then(|_| {
@@ -140,17 +156,15 @@ mod tests {
         }
     }
 
-    /// It may have joined the two segments.
-    #[test]
-    fn a_list_from_before_an_older_version_does_not_count() {
+    /// Returns the directory of node 1, whose list of `t-0` has segments at 0 and 10. `files` are in it, too.
+    fn node_with(partition: PartitionImage, epoch: i64, files: &[&str]) -> tempfile::TempDir {
         let directory = tempfile::tempdir().expect("a directory");
         let put = |name: &str, contents: &[u8]| {
             let path = directory.path().join(name);
             fs::create_dir_all(path.parent().expect("a directory")).expect("made");
             fs::write(path, contents).expect("written");
         };
-        let (topic, first, partitions) =
-            (TopicId(Uuid::from_u128(7)), PartitionIndex(0), vec![PartitionImage::default()]);
+        let (topic, first, partitions) = (TopicId(Uuid::from_u128(7)), PartitionIndex(0), vec![partition]);
         let (id, host) = (BrokerId(1), "h".to_owned());
         let records = encode_records(&[
             MetadataRecord::BrokerRegistered { id, host, port: 1, rack: None, epoch: 7, member: None },
@@ -163,12 +177,38 @@ mod tests {
         );
         let list = SegmentList { end: 20, bases: vec![0, 10], ..SegmentList::default() };
         put("segment-lists/shard-0000", &encode([(PartitionId { topic, index: first }, &list)].into_iter()));
-        put("t-0/00000000000000000000.log", b"");
+        files.iter().for_each(|name| put(name, b""));
+        let properties = format!("version=1\nnode.id=1\ncluster.id=c\ncoreline.broker.epoch={epoch}\n");
+        put("meta.properties", properties.as_bytes());
+        directory
+    }
+
+    fn partition(replicas: &[i32], isr: &[i32], adding: &[i32]) -> PartitionImage {
+        let ids = |ids: &[i32]| ids.iter().copied().map(BrokerId).collect::<Vec<_>>().into();
+        PartitionImage { replicas: ids(replicas), isr: ids(isr), adding: ids(adding), ..PartitionImage::default() }
+    }
+
+    /// It may have joined the two segments.
+    #[test]
+    fn a_list_from_before_an_older_version_does_not_count() {
         let found = |epoch: i64| {
-            let properties = format!("version=1\nnode.id=1\ncluster.id=c\ncoreline.broker.epoch={epoch}\n");
-            put("meta.properties", properties.as_bytes());
-            missing(directory.path(), &BTreeMap::new()).len()
+            let node = node_with(partition(&[1], &[1], &[]), epoch, &["t-0/00000000000000000000.log"]);
+            missing(node.path(), &BTreeMap::new()).len()
         };
         assert_eq!([found(7), found(6)], [1, 0]);
+    }
+
+    #[test]
+    fn a_directory_is_missing_only_if_the_node_should_have_it() {
+        for (replicas, expected) in [
+            (partition(&[1, 2], &[1, 2], &[]), 1),
+            (partition(&[1, 2], &[2], &[]), 1),
+            (partition(&[3, 2], &[3, 2], &[]), 0),
+            (partition(&[1, 2, 3], &[2], &[1, 3]), 0),
+            (partition(&[1, 2, 3], &[1, 2], &[1, 3]), 1),
+        ] {
+            let node = node_with(replicas.clone(), 7, &[]);
+            assert_eq!(missing(node.path(), &BTreeMap::new()).len(), expected, "{replicas:?}");
+        }
     }
 }

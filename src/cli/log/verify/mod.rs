@@ -6,19 +6,22 @@ mod files;
 pub(super) mod missing_segments;
 pub(super) mod segment;
 
-use super::data_dir::META_PROPERTIES;
+use super::data_dir::{META_PROPERTIES, properties_of_any, topics};
 use super::node_directories::NodeDirectories;
 use super::{Kind, VerifyArgs, kind_of};
 use crate::parallel::in_parallel;
 use crate::terminal;
 use coreline_client::in_words::counted;
 use coreline_pure::disks::FUTURE_DIRECTORY;
+use coreline_pure::ids::{BrokerId, PartitionId};
 use coreline_pure::log::compaction::Swap;
 use coreline_pure::log::segment::FileKind;
-use coreline_pure::protocol::topic_name::{DAMAGED_SUFFIX, DELETED_SUFFIX, STRAY_SUFFIX, TRUNCATED_SUFFIX};
+use coreline_pure::protocol::topic_name::{
+    DAMAGED_SUFFIX, DELETED_SUFFIX, STRAY_SUFFIX, TRUNCATED_SUFFIX, parse_directory,
+};
 use files::{Checked, Finding};
 use serde_json::json;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -30,7 +33,8 @@ pub(super) struct Unit {
     pub(super) kind: Kind,
     /// True for the last segment of a partition, which may end with padding.
     pub(super) is_last_segment: bool,
-    /// True if the last segment may not be torn, because the node stopped cleanly. Always false for stray directories.
+    /// True if the last segment may not be torn, because the node stopped cleanly, and had loaded the partition since its
+    /// last crash.
     pub(super) clean_shutdown: bool,
     /// True if the node stopped while this compacted segment was replacing older ones: the indexes may still be those
     /// of an older segment.
@@ -140,14 +144,12 @@ fn merge_results(units: &[Unit], results: Vec<Checked>) -> (Report, BTreeMap<Pat
 
 /// Returns the files to check below `directory`, ordered by directory and name.
 fn units(directory: &Path) -> std::io::Result<Vec<Unit>> {
-    let clean_shutdown = ended_cleanly(directory);
+    let (clean_shutdown, may_be_torn) = (ended_cleanly(directory), may_be_torn(directory));
     let mut found = Vec::new();
     let mut directories = vec![(directory.to_path_buf(), 0)];
     while let Some((dir, depth)) = directories.pop() {
         let mut files: Vec<Unit> = Vec::new();
-        // A stray directory can have a torn end even after a clean shutdown: the broker may have renamed it after a
-        // crash, and does not load it.
-        let clean_shutdown = clean_shutdown && !dir.to_string_lossy().ends_with(STRAY_SUFFIX);
+        let clean_shutdown = clean_shutdown && !may_be_torn(&dir.file_name().unwrap_or_default().to_string_lossy());
         for entry in fs::read_dir(&dir)? {
             let (entry, name) = entry.map(|e| (e.path(), e.file_name()))?;
             // Nothing reads these directories any more. A move between disks begins again after a restart.
@@ -194,6 +196,28 @@ fn apply_swap(swap: &Swap, files: &mut Vec<Unit>) {
         if let Ok(metadata) = fs::metadata(&cleaned) {
             (unit.path, unit.bytes) = (cleaned.into(), metadata.len());
         }
+    }
+}
+
+/// Returns a test of whether a partition's directory can have a torn end even after a clean shutdown, because the node has
+/// not loaded it since a crash: nothing has used the partition, or the directory belongs to no replica of the node.
+fn may_be_torn(directory: &Path) -> impl Fn(&str) -> bool {
+    let shards = fs::read_dir(directory.join("journal")).into_iter().flatten().flatten();
+    let marks = shards.filter_map(|shard| fs::read_to_string(shard.path().join("clean")).ok());
+    // Each mark names such partitions of its shard, one on each line.
+    let unloaded: BTreeSet<String> = marks.flat_map(|mark| Vec::from_iter(mark.lines().map(str::to_owned))).collect();
+    let directories = NodeDirectories::of(directory);
+    let node = properties_of_any(&directories.metadata).ok().flatten().map(|properties| BrokerId(properties.node_id));
+    let (image, directory) = (topics(&directories.metadata), directory.to_owned());
+    move |name| {
+        let replica = parse_directory(name).and_then(|(topic, index)| {
+            let topic = image.topic(topic)?;
+            Some((topic.partition(index)?, topic.partition_id(usize::try_from(index).ok()?)))
+        });
+        let is_here = |id: PartitionId| directories.may_hold(&directory)(id);
+        let is_elsewhere =
+            replica.zip(node).is_some_and(|((replicas, id), node)| !(replicas.is_on(node) && is_here(id)));
+        name.ends_with(STRAY_SUFFIX) || unloaded.contains(name) || is_elsewhere
     }
 }
 
@@ -258,6 +282,20 @@ mod tests {
             builder.build(Offset(*offset), LeaderEpoch(0)).to_vec()
         };
         offsets.iter().flat_map(batch).collect()
+    }
+
+    #[test]
+    fn a_torn_end_is_damage_only_if_the_node_has_loaded_the_partition_since_its_crash() {
+        let dir = tempfile::tempdir().expect("a directory");
+        for made in ["t-0", "journal/shard-0000"] {
+            fs::create_dir_all(dir.path().join(made)).expect("a directory");
+        }
+        let log = batches(&[0, 1]);
+        fs::write(dir.path().join("t-0/00000000000000000000.log"), &log[..log.len() - 3]).expect("a file");
+        for (mark, is_whole) in [("7\n", false), ("7\nt-1\n", false), ("7\nt-0\nt-1\n", true)] {
+            fs::write(dir.path().join("journal/shard-0000/clean"), mark).expect("a file");
+            assert_eq!(verify(dir.path(), 1).expect("a log").is_whole(), is_whole, "{mark}");
+        }
     }
 
     /// ```text
