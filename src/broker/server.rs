@@ -13,12 +13,14 @@
 //! | file | job |
 //! | --- | --- |
 //! | `node` | what all shards share |
+//! | `cluster_defaults` | gives a new broker the defaults of its cluster that protect records, or refuses it |
 //! | `open_disks` | finds the log directories, if there are several, and the replicas in them |
 //! | `open_shard` | opens the log of a shard, and puts together what the shard has |
 //! | `shard_count` | places the partitions again if the number of shards has changed |
 //! | `mesh_router` | takes the messages of other shards |
 //! | `error` | why a node does not start |
 
+mod cluster_defaults;
 mod error;
 #[cfg(feature = "uring")]
 pub mod linux;
@@ -93,6 +95,7 @@ async fn open_metadata<R: Runtime>(
     Controller::check_directory(rt, config).await.map_err(|e| controller_error(config, &e))?;
     let lock = rt.try_lock(&config.data_dir.join(".lock")).map_err(|e| data_dir_error(config, &e))?;
     assert!(node.lock.set(Box::new(lock)).is_ok(), "a node starts once");
+    cluster_defaults::recall(rt, config).await?;
     for security in [&node.security, &node.controller_security] {
         let loaded = security.load(&node.helpers).await;
         loaded.map_err(|message| ServerError::new(ExitReason::Configuration, message))?;
@@ -132,7 +135,12 @@ async fn run_first<R: Runtime>(
     // Before any shard opens its log: the registration raises the leader epochs, which must not change while partitions
     // and coordinators are in use. It also proves that the metadata are those of this life of the process: older ones may lack
     // new partitions, whose records would be dropped.
-    match unless_stopped(&ctx, register(&controller, config, &ports)).await {
+    let joining = async {
+        // Boxed, because most startups never need it.
+        Box::pin(cluster_defaults::adopt(rt, &node, &controller, &handle)).await?;
+        register(&controller, config, &ports).await
+    };
+    match unless_stopped(&ctx, joining).await {
         Some(registered) => registered?,
         None => {
             controller.shutdown().await;

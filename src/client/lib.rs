@@ -41,6 +41,7 @@ pub mod advice;
 pub mod balance;
 mod broker_threads;
 pub mod coordinators;
+pub mod differing_defaults;
 pub mod each_node;
 pub mod elections;
 pub mod fetched_records;

@@ -222,7 +222,7 @@ impl<R: Runtime> Controller<R> {
         let reports = self.log_reports.borrow();
         let mut context = Context {
             num_partitions: self.config.num_partitions,
-            replication_factor: self.config.default_replication_factor,
+            replication_factor: i16::try_from(self.config.integer("default.replication.factor")).unwrap_or(i16::MAX),
             delete_topics: self.config.delete_topics,
             elections,
             random: &mut random,

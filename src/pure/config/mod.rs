@@ -39,6 +39,7 @@ mod reload;
 mod replication_throttles;
 mod security_keys;
 pub mod share_keys;
+pub mod shared_defaults;
 #[cfg(test)]
 mod tests;
 mod text_encoding;

@@ -1,12 +1,13 @@
-//! Settings that change while the node runs, because its file was read again.
+//! Settings that change while the node runs, because its file was read again, or it has taken defaults from its cluster.
 
 use super::BrokerConfig;
 use super::broker_keys::BROKER_KEYS;
 use super::notices::has_no_effect_in_file;
+use super::shared_defaults::fill_in;
 use super::topic_defaults::TOPIC_KEYS;
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter::successors;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 /// The texts of all settings, once for each change: readers on other cores never wait. Clones share them.
 #[derive(Clone)]
@@ -14,6 +15,8 @@ pub(super) struct Reloads(Arc<Shared>);
 
 struct Shared {
     first: Next,
+    /// What counts where the file has no value: see [`BrokerConfig::inherit`]. Locked while texts are added.
+    inherited: Mutex<BTreeMap<String, String>>,
     /// Has a message after a change.
     changed: (flume::Sender<()>, flume::Receiver<()>),
 }
@@ -27,7 +30,7 @@ type Next = OnceLock<Box<Reload>>;
 
 impl Default for Reloads {
     fn default() -> Self {
-        Self(Arc::new(Shared { first: Next::new(), changed: flume::bounded(1) }))
+        Self(Arc::new(Shared { first: Next::new(), inherited: Mutex::default(), changed: flume::bounded(1) }))
     }
 }
 
@@ -54,10 +57,14 @@ impl Reloads {
         self.all().last().map(|reload| &reload.texts)
     }
 
+    fn inherited(&self) -> MutexGuard<'_, BTreeMap<String, String>> {
+        self.0.inherited.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     fn add(&self, texts: BTreeMap<String, String>) {
         let end = self.all().last().map_or(&self.0.first, |last| &last.next);
         let is_added = end.set(Box::new(Reload { texts, next: Next::new() })).is_ok();
-        assert!(is_added, "only one thread reads the file again");
+        assert!(is_added, "texts are added under the lock");
         // A message that still waits tells of this change, too.
         let _ = self.0.changed.0.try_send(());
     }
@@ -75,7 +82,8 @@ pub struct Reloaded {
 impl BrokerConfig {
     /// Takes over what may change while the node runs from settings that were read later. The fields stay as they are.
     pub fn reload(&self, later: &Self) -> Reloaded {
-        let (old, new) = (self.texts(), later.texts());
+        let inherited = self.reloads.inherited();
+        let (old, new) = (self.texts(), &fill_in(later.texts(), &inherited));
         let (mut texts, mut reloaded) = (old.clone(), Reloaded::default());
         let keys: BTreeSet<&String> = old.keys().chain(new.keys()).collect();
         for key in keys.into_iter().filter(|key| old.get(*key) != new.get(*key) && !has_no_effect_in_file(key)) {
@@ -94,6 +102,18 @@ impl BrokerConfig {
             self.reloads.add(texts);
         }
         reloaded
+    }
+
+    /// Takes over [defaults of the cluster](super::shared_defaults). Each counts as long as the file sets no key of the same
+    /// setting. Returns all that were taken over so far. The fields stay as they are.
+    pub fn inherit(&self, defaults: BTreeMap<String, String>) -> BTreeMap<String, String> {
+        let mut inherited = self.reloads.inherited();
+        inherited.extend(defaults);
+        let texts = fill_in(self.texts(), &inherited);
+        if texts != *self.texts() {
+            self.reloads.add(texts);
+        }
+        inherited.clone()
     }
 
     /// Returns how often settings have changed since the start.
@@ -156,6 +176,21 @@ mod tests {
         // The same file again: what needs a restart is named each time.
         let again = Reloaded { applied: Vec::new(), need_restart: reloaded.need_restart };
         assert_eq!((node.reload(&later), node.changes()), (again, 1));
+    }
+
+    #[test]
+    fn an_inherited_default_counts_until_the_file_sets_it_in_any_unit() {
+        let node = BrokerConfig::of(&[("min.insync.replicas", "3")]);
+        node.inherit(map(&[("log.retention.ms", "-1"), ("min.insync.replicas", "2")]));
+        let effective = || {
+            let (log, min_in_sync) = resolve_topic(&node, DynamicValues::default(), &map(&[]));
+            (log.retention_ms, min_in_sync)
+        };
+        assert_eq!(effective(), (-1, 3));
+        node.reload(&BrokerConfig::of(&[("log.retention.hours", "1")]));
+        assert_eq!(effective(), (3_600_000, 2));
+        node.reload(&BrokerConfig::of(&[]));
+        assert_eq!(effective(), (-1, 2));
     }
 
     #[test]

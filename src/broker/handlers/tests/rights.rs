@@ -5,6 +5,7 @@ use super::groups::{commit, commit_codes, fetch_one};
 use super::harness::*;
 use super::transactions::{Kind, Producer, load_coordinators};
 use bytes::{Bytes, BytesMut};
+use coreline_pure::config::shared_defaults::BrokerDefaults;
 use coreline_pure::controller::MetadataRecord;
 use coreline_pure::controller::security::SecurityChange;
 use coreline_pure::error_code::ErrorCode;
@@ -228,6 +229,23 @@ fn coordinators_of_share_groups_are_refused_to_old_clients_whatever_their_rights
         for (version, code) in [(5, ErrorCode::InvalidRequest), (6, ErrorCode::ClusterAuthorizationFailed)] {
             let found = client.ask(version, &request).await.coordinators;
             assert_eq!(found[0].error_code, code.code(), "version {version}");
+        }
+    });
+}
+
+#[test]
+fn another_broker_may_describe_the_shared_defaults_and_no_other_setting() {
+    let node = Node::start(1, AUTHORIZER);
+    node.world.block_on(async {
+        let (mut client, shared) = (node.connect().await, BrokerDefaults::request(1));
+        let refused = ErrorCode::ClusterAuthorizationFailed.code();
+        assert_eq!(client.ask(4, &shared).await.results[0].error_code, refused);
+        allow(&node, ResourceKind::Cluster, "kafka-cluster", Operation::ClusterAction, true);
+        BrokerDefaults::from_response(&client.ask(4, &shared).await).expect("allowed");
+        for keys in [None, Some(vec![text("log.retention.ms"), text("log.dirs")])] {
+            let mut other = shared.clone();
+            other.resources[0].configuration_keys = keys;
+            assert_eq!(client.ask(4, &other).await.results[0].error_code, refused);
         }
     });
 }

@@ -1,0 +1,166 @@
+//! Gives a broker that joins a cluster for the first time the [defaults that protect records](shared_defaults), or refuses it.
+//!
+//! The first time is any startup of a directory from which no broker has served, however it was formatted, so a replaced
+//! node counts, too. This step comes before the registration: a refused broker is refused again at its next startup, and what
+//! a broker has taken over is durable before it can get a replica.
+
+use super::error::{ServerError, data_dir_error};
+use super::node::Node;
+use crate::controller::settings::dynamic_values;
+use crate::controller::{Controller, ControllerHandle};
+use crate::disks::space::within;
+use crate::fatal::ExitReason;
+use crate::peers::Peers;
+use crate::security::outgoing::Outgoing;
+use coreline_io::{IoErrorKind, Runtime, TaskGroup};
+use coreline_pure::config::shared_defaults::{self, BrokerDefaults, FILE};
+use coreline_pure::config::{BrokerConfig, Endpoint};
+use coreline_pure::controller::ClusterImage;
+use coreline_pure::controller::node_messages::QuorumCall;
+use coreline_pure::ids::BrokerId;
+use futures_util::future::join_all;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The version of DescribeConfigs that is sent.
+const VERSION: i16 = 4;
+/// How long a broker may take to respond, and the metadata to arrive.
+const RESPONSE_WITHIN: Duration = Duration::from_secs(3);
+/// How long the active controller may take to be elected and to respond.
+const LEADER_WITHIN: Duration = Duration::from_secs(10);
+/// The pause before brokers or controllers are asked again.
+const RETRY: Duration = Duration::from_millis(250);
+
+/// Takes over what the broker has got when it joined.
+pub(super) async fn recall<R: Runtime>(rt: &R, config: &BrokerConfig) -> Result<(), ServerError> {
+    let path = config.data_dir.join(FILE);
+    let file = match rt.read_file(&path).await {
+        Err(error) if error.kind == IoErrorKind::NotFound => return Ok(()),
+        file => file.map_err(|error| data_dir_error(config, &error))?,
+    };
+    let inherited = shared_defaults::decode(&file).map_err(|why| {
+        ServerError::new(ExitReason::Configuration, format!("{}: {why}; correct or remove that line", path.display()))
+    })?;
+    inherit(config, inherited);
+    Ok(())
+}
+
+/// Takes values over, and logs those that count. Returns all that the broker has taken over.
+fn inherit(config: &BrokerConfig, values: BTreeMap<String, String>) -> BTreeMap<String, String> {
+    let unset: Vec<String> = values.keys().filter(|key| config.explicit(key).is_none()).cloned().collect();
+    let all = config.inherit(values);
+    let used: Vec<String> = unset.iter().filter_map(|key| Some(format!("{key}={}", config.explicit(key)?))).collect();
+    if !used.is_empty() {
+        let path = config.data_dir.join(FILE);
+        tracing::info!("using the defaults of the cluster from {}: {}", path.display(), used.join(", "));
+    }
+    all
+}
+
+/// See the [module](self). Does nothing if the broker has served before.
+pub(super) async fn adopt<R: Runtime>(
+    rt: &R,
+    node: &Node,
+    controller: &Controller<R>,
+    handle: &ControllerHandle,
+) -> Result<(), ServerError> {
+    let (config, me) = (&node.config, BrokerId(node.config.node_id));
+    if config.quorum.is_alone() || controller.properties().broker_epoch.is_some() {
+        return Ok(());
+    }
+    let (path, mut told) = (config.data_dir.join(FILE), String::new());
+    let (image, others) = loop {
+        let problem = match newest_image(rt, handle).await {
+            Err(problem) => problem,
+            Ok(image) => {
+                let (others, problems) = ask_brokers(rt, node, &image).await;
+                if !others.is_empty() || problems.is_empty() {
+                    break (image, others);
+                }
+                if !must_wait(&image, me) || rt.read_file(&path).await.is_ok() {
+                    tracing::info!(
+                        "no other broker responds, so this one starts with its own retention and durability"
+                    );
+                    return Ok(());
+                }
+                format!(
+                    "no other broker has told its defaults for retention and durability ({}). To start without them, \
+                     create the empty file {}",
+                    problems.join("; "),
+                    path.display()
+                )
+            }
+        };
+        if problem != told {
+            tracing::warn!("waiting to join the cluster: {problem}");
+            told = problem;
+        }
+        rt.sleep(RETRY).await;
+    };
+    let own = BrokerDefaults::of(config, dynamic_values(&image, me));
+    let taken = own.and_then(|own| shared_defaults::join(own, &others)).map_err(|why| {
+        let message = format!(
+            "this new broker would delete more records, or store them less safely, than the others: {why}. Remove the \
+             setting to take over the value of the cluster, or change it on the other brokers first"
+        );
+        ServerError::new(ExitReason::Configuration, message)
+    })?;
+    if taken.is_empty() {
+        return Ok(());
+    }
+    let file = shared_defaults::encode(&inherit(config, taken));
+    rt.write_file_atomic(&path, file.as_bytes()).await.map_err(|error| data_dir_error(config, &error))
+}
+
+/// Returns true if the broker may not start before another one has responded. Without topics there is nothing to lose, as
+/// while a cluster forms. A replaced broker does not wait for fenced ones: they may all be replaced, and wait for it.
+fn must_wait(image: &ClusterImage, me: BrokerId) -> bool {
+    let has_active = image.brokers.keys().any(|id| *id != me && image.is_active(*id));
+    image.topic_count() > 0 && (has_active || image.last_epoch_of(me).is_none())
+}
+
+/// Returns metadata with all that was committed before the call, or what to wait for.
+async fn newest_image<R: Runtime>(rt: &R, handle: &ControllerHandle) -> Result<Arc<ClusterImage>, String> {
+    let quorum = handle.call_quorum_within(rt, QuorumCall::Describe, LEADER_WITHIN).await;
+    let committed = quorum.map_err(|error| error.message)?.committed;
+    let received = async {
+        while handle.image().index < committed {
+            handle.changed().await;
+        }
+    };
+    let received = within(rt, RESPONSE_WITHIN, received).await;
+    received.map(|()| handle.image()).ok_or_else(|| "this node has not received the metadata yet".to_owned())
+}
+
+/// Asks the active brokers, or all if none is active. Returns the defaults of those that respond, and why the others do not.
+async fn ask_brokers<R: Runtime>(
+    rt: &R,
+    node: &Node,
+    image: &ClusterImage,
+) -> (BTreeMap<i32, BrokerDefaults>, Vec<String>) {
+    let config = &node.config;
+    let mut brokers: Vec<_> = image.brokers.iter().filter(|(id, _)| id.0 != config.node_id).collect();
+    if brokers.iter().any(|(id, _)| image.is_active(**id)) {
+        brokers.retain(|(id, _)| image.is_active(**id));
+    }
+    let outgoing = Outgoing::new(config.to_brokers.clone(), node.helpers.clone());
+    let name = format!("broker-{}", config.node_id);
+    let peers = &Peers::secure(rt.clone(), node.lookups.clone(), outgoing, name, TaskGroup::Replication);
+    let asking = brokers.iter().map(|(id, broker)| {
+        let (host, port) = broker.address_for_broker(&config.listeners[config.registered_listener.0].name);
+        let (address, request) = (Endpoint { host: host.to_owned(), port }, BrokerDefaults::request(id.0));
+        async move {
+            let response = peers.call(&address, VERSION, &request, RESPONSE_WITHIN).await;
+            BrokerDefaults::from_response(&response.map_err(|error| error.to_string())?)
+        }
+    });
+    let (mut others, mut problems) = (BTreeMap::new(), Vec::new());
+    for ((id, _), response) in brokers.iter().zip(join_all(asking).await) {
+        match response {
+            Ok(defaults) => drop(others.insert(id.0, defaults)),
+            Err(why) => problems.push(format!("broker {id}: {why}")),
+        }
+    }
+    (others, problems)
+}

@@ -1,0 +1,100 @@
+//! Finds the [defaults that protect records](coreline_pure::config::shared_defaults) in which brokers differ, for
+//! `coreline status`. A difference does not make a cluster unhealthy: every rolling change of such a setting has one, and
+//! waits for a healthy cluster between its steps.
+
+use super::each_node::{NodeClient, on_each};
+use super::status::Broker;
+use coreline_connection::ConnectOptions;
+use coreline_pure::config::shared_defaults::{BrokerDefaults, Difference, differences};
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+
+const ADVICE: &str =
+    "Each leader applies its own value. Unless a rolling change is in progress, give all brokers the same one.";
+
+/// The result of the comparison.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct DifferingDefaults {
+    pub differences: Vec<Difference>,
+    /// The brokers that have not told their settings, each with the reason.
+    pub unknown: BTreeMap<i32, String>,
+}
+
+impl DifferingDefaults {
+    /// Asks the brokers that serve clients, if there are several.
+    pub fn gather(brokers: &[Broker], options: &ConnectOptions) -> Self {
+        let serving = brokers.iter().filter(|broker| broker.responds && !broker.is_fenced);
+        let mut nodes: Vec<_> =
+            serving.map(|broker| NodeClient::new(broker.id, broker.address.clone(), options.clone())).collect();
+        if nodes.len() < 2 {
+            return Self::default();
+        }
+        let responses = on_each(&mut nodes, |node| {
+            let request = BrokerDefaults::request(node.id);
+            BrokerDefaults::from_response(&node.client()?.call(&request)?)
+        });
+        Self::compare(nodes.iter().map(|node| node.id).zip(responses))
+    }
+
+    fn compare(responses: impl Iterator<Item = (i32, Result<BrokerDefaults, String>)>) -> Self {
+        let (mut known, mut unknown) = (BTreeMap::new(), BTreeMap::new());
+        for (id, response) in responses {
+            match response {
+                Ok(defaults) => drop(known.insert(id, defaults)),
+                Err(why) => drop(unknown.insert(id, why)),
+            }
+        }
+        Self { differences: differences(&known), unknown }
+    }
+
+    /// Returns the lines for `coreline status`; none if all brokers agree.
+    pub fn lines(&self) -> Vec<String> {
+        let line = |Difference { key, values }: &Difference| {
+            let values: Vec<String> = values.iter().map(|(value, ids)| format!("{value} on {}", named(ids))).collect();
+            format!("{key} differs: {}", values.join("; "))
+        };
+        let mut lines: Vec<String> = self.differences.iter().map(line).collect();
+        lines.extend((!lines.is_empty()).then(|| format!("  {ADVICE}")));
+        let unknown: Vec<i32> = self.unknown.keys().copied().collect();
+        lines.extend(self.unknown.values().next().map(|why| format!("not compared on {}: {why}", named(&unknown))));
+        lines
+    }
+
+    /// Returns the object for `coreline status --json`.
+    pub fn to_json(&self) -> Value {
+        let difference = |Difference { key, values }: &Difference| {
+            let values: Vec<Value> =
+                values.iter().map(|(value, ids)| json!({ "value": value, "brokers": ids })).collect();
+            json!({ "key": key, "values": values })
+        };
+        let unknown: Vec<Value> = self.unknown.iter().map(|(id, why)| json!({ "broker": id, "error": why })).collect();
+        json!({ "differences": self.differences.iter().map(difference).collect::<Vec<_>>(), "not_compared": unknown })
+    }
+}
+
+fn named(brokers: &[i32]) -> String {
+    let ids: Vec<String> = brokers.iter().map(i32::to_string).collect();
+    format!("broker{} {}", if ids.len() == 1 { "" } else { "s" }, ids.join(", "))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use coreline_pure::config::{BrokerConfig, DynamicValues};
+
+    fn with(key: &str, value: &str) -> Result<BrokerDefaults, String> {
+        let config = BrokerConfig::from_settings([(key.to_owned(), value.to_owned())]).expect("valid");
+        BrokerDefaults::of(&config, DynamicValues::default())
+    }
+
+    #[test]
+    fn a_difference_is_named_with_its_brokers_and_so_is_a_broker_that_was_not_compared() {
+        let same = [with("log.retention.hours", "-1"), with("log.retention.ms", "-1")];
+        assert_eq!(DifferingDefaults::compare((1..).zip(same.clone())).lines(), [""; 0]);
+        let all = same.into_iter().chain([with("num.partitions", "2"), Err("refused".to_owned())]);
+        let found = DifferingDefaults::compare((1..).zip(all));
+        let first = "log.retention.ms differs: -1 on brokers 1, 2; 604800000 on broker 3";
+        assert_eq!(found.lines(), [first, &format!("  {ADVICE}"), "not compared on broker 4: refused"]);
+        assert_eq!(found.to_json()["differences"][0]["values"][1], json!({ "value": "604800000", "brokers": [3] }));
+    }
+}
