@@ -19,6 +19,7 @@
 //! | `sick_disks` | gives up the replicas of one of several disks that has failed, hangs, or is full |
 //! | `guarded_truncation`, `log_reports` | keep a leader that has lost records from deleting those of other replicas |
 //! | `epoch_renewals` | new leader epochs, after a full disk has rejected batches that followers may have |
+//! | `reassignments` | reports whether reassignments advance |
 //! | `lag_report` | how far followers are behind, for metrics |
 
 mod catching_up;
@@ -33,6 +34,7 @@ mod keeping_up;
 mod lag_report;
 mod leading;
 mod log_reports;
+mod reassignments;
 mod serving;
 mod sick_disks;
 mod stalled_followers;
@@ -180,6 +182,7 @@ impl<R: Runtime> Replication<R> {
             this.spawn("routes to disks", Rc::clone(&this).follow_routes(Rc::clone(disks)));
             this.spawn("sick disks", Rc::clone(&this).leave_sick_disks(Rc::clone(disks)));
         }
+        this.spawn("reassignments", Rc::clone(&this).watch_reassignments());
         this.spawn("log reports", Rc::clone(&this).report_logs());
         this.spawn("refused truncations", Rc::clone(&this.truncations).report_refusals(Rc::clone(shard)));
         this.spawn("new leader epochs", Rc::clone(&this.renewals).run(Rc::clone(shard)));
