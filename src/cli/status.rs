@@ -6,6 +6,7 @@ use super::terminal::{Colour, Progress, has_colours, paint};
 use super::{CommonArgs, print_error, print_output};
 use coreline_client::advice::{FOR_SINGLE_REPLICA, can_replicate};
 use coreline_client::balance::Balancer;
+use coreline_client::differing_defaults::DifferingDefaults;
 use coreline_client::groups::TopicPartition;
 use coreline_client::in_words::counted;
 use coreline_client::missing_replicas::MissingReplicas;
@@ -39,14 +40,17 @@ pub fn run(args: &StatusArgs) -> ExitCode {
         Ok(status) => {
             let colours = has_colours(&std::io::stdout());
             let balance = balance(args, &status);
+            let options = args.common.options(TIMEOUT);
+            let defaults =
+                options.map(|options| DifferingDefaults::gather(&status.brokers, &options)).unwrap_or_default();
             let text = if args.common.json {
                 let mut all = to_json(&status);
                 all["balance"] = balance.as_ref().map(output::to_json).into();
+                all["settings"] = defaults.to_json();
                 format!("{all}\n")
             } else {
-                let lines = balance.iter().flat_map(output::status_lines).enumerate();
-                let lines = lines.map(|(at, line)| format!("{:<12}{line}\n", if at == 0 { "balance" } else { "" }));
-                to_text(&status, colours) + &lines.collect::<String>()
+                let balance = labelled("balance", balance.iter().flat_map(output::status_lines));
+                to_text(&status, colours) + &labelled("settings", defaults.lines().into_iter()) + &balance
             };
             let printed = print_output(&text);
             if status.is_healthy() { printed } else { ExitCode::FAILURE }
@@ -60,6 +64,10 @@ pub fn run(args: &StatusArgs) -> ExitCode {
             ExitCode::FAILURE
         }
     }
+}
+
+fn labelled(label: &str, lines: impl Iterator<Item = String>) -> String {
+    lines.enumerate().map(|(at, line)| format!("{:<12}{line}\n", if at == 0 { label } else { "" })).collect()
 }
 
 fn gather(args: &StatusArgs) -> Result<Status, String> {

@@ -44,6 +44,7 @@ mod bucket;
 mod cleanup;
 mod client;
 mod cluster;
+mod cluster_defaults;
 mod committed;
 mod consumer;
 mod consumer_member;
