@@ -2,14 +2,14 @@
 //!
 //! A broker that is cut off, or was paused, does not learn that other brokers have replaced it. Writes with `acks=all`
 //! are safe all the same, but it would acknowledge writes with `acks=1` and serve outdated committed offsets. So it needs
-//! one of two proofs: a recent heartbeat that the active controller has accepted, or recent fetches of all in-sync
-//! followers. With the second one, partitions stay available while there is no active controller.
+//! one of two proofs: a recent heartbeat that the active controller has accepted, or recent fetches of all replicas
+//! that could be elected in its place. With the second one, partitions stay available while there is no active controller.
 
 use coreline_io::Monotonic;
 use coreline_pure::ids::PartitionId;
 use std::cell::{Cell, OnceCell};
 
-/// Returns true if all in-sync followers of a partition still fetch it from this broker.
+/// Returns true if all replicas of a partition that could be elected still fetch it from this broker.
 type IsFollowed = Box<dyn Fn(PartitionId) -> bool>;
 
 /// The lease of one shard. It holds without a limit until the first renewal, and so always on a single node.

@@ -2,9 +2,12 @@
 
 use super::Replication;
 use super::following::Purpose;
+use crate::Shard;
 use crate::lease::IN_DOUBT;
 use coreline_io::{Monotonic, Runtime};
-use coreline_pure::ids::PartitionId;
+use coreline_pure::config::DynamicValues;
+use coreline_pure::controller::elections::ElectionSettings;
+use coreline_pure::ids::{BrokerId, PartitionId};
 use coreline_pure::stalls::self_check::CoreSample;
 use std::time::Duration;
 
@@ -32,16 +35,24 @@ impl<R: Runtime> Replication<R> {
         !self.shard.lease.holds(self.shard.runtime.now()) && self.led.borrow().keys().any(|id| !self.is_followed(*id))
     }
 
-    /// Returns false if this shard leads a partition and an in-sync follower has stopped fetching it. That follower may
+    /// Returns false if this shard leads a partition, and a replica that can be elected does not fetch it. That replica may
     /// be the new leader.
     pub(super) fn is_followed(&self, id: PartitionId) -> bool {
         let (led, now) = (self.led.borrow(), self.now());
         let Some(led) = led.get(&id) else { return true };
         // After a response, a follower may commit its records before it sends the next request.
         let is_recent = |heard: Duration| now.saturating_sub(heard) <= self.silence_max + self.thresholds.slow();
-        led.leading.in_sync_followers().all(|follower| {
+        let fetches = |follower: BrokerId| {
             let mut sessions = led.sessions.iter().filter(|session| session.follower.0 == follower);
             sessions.any(|session| session.fetches(id) && is_recent(session.heard.get()))
-        })
+        };
+        !led.leading.may_be_replaced(fetches, || elects_uncleanly(&self.shard, id))
     }
+}
+
+/// Returns true if any replica of a partition can be elected. The file of this node stands for those of the controllers.
+fn elects_uncleanly<R: Runtime>(shard: &Shard<R>, id: PartitionId) -> bool {
+    let unclean = shard.config.flag(DynamicValues::default(), "unclean.leader.election.enable");
+    let (own, image) = (ElectionSettings { unclean, ..ElectionSettings::default() }, shard.image());
+    image.topic_by_id(id.topic).is_some_and(|topic| own.of_topic(&image, topic).unclean)
 }

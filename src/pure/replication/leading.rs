@@ -391,6 +391,31 @@ mod tests {
     }
 
     #[test]
+    fn a_leader_may_be_replaced_by_each_silent_replica_that_can_be_elected() {
+        // The ISR, the eligible replica, the followers that fetch, and the results without and with unclean elections.
+        type Case = (&'static [i32], Option<i32>, &'static [i32], [bool; 2]);
+        let cases: [Case; 7] = [
+            (&[1, 2, 3], None, &[2, 3], [false, false]),
+            (&[1, 2, 3], None, &[2], [true, true]),
+            (&[1, 2], None, &[2], [false, true]),
+            (&[1], None, &[], [false, true]),
+            (&[1], Some(2), &[], [true, true]),
+            (&[1], Some(2), &[2], [false, true]),
+            (&[1, 2], Some(3), &[2], [true, true]),
+        ];
+        for (isr, eligible, fetching, expected) in cases {
+            let partition = PartitionImage { eligible: eligible.into_iter().map(BrokerId).collect(), ..partition(isr, 0) };
+            let leading = Leading::new(PartitionId::default(), &partition, 0, Duration::ZERO);
+            let found = [false, true].map(|unclean| leading.may_be_replaced(|id| fetching.contains(&id.0), || unclean));
+            assert_eq!(found, expected, "{isr:?}, {eligible:?}, {fetching:?}");
+        }
+        let mut asking = leading(&[1], 0);
+        tell(&mut asking, 2, 0, 0, ms(1));
+        assert_eq!(due(&mut asking, 0, 0, ms(1)), Some(vec![1, 2]));
+        assert!(asking.may_be_replaced(|_| false, || false), "the controller may have added the follower");
+    }
+
+    #[test]
     fn a_refused_change_is_not_asked_for_again_at_once() {
         let mut leading = leading(&[1], 0);
         tell(&mut leading, 2, 0, 0, ms(1));

@@ -1,6 +1,8 @@
 //! Ways to lose acknowledged records that need several faults at just the right moments, which seeds hardly ever reach.
 //! Each test makes one of them happen, and fails if the rule against it is broken.
 
+mod replaced_leader;
+
 use crate::cluster::ClusterPlan;
 use crate::nemesis::ms;
 use crate::records::{self, Codec, RecordId, Sequence};

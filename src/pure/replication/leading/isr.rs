@@ -60,9 +60,14 @@ impl Leading {
         self.isr.contains(&follower)
     }
 
-    /// Returns the followers in the ISR.
-    pub fn in_sync_followers(&self) -> impl Iterator<Item = BrokerId> {
-        self.isr.iter().copied().filter(|id| *id != self.me)
+    /// Returns true if the controller may have elected a follower without the knowledge of this leader. A follower that
+    /// still `fetches` has not been elected. `elects_uncleanly` tells `unclean.leader.election.enable`.
+    ///
+    /// Only the leader's own requests add replicas to the ISR, and only members of the ISR become eligible. So a leader that
+    /// is cut off knows all of its possible successors.
+    pub fn may_be_replaced(&self, fetches: impl Fn(BrokerId) -> bool, elects_uncleanly: impl FnOnce() -> bool) -> bool {
+        let is_silent = |follower: &Follower| !fetches(follower.id);
+        self.next_leaders().any(is_silent) || self.followers.iter().any(is_silent) && elects_uncleanly()
     }
 
     /// Returns true if this process of a follower has told a later position than `end`.
