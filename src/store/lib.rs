@@ -123,7 +123,7 @@ pub use partition::carried_state::Handed;
 pub use partition::tail::OWNED_BYTES_MIN;
 pub use recovery::older_version::remove_outdated_notes;
 pub use recovery::power_loss::{may_lack_unsynced, note_start_of_machine};
-pub use replicas::{Diverged, Rewinder};
+pub use replicas::{Diverged, RemovedTombstones, Rewinder};
 pub use shared::checkpoint_numbers::CheckpointNumbers;
 pub use shared::late_deletions::LateDeletions;
 pub use shared::shared_cleaner::SharedCleaner;

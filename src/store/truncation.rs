@@ -23,6 +23,7 @@ use crate::types::{EndOffsets, ReadError, StoreError, read_failed, store_failed}
 use coreline_io::{File, IoErrorKind, Runtime};
 use coreline_pure::error_code::ErrorCode;
 use coreline_pure::ids::{Offset, PartitionId};
+use coreline_pure::log::compaction::CleanerCheckpoint;
 use coreline_pure::log::index::{TIME_ENTRY_LEN, TimeEntry, valid_offset_index, valid_time_index};
 use coreline_pure::log::journal::Entry;
 use coreline_pure::log::leader_epochs::LeaderEpochs;
@@ -229,9 +230,16 @@ impl<R: Runtime> Truncation<R> {
         let found = found.iter().filter_map(|e| parse_file_name(&e.name));
         let snapshots = found.filter(|(at, kind)| *kind == FileKind::Snapshot && *at > offset).map(|(at, _)| at);
         let snapshots: BTreeSet<i64> = snapshots.collect();
-        // The checkpoint of compaction may be after the new log end. Without it, the next compaction begins at the log
-        // start offset. It goes first: if a crash left it beside a shorter log, what follows would count as compacted.
-        let mut gone: Vec<PartitionPath> = vec![dir.join(CHECKPOINT_FILE)];
+        // The checkpoint of compaction may be after the new log end, so the next compaction begins at the log start offset.
+        // That changes first: if a crash left it beside a shorter log, what follows would count as compacted.
+        let mut gone: Vec<PartitionPath> = Vec::new();
+        match self.files.cleaner_checkpoint(partition).await.map_or(offset, |known| known.removed_end.min(offset)) {
+            0 => gone.push(dir.join(CHECKPOINT_FILE)),
+            removed_end => {
+                let checkpoint = CleanerCheckpoint { compacted_end: 0, removed_end };
+                self.files.write_cleaner_checkpoint(partition, checkpoint).await.map_err(read_failed)?;
+            }
+        }
         // The snapshots go before the batches: a load takes a snapshot after the log's end for a sign of corruption.
         gone.extend(snapshots.iter().map(|s| dir.join(file_name(*s, FileKind::Snapshot))));
         for base in later.into_iter().rev() {

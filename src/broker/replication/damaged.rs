@@ -123,7 +123,7 @@ impl<R: Runtime> Replication<R> {
 
     /// Returns a function that is true for a partition of which this broker has all records, or that does not exist any
     /// more.
-    fn is_in_sync_again(&self) -> impl Fn(&str, i32) -> bool + 'static {
+    pub(super) fn is_in_sync_again(&self) -> impl Fn(&str, i32) -> bool + 'static {
         let (image, me) = (self.shard.image(), self.shard.node_id());
         move |topic: &str, index: i32| {
             image.topic(topic).and_then(|topic| topic.partition(index)).is_none_or(|found| found.isr.contains(&me))

@@ -3,6 +3,7 @@
 
 use super::{LeaderCore, Replication};
 use crate::peers::{Connection, PeerError};
+use bytes::Bytes;
 use coreline_io::sync::Notify;
 use coreline_io::{Monotonic, Runtime};
 use coreline_pure::error_code::ErrorCode;
@@ -141,6 +142,7 @@ impl<R: Runtime> Replication<R> {
     /// Stops fetching a partition.
     pub(super) fn stop_following(&self, id: PartitionId) {
         let Some((leader, _)) = self.followed.borrow_mut().remove(&id) else { return };
+        self.checked_logs.forget(id);
         let fetchers = self.fetchers.borrow();
         let both = [Purpose::KeepUp, Purpose::CatchUp].map(|purpose| fetchers.get(&(leader, purpose)));
         both.into_iter().flatten().for_each(|fetcher| fetcher.remove(id));
@@ -337,6 +339,13 @@ impl<R: Runtime> Replication<R> {
                 self.spawn("align with a leader", Rc::clone(self).align(id, fetcher.leader, news));
                 continue;
             }
+            if self.checked_logs.must_check(id, &news) {
+                fetcher.remove(id);
+                // The records would stay in memory during the check.
+                let news = ReplicaNews { records: Bytes::new(), ..news };
+                self.spawn("align with a leader", Rc::clone(self).align(id, fetcher.leader, news));
+                continue;
+            }
             let added = match news.records.is_empty() {
                 true => Ok(None),
                 false => self.shard.store.receive_fetched(id, epoch, news.records.clone(), gap).await.map(Some),
@@ -462,6 +471,8 @@ impl<R: Runtime> Replication<R> {
         }
         let aligned = if news.diverged_end >= 0 {
             self.truncations.truncate_if_allowed(&self.shard, id, &news).await
+        } else if let Some(removed_end) = news.removed_end() {
+            self.checked_logs.check(&self.shard, (id, epoch), removed_end, self.is_in_sync_again()).await
         } else if news.error_code == ErrorCode::OffsetOutOfRange.code() && news.log_start >= 0 {
             store.follow_log_start(id, epoch, Offset(news.log_start)).await
         } else if news.error_code == ErrorCode::UnknownProducerId.code() {

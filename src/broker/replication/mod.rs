@@ -18,6 +18,7 @@
 //! | `full_disk_leaves_isr` | leaves the in-sync replicas while the disk has no room |
 //! | `sick_disks` | gives up the replicas of one of several disks that has failed, hangs, or is full |
 //! | `guarded_truncation`, `log_reports` | keep a leader that has lost records from deleting those of other replicas |
+//! | `removed_tombstones` | followers that have missed tombstones or markers begin again |
 //! | `epoch_renewals` | new leader epochs, after a full disk has rejected batches that followers may have |
 //! | `reassignments` | reports whether reassignments advance |
 //! | `lag_report` | how far followers are behind, for metrics |
@@ -35,6 +36,7 @@ mod lag_report;
 mod leading;
 mod log_reports;
 mod reassignments;
+mod removed_tombstones;
 mod serving;
 mod sick_disks;
 mod stalled_followers;
@@ -98,6 +100,7 @@ pub struct Replication<R: Runtime> {
     /// Partitions whose log start is being moved to that of their leader.
     moving_starts: RefCell<BTreeSet<PartitionId>>,
     truncations: Rc<guarded_truncation::TruncationGuard>,
+    checked_logs: removed_tombstones::CheckedLogs,
     renewals: Rc<epoch_renewals::EpochRenewals>,
     throttles: RefCell<Throttles>,
     /// Partitions led here in which a follower may be late, or get in sync. The others are at rest.
@@ -150,6 +153,7 @@ impl<R: Runtime> Replication<R> {
             leaderless: RefCell::default(),
             moving_starts: RefCell::default(),
             truncations: Rc::default(),
+            checked_logs: removed_tombstones::CheckedLogs::default(),
             renewals: Rc::default(),
             throttles: RefCell::default(),
             watched: RefCell::default(),

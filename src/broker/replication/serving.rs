@@ -1,6 +1,7 @@
 //! Answers the followers of partitions that this shard owns and leads.
 
 use super::Replication;
+use super::removed_tombstones::tell_removed_end;
 use crate::controller::settings::dynamic_values;
 use bytes::Bytes;
 use coreline_io::sync::Notify;
@@ -15,7 +16,7 @@ use coreline_pure::protocol::replica_fetch::{
 use coreline_pure::replication::response_size;
 use coreline_pure::replication::session::{FetchSession, Position, SentOffsets};
 use coreline_pure::stalls::followers::Acknowledgements;
-use coreline_store::{Isolation, ReadRequest};
+use coreline_store::{Isolation, ReadRequest, ReadResult};
 use futures_util::future::{Either, select};
 use std::cell::{Cell, RefCell};
 use std::net::SocketAddr;
@@ -340,7 +341,7 @@ impl<R: Runtime> Replication<R> {
             };
             let read = if lag_bytes <= max_bytes as u64 { store.read(id, request).await.ok() } else { None };
             let whole = read.filter(|read| !read.records.is_empty() && lag_after(lag_bytes, &read.records) == 0);
-            let Some(read) = whole else {
+            let Some(read) = whole.filter(|read| !self.may_miss_tombstones(serving, id, position, read)) else {
                 serving.session.borrow_mut().has_records(id);
                 continue;
             };
@@ -387,7 +388,11 @@ impl<R: Runtime> Replication<R> {
                 current_leader_epoch: Some(position.leader_epoch),
             };
             let mut found = news_of(id, position);
-            let (records, end) = match self.shard.store.read(id, request).await {
+            let mut read = self.shard.store.read(id, request).await;
+            if read.as_ref().is_ok_and(|read| self.may_miss_tombstones(serving, id, position, read)) {
+                read = tell_removed_end(&self.shard, (id, Offset(position.end)), &mut found).await.and(read);
+            }
+            let (records, end) = match read {
                 Ok(read) if read.records.is_empty() && (read.available > 0 || read.behind) => {
                     // There is no room for its first batch.
                     return serving.session.borrow_mut().put_back(id);
@@ -429,6 +434,13 @@ impl<R: Runtime> Replication<R> {
     /// them.
     fn leads(&self, id: PartitionId, epoch: LeaderEpoch) -> bool {
         self.led.borrow().get(&id).is_some_and(|led| led.leading.epoch() == epoch)
+    }
+
+    /// Returns false if a follower has certainly received all tombstones and markers that have expired here.
+    fn may_miss_tombstones(&self, serving: &Serving, id: PartitionId, position: Position, read: &ReadResult) -> bool {
+        // After a restart, the high watermark alone may be too low to tell.
+        let may_lead = || self.led.borrow().get(&id).is_some_and(|led| led.leading.may_lead(serving.follower.0));
+        !read.records.is_empty() && (position.end < read.high_watermark.0 || !may_lead())
     }
 
     /// Returns true if this leader limits what it sends to a follower for a partition.

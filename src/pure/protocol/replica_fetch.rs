@@ -26,10 +26,14 @@
 //!
 //! A log that begins after offset 0 lacks the producers of the deleted batches, and says so by [`LACKS_PRODUCERS`]. If the
 //! leader knows any, it answers with `UNKNOWN_PRODUCER_ID`, and with a snapshot of them instead of records.
+//!
+//! Records from a part of the log in which tombstones or transaction markers have expired come with the
+//! [end of that part](ReplicaNews::removed_end). It is a negative `diverged end`, which older followers ignore.
 
 use super::frame::{Request, ResponseFrame, begin_response, finish_response, insert_records};
 use super::own_api_codec::{encoded_as_fields, own_api};
 use crate::error_code::ErrorCode;
+use crate::ids::Offset;
 use bytes::{BufMut, Bytes};
 use uuid::Uuid;
 
@@ -115,12 +119,30 @@ pub struct ReplicaNews {
     pub log_start: i64,
     /// Where the follower's log parts from the leader's, if it does: the newest common leader epoch, and its end.
     pub diverged_epoch: i32,
-    /// See `diverged_epoch`; -1 if the follower's log is the beginning of the leader's.
+    /// See `diverged_epoch`; negative if the follower's log is the beginning of the leader's. Below -1, it stands for
+    /// [`Self::removed_end`].
     pub diverged_end: i64,
     /// About how many bytes the follower lacks besides `records`; -1 if there are only new offsets, or an error; or [`LIGHT`].
     pub lag_bytes: i64,
     /// Whole batches from the follower's position on, or from the end of those that were streamed before.
     pub records: Bytes,
+}
+
+impl ReplicaNews {
+    /// Returns the offset before which the leader may lack tombstones and transaction markers, if `records` begin before it.
+    #[must_use]
+    pub fn removed_end(&self) -> Option<Offset> {
+        (self.diverged_end < -1).then_some(Offset(!self.diverged_end))
+    }
+
+    /// Sets [`Self::removed_end`].
+    ///
+    /// # Panics
+    /// If the offset is not positive, or the logs have diverged.
+    pub fn set_removed_end(&mut self, end: Offset) {
+        assert!(end.0 > 0 && self.diverged_end < 0, "removed end {end} with diverged end {}", self.diverged_end);
+        self.diverged_end = !end.0;
+    }
 }
 
 impl Default for ReplicaNews {
@@ -224,6 +246,15 @@ mod tests {
     }
 
     proptest! {
+        #[test]
+        fn older_followers_do_not_take_a_removed_end_for_a_divergence(end in 1..=i64::MAX) {
+            let mut news = ReplicaNews::default();
+            prop_assert_eq!(news.removed_end(), None);
+            news.set_removed_end(Offset(end));
+            prop_assert!(news.diverged_end < 0);
+            prop_assert_eq!(news.removed_end(), Some(Offset(end)));
+        }
+
         #[test]
         fn records_are_inserted_where_the_codec_expects_them(partitions in prop::collection::vec(news(), 0..5)) {
             let header = RequestHeader { api_key: 0, api_version: 0, correlation_id: 3, client_id: None };

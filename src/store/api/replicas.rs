@@ -1,7 +1,7 @@
 //! What replication needs of the logs of leaders and followers.
 
 use crate::LogStore;
-use crate::replicas::{Diverged, Rewinder};
+use crate::replicas::{Diverged, RemovedTombstones, Rewinder};
 use crate::types::{AppendError, LeadingGap, ReadError};
 use bytes::Bytes;
 use coreline_io::Runtime;
@@ -272,6 +272,12 @@ impl<R: Runtime> LogStore<R> {
 }
 
 impl<R: Runtime> From<&LogStore<R>> for Rewinder<R> {
+    fn from(store: &LogStore<R>) -> Self {
+        Self(Rc::clone(&store.replicas))
+    }
+}
+
+impl<R: Runtime> From<&LogStore<R>> for RemovedTombstones<R> {
     fn from(store: &LogStore<R>) -> Self {
         Self(Rc::clone(&store.replicas))
     }

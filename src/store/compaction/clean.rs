@@ -54,6 +54,8 @@ pub(super) struct Built {
     pub(super) size: u64,
     /// The entry count and checksum of its transaction index, if it has one.
     pub(super) aborted: Option<FileNote>,
+    /// The end of the last batch whose tombstones or marker have expired and are left out.
+    pub(super) removed_end: Option<i64>,
     /// The cleaned segment differs from the old ones: records were removed, a delete horizon was set, or segments were
     /// joined.
     changed: bool,
@@ -118,7 +120,7 @@ impl<R: Runtime> Compactor<R> {
             return Err(CleanError::Changed);
         }
         let noted = match self.check_still_valid(job) {
-            Ok(()) => self.write_checkpoint(partition, mapped_end).await,
+            Ok(()) => self.note_compacted(partition, mapped_end).await,
             changed => changed,
         };
         self.locks.unlock(partition);
@@ -233,7 +235,7 @@ impl<R: Runtime> Compactor<R> {
         let file =
             self.files.side_files(&job.partition).create(&path).await.map_err(|e| self.cleaned_write_failed(job, e))?;
         let mut writer = CleanedSegment::<R>::new(file, base, job.piece, interval);
-        let mut changed = segments.len() > 1;
+        let (mut changed, mut removed_end) = (segments.len() > 1, None);
         let mut counts = Counts::default();
         for segment in segments {
             let mut reader = self.batch_reader(job, segment, 0).await?;
@@ -242,6 +244,9 @@ impl<R: Runtime> Compactor<R> {
                 let (cleaned, found) = self.clean_batch(job, &header, &bytes, retention, may_go).await?;
                 counts.read += found.read;
                 counts.kept += found.kept;
+                if found.kept < found.read && retention.is_past_horizon(&header) {
+                    removed_end = Some(header.next_offset().0);
+                }
                 changed |= cleaned != Cleaned::Same;
                 let bytes: Bytes = match cleaned {
                     Cleaned::Gone => continue,
@@ -261,7 +266,7 @@ impl<R: Runtime> Compactor<R> {
         let size = self.finish_files(job, writer, base).await?;
         self.keep_file_time(job, segments).await;
         let swap = Swap { replaced: segments.iter().map(|s| s.base).collect() };
-        Ok(Built { swap, size, aborted, changed, counts })
+        Ok(Built { swap, size, aborted, removed_end, changed, counts })
     }
 
     /// Writes the transaction index of the new segment, if it has entries or a replaced segment has such an index.

@@ -22,7 +22,6 @@ use crate::cleaner_queue::CleanerQueue;
 use crate::common::Common;
 use crate::counters::Counters;
 use crate::damage::Damage;
-use crate::file_names::CHECKPOINT_FILE;
 use crate::files::PartitionFiles;
 use crate::indexes::Indexes;
 use crate::lifecycle::Lifecycle;
@@ -35,7 +34,7 @@ use crate::segments::SegmentWriter;
 use crate::shared::shared_cleaner::SharedCleaner;
 use crate::types::{CleanerOptions, StoreError};
 use coreline_io::{IoErrorKind, Monotonic, Runtime};
-use coreline_pure::log::compaction::{Assessment, CleaningRules, LogView, SegmentView, assess, choose};
+use coreline_pure::log::compaction::{Assessment, CleanerCheckpoint, CleaningRules, LogView, SegmentView, assess, choose};
 use coreline_pure::log::index::{OFFSET_ENTRY_LEN, TIME_ENTRY_LEN};
 use coreline_pure::log::log_config::LogConfig;
 use futures_util::future::select;
@@ -213,7 +212,7 @@ impl<R: Runtime> Compactor<R> {
         // A segment that is sealed during the reads below waits for the next assessment: nobody has checked its age.
         let (mut sealed, active_base) = sealed_segments(partition, &config)?;
         self.read_ages(partition, &mut sealed, &config).await?;
-        let checkpoint = self.checkpoint(partition).await?;
+        let checkpoint = self.checkpoint(partition).await?.compacted_end;
         let (log_start, ends) = partition.with(|log| (log.start(), log.ends())).ok_or(CleanError::Changed)?;
         let stable_end = ends.last_stable.min(ends.high_watermark).0;
         let view = LogView { log_start, checkpoint, stable_end, sealed: &sealed, active_base };
@@ -270,47 +269,37 @@ impl<R: Runtime> Compactor<R> {
         self.files.file_time(partition, segment.base).await?.ok_or(CleanError::Changed)
     }
 
-    /// Returns the offset at which the last cleaning ended, or 0 if there was none.
-    async fn checkpoint(&self, partition: &Rc<Partition>) -> Result<i64, CleanError> {
-        let state = partition.with(|log| (log.segments.generation(), log.compacted_end()));
-        let (generation, known) = state.ok_or(CleanError::Changed)?;
-        if let Some(known) = known {
-            return Ok(known);
-        }
-        let end = match self.files.read(&self.files.dir(partition).join(CHECKPOINT_FILE)).await {
-            Ok(text) => decode_checkpoint(&String::from_utf8_lossy(&text)).unwrap_or(0),
-            Err(error) if error.kind == IoErrorKind::NotFound => 0,
-            Err(error) => return Err(CleanError::Uncleanable(error.to_string())),
-        };
-        partition.with(|log| {
-            // If the log was truncated meanwhile, the offset belongs to what it had before. A cleaning may have ended,
-            // too.
-            if log.segments.generation() == generation && log.compacted_end().is_none() {
-                log.compacted_to(end);
-            }
-        });
-        Ok(end)
+    async fn checkpoint(&self, partition: &Partition) -> Result<CleanerCheckpoint, CleanError> {
+        self.files.cleaner_checkpoint(partition).await.map_err(|error| CleanError::Uncleanable(error.to_string()))
     }
 
     /// Records the end of a cleaning. If the disk is full, only in memory: the cleaning is then repeated after the next
     /// startup. The caller holds the segments lock. Otherwise the log could be truncated just before, and what is
     /// appended next would count as compacted.
-    async fn write_checkpoint(&self, partition: &Rc<Partition>, end: i64) -> Result<(), CleanError> {
-        partition.with(|log| log.compacted_to(end));
-        let spec = partition.spec.borrow().clone();
-        let text = format!("0\n1\n{} {} {end}\n", spec.topic, spec.id.index);
-        match self
-            .files
-            .side_files(partition)
-            .write_atomic(&self.files.dir(partition).join(CHECKPOINT_FILE), text.as_bytes())
-            .await
-        {
-            Err(error) if !partition.is_ready() && error.kind == IoErrorKind::NotFound => Err(CleanError::Changed),
-            Err(error) if error.kind != IoErrorKind::StorageFull => {
-                Err(self.clean_failed(&self.lifecycle.directory_failed(error)))
-            }
-            _ => Ok(()),
+    async fn note_compacted(&self, partition: &Partition, end: i64) -> Result<(), CleanError> {
+        let new = CleanerCheckpoint { compacted_end: end, ..self.checkpoint(partition).await? };
+        partition.with(|log| log.cleaner_checkpoint = Some(Box::new(new)));
+        match self.write_checkpoint(partition, new).await {
+            Err(CleanError::Later(_)) => Ok(()),
+            written => written,
         }
+    }
+
+    /// Durably records that tombstones or markers before `end` are about to be removed. The caller holds the segments lock.
+    async fn note_removed(&self, partition: &Partition, end: i64) -> Result<(), CleanError> {
+        let known = self.checkpoint(partition).await?;
+        if end <= known.removed_end {
+            return Ok(());
+        }
+        self.write_checkpoint(partition, CleanerCheckpoint { removed_end: end, ..known }).await
+    }
+
+    async fn write_checkpoint(&self, partition: &Partition, new: CleanerCheckpoint) -> Result<(), CleanError> {
+        self.files.write_cleaner_checkpoint(partition, new).await.map_err(|error| match error.kind {
+            IoErrorKind::NotFound if !partition.is_ready() => CleanError::Changed,
+            IoErrorKind::StorageFull => self.clean_failed(&error),
+            _ => self.clean_failed(&self.lifecycle.directory_failed(error)),
+        })
     }
 
     fn clean_failed(&self, error: &coreline_io::IoError) -> CleanError {
@@ -399,8 +388,4 @@ fn rules(config: &LogConfig) -> CleaningRules {
         segment_bytes: config.segment_bytes,
         segment_index_bytes: config.segment_index_bytes,
     }
-}
-
-fn decode_checkpoint(text: &str) -> Option<i64> {
-    text.lines().nth(2)?.rsplit(' ').next()?.trim().parse().ok().filter(|end: &i64| *end >= 0)
 }

@@ -51,6 +51,11 @@ impl<R: Runtime> Compactor<R> {
     async fn swap_held(self: &Rc<Self>, job: &Job, built: &Built) -> Result<(), CleanError> {
         self.check_still_valid(job)?;
         let partition = &job.partition;
+        if let Some(end) = built.removed_end {
+            // First: a follower that reads the new segment, also after a crash, must be told what it lacks.
+            self.note_removed(partition, end).await?;
+            self.check_still_valid(job)?;
+        }
         let dir = self.files.dir(partition);
         let list = dir.join(Swap::FILE);
         // From here on no segment may be removed, because the list names them. There must be no `await` between

@@ -5,10 +5,12 @@
 //! | `guard` | the only way to change a file of a partition |
 //! | `scan` | reads the batches of a segment |
 //! | `swap` | the steps that replace segments with a compacted one |
+//! | `cleaner_checkpoint` | how far a log is compacted |
 //! | `shared_io` | reads of directories and syncs that many loads share |
 //! | `directories` | renames and removes whole directories |
 //! | `open_files`, `index_cache` | caches of open files and of the indexes of sealed segments |
 
+mod cleaner_checkpoint;
 pub(crate) mod directories;
 pub(crate) mod guard;
 mod index_cache;

@@ -28,11 +28,6 @@ impl Log {
 
     /// Returns the end of the compacted part of the log; `None` until the checkpoint is read.
     pub(crate) fn compacted_end(&self) -> Option<i64> {
-        self.compacted_end
-    }
-
-    /// Notes that the log is compacted up to `end`.
-    pub(crate) fn compacted_to(&mut self, end: i64) {
-        self.compacted_end = Some(end);
+        self.cleaner_checkpoint.as_ref().map(|checkpoint| checkpoint.compacted_end)
     }
 }

@@ -49,6 +49,7 @@ pub(crate) use committing::Submitted;
 use coreline_io::Monotonic;
 use coreline_io::sync::Notify;
 use coreline_pure::ids::{Offset, PartitionId};
+use coreline_pure::log::compaction::CleanerCheckpoint;
 use coreline_pure::log::leader_epochs::LeaderEpochs;
 use coreline_pure::log::partition_metadata;
 pub(crate) use files::Directory;
@@ -289,8 +290,8 @@ pub(super) struct Log {
     pub(super) files: Files,
     /// The highest offset that a consumer has asked for since the load.
     consumer_offset: Option<i64>,
-    /// End of the compacted part of the log; `None` until the checkpoint is read.
-    compacted_end: Option<i64>,
+    /// `None` until it is read.
+    pub(super) cleaner_checkpoint: Option<Box<CleanerCheckpoint>>,
     /// True if batches were appended since the load, or replayed from the journal by it.
     touched: bool,
 }
@@ -321,7 +322,7 @@ impl Log {
             segments_lock: SegmentsLock::Free,
             files: Files::default(),
             consumer_offset: None,
-            compacted_end: None,
+            cleaner_checkpoint: None,
             touched: false,
         }
     }

@@ -9,16 +9,27 @@
 //! follower    [ 300 ‥ 500 )     → [ 0 )            everything is fetched again
 //! ```
 
+use crate::checkpoints::states::Invalidated;
 use crate::partition::Partition;
 use crate::recovery::journal_contents::Recovered;
 use crate::replicas::{Replicas, check_follows};
-use crate::types::{ReadError, Role, not_leader, read_failed, store_failed};
+use crate::types::{ReadError, Role, StoreError, not_leader, read_failed, store_failed};
 use coreline_io::{Runtime, TaskGroup};
 use coreline_pure::error_code::ErrorCode;
 use coreline_pure::ids::{LeaderEpoch, Offset, PartitionId};
 use coreline_pure::log::journal::Entry;
 use coreline_pure::log::segment::FileKind;
+use coreline_pure::protocol::topic_name::DAMAGED_SUFFIX;
+use std::path::PathBuf;
 use std::rc::Rc;
+
+/// What becomes of the files of a log that is emptied.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum OldFiles {
+    Remove,
+    /// They are kept like those of a [corrupt replica](super::damaged).
+    SetAside,
+}
 
 impl<R: Runtime> Replicas<R> {
     /// See [`crate::LogStore::follow_log_start`].
@@ -151,13 +162,27 @@ impl<R: Runtime> Replicas<R> {
             let name = partition.dir_name();
             tracing::warn!(partition = %name, "the log starts after the end of the leader's log; fetching all records again");
         }
+        self.empty_log(partition, OldFiles::Remove, || Ok(())).await.map(drop)
+    }
+
+    /// Lets an empty log take the place of a follower's, unless `may_empty` fails. Returns where the old files are kept.
+    pub(super) async fn empty_log(
+        self: &Rc<Self>,
+        partition: &Rc<Partition>,
+        old_files: OldFiles,
+        may_empty: impl Fn() -> Result<(), ReadError>,
+    ) -> Result<Option<PathBuf>, ReadError> {
         self.truncation
             .change_files(partition, async || {
+                may_empty()?;
                 // A log that is held is not in the lists. With its old list, a load after a crash would miss its segments.
                 self.lists.write().await;
                 self.high_watermarks.expect_shorter_log(partition, 0).await;
                 let invalidated = self.commits.journal_deletion(partition.id).await.map_err(not_journaled)?;
-                let removed = self.directories.remove_dir_of(partition, &invalidated).await;
+                let removed = match old_files {
+                    OldFiles::Remove => self.directories.remove_dir_of(partition, &invalidated).await.map(|()| None),
+                    OldFiles::SetAside => self.set_dir_aside(partition, &invalidated).await,
+                };
                 self.truncation.unload(partition, 0);
                 self.states.forget(partition.id);
                 self.lists.forget(partition.id);
@@ -165,6 +190,13 @@ impl<R: Runtime> Replicas<R> {
                 removed.map_err(store_failed)
             })
             .await
+    }
+
+    async fn set_dir_aside(&self, partition: &Partition, proof: &Invalidated) -> Result<Option<PathBuf>, StoreError> {
+        let aside = self.directories.rename_away(partition, partition.id.topic, DAMAGED_SUFFIX, proof).await;
+        self.files.forget_dir(&self.files.dir(partition));
+        self.files.sync_names().await?;
+        aside
     }
 
     /// Returns the low watermark of a partition, if it became known in this leader epoch.

@@ -10,6 +10,7 @@
 //! | `rewind` | sets aside and removes the end of a leader's log when a mirror is reversed |
 //! | `log_start` | moves the start of a follower's log; logs that are reset |
 //! | `earlier_producers` | producers whose batches were deleted before a replica began |
+//! | `removed_tombstones` | empties a follower that has missed tombstones or markers which its leader has removed |
 //! | `damaged` | sets corrupt files aside, so that a follower fetches everything again |
 //! | `unreadable` | finds corruption of logs in use, after a read has failed |
 //! | `uploaded` | lets a leader that has lost records continue after those in the object store |
@@ -19,6 +20,7 @@ mod earlier_producers;
 mod fetched;
 mod follower_truncation;
 mod log_start;
+mod removed_tombstones;
 mod rewind;
 mod set_aside;
 mod unreadable;
@@ -53,6 +55,7 @@ use coreline_io::Runtime;
 use coreline_pure::error_code::ErrorCode;
 use coreline_pure::id_map::IdMap;
 use coreline_pure::ids::{LeaderEpoch, Offset, PartitionId};
+pub use removed_tombstones::RemovedTombstones;
 pub use rewind::Rewinder;
 use std::cell::RefCell;
 use std::rc::Rc;

@@ -272,7 +272,7 @@ impl<R: Runtime> SegmentWriter<R> {
 
     /// Creates the partition's directory with the topic's id in it, unless it exists. After a load, this checks whether
     /// its files are there.
-    async fn make_dir(self: &Rc<Self>, partition: &Rc<Partition>) -> IoResult<()> {
+    pub(crate) async fn make_dir(self: &Rc<Self>, partition: &Rc<Partition>) -> IoResult<()> {
         if partition.with(|log| log.files.has_directory()) != Some(false) {
             return self.find_files(partition).await;
         }

@@ -2,10 +2,13 @@
 
 use super::harness::*;
 use super::replicas::{bytes_of, catch_up, replica, two_nodes};
+use super::txn::{marker, produce_v};
 use crate::*;
+use bytes::BytesMut;
 use coreline_io::Clock;
 use coreline_io::sim::SimNode;
-use coreline_pure::ids::{LeaderEpoch, Offset};
+use coreline_pure::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
+use coreline_pure::log::batch::BatchBuilder;
 use coreline_pure::log::log_config::{LogConfig, Ratio};
 use std::time::Duration;
 
@@ -53,6 +56,51 @@ fn a_copy_of_a_compacted_log_shows_where_others_part_from_it() {
         first.assign(replica(Role::Follower, 3, config.clone()));
         catch_up(&third, &first, 3).await;
         assert!(bytes_of(&first, 3).await == bytes_of(&third, 3).await, "both have the same from offset 3 on");
+    });
+    assert!(fatals.borrow().is_empty());
+}
+
+/// The follower has the record of a transaction, and would take the producer's next marker for its outcome.
+#[test]
+fn a_follower_that_has_missed_a_removed_marker_cannot_continue() {
+    let (world, one, two) = two_nodes(17);
+    let (fatals, epoch) = (Fatals::default(), LeaderEpoch(1));
+    let min_cleanable_dirty_ratio = Ratio::new(1.0);
+    let config = LogConfig { compacted: true, min_cleanable_dirty_ratio, delete_retention_ms: 0, ..small_config() };
+    let open = async |node: &SimNode, role: Role| open_cleaning(node, &fatals, [replica(role, 1, config.clone())]).await;
+    let removed_end = async |store: &Store| RemovedTombstones::from(&**store).end(id(0)).await.expect("known");
+    world.block_on(async {
+        let (leader, follower) = (open(&one, Role::Alone).await, open(&two, Role::Follower).await);
+        let mut batch = BatchBuilder::default().attributes(0x10).producer(ProducerId(7), ProducerEpoch(0), 0);
+        batch.push(NOW, Some(b"other key"), Some(b"aborted"));
+        let batch = BytesMut::from(&batch.build(Offset(0), LeaderEpoch(-1))[..]);
+        produce_v(&leader, id(0), batch, false).await.expect("appended");
+        catch_up(&leader, &follower, 1).await;
+        // The new producer epoch lets the cleaner forget the aborted batch.
+        leader.write_txn_markers(vec![marker(0, (7, 1), 0, false)], NOW).await.remove(0).expect("aborted");
+        // The cleanings remove the record, give the marker its delete horizon, and remove it.
+        for expected in [0, 0, 2] {
+            append(&leader, 1).await;
+            let mut state = leader.compact_now(id(0)).await.expect("begins");
+            while state.pending {
+                one.runtime().sleep(Duration::from_millis(1)).await;
+                state = leader.compaction_state(id(0)).await.expect("a state");
+            }
+            assert_eq!(removed_end(&leader).await, Offset(expected));
+        }
+
+        let old = RemovedTombstones::from(&*follower);
+        assert_eq!(old.continue_log(id(0), epoch, Offset(2)).await, Ok(false));
+        let refused = old.begin_again(id(0), LeaderEpoch(0), false, |_, _| true).await;
+        assert!(refused.is_err() && !bytes_of(&follower, 0).await.is_empty(), "an earlier leader empties nothing");
+        old.begin_again(id(0), epoch, false, |_, _| true).await.expect("emptied");
+        assert_eq!(old.continue_log(id(0), epoch, Offset(2)).await, Ok(true));
+        append(&leader, 1).await;
+        catch_up(&leader, &follower, 1).await;
+        assert!(bytes_of(&follower, 0).await == bytes_of(&leader, 0).await);
+        // A truncation loads the log again, and starts its compaction over.
+        follower.truncate(id(0), Offset(5)).await.expect("truncated");
+        assert_eq!(removed_end(&follower).await, Offset(2), "the copy lacks the marker, too");
     });
     assert!(fatals.borrow().is_empty());
 }

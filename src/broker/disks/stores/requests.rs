@@ -125,8 +125,20 @@ impl<R: Runtime> Stores<R> {
         id: PartitionId,
         work: impl AsyncFnOnce(Rewinder<R>) -> Result<T, ReadError>,
     ) -> Result<T, ReadError> {
+        self.with_part(id, work).await
+    }
+
+    /// As [`Self::with_rewinder`], for any part of the store that has a type of its own.
+    ///
+    /// # Errors
+    /// As there.
+    pub async fn with_part<P: for<'a> From<&'a LogStore<R>>, T>(
+        &self,
+        id: PartitionId,
+        work: impl AsyncFnOnce(P) -> Result<T, ReadError>,
+    ) -> Result<T, ReadError> {
         let (store, alarm) = self.of(id).ok_or_else(|| self.refusal(id))?;
-        let work = pin!(work(Rewinder::from(&**store)));
+        let work = pin!(work(P::from(&**store)));
         match alarm {
             None => work.await,
             Some(alarm) => alarm.watch(Patience::UntilOffline, work).await?,

@@ -53,7 +53,8 @@ impl Retention<'_> {
     }
 
     /// True if the batch's tombstones or marker may go.
-    pub(super) fn is_past_horizon(&self, header: &RecordBatchHeader) -> bool {
+    #[must_use]
+    pub fn is_past_horizon(&self, header: &RecordBatchHeader) -> bool {
         self.all_in_sync && header.delete_horizon_ms().is_some_and(|horizon| horizon <= self.now_ms)
     }
 

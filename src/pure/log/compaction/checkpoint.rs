@@ -1,0 +1,64 @@
+//! The file `cleaner-offset-checkpoint` of a partition: how far its log is compacted, and how far it may lack tombstones
+//! and transaction markers.
+//!
+//! ```text
+//! 0                  Kafka's format: the version, the number of entries,
+//! 1
+//! orders 3 9000      and the topic, the partition and the end of the compacted part
+//! removed 4200       ignored by older versions, which write the file without it
+//! ```
+
+/// See the [module](self).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub struct CleanerCheckpoint {
+    /// The offset at which the last cleaning ended.
+    pub compacted_end: i64,
+    /// The log has all tombstones and markers from this offset on, unless later records supersede them. Earlier ones may have
+    /// expired here, or on the replica of which this log is a copy. It is after the log end while that copy is incomplete.
+    pub removed_end: i64,
+}
+
+impl CleanerCheckpoint {
+    /// Returns the contents of the file.
+    #[must_use]
+    pub fn encode(self, topic: &str, partition: i32) -> String {
+        format!("0\n1\n{topic} {partition} {}\nremoved {}\n", self.compacted_end, self.removed_end)
+    }
+
+    /// Reads the file. If it does not say what was removed, that may be anything in the compacted part.
+    #[must_use]
+    pub fn decode(file: &[u8]) -> Self {
+        let text = String::from_utf8_lossy(file);
+        let offset = |line| text.lines().nth(line)?.rsplit(' ').next()?.trim().parse().ok().filter(|end: &i64| *end >= 0);
+        let compacted_end = offset(2).unwrap_or(0);
+        Self { compacted_end, removed_end: offset(3).unwrap_or(compacted_end) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    #[test]
+    fn a_file_of_an_older_version_may_have_removed_all_that_it_has_compacted() {
+        let expected = CleanerCheckpoint { compacted_end: 9000, removed_end: 9000 };
+        assert_eq!(CleanerCheckpoint::decode(b"0\n1\norders 3 9000\n"), expected);
+    }
+
+    proptest! {
+        #[test]
+        fn it_is_read_as_written_and_begins_as_older_versions_expect(compacted_end in 0..i64::MAX, removed_end in 0..i64::MAX) {
+            let checkpoint = CleanerCheckpoint { compacted_end, removed_end };
+            let (file, older) = (checkpoint.encode("orders", 3), format!("0\n1\norders 3 {compacted_end}\n"));
+            prop_assert_eq!(CleanerCheckpoint::decode(file.as_bytes()), checkpoint);
+            prop_assert!(file.starts_with(&older));
+        }
+
+        #[test]
+        fn arbitrary_text_gives_no_negative_offset(text in "([-0-9a ]{0,22}\n){0,5}") {
+            let found = CleanerCheckpoint::decode(text.as_bytes());
+            prop_assert!(found.compacted_end >= 0 && found.removed_end >= 0);
+        }
+    }
+}

@@ -1,0 +1,39 @@
+//! Reads and writes the [`CleanerCheckpoint`] of a partition. A loaded log keeps it in memory once it is read.
+
+use crate::file_names::CHECKPOINT_FILE;
+use crate::files::PartitionFiles;
+use crate::partition::Partition;
+use coreline_io::{IoErrorKind, IoResult, Runtime};
+use coreline_pure::log::compaction::CleanerCheckpoint;
+
+impl<R: Runtime> PartitionFiles<R> {
+    /// Returns the checkpoint, which has zeros if the log has never been compacted.
+    pub(crate) async fn cleaner_checkpoint(&self, partition: &Partition) -> IoResult<CleanerCheckpoint> {
+        let state = partition.with(|log| (log.segments.generation(), log.cleaner_checkpoint.as_deref().copied()));
+        if let Some((_, Some(known))) = state {
+            return Ok(known);
+        }
+        // In a box: otherwise the future of each read for a follower would have space for it.
+        let found = match Box::pin(self.read(&self.dir(partition).join(CHECKPOINT_FILE))).await {
+            Ok(file) => CleanerCheckpoint::decode(&file),
+            Err(error) if error.kind == IoErrorKind::NotFound => CleanerCheckpoint::default(),
+            Err(error) => return Err(error),
+        };
+        let newer = partition.with(|log| {
+            // If the log was truncated meanwhile, the file belongs to what it had before. A cleaning may have ended, too.
+            if state.is_some_and(|(generation, _)| generation == log.segments.generation()) {
+                log.cleaner_checkpoint.get_or_insert_with(|| Box::new(found));
+            }
+            log.cleaner_checkpoint.as_deref().copied()
+        });
+        Ok(newer.flatten().unwrap_or(found))
+    }
+
+    /// Replaces the checkpoint durably. The caller holds the segments lock, and the partition has a directory.
+    pub(crate) async fn write_cleaner_checkpoint(&self, partition: &Partition, new: CleanerCheckpoint) -> IoResult<()> {
+        let text = new.encode(&partition.spec.borrow().topic, partition.id.index.0);
+        self.side_files(partition).write_atomic(&self.dir(partition).join(CHECKPOINT_FILE), text.as_bytes()).await?;
+        partition.with(|log| log.cleaner_checkpoint = Some(Box::new(new)));
+        Ok(())
+    }
+}

@@ -1,0 +1,137 @@
+//! Keeps a follower from continuing a log that has missed tombstones or transaction markers.
+//!
+//! These expire only while all replicas are in sync. But a directory may be older than that: the replica was removed and is
+//! assigned again, or its disk was restored from a copy. So the leader tells the end of what may have expired, and
+//! [`FollowerLog::can_continue`] decides.
+//!
+//! ```text
+//! leader      0: a=1 (compacted)   40: a=null (expired)   41 ‥ 90      removed before 41
+//! follower    0: a=1  ‥ 30                                             would keep a=1 for ever: it begins again
+//! ```
+//! The new copy lacks the same tombstones, so it takes over the leader's offset before it gets its first record.
+
+use crate::partition::Partition;
+use crate::replicas::log_start::OldFiles;
+use crate::replicas::{Replicas, check_follows};
+use crate::types::{ReadError, not_leader, read_failed};
+use coreline_io::{Runtime, TaskGroup};
+use coreline_pure::ids::{LeaderEpoch, Offset, PartitionId};
+use coreline_pure::log::compaction::{CleanerCheckpoint, FollowerLog, removed_end_to_tell};
+use std::rc::Rc;
+
+/// The operations of a store about tombstones and markers that have expired.
+pub struct RemovedTombstones<R: Runtime>(pub(crate) Rc<Replicas<R>>);
+
+impl<R: Runtime> std::fmt::Debug for RemovedTombstones<R> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("RemovedTombstones").finish_non_exhaustive()
+    }
+}
+
+impl<R: Runtime> RemovedTombstones<R> {
+    /// Returns the offset before which a leader may lack tombstones and markers. It covers all reads that have finished.
+    ///
+    /// # Errors
+    /// As [`crate::LogStore::read`].
+    pub async fn end(&self, id: PartitionId) -> Result<Offset, ReadError> {
+        let partition = self.0.partitions.get_active(id).ok_or_else(not_leader)?;
+        let mut checkpoint = self.0.files.cleaner_checkpoint(&partition).await.map_err(read_failed)?;
+        self.0.partitions.with_log(&partition, |log, _| {
+            let ends = log.ends();
+            if checkpoint.removed_end > ends.log_end.0 {
+                // An unclean election has chosen an incomplete copy. The records that it gets from now on are whole.
+                checkpoint.removed_end = ends.high_watermark.0;
+                log.cleaner_checkpoint = Some(Box::new(checkpoint));
+            }
+            removed_end_to_tell(checkpoint, ends.high_watermark, ends.log_end)
+        })
+    }
+
+    /// Returns true if a follower can continue its log with that of the leader of `leader_epoch`, which has told `removed_end`.
+    /// If so, it has durably taken over that offset.
+    ///
+    /// # Errors
+    /// As [`crate::LogStore::read`]; `NOT_LEADER_OR_FOLLOWER` in another leader epoch.
+    pub async fn continue_log(
+        &self,
+        id: PartitionId,
+        leader_epoch: LeaderEpoch,
+        removed_end: Offset,
+    ) -> Result<bool, ReadError> {
+        let (this, partition) = (Rc::clone(&self.0), self.0.loader.loaded(id).await?);
+        // It must not end halfway, as in `truncate_to`.
+        let checking = async move {
+            let _turn = this.turns.turn(id).await;
+            this.loader.load(&partition).await?;
+            if !this.locks.lock_unless_stuck(&partition).await.map_err(read_failed)? {
+                return Err(not_leader().into());
+            }
+            let continues = this.take_over_removed_end(&partition, leader_epoch, removed_end).await;
+            this.locks.unlock(&partition);
+            continues
+        };
+        self.0.rt.spawn(TaskGroup::Replication, "compare removed tombstones", checking).await
+    }
+
+    /// Empties the log of a follower. With `keeps_files`, they are set aside like those of a corrupt replica; `is_in_sync` is as
+    /// for [`crate::LogStore::set_damaged_aside`].
+    ///
+    /// # Errors
+    /// As [`Self::continue_log`]; `KAFKA_STORAGE_ERROR` if there is no space to keep the files. The log stays as it is then.
+    pub async fn begin_again(
+        &self,
+        id: PartitionId,
+        leader_epoch: LeaderEpoch,
+        keeps_files: bool,
+        is_in_sync: impl Fn(&str, i32) -> bool + 'static,
+    ) -> Result<(), ReadError> {
+        let (this, partition) = (Rc::clone(&self.0), self.0.loader.loaded(id).await?);
+        // It must not end halfway, as in `truncate_to`.
+        let emptying = async move {
+            let _turn = this.turns.turn(id).await;
+            this.loader.load(&partition).await?;
+            this.loader.remove_refused(&partition).await.map_err(read_failed)?;
+            if keeps_files {
+                this.directories.make_room_for_damaged(&this.files.dir(&partition), is_in_sync).await?;
+            }
+            let old_files = if keeps_files { OldFiles::SetAside } else { OldFiles::Remove };
+            let aside = this.empty_log(&partition, old_files, || check_follows(&partition, leader_epoch)).await?;
+            tracing::warn!(
+                partition = %partition.dir_name(),
+                "the leader has removed tombstones or transaction markers that this replica never received; fetching all \
+                 records again{}",
+                aside.map(|aside| format!(". The old files are kept in {}", aside.display())).unwrap_or_default()
+            );
+            Ok(())
+        };
+        self.0.rt.spawn(TaskGroup::Replication, "begin a log again", emptying).await
+    }
+}
+
+impl<R: Runtime> Replicas<R> {
+    /// See [`RemovedTombstones::continue_log`]. The caller holds the segments lock.
+    async fn take_over_removed_end(
+        &self,
+        partition: &Rc<Partition>,
+        leader_epoch: LeaderEpoch,
+        removed_end: Offset,
+    ) -> Result<bool, ReadError> {
+        let own = self.files.cleaner_checkpoint(partition).await.map_err(read_failed)?;
+        check_follows(partition, leader_epoch)?;
+        let log = self.partitions.with_log(partition, |log, _| FollowerLog {
+            offsets: Offset(log.start())..Offset(log.end()),
+            removed_end: Offset(own.removed_end),
+            has_open_transaction: log.producers.states().first_unstable().is_some(),
+        })?;
+        if !log.can_continue(removed_end) {
+            return Ok(false);
+        }
+        if own.removed_end < removed_end.0 {
+            self.segments.make_dir(partition).await.map_err(read_failed)?;
+            let new = CleanerCheckpoint { removed_end: removed_end.0, ..own };
+            let written = self.files.write_cleaner_checkpoint(partition, new).await;
+            written.map_err(|error| read_failed(self.lifecycle.directory_failed(error)))?;
+        }
+        Ok(true)
+    }
+}
