@@ -11,6 +11,7 @@ use coreline_pure::controller::CommandError;
 use coreline_pure::controller::features::SupportedLevels;
 use coreline_pure::controller::node_messages::{NodeRequest, NodeResponse, Observer};
 use coreline_pure::controller::quorum_followers::Progress;
+use coreline_pure::controller::quorum_recovery::advice_for_two_histories;
 use coreline_pure::controller::raft_node::{Input, RaftNode};
 use coreline_pure::controller::raft_wire::decode_message;
 use coreline_pure::controller::voters::Voter;
@@ -155,10 +156,9 @@ impl<R: Runtime> Controller<R> {
         }
         let message = format!(
             "this node has metadata up to entry {}, but the cluster only up to {committed}: the controllers have \
-             bootstrapped a new cluster. Use `coreline quorum recover` to continue with the old metadata. Or, to join \
-             the new cluster, move meta.properties and __cluster_metadata-0 out of this node's data directory and run \
-             `coreline storage format`: the records of its partitions are kept",
-            next - 1
+             bootstrapped a new cluster, or have lost changes. {}",
+            next - 1,
+            advice_for_two_histories("DIR")
         );
         Some(CommandError::new(ErrorCode::InconsistentClusterId, message))
     }

@@ -154,7 +154,7 @@ impl<R: Runtime> Controller<R> {
             .map_err(|e| ControllerError::Damaged(format!("{}: {e}", directory.display())))?;
         // An election needs room in the log, also on a full disk.
         log.reserve(0, true).await?;
-        let replica = Replica::new(node, image, self.fatal.clone());
+        let replica = Replica::new(node, image, self.fatal.clone(), self.config.data_dir.clone());
         assert!(self.replica.set(Rc::clone(&replica)).is_ok(), "a controller starts once");
         self.spawn_tasks(log);
         // Lets Raft return what it knows to be committed: only that tells who votes.

@@ -12,6 +12,7 @@ use bytes::Bytes;
 use coreline_io::Blocking;
 use coreline_io::sync::{Notify, OneshotReceiver, OneshotSender, Semaphore, oneshot};
 use coreline_pure::controller::image_queue::ImageQueue;
+use coreline_pure::controller::quorum_recovery::advice_for_two_histories;
 use coreline_pure::controller::raft_log::{SnapshotFile, encode_snapshot};
 use coreline_pure::controller::raft_node::{
     Effect, Input, NotLeader, Proposed, RaftNode, VoterChange, VoterChangeError,
@@ -19,6 +20,7 @@ use coreline_pure::controller::raft_node::{
 use coreline_pure::controller::records::{decode_records, encode_image, encode_records};
 use coreline_pure::controller::{ClusterImage, MetadataRecord};
 use std::cell::{Cell, RefCell};
+use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -68,6 +70,8 @@ pub(super) struct Replica {
     /// Commands that this node has sent to the leader.
     pub(super) unanswered: UnansweredCommands,
     fatal: FatalHandler,
+    /// For the advice in a fatal error.
+    data_dir: PathBuf,
     /// Notified when something has changed that others may wait for.
     changed: Notify,
     /// How often this node has asked whether it still leads, and the last of these questions that was answered.
@@ -80,7 +84,7 @@ pub(super) struct Replica {
 }
 
 impl Replica {
-    pub(super) fn new(node: RaftNode, image: ClusterImage, fatal: FatalHandler) -> Rc<Self> {
+    pub(super) fn new(node: RaftNode, image: ClusterImage, fatal: FatalHandler, data_dir: PathBuf) -> Rc<Self> {
         Rc::new(Self {
             node: RefCell::new(node),
             image: RefCell::new(Arc::new(image)),
@@ -92,6 +96,7 @@ impl Replica {
             outbox: Outbox::default(),
             unanswered: UnansweredCommands::default(),
             fatal,
+            data_dir,
             changed: Notify::default(),
             questions: Cell::new(0),
             confirmed: Cell::new(0),
@@ -300,6 +305,10 @@ impl Replica {
                          fetches the metadata from the other nodes, and keeps the records of its partitions"
                     );
                     (self.fatal)(ExitReason::Damaged, &message);
+                }
+                Effect::Diverged(problem) => {
+                    let advice = advice_for_two_histories(&self.data_dir.to_string_lossy());
+                    (self.fatal)(ExitReason::Damaged, &format!("{problem}. {advice}"));
                 }
             }
         }

@@ -106,7 +106,8 @@ fn plan(data_dir: &Path, found: &MetaProperties, remains: &Remains) -> String {
         "nothing was changed yet.\n\
          {shown} belongs to node {node} and has the metadata up to change {last}: {}, {}.\n\
          - Any later changes to topics and settings will be lost. Run this command on all surviving nodes, and \
-         continue with the one that has the highest number.\n",
+         continue with the one that has the highest number. But if a controller was restored from an older copy, the \
+         numbers belong to two histories: continue with the node that was down meanwhile, whatever its number.\n",
         counted(image.topic_count(), "topic"),
         counted(image.brokers.len(), "broker"),
     );

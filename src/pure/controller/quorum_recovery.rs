@@ -31,6 +31,21 @@ const PRODUCER_IDS_SKIPPED: i64 = 1 << 40;
 /// How many epochs of each broker are left out. Leader epochs follow from them, and have 31 bits.
 const BROKER_EPOCHS_SKIPPED: i64 = 1 << 16;
 
+/// Returns what to do about a node that has committed changes which the active controller lacks. `data_dir` is its data
+/// directory. Nodes of both histories may give this advice, so it says how to choose.
+#[must_use]
+pub fn advice_for_two_histories(data_dir: &str) -> String {
+    format!(
+        "This node has committed metadata changes that the active controller lacks, and may hold the only copy of them \
+         and of acknowledged records. Do not format it. The usual cause is a controller that was restored from an older \
+         copy, and has formed a majority with one that was outdated. If this node was down meanwhile and was not \
+         restored, keep its metadata: stop all nodes, and run `coreline quorum recover {data_dir} --yes` here. Then move \
+         meta.properties and __cluster_metadata-0 out of the data directories of the other controllers, run `coreline \
+         storage format` for them, and start all nodes. Otherwise do the same with the node that was down. Metadata \
+         changes that only the other history has are lost"
+    )
+}
+
 /// The metadata that a directory has.
 #[derive(Clone, Debug)]
 pub struct Remains {

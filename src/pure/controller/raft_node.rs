@@ -14,6 +14,8 @@
 //! from the seed, the term, and the voter's turn: each voter has another one, so that two rarely ask for votes at a
 //! time.
 
+mod contradictions;
+
 use super::raft_log::{Replayed, SnapshotFile};
 use super::raft_wire::{decode_voter_change, encode_voter_change};
 use crate::ids::mix;
@@ -137,9 +139,10 @@ pub enum Effect {
     },
     /// This node led when it got the [`Input::Confirm`] with this number.
     StillLeads(u64),
-    /// This node lacks entries that it had stored, or has others than the cluster. It must not go on: its vote could
-    /// lose what is committed.
+    /// This node lacks entries that it had stored. It must not go on: its vote could lose what is committed.
     Contradiction(Inconsistent),
+    /// This node has committed entries that the leader lacks. It must not go on, and may hold their only copy.
+    Diverged(Inconsistent),
 }
 
 /// Data that must be on disk before Raft continues.
@@ -457,7 +460,7 @@ impl RaftNode {
         message.log_term = log.term(before).expect("an entry of the log");
         let entries = log.entries(next, commit + 1, Some(MESSAGE_BYTES_MAX), GetEntriesContext::empty(false));
         message.entries = entries.expect("entries of the log").into();
-        Some(message)
+        Some(self.with_checksum(message))
     }
 
     /// Returns a snapshot at the last applied entry, without records: the caller adds the state of this moment. `None`
@@ -483,8 +486,8 @@ impl RaftNode {
         if !acceptable(&message) || self.comes_too_early(&message) {
             return;
         }
-        if let Some(problem) = self.contradiction(&message) {
-            return effects.push(Effect::Contradiction(problem));
+        if let Some(contradiction) = self.contradiction(&message) {
+            return effects.push(contradiction);
         }
         if !self.trim_rejection(&mut message) {
             return;
@@ -576,29 +579,6 @@ impl RaftNode {
         !self.leads() && (lacks_log || self.held.iter().any(|held| held.snapshot.is_some()))
     }
 
-    /// Checks that this node has what the leader knows it to have stored, and that both have the same committed entries.
-    /// Raft takes that for granted: the node would keep other metadata than all others, and confirm entries that it does
-    /// not have.
-    fn contradiction(&self, message: &Message) -> Option<Inconsistent> {
-        let (log, last, index) = (self.raw.store(), self.raw.raft.raft_log.last_index(), message.index);
-        let is_committed = (log.snapshot.index..=self.committed()).contains(&index);
-        let differs = is_committed && log.term(index).is_ok_and(|term| term != message.log_term);
-        let problem = match message.msg_type {
-            _ if message.term < self.term() => return None,
-            MessageType::MsgHeartbeat if message.commit > last => format!(
-                "the last entry is {last}, but this node has acknowledged entry {} to the other controllers: the disk \
-                 has lost data, or the directory was restored from a backup",
-                message.commit
-            ),
-            MessageType::MsgAppend if differs => format!(
-                "entry {index} is committed on this node, but differs in the cluster: the log belongs to another \
-                 cluster with the same ID, or to a diverged history of this cluster"
-            ),
-            _ => return None,
-        };
-        Some(Inconsistent(problem))
-    }
-
     fn leader_gone(&mut self, leader: u64) {
         if self.leads() || self.leader() != Some(leader) {
             return;
@@ -637,7 +617,7 @@ impl RaftNode {
         self.set_election_timeout();
         while self.raw.has_ready() {
             let mut ready = self.raw.ready();
-            effects.extend(ready.take_messages().into_iter().map(Effect::Send));
+            effects.extend(ready.take_messages().into_iter().map(|message| Effect::Send(self.with_checksum(message))));
             let confirmed = ready.take_read_states().into_iter();
             let number = |state: ReadState| <[u8; 8]>::try_from(state.request_ctx).ok().map(u64::from_be_bytes);
             effects.extend(confirmed.filter_map(number).map(Effect::StillLeads));

@@ -177,7 +177,9 @@ impl Cluster {
                 }
                 Effect::Apply { index, term, data, .. } => self.applied(at, index, term, data),
                 Effect::StillLeads(number) => self.confirmed.push(number),
-                Effect::Contradiction(problem) => panic!("seed {}: node {}: {problem}", self.seed, at + 1),
+                Effect::Contradiction(problem) | Effect::Diverged(problem) => {
+                    panic!("seed {}: node {}: {problem}", self.seed, at + 1)
+                }
             }
         }
         self.check_leaders();
@@ -672,11 +674,11 @@ fn a_voter_with_other_committed_entries_does_not_go_on() {
     };
     let mut effects = Vec::new();
     node.step(Input::Receive(append(term)), &mut effects);
-    let [Effect::Contradiction(problem)] = &effects[..] else { panic!("{effects:?}") };
+    let [Effect::Diverged(problem)] = &effects[..] else { panic!("{effects:?}") };
     assert!(problem.to_string().contains("differs in the cluster"), "{problem}");
     effects.clear();
     node.step(Input::Receive(append(term - 1)), &mut effects);
-    assert!(!effects.iter().any(|effect| matches!(effect, Effect::Contradiction(_))), "{effects:?}");
+    assert!(!effects.iter().any(|effect| matches!(effect, Effect::Diverged(_))), "{effects:?}");
 }
 
 #[test]
