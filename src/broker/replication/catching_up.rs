@@ -146,6 +146,9 @@ impl<R: Runtime> Replication<R> {
         fetcher.behind.borrow_mut().answered(id, taken, lag_bytes);
         let part = self.setting("replica.fetch.max.bytes").unsigned_abs();
         if is_behind(lag_bytes, part.into(), throttled.is_limited()) {
+            if taken > 0 {
+                self.setbacks.lags((id, || self.shard.image().partition_name(id)), lag_bytes, self.now());
+            }
             self.catch_up(id, fetcher.leader, end, lag_bytes);
             if fetcher.purpose == Purpose::KeepUp {
                 self.fetcher(fetcher.leader, Purpose::CatchUp).joined.notify_all();

@@ -10,6 +10,7 @@
 
 use super::Replication;
 use coreline_io::Runtime;
+use coreline_jobs::{Job, Kind};
 use coreline_pure::controller::commands::Election;
 use coreline_pure::controller::{ClusterImage, Command, CommandError, Outcome};
 use coreline_pure::ids::{BrokerId, PartitionId};
@@ -24,6 +25,9 @@ const AGAIN: Duration = Duration::from_secs(5);
 /// The fewest other replicas in sync while a log that is in use is replaced: the next disk may fail meanwhile.
 const OTHERS_MIN: usize = 2;
 
+/// What an operator can do about a replica that cannot be replaced.
+const NEXT_STEP: &str = "start the brokers of the other replicas, free disk space, or see the log of this broker";
+
 /// Why partitions stay as they are.
 type Refusals = BTreeMap<PartitionId, String>;
 
@@ -32,12 +36,19 @@ impl<R: Runtime> Replication<R> {
     pub(super) async fn replace_damaged(self: Rc<Self>) {
         let store = &self.shard.store;
         let mut told = Refusals::new();
+        let mut jobs: BTreeMap<PartitionId, Job> = BTreeMap::new();
         loop {
             self.let_another_lead().await;
             let has_failed_reads =
                 store.look_into_failed_read(|id| self.can_be_spared(id), self.is_in_sync_again()).await;
             let found = store.damage_found();
             let damaged = store.damaged();
+            let mut earlier = std::mem::take(&mut jobs);
+            for id in &damaged {
+                let track = || self.shard.jobs.track(Kind::Repair, self.shard.image().partition_name(*id));
+                jobs.entry(*id).or_insert_with(|| earlier.remove(id).unwrap_or_else(track)).working();
+            }
+            drop(earlier);
             if damaged.is_empty() && !has_failed_reads {
                 told.clear();
                 found.await;
@@ -50,6 +61,9 @@ impl<R: Runtime> Replication<R> {
                     partition = %name,
                     "failed to replace a corrupt replica from another broker; will retry: {why}"
                 );
+            }
+            for (job, why) in refusals.iter().filter_map(|(id, why)| Some((jobs.get(id)?, why))) {
+                job.waits_for(format_args!("the corrupt replica cannot be replaced: {why}"), NEXT_STEP);
             }
             told = refusals;
             select(found, pin!(self.shard.runtime.sleep(AGAIN))).await;

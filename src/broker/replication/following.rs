@@ -1,11 +1,13 @@
 //! Fetches the partitions that one core of a leader owns: joins them, sends requests, and handles what the leader responds.
 //! `keeping_up` drives the connection for new records, and `catching_up` that for partitions that are far behind.
 
+use super::setbacks::next_step_here;
 use super::{LeaderCore, Replication};
 use crate::peers::{Connection, PeerError};
 use bytes::Bytes;
 use coreline_io::sync::Notify;
 use coreline_io::{Monotonic, Runtime};
+use coreline_jobs::{Job, Kind};
 use coreline_pure::error_code::ErrorCode;
 use coreline_pure::ids::{LeaderEpoch, Offset, PartitionId, PartitionIndex, TopicId};
 use coreline_pure::log::batch;
@@ -60,6 +62,8 @@ pub(super) struct Fetcher {
     pub(super) waits_since: Cell<Option<Monotonic>>,
     /// When bytes last arrived on the current connection: a large response may take long on a slow link.
     pub(super) heard: RefCell<Rc<Cell<Monotonic>>>,
+    /// Has work from a failed connection until the next response.
+    connecting: Job,
 }
 
 impl Fetcher {
@@ -134,6 +138,8 @@ impl<R: Runtime> Replication<R> {
         if self.followed.borrow().get(&id) == Some(&(leader, epoch)) {
             return;
         }
+        assert_ne!(leader.broker, self.shard.node_id(), "{id}: a broker does not follow itself");
+        assert!(!self.led.borrow().contains_key(&id), "{id}: a leader does not follow another one");
         self.stop_following(id);
         self.followed.borrow_mut().insert(id, (leader, epoch));
         self.spawn("join a leader", Rc::clone(self).join(id, leader, epoch, Purpose::KeepUp));
@@ -143,6 +149,7 @@ impl<R: Runtime> Replication<R> {
     pub(super) fn stop_following(&self, id: PartitionId) {
         let Some((leader, _)) = self.followed.borrow_mut().remove(&id) else { return };
         self.checked_logs.forget(id);
+        self.setbacks.forget(id);
         let fetchers = self.fetchers.borrow();
         let both = [Purpose::KeepUp, Purpose::CatchUp].map(|purpose| fetchers.get(&(leader, purpose)));
         both.into_iter().flatten().for_each(|fetcher| fetcher.remove(id));
@@ -167,6 +174,7 @@ impl<R: Runtime> Replication<R> {
                 Ok(_) => return,
                 Err(error) => {
                     tracing::debug!(partition = %id, "cannot be followed yet: {error}");
+                    self.failed(id, format_args!("the log cannot be loaded: {error}"), next_step_here(error.code));
                     self.shard.runtime.sleep(pause_after(error.code.code())).await;
                 }
             }
@@ -187,7 +195,9 @@ impl<R: Runtime> Replication<R> {
         }
         let (following, behind, joined) = (RefCell::default(), RefCell::default(), Notify::default());
         let (waits_since, heard) = (Cell::default(), RefCell::default());
-        let new = Rc::new(Fetcher { leader, purpose, following, behind, joined, waits_since, heard });
+        let connecting =
+            self.shard.jobs.track(Kind::Replication, format!("the partitions of broker {}", leader.broker));
+        let new = Rc::new(Fetcher { leader, purpose, following, behind, joined, waits_since, heard, connecting });
         self.fetchers.borrow_mut().insert((leader, purpose), Rc::clone(&new));
         self.spawn("fetch from a leader", Rc::clone(self).fetch(Rc::clone(&new)));
         new
@@ -200,6 +210,7 @@ impl<R: Runtime> Replication<R> {
             let joined = fetcher.joined.notified();
             if fetcher.is_empty() {
                 fetcher.waits_since.set(None);
+                fetcher.connecting.idle();
                 joined.await;
                 continue;
             }
@@ -223,9 +234,14 @@ impl<R: Runtime> Replication<R> {
             match ended {
                 Err(End::Failed(why)) => {
                     tracing::debug!(leader = %fetcher.leader.broker, "the connection to a leader has ended: {why}");
+                    let next_step =
+                        "check that the leader runs, and that this broker reaches its inter-broker listener";
+                    fetcher.connecting.waits_for(format_args!("the connection to the leader fails: {why}"), next_step);
                     runtime.sleep(self.reconnect_pause()).await;
                 }
                 Err(End::Refused) => {
+                    let next_step = "grant the principal of this broker ClusterAction on the cluster";
+                    fetcher.connecting.waits_for("the leader rejects this broker as unauthorized", next_step);
                     if !std::mem::replace(&mut is_refused, true) {
                         tracing::warn!(
                             leader = %fetcher.leader.broker,
@@ -321,6 +337,7 @@ impl<R: Runtime> Replication<R> {
         if response.error_code != 0 {
             return Err(End::Failed(format!("the leader returned error {}", response.error_code)));
         }
+        fetcher.connecting.idle();
         let (mut commits, mut work) = (Vec::new(), 0);
         for news in response.partitions {
             if work >= UNINTERRUPTED_BYTES {
@@ -335,6 +352,10 @@ impl<R: Runtime> Replication<R> {
                 continue;
             }
             if news.error_code != 0 || news.diverged_end >= 0 {
+                if let Some(code) = ErrorCode::from_code(news.error_code).filter(|code| *code != ErrorCode::None) {
+                    let cause = format_args!("the leader, broker {}, responds with {code}", fetcher.leader.broker);
+                    self.failed(id, cause, "check the log and the disk of that broker");
+                }
                 fetcher.remove(id);
                 self.spawn("align with a leader", Rc::clone(self).align(id, fetcher.leader, news));
                 continue;
@@ -380,6 +401,9 @@ impl<R: Runtime> Replication<R> {
             };
             self.take_offsets(id, &news);
             let taken = news.records.len() as u64;
+            if taken > 0 {
+                self.setbacks.advanced(id);
+            }
             if taken > 0 && fetcher.purpose == Purpose::KeepUp {
                 fetcher.following.borrow_mut().put(id, end);
             } else if taken > 0 || news.lag_bytes >= 0 {
@@ -396,6 +420,7 @@ impl<R: Runtime> Replication<R> {
             // The store has logged that the disk is full. Other errors come with a new leader epoch.
             tracing::debug!(partition = %id, "records of the leader are not appended: {error}");
         }
+        self.failed(id, format_args!("the leader's records cannot be appended: {error}"), next_step_here(error.code));
         if error.code == ErrorCode::KafkaStorageError && self.shard.store.disk_is_full_for(id) {
             self.lacks_room(id);
         }
@@ -470,7 +495,18 @@ impl<R: Runtime> Replication<R> {
             return;
         }
         let aligned = if news.diverged_end >= 0 {
-            self.truncations.truncate_if_allowed(&self.shard, id, &news).await
+            let refused = || {
+                let cause = format_args!(
+                    "the leader, broker {}, lacks committed records, which this replica refuses to truncate",
+                    leader.broker
+                );
+                self.failed(
+                    id,
+                    cause,
+                    "check that a controller is active, or stop that broker so that another replica leads",
+                );
+            };
+            self.truncations.truncate_if_allowed(&self.shard, id, &news, refused).await
         } else if let Some(removed_end) = news.removed_end() {
             self.checked_logs.check(&self.shard, (id, epoch), removed_end, self.is_in_sync_again()).await
         } else if news.error_code == ErrorCode::OffsetOutOfRange.code() && news.log_start >= 0 {
@@ -482,6 +518,8 @@ impl<R: Runtime> Replication<R> {
             Ok(())
         };
         if let Err(error) = aligned {
+            let cause = format_args!("the log cannot be reconciled with the leader's log: {error}");
+            self.failed(id, cause, next_step_here(error.code));
             if error.code != ErrorCode::NotLeaderOrFollower {
                 tracing::warn!(
                     partition = %id,

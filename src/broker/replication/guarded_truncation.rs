@@ -45,12 +45,13 @@ impl Default for TruncationGuard {
 
 impl TruncationGuard {
     /// Removes what the leader does not have according to `news`, if that is allowed. The caller asks the leader again in
-    /// any case.
+    /// any case. Calls `refused` if it is not allowed.
     pub(super) async fn truncate_if_allowed<R: Runtime>(
         &self,
         shard: &Shard<R>,
         id: PartitionId,
         news: &ReplicaNews,
+        refused: impl FnOnce(),
     ) -> Result<(), ReadError> {
         let (store, leader_epoch) = (&shard.store, LeaderEpoch(news.leader_epoch));
         if shard.controller.look(|image| image.mirrors.pending_rewind(id).is_some()) {
@@ -78,6 +79,7 @@ impl TruncationGuard {
                 };
                 self.refusals.borrow_mut().insert(id, refusal);
                 self.has_refusals.notify_all();
+                refused();
                 shard.runtime.sleep(ASK_AGAIN).await;
                 Ok(())
             }

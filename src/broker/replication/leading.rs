@@ -46,6 +46,8 @@ impl<R: Runtime> Replication<R> {
 
     /// Leads a partition, or takes over newer metadata of one that it leads.
     pub(super) fn lead(&self, id: PartitionId, partition: &PartitionImage, min_in_sync: usize) {
+        assert_eq!(partition.leader, self.shard.node_id(), "{id}: only the elected broker leads");
+        assert!(!self.followed.borrow().contains_key(&id), "{id}: a follower does not lead");
         let now = self.now();
         let mut led = self.led.borrow_mut();
         if let Some(known) = led.get_mut(&id).filter(|known| known.leading.epoch() == partition.leader_epoch) {

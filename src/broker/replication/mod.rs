@@ -21,6 +21,7 @@
 //! | `removed_tombstones` | followers that have missed tombstones or markers begin again |
 //! | `epoch_renewals` | new leader epochs, after a full disk has rejected batches that followers may have |
 //! | `reassignments` | reports whether reassignments advance |
+//! | `setbacks` | reports followers that do not advance, as jobs |
 //! | `lag_report` | how far followers are behind, for metrics |
 
 mod catching_up;
@@ -38,6 +39,7 @@ mod log_reports;
 mod reassignments;
 mod removed_tombstones;
 mod serving;
+mod setbacks;
 mod sick_disks;
 mod stalled_followers;
 mod throttles;
@@ -56,6 +58,7 @@ use futures_util::future::{LocalBoxFuture, select};
 use leading::Led;
 use serving::Serving;
 pub use serving::{News, Served};
+use setbacks::Setbacks;
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
@@ -101,6 +104,7 @@ pub struct Replication<R: Runtime> {
     moving_starts: RefCell<BTreeSet<PartitionId>>,
     truncations: Rc<guarded_truncation::TruncationGuard>,
     checked_logs: removed_tombstones::CheckedLogs,
+    setbacks: Setbacks,
     renewals: Rc<epoch_renewals::EpochRenewals>,
     throttles: RefCell<Throttles>,
     /// Partitions led here in which a follower may be late, or get in sync. The others are at rest.
@@ -154,6 +158,7 @@ impl<R: Runtime> Replication<R> {
             moving_starts: RefCell::default(),
             truncations: Rc::default(),
             checked_logs: removed_tombstones::CheckedLogs::default(),
+            setbacks: Setbacks::new(shard.jobs.clone()),
             renewals: Rc::default(),
             throttles: RefCell::default(),
             watched: RefCell::default(),
@@ -187,6 +192,7 @@ impl<R: Runtime> Replication<R> {
             this.spawn("sick disks", Rc::clone(&this).leave_sick_disks(Rc::clone(disks)));
         }
         this.spawn("reassignments", Rc::clone(&this).watch_reassignments());
+        this.spawn("setbacks of followers", Rc::clone(&this).expire_setbacks());
         this.spawn("log reports", Rc::clone(&this).report_logs());
         this.spawn("refused truncations", Rc::clone(&this.truncations).report_refusals(Rc::clone(shard)));
         this.spawn("new leader epochs", Rc::clone(&this.renewals).run(Rc::clone(shard)));
@@ -221,6 +227,23 @@ impl<R: Runtime> Replication<R> {
 
     fn now(&self) -> Duration {
         self.shard.runtime.now().since_start()
+    }
+
+    /// Notes that an attempt to fetch a partition has failed, unless it is not followed any more.
+    fn failed(&self, id: PartitionId, cause: impl std::fmt::Display, next_step: &str) {
+        if self.followed.borrow().contains_key(&id) {
+            self.setbacks.failed((id, || self.shard.image().partition_name(id)), cause, next_step, self.now());
+        }
+    }
+
+    async fn expire_setbacks(self: Rc<Self>) {
+        loop {
+            let added = self.setbacks.added.notified();
+            if !self.setbacks.expire(self.now()) {
+                added.await;
+            }
+            self.shard.runtime.sleep(setbacks::COMPARED_EVERY).await;
+        }
     }
 
     async fn follow_images(self: Rc<Self>) {

@@ -62,7 +62,8 @@ impl CheckedLogs {
             Some((true, _)) => stop_being_a_candidate(shard, id).await,
             Some((false, in_sync)) => {
                 let keeps_files = in_sync < OTHERS_MIN;
-                let empty = async |logs: RemovedTombstones<R>| logs.begin_again(id, epoch, keeps_files, is_in_sync).await;
+                let empty =
+                    async |logs: RemovedTombstones<R>| logs.begin_again(id, epoch, keeps_files, is_in_sync).await;
                 shard.store.with_part(id, empty).await
             }
         };

@@ -50,6 +50,8 @@ impl Follower {
 }
 
 /// See the [module](self). Times are those of the leader's monotonic clock.
+///
+/// Invariants: `followers` are the replicas other than `me`; `isr` and `eligible` hold only replicas; `asked` contains `me`.
 #[derive(Clone, Debug)]
 pub struct Leading {
     id: PartitionId,
@@ -111,6 +113,7 @@ impl Leading {
 
     /// Takes over newer metadata of the same leader epoch.
     pub fn update(&mut self, partition: &PartitionImage, now: Duration) {
+        assert_eq!((partition.leader, partition.leader_epoch), (self.me, self.epoch), "an epoch has one leader");
         if partition.partition_epoch != self.partition_epoch {
             // The controller has made the changes that this leader has asked for, or will refuse them.
             (self.asked, self.asked_at) = (None, None);
@@ -132,6 +135,19 @@ impl Leading {
                 self.followers.push(Follower::new(*id, now));
             }
         }
+        self.assert_invariants();
+    }
+
+    fn assert_invariants(&self) {
+        let is_follower = |id: &BrokerId| self.followers.iter().any(|follower| follower.id == *id);
+        // The high watermark waits only for known followers, and any of these replicas may be elected.
+        let mut candidates = self.isr.iter().chain(&self.eligible);
+        assert!(candidates.all(|id| *id == self.me || is_follower(id)), "a candidate has no replica: {self:?}");
+        assert!(!is_follower(&self.me), "the leader follows itself: {self:?}");
+        assert!(
+            self.asked.as_ref().is_none_or(|asked| asked.contains(&self.me)),
+            "the leader leaves the ISR: {self:?}"
+        );
     }
 
     /// Notes the position of a follower. `leader_end` is the end of what the leader has committed. Returns false if the
@@ -404,7 +420,8 @@ mod tests {
             (&[1, 2], Some(3), &[2], [true, true]),
         ];
         for (isr, eligible, fetching, expected) in cases {
-            let partition = PartitionImage { eligible: eligible.into_iter().map(BrokerId).collect(), ..partition(isr, 0) };
+            let partition =
+                PartitionImage { eligible: eligible.into_iter().map(BrokerId).collect(), ..partition(isr, 0) };
             let leading = Leading::new(PartitionId::default(), &partition, 0, Duration::ZERO);
             let found = [false, true].map(|unclean| leading.may_be_replaced(|id| fetching.contains(&id.0), || unclean));
             assert_eq!(found, expected, "{isr:?}, {eligible:?}, {fetching:?}");

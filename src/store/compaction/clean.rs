@@ -45,7 +45,7 @@ pub(super) struct Job {
     aborted: Vec<AbortedTxn>,
     now_ms: i64,
     /// Whether all replicas were in sync when the cleaning began: then they have all of `segments`.
-    all_in_sync: bool,
+    pub(super) all_in_sync: bool,
 }
 
 /// A cleaned segment. Its files are durable and still have the suffix `.cleaned`.

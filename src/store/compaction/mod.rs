@@ -34,7 +34,9 @@ use crate::segments::SegmentWriter;
 use crate::shared::shared_cleaner::SharedCleaner;
 use crate::types::{CleanerOptions, StoreError};
 use coreline_io::{IoErrorKind, Monotonic, Runtime};
-use coreline_pure::log::compaction::{Assessment, CleanerCheckpoint, CleaningRules, LogView, SegmentView, assess, choose};
+use coreline_pure::log::compaction::{
+    Assessment, CleanerCheckpoint, CleaningRules, LogView, SegmentView, assess, choose,
+};
 use coreline_pure::log::index::{OFFSET_ENTRY_LEN, TIME_ENTRY_LEN};
 use coreline_pure::log::log_config::LogConfig;
 use futures_util::future::select;

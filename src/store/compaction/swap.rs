@@ -52,6 +52,7 @@ impl<R: Runtime> Compactor<R> {
         self.check_still_valid(job)?;
         let partition = &job.partition;
         if let Some(end) = built.removed_end {
+            assert!(job.all_in_sync, "tombstones and markers expire only while all replicas are in sync");
             // First: a follower that reads the new segment, also after a crash, must be told what it lacks.
             self.note_removed(partition, end).await?;
             self.check_still_valid(job)?;

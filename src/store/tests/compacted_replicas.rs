@@ -67,7 +67,8 @@ fn a_follower_that_has_missed_a_removed_marker_cannot_continue() {
     let (fatals, epoch) = (Fatals::default(), LeaderEpoch(1));
     let min_cleanable_dirty_ratio = Ratio::new(1.0);
     let config = LogConfig { compacted: true, min_cleanable_dirty_ratio, delete_retention_ms: 0, ..small_config() };
-    let open = async |node: &SimNode, role: Role| open_cleaning(node, &fatals, [replica(role, 1, config.clone())]).await;
+    let open =
+        async |node: &SimNode, role: Role| open_cleaning(node, &fatals, [replica(role, 1, config.clone())]).await;
     let removed_end = async |store: &Store| RemovedTombstones::from(&**store).end(id(0)).await.expect("known");
     world.block_on(async {
         let (leader, follower) = (open(&one, Role::Alone).await, open(&two, Role::Follower).await);

@@ -67,7 +67,8 @@ impl RaftNode {
             }
             _ => None,
         };
-        differing.map(|index| Effect::Diverged(Inconsistent(format!("entry {index} of this node differs in the cluster"))))
+        differing
+            .map(|index| Effect::Diverged(Inconsistent(format!("entry {index} of this node differs in the cluster"))))
     }
 
     /// Returns true if no leader with this node's committed entries can have an entry of `term` at `index`.
@@ -102,8 +103,10 @@ mod tests {
     fn voter() -> RaftNode {
         let snapshot = Some(SnapshotFile { index: 5, term: 2, voters: vec![1, 2, 3], records: Bytes::new() });
         let hard_state = Some(HardState { term: 3, commit: 7, ..HardState::default() });
-        let log = Replayed { entries: (6..=8).map(|n| entry(n, 3, "ours")).collect(), hard_state, ..Replayed::default() };
-        RaftNode::new(RaftOptions { id: 1, first_voters: Vec::new(), seed: 1 }, Durable { snapshot, log }).expect("whole")
+        let log =
+            Replayed { entries: (6..=8).map(|n| entry(n, 3, "ours")).collect(), hard_state, ..Replayed::default() };
+        RaftNode::new(RaftOptions { id: 1, first_voters: Vec::new(), seed: 1 }, Durable { snapshot, log })
+            .expect("whole")
     }
 
     #[test]
@@ -134,14 +137,24 @@ mod tests {
             voter().step(Input::Receive(message), &mut effects);
             let has_diverged = effects.iter().any(|effect| matches!(effect, Effect::Diverged(_)));
             assert_eq!(has_diverged, expected, "{what}: {effects:?}");
-            assert!(!has_diverged || !effects.iter().any(|e| matches!(e, Effect::Send(_) | Effect::Persist(_))), "{what}");
+            assert!(
+                !has_diverged || !effects.iter().any(|e| matches!(e, Effect::Send(_) | Effect::Persist(_))),
+                "{what}"
+            );
         }
     }
 
     #[test]
     fn a_leader_of_an_older_version_sends_no_checksum() {
-        let message =
-            Message { msg_type: MessageType::MsgAppend, to: 1, from: 2, term: 4, index: 7, log_term: 3, ..Message::default() };
+        let message = Message {
+            msg_type: MessageType::MsgAppend,
+            to: 1,
+            from: 2,
+            term: 4,
+            index: 7,
+            log_term: 3,
+            ..Message::default()
+        };
         assert!(voter().contradiction(&message).is_none());
         assert_eq!(voter().with_checksum(message).context, checksum(&entry(7, 3, "ours")));
     }

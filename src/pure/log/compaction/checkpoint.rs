@@ -29,7 +29,8 @@ impl CleanerCheckpoint {
     #[must_use]
     pub fn decode(file: &[u8]) -> Self {
         let text = String::from_utf8_lossy(file);
-        let offset = |line| text.lines().nth(line)?.rsplit(' ').next()?.trim().parse().ok().filter(|end: &i64| *end >= 0);
+        let offset =
+            |line| text.lines().nth(line)?.rsplit(' ').next()?.trim().parse().ok().filter(|end: &i64| *end >= 0);
         let compacted_end = offset(2).unwrap_or(0);
         Self { compacted_end, removed_end: offset(3).unwrap_or(compacted_end) }
     }

@@ -162,6 +162,7 @@ impl Leading {
         let me = (self.me, (rules.active_epoch)(self.me).unwrap_or(-1));
         let isr: Vec<(BrokerId, i64)> = std::iter::once(me).chain(belonging).collect();
         (self.asked, self.asked_at) = (Some(isr.iter().map(|(id, _)| *id).collect()), Some(now));
+        self.assert_invariants();
         let (partition, leader_epoch, partition_epoch) = (self.id, self.epoch, self.partition_epoch);
         Some(IsrChange { partition, leader_epoch, partition_epoch, isr })
     }
