@@ -40,8 +40,7 @@ impl<R: Runtime> Replication<R> {
     pub(super) fn is_followed(&self, id: PartitionId) -> bool {
         let (led, now) = (self.led.borrow(), self.now());
         let Some(led) = led.get(&id) else { return true };
-        // After a response, a follower may commit its records before it sends the next request.
-        let is_recent = |heard: Duration| now.saturating_sub(heard) <= self.silence_max + self.thresholds.slow();
+        let is_recent = |heard: Duration| now.saturating_sub(heard) <= self.followed_within;
         let fetches = |follower: BrokerId| {
             let mut sessions = led.sessions.iter().filter(|session| session.follower.0 == follower);
             sessions.any(|session| session.fetches(id) && is_recent(session.heard.get()))

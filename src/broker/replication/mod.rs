@@ -127,6 +127,8 @@ pub struct Replication<R: Runtime> {
     thresholds: Thresholds,
     /// The longest time between a fetch and its response, if both brokers are healthy.
     silence_max: Duration,
+    /// For so long, a fetch proves that its follower has not replaced this leader.
+    followed_within: Duration,
     follower_watch: FollowerWatch,
 }
 
@@ -143,9 +145,13 @@ impl<R: Runtime> Replication<R> {
     pub fn start(shard: &Rc<Shard<R>>) -> Rc<Self> {
         let thresholds = Thresholds::from_millis(shard.config.integer(THRESHOLD_KEY));
         let fetch_wait = Duration::from_millis(shard.config.integer("replica.fetch.wait.max.ms").unsigned_abs());
+        let session = Duration::from_millis(shard.config.integer("broker.session.timeout.ms").unsigned_abs());
         let this = Rc::new(Self {
             thresholds,
             silence_max: fetch_wait + thresholds.silent(),
+            // After a response, a follower may commit its records before it sends the next request. But a high stall threshold
+            // must not let a replaced leader go on for much longer than its lease.
+            followed_within: fetch_wait + (thresholds.silent() + thresholds.slow()).min(session / 2),
             follower_watch: FollowerWatch::new(thresholds),
             shard: Rc::clone(shard),
             led: RefCell::default(),
