@@ -436,7 +436,7 @@ impl<R: Runtime> Replication<R> {
         self.led.borrow().get(&id).is_some_and(|led| led.leading.epoch() == epoch)
     }
 
-    /// Returns false if a follower has certainly received all tombstones and markers that have expired here.
+    /// Returns false for a follower that has all committed records: it has received the tombstones and markers that have expired.
     fn may_miss_tombstones(&self, serving: &Serving, id: PartitionId, position: Position, read: &ReadResult) -> bool {
         // After a restart, the high watermark alone may be too low to tell.
         let may_lead = || self.led.borrow().get(&id).is_some_and(|led| led.leading.may_lead(serving.follower.0));

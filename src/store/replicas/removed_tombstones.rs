@@ -16,7 +16,7 @@ use crate::replicas::{Replicas, check_follows};
 use crate::types::{ReadError, not_leader, read_failed};
 use coreline_io::{Runtime, TaskGroup};
 use coreline_pure::ids::{LeaderEpoch, Offset, PartitionId};
-use coreline_pure::log::compaction::{CleanerCheckpoint, FollowerLog, removed_end_to_tell};
+use coreline_pure::log::compaction::{CleanerCheckpoint, FollowerLog};
 use std::rc::Rc;
 
 /// The operations of a store about tombstones and markers that have expired.
@@ -37,13 +37,12 @@ impl<R: Runtime> RemovedTombstones<R> {
         let partition = self.0.partitions.get_active(id).ok_or_else(not_leader)?;
         let mut checkpoint = self.0.files.cleaner_checkpoint(&partition).await.map_err(read_failed)?;
         self.0.partitions.with_log(&partition, |log, _| {
-            let ends = log.ends();
-            if checkpoint.removed_end > ends.log_end.0 {
+            if checkpoint.removed_end > log.end() {
                 // An unclean election has chosen an incomplete copy. The records that it gets from now on are whole.
-                checkpoint.removed_end = ends.high_watermark.0;
+                checkpoint.removed_end = log.end();
                 log.cleaner_checkpoint = Some(Box::new(checkpoint));
             }
-            removed_end_to_tell(checkpoint, ends.high_watermark, ends.log_end)
+            Offset(checkpoint.removed_end)
         })
     }
 

@@ -43,7 +43,7 @@ pub use checkpoint::CleanerCheckpoint;
 pub use dirtiest_log::{Assessment, CleaningRules, LogView, SegmentView, assess, choose};
 pub use kept_records::Retention;
 pub use offset_map::{ENTRY_BYTES, OffsetMap};
-pub use removed_tombstones::{FollowerLog, removed_end_to_tell};
+pub use removed_tombstones::FollowerLog;
 pub use segment_groups::group;
 pub use swap::Swap;
 pub use transactions::Transactions;

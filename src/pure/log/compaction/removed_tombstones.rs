@@ -11,7 +11,6 @@
 //! the same, with an open transaction               begins again: it may have come from a replica that still had the marker
 //! ```
 
-use super::CleanerCheckpoint;
 use crate::ids::Offset;
 use std::ops::Range;
 
@@ -20,7 +19,7 @@ use std::ops::Range;
 pub struct FollowerLog {
     /// From the log start offset to the log end offset.
     pub offsets: Range<Offset>,
-    /// Its own [`CleanerCheckpoint::removed_end`].
+    /// Its own [`super::CleanerCheckpoint::removed_end`].
     pub removed_end: Offset,
     /// True if a transaction has records in the log, and no marker yet.
     pub has_open_transaction: bool,
@@ -33,15 +32,6 @@ impl FollowerLog {
         let is_incomplete_copy = self.removed_end >= removed_end && !self.has_open_transaction;
         self.offsets.is_empty() || self.offsets.end >= removed_end || is_incomplete_copy
     }
-}
-
-/// Returns the offset that a leader tells its followers. It is never after what is known to be committed, so a replica that has
-/// all committed records never begins again, whatever the checkpoint says. After a crash, the high watermark may be older than
-/// the last cleaning, which covers only committed records, too.
-#[must_use]
-pub fn removed_end_to_tell(checkpoint: CleanerCheckpoint, high_watermark: Offset, log_end: Offset) -> Offset {
-    let compacted_end = Some(Offset(checkpoint.compacted_end)).filter(|end| *end <= log_end);
-    Offset(checkpoint.removed_end).min(compacted_end.map_or(high_watermark, |end| end.max(high_watermark)))
 }
 
 #[cfg(test)]
@@ -62,18 +52,6 @@ mod tests {
             let (offsets, removed_end) = (Offset(offsets.start)..Offset(offsets.end), Offset(removed_end));
             let log = FollowerLog { offsets, removed_end, has_open_transaction };
             assert_eq!(log.can_continue(Offset(500)), expected, "{log:?}");
-        }
-    }
-
-    #[test]
-    fn a_leader_tells_no_offset_after_the_committed_records() {
-        // The log ends at 100.
-        for (compacted_end, removed_end, high_watermark, expected) in
-            [(80, 50, 90, 50), (80, 50, 0, 50), (0, 95, 90, 90), (200, 95, 90, 90)]
-        {
-            let checkpoint = CleanerCheckpoint { compacted_end, removed_end };
-            let told = removed_end_to_tell(checkpoint, Offset(high_watermark), Offset(100));
-            assert_eq!(told, Offset(expected), "{checkpoint:?}, {high_watermark}");
         }
     }
 }
