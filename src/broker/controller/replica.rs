@@ -252,9 +252,15 @@ impl Replica {
         let Some(begun) = self.raft(RaftNode::begin_snapshot) else { return };
         self.needs_snapshot.set(false);
         let image = self.image();
+        let has_terms = image.features.has_recorded_decisions() && !image.voters.is_empty();
+        let terms = has_terms.then(|| encode_records(&[MetadataRecord::Terms(self.raft(RaftNode::term_history))]));
         // With a million partitions, this would hold the core for a tenth of a second.
         let encoded = helpers.run(move || {
-            let snapshot = SnapshotFile { records: encode_image(&image), ..begun };
+            let records = match terms {
+                Some(terms) => [terms, encode_image(&image)].concat().into(),
+                None => encode_image(&image),
+            };
+            let snapshot = SnapshotFile { records, ..begun };
             (snapshot.index, encode_snapshot(&snapshot), snapshot)
         });
         let (index, file, snapshot) = encoded.await.expect("a panic ends the process");

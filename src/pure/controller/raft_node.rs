@@ -15,6 +15,7 @@
 //! time.
 
 mod contradictions;
+mod term_history;
 
 use super::raft_log::{Replayed, SnapshotFile};
 use super::raft_wire::{decode_voter_change, encode_voter_change};
@@ -27,6 +28,7 @@ use raft::eraftpb::{
 use raft::storage::{GetEntriesContext, RaftState, Storage};
 use raft::{Config, RawNode, ReadState, SnapshotStatus, StateRole, StorageError};
 use std::collections::VecDeque;
+pub use term_history::TermHistory;
 
 /// A voter without a leader starts an election after one to two times this number of ticks.
 pub const ELECTION_TICKS: usize = 10;

@@ -10,7 +10,7 @@
 //! Raft would have the intact voter confirm entries that it does not have. It takes entries with the same index and term for
 //! the same, so a leader adds a checksum of the entry that its message follows. Older versions neither send nor read it.
 
-use super::{Effect, Inconsistent, RaftNode};
+use super::{Effect, Inconsistent, RaftNode, TermHistory};
 use bytes::Bytes;
 use crc32c::crc32c;
 use raft::eraftpb::{Entry, Message, MessageType};
@@ -62,8 +62,12 @@ impl RaftNode {
                 before.or_else(|| message.entries.iter().find(differs).map(|entry| entry.index))
             }
             MessageType::MsgSnapshot => {
-                let snapshot = message.get_snapshot().get_metadata();
-                self.differs(snapshot.index, snapshot.term, |_| false).then_some(snapshot.index)
+                let (snapshot, committed) = (message.get_snapshot(), self.committed());
+                let (index, term) = (snapshot.get_metadata().index, snapshot.get_metadata().term);
+                let replaced =
+                    TermHistory::of_snapshot(&snapshot.data).term_at(committed).filter(|_| committed < index);
+                let mut known = replaced.map(|term| (committed, term)).into_iter().chain([(index, term)]);
+                known.find(|(index, term)| self.differs(*index, *term, |_| false)).map(|(index, _)| index)
             }
             _ => None,
         };
@@ -93,6 +97,7 @@ mod tests {
     use super::super::{Durable, Input, RaftOptions};
     use super::*;
     use crate::controller::raft_log::{Replayed, SnapshotFile};
+    use crate::controller::{MetadataRecord, records::encode_records};
     use raft::eraftpb::HardState;
 
     fn entry(index: u64, term: u64, data: &'static str) -> Entry {
@@ -141,6 +146,35 @@ mod tests {
                 !has_diverged || !effects.iter().any(|e| matches!(e, Effect::Send(_) | Effect::Persist(_))),
                 "{what}"
             );
+        }
+    }
+
+    #[test]
+    fn a_later_snapshot_must_continue_the_committed_entries() {
+        // The leader has the same snapshot, and then entries up to 12. Those from `first` on are of term 4.
+        for (first, has_history, expected) in [(8, true, false), (7, true, true), (6, true, true), (6, false, false)] {
+            let mut snapshot = voter().raw.store().snapshot.clone();
+            // The history must outlast several snapshots.
+            for last in [9, 12] {
+                let entries =
+                    (snapshot.index + 1..=last).map(|n| entry(n, if n < first { 3 } else { 4 }, "")).collect();
+                let hard_state = Some(HardState { term: 4, commit: last, ..HardState::default() });
+                let durable =
+                    Durable { snapshot: Some(snapshot), log: Replayed { entries, hard_state, ..Replayed::default() } };
+                let mut leader =
+                    RaftNode::new(RaftOptions { id: 2, first_voters: Vec::new(), seed: 1 }, durable).expect("whole");
+                leader.step(Input::Persisted(0), &mut Vec::new());
+                let records =
+                    encode_records(has_history.then(|| MetadataRecord::Terms(leader.term_history())).as_slice());
+                snapshot = SnapshotFile { records, ..leader.begin_snapshot().expect("the voters do not change") };
+            }
+            let mut message =
+                Message { msg_type: MessageType::MsgSnapshot, to: 1, from: 2, term: 4, ..Message::default() };
+            message.mut_snapshot().data = snapshot.records;
+            let metadata = message.mut_snapshot().mut_metadata();
+            (metadata.index, metadata.term) = (snapshot.index, snapshot.term);
+            assert_eq!(snapshot.index, 12);
+            assert_eq!(voter().contradiction(&message).is_some(), expected, "term 4 from {first} on, {has_history}");
         }
     }
 

@@ -72,6 +72,36 @@ fn a_lost_disk_makes_no_majority_with_a_voter_that_is_behind() {
 }
 
 /// The third may have begun the cluster with an earlier disk of one of the two.
+/// A copy of a disk is a voter, unlike an empty one. The logs are small, so the new majority soon has only a snapshot to send.
+#[test]
+fn a_node_keeps_changes_that_a_later_snapshot_lacks() {
+    let cluster = Cluster::new(1, 3, 0, 0);
+    let ahead = cluster.agreed();
+    assert!(cluster.image(ahead).is_some_and(|image| image.features.has_recorded_decisions()));
+    let (restored, behind) = ((ahead + 1) % 3, (ahead + 2) % 3);
+    let disk = &cluster.machines[restored].node;
+    let with_contents = |(path, _): (std::path::PathBuf, u64)| Some((disk.file_contents(&path)?, path));
+    let copy: Vec<_> = disk.files().into_iter().filter_map(with_contents).collect();
+    cluster.crash(behind, CrashKind::PowerLoss);
+    for name in ["forgotten", "last"] {
+        cluster.create(ahead, name);
+    }
+    [ahead, restored].into_iter().for_each(|at| cluster.crash(at, CrashKind::PowerLoss));
+    disk.restart();
+    disk.remove_path(SimNode::DATA_DIR);
+    copy.iter().for_each(|(contents, path)| disk.put_file(path, contents));
+    cluster.start(restored);
+    cluster.restart(behind);
+    cluster.until("two nodes serve", 60, || cluster.image(restored).is_some() && cluster.image(behind).is_some());
+    for number in 0..40 {
+        cluster.create(behind, &format!("t{number}"));
+    }
+    cluster.restart(ahead);
+    cluster.world.run_for(Duration::from_secs(5));
+    let exit = cluster.machines[ahead].node.exited().expect("the node refuses the snapshot");
+    assert!(exit.message.contains("coreline quorum recover"), "{exit:?}");
+}
+
 #[test]
 fn a_new_cluster_waits_for_all_listed_controllers() {
     for late in 0..3 {
