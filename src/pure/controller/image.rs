@@ -446,6 +446,7 @@ impl ClusterImage {
             }
             MetadataRecord::ProducerIdsAllocated { next } => self.next_producer_id = *next,
             MetadataRecord::FeatureLevelChanged { name, level } => self.features.set(name, *level),
+            MetadataRecord::Terms(_) => {}
             MetadataRecord::Security(change) => self.security.apply(change),
             MetadataRecord::Balancing(change) => Arc::make_mut(&mut self.balancing).apply(change),
             MetadataRecord::Mirror(change) => self.mirrors.apply(change),

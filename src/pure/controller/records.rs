@@ -7,6 +7,7 @@ use super::features::SupportedLevels;
 use super::image::{ClusterImage, Member, NamedAddress, PartitionImage, settings};
 use super::mirrors::MirrorChange;
 use super::object_store::ObjectStoreChange;
+use super::raft_node::TermHistory;
 use super::security::SecurityChange;
 use super::voters::Voter;
 use crate::ids::{BrokerId, LeaderEpoch, PartitionIndex, TopicId};
@@ -140,6 +141,8 @@ pub enum MetadataRecord {
         /// The new level.
         level: i16,
     },
+    /// The terms of the entries that a snapshot has replaced. Only Raft reads it.
+    Terms(TermHistory),
     /// ACLs, credentials, quotas or delegation tokens changed.
     Security(SecurityChange),
     /// The state of the balancer changed.
@@ -179,6 +182,7 @@ impl MetadataRecord {
             Self::VotersChanged { .. } => 13,
             Self::ControllerRegistered { .. } => 14,
             Self::PartitionsChanged { .. } => 15,
+            Self::Terms(_) => TermHistory::KIND,
             Self::Security(change) => change.kind(),
             Self::Balancing(change) => change.kind(),
             Self::Mirror(_) => MirrorChange::KIND,
@@ -284,6 +288,7 @@ impl MetadataRecord {
                 put_string(b, name);
                 b.put_i16(*level);
             }
+            Self::Terms(terms) => terms.encode(b),
             Self::Security(change) => change.encode(b),
             Self::Balancing(change) => change.encode(b),
             Self::Mirror(change) => change.encode(b),
@@ -351,6 +356,7 @@ impl MetadataRecord {
                 let one = |d: &mut Decoder| Ok((PartitionIndex(d.i32()?), decode_partition(d, version.max(1))?));
                 Self::PartitionsChanged { topic, partitions: (0..count).map(|_| one(d)).collect::<Result<_, _>>()? }
             }
+            TermHistory::KIND => Self::Terms(TermHistory::decode(d)?),
             kind if SecurityChange::KINDS.contains(&kind) => Self::Security(SecurityChange::decode(kind, d)?),
             kind if BalancingChange::KINDS.contains(&kind) => Self::Balancing(BalancingChange::decode(kind, d)?),
             kind if ObjectStoreChange::KINDS.contains(&kind) => Self::ObjectStore(ObjectStoreChange::decode(kind, d)?),
