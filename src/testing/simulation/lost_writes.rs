@@ -4,6 +4,7 @@
 mod older_controller;
 mod removed_tombstones;
 mod replaced_leader;
+mod stuck_replicas;
 
 use crate::cluster::ClusterPlan;
 use crate::nemesis::ms;
