@@ -11,10 +11,10 @@ use super::super::records_consumer::{
 use super::member::{CurrentAssignment, Member, MemberInfo, from_record, to_record};
 use super::resolution::Resolution;
 use crate::ids::TopicId;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// Number of members that are checked for an equal list of topics, which is then shared.
+/// Number of different lists of topics that are checked for one that a member can share.
 const SHARED_TOPICS_SEARCH_MAX: usize = 8;
 
 /// A consumer group.
@@ -156,8 +156,9 @@ impl ConsumerGroup {
     }
 
     fn apply_member(&mut self, id: &Arc<str>, mut info: MemberInfo) {
-        let mut others = self.members.values().take(SHARED_TOPICS_SEARCH_MAX).map(|m| &m.info.topics);
-        if let Some(shared) = others.find(|topics| **topics == info.topics) {
+        let mut seen = BTreeSet::new();
+        let lists = self.members.values().map(|m| &m.info.topics).filter(|topics| seen.insert(topics.as_ptr()));
+        if let Some(shared) = lists.take(SHARED_TOPICS_SEARCH_MAX).find(|topics| **topics == info.topics) {
             info.topics = shared.clone();
         }
         let member = self.members.entry(id.clone()).or_default();

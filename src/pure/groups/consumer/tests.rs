@@ -553,6 +553,18 @@ fn a_stored_expression_of_the_last_release_still_finds_new_topics() {
     assert_eq!(assigned(&bed.ok(heartbeat("a", 1))), Some(set(t, &[0])));
 }
 
+/// The work of a rebalance grows with the lists that are not shared.
+#[test]
+fn members_share_a_new_list_of_topics_behind_many_with_the_old_one() {
+    let mut bed = TestBed::new();
+    for member in 0..20 {
+        bed.ok(join(&format!("m{member:02}"), if member < 10 { &["old"] } else { &["new"] }));
+    }
+    let mut lists: Vec<_> = bed.group().members.values().map(|member| member.info.topics.as_ptr()).collect();
+    lists.dedup();
+    assert_eq!(lists.len(), 2);
+}
+
 #[test]
 fn members_that_expire_together_do_not_each_read_the_topics() {
     let mut bed = TestBed::new();
