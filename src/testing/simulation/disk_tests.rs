@@ -502,7 +502,7 @@ async fn stuck_moves(cluster: &Cluster, server: ServerNumber) -> String {
 fn moves_to_a_disk_and_to_a_broker_are_reported_while_they_hang() {
     const RATE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
     with_disks(async |cluster| {
-        // Several blocks, because the throttle lets the first one pass.
+        // Whole blocks, because the last one is copied without the throttle.
         cluster.write(100).await;
         write_to_segments_and_journals(cluster).await;
         let leader = cluster.leader().await;
@@ -512,7 +512,7 @@ fn moves_to_a_disk_and_to_a_broker_are_reported_while_they_hang() {
         cluster.hosts.all[absent].stop().await;
         cluster.hosts.all[absent].stay_down();
         reassign(cluster, &[leader, follower, absent]).await;
-        cluster.hosts.all[leader].set(RATE, "1");
+        cluster.hosts.all[leader].set(RATE, "0");
         let to = other_than(&disk_of(cluster, leader).await);
         assert_eq!(ask_to_move(cluster, leader, (TOPIC, 0), to).await, Some(ErrorCode::None));
         cluster.hosts.pass(ms(67_000)).await;
