@@ -31,18 +31,22 @@ pub(crate) const SECOND: Duration = Duration::from_secs(1);
 
 /// Returns a world with the cluster that mirrors: 3 brokers with 2 cores each.
 fn stage(seed: u64) -> (SimWorld, Cluster) {
+    stage_of(seed, scenario())
+}
+
+fn stage_of(seed: u64, scenario: Scenario) -> (SimWorld, Cluster) {
     let is_traced = std::env::var("CORELINE_LOG")
         .map(|filter| tracing_subscriber::fmt().with_ansi(false).with_env_filter(filter).try_init())
         .is_ok();
     let cluster = Some(ClusterPlan::of_many(&SimRng::new(1), 3, 2));
-    let Stage { sim, world, client: _ } = set_up(seed, Scenario { cluster, ..scenario() }, is_traced);
+    let Stage { sim, world, client: _ } = set_up(seed, Scenario { cluster, ..scenario }, is_traced);
     let cluster = Cluster::new(world, sim.rng());
     (sim, cluster)
 }
 
 /// Adds a second cluster to a world: 3 brokers, and a controller of its own.
-fn source_cluster(sim: &SimWorld, beside: &World) -> Cluster {
-    let plan = ClusterPlan::of_three_with_a_controller(&SimRng::new(2));
+fn source_cluster(sim: &SimWorld, beside: &World, has_users: bool) -> Cluster {
+    let plan = ClusterPlan { has_users, ..ClusterPlan::of_three_with_a_controller(&SimRng::new(2)) };
     let server = |number| Server {
         machine: sim.node(&format!("source-{number}")),
         is_broker: number < 4,
@@ -140,7 +144,7 @@ async fn notes(cluster: &mut Cluster, state: &str, expected: &str) {
 /// Starts both clusters, and a mirror of a topic with 3 records.
 pub(crate) fn with_two(seed: u64, settings: &[(&str, &str)], test: impl AsyncFnOnce(&mut Cluster, &mut Cluster)) {
     let (sim, mut target) = stage(seed);
-    let mut source = source_cluster(&sim, &target.world);
+    let mut source = source_cluster(&sim, &target.world, false);
     sim.block_on(async {
         start(&mut source).await;
         start(&mut target).await;

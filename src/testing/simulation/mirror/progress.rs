@@ -1,13 +1,21 @@
 //! Mirrors that are held up or slow: they say so, or they make progress.
 
-use super::{NAME, SECOND, described, reaches, try_alter, with_fake, with_two};
+use super::{
+    NAME, SECOND, create, described, reaches, source_cluster, stage, stage_of, start, try_alter, with_fake, with_two,
+};
 use crate::client::Connection;
-use crate::mirror_source::Conduct;
+use crate::features;
+use crate::groups::text;
+use crate::mirror_source::{Conduct, FakeSource};
 use crate::records::{self, Codec, RecordId};
-use crate::small_cluster::{ALL, produce};
-use coreline::protocol::mirror::{Action, AlterMirrorRequest, MirrorRow};
+use crate::replicas::{self, CONSUMER};
+use crate::small_cluster::{ALL, TOPIC, lost, produce, scenario};
+use crate::world::World;
+use coreline::protocol::mirror::{Action, AlterMirrorRequest, MirrorRow, SecuritySettings, flag};
 use coreline_io::Clock;
 use futures_util::future::select;
+use kafka_protocol::messages::IncrementalAlterConfigsRequest;
+use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use std::pin::pin;
 use std::rc::Rc;
 
@@ -77,5 +85,62 @@ fn a_promotion_whose_client_has_gone_does_not_take_place() {
         source.conduct.set(Conduct::Honest);
         target.hosts.pass(5 * SECOND).await;
         reaches(target, 3).await;
+    });
+}
+
+#[test]
+fn a_tiered_partition_without_local_records_continues_after_a_restart() {
+    const EARLIEST_LOCAL: i64 = -4;
+    let mut scenario = features::choose(1, scenario(), true);
+    (scenario.features.backups, scenario.features.racks) = (false, 0);
+    let (sim, mut target) = stage_of(1, scenario);
+    let source = FakeSource::start(&sim.node("source"), sim.rng());
+    source.offsets.replace(vec![0, 1, 2]);
+    sim.block_on(async {
+        start(&mut target).await;
+        create(&mut target, source.address.to_string(), flag::NO_GROUPS | flag::NO_ACLS | flag::NO_QUOTAS, 0).await;
+        reaches(&mut target, 3).await;
+        let settings = [("remote.storage.enable", "true"), ("local.retention.ms", "1"), ("segment.ms", "100")]
+            .map(|(key, value)| AlterableConfig::default().with_name(text(key)).with_value(Some(text(value))));
+        let topic = AlterConfigsResource::default().with_resource_type(2).with_resource_name(text(TOPIC));
+        let request =
+            IncrementalAlterConfigsRequest::default().with_resources(vec![topic.with_configs(settings.into())]);
+        let (partition, leader) = (target.all_in_sync().await, target.leader().await);
+        let is_tiered = async |world: &World| {
+            let connection = Connection::open_to(world, "operator", leader).await.map_err(lost)?;
+            let altered = connection.call(1, &request, 10 * SECOND).await.map_err(lost)?;
+            let local = replicas::offset_for(CONSUMER, &connection, &partition, EARLIEST_LOCAL).await.map_err(lost)?;
+            if local == Ok(3) { Ok(()) } else { Err(format!("{altered:?}, {local:?}")) }
+        };
+        target.until("all records are only in the object store", is_tiered).await;
+        target.hosts.restart_all(Some(true)).await;
+        source.offsets.borrow_mut().push(3);
+        reaches(&mut target, 4).await;
+    });
+}
+
+#[test]
+fn a_login_at_a_distant_source_may_take_several_seconds() {
+    let (sim, mut target) = stage(1);
+    let mut source = source_cluster(&sim, &target.world, true);
+    sim.block_on(async {
+        start(&mut source).await;
+        start(&mut target).await;
+        for (there, here) in (0..3).flat_map(|there| (0..3).map(move |here| (there, here))) {
+            target.world.handle.slow_down(source.machine(there), target.machine(here), SECOND / 2);
+        }
+        let login =
+            r#"org.apache.kafka.common.security.plain.PlainLoginModule required username="admin" password="admin";"#;
+        let settings =
+            [("security.protocol", "SASL_PLAINTEXT"), ("sasl.mechanism", "PLAIN"), ("sasl.jaas.config", login)];
+        let request = AlterMirrorRequest {
+            source: source.world.servers[0].address().to_string(),
+            security: SecuritySettings { entries: settings.map(|(key, value)| (key.to_owned(), value.into())).into() },
+            pattern: ".*".to_owned(),
+            flags: flag::NO_ACLS | flag::NO_QUOTAS,
+            ..AlterMirrorRequest::default()
+        };
+        let plan = try_alter(&target.world, Action::Plan, &request).await.expect("it logs in").concat();
+        assert!(plan.contains("brokers: 3"), "{plan}");
     });
 }
