@@ -159,12 +159,14 @@ fn no_restored_offset_is_ahead_of_its_records() {
             commit_timestamp_ms: 0,
             expire_timestamp_ms: -1,
             topic_id,
+            is_copy: false,
         };
         (Key::OffsetCommit { group: "g".into(), topic: topic.into(), partition: 0 }.encode(), value.encode().to_vec())
     };
     let share = |end, ranges: &[(i64, i64)]| {
         let range = |(first, last): &(i64, i64)| Unfinished { first: *first, last: *last, deliveries: 1, dead: None };
-        let value = [&[0; 22][..], &Snapshot { end, unfinished: ranges.iter().map(range).collect() }.encode()].concat();
+        let snapshot = Snapshot { unfinished: ranges.iter().map(range).collect(), ..Snapshot::at(end) };
+        let value = [&[0; 22][..], &snapshot.encode()].concat();
         assert!(Stored::decode(&value).is_ok());
         (Key::Share { group: "s".into(), key: ShareKey::Progress(id("plain", 0)) }.encode(), value)
     };
