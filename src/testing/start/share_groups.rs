@@ -2,7 +2,7 @@
 
 use super::http::{ANY_PORT, send};
 use super::metrics::{self, endpoint, scrape, sum};
-use super::{Node, PATIENCE, directory, lines};
+use super::{Node, PATIENCE, coreline, directory, lines};
 use coreline_connection::Client;
 use coreline_pure::ids::{PartitionId, PartitionIndex, TopicId};
 use coreline_pure::protocol::share::AcknowledgeType::{self, Accept, Reject, Release, Renew};
@@ -118,6 +118,36 @@ fn a_record_that_is_dropped_at_the_delivery_limit_is_counted_and_logged() {
         assert!(begun.elapsed() < PATIENCE, "{}", node.log());
     }
     node.kill();
+}
+
+#[test]
+fn records_at_offsets_that_a_restore_has_reused_are_delivered() {
+    let (old, new, bucket) = (directory(), directory(), directory());
+    let store = format!("coreline.remote.storage.url=file://{}", bucket.path().display());
+    let settings = ["coreline.cores=1", store.as_str()];
+    let work = |dir: &std::path::Path, jobs: String| {
+        let node = Node::start(dir, &settings);
+        node.ok(&["produce", "t"], &jobs);
+        assert_eq!(node.ok(&["consume", "t", "--share", "q", "--exit"], ""), jobs);
+        node.stop();
+    };
+    let file = new.path().join("server.properties");
+    let text = format!("log.dirs={}\n{}\n", new.path().join("data").display(), settings.join("\n"));
+    std::fs::write(&file, text).expect("a configuration file");
+    let restore = |flags: &[&str]| coreline().arg("restore").arg(&file).args(flags).output().expect("the binary runs");
+
+    work(old.path(), lines(0..3));
+    let node = Node::start(old.path(), &[settings[0], settings[1], "coreline.backup.interval.ms=1000"]);
+    let begun = std::time::Instant::now();
+    while !restore(&[]).status.success() {
+        assert!(begun.elapsed() < PATIENCE, "no backup completes: {}", node.log());
+    }
+    node.stop();
+    // The group finishes records that the backup does not have.
+    work(old.path(), lines(3..7));
+    let restored = restore(&["--execute", "--force"]);
+    assert!(restored.status.success(), "{restored:?}");
+    work(new.path(), lines(10..16));
 }
 
 #[test]
