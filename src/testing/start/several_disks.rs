@@ -78,9 +78,13 @@ fn partitions_are_spread_and_the_offline_tools_find_all_disks() {
     assert_says(&machine.run("log stray list b", 0), "no stray");
     // An operator moves a partition by hand.
     let moved = machine.partitions_in("b").remove(0);
-    fs::rename(&moved, machine.path("a").join(moved.file_name().expect("a name"))).expect("moved");
+    fs::rename(&moved, machine.path("elsewhere")).expect("moved");
     for directory in ["m", "b"] {
         assert_says(&machine.run(&format!("log verify {directory}"), 1), "the directory is missing");
+    }
+    fs::rename(machine.path("elsewhere"), machine.path("a").join(moved.file_name().expect("a name"))).expect("moved");
+    for directory in ["m", "b"] {
+        assert_says(&machine.run(&format!("log verify {directory}"), 0), "no corruption found");
     }
     let node = machine.start();
     assert_eq!(node.values("t"), expected(0..20));
