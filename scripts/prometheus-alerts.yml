@@ -233,7 +233,7 @@ groups:
           severity: critical
         annotations:
           summary: "The cluster has no recent backup"
-          description: "This is expected during the first backup. Otherwise the log of the broker with the lowest id has the reason."
+          description: "This is expected during the first backup. Otherwise coreline status names the cause."
 
       - alert: CorelineStuckJob
         expr: coreline_stuck_jobs > 0
