@@ -1,0 +1,65 @@
+"""A restore must not erase tiered records from the store unless its plan says so.
+
+Topic `new` is created after the last backup, and its records are uploaded. restore.md says that such records are set aside.
+Topic `archive` has records that are 30 days old, and is kept by log.retention.ms=-1 in a file that is lost with the disk.
+
+Expected: for each topic, its objects are still in the store a while after the restore, or the plan has a line that
+begins with "LOST", "Warning" or "Not restored" and names it.
+With --control, both topics are in the backup, and the new file has the old retention.
+"""
+
+import json
+import re
+import shutil
+import subprocess
+import time
+from confluent_kafka import Producer
+from three_nodes import BINARY, CONTROL, Cluster, finish, run, wait_for
+
+with Cluster(
+    28600,
+    "default.replication.factor=1",
+    "min.insync.replicas=1",
+    "coreline.cores=1",
+    "coreline.journal.preallocate=off",
+    "remote.log.manager.task.interval.ms=500",
+    "coreline.backup.interval.ms=3600000",
+    "log.retention.ms=-1",
+    count=1,
+) as cluster:
+    store, file = cluster.home / "store", cluster.home / "1.properties"
+    store.mkdir()
+    cluster.settings[1].append(f"coreline.remote.storage.url=file://{store}")
+    cluster.begin()
+
+    def fill(topic, days):
+        cluster.create(topic, [[1]], remote_storage_enable="true", local_retention_ms=1000, file_delete_delay_ms=500)
+        producer = Producer(cluster.client())
+        for _ in range(100):
+            producer.produce(topic, b"x" * 100, timestamp=int(time.time() - days * 86400) * 1000)
+        assert producer.flush(20) == 0
+        time.sleep(4)
+
+    def start():  # a node takes a backup when it starts
+        cluster.start(1)
+        assert wait_for(lambda: cluster.health(1, "ready") == 200, 30)
+        time.sleep(5)
+
+    fill("archive", 30)
+    cluster.kill(1), start()
+    fill("new", 0)
+    if CONTROL:
+        cluster.kill(1), start()
+    cluster.kill(1)
+    shutil.rmtree(cluster.data(1))
+    ids = {row["topic"]: row["topic_id"] for row in json.loads(run(BINARY, "tier", "status", file, "--json"))["partitions"]}
+    has_objects = lambda topic: any(store.glob(f"*/{ids[topic]}_0/*/*.data"))
+    assert has_objects("archive") and has_objects("new")
+    if not CONTROL:
+        file.write_text(file.read_text().replace("log.retention.ms=-1\n", ""))
+    done = subprocess.run([BINARY, "restore", file, "--execute", "--force"], capture_output=True, text=True)
+    if done.returncode == 0:
+        start(), time.sleep(5)
+    is_named = lambda topic: re.search(rf"^(LOST|Warning|Not restored).*\b{topic}\b", done.stdout, re.M)
+    erased = [topic for topic in ids if not has_objects(topic) and not is_named(topic)]
+finish(not erased, f"erased from the store without a word in the plan: {erased}")

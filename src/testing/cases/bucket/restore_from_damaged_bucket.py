@@ -1,0 +1,53 @@
+"""A copy of a live bucket can be restored, its plan lists what is lost, and consumers skip what --accept-loss gave up.
+
+The copy gets its head later than its other objects, so it lacks the index that the head names. One chunk and two tiered
+objects are then deleted from it.
+
+Expected: the plan names both topics as lost, and consumers reach the end of both with all other records.
+With --control, nothing is deleted.
+"""
+
+import json
+import shutil
+import time
+from three_nodes import BINARY, CONTROL, Cluster, finish, run, wait_for
+
+with Cluster(
+    28640,
+    "default.replication.factor=1",
+    "min.insync.replicas=1",
+    "coreline.cores=1",
+    "coreline.journal.preallocate=off",
+    "remote.log.manager.task.interval.ms=500",
+    "coreline.backup.interval.ms=500",
+    count=1,
+) as cluster:
+    store, copy, file = cluster.home / "store", cluster.home / "copy", cluster.home / "1.properties"
+    store.mkdir()
+    cluster.settings[1].append(f"coreline.remote.storage.url=file://{store}")
+    cluster.begin()
+    cluster.create("orders", [[1]])
+    cluster.create("history", [[1]], remote_storage_enable="true", local_retention_ms=1000, retention_ms=-1)
+
+    def wait_for_backup():
+        now_ms = time.time() * 1000
+        assert wait_for(lambda: ((json.loads(run(BINARY, "tier", "status", file, "--json"))["backup"] or {}).get("time_ms") or 0) > now_ms, 60)
+
+    for _ in range(4):
+        assert cluster.produce("orders", [0], 100) + cluster.produce("history", [0], 100) == 2
+        wait_for_backup()
+    shutil.copytree(store, copy, ignore=shutil.ignore_patterns(".*"))
+    wait_for_backup()
+    cluster.kill(1)
+    shutil.copy(store / "backup/head", copy / "backup/head")
+    shutil.rmtree(store), shutil.rmtree(cluster.data(1)), copy.rename(store)
+    chunks = sorted(path for path in store.glob("backup/0*") if "-ffff" not in path.name)
+    for path in [] if CONTROL else [chunks[1], *sorted(store.rglob("*.data"))[1::2]]:
+        path.unlink()
+    plan = run(BINARY, "restore", file, "--execute", "--force", "--accept-loss")
+    print(plan)
+    cluster.start(1)
+    assert wait_for(lambda: cluster.health(1, "ready") == 200, 30)
+    assert cluster.produce("orders", [0], 100) + cluster.produce("history", [0], 100) == 2
+    found = [cluster.readable("orders"), cluster.readable("history"), plan.count("LOST: orders-0"), plan.count("LOST: history-0")]
+finish(found == ([5, 5, 0, 0] if CONTROL else [4, 3, 1, 2]), f"readable and lost, of orders and history: {found}")

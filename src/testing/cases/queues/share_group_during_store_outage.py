@@ -1,0 +1,85 @@
+"""While the object store hangs, a share group must still get the records that are on the broker's disk, and must lose none.
+
+tiered-storage.md says that consumers of local records are not affected by an outage. A worker subscribes to `jobs`, which is
+not tiered, and to `archive`, whose 8 partitions have a backlog in the store. The store does not answer reads for 100 s.
+The client waits 30 s for a response, as Java's does. The delivery limit is 2, only to keep the run short.
+
+Expected: all 20 jobs arrive during the outage. With --control, the store answers.
+"""
+
+import hashlib
+import threading
+import time
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from confluent_kafka import ShareConsumer
+from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource
+from three_nodes import CONTROL, Cluster, finish, wait_for
+
+objects, answers, DATE = {}, threading.Event(), "Thu, 01 Jan 2026 00:00:00 GMT"
+tag = lambda data: '"' + hashlib.md5(data).hexdigest() + '"'
+
+
+class Store(BaseHTTPRequestHandler):
+    protocol_version, log_message = "HTTP/1.1", lambda *_: None
+
+    def reply(self, status, body=b"", **more):
+        self.send_response(status)
+        for name, value in {"Content_Length": len(body), "Last_Modified": DATE, **more}.items():
+            self.send_header(name.replace("_", "-"), value)
+        self.end_headers(), self.wfile.write(body)
+
+    def do_PUT(self):
+        body, old, asked = self.rfile.read(int(self.headers["Content-Length"])), objects.get(self.path), self.headers["If-Match"]
+        if self.headers["If-None-Match"] and old is not None or asked and (old is None or tag(old) != asked):
+            return self.reply(412)
+        objects[self.path] = body
+        self.reply(200, ETag=tag(body))
+
+    def do_GET(self):
+        answers.wait()
+        if (data := objects.get(self.path)) is None:
+            return self.reply(200, b"<ListBucketResult/>") if "list-type" in self.path else self.reply(404)
+        first, last = map(int, (self.headers["Range"] or f"bytes=0-{len(data) - 1}")[6:].split("-"))
+        self.reply(206 if self.headers["Range"] else 200, data[first : last + 1], ETag=tag(data), Content_Range=f"bytes {first}-{last}/{len(data)}")
+
+
+def work(seconds):
+    end = time.time() + seconds
+    while time.time() < end and len(jobs) < 20:
+        jobs.update(record.offset() for record in consumer.poll(0.5) if record.topic() == "jobs")
+    return len(jobs)
+
+
+jobs, REMOTE = set(), ("url=s3://bucket/a", "access.key.id=a", "secret.access.key=b")
+with Cluster(
+    26110,
+    "coreline.journal.preallocate=off",
+    "coreline.cores=1",
+    "remote.log.manager.task.interval.ms=500",
+    "log.retention.check.interval.ms=500",
+    "min.insync.replicas=1",
+    "group.share.delivery.count.limit=2",
+    *("coreline.remote.storage." + each for each in REMOTE),
+    count=1,
+) as cluster:
+    store = ThreadingHTTPServer(("127.0.0.1", cluster.port(2)), Store)
+    store.handle_error = lambda *_: None
+    threading.Thread(target=store.serve_forever, daemon=True).start(), answers.set()
+    cluster.settings[1].append(f"coreline.remote.storage.endpoint=http://127.0.0.1:{cluster.port(2)}")
+    cluster.begin()
+    cluster.create("jobs", [[1]]), cluster.create("archive", [[1]] * 8, remote_storage_enable="true", local_retention_ms=1000)
+    assert cluster.produce("archive", list(range(8)) * 5, 1000) == 40 and cluster.produce("jobs", [0] * 20, 100) == 20
+    assert wait_for(lambda: sum(name.endswith(".data") for name in list(objects)) >= 8, 40), "the records were not uploaded"
+    time.sleep(5)  # until local retention has removed them
+    admin, reset = AdminClient(cluster.client()), ConfigEntry("share.auto.offset.reset", "earliest", incremental_operation=AlterConfigOpType.SET)
+    for done in admin.incremental_alter_configs([ConfigResource("group", "workers", incremental_configs=[reset])]).values():
+        done.result()
+    CONTROL or answers.clear()
+    consumer = ShareConsumer(cluster.client(group_id="workers", socket_timeout_ms=30000))
+    consumer.subscribe(["jobs", "archive"])
+    during = work(100)
+    answers.set()
+    after = work(35)
+    print(f"{cluster.metric(1, 'coreline_share_group_lag'):.0f} records are left for the group")
+    consumer.close()
+finish(during == 20, f"{during} of 20 local records arrived during the outage, and {after} in all")
