@@ -109,7 +109,7 @@ families! {
     MirrorLagRecords Gauge "coreline_mirror_lag_records" ["mirror" "topic"]
         "Offsets by which the partitions that this broker leads are behind their source.";
     MirrorLagSeconds Gauge "coreline_mirror_lag_seconds" ["mirror" "topic"]
-        "The longest time since one of these partitions was last caught up with its source.";
+        "An upper bound of the age of the source's records that these partitions lack.";
     MirrorPartitions Gauge "coreline_mirror_partitions" ["mirror" "state"]
         "Mirrored partitions that this broker leads, by state.";
     MirrorBytes Counter "coreline_mirror_copied_bytes" ["mirror"]
@@ -298,7 +298,7 @@ families! {
     ShareDeadPending Gauge "coreline_share_group_pending_dead_letters" ["group" "topic"]
         "Those of these records that wait to be written to the dead-letter topic.";
     ShareRecords Counter "coreline_share_records" ["event"]
-        "Records of share groups by event: acquired, accepted, released, rejected, renewed, expired, delivery_limit or \
+        "Records of share groups by event: acquired, accepted, released, rejected, renewed, expired, delivery_limit, dropped or \
          dead_letter.";
     ShareSessions Gauge "coreline_share_sessions" []
         "Open share sessions. The limit is group.share.max.share.sessions.";
