@@ -10,6 +10,7 @@ use coreline_pure::controller::{Command, CommandError, Outcome};
 use coreline_pure::error_code::ErrorCode;
 use coreline_pure::mirror::source::Cluster;
 use coreline_pure::mirror::topics::{Selection, Surveyor, missing_permissions};
+use coreline_pure::pattern::Pattern;
 use coreline_pure::protocol::mirror::{Action, AlterMirrorRequest, flag};
 use coreline_pure::security::Secret;
 use coreline_pure::security::authorizer::Rights;
@@ -159,6 +160,9 @@ impl<R: Runtime> Mirrors<R> {
 
     async fn create(&self, name: &str, mut link: Link, caller: Caller<'_>) -> Result<Vec<String>, CommandError> {
         check_new_link(&self.shard.image(), name)?;
+        // Only links of earlier versions may have a syntax whose cost has no limit.
+        Pattern::new(&link.topics)
+            .map_err(|error| invalid(format!("expected a regular expression for the topics: {error}")))?;
         let (source, cluster) = self.connect(name, &mut link).await?;
         let warnings = self.check_rights(&link, (&source, &cluster), caller.rights).await?;
         caller.check_waits()?;
