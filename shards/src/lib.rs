@@ -7,10 +7,12 @@
 //! * [`HandOff`]: a connection that moves to another shard.
 //! * [`Shutdown`]: a request to stop, seen by all shards. The mesh works until the last shard has stopped.
 //! * [`Topology`]: hyper-threads and NUMA nodes, for the choice of cores.
+//! * [`activity`]: what a shard runs, for another thread to see when it does not respond.
 //! * [`Blocking`]: helper threads for work that would block a core.
 //!
 //! `src/docs/cores.md` in the repository explains the design.
 
+pub mod activity;
 mod context;
 pub mod cores;
 mod credits;

@@ -5,7 +5,7 @@ use coreline_io::{Monotonic, Runtime};
 use coreline_pure::latency::{Stage, Timeline};
 use coreline_pure::protocol::ApiKey;
 use coreline_pure::security::Principal;
-use coreline_pure::stalls::activity::{self, Work};
+use coreline_shards::activity::{self, Work};
 use std::cell::{Cell, RefCell};
 use std::fmt;
 use std::future::poll_fn;

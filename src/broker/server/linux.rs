@@ -3,7 +3,7 @@
 use super::{Node, ServerError, run_shard};
 use crate::cores::messages::BrokerMesh;
 use coreline_io::linux::LinuxRuntime;
-use coreline_pure::stalls::activity::{Activity, CpuClock};
+use coreline_shards::activity::{Activity, CpuClock};
 use coreline_shards::threads::{self, ShardsError, ShardsOptions};
 use coreline_shards::{ShardContext, Topology};
 use std::collections::BTreeSet;

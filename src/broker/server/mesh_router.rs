@@ -12,7 +12,7 @@ use coreline_io::sync::{OneshotReceiver, OneshotSender, oneshot};
 use coreline_io::{Runtime, TaskGroup};
 use coreline_pure::controller::core_balancing::LoadSummary;
 use coreline_pure::controller::{ClusterImage, Outcome};
-use coreline_pure::stalls::activity::Activity;
+use coreline_shards::activity::Activity;
 use coreline_shards::{MeshHandler, ReplyTo, ShardId};
 use std::cell::{OnceCell, RefCell};
 use std::rc::Rc;

@@ -15,12 +15,10 @@
 //! | `write_times` | measures the writes that clients wait for |
 //! | `followers` | a leader compares its followers |
 //! | `self_check` | a node turns the measurements of its cores into a report |
-//! | `activity` | which request a core runs, and whether it uses its processor |
 //! | `verdicts` | the active controller compares the reports |
 //! | `probation` | how long a node stays out after a stall |
 //! | `slowest` | the longest duration of the last seconds |
 
-pub mod activity;
 pub mod followers;
 mod probation;
 pub mod self_check;
