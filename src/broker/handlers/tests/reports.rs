@@ -6,6 +6,8 @@ use super::producing::{produce, topic_data};
 use super::transactions::ready;
 use crate::metrics::ShardReport;
 use bytes::Bytes;
+use coreline_io::Clock;
+use coreline_jobs::{Kind, PATIENCE};
 use coreline_pure::error_code::ErrorCode;
 use coreline_pure::groups::GroupSurvey;
 use coreline_pure::metrics::{Family, Value};
@@ -123,27 +125,17 @@ fn reports_count_every_group_and_transactional_id_once() {
 }
 
 #[test]
-fn stuck_jobs_of_any_shard_are_reported_but_fail_no_health_check() {
-    use coreline_io::Clock as _;
-    use coreline_pure::protocol::describe_health::DescribeHealthRequest;
+fn a_stuck_job_is_in_the_report_of_its_shard() {
     let node = Node::start(1, &[]);
     node.world.block_on(async {
-        let mut client = node.connect().await;
         let shard = node.handlers.borrow().last().expect("a shard").shard().clone();
-        let job = shard.jobs.track(coreline_jobs::Kind::Tiering, "t-0");
-        job.waits_for("the store refuses", "ask why");
-        assert_eq!(client.ask(0, &DescribeHealthRequest).await.problems, []);
-        node.runtime().sleep(coreline_jobs::PATIENCE).await;
-        let problems = client.ask(0, &DescribeHealthRequest).await.problems;
-        let message = "the tiering job for t-0 is stuck, with no progress for 60 s: the store refuses; ask why";
-        assert_eq!(
-            Vec::from_iter(problems.iter().map(|row| (&*row.cause, &*row.message))),
-            [("stuck_tiering", message)]
-        );
-        assert_eq!(crate::metrics::problems_of_broker(&shard).await, []);
-        let counts = reports(&node).await.into_iter().map(|report| report.stuck.count(coreline_jobs::Kind::Tiering));
-        assert_eq!(counts.sum::<usize>(), 1);
+        let stuck = async || reports(&node).await.iter().map(|report| report.stuck.count(Kind::Tiering)).sum::<usize>();
+        let job = shard.jobs.track(Kind::Tiering, "t-0");
+        job.working();
+        assert_eq!(stuck().await, 0);
+        node.runtime().sleep(PATIENCE).await;
+        assert_eq!(stuck().await, 1);
         job.advanced();
-        assert_eq!(client.ask(0, &DescribeHealthRequest).await.problems, []);
+        assert_eq!(stuck().await, 0);
     });
 }

@@ -1,15 +1,11 @@
 //! A replica that cannot get its records says so, with the cause.
 
 use super::{CONTROLLER, Order, leave};
-use crate::client::Connection;
 use crate::cluster::ClusterPlan;
 use crate::nemesis::ms;
-use crate::producer::REQUEST_TIMEOUT;
 use crate::scenario::Scenario;
-use crate::small_cluster::{Cluster, lost, scenario, with_cluster_of};
-use crate::topics::ServerNumber;
-use crate::world::World;
-use coreline::protocol::describe_health::{DescribeHealthRequest, STUCK};
+use crate::small_cluster::{Cluster, scenario, with_cluster_of};
+use crate::stuck_jobs::reports;
 use coreline_io::sim::SimRng;
 use coreline_jobs::PATIENCE;
 
@@ -21,21 +17,6 @@ fn with_records(min_in_sync: &str, test: impl AsyncFnOnce(&mut Cluster, Order)) 
         let order = Order::try_from(cluster.all_in_sync().await.replicas).expect("three replicas");
         test(cluster, order).await;
     });
-}
-
-/// Waits until a broker reports a stuck job of this kind with these words; with `None`, until it reports none.
-async fn reports(cluster: &mut Cluster, server: ServerNumber, expected: Option<(&str, &str)>) {
-    let ask = async |world: &World| {
-        let connection = Connection::open_to(world, "operator", server).await.map_err(lost)?;
-        let problems = connection.call(0, &DescribeHealthRequest, REQUEST_TIMEOUT).await.map_err(lost)?.problems;
-        let mut stuck = problems.iter().filter_map(|row| Some((row.cause.strip_prefix(STUCK)?, &row.message)));
-        let is_right = match expected {
-            Some((kind, words)) => stuck.any(|found| found.0 == kind && found.1.contains(words)),
-            None => stuck.next().is_none(),
-        };
-        if is_right { Ok(()) } else { Err(format!("{problems:?}")) }
-    };
-    cluster.until("the expected report", ask).await;
 }
 
 #[test]
