@@ -220,12 +220,17 @@ pub fn join(
             values.min_by_key(|(_, value)| Reverse(setting.safety(value)))
         };
         let (Some((_, inherited)), Some((broker, theirs))) = (safest(OWN), safest(EFFECTIVE)) else { continue };
+        // A broker's own value may be lowered for a while, as when its disk fills up. What is taken over stays.
+        let of_files = safest(&[Source::StaticBroker]).map_or(inherited, |(_, value)| value);
+        let inherited = if setting.is_as_safe(inherited, of_files) { inherited } else { of_files };
         if own.find(setting, &[Source::StaticBroker]).is_none() && inherited != setting.default() {
             own.0.insert((Source::StaticBroker.wire(), setting.0.to_owned()), inherited.to_owned());
             taken.insert(setting.0.to_owned(), inherited.to_owned());
         }
         let value = own.value(setting, EFFECTIVE);
-        if !others.values().any(|other| setting.is_as_safe(value, other.value(setting, EFFECTIVE))) {
+        let is_safe = |value| others.values().any(|other| setting.is_as_safe(value, other.value(setting, EFFECTIVE)));
+        // A replacement finds the value that was set for its predecessor, which only a running broker can remove.
+        if !is_safe(value) && !is_safe(own.value(setting, &[Source::DynamicDefaultBroker, Source::StaticBroker])) {
             let key = setting.0;
             weaker.push(format!("its settings amount to {key}={value}, but broker {broker} has {key}={theirs}"));
         }
@@ -329,6 +334,16 @@ mod tests {
         let (unset, lower) = (all.remove(&3).expect("there"), all.remove(&2).expect("there"));
         assert_eq!(join(lower, &all), Ok(map(&[])));
         assert_eq!(join(unset, &all), Ok(map(&[(MS, "-1")])));
+    }
+
+    #[test]
+    fn a_lower_value_for_one_broker_is_not_taken_over_and_does_not_refuse_its_replacement() {
+        let short = map(&[(MS, "5")]);
+        let dynamic = DynamicValues { broker: Some(&short), default: None };
+        let lowered = || BrokerDefaults::of(&BrokerConfig::of(&[]), dynamic).expect("valid");
+        let plain = || brokers(&[&[]], &[]);
+        assert_eq!(join(plain().remove(&1).expect("one"), &[(1, lowered())].into()), Ok(map(&[])));
+        assert_eq!(join(lowered(), &plain()), Ok(map(&[])));
     }
 
     #[test]

@@ -41,7 +41,7 @@ pub fn advice_for_two_histories(data_dir: &str) -> String {
          copy, and has formed a majority with one that was outdated. If this node was down meanwhile and was not \
          restored, keep its metadata: stop all nodes, and run `coreline quorum recover {data_dir} --yes` here. Then move \
          meta.properties and __cluster_metadata-0 out of the data directories of the other controllers, run `coreline \
-         storage format` for them, and start all nodes. Otherwise do the same with the node that was down. Metadata \
+         storage format` for them (`storage add-disk` with several disks), and start all nodes. Otherwise do the same with the node that was down. Metadata \
          changes that only the other history has are lost"
     )
 }
