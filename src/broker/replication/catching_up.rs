@@ -155,6 +155,7 @@ impl<R: Runtime> Replication<R> {
             }
         } else {
             fetcher.behind.borrow_mut().remove(id);
+            self.setbacks.caught_up(id);
             self.keep_up(id, fetcher.leader, end);
         }
     }

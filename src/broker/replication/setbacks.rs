@@ -85,6 +85,11 @@ impl Setbacks {
         (lag.bytes, lag.at) = (bytes, now);
     }
 
+    /// Notes that a partition is no longer far behind. Its next lag is not compared with this one.
+    pub(super) fn caught_up(&self, id: PartitionId) {
+        self.lags.borrow_mut().remove(&id);
+    }
+
     /// Forgets a partition that is not followed any more, or has another leader.
     pub(super) fn forget(&self, id: PartitionId) {
         self.failures.borrow_mut().remove(&id);
@@ -166,5 +171,14 @@ mod tests {
         };
         assert_eq!(with_trend(-1), [""; 0]);
         assert!(with_trend(1)[0].contains("producers write faster"));
+    }
+
+    #[test]
+    fn a_follower_that_catches_up_after_each_burst_is_not_stuck() {
+        let bursts = |setbacks: &Setbacks, now: u64| match now % 20 {
+            0 => setbacks.lags(partition(), 1000 + now, Duration::from_secs(now)),
+            _ => setbacks.caught_up(PartitionId::default()),
+        };
+        assert_eq!(stuck_after(bursts), [""; 0]);
     }
 }
