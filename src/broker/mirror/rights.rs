@@ -34,11 +34,14 @@ impl<R: Runtime> Mirrors<R> {
             return Ok(SourceSecurity::default());
         }
         let (own_id, selection) = (self.shard.image().cluster_id.clone(), Selection::of(link)?);
-        let topics: Vec<&str> = selection.topics(cluster).take(10).map(|(name, _)| name.as_str()).collect();
+        // Any topic tells whether the source is Coreline, but the mirror needs permissions only for those that it selects.
+        let selects_any = selection.topics(cluster).next().is_some();
+        let topics = selection.topics(cluster).map(|(name, _)| name).chain(cluster.topics.keys());
+        let topics: Vec<&str> = topics.take(10).map(String::as_str).collect();
         let copies = async || match source.origins(&own_id, &topics).await {
             Ok(found) => Copies::decode(&found.unwrap_or_default().copies.0),
             // A mirror that copies only quotas need not have the permission to ask.
-            Err(_) if !link.extras.acls => Ok(Copies::default()),
+            Err(_) if !link.extras.acls || !selects_any && !source.is_known_as_coreline() => Ok(Copies::default()),
             Err(why) => Err(why),
         };
         // Before and after, because the source may copy or remove one in between.

@@ -198,6 +198,11 @@ impl<R: Runtime> Source<R> {
         Ok(cluster)
     }
 
+    /// Returns true if [`Self::origins`] has found that the source is Coreline.
+    pub(super) fn is_known_as_coreline(&self) -> bool {
+        self.is_coreline.get() == Some(true)
+    }
+
     /// Returns what the source mirrors or has mirrored from a cluster; `None` if the source is not Coreline, or has no topics.
     /// The settings of some of its topics tell that, because Kafka would log an error for a request that it does not know.
     pub(super) async fn origins(
@@ -213,7 +218,7 @@ impl<R: Runtime> Source<R> {
             check(&format!("DescribeConfigs of topic {}", best.resource_name), best.error_code)?;
             self.is_coreline.set(Some(best.configs.iter().any(|config| config.name.starts_with("coreline."))));
         }
-        if self.is_coreline.get() != Some(true) {
+        if !self.is_known_as_coreline() {
             return Ok(None);
         }
         let request = DescribeMirrorRequest { origins_in: cluster_id.to_owned(), ..Default::default() };

@@ -162,6 +162,12 @@ pub fn left_behind(source_cluster_id: &str) -> String {
     format!("cluster:{source_cluster_id}")
 }
 
+/// As [`left_behind`], for links that were promoted: their copies have become this cluster's own.
+#[must_use]
+pub fn moved_from(source_cluster_id: &str) -> String {
+    format!("promoted:{source_cluster_id}")
+}
+
 /// One change of a [`MirrorsImage`]. It is stored as JSON, because such records are rare and small.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MirrorChange {
@@ -190,7 +196,7 @@ impl MirrorChange {
 }
 
 /// The mirrors of a cluster. Invariant: each topic belongs to one of `links`, and so does each copy that is not
-/// [`left_behind`].
+/// [`left_behind`] or [`moved_from`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MirrorsImage {
     /// The links by name.

@@ -5,7 +5,7 @@
 
 use crate::controller::ClusterImage;
 use crate::controller::commands::SourceSecurity;
-use crate::controller::mirrors::{Copied, LinkState, left_behind};
+use crate::controller::mirrors::{Copied, LinkState, left_behind, moved_from};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -24,8 +24,9 @@ impl Copies {
     /// Returns what this cluster has copied from the one with this id.
     #[must_use]
     pub fn of(image: &ClusterImage, cluster_id: &str) -> Self {
-        let echoes = image.mirrors.copies_of(&left_behind(cluster_id)).cloned().collect();
-        let mut copies = Self { echoes, ..Self::default() };
+        let held_by = |holder: String| image.mirrors.copies_of(&holder).cloned().collect();
+        let mut copies =
+            Self { echoes: held_by(left_behind(cluster_id)), handed_over: held_by(moved_from(cluster_id)) };
         for (name, link) in image.mirrors.links.iter().filter(|(_, link)| link.source_cluster_id == cluster_id) {
             let set = if link.state == LinkState::Promoted { &mut copies.handed_over } else { &mut copies.echoes };
             set.extend(image.mirrors.copies_of(name).cloned());

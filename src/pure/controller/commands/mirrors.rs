@@ -9,7 +9,7 @@ use crate::config::tiering;
 use crate::controller::core_placement::Placer;
 use crate::controller::image::{ClusterImage, PartitionImage, TopicImage};
 use crate::controller::mirrors::{
-    Copied, Link, LinkState, MirrorChange, MirroredTopic, SourceAccess, TopicState, left_behind,
+    Copied, Link, LinkState, MirrorChange, MirroredTopic, SourceAccess, TopicState, left_behind, moved_from,
 };
 use crate::controller::records::{ConfigResource, MetadataRecord};
 use crate::controller::replica_placement::candidates;
@@ -236,7 +236,8 @@ fn changes(
                 ));
             }
             // The copies stay, and a later link to that cluster must remove those that are revoked there by then.
-            let heir = left_behind(&link.source_cluster_id);
+            let source = &link.source_cluster_id;
+            let heir = if link.state == LinkState::Promoted { moved_from(source) } else { left_behind(source) };
             changes.records.extend(image.mirrors.copies_of(name).map(|copied| ownership(&heir, copied, true)));
             changes.records.push(MetadataRecord::Mirror(MirrorChange::Link(name.to_owned(), None)));
             changes.texts.push(format!("{name} deleted"));
@@ -454,7 +455,9 @@ fn followed(
     let Some(cluster) = mirrors.links.get(name).map(|link| &link.source_cluster_id) else { return followed };
     let has_moved = |link: &str| mirrors.topics_of(link).any(|(_, topic)| topic.state == TopicState::Promoted);
     let links = mirrors.links.iter().filter(|(_, link)| link.source_cluster_id == *cluster).map(|(other, _)| other);
-    for holder in links.filter(|other| *other == name || !has_moved(other)).chain([&left_behind(cluster)]) {
+    for holder in
+        links.filter(|other| *other == name || !has_moved(other)).chain([&left_behind(cluster), &moved_from(cluster)])
+    {
         mirrors.copies_of(holder).for_each(|copied| followed.entry(copied.clone()).or_default().push(holder.clone()));
     }
     if mirrors.topics_of(name).any(|(_, topic)| !topic.rewinds.is_empty()) {
@@ -507,7 +510,8 @@ pub fn security_records(image: &ClusterImage, name: &str, source: &SourceSecurit
         let stays = wanted.contains_key(copied);
         if !stays {
             records.push(change(copied, false, None));
-        } else if !holders.iter().any(|holder| holder == name) {
+        } else if !holders.iter().any(|holder| image.mirrors.links.contains_key(holder)) {
+            // What another link holds stays with it, because its application may move here first.
             records.push(ownership(name, copied, true));
         }
         let released = holders.iter().filter(|holder| !stays || !image.mirrors.links.contains_key(*holder));

@@ -143,6 +143,36 @@ fn a_reversal_removes_what_the_promoted_cluster_has_revoked() {
 }
 
 #[test]
+fn what_a_deleted_link_had_promoted_is_copied_in_the_other_direction() {
+    let (mut old, mut new) = (Bed::new(), Bed::new());
+    old.set(&["moved"], true);
+    new.follow_rights(&old);
+    new.promote();
+    new.mirror(MirrorCommand::Delete).expect("deleted");
+    old.set(&["moved"], false);
+    old.follow_rights(&new);
+    assert_eq!(old.users(), ["moved"]);
+}
+
+#[test]
+fn a_second_link_does_not_remove_what_has_moved_with_the_first() {
+    let (mut source, mut bed) = (Bed::new(), Bed::new());
+    let second = |bed: &mut Bed, source: &Bed| {
+        let records = crate::controller::commands::security_records(&bed.image, "second", &source.as_source());
+        records.iter().for_each(|record| bed.image.apply(record));
+    };
+    let created = crate::controller::mirrors::MirrorChange::Link("second".to_owned(), Some(link().into()));
+    bed.image.apply(&MetadataRecord::Mirror(created));
+    source.set(&["moved"], true);
+    bed.follow_rights(&source);
+    second(&mut bed, &source);
+    bed.promote();
+    source.set(&["moved"], false);
+    second(&mut bed, &source);
+    assert_eq!(bed.users(), ["moved"]);
+}
+
+#[test]
 fn clusters_that_mirror_each_other_do_not_return_what_one_has_revoked() {
     let (mut east, mut west) = (Bed::new(), Bed::new());
     east.set(&["east", "revoked"], true);
