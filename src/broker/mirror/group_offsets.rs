@@ -247,6 +247,15 @@ impl<R: Runtime> Mirrors<R> {
             let id = PartitionId { topic: topic.id, index: PartitionIndex(found.index) };
             there.extend((found.offset >= 0).then_some((id, (found.offset, found.metadata))));
         }
+        if group.is_share {
+            // The source has no start offset for a partition that was added while the workers were stopped, and would begin at
+            // 0. Here the partition is as old as its topic, and would begin at its end.
+            for topic in BTreeSet::from_iter(there.keys().map(|id| id.topic)) {
+                for index in 0..image.topic_by_id(topic).map_or(0, |topic| topic.partitions.len() as i32) {
+                    there.entry(PartitionId { topic, index: PartitionIndex(index) }).or_default();
+                }
+            }
+        }
         if has(Owner::Here) {
             return Ok((!there.is_empty()).then_some(Remark::OwnedHere));
         }
