@@ -32,23 +32,37 @@ pub(crate) struct Survey {
     has_records: bool,
 }
 
-/// Compares one subfolder with a manifest. It downloads only the pages that may name one of its objects.
+/// Compares one subfolder with a manifest.
 pub(crate) async fn survey(
     bucket: &Bucket,
     id: PartitionId,
     manifest: &Manifest,
     subfolder: u64,
 ) -> Result<Survey, TierError> {
-    let listed = bucket.names(id, subfolder).await?;
-    let mut orphans: BTreeSet<Name> = listed.into_iter().filter(|name| name.sequence < manifest.sequence).collect();
-    let mut has_records = false;
+    compare(bucket, id, manifest, bucket.names(id, subfolder).await?).await
+}
+
+/// Compares some names with a manifest. It downloads only the pages that may have one of them.
+async fn compare(
+    bucket: &Bucket,
+    id: PartitionId,
+    manifest: &Manifest,
+    names: impl IntoIterator<Item = Name>,
+) -> Result<Survey, TierError> {
+    let mut orphans: BTreeSet<Name> = names.into_iter().filter(|name| name.sequence < manifest.sequence).collect();
+    let (mut has_records, mut covered, mut gaps) = (false, manifest.start, Vec::new());
     for (entries, start, is_log) in [(&manifest.entries, manifest.start, true), (&manifest.set_aside, i64::MIN, false)]
     {
         let mut walk = Walk::after(entries, start);
         while let Some(entry) = walk.next_entry() {
             has_records |= orphans.remove(&entry.name) && is_log && !entry.name.is_page;
             let first = orphans.range(Name { base: entry.name.base, ..Name::default() }..).next();
-            if entry.name.is_page && first.is_some_and(|name| name.base < entry.end) {
+            let descends = entry.name.is_page && first.is_some_and(|name| name.base < entry.end);
+            if is_log {
+                gaps.extend((covered < entry.name.base).then_some(covered..entry.name.base));
+                covered = covered.max(if descends { entry.name.base } else { entry.end });
+            }
+            if descends {
                 match bucket.entries_of(id, &entry).await {
                     Ok(entries) => walk.descend(entries),
                     // It may have expired before the page above it was set aside. All that it might name is kept.
@@ -60,6 +74,9 @@ pub(crate) async fn survey(
             }
         }
     }
+    // An object in a gap of the log may be the only copy of its offsets: its page was lost, or it has come back to the store.
+    gaps.push(covered..manifest.end);
+    orphans.retain(|name| !gaps.iter().any(|gap| gap.contains(&name.base)));
     Ok(Survey { orphans, has_records })
 }
 
@@ -115,9 +132,19 @@ impl<R: Runtime> Tiers<R> {
         }
     }
 
-    async fn delete_orphans(&self, id: PartitionId, manifest: &Manifest, scope: Orphans) -> Result<(), TierError> {
+    /// Deletes the orphans of a manifest. If there is a `later` one, they must be orphans of that, too.
+    async fn delete_orphans(
+        &self,
+        id: PartitionId,
+        manifest: &Manifest,
+        later: Option<&Manifest>,
+        scope: Orphans,
+    ) -> Result<(), TierError> {
         for subfolder in self.bucket.subfolders(id).await? {
-            let Survey { orphans, has_records } = survey(&self.bucket, id, manifest, subfolder).await?;
+            let Survey { mut orphans, has_records } = survey(&self.bucket, id, manifest, subfolder).await?;
+            if let Some(later) = later {
+                orphans = compare(&self.bucket, id, later, orphans).await?.orphans;
+            }
             let deletions = stream::iter(orphans).map(|name| self.bucket.store.delete(&self.bucket.key(id, name)));
             deletions.buffer_unordered(DELETIONS_AT_ONCE).try_collect::<()>().await?;
             self.cleanup_job.advanced();
@@ -133,9 +160,10 @@ impl<R: Runtime> Tiers<R> {
         let is_successor = |(stored, _): &(Manifest, Version)| {
             stored.leader_epoch == manifest.leader_epoch && stored.sequence >= manifest.sequence
         };
-        self.bucket.manifest(led.id).await?.filter(is_successor).ok_or(TierError::NotLeader)?;
+        let (stored, _) = self.bucket.manifest(led.id).await?.filter(is_successor).ok_or(TierError::NotLeader)?;
         self.check().await?;
-        self.delete_orphans(led.id, manifest, *scope).await
+        // This leader may have rebuilt the manifest since the sweep was planned, or may have been given another store.
+        self.delete_orphans(led.id, manifest, Some(&stored), *scope).await
     }
 
     async fn sweep_if_due(&self, led: &Led) -> Result<(), TierError> {
@@ -238,7 +266,7 @@ impl<R: Runtime> Tiers<R> {
                 // A full store takes no write until something is deleted. The metadata have the decision, and a later
                 // generation names no object of this one.
                 if fate == Fate::Deleted || matches!(fate, Fate::Untiered(now) if manifest.generation < now) {
-                    self.delete_orphans(id, &closed, Orphans::Anywhere).await?;
+                    self.delete_orphans(id, &closed, None, Orphans::Anywhere).await?;
                 }
                 Err(error)
             }
@@ -250,7 +278,7 @@ impl<R: Runtime> Tiers<R> {
         let closed_for_ms = self.rt.wall_ms().saturating_sub(closed.closed_ms.expect("it is closed"));
         let is_settled = closed_for_ms >= interval_ms.saturating_mul(CLOSED_INTERVALS);
         if !self.cleaned.borrow().contains(&id) {
-            self.delete_orphans(id, closed, Orphans::Anywhere).await?;
+            self.delete_orphans(id, closed, None, Orphans::Anywhere).await?;
         }
         // A topic that exists may be tiered again at any time, and a deletion cannot be conditional. A topic id is never reused.
         let is_gone = match self.logs.fate(id.topic) {
@@ -269,7 +297,8 @@ impl<R: Runtime> Tiers<R> {
 
     /// Deletes all objects of a partition whose topic is gone, and which has no readable manifest.
     async fn remove_folder(&self, id: PartitionId) -> Result<(), TierError> {
-        self.delete_orphans(id, &Manifest { sequence: u64::MAX, ..Manifest::default() }, Orphans::Anywhere).await?;
+        self.delete_orphans(id, &Manifest { sequence: u64::MAX, ..Manifest::default() }, None, Orphans::Anywhere)
+            .await?;
         self.remove_manifests(id).await
     }
 

@@ -99,7 +99,7 @@ impl Manifests {
                 Err(loss) => survey.losses.push(format!("{name}: {loss}")),
             }
             survey.lacking_objects.extend((!missing.is_empty()).then_some(*id));
-            let why = "their objects are missing from tiered storage";
+            let why = "their objects are missing from tiered storage. If only a .page object is, delete the manifest to have it rebuilt";
             survey.losses.extend(
                 missing.iter().map(|lost| format!("{name}: offsets {} to {}: {why}", lost.start, lost.end - 1)),
             );

@@ -105,6 +105,41 @@ fn a_store_that_has_gone_back_loses_only_what_it_lacks() {
 }
 
 #[test]
+fn objects_that_return_to_a_gap_are_kept() {
+    let single = Single::new(1, 0..16, small_options());
+    let old = single.bucket.borrow().objects.clone();
+    (0..4).for_each(|time| single.broker.append(time));
+    single.clean_up_for(1);
+    let mut lost = std::mem::replace(&mut single.bucket.borrow_mut().objects, old.clone());
+    lost.retain(|key, _| key.ends_with(".data") && !old.contains_key(key));
+    (0..8).for_each(|time| single.broker.append(time));
+    single.clean_up_for(10);
+    single.bucket.borrow_mut().objects.extend(lost.clone());
+    single.restart().clean_up_for(10);
+    assert!(!lost.is_empty() && lost.keys().all(|key| single.keys().contains(key)));
+}
+
+#[test]
+fn a_planned_sweep_spares_what_a_rebuilt_manifest_names() {
+    let single = Single::new(1, 0..16, small_options());
+    single.clean_up_for(10);
+    single.world.block_on(async {
+        single.tiers.delete_records(partition(0), 16).await.expect("deleted");
+        single.tiers.clean_up().await;
+    });
+    single.bucket.borrow_mut().objects.remove(&manifest_key(&single));
+    (0..4).for_each(|time| single.broker.append(time));
+    single.world.block_on(async {
+        for _ in 0..3 {
+            single.tiers.pass().await;
+        }
+    });
+    single.clean_up_for(10);
+    let (start, records) = single.restart().read_all().expect("each object of the manifest exists");
+    assert_eq!(records, single.broker.between(start, 40));
+}
+
+#[test]
 fn an_empty_cleanup_policy_frees_the_local_disk_and_keeps_all_records() {
     let (single, mut broker) = (Single::new(0, [], small_options()), Broker::new(1, 4, 1));
     Rc::get_mut(&mut broker).expect("not shared").config.deletes = false;

@@ -40,6 +40,8 @@ struct Cluster {
     has_retention: bool,
     /// The log may begin at most here, unless retention has moved it.
     may_be_deleted: i64,
+    /// Before this offset, a replica may have deleted records while the topic was not tiered.
+    may_have_gap: i64,
     /// The log must begin at least here.
     must_be_deleted: i64,
 }
@@ -84,7 +86,7 @@ impl Cluster {
             broker.batches.borrow_mut().truncate((cut / RECORDS) as usize);
             let others = self.nodes.iter_mut().enumerate().filter(|(at, _)| *at != next);
             others.for_each(|(_, node)| node.cut = node.cut.min(cut));
-            self.may_be_deleted = self.may_be_deleted.min(cut);
+            (self.may_be_deleted, self.may_have_gap) = (self.may_be_deleted.min(cut), self.may_have_gap.min(cut));
         }
         self.change_metadata(|metadata| metadata.epoch += 1);
     }
@@ -117,7 +119,8 @@ impl Cluster {
             .filter(|node| node.broker.leadership(partition(0)).is_some())
             .map(|node| node.broker.end());
         let starts = self.nodes.iter().map(|node| node.broker.start());
-        self.may_be_deleted = starts.chain(stale).fold(self.may_be_deleted, i64::max);
+        self.may_have_gap = starts.chain(stale).fold(self.may_have_gap, i64::max);
+        self.may_be_deleted = self.may_be_deleted.max(self.may_have_gap);
         self.change_metadata(|metadata| metadata.is_tiered = true);
         if other != self.leader && below(&self.rt, 2) == 0 {
             // This broker cannot reach the store until the leader has uploaded more.
@@ -162,16 +165,15 @@ impl Cluster {
             "the records from {} to {start} are lost",
             self.may_be_deleted
         );
-        // What may be deleted can also leave a gap, if one replica has deleted it while the topic was not tiered.
         let mut next = start / RECORDS * RECORDS;
         for found in batch::batches(&records) {
             let (header, range) = found.expect("whole batches");
             let base = header.base_offset.0;
-            assert!(base == next || (next..=self.may_be_deleted).contains(&base), "offset {base} follows {next}");
+            assert!(base == next || (next..=self.may_have_gap).contains(&base), "offset {base} follows {next}");
             assert!(records[range] == broker.between(base, base + RECORDS), "the records at {base} differ");
             next = base + RECORDS;
         }
-        let is_complete = next.max(start) >= local_start || local_start <= self.may_be_deleted;
+        let is_complete = next.max(start) >= local_start || local_start <= self.may_have_gap;
         assert!(is_complete, "the records from {next} to {local_start} are lost");
         Ok(())
     }
@@ -198,6 +200,7 @@ fn simulate(seed: u64) {
             metadata,
             has_retention,
             may_be_deleted: 0,
+            may_have_gap: 0,
             must_be_deleted: 0,
         };
         for _ in 0..150 {
