@@ -39,24 +39,46 @@ impl Manifest {
 }
 
 impl Bucket {
-    /// Sets the records from offset `at` on aside, where the local log of a restored cluster begins. Leaders and cleaners of the
-    /// old cluster are fenced by `epoch` and `metadata_index`. A manifest that has this index already is left alone.
+    /// Returns the manifest that belongs to a backup whose metadata have the index `backup_index`. That is the `stored` one,
+    /// unless another restore has rewound it since.
+    ///
+    /// # Errors
+    /// The store cannot be read.
+    pub async fn manifest_of_backup(
+        &self,
+        id: PartitionId,
+        stored: Manifest,
+        backup_index: u64,
+    ) -> Result<Manifest, TierError> {
+        let restore = restore_of(backup_index);
+        if restore_of(stored.metadata_index) == restore || stored.closed_ms.is_some() {
+            return Ok(stored);
+        }
+        let Some((saved, _)) = self.saved_manifest(id, restore).await? else { return Ok(stored) };
+        let sequence = saved.sequence.max(stored.sequence);
+        Ok(Manifest { sequence, ..self.resume(id, saved, &stored).await? })
+    }
+
+    /// Sets the records from offset `at` on aside, where the local log of a cluster begins that is restored from the backup with
+    /// `backup_index`. Leaders and cleaners of the old cluster are fenced by `epoch` and `metadata_index`. A manifest that has
+    /// this index already is left alone.
     ///
     /// # Errors
     /// The manifest cannot be read or written.
     pub async fn rewind(
         &self,
         id: PartitionId,
-        at: i64,
+        (backup_index, at): (u64, i64),
         epoch: LeaderEpoch,
         metadata_index: u64,
     ) -> Result<(), TierError> {
         loop {
-            let Some((mut manifest, version)) = self.manifest(id).await? else { return Ok(()) };
-            if manifest.metadata_index >= metadata_index {
+            let Some((stored, version)) = self.manifest(id).await? else { return Ok(()) };
+            if stored.metadata_index >= metadata_index {
                 return Ok(());
             }
-            self.save_manifest(id, &manifest).await?;
+            self.save_manifest(id, &stored).await?;
+            let mut manifest = self.manifest_of_backup(id, stored, backup_index).await?;
             if at < manifest.end {
                 manifest.cut_at(at);
             }

@@ -283,9 +283,11 @@ async fn rewind_manifests(restore: &Restore, bucket: &Bucket, accepts_loss: bool
     let Plan { epoch, metadata_index, .. } = restore.plan;
     let tiered = restore.backup.chains.iter().filter(|(_, chain)| chain.tiered.is_some());
     let rewinds = stream::iter(tiered).map(|(id, chain)| {
-        patiently(async move || match bucket.rewind(*id, chain.start, epoch, metadata_index).await {
-            Err(coreline_tiering::TierError::Corrupt(_)) if accepts_loss => Ok(()),
-            result => result,
+        patiently(async move || {
+            match bucket.rewind(*id, (restore.old.index, chain.start), epoch, metadata_index).await {
+                Err(coreline_tiering::TierError::Corrupt(_)) if accepts_loss => Ok(()),
+                result => result,
+            }
         })
     });
     rewinds.buffer_unordered(REQUESTS_AT_ONCE).try_collect().await

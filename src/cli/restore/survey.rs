@@ -57,7 +57,7 @@ impl Survey {
             let (name, why) = (new.partition_name(id), Archive::missing(chunk.name));
             survey.losses.push(format!("{name}: offsets {} to {}: {why}", chunk.base, chunk.end - 1));
         }
-        let manifests = Manifests::read(bucket).await?;
+        let manifests = Manifests::read(bucket, restore.old.index).await?;
         manifests.survey(restore, &mut survey);
         let is_whole = |other: &Backup| {
             let mut chains = other.chains.iter().filter(|(id, _)| !restore.plan.deleted.contains(&id.topic));

@@ -15,9 +15,11 @@ type Found = Result<Manifest, String>;
 
 const NO_MANIFEST: &str = "its manifest is missing. The leader rebuilds it from the objects that still exist";
 
-async fn find(bucket: &Bucket, id: PartitionId) -> Result<Found, TierError> {
+async fn find(bucket: &Bucket, id: PartitionId, backup_index: u64) -> Result<Found, TierError> {
     match bucket.manifest(id).await {
-        Ok(Some((manifest, _))) if manifest.closed_ms.is_none() => Ok(Ok(manifest)),
+        Ok(Some((manifest, _))) if manifest.closed_ms.is_none() => {
+            bucket.manifest_of_backup(id, manifest, backup_index).await.map(Ok)
+        }
         Ok(Some(_)) => Ok(Err("the topic was deleted or tiered storage was disabled after the backup".to_owned())),
         Ok(None) => Ok(Err(NO_MANIFEST.to_owned())),
         Err(TierError::Corrupt(why)) => Ok(Err(why)),
@@ -46,21 +48,21 @@ fn compare(chain: &Chain, found: Result<&Manifest, &str>) -> Result<i64, String>
 pub(crate) async fn check_tiered(
     bucket: &Bucket,
     id: PartitionId,
-    chain: &Chain,
+    (backup_index, chain): (u64, &Chain),
 ) -> Result<Result<i64, String>, TierError> {
     if needed(chain).is_empty() {
         return Ok(Ok(0));
     }
-    Ok(compare(chain, find(bucket, id).await?.as_ref().map_err(String::as_str)))
+    Ok(compare(chain, find(bucket, id, backup_index).await?.as_ref().map_err(String::as_str)))
 }
 
 /// The manifests of all partitions in the store, each with the offsets whose objects are missing.
 pub(super) struct Manifests(BTreeMap<PartitionId, (Found, Vec<Range<i64>>)>);
 
 impl Manifests {
-    pub(super) async fn read(bucket: &Bucket) -> Result<Self, String> {
+    pub(super) async fn read(bucket: &Bucket, backup_index: u64) -> Result<Self, String> {
         let read = async |id| {
-            let found = find(bucket, id).await?;
+            let found = find(bucket, id, backup_index).await?;
             let missing =
                 if let Ok(manifest) = &found { bucket.missing_offsets(id, manifest).await? } else { Vec::new() };
             Ok::<_, TierError>((id, (found, missing)))

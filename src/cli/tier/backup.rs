@@ -70,8 +70,9 @@ impl BackupReport {
         }
         let mut checks = stream::iter(chains)
             .map(async |(id, chain)| {
-                let mut problems =
-                    Vec::from_iter(check_tiered(bucket, *id, chain).await.map_err(|e| e.to_string())?.err());
+                let mut problems = Vec::from_iter(
+                    check_tiered(bucket, *id, (image.index, chain)).await.map_err(|e| e.to_string())?.err(),
+                );
                 for chunk in &chain.chunks {
                     problems.extend(archive.chunk(chunk).await?.err());
                 }
