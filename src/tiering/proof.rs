@@ -16,6 +16,7 @@ use crate::shard::Tiers;
 use coreline_io::Runtime;
 use coreline_io::objects::{ObjectError, Version};
 use coreline_pure::controller::object_store::{CHOSEN_LOCATIONS, replaces_location};
+use coreline_pure::ids::PartitionId;
 use std::cell::Cell;
 use std::rc::Rc;
 
@@ -123,7 +124,12 @@ impl<R: Runtime> Tiers<R> {
         if self.proof.is_recognised.get() {
             return Ok(true);
         }
-        let (backup, partitions) = (self.logs.backup().await?, self.bucket.partitions().await?);
+        let partitions = self.bucket.partitions().await?;
+        let backup = match self.logs.backup().await {
+            // Tiered records stay readable while the backup is corrupt. The manifests still fence this cluster after a restore.
+            Err(_) if partitions.iter().any(|id| self.logs.fate(id.topic) != Fate::Unknown) => return Ok(true),
+            backup => backup?,
+        };
         if restore_of(backup.metadata_index) > self.logs.identity().incarnation.restore {
             return Ok(false);
         }
@@ -133,13 +139,25 @@ impl<R: Runtime> Tiers<R> {
                 return Ok(false);
             }
             for id in partitions {
-                if self.has_contents(id).await? {
+                if self.has_contents(id).await? && !self.may_have_deleted(id).await? {
                     return Ok(false);
                 }
             }
         }
         self.proof.is_recognised.set(true);
         Ok(true)
+    }
+
+    /// Returns true if a partition may be of a topic that this cluster has deleted. Below the feature level, a restart forgets
+    /// that. It only keeps the cluster from disowning its store: the objects stay, and are reported.
+    async fn may_have_deleted(&self, id: PartitionId) -> Result<bool, TierError> {
+        if self.logs.identity().is_recorded {
+            return Ok(false);
+        }
+        match self.bucket.manifest(id).await {
+            Err(TierError::Corrupt(_)) => Ok(false),
+            stored => Ok(stored?.is_some_and(|(manifest, _)| manifest.metadata_index < self.logs.metadata_index())),
+        }
     }
 
     /// Checks that this broker sees the cluster's store, that this incarnation owns it, and that it enforces conditional writes.
