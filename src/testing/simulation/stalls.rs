@@ -259,6 +259,9 @@ fn the_probation_grows_when_a_follower_stalls_again() {
         for probation in [ms(5000), ms(10_000), ms(20_000)] {
             let end = Stall::Pause.begin(cluster, others(leader)[0]);
             timed_write(cluster, leader).await;
+            // The core that responds to the observer may get the new ISR a moment after the core of the partition.
+            cluster.hosts.pass(ms(5)).await;
+            assert_eq!(partition_at(cluster, leader).await.in_sync.len(), 2);
             end();
             let ended = cluster.world.handle.now();
             while partition_at(cluster, leader).await.in_sync.len() < 3 {
