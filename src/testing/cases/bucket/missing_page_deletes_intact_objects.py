@@ -1,0 +1,29 @@
+"""If a copy of the bucket lacks one .page object, `restore --accept-loss` must not lead to the deletion of the objects that it listed."""
+
+import shutil
+import time
+
+from confluent_kafka import Producer
+from three_nodes import finish
+from with_store import cli, data, single, stop, up
+
+with single("coreline.backup.interval.ms=1000", "remote.log.manager.task.interval.ms=100", "coreline.backup.delete.delay.ms=0") as c:
+    c.begin()
+    c.create("t", [[1]], remote_storage_enable="true", local_retention_ms=1, segment_ms=1, retention_ms=-1, file_delete_delay_ms=1000)
+    p, sent, end = Producer(c.client(acks="all", linger_ms=0)), 0, time.time() + 110
+    while not list(c.store.rglob("*.page")) and time.time() < end:
+        p.produce("t", b"x" * 100, partition=0)
+        p.flush(10)
+        sent += 1
+        time.sleep(0.05)
+    time.sleep(4)
+    stop(c)
+    before = len(data(c))
+    print(sent, before)
+    next(c.store.rglob("*.page")).unlink()
+    shutil.rmtree(c.data(1))
+    print(cli("restore", c.home / "1.properties", "--execute", "--force", "--accept-loss")[1])
+    up(c)
+    time.sleep(8)
+    after = len(data(c))
+finish(after >= before, f"{after} of {before} intact objects are left")

@@ -1,0 +1,35 @@
+"""If the bucket goes back to an earlier state and an operator copies the missing objects back, they must be kept."""
+
+import shutil
+import time
+
+from three_nodes import finish, wait_for
+from with_store import data, single, status, stop, up
+
+with single() as c:
+    c.begin()
+    c.create("t", [[1]], remote_storage_enable="true", local_retention_ms=500, retention_ms=-1, file_delete_delay_ms=4000)
+
+    def add():
+        n = len(data(c))
+        assert c.produce("t", [0] * 50, 100) == 50
+        assert wait_for(lambda: len(data(c)) > n, 20)
+        time.sleep(2)
+
+    add()
+    shutil.copytree(c.store, c.home / "early")
+    early = set(data(c))
+    add()
+    stop(c)
+    later = set(data(c)) - early
+    c.store.rename(c.home / "late")
+    (c.home / "early").rename(c.store)
+    up(c)
+    time.sleep(1.5)
+    s = status(c)[0]
+    for p in later:
+        shutil.copy(c.home / "late" / p.relative_to(c.store), p)
+    time.sleep(7)
+    left = [p for p in later if p.exists()]
+    n = c.readable("t", 5)
+finish(len(left) == len(later), f"{len(left)} of {len(later)} returned objects are left; {n} of 100 readable; status with the gap {s}")
