@@ -80,6 +80,8 @@ impl Writer<'_> {
         let Origin { group, topic, partition } = self.origin;
         let own_key = self.needs_keys.then(|| format!("{group}:{topic}:{partition}:{offset}"));
         let key = key.or(own_key.as_ref().map(String::as_bytes));
+        // Without a value, the letter would be a tombstone there, and compaction would remove it.
+        let value = value.or(self.needs_keys.then_some(&[][..]));
         let len = |field: Option<&[u8]>| field.map_or(0, <[u8]>::len);
         let of_headers: usize = headers.iter().map(|(name, value)| HEADER_OVERHEAD + name.len() + len(*value)).sum();
         let size = RECORD_OVERHEAD + len(key) + len(value) + of_headers;

@@ -272,6 +272,10 @@ fn dead_letters_keep_headers_and_fit_their_topic() {
     assert!(small.offsets == [11] && small.batch.len() <= 400);
     let compacted = Target { needs_keys: true, ..target(10_000) };
     let keyed = dead_letter::build(&origin, &dead, in_pieces(&original, 7), compacted, 99).batch;
+    let bare = dead_letter::build(&origin, &dead, in_pieces(&[], 7), compacted, 99).batch;
+    let header = batch::parse_header(&bare).expect("valid");
+    let values: Vec<_> = batch::records(&header, &bare).map(|letter| letter.expect("valid").value.map(text)).collect();
+    assert!(!values.is_empty() && values.iter().all(|value| value.as_deref() == Some("")), "tombstones: {values:?}");
     let header = batch::parse_header(&keyed).expect("valid");
     let keys: Vec<_> = batch::records(&header, &keyed).map(|record| record.expect("valid").key.map(text)).collect();
     assert_eq!(keys, ["g:t:3:9", "key", "key"].map(|key| Some(key.to_owned())));
