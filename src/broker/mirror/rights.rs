@@ -11,7 +11,7 @@ use coreline_pure::controller::commands::{MirrorCommand, SourceSecurity, securit
 use coreline_pure::controller::mirrors::{Copied, Link};
 use coreline_pure::error_code::ErrorCode;
 use coreline_pure::ids::BrokerId;
-use coreline_pure::mirror::copies::Copies;
+use coreline_pure::mirror::copies::{Copies, keep_for_topics_that_stayed};
 use coreline_pure::mirror::first_few;
 use coreline_pure::mirror::lockout::{Guard, NOT_ENFORCED, acls_after, lockout_message, spare_cluster};
 use coreline_pure::mirror::source::Cluster;
@@ -48,8 +48,14 @@ impl<R: Runtime> Mirrors<R> {
         let (before, mut security, after) = (copies().await?, source.security(link.extras).await?, copies().await?);
         before.add_to(&mut security);
         after.add_to(&mut security);
+        let image = self.shard.image();
+        if !security.handed_over.is_empty() {
+            let here = image.topics().map(|topic| &*topic.name).collect();
+            let selected = selection.topics(cluster).map(|(name, _)| name.as_str()).collect();
+            keep_for_topics_that_stayed(&mut security, &here, &selected);
+        }
         // A controller of an older version does not know of echoes.
-        let (image, echoes) = (self.shard.image(), &security.echoes);
+        let echoes = &security.echoes;
         if let Some(acls) = &mut security.acls {
             acls.retain(|acl| image.security.acls.contains(acl) || !echoes.contains(&Copied::Acl(acl.clone())));
         }

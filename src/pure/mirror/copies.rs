@@ -6,6 +6,8 @@
 use crate::controller::ClusterImage;
 use crate::controller::commands::SourceSecurity;
 use crate::controller::mirrors::{Copied, LinkState, left_behind, moved_from};
+use crate::security::Acl;
+use crate::security::acl::{PatternKind, ResourceKind, WILDCARD};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -56,4 +58,20 @@ impl Copies {
         security.echoes.extend(self.echoes);
         security.handed_over.extend(self.handed_over);
     }
+}
+
+/// Leaves those ACLs to this cluster that a promotion has handed over, but whose topics have stayed: they are about some of the
+/// topics `here`, and about none that the link has `selected`. A mirror copies all ACLs, also if it moves only a few topics.
+pub fn keep_for_topics_that_stayed(security: &mut SourceSecurity, here: &BTreeSet<&str>, selected: &BTreeSet<&str>) {
+    let stayed = security
+        .handed_over
+        .iter()
+        .filter(|copied| matches!(copied, Copied::Acl(acl) if is_about_any(acl, here) && !is_about_any(acl, selected)));
+    security.echoes.extend(stayed.cloned());
+}
+
+fn is_about_any(acl: &Acl, topics: &BTreeSet<&str>) -> bool {
+    let first = if acl.pattern == PatternKind::Literal && acl.name == WILDCARD { "" } else { acl.name.as_str() };
+    // Names with the same beginning are neighbours.
+    topics.range(first..).next().is_some_and(|topic| acl.is_about(ResourceKind::Topic, topic))
 }

@@ -2,11 +2,11 @@
 
 use super::metadata::{Bed, link};
 use crate::controller::commands::{MirrorCommand, ReversedTopic, SourceSecurity, TopicRef};
-use crate::controller::mirrors::Link;
+use crate::controller::mirrors::{Copied, Link};
 use crate::controller::security::SecurityChange;
 use crate::controller::{Command, MetadataRecord};
 use crate::ids::LeaderEpoch;
-use crate::mirror::copies::Copies;
+use crate::mirror::copies::{Copies, keep_for_topics_that_stayed};
 use crate::mirror::lockout::{Guard, acls_after, spare_cluster};
 use crate::protocol::mirror::{Appended, DescribeMirrorResponse};
 use crate::security::acl::{CLUSTER_NAME, Operation, PatternKind, Permission, ResourceKind};
@@ -170,6 +170,18 @@ fn a_second_link_does_not_remove_what_has_moved_with_the_first() {
     source.set(&["moved"], false);
     second(&mut bed, &source);
     assert_eq!(bed.users(), ["moved"]);
+}
+
+#[test]
+fn acls_of_topics_that_never_moved_stay_with_this_cluster() {
+    use PatternKind::{Literal, Prefixed};
+    let on = |(pattern, name): (PatternKind, &str)| Copied::Acl(Acl { pattern, name: name.to_owned(), ..acl("u") });
+    let stayed = [(Literal, "bills"), (Prefixed, "bi")];
+    let others = [(Literal, "orders"), (Prefixed, "o"), (Literal, "*"), (Literal, "bi"), (Literal, "unknown")];
+    let handed_over = stayed.into_iter().chain(others).map(on).collect();
+    let mut security = SourceSecurity { handed_over, ..SourceSecurity::default() };
+    keep_for_topics_that_stayed(&mut security, &["bills", "orders"].into(), &["orders"].into());
+    assert_eq!(security.echoes, stayed.map(on).into());
 }
 
 #[test]
