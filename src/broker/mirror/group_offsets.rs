@@ -71,12 +71,21 @@ fn following<'a>(image: &'a ClusterImage, link: &str, id: TopicId) -> Option<&'a
     image.mirrors.topic(id).filter(|topic| topic.link == link && topic.state == TopicState::Mirroring)
 }
 
-/// Returns the offsets that a group has here in the topics of a link, with their owners.
-fn with_owners(image: &ClusterImage, link: &str, group: &Group, local: &Local) -> BTreeMap<PartitionId, (i64, Owner)> {
+/// Returns the offsets that a group has here in the topics of a link, with their owners. `copied` are the partitions whose offsets
+/// this broker has copied before.
+fn with_owners(
+    image: &ClusterImage,
+    link: &str,
+    group: &Group,
+    local: &Local,
+    copied: &Offsets,
+) -> BTreeMap<PartitionId, (i64, Owner)> {
     let owned = local.offsets.iter().filter_map(|(id, (offset, is_copy))| {
         let topic = following(image, link, id.topic)?;
         let owner = match group.is_share {
             true => Owner::of_start(topic, local.has_had_members),
+            // The copy has marked it, also in a reversed topic, so a client has committed it since.
+            false if topic.marks_copies && !is_copy && copied.contains_key(id) => Owner::Here,
             false => Owner::of_committed(topic, id.index.0, *offset, *is_copy),
         };
         Some((*id, (*offset, owner)))
@@ -232,7 +241,7 @@ impl<R: Runtime> Mirrors<R> {
         let (Pass { running, ends, .. }, listed) = (pass, pass.source.listed.get(group));
         let before = running.offsets.seen.borrow().get(group).cloned().unwrap_or_default();
         let local = self.read_local(group).await?;
-        let here = with_owners(&self.shard.image(), &running.name, group, &local);
+        let here = with_owners(&self.shard.image(), &running.name, group, &local, &before);
         let has = |wanted: Owner| here.values().any(|(_, owner)| *owner == wanted);
         if listed.is_none() && (has(Owner::Here) || !has(Owner::Source) && before.is_empty()) {
             return Ok((has(Owner::SourceIfKnown) && !has(Owner::Here) && !group.is_share).then_some(Remark::OnlyHere));
@@ -256,8 +265,13 @@ impl<R: Runtime> Mirrors<R> {
                 }
             }
         }
+        let owned_here = (has(Owner::Here) && !there.is_empty()).then_some(Remark::OwnedHere);
         if has(Owner::Here) {
-            return Ok((!there.is_empty()).then_some(Remark::OwnedHere));
+            // Without a start offset, a share group would skip the jobs that wait in a partition.
+            there.retain(|id, _| group.is_share && !here.contains_key(id));
+            if there.is_empty() {
+                return Ok(owned_here);
+            }
         }
         let marks = !group.is_share && image.features.has_recorded_decisions();
         let (mut seen, mut changes, mut lowered, mut failure) = (Offsets::new(), Changes::new(), BTreeSet::new(), None);
@@ -284,6 +298,7 @@ impl<R: Runtime> Mirrors<R> {
             return failure.map_or(Ok(Some(Remark::InUseHere)), Err);
         }
         let remark = match listed {
+            _ if owned_here.is_some() => owned_here,
             _ if seen.is_empty() => None,
             Some((_, true)) => Some(Remark::ActiveThere),
             _ => group.is_share.then_some(Remark::Repeats),
