@@ -56,7 +56,8 @@ fn virtual_host(endpoint: &str, bucket: &str) -> Result<String, String> {
 fn read_credentials(path: &str) -> Result<Arc<AwsCredential>, String> {
     let text =
         std::fs::read_to_string(path).map_err(|error| format!("{CREDENTIALS_FILE}: cannot read {path}: {error}"))?;
-    let lines = text.lines().map(str::trim).skip_while(|line| *line != "[default]").skip(1);
+    let lines =
+        text.trim_start_matches('\u{feff}').lines().map(str::trim).skip_while(|line| *line != "[default]").skip(1);
     let lines: Vec<&str> = lines.take_while(|line| !line.starts_with('[')).collect();
     let profile = parse_properties(&lines.join("\n")).unwrap_or_default();
     let value = |key: &str| {
