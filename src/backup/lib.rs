@@ -38,6 +38,6 @@ pub use format::{Additions, Backup, Chain, Chunk, Details, Gaps, Head, Latest, N
 pub use fuzz::{fuzz, fuzz_seeds};
 pub use limits::Limits;
 pub use messages::{Call, Ends, Quiet, Report, decode, encode};
-pub use plan::{Nodes, Plan};
+pub use plan::{Nodes, Plan, incarnation_index};
 pub use rebuild::{Files, Rebuild};
 pub use worker::{Local, LogFacts, Worker};

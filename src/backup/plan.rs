@@ -60,6 +60,19 @@ pub struct Plan {
     random: u64,
 }
 
+/// Returns the highest leader epoch in the metadata.
+fn last_epoch(image: &ClusterImage) -> Option<LeaderEpoch> {
+    let of_partitions = image.topics().flat_map(|topic| &topic.partitions).map(|partition| partition.leader_epoch);
+    of_partitions.chain(image.brokers.values().map(|broker| broker.leader_epoch())).max()
+}
+
+/// Returns the lowest metadata index of the incarnation that wrote the metadata of a backup. A backup does not store the index,
+/// but each restore raises it by one step, like the leader epochs.
+#[must_use]
+pub fn incarnation_index(image: &ClusterImage) -> u64 {
+    u64::try_from(last_epoch(image).unwrap_or_default().0 / EPOCH_STEP).unwrap_or(0) * INDEX_STEP
+}
+
 impl Head {
     /// Returns the plan that `node` can take part in, if a restore to these nodes has begun. A node that has lost its restored
     /// disk must not: it would vote and lead as if it had forgotten nothing.
@@ -99,9 +112,7 @@ impl Head {
 
     /// Begins a new restore of the backup with these metadata. Once this head is stored, no earlier cluster can change it.
     pub fn begin_restore(&mut self, old: &ClusterImage, nodes: Nodes, now_ms: i64, random: u64) -> &Plan {
-        let of_partitions = old.topics().flat_map(|topic| &topic.partitions).map(|partition| partition.leader_epoch);
-        let of_brokers = old.brokers.values().map(|broker| broker.leader_epoch());
-        let last = of_partitions.chain(of_brokers).chain(self.restore.as_ref().map(|plan| plan.epoch)).max();
+        let last = last_epoch(old).max(self.restore.as_ref().map(|plan| plan.epoch));
         self.metadata_index = self.metadata_index.saturating_add(INDEX_STEP);
         self.additions = Additions::default();
         // The backup may be older than the last restore.

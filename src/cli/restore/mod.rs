@@ -18,7 +18,7 @@ use crate::log::data_dir::{properties_of_any, random_bytes};
 use crate::table::printable;
 use crate::tier::{StoreSettings, now_ms};
 use choice::Choice;
-use coreline_backup::{Archive, Backup, Head, Name, Nodes, Plan, defaults};
+use coreline_backup::{Archive, Backup, Head, Name, Nodes, Plan, defaults, incarnation_index};
 use coreline_io::objects::Version;
 use coreline_pure::config::{BrokerConfig, NamedController};
 use coreline_pure::controller::ClusterImage;
@@ -281,13 +281,12 @@ async fn restore(args: &RestoreArgs) -> Result<(), String> {
 /// Each node does this for all partitions, so that no old leader writes once any new node runs.
 async fn rewind_manifests(restore: &Restore, bucket: &Bucket, accepts_loss: bool) -> Result<(), String> {
     let Plan { epoch, metadata_index, .. } = restore.plan;
+    let backup_index = incarnation_index(&restore.old);
     let tiered = restore.backup.chains.iter().filter(|(_, chain)| chain.tiered.is_some());
     let rewinds = stream::iter(tiered).map(|(id, chain)| {
-        patiently(async move || {
-            match bucket.rewind(*id, (restore.old.index, chain.start), epoch, metadata_index).await {
-                Err(coreline_tiering::TierError::Corrupt(_)) if accepts_loss => Ok(()),
-                result => result,
-            }
+        patiently(async move || match bucket.rewind(*id, (backup_index, chain.start), epoch, metadata_index).await {
+            Err(coreline_tiering::TierError::Corrupt(_)) if accepts_loss => Ok(()),
+            result => result,
         })
     });
     rewinds.buffer_unordered(REQUESTS_AT_ONCE).try_collect().await

@@ -5,7 +5,7 @@ use super::tiered::Manifests;
 use super::{Restore, patiently};
 use crate::table::{printable, table};
 use coreline_backup::defaults::{self, Difference};
-use coreline_backup::{Archive, Backup, Details};
+use coreline_backup::{Archive, Backup, Details, incarnation_index};
 use coreline_client::in_words::{bytes, counted};
 use coreline_pure::config::BrokerConfig;
 use coreline_pure::controller::TopicImage;
@@ -57,7 +57,7 @@ impl Survey {
             let (name, why) = (new.partition_name(id), Archive::missing(chunk.name));
             survey.losses.push(format!("{name}: offsets {} to {}: {why}", chunk.base, chunk.end - 1));
         }
-        let manifests = Manifests::read(bucket, restore.old.index).await?;
+        let manifests = Manifests::read(bucket, incarnation_index(&restore.old)).await?;
         manifests.survey(restore, &mut survey);
         let is_whole = |other: &Backup| {
             let mut chains = other.chains.iter().filter(|(id, _)| !restore.plan.deleted.contains(&id.topic));

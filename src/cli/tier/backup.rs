@@ -2,7 +2,7 @@
 
 use super::{PARTITIONS_AT_ONCE, now_ms};
 use crate::restore::check_tiered;
-use coreline_backup::{Archive, Head, Latest};
+use coreline_backup::{Archive, Head, Latest, incarnation_index};
 use coreline_client::in_words::{bytes, counted};
 use coreline_tiering::Bucket;
 use futures_util::{StreamExt, stream};
@@ -68,10 +68,11 @@ impl BackupReport {
         if !verifies {
             return Ok(());
         }
+        let backup_index = incarnation_index(&image);
         let mut checks = stream::iter(chains)
             .map(async |(id, chain)| {
                 let mut problems = Vec::from_iter(
-                    check_tiered(bucket, *id, (image.index, chain)).await.map_err(|e| e.to_string())?.err(),
+                    check_tiered(bucket, *id, (backup_index, chain)).await.map_err(|e| e.to_string())?.err(),
                 );
                 for chunk in &chain.chunks {
                     problems.extend(archive.chunk(chunk).await?.err());
