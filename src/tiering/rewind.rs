@@ -77,6 +77,11 @@ impl Bucket {
             if stored.metadata_index >= metadata_index {
                 return Ok(());
             }
+            let is_of_backup = restore_of(stored.metadata_index) == restore_of(backup_index);
+            if is_of_backup && stored.closed_ms.is_none() && stored.end < at {
+                // The leader rebuilds an outdated manifest. It would take a rewound one for proof that the records are lost.
+                return Ok(());
+            }
             self.save_manifest(id, &stored).await?;
             let mut manifest = self.manifest_of_backup(id, stored, backup_index).await?;
             if at < manifest.end {

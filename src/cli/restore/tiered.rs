@@ -39,7 +39,10 @@ fn compare(chain: &Chain, found: Result<&Manifest, &str>) -> Result<i64, String>
     let manifest = found.map_err(lost)?;
     let epochs = manifest.epochs.epoch_of(Offset(chain.start - 1)).zip(tiered.last_epoch);
     if manifest.end < chain.start || epochs.is_some_and(|(now, then)| now != then) {
-        return Err(lost("the manifest is older than the backup, or an unclean election has set some of them aside"));
+        return Err(lost(
+            "the manifest is older than the backup, or an unclean election has set some of them aside. The leader rebuilds \
+             an older manifest from the objects that still exist",
+        ));
     }
     Ok((manifest.start.min(chain.start) - tiered.start).max(0))
 }
