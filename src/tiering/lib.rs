@@ -85,6 +85,9 @@ pub enum TierError {
     /// This shard does not lead the partition, or the manifest has a later leader.
     #[error("this broker no longer leads the partition")]
     NotLeader,
+    /// The manifest is being rebuilt. The next attempt continues.
+    #[error("the manifest is being rebuilt from the objects")]
+    Rebuilding,
     /// The store has the id of another cluster.
     #[error("object store: {0}")]
     OtherCluster(String),

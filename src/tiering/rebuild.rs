@@ -21,9 +21,31 @@ use coreline_io::Runtime;
 use coreline_pure::ids::{LeaderEpoch, Offset};
 use coreline_pure::log::leader_epochs::LeaderEpochs;
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 /// The entry and the leader epochs of an object; `None` if it is incomplete or corrupt.
 pub(crate) type Summary = Option<(Entry, LeaderEpochs)>;
+
+/// Each restore raises the leader epochs by this much.
+const EPOCHS_OF_A_RESTORE: i32 = 100_000;
+/// After this time, a rebuild lets the other partitions of the shard upload before it continues.
+const TURN: Duration = Duration::from_secs(5);
+
+/// Takes out the uploads of an incarnation that gave the store back: an earlier incarnation has uploaded after them.
+fn without_given_back(objects: Vec<(Entry, LeaderEpochs)>) -> (Vec<(Entry, LeaderEpochs)>, Vec<Entry>) {
+    let (mut kept, mut given_back, mut earliest) = (Vec::new(), Vec::new(), i32::MAX);
+    for (entry, epochs) in objects.into_iter().rev() {
+        let restore = epochs.latest().map_or(earliest, |epoch| epoch.0 / EPOCHS_OF_A_RESTORE);
+        if restore > earliest {
+            given_back.push(entry);
+        } else {
+            earliest = restore;
+            kept.push((entry, epochs));
+        }
+    }
+    kept.reverse();
+    (kept, given_back)
+}
 
 impl<R: Runtime> Tiers<R> {
     /// Adds the objects from the sequence number `from` on to the manifest of a view.
@@ -31,10 +53,15 @@ impl<R: Runtime> Tiers<R> {
         let (mut objects, mut unreadable) = (Vec::new(), Vec::new());
         let is_missing = view.version.is_none();
         let manifest = &mut view.manifest;
+        let (turn_ends, known) = (self.rt.now().plus(TURN), led.summaries.borrow().len());
         for subfolder in self.bucket.subfolders(led.id).await?.into_iter().filter(|n| *n >= subfolder_of(from)) {
             for name in self.bucket.names(led.id, subfolder).await?.into_iter().filter(|name| name.sequence >= from) {
                 manifest.sequence = manifest.sequence.max(name.sequence);
                 if !name.is_page {
+                    let has_advanced = led.summaries.borrow().len() > known;
+                    if has_advanced && self.rt.now() >= turn_ends && !led.summaries.borrow().contains_key(&name) {
+                        return Err(TierError::Rebuilding);
+                    }
                     match self.summary(led, name).await? {
                         Some(summary) => objects.push(summary),
                         None => unreadable.push(name),
@@ -55,11 +82,12 @@ impl<R: Runtime> Tiers<R> {
         if !later.is_empty() && !has_later_restore && view.superseded.is_none() {
             return Err(TierError::NotLeader);
         }
+        let (own, given_back) = without_given_back(own);
         // What cannot be used is not deleted for that.
         let newest_ms = self.rt.wall_ms();
         let stub = |name: Name| Entry { name, end: name.base.saturating_add(1), newest_ms, ..Entry::default() };
         manifest.set_aside.extend(unreadable.into_iter().filter(|name| !bases.contains(&name.base)).map(stub));
-        manifest.set_aside.extend(later.iter().map(|(entry, _)| *entry));
+        manifest.set_aside.extend(later.iter().map(|(entry, _)| *entry).chain(given_back));
         let Some((first, _)) = own.first() else { return Ok(()) };
         let start = manifest.start;
         if is_missing {

@@ -173,6 +173,7 @@ pub(crate) fn report(job: &Job, error: Option<&TierError>) {
             job.waits_for(error, "run `coreline tier verify`; a manifest that you delete is rebuilt from the objects");
         }
         TierError::Local(_) => job.waits_for(error, "check the disk and the log of this broker, and the controllers"),
+        TierError::Rebuilding => job.advanced(),
         TierError::NotLeader => job.waits_for(
             "the manifest in the object store is newer than the metadata of this broker",
             "check that it reaches the controllers; if its data directory is an old copy, use `coreline restore`",
@@ -303,7 +304,7 @@ impl<R: Runtime> Tiers<R> {
             } else {
                 self.backoff.set(self.backoff.get() / 2);
             }
-            result == Ok(true)
+            matches!(result, Ok(true) | Err(TierError::Rebuilding))
         };
         let results = stream::iter(self.logs.led()).map(work).buffer_unordered(UPLOADS_MAX);
         results.fold(false, async |any, has_more| any | has_more).await
@@ -313,7 +314,7 @@ impl<R: Runtime> Tiers<R> {
     fn note(&self, led: &Led, error: Option<&TierError>) {
         let Ok(leadership) = self.leadership(led) else { return led.job.idle() };
         report(&led.job, error);
-        if error == Some(&TierError::NotLeader) {
+        if matches!(error, Some(TierError::NotLeader | TierError::Rebuilding)) {
             return;
         }
         let partition = || leadership.partition_name(led.id);
