@@ -8,7 +8,8 @@ use std::error::Error;
 use std::fmt;
 
 /// Parts of the codes of errors that end without a change of any setting or permission.
-const PASSING: [&str; 6] = ["Skewed", "Quota", "CapExceeded", "SlowDown", "RequestTimeout", "IncompleteBody"];
+const PASSING: [&str; 7] =
+    ["Throttl", "Skewed", "Quota", "CapExceeded", "SlowDown", "RequestTimeout", "IncompleteBody"];
 const DETAIL_CHARS_MAX: usize = 300;
 
 /// A response that rejects a request, and that is not worth an immediate retry.

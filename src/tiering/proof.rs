@@ -253,6 +253,6 @@ impl<R: Runtime> Tiers<R> {
     }
 
     async fn is_used(&self) -> Result<bool, TierError> {
-        Ok(!self.bucket.partitions().await?.is_empty() || !self.logs.backup().await?.topics.is_empty())
+        Ok(!self.bucket.partitions().await?.is_empty() || self.logs.backup().await?.metadata_index > 0)
     }
 }
