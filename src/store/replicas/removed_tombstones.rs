@@ -117,11 +117,9 @@ impl<R: Runtime> Replicas<R> {
     ) -> Result<bool, ReadError> {
         let own = self.files.cleaner_checkpoint(partition).await.map_err(read_failed)?;
         check_follows(partition, leader_epoch)?;
-        let log = self.partitions.with_log(partition, |log, _| FollowerLog {
-            offsets: Offset(log.start())..Offset(log.end()),
-            removed_end: Offset(own.removed_end),
-            has_open_transaction: log.producers.states().first_unstable().is_some(),
-        })?;
+        let log = self
+            .partitions
+            .with_log(partition, |log, _| FollowerLog { offsets: Offset(log.start())..Offset(log.end()) })?;
         if !log.can_continue(removed_end) {
             return Ok(false);
         }
