@@ -414,9 +414,9 @@ mod tests {
             (&[1, 2, 3], None, &[2, 3], [false, false]),
             (&[1, 2, 3], None, &[2], [true, true]),
             (&[1, 2], None, &[2], [false, true]),
-            (&[1], None, &[], [false, true]),
+            (&[1], None, &[], [true, true]),
             (&[1], Some(2), &[], [true, true]),
-            (&[1], Some(2), &[2], [false, true]),
+            (&[1], Some(2), &[2, 3], [false, false]),
             (&[1, 2], Some(3), &[2], [true, true]),
         ];
         for (isr, eligible, fetching, expected) in cases {

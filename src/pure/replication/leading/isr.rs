@@ -67,7 +67,9 @@ impl Leading {
     /// is cut off knows all of its possible successors.
     pub fn may_be_replaced(&self, fetches: impl Fn(BrokerId) -> bool, elects_uncleanly: impl FnOnce() -> bool) -> bool {
         let is_silent = |follower: &Follower| !fetches(follower.id);
-        self.next_leaders().any(is_silent) || self.followers.iter().any(is_silent) && elects_uncleanly()
+        // An operator can hold an unclean election whatever the setting is, once the last member of the ISR is fenced.
+        let any_may_lead = || self.isr.len() == 1 || elects_uncleanly();
+        self.next_leaders().any(is_silent) || self.followers.iter().any(is_silent) && any_may_lead()
     }
 
     /// Returns true if this process of a follower has told a later position than `end`.

@@ -1,4 +1,4 @@
-//! A leader that is alone in sync loses contact with the controller. It must refuse writes if it can be replaced, and only then.
+//! A leader that is alone in sync loses contact with the controller. It must refuse writes, because it can be replaced.
 
 use super::{CONTROLLER, Order, leave};
 use crate::cluster::ClusterPlan;
@@ -36,6 +36,6 @@ fn it_refuses_writes_if_an_unclean_election_may_replace_it() {
 }
 
 #[test]
-fn it_stays_available_if_no_other_replica_can_lead() {
-    assert_eq!(after_a_cut(&[("min.insync.replicas", "1")]), (false, true));
+fn it_refuses_writes_if_only_an_operator_can_replace_it() {
+    assert_eq!(after_a_cut(&[("min.insync.replicas", "1")]), (false, false));
 }
