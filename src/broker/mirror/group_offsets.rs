@@ -196,6 +196,7 @@ impl<R: Runtime> Mirrors<R> {
             running.offsets.note.take();
             return Ok(Vec::new());
         }
+        running.offsets.forget_reversed(&self.shard.image());
         let mut source = running.source.groups(is_final).await?;
         let mut failure = source.failure.take();
         if !source.listed.is_empty() {

@@ -1,7 +1,8 @@
 //! What a broker remembers about the group offsets that it copies.
 
 use coreline_io::sync::Semaphore;
-use coreline_pure::ids::PartitionId;
+use coreline_pure::controller::ClusterImage;
+use coreline_pure::ids::{PartitionId, TopicId};
 use kafka_protocol::messages::list_groups_response::ListedGroup;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -31,12 +32,29 @@ pub(super) struct OffsetsState {
     pub(super) turn: Rc<Semaphore>,
     /// The offsets of each group at the source, as last seen.
     pub(super) seen: RefCell<BTreeMap<Group, Offsets>>,
+    /// When each topic in `seen` began to be mirrored.
+    since_ms: RefCell<BTreeMap<TopicId, i64>>,
     /// Names the groups of the source that this cluster owns, as of the last pass.
     pub(super) note: RefCell<Option<String>>,
 }
 
 impl OffsetsState {
     pub(super) fn new() -> Self {
-        Self { turn: Semaphore::new(1), seen: RefCell::default(), note: RefCell::default() }
+        Self {
+            turn: Semaphore::new(1),
+            seen: RefCell::default(),
+            since_ms: RefCell::default(),
+            note: RefCell::default(),
+        }
+    }
+
+    /// Forgets the offsets in topics that were promoted and reversed since the last pass. They were this cluster's own meanwhile.
+    pub(super) fn forget_reversed(&self, image: &ClusterImage) {
+        let since = |id| Some((id, image.mirrors.topic(id)?.since_ms));
+        let before = self.since_ms.replace(image.topics().filter_map(|topic| since(topic.id)).collect());
+        let now = self.since_ms.borrow();
+        for offsets in self.seen.borrow_mut().values_mut() {
+            offsets.retain(|id, _| before.get(&id.topic).is_none_or(|before| now.get(&id.topic) == Some(before)));
+        }
     }
 }
