@@ -128,6 +128,7 @@ fn reports_count_every_group_and_transactional_id_once() {
 fn a_stuck_job_is_in_the_report_of_its_shard() {
     let node = Node::start(1, &[]);
     node.world.block_on(async {
+        drop(node.connect().await);
         let shard = node.handlers.borrow().last().expect("a shard").shard().clone();
         let stuck = async || reports(&node).await.iter().map(|report| report.stuck.count(Kind::Tiering)).sum::<usize>();
         let job = shard.jobs.track(Kind::Tiering, "t-0");
