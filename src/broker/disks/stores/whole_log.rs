@@ -233,6 +233,18 @@ impl<R: Runtime> Stores<R> {
         local!(self, UntilHung, read(id, request))
     }
 
+    /// See [`Tiering::remote`]. Tiered storage takes a partition whose store has gone for one that another broker leads. The
+    /// client gets the error of a local read instead, which tells an offline disk from a move or a deletion.
+    async fn remote<T>(
+        &self,
+        spec: &PartitionSpec,
+        until: Option<Monotonic>,
+        work: impl AsyncFnOnce(&Rc<Tiers<R>>) -> Result<T, TierError>,
+    ) -> Result<Option<T>, ReadError> {
+        let result = self.1.remote(spec, until, work).await;
+        result.map_err(|error| if self.of(spec.id).is_some() { error } else { self.refusal(spec.id) })
+    }
+
     /// Completes what the local part of a tiered log has returned.
     async fn read_tiered(
         &self,
@@ -282,7 +294,7 @@ impl<R: Runtime> Stores<R> {
             behind: true,
             ..ReadResult::default()
         };
-        match self.1.remote(&spec, until, download).await? {
+        match self.remote(&spec, until, download).await? {
             None if until.is_some() => Ok(empty),
             None => Err(too_slow(ErrorCode::KafkaStorageError)),
             Some((start, _)) if offset.0 < start => deleted(Offset(start)),
@@ -373,7 +385,7 @@ impl<R: Runtime> Stores<R> {
                 .map(|(offset, timestamp, leader_epoch)| OffsetFound { offset, timestamp, leader_epoch })
                 .or(local))
         };
-        self.1.remote(&spec, None, search).await?.ok_or_else(|| too_slow(ErrorCode::OffsetNotAvailable))
+        self.remote(&spec, None, search).await?.ok_or_else(|| too_slow(ErrorCode::OffsetNotAvailable))
     }
 
     /// See [`LogStore::offset_for_leader_epoch`].
@@ -398,7 +410,7 @@ impl<R: Runtime> Stores<R> {
             Ok(manifest.epochs.end_offset_for(epoch, spec.leader_epoch, local.end_offset))
         };
         let found =
-            Box::pin(self.1.remote(&spec, None, find)).await?.ok_or_else(|| too_slow(ErrorCode::KafkaStorageError))?;
+            Box::pin(self.remote(&spec, None, find)).await?.ok_or_else(|| too_slow(ErrorCode::KafkaStorageError))?;
         Ok(found.map_or(local, |(leader_epoch, end_offset)| EpochEnd { leader_epoch, end_offset }))
     }
 
@@ -417,7 +429,7 @@ impl<R: Runtime> Stores<R> {
             ));
         }
         let delete = async |tiers: &Rc<Tiers<R>>| tiers.delete_records(id, to.0).await;
-        Box::pin(self.1.remote(&spec, None, delete))
+        Box::pin(self.remote(&spec, None, delete))
             .await?
             .map(Offset)
             .ok_or_else(|| too_slow(ErrorCode::RequestTimedOut))
