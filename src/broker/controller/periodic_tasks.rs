@@ -67,6 +67,10 @@ pub(super) async fn tick<R: Runtime>(controller: Rc<Controller<R>>) {
         }
         let (last, lags) = replica.raft(|node| (node.applied(), node.leads() && node.applied() < node.committed()));
         held_up = if lags && last == applied { held_up + 1 } else { 0 };
+        // Only in a pause between changes, so that none waits for this write.
+        if last == applied && replica.writer.has_room() && !replica.writer.is_short() {
+            replica.step(Input::StoreCommit);
+        }
         applied = last;
         if held_up >= HANGS_AFTER {
             // This leader cannot answer any command, but still sends heartbeats.

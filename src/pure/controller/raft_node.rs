@@ -89,6 +89,9 @@ pub struct Durable {
 pub enum Input {
     /// A fixed period of time has passed.
     Tick,
+    /// The disk has time and space to store which entries are committed, if no later entry has done so. Raft does not need that.
+    /// After a restart, it is the only proof that a quorum has forgotten the last change.
+    StoreCommit,
     /// A message from another voter.
     Receive(Message),
     /// A message that this node has asked the leader for. See [`RaftNode::message_for_observer`].
@@ -217,6 +220,8 @@ pub struct RaftNode {
     held: VecDeque<Held>,
     /// Index of the last entry passed to the caller in an effect.
     applied: u64,
+    /// The commit index that was last given to the disk.
+    stored_commit: u64,
     /// True if this node knows its leader only because it has asked. It has got none of the leader's own messages.
     has_asked: bool,
 }
@@ -253,7 +258,8 @@ impl RaftNode {
         };
         let logger = slog::Logger::root(slog::Discard, slog::o!());
         let raw = RawNode::new(&config, log, &logger).map_err(|e| Inconsistent(e.to_string()))?;
-        let mut node = Self { raw, options, members, held: VecDeque::new(), applied, has_asked: false };
+        let stored_commit = raw.raft.raft_log.committed;
+        let mut node = Self { raw, options, members, held: VecDeque::new(), applied, stored_commit, has_asked: false };
         node.set_election_timeout();
         Ok(node)
     }
@@ -371,6 +377,12 @@ impl RaftNode {
             Input::Tick => {
                 self.raw.tick();
             }
+            Input::StoreCommit if self.held.is_empty() && self.stored_commit < self.committed() => {
+                self.stored_commit = self.committed();
+                // Nothing waits for it, so it needs no number.
+                effects.push(Effect::Persist(Persist { hard_state: self.raw.raft.hard_state(), ..Persist::default() }));
+            }
+            Input::StoreCommit => {}
             Input::Receive(message) => self.receive(message, effects),
             Input::Follow(message) => self.follow(message, effects),
             Input::Persisted(number) => self.persisted(number, effects),
@@ -643,6 +655,7 @@ impl RaftNode {
             self.raw.advance_append_async(ready);
             if on_disk {
                 let hard_state = self.raw.raft.hard_state();
+                self.stored_commit = hard_state.commit;
                 effects.push(Effect::Persist(Persist { number, snapshot, entries, hard_state }));
             }
             self.apply(committed, effects);

@@ -179,6 +179,21 @@ mod tests {
     }
 
     #[test]
+    fn the_commit_of_the_last_entry_is_stored_once() {
+        let (mut voter, mut effects) = (voter(), Vec::new());
+        let heartbeat =
+            Message { msg_type: MessageType::MsgHeartbeat, to: 1, from: 2, term: 3, commit: 8, ..Message::default() };
+        for input in [Input::StoreCommit, Input::Receive(heartbeat), Input::StoreCommit, Input::StoreCommit] {
+            voter.step(input, &mut effects);
+        }
+        let stored = effects.iter().filter_map(|effect| match effect {
+            Effect::Persist(persist) => Some((persist.hard_state.commit, persist.entries.len())),
+            _ => None,
+        });
+        assert_eq!(Vec::from_iter(stored), [(8, 0)]);
+    }
+
+    #[test]
     fn a_leader_of_an_older_version_sends_no_checksum() {
         let message = Message {
             msg_type: MessageType::MsgAppend,
