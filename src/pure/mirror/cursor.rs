@@ -209,7 +209,11 @@ pub(super) fn is_complete(header: &RecordBatchHeader) -> bool {
 
 /// Returns true if two batches are the same, as far as that can be told after compaction in either cluster.
 pub(super) fn is_same_batch(a: &RecordBatchHeader, b: &RecordBatchHeader) -> bool {
-    let identity = |h: &RecordBatchHeader| (h.base_offset, h.last_offset_delta, h.producer_id, h.base_sequence);
+    let offsets = |h: &RecordBatchHeader| (h.base_offset, h.last_offset_delta);
+    let producer = |h: &RecordBatchHeader| (h.producer_id, h.base_sequence);
+    // Coreline's cleaner removes the producer from most batches that it empties.
+    let is_anonymous = |h: &RecordBatchHeader| h.record_count == 0 && h.producer_id.0 < 0;
     let is_rewritten = |h: &RecordBatchHeader| !is_complete(h) || h.delete_horizon_ms().is_some();
-    identity(a) == identity(b) && (a.crc == b.crc || is_rewritten(a) || is_rewritten(b))
+    let has_same_producer = producer(a) == producer(b) || is_anonymous(a) || is_anonymous(b);
+    offsets(a) == offsets(b) && has_same_producer && (a.crc == b.crc || is_rewritten(a) || is_rewritten(b))
 }

@@ -4,7 +4,7 @@ use crate::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 use crate::log::batch::{self, BatchBuilder, RecordBatchHeader, TRANSACTIONAL};
 use crate::log::producer_state::{Check, ProducerStates};
 use crate::mirror::cursor::{Cursor, Fault, GAP_MAX, LocalEnd};
-use crate::mirror::own_batches::{Batch, SPAN_MAX, end_markers};
+use crate::mirror::own_batches::{Batch, SPAN_MAX, end_markers, fillers};
 use crate::mirror::verify::{Comparison, checked_headers};
 use proptest::prelude::*;
 
@@ -64,6 +64,17 @@ proptest! {
         let without_epoch = |bytes: &[u8]| [&bytes[..12], &bytes[16..]].concat();
         let copied: Vec<_> = log.iter().filter(|(header, _)| header.record_count > 0).map(|(_, bytes)| without_epoch(bytes)).collect();
         prop_assert_eq!(copied, source.iter().map(|bytes| without_epoch(bytes)).collect::<Vec<_>>());
+    }
+}
+
+#[test]
+fn a_batch_that_compaction_has_emptied_and_left_without_its_producer_is_the_same() {
+    let mut builder = BatchBuilder::default().producer(ProducerId(7), ProducerEpoch(0), 0);
+    let last = builder.push(1, None, Some(b"v")).push(1, None, Some(b"v")).build(Offset(10), EPOCH);
+    for (offsets, is_same) in [(10..12, true), (10..13, false)] {
+        let (_, emptied) = fillers(offsets, EPOCH).next().expect("one batch");
+        let mut cursor = Cursor::new(after(&last), 0..20, EPOCH, true, false).expect("it may continue");
+        assert_eq!(cursor.accept(&emptied, 20, 0).is_ok(), is_same);
     }
 }
 
