@@ -34,7 +34,7 @@ pub(super) mod tests;
 
 pub use super::open_listeners::open_metrics_listener;
 pub use error::ServerError;
-pub use node::{Node, Ready, StoreTuning};
+pub use node::{MetadataHook, Node, Ready, StoreTuning};
 
 use super::controller::{Controller, ControllerHandle, ControllerHelpers};
 use super::cores::balancing;

@@ -13,6 +13,7 @@ use crate::peers::NameLookups;
 use crate::security::ServerSecurity;
 use coreline_io::objects::SharedObjectStore;
 use coreline_pure::config::{BrokerConfig, Listener};
+use coreline_pure::controller::ClusterImage;
 use coreline_pure::controller::core_balancing::BalanceRules;
 use coreline_shards::Blocking;
 use coreline_store::{CheckpointNumbers, LateDeletions, SharedCleaner, SharedDisk, StartupReads, StoreOptions};
@@ -44,6 +45,8 @@ pub struct Node {
     pub on_ready: Arc<dyn Fn(&Ready) + Send + Sync>,
     /// Changes store settings that have no configuration key. Simulations use smaller stores than any broker.
     pub tune_store: Option<StoreTuning>,
+    /// Called on each shard with each image of the metadata that it gets. Simulations time their checks by it.
+    pub on_metadata: Option<MetadataHook>,
     /// Threads for work that would hold a core. By default the work runs on the core itself, as simulations need it.
     pub helpers: Blocking,
     /// Looks up the names of other nodes, on threads that do nothing else: each may wait for a name server for seconds.
@@ -88,6 +91,9 @@ pub struct Node {
 /// See [`Node::tune_store`].
 pub type StoreTuning = Arc<dyn Fn(&mut StoreOptions) + Send + Sync>;
 
+/// See [`Node::on_metadata`].
+pub type MetadataHook = Arc<dyn Fn(Arc<ClusterImage>) + Send + Sync>;
+
 impl Node {
     /// Creates a node that has not started yet.
     #[must_use]
@@ -114,6 +120,7 @@ impl Node {
             fatal,
             on_ready,
             tune_store,
+            on_metadata: None,
             helpers,
             lookups: NameLookups::new(Blocking::inline()),
             steering,

@@ -25,7 +25,9 @@ use coreline_pure::ids::{BrokerId, PartitionId};
 use coreline_pure::stalls::{THRESHOLD_KEY, Thresholds};
 use coreline_shards::ShardContext;
 use coreline_store::{FatalReason, LogStore, StoreError, StoreOptions};
+use futures_util::future::select;
 use std::cell::Cell;
+use std::pin::pin;
 use std::rc::Rc;
 
 /// The number of files of a shard's journal: one is being written, the others wait until their records are in segments.
@@ -145,6 +147,15 @@ pub(super) async fn open<R: Runtime>(
         symptom: Cell::default(),
         security: vec![node.security.clone(), node.controller_security.clone()],
     });
+    if let Some(hook) = node.on_metadata.clone() {
+        let (controller, shutdown) = (shard.controller.clone(), shard.shutdown.clone());
+        drop(shard.runtime.spawn(TaskGroup::Requests, "show the metadata", async move {
+            while !shutdown.is_requested() {
+                hook(controller.image());
+                select(pin!(controller.changed()), pin!(shutdown.requested())).await;
+            }
+        }));
+    }
     let started = Box::pin(crate::tiering::start(&shard, node.object_store.clone())).await;
     started.map(|()| shard).map_err(|message| ServerError::new(ExitReason::Configuration, message))
 }

@@ -4,9 +4,10 @@ use crate::client::{Connection, Lost};
 use crate::links::Links;
 use crate::producer::REQUEST_TIMEOUT;
 use crate::scenario::{Fault, TopicPlan};
+use crate::small_cluster::lost;
 use crate::topics::{Asked, LifeNumber, Listed};
 use crate::world::{World, fail};
-use coreline::controller::features::{METADATA_VERSION, RELEASE_4_4};
+use coreline::controller::features::{FORMAT_VERSION, METADATA_VERSION, RELEASE_4_4, SHARE_VERSION, STREAMS_VERSION};
 use coreline::error_code::ErrorCode;
 use coreline_io::Clock;
 use futures_util::future::join;
@@ -24,8 +25,7 @@ use kafka_protocol::protocol::StrBytes;
 use std::rc::Rc;
 use std::time::Duration;
 
-/// From this number of partitions on, a topic of a cluster gets no more. Each one makes all clients slower, and some runs of
-/// clusters are long.
+/// From this number of partitions on, a topic gets no more. Each one makes all clients slower, and some runs are long.
 const GROWN_MAX: usize = 40;
 
 pub(crate) fn text(text: &str) -> StrBytes {
@@ -126,18 +126,33 @@ async fn create(world: &World, connection: &Connection, plan: &TopicPlan) -> Res
             fail(format!("{connection:?}: {} exists before anybody else created it: a command ran twice", plan.name))
         }
         Some(ErrorCode::TopicAlreadyExists) => Ok(false),
-        Some(ErrorCode::UnsupportedVersion) if world.is_cluster() => upgrade(connection).await.and(Err(Lost)),
+        Some(ErrorCode::UnsupportedVersion) if world.is_cluster() => {
+            drop(raise_levels(world).await);
+            Err(Lost)
+        }
         code if is_temporary(world, code) => Err(Lost),
         code => fail(format!("{connection:?}: CreateTopics of {}: {code:?} {:?}", plan.name, topic.error_message)),
     }
 }
 
-/// Raises the feature level that tiered topics need, as their error advises. A new cluster does that by itself only if all its
-/// controllers start before any broker restarts.
-async fn upgrade(connection: &Connection) -> Result<(), Lost> {
-    let level = FeatureUpdateKey::default().with_feature(text(METADATA_VERSION)).with_max_version_level(RELEASE_4_4);
-    let request = UpdateFeaturesRequest::default().with_feature_updates(vec![level]);
-    connection.call(1, &request, REQUEST_TIMEOUT).await.map(drop)
+/// Raises the feature levels that tiered topics, mirrors, share groups and Streams groups need. A new cluster does that by itself
+/// only if all its controllers start before any broker restarts.
+pub(crate) async fn raise_levels(world: &World) -> Result<(), String> {
+    let format = i16::from(world.scenario.features.upgrades_format);
+    let levels = [(METADATA_VERSION, RELEASE_4_4), (SHARE_VERSION, 2), (STREAMS_VERSION, 1), (FORMAT_VERSION, format)];
+    for (feature, level) in levels {
+        if world.metadata.image().features.level(feature) >= level {
+            continue;
+        }
+        let update = FeatureUpdateKey::default().with_feature(text(feature)).with_max_version_level(level);
+        let request = UpdateFeaturesRequest::default().with_feature_updates(vec![update]);
+        let connection = Connection::open(world, "admin").await.map_err(lost)?;
+        let response = connection.call(1, &request, REQUEST_TIMEOUT).await.map_err(lost)?;
+        if response.error_code != 0 || response.results.iter().any(|result| result.error_code != 0) {
+            return Err(format!("{response:?}"));
+        }
+    }
+    Ok(())
 }
 
 /// Changes a topic until the last fault: adds partitions, deletes records, deletes the topic and creates it again.
@@ -154,7 +169,7 @@ pub(crate) async fn live(world: Rc<World>, plan: TopicPlan) {
         if !state.is_there() {
             world.doing(&who, "creating it again");
             until_done(&world, &who, async |connection| make(&world, connection, &plan).await).await;
-        } else if plan.grows && has_room(&world, state.partitions.len()) && rng.one_in(2) {
+        } else if plan.grows && state.partitions.len() < GROWN_MAX && rng.one_in(2) {
             let to = state.partitions.len() + 1 + rng.index(3);
             world.doing(&who, format!("adding partitions up to {to}"));
             world.oracle.borrow_mut().topics.growing(life, to);
@@ -193,11 +208,6 @@ pub(crate) async fn live(world: Rc<World>, plan: TopicPlan) {
         }
     }
     world.done(&who);
-}
-
-/// Returns true if a topic may get more partitions.
-fn has_room(world: &World, partitions: usize) -> bool {
-    !world.is_cluster() || partitions < GROWN_MAX
 }
 
 async fn delete_life(world: &World, who: &str, life: LifeNumber, by_id: bool) {

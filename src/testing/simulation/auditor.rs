@@ -8,6 +8,7 @@ use crate::groups;
 use crate::oracle::{PartitionNumber, Time};
 use crate::probe;
 use crate::producer::REQUEST_TIMEOUT;
+use crate::side_topic;
 use crate::topics::{LifeNumber, Listed, ServerNumber};
 use crate::transactions;
 use crate::world::{World, fail, server_name};
@@ -122,7 +123,8 @@ async fn topics(world: &World, connection: &Connection, last: bool) -> Result<Le
                 leaders.insert((topic.topic_id, index), leader);
             }
         }
-        if topic.is_internal || [groups::TOPIC, transactions::TOPIC, probe::TOPIC].contains(&name.as_str()) {
+        let of_others = [groups::TOPIC, transactions::TOPIC, probe::TOPIC].iter().chain(&side_topic::ALL);
+        if topic.is_internal || of_others.into_iter().any(|other| *other == name) {
             // The producers do not write to these topics, and other clients check them.
             continue;
         }

@@ -33,13 +33,13 @@ pub(crate) fn settings() -> [(&'static str, String); 3] {
     all.map(|(key, value)| (key, value.to_owned()))
 }
 
-/// Switches the balancer on in some seeds with replicas, or in all if that is `wanted`. Finales count on replicas and leaders
-/// that stay, so such a seed has none.
+/// Switches the balancer on in some seeds with replicas, or in all if that is `wanted`. Some finales exclude it.
 pub(crate) fn choose(seed: u64, mut scenario: Scenario, wanted: bool) -> Scenario {
+    let finale = scenario.finale.filter(|finale| !finale.needs_fixed_replicas());
     if let Some(plan) = scenario.cluster.as_mut().filter(|plan| plan.replication.is_some())
-        && (wanted || scenario.finale.is_none() && SimRng::new(seed ^ OWN).one_in(ONE_IN))
+        && (wanted || finale == scenario.finale && SimRng::new(seed ^ OWN).one_in(ONE_IN))
     {
-        (plan.has_balancer, scenario.finale) = (true, None);
+        (plan.has_balancer, scenario.finale) = (true, finale);
     }
     scenario
 }

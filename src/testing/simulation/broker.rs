@@ -2,6 +2,7 @@
 
 use crate::bucket;
 use crate::cluster::{Beginning, later_directory};
+use crate::features::Omissions;
 use crate::scenario::{NUM_PARTITIONS_MAX, Scenario};
 use crate::topics::ServerNumber;
 use crate::world::{PORT, World, fail, server_name};
@@ -71,6 +72,7 @@ pub(crate) struct Host {
     is_alone: bool,
     /// What somebody has added to the settings.
     added: Vec<(&'static str, String)>,
+    pub(crate) omissions: Omissions,
     /// Changes what no setting can.
     pub(crate) tune: fn(&mut BrokerConfig),
 }
@@ -85,6 +87,8 @@ fn config(scenario: &Scenario, host: &Host) -> BrokerConfig {
     let durability = if scenario.written { "written" } else { "durable" };
     let few = few.into_iter().chain([
         ("transaction.state.log.num.partitions", "3".to_owned()),
+        ("group.streams.initial.rebalance.delay.ms", "0".to_owned()),
+        ("group.streams.assignment.interval.ms", "0".to_owned()),
         // The topics take it from the settings, not from the field of `BrokerConfig`.
         ("coreline.durability", durability.to_owned()),
         ("coreline.commit.pause.max.us", scenario.commit_pause_us.to_string()),
@@ -101,7 +105,7 @@ fn config(scenario: &Scenario, host: &Host) -> BrokerConfig {
         .into_iter()
         .chain(few)
         .chain(cleaner)
-        .chain(scenario.features.settings(server))
+        .chain(scenario.features.settings(server, host.omissions))
         .chain(host.added.iter().cloned());
     let mut config = BrokerConfig::from_settings(settings.map(|(key, value)| (key.to_owned(), value)))
         .unwrap_or_else(|errors| fail(format!("the settings of {} are refused: {errors:?}", server_name(server))));
@@ -136,6 +140,7 @@ impl Host {
             starts_at,
             is_alone,
             added,
+            omissions: Omissions::default(),
             tune: |_| (),
         }
     }
@@ -189,7 +194,10 @@ impl Host {
         let interval = Duration::from_millis(if self.world.is_cluster() { 100 } else { 10 });
         let (stay, busy) = (Duration::from_millis(50), Duration::ZERO);
         node.balance = scenario.balances().then_some(BalanceRules { interval, stay, busy });
-        node.object_store = scenario.features.has_object_store().then(|| bucket::of_server(&self.world, self.server));
+        let has_store = scenario.features.has_object_store() && !self.omissions.store_url;
+        node.object_store = has_store.then(|| bucket::of_server(&self.world, self.server, self.omissions.store_mount));
+        // Only the checks of random runs, which have topics of their own, need it.
+        node.on_metadata = (!scenario.topics.is_empty()).then(|| self.world.metadata.hook());
         let disks = node.disks.clone();
         let shards = start::<BrokerMesh, _, _, _>(self.node(), self.shards, move |ctx| run_shard(ctx, node.clone()));
         let shutdown = shards.shutdown.clone();
@@ -317,6 +325,28 @@ impl Host {
         if !self.may_exit_with.iter().chain(more).any(|r| i32::from(r.code()) == code) {
             fail(format!("{} exited with code {code}: {message}", self.name()));
         }
+    }
+
+    /// Returns a copy of the files below a directory, with their whole paths.
+    pub(crate) fn copy_files(&self, dir: &str) -> Vec<(PathBuf, Vec<u8>)> {
+        let paths = self.node().files().into_iter().map(|(path, _)| path).filter(|path| path.starts_with(dir));
+        paths
+            .filter_map(|path| Some((self.node().file_contents(&path)?, path)))
+            .map(|(bytes, path)| (path, bytes))
+            .collect()
+    }
+
+    /// Puts these files in the place of one directory.
+    pub(crate) fn replace_mount(&self, dir: &str, files: &[(PathBuf, Vec<u8>)]) {
+        self.node().remove_path(dir);
+        files.iter().for_each(|(path, contents)| self.node().put_file(path, contents));
+    }
+
+    /// Removes all files of the server, and puts these in their place. No process may run.
+    pub(crate) fn replace_files(&self, files: &[(PathBuf, Vec<u8>)]) {
+        assert!(self.process.is_none(), "a running server has its directories locked");
+        self.other_dirs().chain([DATA_DIR]).for_each(|dir| _ = self.node().remove_path(dir));
+        files.iter().for_each(|(path, contents)| self.node().put_file(path, contents));
     }
 
     /// Returns a copy of the data directory.

@@ -4,8 +4,9 @@ use crate::coverage::Reach;
 use crate::nemesis::ms;
 use crate::scenario::pick;
 use crate::topics::ServerNumber;
-use crate::world::{World, server_name};
+use crate::world::{World, fail, server_name};
 use bytes::Bytes;
+use coreline::backup::Archive;
 use coreline_io::Clock;
 use coreline_io::objects::{Condition, ObjectFaults, ObjectStore, Response, SharedObjectStore, SimObjects, Version};
 use coreline_io::sim::SimRuntime;
@@ -25,18 +26,26 @@ thread_local! {
     static WORLD: RefCell<Weak<World>> = const { RefCell::new(Weak::new()) };
 }
 
-/// Returns a client for each server, of a new and empty store.
+/// Returns a client for each server, of a new and empty store; and last, one of a second store.
 pub(crate) fn clients(clock: &SimRuntime, servers: usize) -> Vec<SimObjects<SimRuntime>> {
     let bucket = Rc::default();
-    let clients = Vec::from_iter((0..servers).map(|_| SimObjects::new(clock.clone(), &bucket)));
+    let mut clients = Vec::from_iter((0..servers).map(|_| SimObjects::new(clock.clone(), &bucket)));
+    clients.push(SimObjects::new(clock.clone(), &Rc::default()));
     clients.iter().for_each(|client| client.faults.set(HEALTHY));
     clients
 }
 
-/// Returns the store as a server gets it.
-pub(crate) fn of_server(world: &Rc<World>, server: ServerNumber) -> SharedObjectStore {
+/// Returns the store as a server gets it. Without its mount, the server sees an empty directory instead.
+pub(crate) fn of_server(world: &Rc<World>, server: ServerNumber, lacks_mount: bool) -> SharedObjectStore {
     WORLD.set(Rc::downgrade(world));
-    Arc::new(OfServer(server))
+    Arc::new(OfServer(if lacks_mount { world.servers.len() } else { server }))
+}
+
+/// Returns a client of the store that no fault affects.
+pub(crate) fn of_operator(world: &World) -> Rc<dyn ObjectStore> {
+    let mut client = world.object_clients[0].clone();
+    client.faults = Rc::default();
+    Rc::new(client)
 }
 
 struct OfServer(ServerNumber);
@@ -89,5 +98,31 @@ pub(crate) async fn fails(world: Rc<World>) {
         hit.for_each(|(_, client)| client.faults.set(faults));
         world.client.sleep(ms(rng.below(most_ms / 2))).await;
         world.object_clients.iter().for_each(|client| client.faults.set(HEALTHY));
+    }
+}
+
+/// Checks until the last fault that the store has all chunks of the backups that its head names.
+pub(crate) async fn watch_backups(world: Rc<World>) {
+    let (rng, archive) = (world.rng(), Archive::new(of_operator(&world)));
+    let kept = async || {
+        let head = archive.head().await.expect("the head is intact").map(|(head, _)| head).unwrap_or_default();
+        (Vec::from_iter(head.latest.into_iter().chain(head.additions.partial).map(|kept| kept.index)), head.deleted)
+    };
+    while !world.finishing.get() {
+        world.pause(&rng).await;
+        let (indexes, _) = kept().await;
+        let names = archive.names().await.expect("this client has no faults");
+        for index in indexes {
+            let backup = archive.backup(index).await.expect("this client has no faults");
+            let (still_kept, deleted) = kept().await;
+            if !still_kept.contains(&index) {
+                continue;
+            }
+            let backup = backup.unwrap_or_else(|why| fail(why));
+            let mut needed = backup.chunks().filter(|(id, _)| !deleted.contains(&id.topic));
+            if let Some((id, chunk)) = needed.find(|(_, chunk)| !names.contains(&chunk.name)) {
+                fail(format!("backup {index} needs {} for {id}, which is not in the store", chunk.name));
+            }
+        }
     }
 }

@@ -1,5 +1,6 @@
 //! A connection of a Kafka client. Requests are sent in the order of the calls, and answered in the same order.
 
+use crate::producer::REQUEST_TIMEOUT;
 use crate::topics::ServerNumber;
 use crate::world::{World, fail, server_name};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
@@ -7,7 +8,7 @@ use coreline_io::sim::SimRuntime;
 use coreline_io::sync::{Notify, OneshotSender, oneshot};
 use coreline_io::{Clock, Net, Stream, TaskGroup, Tasks};
 use futures_util::future::{Either, select};
-use kafka_protocol::messages::RequestHeader;
+use kafka_protocol::messages::{RequestHeader, SaslAuthenticateRequest, SaslHandshakeRequest};
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes};
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -15,6 +16,9 @@ use std::fmt::Debug;
 use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
+
+/// Where clients log in, the one with this name has only the permissions of its ACLs. All others are super users.
+pub(crate) const PLAIN_USER: &str = "alice";
 
 /// There will be no answer: the connection was lost, or the request timed out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -87,7 +91,22 @@ impl Connection {
         });
         drop(rt.spawn(TaskGroup::Requests, "client-writer", write(shared.clone())));
         drop(rt.spawn(TaskGroup::Requests, "client-reader", read(shared.clone())));
-        Ok(Self { rt, shared, name: name.to_owned(), server })
+        let connection = Self { rt, shared, name: name.to_owned(), server };
+        if world.has_users() {
+            connection.log_in(if name == PLAIN_USER { PLAIN_USER } else { "admin" }).await?;
+        }
+        Ok(connection)
+    }
+
+    async fn log_in(&self, user: &str) -> Result<(), Lost> {
+        let plain = SaslHandshakeRequest::default().with_mechanism(StrBytes::from_static_str("PLAIN"));
+        let begun = self.call(1, &plain, REQUEST_TIMEOUT).await?;
+        let token = SaslAuthenticateRequest::default().with_auth_bytes(format!("\0{user}\0{user}").into());
+        let done = self.call(1, &token, REQUEST_TIMEOUT).await?;
+        if (begun.error_code, done.error_code) != (0, 0) {
+            fail(format!("{self:?} cannot log in: {done:?}"));
+        }
+        Ok(())
     }
 
     pub(crate) fn is_closed(&self) -> bool {

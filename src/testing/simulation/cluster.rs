@@ -17,7 +17,7 @@ use std::time::Duration;
 use uuid::Uuid;
 
 /// Where servers listen for each other.
-const CONTROLLER_PORT: u16 = 9093;
+pub(crate) const CONTROLLER_PORT: u16 = 9093;
 /// A stall threshold that no fault reaches: sessions and `replica.lag.time.max.ms` alone decide.
 const NO_STALL_MS: u64 = 600_000;
 

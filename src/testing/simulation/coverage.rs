@@ -1,8 +1,10 @@
 //! Counts the runs that had each feature, each pair of features, and each rare event. A check proves nothing about a
 //! combination that no run reaches. Pure.
 
+use crate::finale::Finale;
+use crate::groups::GroupPlan;
 use crate::records::Codec;
-use crate::scenario::Scenario;
+use crate::scenario::{Fault, Scenario};
 use std::fmt;
 
 /// With at least this many runs of all kinds, everything must be reached.
@@ -21,6 +23,13 @@ pub(crate) enum Reach {
     Compression,
     Transactions,
     Groups,
+    StreamsGroups,
+    ShareGroups,
+    Acls,
+    Mirrors,
+    UncleanElections,
+    Operator,
+    Restore,
     /// A leader downloads tiered records.
     ColdRead,
     /// A tiered object is deleted.
@@ -33,13 +42,55 @@ pub(crate) enum Reach {
     TombstoneRemoved,
     /// The run goes on until a job that does not advance would be reported.
     JobsOutwaited,
+    /// An unclean election has given up acknowledged records.
+    RecordsGivenUp,
+    /// A record of a share group has become a dead letter.
+    DeadLetter,
+    /// A server runs again with an older copy of its files.
+    OlderCopy,
+    /// A server serves clients without one of its disks, or without the object store.
+    ServedWithout,
+    /// A server has refused to start after an operator's mistake.
+    StartRefused,
+    /// A client has seen a permission granted and revoked.
+    Revoked,
 }
 
 use Reach::*;
 
-const FEATURES: [Reach; 10] =
-    [Replicas, SeveralDisks, Balancer, Racks, Tiering, Backups, Compaction, Compression, Transactions, Groups];
-const EVENTS: [Reach; 6] = [ColdRead, ObjectDeleted, BackupReplaced, LeaderReplaced, TombstoneRemoved, JobsOutwaited];
+const FEATURES: [Reach; 17] = [
+    Replicas,
+    SeveralDisks,
+    Balancer,
+    Racks,
+    Tiering,
+    Backups,
+    Compaction,
+    Compression,
+    Transactions,
+    Groups,
+    StreamsGroups,
+    ShareGroups,
+    Acls,
+    Mirrors,
+    UncleanElections,
+    Operator,
+    Restore,
+];
+const EVENTS: [Reach; 12] = [
+    ColdRead,
+    ObjectDeleted,
+    BackupReplaced,
+    LeaderReplaced,
+    TombstoneRemoved,
+    JobsOutwaited,
+    RecordsGivenUp,
+    DeadLetter,
+    OlderCopy,
+    ServedWithout,
+    StartRefused,
+    Revoked,
+];
 
 /// What one run has reached.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -61,6 +112,13 @@ impl Reached {
             ),
             (Transactions, scenario.transactions.producers > 0),
             (Groups, scenario.group_members > 0),
+            (StreamsGroups, scenario.group_plan == GroupPlan::Streams),
+            (ShareGroups, scenario.features.queue),
+            (Acls, scenario.cluster.as_ref().is_some_and(|plan| plan.has_users)),
+            (Mirrors, scenario.features.mirrors),
+            (UncleanElections, scenario.features.unclean),
+            (Operator, scenario.faults.iter().any(|(_, fault)| matches!(fault, Fault::Operator(_)))),
+            (Restore, scenario.finale == Some(Finale::Restore)),
         ];
         has.into_iter().filter(|(_, has)| *has).fold(Self::default(), |all, (feature, _)| all.and(feature))
     }
@@ -101,8 +159,8 @@ impl fmt::Display for Coverage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "runs with a feature and each of those above it, and with the feature at all:")?;
         for (at, one) in FEATURES.into_iter().enumerate() {
-            write!(f, "{:>14}", format!("{one:?}"))?;
-            FEATURES[..=at].iter().try_for_each(|other| write!(f, " {:5}", self.runs_with(one, *other)))?;
+            write!(f, "{:>16}", format!("{one:?}"))?;
+            FEATURES[..=at].iter().try_for_each(|other| write!(f, " {:4}", self.runs_with(one, *other)))?;
             writeln!(f)?;
         }
         let events = EVENTS.map(|event| format!("{event:?} {}", self.runs_with(event, event)));

@@ -3,6 +3,7 @@
 use crate::broker::DATA_DIR;
 use crate::client::{Connection, Lost};
 use crate::groups::text;
+use crate::operator::Task;
 use crate::producer::REQUEST_TIMEOUT;
 use crate::scenario::{Fault, Scenario, pick};
 use crate::world::{World, fail};
@@ -55,13 +56,10 @@ pub(crate) fn choose(seed: u64, mut scenario: Scenario, wanted: bool) -> Scenari
     }
     scenario.log_dirs = pick(&rng, &[&[DATA_DIR, DISK_A][..], &[DISK_A, DATA_DIR, DISK_B], &[DISK_A, DISK_B]]);
     scenario.disk_moves_us_max = pick(&rng, &[None, Some(2000), Some(20_000), Some(200_000)]);
-    // A cluster that begins as one server grows with its first fault.
-    let first = scenario.faults.iter().position(|(_, fault)| *fault == Fault::Grow).map_or(0, |at| at + 1);
     for _ in 0..rng.below(3) {
         let sickness =
             pick(&rng, &[Sickness::Dead, Sickness::Dead, Sickness::Hung, Sickness::Full, Sickness::Slow(400)]);
-        let at = first + rng.index(scenario.faults.len() - first + 1);
-        scenario.faults.insert(at, (Duration::from_millis(rng.below(300)), Fault::OneDisk(sickness)));
+        scenario.add_fault(&rng, Fault::OneDisk(sickness));
     }
     scenario
 }
@@ -117,6 +115,7 @@ async fn one(world: &World, connection: &Connection, rng: &SimRng) -> Result<(),
             | ErrorCode::ReplicaNotAvailable
             | ErrorCode::UnknownTopicOrPartition,
         ) => Ok(()),
+        Some(ErrorCode::LogDirNotFound) if world.scenario.has(Fault::Operator(Task::UnlistedDisk)) => Ok(()),
         code => fail(format!("{connection:?}: a move of {replica:?} to {to}: {code:?}")),
     }
 }

@@ -1,5 +1,7 @@
 //! The optional features of a seed. Each is drawn by itself, beside all others, by a generator of its own.
 
+use crate::cluster::Beginning;
+use crate::groups::GroupPlan;
 use crate::records::Codec;
 use crate::scenario::{Scenario, TopicPlan, pick};
 use crate::topics::ServerNumber;
@@ -17,8 +19,31 @@ pub(crate) struct Features {
     pub(crate) backups: bool,
     /// The number of racks; 0 if brokers have none.
     pub(crate) racks: usize,
+    /// Share consumers work off a queue.
+    pub(crate) queue: bool,
+    /// A second cluster mirrors topics of this one, and this one a topic of the second.
+    pub(crate) mirrors: bool,
+    /// A topic allows unclean elections.
+    pub(crate) unclean: bool,
+    /// A compacted topic has keys that are deleted for good.
+    pub(crate) deleted_keys: bool,
+    /// The servers' files switch retention off, and a topic has old records.
+    pub(crate) archive: bool,
+    /// A cluster that has begun below `coreline.format.version` 1 is raised to it.
+    pub(crate) upgrades_format: bool,
     /// The interval of uploads and of backups.
     interval_ms: u64,
+}
+
+/// What an operator has forgotten on one server.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Omissions {
+    /// The setting that switches retention off.
+    pub(crate) retention: bool,
+    /// The settings of the object store.
+    pub(crate) store_url: bool,
+    /// To mount the object store.
+    pub(crate) store_mount: bool,
 }
 
 impl Features {
@@ -27,32 +52,75 @@ impl Features {
     }
 
     /// Returns the settings of a server.
-    pub(crate) fn settings(self, server: ServerNumber) -> Vec<(&'static str, String)> {
+    pub(crate) fn settings(self, server: ServerNumber, omissions: Omissions) -> Vec<(&'static str, String)> {
         let mut settings = Vec::new();
-        if self.has_object_store() {
+        if self.has_object_store() && !omissions.store_url {
             // The servers get the simulated store instead.
             settings.push(("coreline.remote.storage.url", "file:///bucket".to_owned()));
             settings.push(("remote.log.manager.task.interval.ms", self.interval_ms.to_string()));
         }
-        if self.backups {
+        if self.backups && !omissions.store_url {
             settings.push(("coreline.backup.interval.ms", (4 * self.interval_ms).to_string()));
+            settings.push(("coreline.backup.delete.delay.ms", (4 * self.interval_ms).to_string()));
         }
-        if self.racks > 0 {
-            settings.push(("broker.rack", format!("rack-{}", server % self.racks)));
+        if self.queue {
+            settings.push(("group.share.min.record.lock.duration.ms", "1000".to_owned()));
         }
+        if self.archive && !omissions.retention {
+            settings.push(("log.retention.ms", "-1".to_owned()));
+        }
+        settings.extend(self.rack(server).map(|rack| ("broker.rack", rack)));
         settings
+    }
+
+    pub(crate) fn rack(self, server: ServerNumber) -> Option<String> {
+        (self.racks > 0).then(|| format!("rack-{}", server % self.racks))
     }
 }
 
-/// Draws the features of a seed. With `wants_store`, it has tiering and backups.
-pub(crate) fn choose(seed: u64, mut scenario: Scenario, wants_store: bool) -> Scenario {
+/// The features that all seeds have, where they can.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Wanted {
+    /// Tiering and backups.
+    pub(crate) object_store: bool,
+    pub(crate) queue: bool,
+    pub(crate) mirrors: bool,
+    pub(crate) users: bool,
+    pub(crate) streams: bool,
+}
+
+/// Returns a scenario for a test with tiering and backups, and no other feature.
+pub(crate) fn with_object_store(scenario: Scenario) -> Scenario {
+    Scenario {
+        features: Features { tiering: true, backups: true, interval_ms: 100, ..Features::default() },
+        ..scenario
+    }
+}
+
+/// Draws the features of a seed.
+pub(crate) fn choose(seed: u64, mut scenario: Scenario, wanted: Wanted) -> Scenario {
     let (rng, is_cluster) = (SimRng::new(seed ^ OWN), scenario.cluster.is_some());
+    let is_replicated = scenario.replication().is_some();
     scenario.features = Features {
-        tiering: rng.one_in(4) || wants_store,
-        backups: rng.one_in(5) || wants_store,
+        tiering: rng.one_in(4) || wanted.object_store,
+        backups: rng.one_in(5) || wanted.object_store,
         racks: if is_cluster { pick(&rng, &[0, 0, 2, 3]) } else { 0 },
         interval_ms: if is_cluster { pick(&rng, &[100, 400]) } else { pick(&rng, &[10, 40]) },
+        queue: rng.one_in(if is_cluster { 4 } else { 10 }) || wanted.queue,
+        mirrors: rng.one_in(if is_cluster { 5 } else { 20 }) || wanted.mirrors,
+        unclean: rng.one_in(3) && is_replicated,
+        deleted_keys: rng.one_in(if is_replicated { 2 } else { 8 }),
+        archive: rng.one_in(if is_replicated { 3 } else { 8 }),
+        upgrades_format: !rng.one_in(3),
     };
+    if rng.one_in(4) && scenario.group_members > 0 || wanted.streams {
+        (scenario.group_plan, scenario.group_members) = (GroupPlan::Streams, scenario.group_members.max(1));
+    }
+    let has_users = rng.one_in(4) || wanted.users;
+    if let Some(plan) = &mut scenario.cluster {
+        // A server that begins alone has the default listeners.
+        plan.has_users = has_users && plan.beginning != Beginning::Grown;
+    }
     if is_cluster && rng.one_in(3) {
         for producer in &mut scenario.producers {
             producer.codec = pick(&rng, &[Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd]);

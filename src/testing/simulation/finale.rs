@@ -1,15 +1,18 @@
 //! The finale of a run: a chain of troubles that random faults hardly ever make, while clients still work or after
-//! everything else was checked. Few seeds have one. A generator of its own chooses it, so all other choices of a seed stay
+//! everything else was checked. Some seeds have one. A generator of its own chooses it, so all other choices of a seed stay
 //! as they are.
 
 use crate::broker::Hosts;
-use crate::cluster::Replication;
+use crate::cluster::{ClusterPlan, Replication};
 use crate::cut_off;
 use crate::handovers;
 use crate::kills;
 use crate::lost_files;
+use crate::older_controller;
+use crate::restore;
 use crate::retention;
-use crate::scenario::{Fault, Scenario, pick};
+use crate::returned_disks;
+use crate::scenario::{Scenario, pick};
 use crate::shrinking;
 use crate::unreadable;
 use crate::world::World;
@@ -18,6 +21,10 @@ use std::rc::Rc;
 
 /// One in this many seeds has a finale.
 const ONE_IN: u64 = 4;
+/// The same for seeds with replicas, to which more finales apply.
+const REPLICATED_ONE_IN: u64 = 2;
+/// One in this many seeds with backups ends with a restore.
+const RESTORES_ONE_IN: u64 = 3;
 /// Makes the generator of a seed differ from the one for its other choices.
 const OWN: u64 = 0x6669_6e61_6c65;
 
@@ -38,6 +45,12 @@ pub(crate) enum Finale {
     LostFiles,
     /// See [`cut_off`].
     CutOff,
+    /// See [`restore`].
+    Restore,
+    /// See [`older_controller`].
+    OlderController,
+    /// See [`returned_disks`].
+    ReturnedDisks,
 }
 
 /// What seeds choose from. `CORELINE_BIAS` can choose others, too.
@@ -49,6 +62,9 @@ const CHOSEN: &[Finale] = &[
     Finale::Handovers,
     Finale::LostFiles,
     Finale::CutOff,
+    Finale::Restore,
+    Finale::OlderController,
+    Finale::ReturnedDisks,
 ];
 
 impl Finale {
@@ -62,6 +78,9 @@ impl Finale {
             "handovers" => Some(Self::Handovers),
             "lost_files" => Some(Self::LostFiles),
             "cut_off" => Some(Self::CutOff),
+            "restore" => Some(Self::Restore),
+            "older_controller" => Some(Self::OlderController),
+            "returned_disks" => Some(Self::ReturnedDisks),
             _ => None,
         }
     }
@@ -73,12 +92,32 @@ impl Finale {
         }
         let rng = SimRng::new(seed ^ OWN);
         let fitting: Vec<Self> = CHOSEN.iter().copied().filter(|finale| finale.fits(scenario)).collect();
-        rng.one_in(ONE_IN).then(|| pick(&rng, &fitting))
+        if fitting.contains(&Self::Restore) && rng.one_in(RESTORES_ONE_IN) {
+            return Some(Self::Restore);
+        }
+        let one_in = if scenario.replication().is_some() { REPLICATED_ONE_IN } else { ONE_IN };
+        rng.one_in(one_in).then(|| pick(&rng, &fitting))
+    }
+
+    /// Returns true if the finale needs replicas and leaders that stay where they are, which the balancer would move.
+    pub(crate) fn needs_fixed_replicas(self) -> bool {
+        matches!(self, Self::Shrinking | Self::LostFiles | Self::CutOff)
     }
 
     fn fits(self, scenario: &Scenario) -> bool {
         match self {
-            Self::Kills | Self::Unreadable | Self::Retention => true,
+            Self::Kills | Self::Unreadable => true,
+            Self::Retention => !scenario.features.archive,
+            // On a single node, or after an automatic unclean election, the empty replica leads, and that is final.
+            Self::ReturnedDisks => {
+                let has_others = scenario.cluster.as_ref().is_some_and(|plan| plan.servers.len() > 1);
+                scenario.log_dirs.len() > 1 && has_others && !scenario.features.unclean
+            }
+            Self::Restore => scenario.features.backups,
+            Self::OlderController => {
+                let is_of_three = |plan: &ClusterPlan| plan.servers.len() == 3 && plan.voters().count() == 3;
+                !scenario.loses_metadata() && scenario.cluster.as_ref().is_some_and(is_of_three)
+            }
             Self::Handovers | Self::CutOff => scenario.replication().is_some_and(|replication| replication.factor > 1),
             // With `min.insync.replicas=1`, the short replica may be the only one in sync.
             Self::LostFiles => {
@@ -86,9 +125,7 @@ impl Finale {
                 scenario.replication().is_some_and(is_kept)
             }
             Self::Shrinking => {
-                // A controller with a new disk may not have its vote yet.
-                let loses_disk = scenario.faults.iter().any(|(_, fault)| *fault == Fault::EmptyDisk);
-                !loses_disk && scenario.cluster.as_ref().is_some_and(|cluster| cluster.servers.len() > 1)
+                !scenario.loses_metadata() && scenario.cluster.as_ref().is_some_and(|cluster| cluster.servers.len() > 1)
             }
         }
     }
@@ -101,7 +138,7 @@ pub(crate) async fn play(world: &Rc<World>, hosts: &mut Hosts) {
         Some(Finale::Unreadable) => unreadable::run(world, hosts).await,
         Some(Finale::Handovers) => handovers::run(world, hosts).await,
         Some(Finale::CutOff) => cut_off::run(world, hosts).await,
-        Some(Finale::Retention | Finale::Shrinking | Finale::LostFiles) | None => return,
+        _ => return,
     }
     hosts.wait_until_ready().await;
 }
@@ -112,15 +149,19 @@ pub(crate) async fn play_last(world: &Rc<World>, hosts: &mut Hosts) {
         Some(Finale::Retention) => retention::run(world, hosts).await,
         Some(Finale::Shrinking) => shrinking::run(world, hosts).await,
         Some(Finale::LostFiles) => lost_files::run(world, hosts).await,
+        Some(Finale::Restore) => restore::run(world, hosts).await,
+        Some(Finale::OlderController) => older_controller::run(world, hosts).await,
+        Some(Finale::ReturnedDisks) => returned_disks::run(world, hosts).await,
         _ => {}
     }
 }
 
 #[test]
-fn few_seeds_have_a_finale() {
+fn some_seeds_have_a_finale() {
     for scenario in [Scenario::new(&SimRng::new(1), None), crate::small_cluster::scenario()] {
         let chosen: Vec<Finale> = (0..2000).filter_map(|seed| Finale::choose(seed, &scenario, None)).collect();
-        assert!((400..600).contains(&chosen.len()), "{} of 2000", chosen.len());
+        let expected = if scenario.replication().is_some() { 900..1100 } else { 400..600 };
+        assert!(expected.contains(&chosen.len()), "{} of 2000", chosen.len());
         assert!(CHOSEN.iter().all(|finale| chosen.contains(finale) == finale.fits(&scenario)));
     }
 }

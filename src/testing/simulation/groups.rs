@@ -9,11 +9,12 @@
 //! | a partition that a member works on is not reassigned, unless the member was silent for too long | [`GroupOracle::take`] |
 //!
 //! A member uses the classic protocol or that of KIP-848 (`consumer_member`). It may come back with the other one, so that
-//! the group has members of both kinds.
+//! the group has members of both kinds. In some runs it is a Streams group instead (`streams_member`).
 //!
 //! If the offsets have several replicas, a coordinator that is cut off from the others may answer its members until it
 //! learns that there is another one. What it says does not count.
 
+use crate::admin;
 use crate::client::{Connection, Lost};
 use crate::group_oracle::{GroupOracle, SILENT_MAX};
 use crate::links::{Coordinates, find_coordinator};
@@ -89,8 +90,8 @@ pub(crate) struct Member {
     pub(crate) oracle: Rc<RefCell<GroupOracle>>,
     pub(crate) name: String,
     pub(crate) rng: SimRng,
-    plan: GroupPlan,
-    /// The member uses the protocol of KIP-848.
+    pub(crate) plan: GroupPlan,
+    /// The member uses the protocol of KIP-848, or that of Kafka Streams.
     consumer: bool,
     /// The member id: from the coordinator, or with KIP-848 from the member.
     pub(crate) id: StrBytes,
@@ -110,6 +111,8 @@ pub(crate) enum GroupPlan {
     Consumer,
     /// Each new member chooses one at random.
     Mixed,
+    /// The protocol of Kafka Streams, with one task for each partition.
+    Streams,
 }
 
 /// Starts `count` members; `spawn` runs their tasks.
@@ -179,7 +182,7 @@ impl Member {
         self.oracle.borrow_mut().keep(&self.name, &[]);
         self.consumer = match self.plan {
             GroupPlan::Classic => false,
-            GroupPlan::Consumer => true,
+            GroupPlan::Consumer | GroupPlan::Streams => true,
             GroupPlan::Mixed => self.rng.one_in(2),
         };
         let id = format!("{}-{}", self.name, self.rng.below(1 << 40));
@@ -208,6 +211,9 @@ impl Member {
             other = Connection::open_to(&self.world, &self.name, coordinator).await?;
             &other
         };
+        if self.plan == GroupPlan::Streams {
+            admin::raise_levels(&self.world).await.map_err(|_| Lost)?;
+        }
         if self.consumer {
             return self.live_with_epochs(connection).await;
         }
@@ -243,8 +249,11 @@ impl Member {
             Some(
                 E::CoordinatorLoadInProgress | E::CoordinatorNotAvailable | E::NotCoordinator | E::KafkaStorageError,
             ) => Err(Setback::Lost),
-            // The coordinator may not know the topic yet.
+            // The coordinator may not know the topic yet, or the feature level.
             Some(E::UnknownTopicOrPartition) if self.world.is_cluster() => Err(Setback::Lost),
+            Some(E::UnsupportedVersion) if self.world.is_cluster() && self.plan == GroupPlan::Streams => {
+                Err(Setback::Lost)
+            }
             _ => fail(format!("{}: {what}: {code:?}", self.name)),
         }
     }
@@ -301,13 +310,14 @@ impl Member {
         }
         let taken = oracle.take(&self.name, &partitions, sent_at, self.world.handle.now());
         drop(oracle);
-        self.check_taken(taken)?;
+        self.check_taken(taken, sent_at)?;
         Ok(partitions)
     }
 
     /// Checks that nobody else works on partitions that this member has got.
-    pub(crate) fn check_taken(&self, taken: Result<(), String>) -> Result<(), Setback> {
-        if taken.is_err() && self.world.may_be_stale() {
+    pub(crate) fn check_taken(&self, taken: Result<(), String>, sent_at: Monotonic) -> Result<(), Setback> {
+        // The other member may have got them from the replaced coordinator.
+        if taken.is_err() && self.world.may_be_stale(self.world.handle.now().since(sent_at) + SILENT_MAX) {
             return Err(Setback::Lost);
         }
         self.world.check(taken);
@@ -316,7 +326,7 @@ impl Member {
 
     /// Notes that the coordinator has accepted a request that was sent at this time.
     pub(crate) fn confirm(&self, sent_at: Monotonic) {
-        if !self.world.may_be_stale() {
+        if !self.world.may_be_stale(self.world.handle.now().since(sent_at)) {
             self.oracle.borrow_mut().confirm(&self.name, sent_at);
         }
     }
@@ -401,6 +411,7 @@ impl Member {
         let topic = topic.with_partition_indexes(partitions.to_vec());
         let group = OffsetFetchRequestGroup::default().with_group_id(group_id()).with_topics(Some(vec![topic]));
         let request = OffsetFetchRequest::default().with_groups(vec![group]).with_topics(Some(Vec::new()));
+        let sent_at = self.world.handle.now();
         let answer = connection.call(8, &request, REQUEST_TIMEOUT).await?;
         let Some(group) = answer.groups.first() else { fail("an answer to OffsetFetch without its group") };
         self.judge("offset fetch", group.error_code)?;
@@ -408,7 +419,7 @@ impl Member {
         for partition in group.topics.iter().flat_map(|t| &t.partitions) {
             self.judge("offset fetch", partition.error_code)?;
             let (index, offset) = (partition.partition_index, partition.committed_offset);
-            if offset < floors[&index] && self.world.may_be_stale() {
+            if offset < floors[&index] && self.world.may_be_stale(self.world.handle.now().since(sent_at)) {
                 return Err(Setback::Lost);
             }
             let fetched = self.oracle.borrow_mut().fetched(index, floors[&index], offset);

@@ -13,7 +13,7 @@ use crate::cluster::{Beginning, ClusterPlan, later_directory};
 use crate::nemesis::ms;
 use crate::probe::{self, Probe};
 use crate::replicas::{self, Batches, Partition};
-use crate::scenario::{Fault, Scenario, pick};
+use crate::scenario::{Scenario, pick};
 use crate::short_replicas::NEITHER;
 use crate::small_cluster::{ALL, Cluster, lost, scenario, with_cluster_of};
 use crate::topics::ServerNumber;
@@ -57,8 +57,7 @@ impl Target {
     fn choose(rng: &SimRng, scenario: &Scenario) -> Self {
         let mut targets = vec![Self::LastSegment, Self::AnyFile, Self::Directory, Self::Everything, Self::JournalFile];
         // The other controllers must have a majority, and one with a new disk may not be a voter yet.
-        let loses_disk = scenario.faults.iter().any(|(_, fault)| *fault == Fault::EmptyDisk);
-        if !loses_disk && scenario.cluster.as_ref().is_some_and(|plan| plan.voters().count() >= 3) {
+        if !scenario.loses_metadata() && scenario.cluster.as_ref().is_some_and(|plan| plan.voters().count() >= 3) {
             targets.push(Self::MetadataFile);
         }
         pick(rng, &targets)
@@ -66,7 +65,7 @@ impl Target {
 }
 
 /// Returns true for the files that make a server a member of its cluster.
-fn is_metadata(name: &str) -> bool {
+pub(crate) fn is_metadata(name: &str) -> bool {
     name == "meta.properties" || name.starts_with("__cluster_metadata-0/")
 }
 

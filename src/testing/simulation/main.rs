@@ -8,7 +8,11 @@
 //! | file | content |
 //! | --- | --- |
 //! | `scenario`, `cluster` | the choices of a seed: servers, topics, clients, settings, faults |
-//! | `features`, `bucket` | tiering, backups, racks and compression in a seed; the object store and its faults |
+//! | `features`, `bucket` | the optional features of a seed; the object store and its faults |
+//! | `side_clients`, `side_topic` | starts the clients of those features; the topics that they have for themselves |
+//! | `queue`, `second_cluster`, `acls`, `unclean_topic`, `deleted_keys`, `archive` | those clients, each with its checks |
+//! | `operator` | tasks of the manual, and mistakes in them |
+//! | `newest_metadata` | the newest metadata that any server has |
 //! | `coverage` | how often pairs of features and rare events were reached |
 //! | `stuck_jobs` | checks that background work finishes |
 //! | `failover`, `lost_writes`, `small_cluster` | replication without seeds: a test for each step, and for rare ways to lose records |
@@ -19,24 +23,28 @@
 //! | `large_cluster` | many brokers, cores and partitions: a start of all nodes, and a failover |
 //! | `replica_moves` | leaders and followers move between cores, also while brokers lose power |
 //! | `balancer` | repair, decommissioning and maintenance; an operator who gives the balancer random tasks |
-//! | `share_groups` | share consumers that crash, stall and acknowledge late, while brokers fail and partitions move |
+//! | `share_groups`, `share_consumer` | share consumers that crash, stall and acknowledge late, while brokers fail and partitions move |
 //! | `mirror`, `mirror_source` | a mirror between two clusters with faults in both, and from a source that misbehaves |
 //! | `rights` | ACLs that change while clients work and servers fail |
 //! | `oracle`, `topics`, `epochs`, `cleanup` | checks answers about topics and records; pure |
 //! | `group_oracle` | checks answers about consumer groups; pure |
 //! | `transaction_oracle`, `cycles` | checks answers about transactions; pure |
 //! | `broker`, `nemesis` | the machines of the servers, and the faults that happen to them |
-//! | `finale`, `kills`, `cut_off`, `unreadable`, `handovers`, `retention`, `shrinking`, `lost_files` | chains of faults at the end of few seeds |
+//! | `finale`, `kills`, `cut_off`, `unreadable`, `handovers`, `retention`, `shrinking`, `lost_files`, `restore`, `older_controller`, `returned_disks` | chains of faults at the end of some seeds |
+//! | `all_logs` | the records that some finales must bring back |
 //! | `probe` | a client that finales use |
 //! | `client`, `links` | a connection, and the way of a client through a cluster |
-//! | `producer`, `consumer`, `groups`, `consumer_member`, `admin`, `auditor`, `mover` | clients |
+//! | `producer`, `consumer`, `groups`, `consumer_member`, `streams_member`, `admin`, `auditor`, `mover` | clients |
 //! | `half_sent` | clients that never finish their requests |
 //! | `replicas` | compares the logs of all replicas |
 //! | `transactions`, `committed` | transactional producers, and consumers that read committed records |
 //! | `records` | encodes and decodes batches without the broker's code |
 //! | `world` | the state that all tasks of a run share |
 
+mod acls;
 mod admin;
+mod all_logs;
+mod archive;
 mod auditor;
 mod balancer;
 mod broker;
@@ -51,6 +59,7 @@ mod consumer_member;
 mod coverage;
 mod cut_off;
 mod cycles;
+mod deleted_keys;
 mod disk_tests;
 mod disks;
 mod epochs;
@@ -71,27 +80,39 @@ mod mirror_reversal;
 mod mirror_source;
 mod mover;
 mod nemesis;
+mod newest_metadata;
+mod older_controller;
+mod operator;
 mod oracle;
 mod overlapping_writes;
 mod probe;
 mod producer;
+mod queue;
 mod records;
 mod replaced_coordinator;
 mod replica_moves;
 mod replicas;
+mod restore;
 mod retention;
+mod returned_disks;
 mod rights;
 mod run;
 mod scenario;
+mod second_cluster;
+mod share_consumer;
 mod share_groups;
 mod short_replicas;
 mod shrinking;
+mod side_clients;
+mod side_topic;
 mod small_cluster;
 mod stalls;
+mod streams_member;
 mod stuck_jobs;
 mod topics;
 mod transaction_oracle;
 mod transactions;
+mod unclean_topic;
 mod unreadable;
 mod world;
 

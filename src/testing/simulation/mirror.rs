@@ -16,7 +16,9 @@ use crate::scenario::Scenario;
 use crate::small_cluster::{ALL, Cluster, TOPIC, lost, produce, produce_to, scenario};
 use crate::world::{PORT, Server, World};
 use coreline::controller::features::{FORMAT_VERSION, METADATA_VERSION, RELEASE_4_4};
-use coreline::protocol::mirror::{Action, AlterMirrorRequest, DescribeMirrorRequest, MirrorRow, flag};
+use coreline::protocol::mirror::{
+    Action, AlterMirrorRequest, DescribeMirrorRequest, MirrorRow, SecuritySettings, flag,
+};
 use coreline_io::Clock;
 use coreline_io::sim::{SimRng, SimWorld, run_seeds};
 use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
@@ -84,6 +86,14 @@ pub(crate) async fn try_alter(
     let response =
         Connection::open(world, "operator").await.map_err(lost)?.call(0, &request, 30 * SECOND).await.map_err(lost)?;
     response.error_message.map_or(Ok(response.messages), Err)
+}
+
+/// Returns the settings with which a mirror logs in at a source with users.
+pub(crate) fn login() -> SecuritySettings {
+    let login =
+        r#"org.apache.kafka.common.security.plain.PlainLoginModule required username="admin" password="admin";"#;
+    let settings = [("security.protocol", "SASL_PLAINTEXT"), ("sasl.mechanism", "PLAIN"), ("sasl.jaas.config", login)];
+    SecuritySettings { entries: settings.map(|(key, value)| (key.to_owned(), value.into())).into() }
 }
 
 pub(crate) async fn alter(cluster: &mut Cluster, action: Action, flags: i32) -> Vec<String> {

@@ -23,7 +23,9 @@ pub(crate) const DISK_EXITS: [ExitReason; 6] = [
 ];
 
 /// The speeds of wrong clocks, in milliseconds that they advance in a second.
-const CLOCK_SPEEDS: [u64; 4] = [800, 990, 1010, CLOCK_SPEED_MAX];
+const CLOCK_SPEEDS: [u64; 4] = [CLOCK_SPEED_MIN, 990, 1010, CLOCK_SPEED_MAX];
+/// The speed of the slowest clock.
+pub(crate) const CLOCK_SPEED_MIN: u64 = 800;
 /// The speed of the fastest clock.
 pub(crate) const CLOCK_SPEED_MAX: u64 = 1200;
 
@@ -48,6 +50,24 @@ pub(crate) fn hang(faults: &mut DiskFaults) {
     [DiskOp::Write, DiskOp::Sync, DiskOp::Meta].into_iter().for_each(|op| faults.stuck(op, ""));
 }
 
+/// Waits for a while until other servers have all records of one. With fewer than two in-sync replicas nothing is
+/// acknowledged, so from then on they always have.
+pub(crate) async fn others_have_all(world: &World, hosts: &mut Hosts, at: ServerNumber) -> bool {
+    if !world.servers[at].is_broker {
+        return true;
+    }
+    // By the time, not by attempts: one may take seconds, and an earlier fault lasts meanwhile.
+    let until = world.handle.now().plus(ms(10_000));
+    while world.handle.now() < until {
+        if replicas::others_will_have_all(world, at).await {
+            return true;
+        }
+        hosts.pass(ms(100)).await;
+    }
+    world.fault(&format!("{} keeps its disk: it has the only copy of something", server_name(at)));
+    false
+}
+
 impl Nemesis {
     pub(crate) fn new(world: &Rc<World>, hosts: Hosts, client: SimNode, rng: SimRng) -> Self {
         Self { world: world.clone(), hosts, client, rng, lasting: Vec::new() }
@@ -69,7 +89,12 @@ impl Nemesis {
                 _ => server_name(at),
             };
             self.world.fault(&format!("{whom}: {fault:?}"));
-            let earlier = std::mem::take(&mut self.lasting);
+            let mut earlier = std::mem::take(&mut self.lasting);
+            if matches!(fault, Fault::Operator(_)) {
+                // An operator begins on a cluster that looks healthy.
+                earlier.drain(..).for_each(|end| end());
+                self.hosts.wait_until_ready().await;
+            }
             self.one(at, fault).await;
             earlier.into_iter().for_each(|end| end());
         }
@@ -83,6 +108,8 @@ impl Nemesis {
         let Some(cluster) = &self.world.scenario.cluster else { return 0 };
         let is_fit = |server: &ServerNumber| match fault {
             Fault::EmptyDisk => cluster.frail == Some(*server),
+            Fault::Operator(task) if task.loses_records() => cluster.frail == Some(*server),
+            Fault::Operator(_) => self.world.servers[*server].is_broker,
             Fault::Grow | Fault::CrashOfAll { .. } => *server == 0,
             _ => true,
         };
@@ -168,31 +195,14 @@ impl Nemesis {
             }
             Fault::EmptyDisk => {
                 let down = ms(self.rng.below(2000));
-                if self.others_have_all(at).await {
+                if others_have_all(&self.world, &mut self.hosts, at).await {
                     self.hosts.all[at].lose_disk(&self.rng, down);
                 }
             }
             Fault::Grow => self.hosts.grow(&self.rng).await,
             Fault::OneDisk(sickness) => self.one_disk(at, sickness).await,
+            Fault::Operator(task) => Box::pin(task.run(&self.world, &mut self.hosts, at, &self.rng)).await,
         }
-    }
-
-    /// Waits for a while until other servers have all records of one. With fewer than two in-sync replicas nothing is
-    /// acknowledged, so from then on they always have.
-    async fn others_have_all(&mut self, at: ServerNumber) -> bool {
-        if !self.world.servers[at].is_broker {
-            return true;
-        }
-        // By the time, not by attempts: one may take seconds, and an earlier fault lasts meanwhile.
-        let until = self.world.handle.now().plus(ms(10_000));
-        while self.world.handle.now() < until {
-            if replicas::others_will_have_all(&self.world, at).await {
-                return true;
-            }
-            self.hosts.pass(ms(100)).await;
-        }
-        self.world.fault(&format!("{} keeps its disk: it has the only copy of something", server_name(at)));
-        false
     }
 
     /// Lets a fault last for some time, which may be longer than a session or an election, or until the next one is over.

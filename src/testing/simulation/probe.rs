@@ -6,6 +6,7 @@ use crate::groups::text;
 use crate::links::Links;
 use crate::producer::REQUEST_TIMEOUT;
 use crate::records::{self, Codec, RecordId};
+use crate::topics::ServerNumber;
 use crate::world::{World, server_name};
 use bytes::Bytes;
 use coreline::error_code::ErrorCode;
@@ -58,11 +59,16 @@ impl Probe {
         self.records += 1;
         let (sizes, now_ms) = ([records::size_in(BATCH_BYTES, id)], self.world.client.wall_ms());
         let batch = records::encode(index as u32, id, &sizes, false, now_ms, Codec::None, None);
-        self.send((TOPIC, index), batch, acks).await
+        self.send((TOPIC, index), batch, acks).await.map(drop)
     }
 
-    /// Sends a batch to the leader of a partition of any topic.
-    pub(crate) async fn send(&mut self, (topic, index): (&str, i32), batch: Bytes, acks: i16) -> Result<(), String> {
+    /// Returns the server that gets the batches of a partition, if that is known.
+    pub(crate) fn leader(&self, (topic, index): (&str, i32)) -> Option<ServerNumber> {
+        self.links.known_leader(topic, index)
+    }
+
+    /// Sends a batch to the leader of a partition of any topic. Returns its offset.
+    pub(crate) async fn send(&mut self, (topic, index): (&str, i32), batch: Bytes, acks: i16) -> Result<i64, String> {
         self.links.drop_lost();
         let leader = self.links.leader(topic, index).await.map_err(lost)?;
         let at = format!("{topic}-{index} on {}", server_name(leader));
@@ -77,8 +83,9 @@ impl Probe {
             self.links.lost();
             return Err(format!("{at}: no answer"));
         };
-        let code = answer.responses[0].partition_responses[0].error_code;
+        let found = &answer.responses[0].partition_responses[0];
+        let code = found.error_code;
         self.links.heed(code);
-        if code == 0 { Ok(()) } else { Err(format!("{at}: {:?}", ErrorCode::from_code(code))) }
+        if code == 0 { Ok(found.base_offset) } else { Err(format!("{at}: {:?}", ErrorCode::from_code(code))) }
     }
 }

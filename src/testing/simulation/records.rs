@@ -2,6 +2,7 @@
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use std::io::{Read, Write};
+use std::sync::LazyLock;
 
 /// Identifies a record. Unique in its partition for the whole run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -170,8 +171,14 @@ pub(crate) fn get_varint(buf: &mut &[u8]) -> Result<i64, String> {
     Err("a varint of more than ten bytes".to_owned())
 }
 
-fn filler(partition: u32, id: RecordId, index: usize) -> u8 {
-    (u64::from(id.number) * 31 + u64::from(id.producer) * 7 + u64::from(partition) * 131 + index as u64 * 17) as u8
+/// The filler of a record repeats after this many bytes.
+const PERIOD: usize = 256;
+
+/// Returns one period of the filler. Whole slices are copied and compared, because a loop over bytes is slow in the debug build.
+fn filler(partition: u32, id: RecordId) -> &'static [u8] {
+    static TWO_PERIODS: LazyLock<Vec<u8>> = LazyLock::new(|| (0..2 * PERIOD).map(|index| (index * 17) as u8).collect());
+    let first = (id.number as usize * 31 + id.producer as usize * 7 + partition as usize * 131) % PERIOD;
+    &TWO_PERIODS[first..first + PERIOD]
 }
 
 /// Encodes a batch that begins with the record `first`. `sizes` has the number of filler bytes for each record.
@@ -241,7 +248,8 @@ fn encode_records(partition: u32, first: RecordId, sizes: &[usize], keyed: bool)
             put_id(&mut body, partition, id);
             let start = body.len();
             body.resize(start + size, 0);
-            body[start..].iter_mut().enumerate().for_each(|(i, byte)| *byte = filler(partition, id, i));
+            let filler = filler(partition, id);
+            body[start..].chunks_mut(PERIOD).for_each(|part| part.copy_from_slice(&filler[..part.len()]));
             put_varint(&mut body, 0);
         }
         put_varint(&mut records, body.len() as i64);
@@ -356,9 +364,9 @@ fn decode_record(partition: u32, rest: &mut &[u8]) -> Result<(RecordId, i64, i64
     if its_key.is_some_and(|k| k != key(id)) || tombstone != (its_key.is_some() && is_tombstone(id)) {
         return Err(format!("{id:?} has key {its_key:?}, tombstone: {tombstone}"));
     }
-    let wrong = record[..len - ID_BYTES].iter().enumerate().find(|(i, b)| **b != filler(partition, id, *i));
-    match wrong {
-        Some((i, _)) => Err(format!("{id:?}: byte {i} differs from what was sent")),
+    let filler = filler(partition, id);
+    match record[..len - ID_BYTES].chunks(PERIOD).position(|part| !filler.starts_with(part)) {
+        Some(part) => Err(format!("{id:?}: a byte from {} on differs from what was sent", part * PERIOD)),
         None => Ok((id, time_delta, delta)),
     }
 }

@@ -3,6 +3,7 @@
 use crate::auditor::{EARLIEST, LATEST};
 use crate::client::{Connection, Lost};
 use crate::coverage::Reach;
+use crate::deleted_keys;
 use crate::finale::Finale;
 use crate::producer::REQUEST_TIMEOUT;
 use crate::records::{self, HEADER, ReadRecord};
@@ -25,7 +26,7 @@ pub(crate) const WHO: &str = "replicas";
 /// From this version on, Fetch names topics by their ids.
 const BY_ID: i16 = 13;
 /// Asks for the first offset on a broker's disk. Followers do not read from the object store.
-const EARLIEST_LOCAL: i64 = -4;
+pub(crate) const EARLIEST_LOCAL: i64 = -4;
 /// The replica id of a consumer: only leaders answer it.
 pub(crate) const CONSUMER: BrokerId = BrokerId(-1);
 /// The replica id of a tool that compares replicas.
@@ -39,6 +40,7 @@ pub(crate) struct Partition {
     pub(crate) index: i32,
     /// `None` if nobody leads it now.
     pub(crate) leader: Option<ServerNumber>,
+    pub(crate) leader_epoch: i32,
     pub(crate) replicas: Vec<ServerNumber>,
     pub(crate) in_sync: Vec<ServerNumber>,
 }
@@ -66,6 +68,7 @@ pub(crate) async fn partitions(world: &World, connection: &Connection) -> Result
             id: topic.topic_id,
             index: p.partition_index,
             leader: (p.leader_id.0 >= 0).then(|| world.server_with_id(p.leader_id.0, None)),
+            leader_epoch: p.leader_epoch,
             replicas: servers(&p.replica_nodes),
             in_sync: servers(&p.isr_nodes),
         };
@@ -207,7 +210,9 @@ async fn compare(world: &World, partition: &Partition) -> Result<(), Lost> {
     let range = (offset(&connection, partition, EARLIEST).await?, offset(&connection, partition, LATEST).await?);
     let name = partition.topic.0.as_str();
     let plan = world.scenario.topics.iter().find(|plan| plan.name == name);
-    let is_compacted = name.starts_with("__") || plan.is_some_and(|plan| plan.intent().cleanup.compacted);
+    let is_compacted = name.starts_with("__")
+        || name == deleted_keys::TOPIC
+        || plan.is_some_and(|plan| plan.intent().cleanup.compacted);
     for other in partition.replicas.iter().copied().filter(|other| *other != leader) {
         let of_other = Connection::open_to(world, WHO, other).await?;
         // One that has led before may have deleted more.
@@ -273,10 +278,21 @@ pub(crate) fn none_is_damaged(world: &World) {
     }
     for server in world.brokers() {
         let files = world.servers[server].machine.files();
-        if let Some((path, _)) = files.iter().find(|(path, _)| path.to_string_lossy().contains("-damaged/")) {
+        let is_damaged = |path: &str| path.contains("-damaged/") && !may_be_outdated(world, path);
+        if let Some((path, _)) = files.iter().find(|(path, _)| is_damaged(&path.to_string_lossy())) {
             fail(format!("{} took {} for damaged, but its disk has never failed", server_name(server), path.display()));
         }
     }
+}
+
+/// Returns true for a file of a compacted topic whose replica may have missed tombstones. Such a replica is set aside, too.
+fn may_be_outdated(world: &World, path: &str) -> bool {
+    let has_operator = world.scenario.faults.iter().any(|(_, fault)| matches!(fault, Fault::Operator(_)));
+    let compacted = world.scenario.topics.iter().filter(|plan| has_operator && plan.intent().cleanup.compacted);
+    compacted
+        .map(|plan| plan.name.as_str())
+        .chain([deleted_keys::TOPIC])
+        .any(|name| path.contains(&format!("/{name}-")))
 }
 
 /// Asks any replica for its first offset, or for its end.

@@ -2,7 +2,7 @@
 //! server soon after the answer, also by one that has just started again.
 
 use crate::broker::Hosts;
-use crate::client::{Connection, Lost};
+use crate::client::{Connection, Lost, PLAIN_USER};
 use crate::cluster::ClusterPlan;
 use crate::groups::text;
 use crate::producer::REQUEST_TIMEOUT;
@@ -21,8 +21,7 @@ use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{
-    CreateAclsRequest, CreateTopicsRequest, DeleteAclsRequest, MetadataRequest, ProduceRequest,
-    SaslAuthenticateRequest, SaslHandshakeRequest, TopicName,
+    CreateAclsRequest, CreateTopicsRequest, DeleteAclsRequest, MetadataRequest, ProduceRequest, TopicName,
 };
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -94,30 +93,18 @@ impl Rights {
     }
 }
 
-async fn log_in(world: &World, user: &str, server: ServerNumber) -> Result<Connection, Lost> {
-    let connection = Connection::open_to(world, user, server).await?;
-    let plain = SaslHandshakeRequest::default().with_mechanism(text("PLAIN"));
-    let begun = connection.call(1, &plain, REQUEST_TIMEOUT).await?;
-    let token = SaslAuthenticateRequest::default().with_auth_bytes(format!("\0{user}\0{user}").into());
-    let done = connection.call(1, &token, REQUEST_TIMEOUT).await?;
-    if (begun.error_code, done.error_code) != (0, 0) {
-        fail(format!("{user} cannot log in at {}: {done:?}", server_name(server)));
-    }
-    Ok(connection)
-}
-
 /// Works on one server with the same connection as long as possible: looks at the topic and writes to it, in turn.
 async fn work(world: Rc<World>, rights: Rc<Rights>, server: ServerNumber) {
     let (mut connection, mut number) = (None, 0);
     while !rights.is_over.get() {
         world.client.sleep(Duration::from_millis(5)).await;
         let Some(open) = connection.take() else {
-            connection = log_in(&world, "alice", server).await.ok();
+            connection = Connection::open_to(&world, PLAIN_USER, server).await.ok();
             continue;
         };
         number += 1;
         let sent = (rights.state.get(), world.handle.now());
-        let code = if number % 2 == 0 { look(&open).await } else { write(&world, &open, number).await };
+        let code = if number % 2 == 0 { look(&open, TOPIC).await } else { write(&world, &open, number).await };
         if let Ok(code) = code {
             rights.judge(server, sent, code == ErrorCode::TopicAuthorizationFailed.code());
             connection = Some(open);
@@ -125,8 +112,9 @@ async fn work(world: Rc<World>, rights: Rc<Rights>, server: ServerNumber) {
     }
 }
 
-async fn look(connection: &Connection) -> Result<i16, Lost> {
-    let topic = MetadataRequestTopic::default().with_name(Some(TopicName(text(TOPIC))));
+/// Returns the error code in the metadata of a topic.
+pub(crate) async fn look(connection: &Connection, topic: &str) -> Result<i16, Lost> {
+    let topic = MetadataRequestTopic::default().with_name(Some(TopicName(text(topic))));
     let request = MetadataRequest::default().with_topics(Some(vec![topic])).with_allow_auto_topic_creation(false);
     Ok(connection.call(12, &request, REQUEST_TIMEOUT).await?.topics[0].error_code)
 }
@@ -149,10 +137,10 @@ async fn create_topic(admin: &Connection) -> Result<bool, Lost> {
     Ok([ErrorCode::None.code(), ErrorCode::TopicAlreadyExists.code()].contains(&code))
 }
 
-async fn allow(admin: &Connection) -> Result<bool, Lost> {
+pub(crate) async fn allow(admin: &Connection, topic: &str) -> Result<bool, Lost> {
     let acl = AclCreation::default()
         .with_resource_type(TOPICS)
-        .with_resource_name(text(TOPIC))
+        .with_resource_name(text(topic))
         .with_resource_pattern_type(LITERAL)
         .with_principal(text("User:alice"))
         .with_host(text("*"))
@@ -162,10 +150,10 @@ async fn allow(admin: &Connection) -> Result<bool, Lost> {
     Ok(admin.call(3, &request, REQUEST_TIMEOUT).await?.results[0].error_code == 0)
 }
 
-async fn forbid(admin: &Connection) -> Result<bool, Lost> {
+pub(crate) async fn forbid(admin: &Connection, topic: &str) -> Result<bool, Lost> {
     let filter = DeleteAclsFilter::default()
         .with_resource_type_filter(TOPICS)
-        .with_resource_name_filter(Some(text(TOPIC)))
+        .with_resource_name_filter(Some(text(topic)))
         .with_pattern_type_filter(LITERAL)
         .with_principal_filter(None)
         .with_host_filter(None)
@@ -193,7 +181,7 @@ async fn administer(
     what: &str,
     change: impl AsyncFn(&Connection) -> Result<bool, Lost>,
 ) {
-    until_done(world, hosts, what, async || match log_in(world, "admin", world.any_broker()).await {
+    until_done(world, hosts, what, async || match Connection::open(world, "admin").await {
         Ok(admin) => change(&admin).await == Ok(true),
         Err(Lost) => false,
     })
@@ -208,9 +196,9 @@ async fn change_rights(world: &Rc<World>, hosts: &mut Hosts, rng: &SimRng) {
     }
     for _ in 0..4 {
         rights.change(None);
-        administer(world, hosts, "create the ACL", allow).await;
+        administer(world, hosts, "create the ACL", async |admin| allow(admin, TOPIC).await).await;
         until_done(world, hosts, "all servers allow it", async || rights.are_known_to(&servers)).await;
-        administer(world, hosts, "delete the ACL", forbid).await;
+        administer(world, hosts, "delete the ACL", async |admin| forbid(admin, TOPIC).await).await;
         rights.change(Some(world.handle.now()));
         until_done(world, hosts, "all servers refuse it", async || rights.are_known_to(&servers)).await;
         // What a server has known, it must know in its next life, from the first request on.

@@ -16,9 +16,11 @@ use crate::groups;
 use crate::half_sent;
 use crate::mover;
 use crate::nemesis::Nemesis;
+use crate::operator;
 use crate::producer::Producer;
 use crate::replicas;
 use crate::scenario::{Bias, Fault, Scenario};
+use crate::side_clients::SideClients;
 use crate::stuck_jobs;
 use crate::transaction_oracle::TransactionOracle;
 use crate::transactions;
@@ -85,9 +87,10 @@ pub(crate) fn scenario(seed: u64) -> Scenario {
     let scenario = without_finale(seed, choice);
     let scenario = disks::choose(seed, scenario, choice.disks);
     let has_event_times = SimRng::new(seed ^ OF_EVENT_TIMES).one_in(EVENT_TIMES_ONE_IN);
-    let scenario = Scenario { finale: Finale::choose(seed, &scenario, choice.finale), has_event_times, ..scenario };
     let outwaits_jobs = choice.outwaits_jobs || seed.is_multiple_of(OUTWAITS_ONE_IN);
-    let scenario = features::choose(seed, Scenario { outwaits_jobs, ..scenario }, choice.object_store);
+    let scenario = features::choose(seed, Scenario { outwaits_jobs, has_event_times, ..scenario }, choice.features);
+    let scenario = operator::choose(seed, scenario, choice.operator);
+    let scenario = Scenario { finale: Finale::choose(seed, &scenario, choice.finale), ..scenario };
     balancer::choose(seed, scenario, choice.balancer)
 }
 
@@ -114,8 +117,9 @@ struct Choice {
     disks: bool,
     /// All clusters with replicas have the balancer on.
     balancer: bool,
-    /// All seeds have tiering and backups.
-    object_store: bool,
+    features: features::Wanted,
+    /// All seeds have an operator.
+    operator: bool,
     /// All seeds wait for stuck jobs.
     outwaits_jobs: bool,
     /// All seeds have this finale.
@@ -132,15 +136,20 @@ fn choice() -> Choice {
             "disk" => choice.faults = Some(Bias::Disk),
             "jbod" => choice.disks = true,
             "balancer" => (choice.clusters, choice.replicas, choice.balancer) = (true, true, true),
-            "bucket" => choice.object_store = true,
+            "bucket" => choice.features.object_store = true,
+            "queue" => choice.features.queue = true,
+            "mirrors" => choice.features.mirrors = true,
+            "streams" => choice.features.streams = true,
+            "users" => (choice.clusters, choice.features.users) = (true, true),
+            "operator" => choice.operator = true,
             "jobs" => choice.outwaits_jobs = true,
             "cluster" => choice.clusters = true,
             "replicas" => (choice.clusters, choice.replicas) = (true, true),
             _ => match Finale::named(name) {
                 Some(finale) => choice.finale = Some(finale),
                 None => panic!(
-                    "CORELINE_BIAS={names}: expected none, recovery or disk; cluster, replicas or balancer; jbod; bucket; jobs; or a finale, such \
-                     as kills; or one of each"
+                    "CORELINE_BIAS={names}: expected none, recovery or disk; cluster, replicas or balancer; jbod; bucket; queue; \
+                     mirrors; streams; users; operator; jobs; or a finale, such as kills; or one of each"
                 ),
             },
         }
@@ -164,8 +173,7 @@ pub(crate) fn set_up(seed: u64, scenario: Scenario, trace: bool) -> Stage {
 pub(crate) fn set_up_for(seed: u64, scenario: Scenario, trace: bool, steps_max: Option<u64>) -> Stage {
     let options = SimOptions {
         net_delay: Duration::from_micros(30)..=Duration::from_micros(scenario.net_delay_us_max),
-        // After a failed sync the broker ends its process, but writes of other tasks may still start before that.
-        assert_no_write_after_failed_sync: false,
+        assert_no_write_after_failed_sync: true,
         steps_max,
         ..SimOptions::default()
     };
@@ -187,7 +195,8 @@ pub(crate) fn run(seed: u64, trace: bool) -> Summary {
     let Stage { sim, world, client } = set_up(seed, scenario(seed), trace);
     let mut nemesis = Nemesis::new(&world, Hosts::new(&world), client, sim.rng());
     let transaction_oracle: Rc<RefCell<TransactionOracle>> = Rc::default();
-    sim.block_on(play(&world, &transaction_oracle, &mut nemesis));
+    let sides = SideClients::new(&sim, &world);
+    sim.block_on(play(&world, &transaction_oracle, &sides, &mut nemesis));
     let oracle = world.oracle.borrow();
     let (transactions, transaction_checks) = transaction_oracle.borrow().counts();
     Summary {
@@ -202,7 +211,12 @@ pub(crate) fn run(seed: u64, trace: bool) -> Summary {
     }
 }
 
-async fn play(world: &Rc<World>, transaction_oracle: &Rc<RefCell<TransactionOracle>>, nemesis: &mut Nemesis) {
+async fn play(
+    world: &Rc<World>,
+    transaction_oracle: &Rc<RefCell<TransactionOracle>>,
+    sides: &SideClients,
+    nemesis: &mut Nemesis,
+) {
     for plan in &world.scenario.topics {
         world.oracle.borrow_mut().topics.intend(&plan.name, plan.intent());
     }
@@ -266,12 +280,15 @@ async fn play(world: &Rc<World>, transaction_oracle: &Rc<RefCell<TransactionOrac
     };
     world.doing("admin", "starting");
     spawn(clients);
+    sides.start();
     nemesis.run().await;
     finale::play(world, &mut nemesis.hosts).await;
     world.trace(|| "no more faults".to_owned());
     world.finishing.set(true);
     finish(world, nemesis).await;
     // Before any restart, which would set a stuck follower or job going again.
+    sides.check();
+    finish(world, nemesis).await;
     if world.is_replicated() {
         world.doing(replicas::WHO, "starting");
         drop(world.client.spawn(TaskGroup::Requests, "workload", replicas::compare_all(world.clone())));
@@ -282,8 +299,17 @@ async fn play(world: &Rc<World>, transaction_oracle: &Rc<RefCell<TransactionOrac
     nemesis.hosts.restart_all(crash).await;
     nemesis.hosts.wait_until_ready().await;
     world.settled.set(true);
-    check_all(world, transaction_oracle, group_oracle).await;
+    check_all(world, transaction_oracle, group_oracle.clone()).await;
+    sides.check_again();
+    finish(world, nemesis).await;
     finale::play_last(world, &mut nemesis.hosts).await;
+    if world.scenario.finale == Some(Finale::Restore) {
+        if world.scenario.group_members > 0 {
+            last(world, "a look at the restored group", groups::last_fetch(world.clone(), group_oracle)).await;
+        }
+        sides.check_again();
+        finish(world, nemesis).await;
+    }
 }
 
 /// Reads and checks everything once more, after all servers have started again.

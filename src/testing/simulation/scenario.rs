@@ -8,6 +8,7 @@ use crate::disks::Sickness;
 use crate::features::Features;
 use crate::finale::Finale;
 use crate::groups::GroupPlan;
+use crate::operator::Task;
 use crate::records::Codec;
 use crate::topics::Intent;
 use crate::transactions::LONG_MS;
@@ -62,13 +63,16 @@ pub(crate) enum Fault {
     Grow,
     /// One of several disks, other than that of the metadata, is sick for a while.
     OneDisk(Sickness),
+    /// An operator does a task of the manual, or makes a mistake and corrects it.
+    Operator(Task),
 }
 
 impl Fault {
     /// Returns true if the fault may affect all files.
     pub(crate) fn is_of_whole_disk(self) -> bool {
         let fails = matches!(self, Self::FailingDisk { .. } | Self::FailingReads { .. } | Self::OneDisk(_));
-        fails || matches!(self, Self::FullDisk | Self::AlmostFullDisk | Self::NoInodes)
+        let is_absent = matches!(self, Self::Operator(Task::UnmountedDisk | Task::UnlistedDisk | Task::NewDisk));
+        fails || is_absent || matches!(self, Self::FullDisk | Self::AlmostFullDisk | Self::NoInodes)
     }
 
     /// Returns true if a server, or a part of it, stands still for a while.
@@ -270,6 +274,25 @@ impl Scenario {
 }
 
 impl Scenario {
+    pub(crate) fn has(&self, fault: Fault) -> bool {
+        self.faults.iter().any(|(_, other)| *other == fault)
+    }
+
+    /// Returns true if a server loses its metadata. A controller may not have its vote again by the end of the faults.
+    pub(crate) fn loses_metadata(&self) -> bool {
+        [Fault::EmptyDisk, Fault::Operator(Task::Rejoin), Fault::Operator(Task::RestoredNode)]
+            .iter()
+            .any(|fault| self.has(*fault))
+    }
+
+    /// Adds a fault at a random place.
+    pub(crate) fn add_fault(&mut self, rng: &SimRng, fault: Fault) {
+        // A cluster that begins as one server grows with its first fault.
+        let first = self.faults.iter().position(|(_, fault)| *fault == Fault::Grow).map_or(0, |at| at + 1);
+        let at = first + rng.index(self.faults.len() - first + 1);
+        self.faults.insert(at, (Duration::from_millis(rng.below(300)), fault));
+    }
+
     /// Returns true if the broker moves partitions. It does not if a client does, because broker and client would undo
     /// each other's moves.
     pub(crate) fn balances(&self) -> bool {

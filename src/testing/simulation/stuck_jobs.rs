@@ -52,7 +52,7 @@ pub(crate) async fn reports(cluster: &mut Cluster, server: ServerNumber, expecte
 #[test]
 fn uploads_and_backups_are_stuck_while_the_object_store_is_down() {
     let settings = [("remote.storage.enable", "true"), ("segment.ms", "50"), ("local.retention.ms", "50")];
-    with_cluster_of(crate::features::choose(1, scenario(), true), &settings, async |cluster| {
+    with_cluster_of(crate::features::with_object_store(scenario()), &settings, async |cluster| {
         let (world, leader) = (cluster.world.clone(), cluster.leader().await);
         let refuse = |refused| {
             let clients = world.object_clients.iter();

@@ -250,7 +250,7 @@ impl Producer {
     fn judge(&mut self, what: &str, code: i16) -> Result<(), Setback> {
         use ErrorCode as E;
         self.links.heed(code);
-        self.may_be_fenced |= self.world.may_be_stale();
+        self.may_be_fenced |= self.world.may_be_stale(REQUEST_TIMEOUT);
         let fenced = [E::InvalidProducerEpoch, E::ProducerFenced, E::TransactionAbortable, E::InvalidTxnState];
         if self.may_be_fenced && fenced.iter().any(|error| error.code() == code) {
             self.world.trace(|| format!("{}: {what}: fenced by its own request", self.name));
@@ -311,7 +311,7 @@ impl Producer {
             {
                 // As in Kafka, a coordinator that does not know of its successor confirms what it has done already.
                 let is_other = matches!(to, To::Transactions) && connection.server != identity.get().told_by;
-                let past = identity.get().is_past(then) && !(is_other && world.may_be_stale());
+                let past = identity.get().is_past(then) && !(is_other && world.may_be_stale(Duration::ZERO));
                 let answer = connection.call(version, &request, REQUEST_TIMEOUT).await;
                 world.trace(|| format!("{name}: API {} as {then:?}: {answer:?}", Q::KEY));
                 if past && answer.as_ref().is_ok_and(taken) {
@@ -732,6 +732,7 @@ pub(crate) async fn fetch_offset(
         let any = links.any().await?;
         let found = find_coordinator(world, &any, Coordinates::Group, &self::group(producer).0).await?;
         let connection = links.to(found.unwrap_or(any.server)).await?;
+        let sent_at = world.handle.now();
         let answer = connection.call(8, &request.clone().with_require_stable(true), REQUEST_TIMEOUT).await?;
         let group = answer.groups.first().unwrap_or_else(|| fail("an answer to OffsetFetch without its group"));
         let partition = group.topics.first().and_then(|t| t.partitions.first());
@@ -742,7 +743,7 @@ pub(crate) async fn fetch_offset(
             Ok(()) => {
                 let offset = partition.map_or(-1, |p| p.committed_offset);
                 world.trace(|| format!("the offset of {producer} is {offset}"));
-                if world.may_be_stale() {
+                if world.may_be_stale(world.handle.now().since(sent_at)) {
                     // The coordinator may not know that there is another one.
                     return Ok(());
                 }

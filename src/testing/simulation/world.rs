@@ -1,12 +1,14 @@
 //! The state that all tasks of a run share: the servers, the client's machine, the oracle, random numbers, the trace.
 
 use crate::coverage::{Reach, Reached};
+use crate::nemesis::CLOCK_SPEED_MIN;
+use crate::newest_metadata::NewestMetadata;
 use crate::oracle::{Oracle, PartitionNumber, Verdict};
 use crate::scenario::Scenario;
 use crate::topics::{Life, ServerNumber};
 use coreline_io::objects::SimObjects;
 use coreline_io::sim::{SimHandle, SimNode, SimRng, SimRuntime};
-use coreline_io::{Clock, Monotonic};
+use coreline_io::{Clock, Monotonic, TaskGroup, Tasks};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -15,8 +17,8 @@ use std::time::Duration;
 
 /// Where servers listen for clients.
 pub(crate) const PORT: u16 = 9092;
-/// A server that was paused or cut off knows at the latest after this time who leads partitions now.
-const STALE_MAX: Duration = Duration::from_secs(15);
+/// The effects of a fault that cuts servers off or holds them up are over this long after its end.
+const AFTERMATH: Duration = Duration::from_secs(15);
 
 thread_local! {
     /// The faults of the run on this thread, with their times.
@@ -66,6 +68,7 @@ pub(crate) struct World {
     pub(crate) oracle: RefCell<Oracle>,
     /// The object store, as each server reaches it.
     pub(crate) object_clients: Vec<SimObjects<SimRuntime>>,
+    pub(crate) metadata: NewestMetadata,
     pub(crate) reached: Cell<Reached>,
     /// There will be no more faults: clients finish their work and stop.
     pub(crate) finishing: Cell<bool>,
@@ -96,6 +99,7 @@ impl World {
         FAULTS.with_borrow_mut(Vec::clear);
         Rc::new(Self {
             object_clients: crate::bucket::clients(&client, servers.len()),
+            metadata: NewestMetadata::default(),
             reached: Cell::new(Reached::features_of(&scenario)),
             handle,
             client,
@@ -157,12 +161,51 @@ impl World {
         self.cut_off.set((count - 1, Some(self.handle.now())));
     }
 
-    /// Returns true if a server may not know that others lead its partitions, and coordinate its groups, by now. It
-    /// cannot acknowledge anything, but may tell its clients what it knew.
-    pub(crate) fn may_be_stale(&self) -> bool {
-        let (count, ended) = self.cut_off.get();
-        let lately = || ended.is_some_and(|ended| self.handle.now().since(ended) < STALE_MAX);
-        self.is_replicated() && !self.settled.get() && (count > 0 || lately())
+    /// Returns true if a request that was sent `age` ago may have reached a coordinator that did not know of its successor. It
+    /// cannot acknowledge anything, but may tell what it knew: for half a session after the election, as `stalls.md` says,
+    /// and only if it was cut off or held up.
+    pub(crate) fn may_be_stale(&self, age: Duration) -> bool {
+        let ((count, ended), now) = (self.cut_off.get(), self.handle.now());
+        let is_troubled = count > 0 || ended.is_some_and(|ended| now.since(ended) < AFTERMATH);
+        let is_recent = self.metadata.coordinator_elected_at().is_some_and(|at| now.since(at) <= self.lease() + age);
+        self.is_replicated() && !self.settled.get() && is_troubled && is_recent
+    }
+
+    /// Returns how long a replaced leader may go on serving: half of `broker.session.timeout.ms`, by the slowest clock.
+    pub(crate) fn lease(&self) -> Duration {
+        let session_ms = self.scenario.cluster.as_ref().map_or(0, |cluster| cluster.session_ms);
+        Duration::from_millis(session_ms / 2 * 1000 / CLOCK_SPEED_MIN)
+    }
+
+    /// Returns true if clients must log in.
+    pub(crate) fn has_users(&self) -> bool {
+        self.scenario.cluster.as_ref().is_some_and(|cluster| cluster.has_users)
+    }
+
+    /// Waits for a random time between two steps of a client. The clients of clusters are slower, because their runs are longer.
+    pub(crate) async fn pause(&self, rng: &SimRng) {
+        self.client.sleep(Duration::from_micros(rng.below(if self.is_cluster() { 120_000 } else { 20_000 }))).await;
+    }
+
+    /// Repeats an attempt of `task` until it succeeds. If the run does not finish, its message has the last error.
+    pub(crate) async fn retry<T>(&self, task: &str, mut attempt: impl AsyncFnMut() -> Result<T, String>) -> T {
+        loop {
+            match attempt().await {
+                Ok(done) => return done,
+                Err(why) => self.doing(task, why),
+            }
+            self.client.sleep(Duration::from_millis(if self.is_cluster() { 100 } else { 20 })).await;
+        }
+    }
+
+    /// Starts a client, for which the run waits.
+    pub(crate) fn start(self: &Rc<Self>, task: &'static str, client: impl Future<Output = ()> + 'static) {
+        self.doing(task, "starting");
+        let world = Rc::clone(self);
+        drop(self.client.spawn(TaskGroup::Requests, task, async move {
+            Box::pin(client).await;
+            world.done(task);
+        }));
     }
 
     /// Returns the servers that serve clients.

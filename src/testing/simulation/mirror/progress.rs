@@ -11,7 +11,7 @@ use crate::records::{self, Codec, RecordId};
 use crate::replicas::{self, CONSUMER};
 use crate::small_cluster::{ALL, TOPIC, lost, produce, scenario};
 use crate::world::World;
-use coreline::protocol::mirror::{Action, AlterMirrorRequest, MirrorRow, SecuritySettings, flag};
+use coreline::protocol::mirror::{Action, AlterMirrorRequest, MirrorRow, flag};
 use coreline_io::Clock;
 use futures_util::future::select;
 use kafka_protocol::messages::IncrementalAlterConfigsRequest;
@@ -91,8 +91,8 @@ fn a_promotion_whose_client_has_gone_does_not_take_place() {
 #[test]
 fn a_tiered_partition_without_local_records_continues_after_a_restart() {
     const EARLIEST_LOCAL: i64 = -4;
-    let mut scenario = features::choose(1, scenario(), true);
-    (scenario.features.backups, scenario.features.racks) = (false, 0);
+    let mut scenario = features::with_object_store(scenario());
+    scenario.features.backups = false;
     let (sim, mut target) = stage_of(1, scenario);
     let source = FakeSource::start(&sim.node("source"), sim.rng());
     source.offsets.replace(vec![0, 1, 2]);
@@ -129,13 +129,9 @@ fn a_login_at_a_distant_source_may_take_several_seconds() {
         for (there, here) in (0..3).flat_map(|there| (0..3).map(move |here| (there, here))) {
             target.world.handle.slow_down(source.machine(there), target.machine(here), SECOND / 2);
         }
-        let login =
-            r#"org.apache.kafka.common.security.plain.PlainLoginModule required username="admin" password="admin";"#;
-        let settings =
-            [("security.protocol", "SASL_PLAINTEXT"), ("sasl.mechanism", "PLAIN"), ("sasl.jaas.config", login)];
         let request = AlterMirrorRequest {
             source: source.world.servers[0].address().to_string(),
-            security: SecuritySettings { entries: settings.map(|(key, value)| (key.to_owned(), value.into())).into() },
+            security: super::login(),
             pattern: ".*".to_owned(),
             flags: flag::NO_ACLS | flag::NO_QUOTAS,
             ..AlterMirrorRequest::default()

@@ -1,0 +1,77 @@
+//! The newest metadata that any server has. No client could know it at once, and the checks use it only to tell when the broker
+//! may do what it otherwise must not: after an election of a coordinator, or an unclean one.
+
+use coreline::broker::server::MetadataHook;
+use coreline::controller::{ClusterImage, PartitionImage};
+use coreline::ids::LeaderEpoch;
+use coreline_io::Monotonic;
+use coreline_io::sim::polled_node;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard};
+
+#[derive(Default)]
+struct State {
+    image: Arc<ClusterImage>,
+    coordinator_elected_at: Option<Monotonic>,
+    /// By topic: the leader epoch of the last unclean election in its first partition.
+    unclean_elections: BTreeMap<String, LeaderEpoch>,
+}
+
+/// Behind a lock only because a server wants a hook that it could call from other threads.
+#[derive(Default)]
+pub(crate) struct NewestMetadata(Arc<Mutex<State>>);
+
+/// Returns a number that grows with each election in an internal topic.
+fn elections(image: &ClusterImage) -> i64 {
+    let partitions = image.topics().filter(|topic| topic.internal).flat_map(|topic| &topic.partitions);
+    partitions.map(|partition| i64::from(partition.leader_epoch.0)).sum()
+}
+
+/// The metadata records an unclean election only from a feature level on.
+fn is_unclean(old: &PartitionImage, new: &PartitionImage) -> bool {
+    new.unclean_epoch > old.unclean_epoch || new.leader.0 >= 0 && !old.is_candidate(new.leader)
+}
+
+impl NewestMetadata {
+    pub(crate) fn hook(&self) -> MetadataHook {
+        let state = Arc::clone(&self.0);
+        Arc::new(move |image| {
+            let mut state = state.lock().expect("no panic inside");
+            if image.index > state.image.index {
+                if elections(&image) != elections(&state.image) {
+                    state.coordinator_elected_at = polled_node().map(|(_, now)| now);
+                }
+                let old = std::mem::replace(&mut state.image, Arc::clone(&image));
+                for (before, after) in image.changed_topics(&old) {
+                    if let Some((before, after)) = before.zip(after)
+                        && let Some((old, new)) = before.partitions.first().zip(after.partitions.first())
+                        && is_unclean(old, new)
+                    {
+                        state.unclean_elections.insert(after.name.to_string(), new.leader_epoch);
+                    }
+                }
+            }
+        })
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.lock().expect("no panic inside")
+    }
+
+    pub(crate) fn image(&self) -> Arc<ClusterImage> {
+        Arc::clone(&self.state().image)
+    }
+
+    /// Returns the first partition of a topic.
+    pub(crate) fn partition(&self, topic: &str) -> Option<PartitionImage> {
+        self.state().image.topic(topic)?.partitions.first().cloned()
+    }
+
+    pub(crate) fn last_unclean_election(&self, topic: &str) -> Option<LeaderEpoch> {
+        self.state().unclean_elections.get(topic).copied()
+    }
+
+    pub(crate) fn coordinator_elected_at(&self) -> Option<Monotonic> {
+        self.state().coordinator_elected_at
+    }
+}

@@ -1,0 +1,129 @@
+//! All disks are lost after the last write and a backup, and the cluster is restored from the object store. Each topic must have
+//! the same records at the same offsets, take writes, and be backed up again.
+//!
+//! The steps are those of `coreline restore`, with the same library code. The command's own file handling is not simulated.
+
+use crate::all_logs::AllLogs;
+use crate::broker::{DATA_DIR, Hosts};
+use crate::bucket;
+use crate::cluster::CONTROLLER_PORT;
+use crate::features::Omissions;
+use crate::probe::{self, Probe};
+use crate::small_cluster::ALL;
+use crate::topics::ServerNumber;
+use crate::world::{World, fail};
+use coreline::backup::{Archive, Backup, Limits, Nodes, Plan, Rebuild, incarnation_index};
+use coreline::controller::ClusterImage;
+use coreline::ids::BrokerId;
+use coreline::log::partition_metadata;
+use coreline::tiering::{Bucket, Incarnation};
+use coreline_io::Clock;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+use std::time::Duration;
+
+pub(crate) async fn run(world: &Rc<World>, hosts: &mut Hosts) {
+    let archive = Archive::new(bucket::of_operator(world));
+    await_backup(hosts, &archive).await;
+    let before = AllLogs::read(world, hosts).await;
+    world.fault("all disks are lost, and the cluster is restored");
+    hosts.all.iter_mut().for_each(|host| host.crash_for(false, Duration::ZERO));
+    if let Err(why) = restore(world, hosts, &archive).await {
+        fail(format!("the restore fails: {why}"));
+    }
+    hosts.wait_until_ready().await;
+    before.check(world, hosts).await;
+    let mut probe = Probe::new(world);
+    hosts.until("create a topic after the restore", async || probe.create().await).await;
+    for index in 0..probe::PARTITIONS {
+        hosts.until("write after the restore", async || probe.write(index, ALL).await).await;
+    }
+    await_backup(hosts, &archive).await;
+}
+
+/// Waits for a complete backup that has begun after this call.
+async fn await_backup(hosts: &mut Hosts, archive: &Archive) {
+    let mut seen = BTreeSet::new();
+    let is_third = async || {
+        seen.insert(archive.head().await?.and_then(|(head, _)| head.latest).map(|latest| latest.index));
+        if seen.len() > 2 { Ok(()) } else { Err(format!("the backups are {seen:?}")) }
+    };
+    hosts.until("take a backup", is_third).await;
+}
+
+fn node_id(server: ServerNumber) -> BrokerId {
+    BrokerId(server as i32 + 1)
+}
+
+fn nodes(world: &World) -> Nodes {
+    let brokers = world.brokers().into_iter().map(|server| (node_id(server), world.scenario.features.rack(server)));
+    let voters = world.scenario.cluster.iter().filter(|plan| plan.servers.len() > 1).flat_map(|plan| plan.voters());
+    let address = |server: ServerNumber| (world.servers[server].machine.ip().to_string(), CONTROLLER_PORT);
+    Nodes {
+        brokers: brokers.collect(),
+        controllers: voters.map(|(server, _)| (node_id(server), address(server))).collect(),
+    }
+}
+
+async fn restore(world: &World, hosts: &mut Hosts, archive: &Archive) -> Result<(), String> {
+    let text = |error: coreline::tiering::TierError| error.to_string();
+    let bucket = Bucket::of_owner(bucket::of_operator(world)).await.map_err(text)?.ok_or("the store has no owner")?;
+    let now_ms = world.client.wall_ms();
+    let (plan, backup) = loop {
+        let (mut head, version) = archive.head().await?.ok_or("there is no head")?;
+        let backup = archive.backup(head.latest.ok_or("there is no backup")?.index).await??;
+        head.begin_restore(&backup.image()?, nodes(world), now_ms, world.rng().next_u64());
+        head.restore.iter_mut().for_each(|plan| plan.finished = plan.nodes.ids());
+        // A write of the old cluster may still be under way.
+        if archive.put_head(&head, Some(version)).await?.is_some() {
+            break (head.restore.expect("it has begun"), backup);
+        }
+    };
+    let old = backup.image()?;
+    let new = plan.image(&old)?;
+    bucket.take_for_restore(Incarnation::of(&new), now_ms).await.map_err(text)?;
+    for (id, chain) in backup.chains.iter().filter(|(_, chain)| chain.tiered.is_some()) {
+        bucket
+            .rewind(*id, (incarnation_index(&old), chain.start), plan.epoch, plan.metadata_index)
+            .await
+            .map_err(text)?;
+    }
+    for host in &mut hosts.all {
+        let mut files = replicas((&plan, &new), &backup, archive, node_id(host.server), &host.log_dirs).await?;
+        let (metadata, mut properties) = plan.node_files(&new, node_id(host.server));
+        properties.is_one_of_several = host.other_dirs().next().is_some();
+        files.extend(metadata.into_iter().map(|(name, bytes)| (Path::new(DATA_DIR).join(name), bytes.to_vec())));
+        files.insert(Path::new(DATA_DIR).join("meta.properties"), properties.encode().into_bytes());
+        host.replace_files(&Vec::from_iter(files.clone()));
+        host.other_dirs().for_each(|dir| host.replace_disk(dir));
+        files.iter().for_each(|(path, contents)| host.node().put_file(path, contents));
+        // The command refuses a file that would delete more than the old brokers did.
+        host.omissions = Omissions::default();
+    }
+    Ok(())
+}
+
+/// Returns the files of the replicas of one node.
+async fn replicas(
+    (plan, image): (&Plan, &ClusterImage),
+    backup: &Backup,
+    archive: &Archive,
+    node: BrokerId,
+    log_dirs: &[&str],
+) -> Result<BTreeMap<PathBuf, Vec<u8>>, String> {
+    let mut all: BTreeMap<PathBuf, Vec<u8>> = BTreeMap::new();
+    let is_here = |id| image.partition(id).is_some_and(|partition| partition.is_on(node));
+    let chains = backup.chains.iter().filter(|(id, chain)| is_here(**id) && chain.end > 0);
+    for ((id, chain), dir) in chains.zip(log_dirs.iter().cycle()) {
+        let mut rebuild = Rebuild::new(plan, image, *id, chain).with_limits(Limits::of(backup, image));
+        let mut files = vec![("partition.metadata".to_owned(), partition_metadata::encode(id.topic).into_bytes())];
+        for chunk in &chain.chunks {
+            files.extend(rebuild.add(&archive.chunk(chunk).await??)?);
+        }
+        for (name, bytes) in files.into_iter().chain(rebuild.finish()) {
+            all.entry(Path::new(dir).join(image.partition_name(*id)).join(name)).or_default().extend(bytes);
+        }
+    }
+    Ok(all)
+}
