@@ -47,8 +47,8 @@ class Node:
 
 
 @contextmanager
-def running(binary: str, directory: Path, shards: int) -> Iterator[Node]:
-    settings = ["listeners=PLAINTEXT://127.0.0.1:0", f"log.dirs={directory / 'data'}", f"coreline.test.shards={shards}"]
+def running(binary: str, directory: Path, shards: int, *more: str, port: int = 0) -> Iterator[Node]:
+    settings = [f"listeners=PLAINTEXT://127.0.0.1:{port}", f"log.dirs={directory / 'data'}", f"coreline.test.shards={shards}", *more]
     # Otherwise the node would write zeros during the measurement.
     settings += [f"coreline.journal.bytes={16 << 20}", "coreline.journal.preallocate=off"]
     log = directory / "stderr"
@@ -60,8 +60,8 @@ def running(binary: str, directory: Path, shards: int) -> Iterator[Node]:
         _, found, rest = process.stdout.readline().partition(" ready on ")
         if not found:
             sys.exit(f"the node with {shards} shards did not start:\n{log.read_text()}")
-        host, port = rest.split()[0].split(":")
-        yield Node(process.pid, host, int(port), time.monotonic() - begun)
+        host, bound = rest.split()[0].split(":")
+        yield Node(process.pid, host, int(bound), time.monotonic() - begun)
         process.terminate()
         process.wait(TIMEOUT_SECONDS)
     finally:

@@ -1,6 +1,6 @@
 //! Records and logs stalls: polls of a task that held their core too long. The newest stalls are remembered. Each shard
-//! logs at most one line a minute, which also tells if the cause was not the task but other programs that used the
-//! processor.
+//! warns at most once a minute, and also tells if the cause was not the task but other programs that used the processor.
+//! The level `debug` has every stall.
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::VecDeque;
@@ -63,6 +63,7 @@ impl Stalls {
     pub(crate) fn record(&self, task: &'static str, took: Duration, now: Instant) {
         self.count.set(self.count.get() + 1);
         self.longest.set(self.longest.get().max(took));
+        tracing::debug!("the task {task} held its core for {} ms", took.as_millis());
         let stalled = Stalled { task, took, ended: now };
         let mut newest = self.newest.borrow_mut();
         if newest.len() == REMEMBERED {
