@@ -8,6 +8,7 @@ use super::request::{Asked, Head};
 use super::server::Site;
 use bytes::Bytes;
 use coreline_broker::http_link::HttpLink;
+use coreline_broker::metrics::busy_cores::SilentCore;
 use coreline_pure::metrics::http::{Resource, resource_at};
 use futures_util::future::{Either, LocalBoxFuture, select};
 use hyper::header::{ALLOW, HeaderValue};
@@ -24,6 +25,8 @@ const CORE_MAX: Duration = Duration::from_secs(1);
 const PING_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a health check may take while core 0 reacts. The check waits for the other cores and the disk.
 const CHECK_MAX: Duration = Duration::from_secs(5);
+/// For how long core 0 is watched to tell whether it runs.
+const BUSY_SAMPLE: Duration = Duration::from_millis(250);
 /// How long a scrape may take.
 const SCRAPE_MAX: Duration = Duration::from_secs(30);
 
@@ -54,10 +57,27 @@ pub(super) async fn respond(link: &HttpLink, resource: Resource) -> Result<Answe
     };
     let page = match select(pin!(link.page(resource)), pin!(failure)).await {
         Either::Left((page, _)) => page?,
-        Either::Right((why, _)) => return Err(Refusal::new(StatusCode::SERVICE_UNAVAILABLE, why)),
+        Either::Right((why, _)) => {
+            if resource == Resource::Live
+                && let Some(silent) = SilentCore::watch_first()
+                && let Some(alive) = why_alive(link, &silent).await
+            {
+                return Ok(Answer::text(StatusCode::OK, alive));
+            }
+            return Err(Refusal::new(StatusCode::SERVICE_UNAVAILABLE, why));
+        }
     };
     let status = page.status.split(' ').next().and_then(|code| code.parse().ok());
     Ok(Answer::new(status.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR), page.content_type, page.body.concat()))
+}
+
+/// Returns the response to a liveness check that core 0 has missed, if that core is only busy.
+async fn why_alive(link: &HttpLink, silent: &SilentCore) -> Option<String> {
+    match timeout(BUSY_SAMPLE, link.ping()).await {
+        Err(_) => silent.busy_with().map(|busy| format!("alive: {busy}")),
+        // It is back, or the check has failed for another reason. The other cores are yet to be checked.
+        Ok(()) => None,
+    }
 }
 
 /// Completes when core 0 stops reacting, or else after `limit`. Returns the cause and the next step.

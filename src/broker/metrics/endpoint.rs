@@ -1,6 +1,7 @@
 //! Produces the pages of metrics and the results of health checks, on shard 0, in the background task group, from the
 //! moment the node starts until it has stopped. HTTP is the job of `src/admin`, which sends [`Question`]s from its threads.
 
+use super::busy_cores::{self, SilentCore};
 use super::health;
 use super::history::History;
 use super::node_report::{NodeReport, ProcessUsage};
@@ -64,11 +65,28 @@ impl<R: Runtime> Serving<R> {
         }
     }
 
+    /// Returns the cores that do not respond.
+    async fn silent_cores(&self) -> Vec<ShardId> {
+        let mut silent = Vec::new();
+        if let Some(broker) = &self.broker {
+            let core = |problem| if let Problem::StoppedCore(core) = problem { Some(core) } else { None };
+            silent.extend(problems_of_cores(&broker.shard).await.into_iter().filter_map(core));
+        }
+        busy_cores::note_responses(|core| !silent.contains(&core));
+        silent
+    }
+
     /// Returns the message about a stopped core, if there is one. A restart helps with no other problem.
     async fn stopped_core(&self) -> Option<String> {
-        let problems = problems_of_cores(&self.broker.as_ref()?.shard).await;
-        let stopped = problems.into_iter().find(|problem| matches!(problem, Problem::StoppedCore(_)));
-        stopped.map(|problem| problem.message(&self.config.data_dir))
+        let message = |core| Some(Problem::StoppedCore(core).message(&self.config.data_dir));
+        let mut watched = Vec::new();
+        for core in self.silent_cores().await {
+            let Some(silent) = SilentCore::watch(core) else { return message(core) };
+            watched.push((core, silent));
+        }
+        // The second check is the time in which a busy core shows that it runs.
+        let still_silent = if watched.is_empty() { Vec::new() } else { self.silent_cores().await };
+        message(watched.iter().find(|(core, silent)| still_silent.contains(core) && silent.busy_with().is_none())?.0)
     }
 }
 

@@ -17,9 +17,11 @@
 //! | `history` | what happened to partitions and brokers since the start |
 //! | `endpoint`, `health` | responses to scrapes and health checks; whether the node is ready |
 //! | `problems` | what is wrong with this node: a stopped core, a hung or full disk, fencing |
+//! | `busy_cores` | whether a core that does not respond is only busy |
 //! | `questions` | what the HTTP side of the node asks the endpoint |
 //! | `page_source` | the page, for request handlers |
 
+pub mod busy_cores;
 mod client_metrics;
 mod core_connections;
 mod core_load;

@@ -2,6 +2,7 @@
 
 use super::{Node, ServerError, run_shard};
 use crate::cores::messages::BrokerMesh;
+use crate::metrics::busy_cores;
 use coreline_io::linux::LinuxRuntime;
 use coreline_shards::activity::{Activity, CpuClock};
 use coreline_shards::threads::{self, ShardsError, ShardsOptions};
@@ -27,6 +28,7 @@ pub fn run(options: ShardsOptions, mut node: Node) -> Result<(), ShardsError<Ser
     tracing::info!(?cores, ?numa_nodes, "starting the shards");
     threads::run(options, move |ctx: ShardContext<LinuxRuntime, BrokerMesh>| {
         Activity::own().set_cpu_clock(own_cpu_clock());
+        busy_cores::register(ctx.shard, Activity::own());
         run_shard(ctx, node.clone())
     })
 }
