@@ -73,7 +73,8 @@ impl App {
     /// Prepares the pages of a node. Nothing runs yet.
     #[must_use]
     pub fn new(config: Arc<BrokerConfig>, link: HttpLink) -> Arc<Self> {
-        let registry = SharedRegistry::new(to_cores::access(&link, Asker::Node), link.schemas.clone());
+        let registry = SharedRegistry::new(to_cores::access(&link, Asker::Node), link.schemas.clone())
+            .within(config.large_schema_bytes);
         Arc::new(Self {
             logins: Logins::new(&config),
             config,

@@ -109,6 +109,12 @@ impl User {
         }
     }
 
+    /// Checks that the user may do something with at least one resource of a kind: for requests that name theirs in a body,
+    /// which is not parsed before this.
+    pub(super) fn check_any(&self, operation: Operation, example: Resource<'_>) -> Result<(), Refusal> {
+        if self.may_on_any(operation, example.parts().0) { Ok(()) } else { self.check(operation, example) }
+    }
+
     /// Returns true if the user may do something. The broker checks each request by itself: this is for what a page shows
     /// from data that the HTTP side has already.
     #[must_use]

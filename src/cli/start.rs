@@ -233,6 +233,7 @@ fn plan_memory(config: &mut BrokerConfig, shards: usize) -> u64 {
         cache_may_grow_to_mib = mib(config.cache_bytes_grown.max(config.cache_bytes) as u64),
         unflushed_mib_a_shard = mib(config.unflushed_bytes as u64),
         replication_mib_a_shard = mib(config.replication_bytes_of_shard()),
+        http_mib = mib(config.http_bytes()),
         "memory budget"
     );
     if planned > usable_bytes / 2 {
@@ -240,6 +241,14 @@ fn plan_memory(config: &mut BrokerConfig, shards: usize) -> u64 {
             "memory may run out: requests, cached and unflushed records may take {} MiB of the {} MiB available to \
              this process; lower coreline.cores, queued.max.request.bytes, coreline.cache.bytes or \
              coreline.unflushed.bytes, or add memory",
+            mib(planned),
+            mib(usable_bytes)
+        );
+    } else if planned.saturating_add(config.http_bytes()) > usable_bytes {
+        tracing::warn!(
+            "memory may run out: HTTP requests may take {} MiB and records {} MiB of the {} MiB available to this \
+             process; turn off coreline.http.listener or coreline.http.proxy on this node, or add memory",
+            mib(config.http_bytes()),
             mib(planned),
             mib(usable_bytes)
         );

@@ -8,10 +8,12 @@
 //! | `progress` | how far the topic is read |
 //! | `change` | the steps by which a node changes schemas, safely beside others |
 //! | `brokers` | makes the topic, and takes those steps |
+//! | `memory` | the memory for schemas that requests parse |
 //! | `old_clients` | removes fields from responses for clients that would fail on them |
 
 mod brokers;
 mod change;
+mod memory;
 mod old_clients;
 mod progress;
 mod reader;
@@ -32,6 +34,7 @@ use coreline_registry::wire::{self, Identifier};
 use coreline_registry::{Decision, Registry, RestError, SchemaId, SchemaKey};
 use futures_util::future::LocalBoxFuture;
 use hyper::{Method, StatusCode};
+use memory::ParsingMemory;
 use replica::Replica;
 use serde_json::Value;
 use std::sync::Arc;
@@ -47,8 +50,6 @@ const READ_WITHIN: Duration = Duration::from_secs(5);
 const CHANGE_WITHIN: Duration = Duration::from_secs(20);
 /// Requests that are decided at a time. Large schemas take a thread for seconds.
 pub(super) const DECISIONS_MAX: usize = 8;
-/// A request with a larger body waits for other such requests: a parsed schema may take 300 times the size of its text.
-const SMALL_BODY_BYTES_MAX: usize = 64 << 10;
 /// The largest key or value that is decoded for a page: what it says may take hundreds of times as much memory.
 const SHOWN_BYTES_MAX: usize = 1 << 20;
 
@@ -77,8 +78,7 @@ pub struct SharedRegistry {
     /// Changes of one node wait for each other: they would only shut each other out.
     changes: Arc<Semaphore>,
     decisions: Arc<Semaphore>,
-    /// See [`SMALL_BODY_BYTES_MAX`].
-    large_decisions: Arc<Semaphore>,
+    memory: ParsingMemory,
     /// See [`Self::for_topic`].
     topic: Option<Arc<str>>,
 }
@@ -134,8 +134,13 @@ impl SharedRegistry {
     /// Creates the registry of a cluster. `access` is for its own requests, and `known` gets the ids of all schemas. It does not
     /// connect before somebody needs a schema.
     pub fn new(access: ClusterAccess, known: KnownSchemas) -> Self {
-        let [changes, decisions, large_decisions] = [1, DECISIONS_MAX, 1].map(|count| Arc::new(Semaphore::new(count)));
-        Self { replica: Replica::new(access, known), changes, decisions, large_decisions, topic: None }
+        let [changes, decisions] = [1, DECISIONS_MAX].map(|count| Arc::new(Semaphore::new(count)));
+        Self { replica: Replica::new(access, known), changes, decisions, memory: ParsingMemory::new(None), topic: None }
+    }
+
+    /// Limits the memory for parsing one large schema, if the node has a plan.
+    pub(super) fn within(self, large_schema_bytes: Option<usize>) -> Self {
+        Self { memory: ParsingMemory::new(large_schema_bytes), ..self }
     }
 
     /// Returns the same registry for decoding the records of a topic: its subjects tell in which context an id was assigned.
@@ -179,14 +184,11 @@ impl SharedRegistry {
     /// Decides if `user` may do what a request asks for. This may parse schemas, and while others do, even the rights may have
     /// to wait: metrics and health checks are served on the calling thread.
     async fn decide(&self, request: &Arc<UserRequest>) -> Result<Decided, RestError> {
-        let large_place = match request.request.body.len() > SMALL_BODY_BYTES_MAX {
-            true => Some(Arc::clone(&self.large_decisions).acquire_owned().await.map_err(|_| stopping())?),
-            false => None,
-        };
+        let memory = self.memory.reserve(request.request.body.len()).await?;
         let place = Arc::clone(&self.decisions).acquire_owned().await.map_err(|_| stopping())?;
         let (replica, request) = (Arc::clone(&self.replica), Arc::clone(request));
         blocking(move || {
-            let _places = (place, large_place);
+            let _places = (place, memory);
             request.decide(&replica.state())
         })
         .await
@@ -197,6 +199,8 @@ impl SharedRegistry {
         let Ok(Ok(_place)) = timeout(CHANGE_WITHIN, self.changes.acquire()).await else {
             return Err(RestError::new(503, "too many concurrent schema changes: try again shortly"));
         };
+        // The change decides again, on the newest schemas.
+        let _memory = self.memory.reserve(request.request.body.len()).await?;
         change::change(&Brokers::open(&self.replica, request).await?).await
     }
 
@@ -338,6 +342,7 @@ impl Site for RegistrySite {
 
 #[cfg(test)]
 mod tests {
+    use super::memory::SMALL_BODY_BYTES_MAX;
     use super::progress::{Position, Writers};
     use super::*;
     use bytes::Bytes;
@@ -429,7 +434,7 @@ mod tests {
         let (registry, runtime) = (registry(Arc::new(Nowhere)), crate::runtime().expect("a runtime"));
         let [admin, _] = users();
         let _context = runtime.enter();
-        let other = registry.large_decisions.try_acquire().expect("no request has it");
+        let other = registry.memory.reserve(SMALL_BODY_BYTES_MAX + 1).now_or_never().expect("no request has it");
         let request = RestRequest { body: vec![b' '; SMALL_BODY_BYTES_MAX + 1].into(), ..schema("1") };
         let mut large = pin!(registry.ask(&admin, request));
         // A decision that has begun keeps its place while the schemas are being changed.

@@ -17,6 +17,12 @@ pub(super) const REPLICA_FETCH_MAX: u64 = 64 * MIB;
 /// Limit on `log.cleaner.dedupe.buffer.size`, and on the number of such buffers that all shards share.
 const DEDUPE_MAX: u64 = 128 * MIB;
 const DEDUPE_BUFFERS_MAX: u64 = 4;
+/// What the schema registry needs for the largest schema.
+const LARGE_SCHEMA_MAX: u64 = 300 * MIB;
+/// The memory for the smaller schemas that the registry parses at the same time.
+pub const SMALL_SCHEMAS_BYTES: usize = 32 << 20;
+/// The memory for all bodies of HTTP requests that are larger than the buffer of their connection.
+pub const HTTP_BODIES_BYTES: usize = 64 << 20;
 /// The disk space for the journals of all shards. A node writes all of it when it first starts.
 const JOURNALS_MAX: u64 = 8 * GIB;
 
@@ -29,7 +35,7 @@ const SHARE_MIN: u64 = 4 * MIB;
 const JOURNAL_MIN: u64 = 32 * MIB;
 
 /// Memory planned for data, in bytes. The process also needs about 20 MiB a shard to run at all, and memory for connections,
-/// metadata, responses that are being sent, one request of up to `socket.request.max.bytes`, and the HTTP side.
+/// metadata, responses that are being sent, one request of up to `socket.request.max.bytes`, and the console's pages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MemoryPlan {
     /// `queued.max.request.bytes`, for all shards together.
@@ -47,11 +53,14 @@ pub struct MemoryPlan {
     pub dedupe_buffers: u64,
     /// The records that each shard of a cluster fetches from leaders. It has as much for those that it sends to followers.
     pub replica_fetch: u64,
+    /// What the schema registry may take to parse one large schema.
+    pub large_schema: u64,
 }
 
 impl MemoryPlan {
     /// Plans for `shards` shards of a process that may use `usable` bytes: they share at most a quarter of the first 2 GiB
-    /// and a sixteenth of the rest. Compaction gets up to a sixteenth, and so does each direction of replication.
+    /// and a sixteenth of the rest. Compaction gets up to a sixteenth, and so does each direction of replication. One
+    /// large schema gets up to a third.
     #[must_use]
     pub fn new(usable: u64, shards: usize) -> Self {
         let shards = shards.max(1) as u64;
@@ -70,6 +79,7 @@ impl MemoryPlan {
             dedupe: (usable / 16).min(DEDUPE_MAX),
             dedupe_buffers: (usable / 16 / DEDUPE_MAX).clamp(1, DEDUPE_BUFFERS_MAX.min(shards)),
             replica_fetch: (usable / 16 / shards / MIB * MIB).clamp(REPLICA_FETCH_MIN, REPLICA_FETCH_MAX),
+            large_schema: (usable / 3 / MIB * MIB).min(LARGE_SCHEMA_MAX),
         }
     }
 }
@@ -91,6 +101,20 @@ impl BrokerConfig {
         self.dedupe_bytes_planned = Some(plan.dedupe);
         self.dedupe_buffers_planned = size(plan.dedupe_buffers);
         self.replica_fetch_bytes = size(plan.replica_fetch);
+        self.large_schema_bytes = Some(size(plan.large_schema));
+    }
+
+    /// Returns the bytes that requests to `coreline.http.listener` may take at the same time: their bodies, parsed schemas,
+    /// and the buffers of the REST proxy.
+    #[must_use]
+    pub fn http_bytes(&self) -> u64 {
+        if self.http_listener.is_none() {
+            return 0;
+        }
+        let buffer = self.integer("coreline.http.proxy.buffer.bytes").unsigned_abs();
+        let proxy = if self.has_http_proxy() { buffer.saturating_mul(2) } else { 0 };
+        let large_schema = self.large_schema_bytes.map_or(LARGE_SCHEMA_MAX, |bytes| bytes as u64);
+        proxy.saturating_add((HTTP_BODIES_BYTES + SMALL_SCHEMAS_BYTES) as u64 + large_schema)
     }
 
     /// Limits the total size of the journals of `shards` shards, unless the user has set their size.
@@ -195,6 +219,19 @@ mod tests {
             assert_eq!(for_replication, 2 * expected.0 * MIB * shards as u64);
             assert!(member.planned_bytes(shards) <= usable / 2, "{usable} for {shards}");
         }
+    }
+
+    #[test]
+    fn http_requests_are_planned_where_there_is_a_listener() {
+        let planned = |settings: &[(&str, &str)], usable| {
+            let mut config = BrokerConfig::of(settings);
+            config.plan_memory(MemoryPlan::new(usable, 1));
+            config.http_bytes() / MIB
+        };
+        let listener = ("coreline.http.listener", "127.0.0.1:8080");
+        assert_eq!(planned(&[("coreline.http.listener", "")], GIB), 0);
+        assert_eq!([256 * MIB, GIB, 64 * GIB].map(|usable| planned(&[listener], usable)), [96 + 85, 396, 396]);
+        assert_eq!(planned(&[listener, ("coreline.http.proxy", "true")], GIB), 396 + 128);
     }
 
     #[test]

@@ -10,6 +10,8 @@ use crate::request::{Asked, Params};
 use coreline_client::groups::{Groups, Member, TopicPartition};
 use coreline_client::in_words::parse_time;
 use coreline_client::offset_reset::{self, Offsets, Plan, Target, state_with_members};
+use coreline_pure::security::Resource;
+use coreline_pure::security::acl::Operation;
 use hyper::StatusCode;
 use maud::{Markup, html};
 
@@ -219,8 +221,11 @@ fn parse_offsets(text: &str) -> Result<Offsets, Refusal> {
 /// Commits the offsets that the page has shown.
 pub(super) async fn act(app: &App, asked: &Asked) -> Result<Answer, Refusal> {
     actions::check_not_off(app)?;
+    asked.user.check_any(Operation::Read, Resource::Group("*"))?;
     let form = asked.form()?;
-    let (name, offsets) = (form.needed("group")?, parse_offsets(form.get("offsets").unwrap_or_default())?);
+    let name = form.needed("group")?;
+    asked.user.check(Operation::Read, Resource::Group(&name))?;
+    let offsets = parse_offsets(form.get("offsets").unwrap_or_default())?;
     let (group, command) = (name.clone(), command(&name, &offsets));
     let commit = move |work: &Work| -> Result<Option<String>, String> {
         let mut groups = Groups::connect(&work.access.servers, &work.access.options)?;

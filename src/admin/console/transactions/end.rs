@@ -10,6 +10,8 @@ use crate::console::{Page, Tab};
 use crate::request::{Asked, Params};
 use coreline_client::groups::TopicPartition;
 use coreline_client::transactions::{Abort, Description, Transactions};
+use coreline_pure::security::Resource;
+use coreline_pure::security::acl::Operation;
 use hyper::StatusCode;
 use maud::{Markup, html};
 
@@ -129,6 +131,11 @@ fn button(fields: &[(&str, &str)]) -> Markup {
 /// Ends the transaction that the page has shown.
 pub(super) async fn act(app: &App, asked: &Asked) -> Result<Answer, Refusal> {
     actions::check_not_off(app)?;
+    // The brokers accept the marker of a hanging transaction with either permission.
+    if ![Operation::Alter, Operation::ClusterAction].into_iter().any(|wanted| asked.user.may(wanted, Resource::Cluster))
+    {
+        asked.user.check_any(Operation::Write, Resource::TransactionalId("*"))?;
+    }
     let form = asked.form()?;
     let which = which(&form)?;
     let shown: (i64, i16) = (form.parsed("producer", -1)?, form.parsed("epoch", -1)?);

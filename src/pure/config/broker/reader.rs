@@ -156,6 +156,7 @@ impl Reader<'_> {
             compares_logs: true,
             refuses_truncation: true,
             unflushed_bytes: self.size("coreline.unflushed.bytes"),
+            large_schema_bytes: None,
             dedupe_bytes_planned: None,
             dedupe_buffers_planned: 1,
             replica_fetch_bytes: REPLICA_FETCH_MAX as usize,

@@ -72,7 +72,12 @@ fn only_who_may_read_with_a_group_can_reset_it() {
         post(&node, "/console/groups/reset", &login, "group=g&offsets=orders:0:0")
     };
     let (status, refused) = reset("alice");
-    assert!(status == 403 && refused.contains("GROUP_AUTHORIZATION_FAILED"), "{refused}");
+    assert!(status == 403 && refused.contains("needs an ACL"), "{refused}");
+    // A form with this many fields gets status 413 once it is read.
+    for path in ["/console/groups/reset", "/console/transactions/end"] {
+        let status = |user: &str| post(&node, path, &authorization(user, &password(user)), &"a&".repeat(2000)).0;
+        assert_eq!([status("alice"), status("admin")], [403, 413], "{path}");
+    }
     assert!(!admin.ok(&node, &["group", "list"]).contains('g'), "nothing was committed");
     let (status, done) = reset("admin");
     assert!(status == 303, "{done}");
