@@ -30,6 +30,7 @@
 //! | `telemetry` | collects and forwards client metrics |
 //! | `tiering` | runs tiered storage on a shard |
 //! | `backups` | runs backups on a shard |
+//! | `long_work` | runs long computations on helper threads |
 //! | `line_limit` | rate limit for log messages |
 //!
 //! `src/testing/tidy.rs` holds the table of imports that are allowed between them.
@@ -48,6 +49,7 @@ pub mod handlers;
 pub mod http_link;
 pub mod lease;
 mod line_limit;
+pub mod long_work;
 pub mod metrics;
 mod mirror;
 mod move_pace;

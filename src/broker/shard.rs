@@ -6,6 +6,7 @@ use super::cores::messages::BrokerMesh;
 use super::cores::partition_gate::PartitionGate;
 use super::disks::Stores;
 use super::lease::Lease;
+use super::long_work::LongWork;
 use super::metrics::{Latencies, Meters};
 use super::move_pace::MovePace;
 use super::net::timeline::CurrentRequest;
@@ -19,11 +20,15 @@ use coreline_pure::config::{BrokerConfig, Endpoint};
 use coreline_pure::controller::{ClusterImage, PartitionImage};
 use coreline_pure::ids::{BrokerId, PartitionId};
 use coreline_pure::protocol::describe_objective::DescribeObjectiveResponse;
+use coreline_pure::security::time_quota::TimeQuota;
 use coreline_pure::stalls::self_check::Symptom;
 use coreline_shards::{Blocking, Mesh, ShardId, Shutdown};
 use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::Arc;
+
+/// A hash or an allocation for each of this many elements takes about a millisecond.
+const MANY: usize = 4096;
 
 /// One core's part of the broker. It lives until the core stops.
 #[derive(Debug)]
@@ -42,6 +47,8 @@ pub struct Shard<R: Runtime> {
     pub mesh: Mesh<BrokerMesh>,
     /// Threads for work that would hold the core.
     pub helpers: Blocking,
+    /// The queue of this shard's long computations, which run on those threads.
+    pub long_work: LongWork,
     /// The progress of this shard's background work.
     pub jobs: Jobs,
     /// Connections to other brokers.
@@ -87,6 +94,20 @@ impl<R: Runtime> Shard<R> {
     #[must_use]
     pub fn image(&self) -> Arc<ClusterImage> {
         self.controller.image()
+    }
+
+    /// Runs a long computation for the request that is being handled on a helper thread.
+    pub async fn off_core<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {
+        self.long_work.run(&self.runtime, TimeQuota::of_request(), work).await
+    }
+
+    /// Runs a computation that does a little for each of `count` elements: on a helper thread if these are many.
+    pub async fn off_core_if_many<T: Send + 'static>(
+        &self,
+        count: usize,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> T {
+        if count < MANY { work() } else { self.off_core(work).await }
     }
 
     /// Waits until the node is asked to stop, and then until clients are sent to other brokers.

@@ -1,6 +1,7 @@
 //! Sends requests to coordinators, on this shard or another, and returns the replies to the callers.
 
-use super::kind::{ClientRequest, Kind};
+use super::backlog::Input;
+use super::kind::{ClientRequest, Kind, name_if_costly};
 use super::reply_target::{AppendOnReply, ReplyTarget};
 use super::{CallResult, Coordinators};
 use crate::cores::messages::{CoordinatorMessage, CoordinatorReply};
@@ -13,9 +14,8 @@ use coreline_pure::ids::PartitionId;
 use coreline_pure::latency::{Flush, Stage, Timeline};
 use coreline_pure::security::time_quota::TimeQuota;
 use coreline_shards::ShardId;
-use coreline_shards::activity::{self, Work};
+use coreline_shards::activity;
 use coreline_store::CommitTimes;
-use std::fmt;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -66,7 +66,7 @@ impl<R: Runtime, K: Kind> Coordinators<R, K> {
         let mut guard = CallGuard { coordinators: Rc::clone(self), token, partition, shard, answered: false };
         let append = Box::new(move |result| sender.send(append(result)));
         let target = ReplyTarget::Append(AppendOnReply { partitions, bytes, append });
-        self.submit(partition, token, target, (Client::default(), request));
+        self.submit(partition, token, target, (Client::default(), request), TimeQuota::default());
         let appended = receiver.await;
         guard.answered = true;
         appended
@@ -124,14 +124,13 @@ impl<R: Runtime, K: Kind> Coordinators<R, K> {
         let (sender, receiver) = oneshot();
         let timeline = self.shard.current_request.timeline();
         let guard = CallGuard { coordinators: Rc::clone(self), token, partition, shard, answered: false };
-        let mut sent = None;
+        let (mut sent, quota) = (None, TimeQuota::of_request());
         if shard == self.shard.id {
-            self.submit(partition, token, ReplyTarget::Local(sender), (client.clone(), request));
+            self.submit(partition, token, ReplyTarget::Local(sender), (client.clone(), request), quota);
         } else {
             sent = Some(self.shard.runtime.now());
             self.remote_calls.borrow_mut().insert(token, sender);
             let request = Box::new((client.clone(), request));
-            let quota = TimeQuota::of_request();
             let message = CoordinatorMessage::Request { token, partition, request, quota };
             if self.shard.mesh.post(shard, K::event(message)).await.is_err() {
                 return Err(ErrorCode::NotCoordinator);
@@ -156,8 +155,10 @@ impl<R: Runtime, K: Kind> Coordinators<R, K> {
         match message {
             CoordinatorMessage::Request { token, partition, request, quota } => {
                 let arrived = self.shard.runtime.now();
-                let work = name_if_costly::<K>(&request);
-                let submit = || self.submit(partition, token, ReplyTarget::Remote(from, arrived), *request);
+                // One from the same shard runs within its handler, which has a name.
+                let work = name_if_costly::<K>(&request.0, &request.1);
+                let target = ReplyTarget::Remote(from, arrived);
+                let submit = || self.submit(partition, token, target, *request, quota.clone());
                 match work {
                     Some(work) => activity::step(&work, || self.shard.runtime.now().nanos, submit),
                     None => submit(),
@@ -179,6 +180,7 @@ impl<R: Runtime, K: Kind> Coordinators<R, K> {
         token: Token,
         target: ReplyTarget<K::Response>,
         request: ClientRequest<K>,
+        quota: TimeQuota,
     ) {
         self.follow_image();
         let hosted = self.hosted.borrow().get(&partition).cloned();
@@ -194,7 +196,7 @@ impl<R: Runtime, K: Kind> Coordinators<R, K> {
             return self.reply_error(token, target, if is_fenced { code } else { ErrorCode::CoordinatorNotAvailable });
         }
         match hosted.add_target(token, target, K::is_heartbeat(&request.1)) {
-            Ok(()) => self.step(&hosted, K::request(token, request)),
+            Ok(()) => self.step(&hosted, Input::Request(K::request(token, request), quota)),
             Err((target, code)) => self.reply_error(token, target, code),
         }
     }
@@ -204,7 +206,7 @@ impl<R: Runtime, K: Kind> Coordinators<R, K> {
         if let Some(hosted) = hosted
             && hosted.remove_target(token)
         {
-            self.step(&hosted, K::cancelled(token));
+            self.step(&hosted, Input::Request(K::cancelled(token), TimeQuota::default()));
         }
     }
 
@@ -240,12 +242,6 @@ impl<R: Runtime, K: Kind> Coordinators<R, K> {
             let _ = mesh.post(to, K::event(message)).await;
         });
     }
-}
-
-/// Names a request from another shard. One from the same shard runs within its handler, which has a name.
-fn name_if_costly<K: Kind>((client, request): &ClientRequest<K>) -> Option<Work> {
-    let (api, id, host) = (K::costly_api(request)?, Arc::clone(&client.id), Arc::clone(&client.host));
-    Some(Arc::new(fmt::from_fn(move |f| write!(f, "a request {} of client {id:?} at {host}", api.name()))))
 }
 
 /// A request that was sent to the coordinator. It arrives there before requests that are sent later.

@@ -1,6 +1,7 @@
 //! The coordinator of one partition: its state machine, the requests that wait for it, and the batches of its records. No
 //! I/O and no clock.
 
+use super::backlog::{Backlog, Input};
 use super::kind::{EffectsOf, Kind};
 use super::reply_target::ReplyTarget;
 use bytes::BytesMut;
@@ -9,6 +10,8 @@ use coreline_pure::coordinator::{Effects, InTransaction, Now, Record, Token};
 use coreline_pure::error_code::ErrorCode;
 use coreline_pure::ids::{LeaderEpoch, Offset, PartitionId};
 use coreline_pure::log::batch::{BatchBuilder, HEADER_LEN, TRANSACTIONAL};
+use coreline_pure::security::time_quota::TimeQuota;
+use coreline_shards::activity::Work;
 use std::cell::{Cell, RefCell};
 use std::collections::{HashMap, VecDeque};
 
@@ -41,6 +44,26 @@ pub(super) struct StepResult<K: Kind> {
     pub(super) start_writing: bool,
 }
 
+/// What has become of an input.
+pub(super) enum Stepped<K: Kind> {
+    /// The state machine has handled it.
+    Short(StepResult<K>),
+    /// The state machine is in the step. The caller runs that, and [gives it back](Hosted::take_back).
+    Long(Box<LongStep<K>>),
+}
+
+/// A step for a helper thread.
+pub(super) struct LongStep<K: Kind> {
+    /// The number of the load that has created the state machine.
+    pub(super) load: u64,
+    pub(super) name: Work,
+    pub(super) quota: TimeQuota,
+    pub(super) now: Now,
+    pub(super) run: Box<dyn FnOnce() -> MachineAndEffects<K> + Send>,
+}
+
+type MachineAndEffects<K> = (Box<<K as Kind>::Machine>, EffectsOf<K>);
+
 /// The coordinator of one partition that this shard owns.
 pub(super) struct Hosted<K: Kind> {
     pub(super) id: PartitionId,
@@ -50,6 +73,8 @@ pub(super) struct Hosted<K: Kind> {
     /// Notified when the high watermark has moved during a load, and when the partition has left this shard.
     pub(super) moved: Notify,
     state: RefCell<State<K>>,
+    /// The number of completed loads.
+    loads: Cell<u64>,
     /// The next deadline of the state machine, in monotonic milliseconds.
     deadline: Cell<Option<i64>>,
     /// The largest size of a batch with records of several steps.
@@ -67,7 +92,10 @@ enum State<K: Kind> {
 }
 
 struct Active<K: Kind> {
-    machine: K::Machine,
+    /// `None` during a long step.
+    machine: Option<Box<K::Machine>>,
+    /// Present from the start of a long step until nothing waits any more.
+    backlog: Option<Backlog<K>>,
     /// Requests without a response yet. A token is removed when the state machine has responded or the client has
     /// disconnected.
     waiting: HashMap<Token, ReplyTarget<K::Response>>,
@@ -115,6 +143,7 @@ impl<K: Kind> Hosted<K> {
             has_replicas: Cell::new(false),
             moved: Notify::default(),
             state: RefCell::new(State::Loading(Vec::new())),
+            loads: Cell::new(0),
             deadline: Cell::new(None),
             batch_bytes: Cell::new(BATCH_BYTES),
             batch_bytes_max: Cell::new(usize::MAX),
@@ -127,10 +156,10 @@ impl<K: Kind> Hosted<K> {
         self.batch_bytes_max.set(bytes_max);
     }
 
-    /// Passes the state machine to `look`, if it is loaded.
+    /// Passes the state machine to `look`, if it is loaded and on this shard.
     pub(super) fn look<T>(&self, look: impl FnOnce(&K::Machine) -> T) -> Option<T> {
         match &*self.state.borrow() {
-            State::Active(active) => Some(look(&active.machine)),
+            State::Active(active) => active.machine.as_deref().map(look),
             _ => None,
         }
     }
@@ -155,8 +184,10 @@ impl<K: Kind> Hosted<K> {
         let State::Loading(kept) = &mut *state else { return None };
         let kept = std::mem::take(kept);
         self.deadline.set(K::next_deadline(&machine));
+        self.loads.set(self.loads.get() + 1);
         let mut active = Box::new(Active {
-            machine,
+            machine: Some(Box::new(machine)),
+            backlog: None,
             waiting: HashMap::new(),
             batches: VecDeque::new(),
             in_flight: VecDeque::new(),
@@ -182,6 +213,9 @@ impl<K: Kind> Hosted<K> {
             State::Active(active) if active.stalled_bytes() > stalled_max => {
                 Err((target, ErrorCode::CoordinatorNotAvailable))
             }
+            State::Active(active) if active.backlog.as_ref().is_some_and(Backlog::is_full) => {
+                Err((target, ErrorCode::CoordinatorLoadInProgress))
+            }
             State::Active(active) => {
                 let before = active.waiting.insert(token, target);
                 assert!(before.is_none(), "a token is used once");
@@ -200,14 +234,83 @@ impl<K: Kind> Hosted<K> {
         }
     }
 
-    /// Lets the state machine handle an event. Returns `None` if the state machine is not loaded.
-    pub(super) fn step(&self, kind: &K, now: Now, event: K::Event) -> Option<StepResult<K>> {
+    /// Returns true while inputs have to wait for a long step.
+    pub(super) fn has_backlog(&self) -> bool {
+        matches!(&*self.state.borrow(), State::Active(active) if active.backlog.is_some())
+    }
+
+    /// Lets the state machine handle an input. Returns `None` if the state machine is not loaded, or the input has to wait.
+    pub(super) fn step(&self, kind: &K, now: Now, input: Input<K>) -> Option<Stepped<K>> {
+        if let State::Active(active) = &mut *self.state.borrow_mut()
+            && let Some(backlog) = &mut active.backlog
+        {
+            backlog.push(input);
+            // Otherwise the timer would fire again and again.
+            self.deadline.set(self.deadline.get().filter(|_| !backlog.has_tick()));
+            return None;
+        }
+        self.step_now(kind, now, input)
+    }
+
+    /// As [`Self::step`], for an input whose turn it is.
+    pub(super) fn step_now(&self, kind: &K, now: Now, input: Input<K>) -> Option<Stepped<K>> {
         let mut state = self.state.borrow_mut();
         let State::Active(active) = &mut *state else { return None };
+        let (event, quota) = match input {
+            Input::Request(event, quota) => (event, quota),
+            Input::Notice(event) => (event, TimeQuota::default()),
+            Input::Tick => (K::tick(), TimeQuota::default()),
+            Input::Visit(_) => return None,
+        };
+        let mut machine = active.machine.take().expect("inputs wait during a long step");
         let mut effects = Effects::within(self.batch_bytes_max.get());
-        kind.step(&mut active.machine, now, event, &mut effects);
-        self.deadline.set(K::next_deadline(&active.machine));
-        Some(active.take(now.wall_ms, effects, self.batch_bytes.get()))
+        let Some((step, name)) = kind.detach(&machine, now, &event) else {
+            kind.step(&mut machine, now, event, &mut effects);
+            return Some(Stepped::Short(self.end_step(active, machine, now.wall_ms, effects)));
+        };
+        active.backlog.get_or_insert_with(Backlog::new);
+        let run = Box::new(move || {
+            step(&mut machine, now, event, &mut effects);
+            (machine, effects)
+        });
+        Some(Stepped::Long(Box::new(LongStep { load: self.loads.get(), name, quota, now, run })))
+    }
+
+    fn end_step(
+        &self,
+        active: &mut Active<K>,
+        machine: Box<K::Machine>,
+        wall_ms: i64,
+        effects: EffectsOf<K>,
+    ) -> StepResult<K> {
+        let has_tick = active.backlog.as_ref().is_some_and(Backlog::has_tick);
+        self.deadline.set(K::next_deadline(&machine).filter(|_| !has_tick));
+        active.machine = Some(machine);
+        active.take(wall_ms, effects, self.batch_bytes.get())
+    }
+
+    /// Ends a long step. Returns `None` if the state machine of that load has been given up meanwhile.
+    pub(super) fn take_back(
+        &self,
+        load: u64,
+        machine: Box<K::Machine>,
+        wall_ms: i64,
+        effects: EffectsOf<K>,
+    ) -> Option<StepResult<K>> {
+        let mut state = self.state.borrow_mut();
+        let State::Active(active) = &mut *state else { return None };
+        (self.loads.get() == load).then(|| self.end_step(active, machine, wall_ms, effects))
+    }
+
+    /// Takes the next input that waits for the state machine of a load. After `None`, inputs no longer wait.
+    pub(super) fn next_input(&self, load: u64) -> Option<Input<K>> {
+        let mut state = self.state.borrow_mut();
+        let State::Active(active) = &mut *state else { return None };
+        let input = active.backlog.as_mut().filter(|_| self.loads.get() == load)?.pop();
+        if input.is_none() {
+            active.backlog = None;
+        }
+        input
     }
 
     /// Keeps an event while the state machine is loaded. Otherwise returns the event.
@@ -310,10 +413,11 @@ impl<K: Kind> Hosted<K> {
         if !matches!(*state, State::Active(_)) {
             return None;
         }
-        let State::Active(mut active) = std::mem::replace(&mut *state, State::Loading(Vec::new())) else {
+        let State::Active(mut active) = std::mem::replace(&mut *state, State::Closed) else {
             unreachable!("checked above")
         };
         self.deadline.set(None);
+        *state = State::Loading(active.backlog.take().map(Backlog::into_notices).unwrap_or_default());
         let tokens = std::mem::take(&mut active.large);
         let (large, others) = active.into_targets().into_iter().partition(|(token, _)| tokens.contains(token));
         Some(Refused { large, others })
@@ -415,8 +519,11 @@ mod tests {
     use crate::coordinator::groups::GroupKind;
     use bytes::Bytes;
     use coreline_io::sync::oneshot;
-    use coreline_pure::groups::Coordinator;
+    use coreline_pure::config::BrokerConfig;
     use coreline_pure::groups::config::GroupsConfig;
+    use coreline_pure::groups::{Client, Coordinator, Event, LONG_STEP_ELEMENTS, Request};
+    use kafka_protocol::messages::LeaveGroupRequest;
+    use kafka_protocol::messages::leave_group_request::MemberIdentity;
 
     #[test]
     fn heartbeats_are_taken_until_much_more_waits_for_other_replicas() {
@@ -437,5 +544,57 @@ mod tests {
             };
             assert_eq!([false, true].map(takes), taken, "{bytes} bytes");
         }
+    }
+
+    fn loaded(hosted: &Hosted<GroupKind>) -> Vec<Event> {
+        hosted.activate(Coordinator::new(GroupsConfig::default(), 1), 0, Effects::default()).expect("it loads").1
+    }
+
+    /// Submits a LeaveGroup of unknown members, and returns what becomes of it.
+    fn leave(hosted: &Hosted<GroupKind>, kind: &GroupKind, token: u64, members: usize) -> Option<Stepped<GroupKind>> {
+        let request = LeaveGroupRequest::default().with_members(vec![MemberIdentity::default(); members]);
+        assert!(hosted.add_target(Token(token), ReplyTarget::Local(oneshot().0), false).is_ok());
+        let event = GroupKind::request(Token(token), (Client::default(), Request::LeaveGroup(request)));
+        hosted.step(kind, Now::default(), Input::Request(event, TimeQuota::default()))
+    }
+
+    /// Returns a coordinator whose request 1 is a long step, with request 2, two ticks and a notice behind it.
+    fn busy() -> (Hosted<GroupKind>, GroupKind, Box<LongStep<GroupKind>>) {
+        let (hosted, kind) = (Hosted::new(PartitionId::default(), 0), GroupKind::new(&BrokerConfig::default()));
+        loaded(&hosted);
+        let Some(Stepped::Long(step)) = leave(&hosted, &kind, 1, LONG_STEP_ELEMENTS) else { panic!("it is long") };
+        assert!(leave(&hosted, &kind, 2, 1).is_none() && hosted.look(|_| ()).is_none());
+        for input in [Input::Tick, Input::Tick, Input::Notice(Event::TopicsChanged)] {
+            assert!(hosted.step(&kind, Now::default(), input).is_none());
+        }
+        (hosted, kind, step)
+    }
+
+    fn is_answered(result: &StepResult<GroupKind>, token: u64) -> bool {
+        matches!(result.ready[..], [Output::Response(answered, ..)] if answered == Token(token))
+    }
+
+    #[test]
+    fn inputs_wait_for_a_long_step_in_their_order() {
+        let (hosted, kind, step) = busy();
+        let (machine, effects) = (step.run)();
+        assert!(is_answered(&hosted.take_back(step.load, machine, 0, effects).expect("it is wanted"), 1));
+        assert!(leave(&hosted, &kind, 3, 1).is_none(), "others came first");
+        let inputs: Vec<_> = std::iter::from_fn(|| hosted.next_input(step.load)).collect();
+        assert!(matches!(inputs[..], [Input::Request(..), Input::Tick, Input::Notice(_), Input::Request(..)]));
+        assert!(matches!(leave(&hosted, &kind, 4, 1), Some(Stepped::Short(result)) if is_answered(&result, 4)));
+    }
+
+    #[test]
+    fn a_long_step_is_discarded_if_the_coordinator_is_loaded_again_meanwhile() {
+        let (hosted, kind, step) = busy();
+        let refused = hosted.unload().expect("it was loaded").others;
+        assert_eq!(refused.iter().map(|(token, _)| token.0).collect::<Vec<_>>(), [1, 2]);
+        assert!(matches!(loaded(&hosted)[..], [Event::TopicsChanged]));
+        assert!(matches!(leave(&hosted, &kind, 3, LONG_STEP_ELEMENTS), Some(Stepped::Long(_))));
+        assert!(leave(&hosted, &kind, 4, 1).is_none());
+        let (machine, effects) = (step.run)();
+        assert!(hosted.take_back(step.load, machine, 0, effects).is_none());
+        assert!(hosted.next_input(step.load).is_none() && hosted.has_backlog(), "that is the successor's");
     }
 }

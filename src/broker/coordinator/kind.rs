@@ -6,7 +6,8 @@ use coreline_pure::controller::ClusterImage;
 use coreline_pure::coordinator::{Client, Effects, InTransaction, Now, Token};
 use coreline_pure::ids::ProducerId;
 use coreline_pure::protocol::ApiKey;
-use std::fmt::Debug;
+use coreline_shards::activity::Work;
+use std::fmt::{self, Debug};
 use std::sync::Arc;
 
 /// A request to a coordinator, and the client that sends it.
@@ -15,20 +16,24 @@ pub(crate) type ClientRequest<K> = (Client, <K as Kind>::Request);
 /// The effects of one step of a state machine.
 pub(crate) type EffectsOf<K> = Effects<<K as Kind>::Response, <K as Kind>::Order>;
 
+/// A step that needs nothing of its shard, so that a helper thread can run it.
+pub(crate) type Detached<K> =
+    Box<dyn FnOnce(&mut <K as Kind>::Machine, Now, <K as Kind>::Event, &mut EffectsOf<K>) + Send>;
+
 /// Groups or transactions. Each shard has one value of each kind, which holds the view of the cluster that its state machines
 /// use.
 pub(crate) trait Kind: Sized + 'static {
     /// The state machine of one partition of the internal topic: all groups or transactional ids of that partition.
-    type Machine: 'static;
+    type Machine: Send + 'static;
     /// A client's request.
     type Request: Debug + Send + 'static;
     /// The response to a request.
     type Response: Debug + Send + 'static;
     /// An action that a state machine orders, for example to write transaction markers. It is carried out once the
     /// records before it are committed, or in the same group commit.
-    type Order: 'static;
+    type Order: Send + 'static;
     /// The input of a state machine.
-    type Event: 'static;
+    type Event: Send + 'static;
 
     /// The internal topic.
     const TOPIC: &'static str;
@@ -57,6 +62,10 @@ pub(crate) trait Kind: Sized + 'static {
     fn loaded(&self, machine: &mut Self::Machine, now: Now, effects: &mut EffectsOf<Self>);
     /// Handles an event.
     fn step(&self, machine: &mut Self::Machine, now: Now, event: Self::Event, effects: &mut EffectsOf<Self>);
+    /// Returns the same as [`Kind::step`] for a helper thread, and its name for the log, if the event may take long.
+    fn detach(&self, _machine: &Self::Machine, _now: Now, _event: &Self::Event) -> Option<(Detached<Self>, Work)> {
+        None
+    }
     /// Returns the time at which the next tick is due, in monotonic milliseconds.
     fn next_deadline(machine: &Self::Machine) -> Option<i64>;
 
@@ -76,6 +85,12 @@ pub(crate) trait Kind: Sized + 'static {
     fn tick() -> Self::Event;
     /// Wraps a message of this kind for the mesh.
     fn event(message: CoordinatorMessage<ClientRequest<Self>, Self::Response>) -> MeshEvent;
+}
+
+/// Names a request for the log, if it is [costly](Kind::costly_api).
+pub(super) fn name_if_costly<K: Kind>(client: &Client, request: &K::Request) -> Option<Work> {
+    let (api, id, host) = (K::costly_api(request)?, Arc::clone(&client.id), Arc::clone(&client.host));
+    Some(Arc::new(fmt::from_fn(move |f| write!(f, "a request {} of client {id:?} at {host}", api.name()))))
 }
 
 /// What a load reads from the log.

@@ -14,6 +14,7 @@
 //! lost.
 
 use super::Coordinators;
+use super::backlog::Input;
 use super::hosted::Hosted;
 use super::kind::{Kind, Replayed};
 use bytes::{Bytes, BytesMut};
@@ -31,6 +32,8 @@ use std::time::Duration;
 
 /// How long to wait before a failed load is tried again.
 const RETRY: Duration = Duration::from_secs(1);
+/// A batch of this size is replayed on a helper thread: it may assign 30,000 partitions.
+const LONG_BYTES: usize = 128 << 10;
 
 impl<R: Runtime, K: Kind> Coordinators<R, K> {
     /// Loads a coordinator, and tries again until that succeeds.
@@ -53,7 +56,7 @@ impl<R: Runtime, K: Kind> Coordinators<R, K> {
                     }
                     if let Some((result, kept)) = hosted.activate(machine, now.wall_ms, effects) {
                         self.apply(&hosted, result);
-                        kept.into_iter().for_each(|event| self.step(&hosted, event));
+                        kept.into_iter().for_each(|event| self.step(&hosted, Input::Notice(event)));
                     }
                     return;
                 }
@@ -113,13 +116,15 @@ impl<R: Runtime, K: Kind> Coordinators<R, K> {
                 current_leader_epoch: None,
             };
             let read = store.read(id, request).await.map_err(|e| e.to_string())?;
-            let chunk = concat(read.records);
-            let mut rest = &chunk[..];
+            let mut rest = concat(read.records);
             let before = next;
             while !rest.is_empty() {
-                records += replay_batch::<K>(&mut machine, rest, &mut next)?;
-                let header = batch::parse_header(rest).map_err(|e| e.to_string())?;
-                rest = &rest[header.size_in_bytes()..];
+                let size = batch::parse_header(&rest).map_err(|e| e.to_string())?.size_in_bytes();
+                let bytes = rest.split_to(size.min(rest.len()));
+                let replay = move || (replay_batch::<K>(&mut machine, &bytes, &mut next), machine, next);
+                let count;
+                (count, machine, next) = if size < LONG_BYTES { replay() } else { self.shard.off_core(replay).await };
+                records += count?;
                 self.shard.runtime.yield_if_due().await;
             }
             if next == before {

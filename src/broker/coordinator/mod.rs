@@ -34,15 +34,18 @@
 //! | `partition_of_id`, `internal_topic` | which partition holds an id; the internal topic |
 //! | `hosted` | the coordinator of one partition: state machine, waiting requests, batches; no I/O |
 //! | `load` | loads a state machine from the log, once all in-sync replicas have what is in there |
+//! | `long_steps`, `backlog` | steps that run on a helper thread, and what waits for them |
 //! | `calls`, `reply_target` | how requests reach a coordinator and replies come back |
 //! | `groups`, `transactions` | the two kinds |
 
+mod backlog;
 mod calls;
 pub mod groups;
 mod hosted;
 pub mod internal_topic;
 pub(crate) mod kind;
 mod load;
+mod long_steps;
 pub mod partition_of_id;
 mod reply_target;
 pub mod transactions;
@@ -53,6 +56,7 @@ use crate::Shard;
 use crate::controller::settings::topic_config;
 use crate::cores::messages::CoordinatorReply;
 use crate::cores::resolve::led_partition;
+use backlog::Input;
 use coreline_io::sync::{Notify, OneshotSender, Semaphore};
 use coreline_io::{Runtime, TaskGroup};
 use coreline_pure::controller::{ClusterImage, TopicImage};
@@ -62,7 +66,7 @@ use coreline_pure::ids::PartitionId;
 use coreline_shards::ShardId;
 use coreline_store::{Acks, AppendError, AppendOrigin, CommitTimes, TxnAppend};
 use futures_util::future::{Either, select};
-use hosted::{Hosted, Output, Refused, StepResult};
+use hosted::{Hosted, Output, Refused, StepResult, Stepped};
 use kind::Kind;
 use reply_target::{AppendOnReply, ReplyTarget};
 use std::cell::{Cell, RefCell};
@@ -220,7 +224,7 @@ impl<R: Runtime, K: Kind> Coordinators<R, K> {
         self.hosted.borrow().get(&partition).is_some_and(|hosted| hosted.leader_epoch == leader_epoch)
     }
 
-    /// Passes the state machine of a partition to `look`. Returns `None` if it is not loaded.
+    /// Passes the state machine of a partition to `look`. Returns `None` if it is not loaded, or is in a long step.
     pub(crate) fn look_at<T>(&self, partition: PartitionId, look: impl FnOnce(&K::Machine) -> T) -> Option<T> {
         self.hosted.borrow().get(&partition)?.look(look)
     }
@@ -291,7 +295,7 @@ impl<R: Runtime, K: Kind> Coordinators<R, K> {
         if let Some(hosted) = hosted
             && let Some(event) = hosted.keep_while_loading(event)
         {
-            self.step(&hosted, event);
+            self.step(&hosted, Input::Notice(event));
         }
     }
 
@@ -309,12 +313,17 @@ impl<R: Runtime, K: Kind> Coordinators<R, K> {
         drop(self.shard.runtime.spawn(TaskGroup::Background, "coordinator load", load));
     }
 
-    /// Lets a state machine handle an event, and applies the result. Does nothing while the state machine is not
-    /// loaded.
-    fn step(self: &Rc<Self>, hosted: &Rc<Hosted<K>>, event: K::Event) {
-        let now = self.now();
-        let Some(result) = hosted.step(&self.kind, now, event) else { return };
-        self.apply(hosted, result);
+    /// Lets a state machine handle an input, and applies the result; later if that or an earlier step is long. Does nothing
+    /// while the state machine is not loaded.
+    fn step(self: &Rc<Self>, hosted: &Rc<Hosted<K>>, input: Input<K>) {
+        match hosted.step(&self.kind, self.now(), input) {
+            Some(Stepped::Short(result)) => self.apply(hosted, result),
+            Some(Stepped::Long(step)) => {
+                let work = Rc::clone(self).work_off(Rc::clone(hosted), *step);
+                drop(self.shard.runtime.spawn(TaskGroup::Requests, "coordinator backlog", work));
+            }
+            None => {}
+        }
     }
 
     fn apply(self: &Rc<Self>, hosted: &Rc<Hosted<K>>, result: StepResult<K>) {
@@ -465,7 +474,7 @@ impl<R: Runtime, K: Kind> Coordinators<R, K> {
         }
         hosted.put_back(left);
         let any_event = !events.is_empty();
-        events.into_iter().for_each(|event| self.step(hosted, event));
+        events.into_iter().for_each(|event| self.step(hosted, Input::Notice(event)));
         any_event
     }
 
@@ -514,7 +523,7 @@ impl<R: Runtime, K: Kind> Coordinators<R, K> {
                 hosted.values().filter(|h| h.deadline().is_some_and(|at| at <= now)).cloned().collect()
             };
             for hosted in due {
-                self.step(&hosted, K::tick());
+                self.step(&hosted, Input::Tick);
                 self.shard.runtime.yield_if_due().await;
             }
         }

@@ -5,6 +5,7 @@
 //! | `messages` | the messages between cores: plain data |
 //! | `resolve` | finds the partition that a request names, and the core that owns the partition |
 //! | `partition_requests` | asks the core that owns a partition, and answers other cores |
+//! | `pauses` | lets other tasks run while a request with many elements is handled |
 //! | `remote_appends` | appends on other cores that wait for other replicas |
 //! | `txn_markers` | writes transaction markers into partitions of all cores |
 //! | `connection_steering`, `connection_hand_over` | when a connection moves to another core, and how |
@@ -20,6 +21,7 @@ pub mod messages;
 pub mod partition_gate;
 pub mod partition_moves;
 pub mod partition_requests;
+pub(crate) mod pauses;
 pub(crate) mod remote_appends;
 pub(crate) mod resolve;
 pub(crate) mod txn_markers;

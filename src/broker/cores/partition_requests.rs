@@ -5,10 +5,11 @@ use super::messages::{
     AppendReply, AppendRequest, BrokerMesh, EpochEndLookup, OffsetLookup, PartitionRead, PartitionReply,
     PartitionRequest, Reply, Request,
 };
+use super::pauses::Pauses;
 use crate::Shard;
 use crate::disks::Stores;
 use crate::lease::IN_DOUBT;
-use coreline_io::{Monotonic, Runtime, TaskGroup};
+use coreline_io::{Monotonic, Runtime, TaskGroup, Tasks};
 use coreline_pure::error_code::ErrorCode;
 use coreline_pure::ids::{Offset, PartitionId};
 use coreline_pure::latency::Stage;
@@ -169,13 +170,24 @@ async fn deleted_by_all<R: Runtime>(
 
 /// Answers for many partitions at a time, so that partitions that are not loaded yet load together. The number is limited,
 /// because a request may name a hundred thousand partitions.
-async fn concurrently<Q, A, F: Future<Output = A>>(items: Vec<Q>, answer: impl FnMut(Q) -> F) -> Vec<A> {
-    stream::iter(items).map(answer).buffered(CONCURRENT_MAX).collect().await
+async fn concurrently<Q, A, F: Future<Output = A>>(
+    (tasks, at_once): (&impl Tasks, usize),
+    items: Vec<Q>,
+    answer: impl FnMut(Q) -> F,
+) -> Vec<A> {
+    let (pauses, mut answers) = (Pauses::new(tasks), Vec::with_capacity(items.len()));
+    let mut found = stream::iter(items).map(answer).buffered(at_once);
+    while let Some(answer) = found.next().await {
+        answers.push(answer);
+        // Nothing waits for partitions that are loaded.
+        pauses.step().await;
+    }
+    answers
 }
 
 /// Answers a request for partitions of this shard.
 async fn answer<R: Runtime>(shard: &Shard<R>, request: PartitionRequest) -> PartitionReply {
-    let (store, now_ms) = (&shard.store, shard.runtime.wall_ms());
+    let (store, now_ms, many) = (&shard.store, shard.runtime.wall_ms(), (&shard.runtime, CONCURRENT_MAX));
     match request {
         PartitionRequest::Append(request) => {
             PartitionReply::Appended(append(shard, request, shard.runtime.now(), None).await)
@@ -188,16 +200,16 @@ async fn answer<R: Runtime>(shard: &Shard<R>, request: PartitionRequest) -> Part
         PartitionRequest::FindOffsets { lookups, gives_way } => {
             let max = found_at_once(&lookups, gives_way);
             let find = |lookup| find_offset(store, lookup);
-            PartitionReply::Offsets(stream::iter(lookups).map(find).buffered(max).collect().await)
+            PartitionReply::Offsets(concurrently((&shard.runtime, max), lookups, find).await)
         }
         PartitionRequest::FindEpochEnds(lookups) => {
             let find = |lookup: EpochEndLookup| {
                 store.offset_for_leader_epoch(lookup.id, lookup.epoch, lookup.current_leader_epoch)
             };
-            PartitionReply::EpochEnds(concurrently(lookups, find).await)
+            PartitionReply::EpochEnds(concurrently(many, lookups, find).await)
         }
         PartitionRequest::ListProducers(ids) => {
-            PartitionReply::Producers(concurrently(ids, |id| store.producers(id)).await)
+            PartitionReply::Producers(concurrently(many, ids, |id| store.producers(id)).await)
         }
         PartitionRequest::Compact(items) => {
             let mut states = Vec::with_capacity(items.len());
@@ -208,12 +220,12 @@ async fn answer<R: Runtime>(shard: &Shard<R>, request: PartitionRequest) -> Part
         }
         // Concurrently, so that the deletions share group commits.
         PartitionRequest::DeleteRecords(items) => {
-            PartitionReply::RecordsDeleted(concurrently(items, |(id, to)| store.delete_records(id, to)).await)
+            PartitionReply::RecordsDeleted(concurrently(many, items, |(id, to)| store.delete_records(id, to)).await)
         }
         PartitionRequest::AwaitDeletions { items, within } => {
             let until = shard.runtime.now().plus(within);
             let wait = |(id, start)| deleted_by_all(shard, id, start, until);
-            PartitionReply::RecordsDeleted(concurrently(items, wait).await)
+            PartitionReply::RecordsDeleted(concurrently(many, items, wait).await)
         }
         PartitionRequest::WriteMarkers { markers, within } => {
             PartitionReply::MarkersWritten(write_markers(shard, markers, within).await)
@@ -378,21 +390,15 @@ pub(crate) async fn scatter_resolved<R: Runtime, Q, T, E>(
     stopping: impl Fn() -> E,
 ) -> Vec<Result<T, E>> {
     let mut resolved = Vec::new();
-    let errors: Vec<Option<E>> = items
-        .into_iter()
-        .map(|item| {
-            item.map_or_else(Some, |item| {
-                resolved.push(item);
-                None
-            })
-        })
-        .collect();
+    let pauses = Pauses::new(&shard.runtime);
+    let errors = items.into_iter().map(|item| item.map(|item| resolved.push(item)).err());
+    let errors: Vec<Option<E>> = pauses.collect(errors).await;
     let mut answers = scatter(shard, resolved, wrap, unwrap, || Err(stopping())).await.into_iter();
     let answer = |error| match error {
         Some(error) => Err(error),
         None => answers.next().expect("an answer for each item that was sent"),
     };
-    errors.into_iter().map(answer).collect()
+    pauses.collect(errors.into_iter().map(answer)).await
 }
 
 /// Returns the states of producers' transactions in partitions, which these shards own.

@@ -1,12 +1,14 @@
 //! AddPartitionsToTxn: adds partitions to one transaction of a client, or to several for another broker, which may also only
 //! verify them (KIP-890).
 
+use super::support::in_rounds::in_rounds;
 use super::support::response_of::response_of;
 use super::support::transaction_client::{check, fenced_since, not_empty, partitions_of};
 use crate::Shard;
 use crate::coordinator::groups::offsets_topic::OFFSETS_TOPIC;
 use crate::coordinator::transactions::Transactions;
 use crate::coordinator::transactions::state_topic::STATE_TOPIC;
+use crate::cores::pauses::Pauses;
 use crate::net::RequestContext;
 use coreline_io::Runtime;
 use coreline_pure::coordinator::Client;
@@ -15,7 +17,6 @@ use coreline_pure::ids::{ProducerEpoch, ProducerId};
 use coreline_pure::security::Resource;
 use coreline_pure::security::acl::Operation;
 use coreline_pure::transactions::{Producer, Request, TopicPartition};
-use futures_util::future::join_all;
 use kafka_protocol::messages::add_partitions_to_txn_request::{AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction};
 use kafka_protocol::messages::add_partitions_to_txn_response::{
     AddPartitionsToTxnPartitionResult, AddPartitionsToTxnResult, AddPartitionsToTxnTopicResult,
@@ -54,7 +55,7 @@ pub(super) async fn handle<R: Runtime>(
         let topics = results(&one.topics, &codes);
         AddPartitionsToTxnResult::default().with_transactional_id(one.transactional_id).with_topic_results(topics)
     });
-    response.with_results_by_transaction(join_all(all).await)
+    response.with_results_by_transaction(in_rounds(&transactions.shard().runtime, all).await)
 }
 
 /// Returns a code for each partition of a transaction.
@@ -72,15 +73,13 @@ async fn add<R: Runtime>(
         return vec![code; count];
     }
     // Either all partitions are added or none: if one is refused, all are.
-    let checked: Vec<Result<(), ErrorCode>> = partitions
-        .iter()
-        .map(|partition| {
-            if by_client {
-                may_write(context, &partition.0)?;
-            }
-            exists(transactions.shard(), partition)
-        })
-        .collect();
+    let checked = partitions.iter().map(|partition| {
+        if by_client {
+            may_write(context, &partition.0)?;
+        }
+        exists(transactions.shard(), partition)
+    });
+    let checked: Vec<Result<(), ErrorCode>> = Pauses::new(&transactions.shard().runtime).collect(checked).await;
     if checked.iter().any(Result::is_err) {
         return checked.into_iter().map(|result| result.err().unwrap_or(ErrorCode::OperationNotAttempted)).collect();
     }

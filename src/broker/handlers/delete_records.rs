@@ -4,6 +4,7 @@
 use crate::Shard;
 use crate::cores::messages::{PartitionReply, PartitionRequest};
 use crate::cores::partition_requests::{refused, scatter, scatter_resolved, stopping};
+use crate::cores::pauses::Pauses;
 use crate::cores::resolve::{Resolved, enter_named, led_partition};
 use crate::net::RequestContext;
 use coreline_io::{Monotonic, Runtime};
@@ -46,8 +47,9 @@ pub(super) async fn handle<R: Runtime>(
         let allowed = context.rights.check(Operation::Delete, Resource::Topic(&topic.name));
         topic.partitions.iter().map(move |p| (&topic.name, allowed, p))
     });
-    let targets: Vec<Result<Target, ErrorCode>> =
-        partitions.map(|(name, allowed, asked)| allowed.and_then(|()| target(shard, &image, name, asked))).collect();
+    let targets = partitions.map(|(name, allowed, asked)| allowed.and_then(|()| target(shard, &image, name, asked)));
+    let pauses = Pauses::new(&shard.runtime);
+    let targets: Vec<Result<Target, ErrorCode>> = pauses.collect(targets).await;
     let items = targets.iter().map(|target| {
         let found = target.as_ref().map_err(|code| refused(*code));
         found.map(|Target { partition, to, .. }| (partition.shard, (partition.id, *to)))
@@ -57,7 +59,8 @@ pub(super) async fn handle<R: Runtime>(
     drop(permit);
     wait_for_replicas(shard, &targets, &mut found, until).await;
     let mut found = found.into_iter();
-    let topics = request.topics.into_iter().map(|topic| {
+    let mut topics = Vec::with_capacity(request.topics.len());
+    for topic in request.topics {
         let partitions = topic.partitions.iter().map(|partition| {
             let found = found.next().expect("an answer for each partition");
             let (error, start) =
@@ -67,10 +70,10 @@ pub(super) async fn handle<R: Runtime>(
                 .with_low_watermark(start.0)
                 .with_error_code(error.code())
         });
-        let partitions = partitions.collect();
-        DeleteRecordsTopicResult::default().with_name(topic.name).with_partitions(partitions)
-    });
-    DeleteRecordsResponse::default().with_topics(topics.collect())
+        let partitions = pauses.collect(partitions).await;
+        topics.push(DeleteRecordsTopicResult::default().with_name(topic.name).with_partitions(partitions));
+    }
+    DeleteRecordsResponse::default().with_topics(topics)
 }
 
 fn target<R: Runtime>(

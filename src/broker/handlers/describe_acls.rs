@@ -40,10 +40,11 @@ pub(super) async fn handle<R: Runtime>(
         .with_host_filter(asked.host_filter)
         .with_operation(asked.operation)
         .with_permission_type(asked.permission_type);
-    let image = node.image();
     // As in Kafka, codes that only a newer version knows find nothing.
-    let found = filter(&asked).map(|filter| image.security.acls.find(&filter)).unwrap_or_default();
-    Ok(DescribeAclsResponse::default().with_resources(by_pattern(&found)))
+    let found = node.list(move |image| {
+        by_pattern(&filter(&asked).map(|filter| image.security.acls.find(&filter)).unwrap_or_default())
+    });
+    Ok(DescribeAclsResponse::default().with_resources(found.await))
 }
 
 /// Groups sorted ACLs by their resources.

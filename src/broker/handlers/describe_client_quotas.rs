@@ -34,10 +34,11 @@ pub(super) async fn handle<R: Runtime>(
             .with_error_message(Some(text(&message)))
             .with_entries(None);
     }
-    let image = node.image();
-    let found = image.security.quotas.iter().filter(|(entity, _)| finds(&request, entity));
-    let entries = found.map(|(entity, limits)| entry(entity, limits)).collect();
-    DescribeClientQuotasResponse::default().with_error_message(None).with_entries(Some(entries))
+    let entries = node.list(move |image| {
+        let found = image.security.quotas.iter().filter(|(entity, _)| finds(&request, entity));
+        found.map(|(entity, limits)| entry(entity, limits)).collect()
+    });
+    DescribeClientQuotasResponse::default().with_error_message(None).with_entries(Some(entries.await))
 }
 
 /// Returns the text of an IP address that all its spellings have in common; `None` if it is none.

@@ -4,6 +4,7 @@ use super::support::repeated_names::NamedPartitions;
 use crate::Shard;
 use crate::cores::messages::{PartitionReply, PartitionRequest};
 use crate::cores::partition_requests::{refused, scatter_resolved, stopping};
+use crate::cores::pauses::Pauses;
 use crate::cores::resolve::{by_name, enter_named, replica_of};
 use crate::net::RequestContext;
 use coreline_io::Runtime;
@@ -21,8 +22,13 @@ pub(super) async fn handle<R: Runtime>(
     context: &RequestContext,
     mut request: DescribeProducersRequest,
 ) -> DescribeProducersResponse {
-    let mut asked = NamedPartitions::default();
-    request.topics.retain_mut(|topic| asked.keep_new(&topic.name, &mut topic.partition_indexes));
+    let count: usize = request.topics.iter().map(|topic| 1 + topic.partition_indexes.len()).sum();
+    let remove_repeated = move || {
+        let mut asked = NamedPartitions::default();
+        request.topics.retain_mut(|topic| asked.keep_new(&topic.name, &mut topic.partition_indexes));
+        request
+    };
+    let request = shard.off_core_if_many(count, remove_repeated).await;
     let named = |topic: &str, index: i32| {
         let mut topics = request.topics.iter().filter(|t| t.name.as_str() == topic);
         topics.any(|t| t.partition_indexes.contains(&index))
@@ -43,7 +49,8 @@ pub(super) async fn handle<R: Runtime>(
         other => unreachable!("expected producers, got {other:?}"),
     };
     let mut found = scatter_resolved(shard, items, PartitionRequest::ListProducers, unwrap, stopping).await.into_iter();
-    let topics = request.topics.into_iter().map(|topic| {
+    let (pauses, mut topics) = (Pauses::new(&shard.runtime), Vec::with_capacity(request.topics.len()));
+    for topic in request.topics {
         let partitions = topic.partition_indexes.iter().map(|index| {
             let response = PartitionResponse::default().with_partition_index(*index);
             match found.next().expect("an answer for each partition") {
@@ -53,10 +60,10 @@ pub(super) async fn handle<R: Runtime>(
                 }
             }
         });
-        let partitions = partitions.collect();
-        TopicResponse::default().with_name(topic.name).with_partitions(partitions)
-    });
-    DescribeProducersResponse::default().with_topics(topics.collect())
+        let partitions = pauses.collect(partitions).await;
+        topics.push(TopicResponse::default().with_name(topic.name).with_partitions(partitions));
+    }
+    DescribeProducersResponse::default().with_topics(topics)
 }
 
 fn state(producer: &ProducerInfo) -> ProducerState {

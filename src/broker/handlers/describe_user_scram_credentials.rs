@@ -8,6 +8,7 @@ use coreline_pure::protocol::codec::text;
 use coreline_pure::security::Resource;
 use coreline_pure::security::acl::Operation;
 use coreline_pure::security::protocol::ScramHash;
+use kafka_protocol::messages::describe_user_scram_credentials_request::UserName;
 use kafka_protocol::messages::describe_user_scram_credentials_response::{
     CredentialInfo, DescribeUserScramCredentialsResult,
 };
@@ -27,16 +28,19 @@ pub(super) async fn handle<R: Runtime>(
         let response = response.with_error_code(code.code()).with_error_message(None);
         return response.with_results(vec![refused; asked.len()]);
     }
-    let image = node.image();
-    let known = &image.security.scram;
+    response.with_results(node.list(move |image| describe_all(&image.security.scram, &asked)).await)
+}
+
+/// Describes the users of a request; all users if it names none.
+fn describe_all(known: &ScramUsers, asked: &[UserName]) -> Vec<DescribeUserScramCredentialsResult> {
     let mut times: BTreeMap<&str, usize> = BTreeMap::new();
     if asked.is_empty() {
         times.extend(known.keys().map(|(user, _)| (user.as_str(), 1)));
     }
-    for user in &asked {
+    for user in asked {
         *times.entry(&user.name).or_default() += 1;
     }
-    response.with_results(times.into_iter().map(|(user, times)| describe(known, user, times)).collect())
+    times.into_iter().map(|(user, times)| describe(known, user, times)).collect()
 }
 
 /// Describes a user. `times` says how often the request has named the user.

@@ -7,6 +7,7 @@ use super::support::internal_topics::ensure;
 use crate::Shard;
 use crate::coordinator::groups::{Groups, offsets_topic};
 use crate::coordinator::transactions::{Transactions, state_topic};
+use crate::cores::pauses::Pauses;
 use crate::net::RequestContext;
 use coreline_io::Runtime;
 use coreline_pure::controller::TopicImage;
@@ -60,7 +61,8 @@ pub(super) async fn handle<R: Runtime>(
         };
         context.rights.check(operation, resource).map_err(|code| (code, resource.message()))
     };
-    let allowed: Vec<Result<(), Refusal>> = keys.iter().map(check).collect();
+    let pauses = Pauses::new(&shard.runtime);
+    let allowed: Vec<Result<(), Refusal>> = pauses.collect(keys.iter().map(check)).await;
     let ready = match request.key_type {
         // Nothing is created for a client that may not use it.
         _ if allowed.iter().all(Result::is_err) => Ok(()),
@@ -90,7 +92,7 @@ pub(super) async fn handle<R: Runtime>(
         let found = found(&key, allowed);
         one(Coordinator::default().with_key(key), found)
     });
-    FindCoordinatorResponse::default().with_coordinators(all.collect())
+    FindCoordinatorResponse::default().with_coordinators(pauses.collect(all).await)
 }
 
 fn find<R: Runtime>(view: &ClientView<'_, R>, holder: Option<(Arc<TopicImage>, i32)>) -> Found {

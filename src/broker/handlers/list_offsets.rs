@@ -3,6 +3,7 @@
 use crate::Shard;
 use crate::cores::messages::{OffsetLookup, PartitionReply, PartitionRequest};
 use crate::cores::partition_requests::{scatter, stopping};
+use crate::cores::pauses::Pauses;
 use crate::cores::resolve::{Find, by_name, enter_named, known_epoch, led_partition, replica_of};
 use crate::net::RequestContext;
 use coreline_io::Runtime;
@@ -59,8 +60,10 @@ pub(super) async fn handle<R: Runtime>(
         _ => Isolation::ReadUncommitted,
     };
     let check = |topic: &ListOffsetsTopic| context.rights.check(Operation::Describe, Resource::Topic(&topic.name));
-    let allowed: Vec<Result<(), ErrorCode>> = request.topics.iter().map(check).collect();
-    let repeated = repeated(&request.topics);
+    let pauses = Pauses::new(&shard.runtime);
+    let allowed: Vec<Result<(), ErrorCode>> = pauses.collect(request.topics.iter().map(check)).await;
+    let count = request.topics.iter().map(|topic| 1 + topic.partitions.len()).sum();
+    let (repeated, request) = shard.off_core_if_many(count, move || (repeated(&request.topics), request)).await;
     let named = |topic: &str, index: i32| {
         let mut topics = request.topics.iter().filter(|t| t.name.as_str() == topic);
         topics.any(|t| t.partitions.iter().any(|p| p.partition_index == index))
@@ -71,12 +74,13 @@ pub(super) async fn handle<R: Runtime>(
     let (mut places, mut lookups) = (Vec::new(), Vec::new());
     for (topic, allowed) in request.topics.iter().zip(allowed) {
         for partition in &topic.partitions {
+            pauses.step().await;
             let place = found.len();
             found.push(allowed.map(|()| None));
             if allowed.is_err() {
                 continue;
             }
-            if repeated.contains(&(topic.name.as_str(), partition.partition_index)) {
+            if repeated[place] {
                 found[place] = Err(ErrorCode::InvalidRequest);
                 continue;
             }
@@ -111,14 +115,15 @@ pub(super) async fn handle<R: Runtime>(
             code => code,
         });
     }
-    respond(version, request.topics, found)
+    shard.off_core_if_many(count, move || respond(version, request.topics, found)).await
 }
 
-/// Returns the partitions that a request names more than once.
-fn repeated(topics: &[ListOffsetsTopic]) -> HashSet<(&str, i32)> {
+/// Returns for each partition of a request whether the request names it more than once.
+fn repeated(topics: &[ListOffsetsTopic]) -> Vec<bool> {
     let mut seen = HashSet::new();
     let names = topics.iter().flat_map(|t| t.partitions.iter().map(|p| (t.name.as_str(), p.partition_index)));
-    names.filter(|name| !seen.insert(*name)).collect()
+    let repeated: HashSet<(&str, i32)> = names.clone().filter(|name| !seen.insert(*name)).collect();
+    names.map(|name| repeated.contains(&name)).collect()
 }
 
 fn respond(version: i16, topics: Vec<ListOffsetsTopic>, found: Vec<Found>) -> ListOffsetsResponse {

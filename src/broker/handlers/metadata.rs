@@ -5,9 +5,10 @@
 use super::support::client_view::ClientView;
 use super::support::missing_topics::MissingTopics;
 use crate::Shard;
+use crate::cores::pauses::Pauses;
 use crate::net::Close;
 use crate::net::RequestContext;
-use coreline_io::Runtime;
+use coreline_io::{Runtime, Tasks};
 use coreline_pure::controller::{ClusterImage, TopicImage};
 use coreline_pure::error_code::ErrorCode;
 use coreline_pure::ids::{BrokerId, TopicId};
@@ -15,6 +16,7 @@ use coreline_pure::protocol::codec::{LastArray, text};
 use coreline_pure::protocol::{ResponseFrame, topic_name};
 use coreline_pure::security::acl::Operation;
 use coreline_pure::security::{Resource, Rights};
+use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::metadata_response::{
     MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
 };
@@ -36,9 +38,9 @@ enum Wanted {
     Some { names: BTreeSet<String>, ids: BTreeSet<TopicId> },
 }
 
-fn wanted(version: i16, request: &MetadataRequest) -> Result<Wanted, Close> {
-    let topics = match &request.topics {
-        None if version == 0 => return Err(Close::because("null topics in version 0")),
+fn wanted(version: i16, topics: Option<Vec<MetadataRequestTopic>>) -> Result<Wanted, &'static str> {
+    let topics = match topics {
+        None if version == 0 => return Err("null topics in version 0"),
         None => return Ok(Wanted::All),
         // Version 0 has no null. There an empty list means all topics.
         Some(topics) if version == 0 && topics.is_empty() => return Ok(Wanted::All),
@@ -50,7 +52,7 @@ fn wanted(version: i16, request: &MetadataRequest) -> Result<Wanted, Close> {
             // An id takes precedence over a name: the Java client sends an id with an empty name.
             Some(name) if topic.topic_id.is_nil() => drop(names.insert(name.to_string())),
             Some(_) => drop(ids.insert(TopicId(topic.topic_id))),
-            None if version < 10 => return Err(Close::because("a topic's name is null")),
+            None if version < 10 => return Err("a topic's name is null"),
             None => drop(ids.insert(TopicId(topic.topic_id))),
         }
     }
@@ -61,14 +63,15 @@ pub(super) async fn handle<R: Runtime>(
     shard: &Rc<Shard<R>>,
     missing_topics: &Rc<MissingTopics>,
     context: &RequestContext,
-    request: MetadataRequest,
+    mut request: MetadataRequest,
 ) -> Result<ResponseFrame, Close> {
     let (version, rights) = (context.request.header.api_version, &context.rights);
-    let mut wanted = wanted(version, &request)?;
+    let (count, named) = (request.topics.as_ref().map_or(0, Vec::len), request.topics.take());
+    let mut wanted = shard.off_core_if_many(count, move || wanted(version, named)).await.map_err(Close::because)?;
     let mut refused = BTreeMap::new();
     if let Wanted::Some { names, .. } = &mut wanted {
         let creates = request.allow_auto_topic_creation && shard.config.auto_create_topics;
-        refused = take_refused(names, rights, &shard.image(), creates);
+        refused = take_refused(&shard.runtime, names, rights, &shard.image(), creates).await;
         if creates {
             refused.extend(missing_topics.create(shard, &context.usage, names).await);
         }
@@ -112,6 +115,7 @@ pub(super) async fn handle<R: Runtime>(
             }
         }
     }
+    shard.off_core_if_many(count, move || drop((wanted, refused))).await;
     let operations = cluster_operations(rights, request.include_cluster_authorized_operations);
     let response = cluster(&view, &image).with_cluster_authorized_operations(operations);
     Ok(topics.end(&context.request, &response))
@@ -119,7 +123,8 @@ pub(super) async fn handle<R: Runtime>(
 
 /// Removes the names of topics that the client may not describe, and of those that are missing and that the client may
 /// not create. Returns them with their error.
-fn take_refused(
+async fn take_refused(
+    tasks: &impl Tasks,
     names: &mut BTreeSet<String>,
     rights: &Rights,
     image: &ClusterImage,
@@ -131,9 +136,15 @@ fn take_refused(
         let exists = may_create_all || image.topic(name).is_some();
         if exists { Ok(()) } else { rights.check(Operation::Create, Resource::Topic(name)) }
     };
-    let refused: BTreeMap<String, ErrorCode> =
-        names.iter().filter_map(|name| Some((name.clone(), check(name).err()?))).collect();
-    names.retain(|name| !refused.contains_key(name));
+    let (pauses, mut refused) = (Pauses::new(tasks), BTreeMap::new());
+    for name in names.iter() {
+        refused.extend(check(name).err().map(|code| (name.clone(), code)));
+        pauses.step().await;
+    }
+    for name in refused.keys() {
+        names.remove(name);
+        pauses.step().await;
+    }
     refused
 }
 

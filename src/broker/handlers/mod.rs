@@ -135,9 +135,8 @@ use coreline_pure::ids::PartitionId;
 use coreline_pure::latency::Stage;
 use coreline_pure::protocol::ApiKey;
 use coreline_pure::protocol::fetch_session::MovedSession;
-use coreline_pure::protocol::wire::DecodeError;
 use coreline_pure::protocol::{
-    Request, ResponseFrame, codec, new_voter, newest_versions, share, txn_markers, unsupported_groups,
+    Request, ResponseFrame, new_voter, newest_versions, share, txn_markers, unsupported_groups,
 };
 use coreline_pure::security::Resource;
 use coreline_pure::security::acl::Operation;
@@ -145,13 +144,13 @@ use coreline_shards::ShardId;
 use fetch::FetchHandler;
 use futures_util::future::select;
 use init_producer_id::ProducerIds;
-use kafka_protocol::protocol::{Encodable, Request as CodecRequest};
 use produce::ProduceHandler;
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::pin::pin;
 use std::rc::Rc;
 use support::metadata_access::MetadataAccess;
 use support::missing_topics::MissingTopics;
+use support::request_codec::Codec;
 use support::slow_decoding::HeavyRequests;
 
 /// Handles the requests of one shard, and keeps state between them. Lives as long as the shard.
@@ -307,163 +306,172 @@ impl<R: Runtime> Handlers<R> {
         let (shard, request) = (&self.shard, &context.request);
         let (ids, transactions, version) = (&self.producer_ids, &self.transactions, request.header.api_version);
         let node = &MetadataAccess::of(shard, context);
-        let call = Codec { request, body: Cell::new(body), timeline, clock: &shard.runtime };
-        match request.api.key {
+        let call = Codec::new(shard, request, body, timeline);
+        let response = match request.api.key {
             ApiKey::ApiVersions => {
                 let (image, is_this_node) = (shard.image(), |id| node.node_of(id) == node.node_id());
                 let is_listed = |key: ApiKey| key.is_kafkas() && telemetry::is_listed(key, &image);
-                Ok(call.handled(api_versions::handle(context, &image, is_this_node, is_listed, call.body.take())?))
+                Ok(call.handled(api_versions::handle(context, &image, is_this_node, is_listed, call.take_body())?))
             }
             ApiKey::Metadata => {
-                Ok(call.handled(metadata::handle(shard, &self.missing_topics, context, call.decode()?).await?))
+                Ok(call.handled(metadata::handle(shard, &self.missing_topics, context, call.decode().await?).await?))
             }
-            ApiKey::ListOffsets => call.respond(&list_offsets::handle(shard, context, call.decode()?).await),
+            ApiKey::ListOffsets => call.respond(list_offsets::handle(shard, context, call.decode().await?).await),
             ApiKey::OffsetForLeaderEpoch => {
-                call.respond(&offset_for_leader_epoch::handle(shard, context, call.decode()?).await)
+                call.respond(offset_for_leader_epoch::handle(shard, context, call.decode().await?).await)
             }
             ApiKey::FindCoordinator => {
                 let coordinators = (&*self.groups, &*self.transactions);
-                call.respond(&find_coordinator::handle(shard, coordinators, context, call.decode()?).await)
+                call.respond(find_coordinator::handle(shard, coordinators, context, call.decode().await?).await)
             }
             ApiKey::OffsetFetch => {
                 let image = shard.image();
-                call.respond(&offset_fetch::handle(&self.groups, context, &image, call.decode()?).await)
+                call.respond(offset_fetch::handle(&self.groups, context, &image, call.decode().await?).await)
             }
-            ApiKey::JoinGroup => call.respond(&join_group::handle(&self.groups, context, call.decode()?).await),
-            ApiKey::SyncGroup => call.respond(&sync_group::handle(&self.groups, context, call.decode()?).await),
-            ApiKey::Heartbeat => call.respond(&heartbeat::handle(&self.groups, context, call.decode()?).await),
-            ApiKey::LeaveGroup => call.respond(&leave_group::handle(&self.groups, context, call.decode()?).await),
+            ApiKey::JoinGroup => call.respond(join_group::handle(&self.groups, context, call.decode().await?).await),
+            ApiKey::SyncGroup => call.respond(sync_group::handle(&self.groups, context, call.decode().await?).await),
+            ApiKey::Heartbeat => call.respond(heartbeat::handle(&self.groups, context, call.decode().await?).await),
+            ApiKey::LeaveGroup => call.respond(leave_group::handle(&self.groups, context, call.decode().await?).await),
             ApiKey::DescribeGroups => {
-                call.respond(&describe_groups::handle(&self.groups, context, call.decode()?).await)
+                call.respond(describe_groups::handle(&self.groups, context, call.decode().await?).await)
             }
             ApiKey::ConsumerGroupHeartbeat => {
-                call.respond(&consumer_group_heartbeat::handle(&self.groups, context, call.decode()?).await)
+                call.respond(consumer_group_heartbeat::handle(&self.groups, context, call.decode().await?).await)
             }
             ApiKey::ConsumerGroupDescribe => {
-                call.respond(&consumer_group_describe::handle(&self.groups, context, call.decode()?).await)
+                call.respond(consumer_group_describe::handle(&self.groups, context, call.decode().await?).await)
             }
-            ApiKey::ListGroups => Ok(call.handled(list_groups::handle(&self.groups, context, call.decode()?).await)),
+            ApiKey::ListGroups => {
+                Ok(call.handled(list_groups::handle(&self.groups, context, call.decode().await?).await))
+            }
             ApiKey::DeleteGroups => {
-                let response = delete_groups::handle(&self.groups, context, call.decode()?).await;
+                let response = delete_groups::handle(&self.groups, context, call.decode().await?).await;
                 Ok(call.handled(newest_versions::encode_deleted_groups(request, response)))
             }
             ApiKey::OffsetDelete => {
                 let image = shard.image();
-                call.respond(&offset_delete::handle(&self.groups, context, &image, call.decode()?).await)
+                call.respond(offset_delete::handle(&self.groups, context, &image, call.decode().await?).await)
             }
             ApiKey::InitProducerId => {
-                call.respond(&init_producer_id::handle(ids, transactions, context, call.decode()?).await)
+                call.respond(init_producer_id::handle(ids, transactions, context, call.decode().await?).await)
             }
             ApiKey::AddPartitionsToTxn => {
-                call.respond(&add_partitions_to_txn::handle(transactions, context, call.decode()?).await)
+                call.respond(add_partitions_to_txn::handle(transactions, context, call.decode().await?).await)
             }
-            ApiKey::AddOffsetsToTxn => {
-                call.respond(&add_offsets_to_txn::handle(&self.groups, transactions, context, call.decode()?).await)
-            }
+            ApiKey::AddOffsetsToTxn => call
+                .respond(add_offsets_to_txn::handle(&self.groups, transactions, context, call.decode().await?).await),
             ApiKey::EndTxn => {
                 self.backups.admit_commit().await;
-                call.respond(&end_txn::handle(ids, transactions, context, call.decode()?).await)
+                call.respond(end_txn::handle(ids, transactions, context, call.decode().await?).await)
             }
             ApiKey::TxnOffsetCommit => {
                 let asked = call.parse(newest_versions::parse_txn_offset_commit)?;
                 Ok(call.handled(txn_offset_commit::handle(&self.groups, transactions, context, asked).await))
             }
             ApiKey::DescribeTransactions => {
-                call.respond(&describe_transactions::handle(transactions, context, call.decode()?).await)
+                call.respond(describe_transactions::handle(transactions, context, call.decode().await?).await)
             }
             ApiKey::ListTransactions => {
-                Ok(call.handled(list_transactions::handle(transactions, context, call.decode()?).await))
+                Ok(call.handled(list_transactions::handle(transactions, context, call.decode().await?).await))
             }
             ApiKey::DescribeProducers => {
-                call.respond(&describe_producers::handle(shard, context, call.decode()?).await)
+                call.respond(describe_producers::handle(shard, context, call.decode().await?).await)
             }
             ApiKey::WriteTxnMarkers => {
-                call.respond(&write_txn_markers::handle(shard, context, call.parse(txn_markers::parse)?).await)
+                call.respond(write_txn_markers::handle(shard, context, call.parse(txn_markers::parse)?).await)
             }
-            ApiKey::Fetch => self.fetch.handle(context, call.decode_untimed()?, memory, timeline).await,
-            ApiKey::CreateTopics => call.respond(&create_topics::handle(node, call.decode()?).await),
-            ApiKey::DeleteRecords => call.respond(&delete_records::handle(shard, context, call.decode()?).await),
-            ApiKey::DeleteTopics => call.respond(&delete_topics::handle(node, version, call.decode()?).await),
-            ApiKey::CreatePartitions => call.respond(&create_partitions::handle(node, call.decode()?).await),
-            ApiKey::DescribeConfigs => Ok(call.handled(describe_configs::handle(node, request, call.decode()?).await)),
-            ApiKey::AlterConfigs => call.respond(&alter_configs::handle(node, call.decode()?).await),
+            ApiKey::Fetch => return self.fetch.handle(context, call.decode_untimed().await?, memory, timeline).await,
+            ApiKey::CreateTopics => call.respond(create_topics::handle(node, call.decode().await?).await),
+            ApiKey::DeleteRecords => call.respond(delete_records::handle(shard, context, call.decode().await?).await),
+            ApiKey::DeleteTopics => call.respond(delete_topics::handle(node, version, call.decode().await?).await),
+            ApiKey::CreatePartitions => call.respond(create_partitions::handle(node, call.decode().await?).await),
+            ApiKey::DescribeConfigs => {
+                Ok(call.handled(describe_configs::handle(node, request, call.decode().await?).await))
+            }
+            ApiKey::AlterConfigs => call.respond(alter_configs::handle(node, call.decode().await?).await),
             ApiKey::IncrementalAlterConfigs => {
-                call.respond(&incremental_alter_configs::handle(node, call.decode()?).await)
+                call.respond(incremental_alter_configs::handle(node, call.decode().await?).await)
             }
             ApiKey::ListConfigResources => {
-                call.respond(&list_config_resources::handle(shard, context, call.decode()?).await)
+                call.respond(list_config_resources::handle(shard, context, call.decode().await?).await)
             }
-            ApiKey::UpdateFeatures => call.respond(&update_features::handle(node, version, call.decode()?).await),
-            ApiKey::DescribeCluster => call.respond(&describe_cluster::handle(shard, context, &call.decode()?)),
+            ApiKey::UpdateFeatures => call.respond(update_features::handle(node, version, call.decode().await?).await),
+            ApiKey::DescribeCluster => call.respond(describe_cluster::handle(shard, context, &call.decode().await?)),
             ApiKey::DescribeTopicPartitions => {
-                call.respond(&describe_topic_partitions::handle(shard, context, call.decode()?).await)
+                call.respond(describe_topic_partitions::handle(shard, context, call.decode().await?).await)
             }
-            ApiKey::SaslHandshake => call.respond(&sasl_handshake::handle(call.decode()?)),
-            ApiKey::SaslAuthenticate => call.respond(&sasl_authenticate::handle(call.decode()?)),
-            ApiKey::DescribeAcls => call.respond(&describe_acls::handle(node, call.decode()?).await?),
-            ApiKey::CreateAcls => call.respond(&create_acls::handle(node, call.decode()?).await?),
-            ApiKey::DeleteAcls => call.respond(&delete_acls::handle(node, call.decode()?).await?),
+            ApiKey::SaslHandshake => call.respond(sasl_handshake::handle(call.decode().await?)),
+            ApiKey::SaslAuthenticate => call.respond(sasl_authenticate::handle(call.decode().await?)),
+            ApiKey::DescribeAcls => call.respond(describe_acls::handle(node, call.decode().await?).await?),
+            ApiKey::CreateAcls => call.respond(create_acls::handle(node, call.decode().await?).await?),
+            ApiKey::DeleteAcls => call.respond(delete_acls::handle(node, call.decode().await?).await?),
             ApiKey::CreateDelegationToken => {
-                call.respond(&create_delegation_token::handle(node, version, call.decode()?).await)
+                call.respond(create_delegation_token::handle(node, version, call.decode().await?).await)
             }
-            ApiKey::RenewDelegationToken => call.respond(&renew_delegation_token::handle(node, call.decode()?).await),
-            ApiKey::ExpireDelegationToken => call.respond(&expire_delegation_token::handle(node, call.decode()?).await),
+            ApiKey::RenewDelegationToken => {
+                call.respond(renew_delegation_token::handle(node, call.decode().await?).await)
+            }
+            ApiKey::ExpireDelegationToken => {
+                call.respond(expire_delegation_token::handle(node, call.decode().await?).await)
+            }
             ApiKey::DescribeDelegationToken => {
-                call.respond(&describe_delegation_token::handle(node, version, call.decode()?).await)
+                call.respond(describe_delegation_token::handle(node, version, call.decode().await?).await)
             }
-            ApiKey::DescribeClientQuotas => call.respond(&describe_client_quotas::handle(node, call.decode()?).await),
-            ApiKey::AlterClientQuotas => call.respond(&alter_client_quotas::handle(node, call.decode()?).await),
+            ApiKey::DescribeClientQuotas => {
+                call.respond(describe_client_quotas::handle(node, call.decode().await?).await)
+            }
+            ApiKey::AlterClientQuotas => call.respond(alter_client_quotas::handle(node, call.decode().await?).await),
             ApiKey::DescribeUserScramCredentials => {
-                call.respond(&describe_user_scram_credentials::handle(node, call.decode()?).await)
+                call.respond(describe_user_scram_credentials::handle(node, call.decode().await?).await)
             }
             ApiKey::AlterUserScramCredentials => {
-                call.respond(&alter_user_scram_credentials::handle(node, call.decode()?).await)
+                call.respond(alter_user_scram_credentials::handle(node, call.decode().await?).await)
             }
             ApiKey::AlterReplicaLogDirs => {
-                call.respond(&alter_replica_log_dirs::handle(shard, context, call.decode()?))
+                call.respond(alter_replica_log_dirs::handle(shard, context, call.decode().await?))
             }
-            ApiKey::ElectLeaders => call.respond(&elect_leaders::handle(node, version, call.decode()?).await),
+            ApiKey::ElectLeaders => call.respond(elect_leaders::handle(node, version, call.decode().await?).await),
             ApiKey::AlterPartitionReassignments => {
-                call.respond(&alter_partition_reassignments::handle(shard, context, call.decode()?).await)
+                call.respond(alter_partition_reassignments::handle(shard, context, call.decode().await?).await)
             }
             ApiKey::ListPartitionReassignments => {
-                call.respond(&list_partition_reassignments::handle(node, call.decode()?).await)
+                call.respond(list_partition_reassignments::handle(node, call.decode().await?).await)
             }
-            ApiKey::DescribeQuorum => call.respond(&describe_quorum::handle(node, version, call.decode()?).await),
-            ApiKey::UnregisterBroker => call.respond(&unregister_broker::handle(node, call.decode()?).await),
-            ApiKey::StreamsGroupTopologyDescriptionUpdate => call.respond(&streams_topology_description::handle()),
+            ApiKey::DescribeQuorum => call.respond(describe_quorum::handle(node, version, call.decode().await?).await),
+            ApiKey::UnregisterBroker => call.respond(unregister_broker::handle(node, call.decode().await?).await),
+            ApiKey::StreamsGroupTopologyDescriptionUpdate => call.respond(streams_topology_description::handle()),
             ApiKey::UnregisterController => call.respond(
-                &unregister_controller::handle(node, call.parse(newest_versions::parse_unregister_controller)?).await,
+                unregister_controller::handle(node, call.parse(newest_versions::parse_unregister_controller)?).await,
             ),
             ApiKey::GetTelemetrySubscriptions => {
-                call.respond(&get_telemetry_subscriptions::handle(&self.telemetry, context, call.decode()?).await)
+                call.respond(get_telemetry_subscriptions::handle(&self.telemetry, context, call.decode().await?).await)
             }
             ApiKey::PushTelemetry => {
-                call.respond(&push_telemetry::handle(&self.telemetry, context, call.decode()?).await)
+                call.respond(push_telemetry::handle(&self.telemetry, context, call.decode().await?).await)
             }
             ApiKey::DescribeClientMetrics => {
-                call.respond(&describe_client_metrics::handle(&self.telemetry, context, call.decode()?).await)
+                call.respond(describe_client_metrics::handle(&self.telemetry, context, call.decode().await?).await)
             }
-            ApiKey::AddRaftVoter => call.respond(&add_raft_voter::handle(node, call.parse(new_voter::parse)?).await),
-            ApiKey::RemoveRaftVoter => call.respond(&remove_raft_voter::handle(node, call.decode()?).await),
+            ApiKey::AddRaftVoter => call.respond(add_raft_voter::handle(node, call.parse(new_voter::parse)?).await),
+            ApiKey::RemoveRaftVoter => call.respond(remove_raft_voter::handle(node, call.decode().await?).await),
             ApiKey::ShareGroupHeartbeat => {
-                call.respond(&share_group_heartbeat::handle(&self.groups, context, call.decode()?).await)
+                call.respond(share_group_heartbeat::handle(&self.groups, context, call.decode().await?).await)
             }
             ApiKey::ShareGroupDescribe => {
-                call.respond(&share_group_describe::handle(&self.groups, context, call.decode()?).await)
+                call.respond(share_group_describe::handle(&self.groups, context, call.decode().await?).await)
             }
             ApiKey::StreamsGroupHeartbeat => {
-                Ok(call.handled(streams_group_heartbeat::handle(shard, &self.groups, context, call.body.take()).await?))
+                Ok(call.handled(streams_group_heartbeat::handle(shard, &self.groups, context, call.take_body()).await?))
             }
             ApiKey::StreamsGroupDescribe => {
-                Ok(call.handled(streams_group_describe::handle(&self.groups, context, call.body.take()).await?))
+                Ok(call.handled(streams_group_describe::handle(&self.groups, context, call.take_body()).await?))
             }
-            ApiKey::BackupCall => call.respond(&backup_call::handle(&self.backups, context, call.decode()?).await),
+            ApiKey::BackupCall => call.respond(backup_call::handle(&self.backups, context, call.decode().await?).await),
             ApiKey::DescribeMirror => {
-                call.respond(&describe_mirror::handle(shard, &self.mirrors, context, call.decode()?).await)
+                call.respond(describe_mirror::handle(shard, &self.mirrors, context, call.decode().await?).await)
             }
             ApiKey::AlterMirror => {
-                call.respond(&alter_mirror::handle(shard, &self.mirrors, context, call.decode()?).await)
+                call.respond(alter_mirror::handle(shard, &self.mirrors, context, call.decode().await?).await)
             }
             ApiKey::ShareFetch | ApiKey::ShareAcknowledge => {
                 let (parsed, must_be_small) = (call.parse(share::parse)?, memory.must_respond_small());
@@ -474,12 +482,12 @@ impl<R: Runtime> Handlers<R> {
                 Ok(call.handled(describe_share_group_offsets::handle(&self.shares, context, groups).await))
             }
             ApiKey::AlterShareGroupOffsets => {
-                call.respond(&alter_share_group_offsets::handle(&self.shares, context, call.decode()?).await)
+                call.respond(alter_share_group_offsets::handle(&self.shares, context, call.decode().await?).await)
             }
             ApiKey::DeleteShareGroupOffsets => {
-                call.respond(&delete_share_group_offsets::handle(&self.shares, context, call.decode()?).await)
+                call.respond(delete_share_group_offsets::handle(&self.shares, context, call.decode().await?).await)
             }
-            ApiKey::ShareCall => call.respond(&share_call::handle(&self.shares, context, call.decode()?).await),
+            ApiKey::ShareCall => call.respond(share_call::handle(&self.shares, context, call.decode().await?).await),
             ApiKey::InitializeShareGroupState
             | ApiKey::ReadShareGroupState
             | ApiKey::WriteShareGroupState
@@ -490,40 +498,45 @@ impl<R: Runtime> Handlers<R> {
                 let refuse = |request: &Request, body: &[u8]| unsupported_groups::refuse_with(code, request, body);
                 Ok(call.handled(call.parse(refuse)?))
             }
-            ApiKey::CompactTopic => call.respond(&compact_topic::handle(shard, context, call.decode()?).await),
-            ApiKey::MovePartition => call.respond(&move_partition::handle(shard, context, call.decode()?).await),
+            ApiKey::CompactTopic => call.respond(compact_topic::handle(shard, context, call.decode().await?).await),
+            ApiKey::MovePartition => call.respond(move_partition::handle(shard, context, call.decode().await?).await),
             ApiKey::NodeCall => Err(Close::because("NodeCall is for controller listeners only")),
             ApiKey::DescribeNode => {
-                call.respond(&describe_node::handle(&shard.image(), shard.runtime.backend(), call.decode()?))
+                call.respond(describe_node::handle(&shard.image(), shard.runtime.backend(), call.decode().await?))
             }
             ApiKey::DescribeConnections => {
-                call.respond(&describe_connections::handle(shard, context, call.decode()?).await)
+                call.respond(describe_connections::handle(shard, context, call.decode().await?).await)
             }
-            ApiKey::DescribeHealth => call.respond(&describe_health::handle(shard, context, call.decode()?).await),
-            ApiKey::DescribeLatency => call.respond(&describe_latency::handle(shard, context, call.decode()?).await),
-            ApiKey::DescribeObjective => call.respond(&describe_objective::handle(shard, context, call.decode()?)),
-            ApiKey::DescribeLoad => call.respond(&describe_load::handle(shard, context, call.decode()?).await),
-            ApiKey::DescribeTraffic => call.respond(&describe_traffic::handle(shard, context, call.decode()?).await),
+            ApiKey::DescribeHealth => call.respond(describe_health::handle(shard, context, call.decode().await?).await),
+            ApiKey::DescribeLatency => {
+                call.respond(describe_latency::handle(shard, context, call.decode().await?).await)
+            }
+            ApiKey::DescribeObjective => call.respond(describe_objective::handle(shard, context, call.decode().await?)),
+            ApiKey::DescribeLoad => call.respond(describe_load::handle(shard, context, call.decode().await?).await),
+            ApiKey::DescribeTraffic => {
+                call.respond(describe_traffic::handle(shard, context, call.decode().await?).await)
+            }
             ApiKey::DescribeBalance => {
-                call.respond(&describe_balance::handle(shard, &self.planner, context, call.decode()?).await)
+                call.respond(describe_balance::handle(shard, &self.planner, context, call.decode().await?).await)
             }
-            ApiKey::AlterBalance => call.respond(&alter_balance::handle(node, call.decode()?).await),
-            ApiKey::PaceMoves => call.respond(&pace_moves::handle(shard, context, call.decode()?)),
-            ApiKey::ReplicaLoads => call.respond(&replica_loads::handle(shard, context, call.decode()?).await),
+            ApiKey::AlterBalance => call.respond(alter_balance::handle(node, call.decode().await?).await),
+            ApiKey::PaceMoves => call.respond(pace_moves::handle(shard, context, call.decode().await?)),
+            ApiKey::ReplicaLoads => call.respond(replica_loads::handle(shard, context, call.decode().await?).await),
             ApiKey::SelfTest => {
-                call.respond(&self_test::handle(shard, &self.self_tests, context, call.decode()?).await)
+                call.respond(self_test::handle(shard, &self.self_tests, context, call.decode().await?).await)
             }
             ApiKey::DescribeDiagnostics => {
                 let metrics = describe_diagnostics::metrics_page(shard, &self.metrics_page);
-                call.respond(&describe_diagnostics::handle(node, metrics, call.decode()?).await)
+                call.respond(describe_diagnostics::handle(node, metrics, call.decode().await?).await)
             }
             ApiKey::DescribeLogDirs => {
-                Ok(call.handled(describe_log_dirs::handle(shard, context, call.decode()?).await))
+                Ok(call.handled(describe_log_dirs::handle(shard, context, call.decode().await?).await))
             }
             ApiKey::Produce | ApiKey::OffsetCommit | ApiKey::ReplicaFetch | ApiKey::Forward => {
                 unreachable!("handled before the codec")
             }
-        }
+        };
+        Ok(call.finish(response?).await)
     }
 }
 
@@ -600,56 +613,12 @@ impl<R: Runtime> Service for Handlers<R> {
         let handling = timeline.named(&self.shard.runtime, context.request.api.key, handling);
         let frame = match HeavyRequests::is_heavy(bytes) {
             false => handling.await?,
-            true => Box::pin(self.heavy.run(&self.shard.runtime, handling)).await?,
+            true => {
+                let waits = stage == Stage::Wait || context.request.api.key == ApiKey::Fetch;
+                Box::pin(self.heavy.run_sized(&self.shard.runtime, bytes, waits, handling)).await?
+            }
         };
         Ok(Handled::Ready(TimedResponse { frame, timeline: timeline.get() }))
-    }
-}
-
-/// Decodes a request, encodes its response, and records how long both took.
-struct Codec<'a, R> {
-    request: &'a Request,
-    /// The body of the request. Decoding empties it, because the handler may then wait for a long time.
-    body: Cell<Bytes>,
-    timeline: &'a RequestTimeline,
-    clock: &'a R,
-}
-
-impl<R: Runtime> Codec<'_, R> {
-    fn decode<T: CodecRequest>(&self) -> Result<T, Close> {
-        let decoded = self.decode_untimed()?;
-        self.timeline.mark(Stage::Parse, || self.clock.now());
-        Ok(decoded)
-    }
-
-    /// Decodes a request for a handler that records its stages itself.
-    fn decode_untimed<T: CodecRequest>(&self) -> Result<T, Close> {
-        codec::decode(self.request, self.body.take()).map_err(Close::because)
-    }
-
-    /// Reads a request that the codec does not know.
-    fn parse<T>(&self, parser: impl FnOnce(&Request, &[u8]) -> Result<T, DecodeError>) -> Result<T, Close> {
-        let parsed = parser(self.request, &self.body.take()).map_err(Close::because)?;
-        self.timeline.mark(Stage::Parse, || self.clock.now());
-        Ok(parsed)
-    }
-
-    /// Records the end of the work on a response that is encoded already.
-    fn handled(&self, response: ResponseFrame) -> ResponseFrame {
-        self.timeline.mark(self.timeline.work, || self.clock.now());
-        response
-    }
-
-    fn respond<T: Encodable>(&self, response: &T) -> Result<ResponseFrame, Close> {
-        let mark = |stage| self.timeline.mark(stage, || self.clock.now());
-        // Encoding counts as the handler's work, but not as the time that the handler has waited.
-        let waited = self.timeline.work == Stage::Wait;
-        if waited {
-            mark(Stage::Wait);
-        }
-        let frame = codec::encode(self.request, response);
-        mark(if waited { Stage::Ready } else { self.timeline.work });
-        Ok(frame)
     }
 }
 

@@ -4,6 +4,7 @@
 use crate::Shard;
 use crate::cores::messages::{EpochEndLookup, PartitionReply, PartitionRequest};
 use crate::cores::partition_requests::{refused, scatter_resolved, stopping};
+use crate::cores::pauses::Pauses;
 use crate::cores::resolve::{by_name, enter_named, known_epoch, led_partition};
 use crate::net::RequestContext;
 use coreline_io::Runtime;
@@ -35,8 +36,10 @@ pub(super) async fn handle<R: Runtime>(
         let known = image.topic(name).and_then(|topic| topic.partition(asked.partition));
         known.is_some_and(|known| known.replicas.len() > 1 && known.leader_epoch.0 < asked.leader_epoch)
     };
-    let may_be_replaced = request.topics.iter().any(|t| t.partitions.iter().any(|p| is_later(&t.topic, p)))
-        && !shard.controller.is_newest(&shard.runtime, image.index).await;
+    let pauses = Pauses::new(&shard.runtime);
+    let later = request.topics.iter().flat_map(|t| t.partitions.iter().map(|p| is_later(&t.topic, p)));
+    let may_be_replaced =
+        pauses.collect(later).await.contains(&true) && !shard.controller.is_newest(&shard.runtime, image.index).await;
     let partitions = request.topics.iter().flat_map(|topic| {
         let named = Resource::Topic(&topic.topic);
         let allowed = if is_broker { Ok(()) } else { context.rights.check(Operation::Describe, named) };
@@ -58,7 +61,8 @@ pub(super) async fn handle<R: Runtime>(
     };
     let mut found =
         scatter_resolved(shard, lookups, PartitionRequest::FindEpochEnds, unwrap, stopping).await.into_iter();
-    let topics = request.topics.into_iter().map(|topic| {
+    let mut topics = Vec::with_capacity(request.topics.len());
+    for topic in request.topics {
         let partitions = topic.partitions.iter().map(|partition| {
             let found = found.next().expect("an answer for each partition");
             let (error, end) = found.map_or_else(|error| (error.code, unknown), |end| (ErrorCode::None, end));
@@ -68,8 +72,8 @@ pub(super) async fn handle<R: Runtime>(
                 .with_leader_epoch(end.leader_epoch.0)
                 .with_end_offset(end.end_offset.0)
         });
-        let partitions = partitions.collect();
-        OffsetForLeaderTopicResult::default().with_topic(topic.topic).with_partitions(partitions)
-    });
-    OffsetForLeaderEpochResponse::default().with_topics(topics.collect())
+        let partitions = pauses.collect(partitions).await;
+        topics.push(OffsetForLeaderTopicResult::default().with_topic(topic.topic).with_partitions(partitions));
+    }
+    OffsetForLeaderEpochResponse::default().with_topics(topics)
 }

@@ -9,6 +9,7 @@ use crate::cores::partition_gate::PartitionGate;
 use crate::disks::{self, Stores};
 use crate::fatal::ExitReason;
 use crate::lease::Lease;
+use crate::long_work::LongWork;
 use crate::metrics::{Latencies, Meters};
 use crate::net::timeline::{CurrentRequest, RequestClient};
 use crate::objective::ShardObjective;
@@ -140,6 +141,7 @@ pub(super) async fn open<R: Runtime>(
         current_request,
         gate: PartitionGate::default(),
         helpers: node.helpers.clone(),
+        long_work: LongWork::new(node.helpers.clone()),
         move_lock: Semaphore::new(1),
         lease: Lease::default(),
         symptom: Cell::default(),

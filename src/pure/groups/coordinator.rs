@@ -15,7 +15,7 @@ use super::share::ShareGroup;
 use super::share::records::ShareKey;
 use super::streams::StreamsGroup;
 use super::streams::records::StreamsKey;
-use super::timers::{TimerKind, Timers};
+use super::timers::{Timer, TimerKind, Timers};
 use super::transactional_offsets::OpenTransactions;
 pub use super::{Client, Effects, Event, Now, Rebalance, Request, Response, Token, Topics};
 use crate::ids::mix;
@@ -424,28 +424,38 @@ impl Coordinator {
 
 impl Coordinator {
     fn tick(&mut self, now: Now, topics: &dyn Topics, effects: &mut Effects) {
+        let is_long = self.is_long_step(now, topics, &Event::Tick);
         while let Some((timer, number)) = self.timers.pop(now.monotonic_ms) {
             // After a load, the sessions of all members that are gone expire together: one batch may be too small.
             effects.divide();
             if matches!(timer.kind, TimerKind::OffsetExpiration | TimerKind::Sweep) {
                 self.on_expiration_timer(now, topics, effects, &timer, number);
-                continue;
-            }
-            let (mut cx, groups) = self.split(now, topics, effects);
-            match groups.get_mut(&timer.group).map(|slot| &mut slot.group) {
-                Some(Group::Classic(group)) => group.on_timer(&mut cx, &timer, number),
-                Some(Group::Consumer(group)) => {
-                    group.on_timer(&mut cx, &timer, number);
-                    maybe_downgrade(&mut cx, groups, &timer.group);
-                }
-                Some(Group::Share(group)) => group.on_timer(&mut cx, &timer, number),
-                Some(Group::Streams(group)) => group.on_timer(&mut cx, &timer, number),
-                None => {}
+            } else {
+                self.on_group_timer(now, topics, effects, &timer, number);
             }
             if timer.kind == TimerKind::Resolution {
                 // The slices of many groups must not add up in one step. The other deadlines stay due.
                 return;
             }
+            let next = self.timers.peek(now.monotonic_ms).filter(|next| !is_long && next.group != timer.group);
+            if next.is_some_and(|next| self.is_long_timer(topics, next)) {
+                // The driver expects this step to be short.
+                return;
+            }
+        }
+    }
+
+    fn on_group_timer(&mut self, now: Now, topics: &dyn Topics, effects: &mut Effects, timer: &Timer, number: u64) {
+        let (mut cx, groups) = self.split(now, topics, effects);
+        match groups.get_mut(&timer.group).map(|slot| &mut slot.group) {
+            Some(Group::Classic(group)) => group.on_timer(&mut cx, timer, number),
+            Some(Group::Consumer(group)) => {
+                group.on_timer(&mut cx, timer, number);
+                maybe_downgrade(&mut cx, groups, &timer.group);
+            }
+            Some(Group::Share(group)) => group.on_timer(&mut cx, timer, number),
+            Some(Group::Streams(group)) => group.on_timer(&mut cx, timer, number),
+            None => {}
         }
     }
 }

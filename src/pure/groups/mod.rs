@@ -9,6 +9,7 @@
 //! | --- | --- |
 //! | `coordinator` | finds the group that an event is about |
 //! | `requests` | passes requests to their groups; creates, lists and deletes groups |
+//! | `long_steps` | which steps may take long |
 //! | `seen_topics` | the topics that the client of a request may describe |
 //! | `classic` | groups whose members elect a leader that assigns the partitions |
 //! | `consumer` | groups whose partitions are assigned by the coordinator |
@@ -31,6 +32,7 @@ pub mod consumer;
 pub mod coordinator;
 pub mod copied_offsets;
 mod group_metrics;
+mod long_steps;
 mod offset_expiration;
 pub mod offsets;
 pub mod records;
@@ -47,6 +49,7 @@ mod transactional_offsets;
 pub use crate::coordinator::{Client, Now, Record, Token};
 pub use coordinator::Coordinator;
 pub use group_metrics::{CommittedOffsets, GroupSurvey};
+pub use long_steps::LONG_STEP_ELEMENTS;
 pub use transactional_offsets::Ended;
 
 use crate::coordinator::ListPart;
@@ -226,6 +229,10 @@ pub trait Topics {
     fn by_id(&self, id: TopicId) -> Option<Topic>;
     /// All topic names, for regular expressions.
     fn names(&self) -> Vec<Arc<str>>;
+    /// The number of partitions of all topics. It only tells which steps may take long, and is asked before most of them.
+    fn partition_count(&self) -> usize {
+        0
+    }
     /// Changes whenever any topic changes.
     fn epoch(&self) -> u64;
     /// The rights that limit which topics regular expressions find; `None` if they find all.

@@ -152,7 +152,7 @@ fn sweep_group(cx: &mut Context<'_>, id: &str, slot: &mut Slot, sweep: &Sweep, b
             };
             let Some(from_ms) = from_ms else { return true };
             offsets.expire(id, cx.effects, budget, |topic, value| {
-                !group.is_subscribed(topic) && is_expired(value, from_ms, now_ms, retention_ms)
+                is_expired(value, from_ms, now_ms, retention_ms) && !group.is_subscribed(topic)
             })
         }
     }

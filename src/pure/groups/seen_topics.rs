@@ -33,6 +33,10 @@ impl Topics for SeenTopics<'_> {
         self.topics.names()
     }
 
+    fn partition_count(&self) -> usize {
+        self.topics.partition_count()
+    }
+
     fn rights(&self) -> Option<&ClientRights> {
         Some(self.rights)
     }

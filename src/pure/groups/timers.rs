@@ -59,6 +59,11 @@ impl Timers {
         self.queue.peek().map(|Reverse((at, ..))| *at)
     }
 
+    /// The next entry whose time has come.
+    pub(super) fn peek(&self, now_ms: i64) -> Option<&Timer> {
+        self.queue.peek().filter(|Reverse((at, ..))| *at <= now_ms).map(|Reverse((.., timer))| timer)
+    }
+
     /// Removes the next entry whose time has come. [`Deadline::take_due`] tells whether its deadline is due.
     pub fn pop(&mut self, now_ms: i64) -> Option<(Timer, u64)> {
         if self.next_deadline()? > now_ms {

@@ -49,6 +49,11 @@ const fn after_last_array(key: ApiKey, version: i16) -> usize {
     }
 }
 
+/// Returns the size of the body of the response to `request`, in bytes.
+pub fn size<T: Encodable>(request: &Request, response: &T) -> usize {
+    response.compute_size(layout(request.api.key, request.response_version())).unwrap_or(0)
+}
+
 /// Encodes the response to `request` as a whole frame.
 ///
 /// # Panics

@@ -144,7 +144,7 @@ impl GroupProgress {
     }
 
     /// Returns the partitions that have a record.
-    pub fn partitions(&self) -> impl Iterator<Item = PartitionId> {
+    pub fn partitions(&self) -> impl ExactSizeIterator<Item = PartitionId> {
         self.0.keys().copied()
     }
 

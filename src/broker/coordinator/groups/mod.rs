@@ -12,7 +12,7 @@ mod settings;
 mod topics;
 
 use super::Coordinators;
-use super::kind::{ClientRequest, EffectsOf, Kind, Replayed};
+use super::kind::{ClientRequest, Detached, EffectsOf, Kind, Replayed, name_if_costly};
 use crate::Shard;
 use crate::cores::messages::{Event as MeshEvent, GroupMessage};
 use coreline_io::Runtime;
@@ -24,6 +24,7 @@ use coreline_pure::groups::config::{GroupConfigs, GroupsConfig};
 use coreline_pure::groups::{Coordinator, Ended, Event, Rebalance, Request, Response};
 use coreline_pure::ids::{ProducerEpoch, ProducerId};
 use coreline_pure::protocol::ApiKey;
+use coreline_shards::activity::Work;
 use rebalance_log::RebalanceLog;
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -79,7 +80,7 @@ pub(crate) struct GroupKind {
 
 impl GroupKind {
     /// Creates the initial state from the broker's configuration, before the first metadata image.
-    fn new(config: &BrokerConfig) -> Self {
+    pub(super) fn new(config: &BrokerConfig) -> Self {
         // An empty view, so that everything in the first image counts as a change.
         let view = RefCell::new(TopicsView::new(Arc::default()));
         let broker = config.clone();
@@ -152,6 +153,18 @@ impl Kind for GroupKind {
 
     fn step(&self, machine: &mut Coordinator, now: Now, event: Event, effects: &mut EffectsOf<Self>) {
         machine.step(now, &*self.view.borrow(), event, effects);
+    }
+
+    fn detach(&self, machine: &Coordinator, now: Now, event: &Event) -> Option<(Detached<Self>, Work)> {
+        let view = self.view.borrow();
+        let view = machine.is_long_step(now, &*view, event).then(|| view.clone())?;
+        let name = match event {
+            Event::Request { client, request, .. } => name_if_costly::<Self>(client, request),
+            _ => None,
+        };
+        let step: Detached<Self> =
+            Box::new(move |machine, now, event, effects| machine.step(now, &view, event, effects));
+        Some((step, name.unwrap_or_else(|| Arc::new("a large group"))))
     }
 
     fn next_deadline(machine: &Coordinator) -> Option<i64> {

@@ -13,6 +13,8 @@ pub(super) struct TopicsView {
     image: Arc<ClusterImage>,
     /// Grows only when groups would see other topics or racks; images change for other reasons, too.
     epoch: u64,
+    /// The number of partitions in the image.
+    partition_count: usize,
     /// The brokers that have a rack. All partitions share these names.
     racks: Arc<BTreeMap<BrokerId, Arc<str>>>,
 }
@@ -24,7 +26,8 @@ fn racks_of(image: &ClusterImage) -> BTreeMap<BrokerId, Arc<str>> {
 impl TopicsView {
     /// Creates a view of the first image.
     pub(super) fn new(image: Arc<ClusterImage>) -> Self {
-        Self { racks: Arc::new(racks_of(&image)), image, epoch: 0 }
+        let partition_count = image.topics().map(|topic| topic.partitions.len()).sum();
+        Self { racks: Arc::new(racks_of(&image)), partition_count, image, epoch: 0 }
     }
 
     /// Returns the metadata image.
@@ -39,6 +42,10 @@ impl TopicsView {
         let changed = image.changed_topics(&self.image);
         let has_new_racks = racks(&image) != racks(&self.image);
         let (has_changed, is_seen) = (!changed.is_empty() || has_new_racks, changed.iter().any(is_seen_by_groups));
+        let count = |topic: Option<&TopicImage>| topic.map_or(0, |topic| topic.partitions.len());
+        for (before, after) in &changed {
+            self.partition_count = self.partition_count + count(*after) - count(*before);
+        }
         let deleted = changed.into_iter().filter_map(|(before, after)| {
             // A new topic may have the same name: then the ids differ.
             let before = before.filter(|b| after.is_none_or(|a| a.id != b.id))?;
@@ -101,6 +108,10 @@ impl Topics for TopicsView {
         self.image.topics().map(|topic| Arc::clone(&topic.name)).collect()
     }
 
+    fn partition_count(&self) -> usize {
+        self.partition_count
+    }
+
     fn epoch(&self) -> u64 {
         self.epoch
     }
@@ -129,7 +140,7 @@ mod tests {
         let more = MetadataRecord::PartitionsCreated { topic: id, first: PartitionIndex(0), partitions };
         assert_eq!(view.follow(with(view.image(), &[created, more])), Some(vec![]));
         assert_eq!(view.follow(with(view.image(), &[MetadataRecord::ProducerIdsAllocated { next: 5 }])), None);
-        assert_eq!(view.epoch(), 1);
+        assert_eq!((view.epoch(), view.partition_count()), (1, 3));
         let topic = view.by_name("t").expect("the topic exists");
         assert_eq!((topic.partitions, topic.racks.len()), (3, 0));
         assert_eq!(view.by_id(id), Some(topic));
@@ -149,7 +160,7 @@ mod tests {
         assert_eq!(view.follow(with(view.image(), &[deleted, again])), Some(vec![("t".into(), id)]));
         let deleted = MetadataRecord::TopicDeleted { id: TopicId(Uuid::from_u128(6)) };
         assert_eq!(view.follow(with(view.image(), &[deleted])).map(|gone| gone.len()), Some(1));
-        assert_eq!((view.by_name("t"), view.names().len(), view.epoch()), (None, 0, 4));
+        assert_eq!((view.by_name("t"), view.names().len(), view.epoch(), view.partition_count()), (None, 0, 4, 0));
     }
 
     #[test]

@@ -4,12 +4,14 @@
 use crate::Shard;
 use crate::controller::ControllerHandle;
 use crate::cores::core_brokers::CoreBrokers;
+use crate::long_work::LongWork;
 use crate::net::RequestContext;
 use crate::security::quota_usage::Usage;
 use coreline_io::Runtime;
 use coreline_pure::config::BrokerConfig;
 use coreline_pure::controller::{ClusterImage, CommandError};
 use coreline_pure::ids::BrokerId;
+use coreline_pure::security::time_quota::TimeQuota;
 use coreline_pure::security::{Identity, Rights};
 use std::sync::Arc;
 
@@ -24,6 +26,8 @@ pub(crate) struct MetadataAccess<'a, R: Runtime> {
     pub(in crate::handlers) usage: Usage,
     /// Who the client is.
     pub(in crate::handlers) identity: Identity,
+    /// The queue of the shard; `None` on the controller listener.
+    long_work: Option<&'a LongWork>,
     /// The cores that clients see as brokers.
     cores: Option<&'a CoreBrokers>,
     /// True for requests to the controller listener, which takes settings of all brokers.
@@ -35,6 +39,7 @@ impl<'a, R: Runtime> MetadataAccess<'a, R> {
     pub(in crate::handlers) fn of(shard: &'a Shard<R>, context: &RequestContext) -> Self {
         let Shard { runtime, config, controller, cores, .. } = shard;
         Self {
+            long_work: Some(&shard.long_work),
             cores: cores.as_ref(),
             by_controller: false,
             ..Self::of_controller(runtime, config, controller, context)
@@ -50,7 +55,19 @@ impl<'a, R: Runtime> MetadataAccess<'a, R> {
     ) -> Self {
         let (rights, usage) = (context.rights.clone(), context.usage.clone());
         let identity = context.session.borrow().identity.clone();
-        Self { runtime, config, controller, rights, usage, identity, cores: None, by_controller: true }
+        Self { runtime, config, controller, rights, usage, identity, long_work: None, cores: None, by_controller: true }
+    }
+
+    /// Makes a listing from the newest metadata. A broker does so on a helper thread, because it may be long.
+    pub(in crate::handlers) async fn list<T: Send + 'static>(
+        &self,
+        list: impl FnOnce(&ClusterImage) -> T + Send + 'static,
+    ) -> T {
+        let image = self.image();
+        match self.long_work {
+            Some(queue) => queue.run(self.runtime, TimeQuota::of_request(), move || list(&image)).await,
+            None => list(&image),
+        }
     }
 
     /// Returns the newest metadata on this shard.

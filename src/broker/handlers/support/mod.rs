@@ -23,6 +23,7 @@ pub(super) mod producer_weight;
 pub(super) mod quorum_voters;
 pub(super) mod repeated_names;
 pub(super) mod report;
+pub(super) mod request_codec;
 pub(super) mod response_of;
 pub(super) mod sequence_gaps;
 pub(super) mod slow_decoding;

@@ -18,20 +18,27 @@ pub(in crate::handlers) async fn handler_stats<R: Runtime>(
     let mut stats = HandlerStats { sessions, session_evictions, ..HandlerStats::default() };
     for partition in groups.hosted() {
         let survey = &mut stats.groups;
-        in_steps(pause, |after| groups.look_at(partition, |groups| groups.survey(after, survey)).flatten()).await;
+        let step = async |after: Option<&str>| {
+            let _visit = groups.visit(partition).await;
+            groups.look_at(partition, |groups| groups.survey(after, survey)).flatten()
+        };
+        in_steps(pause, step).await;
     }
     for partition in transactions.hosted() {
         let counts = &mut stats.transactional_ids;
-        in_steps(pause, |after| transactions.look_at(partition, |ids| ids.count_states(after, counts)).flatten()).await;
+        let step = async |after: Option<&str>| {
+            transactions.look_at(partition, |ids| ids.count_states(after, counts)).flatten()
+        };
+        in_steps(pause, step).await;
     }
     stats
 }
 
 /// Repeats a step, which gets the id that the one before it has returned, until it returns none.
-async fn in_steps(pause: &impl AsyncFn(), mut step: impl FnMut(Option<&str>) -> Option<Arc<str>>) {
+async fn in_steps(pause: &impl AsyncFn(), mut step: impl AsyncFnMut(Option<&str>) -> Option<Arc<str>>) {
     let mut last: Option<Arc<str>> = None;
     loop {
-        last = step(last.as_deref());
+        last = step(last.as_deref()).await;
         pause().await;
         if last.is_none() {
             return;

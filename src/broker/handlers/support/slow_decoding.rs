@@ -1,23 +1,32 @@
 //! Requests that take milliseconds to decode run one after another, and other requests run in between. Otherwise a small
 //! request would wait for all of them.
 
-use coreline_io::Tasks;
 use coreline_io::sync::Semaphore;
+use coreline_io::{Clock, Tasks};
+use futures_util::future::{Either, select};
 use std::future::poll_fn;
 use std::pin::pin;
 use std::rc::Rc;
 use std::task::Poll;
+use std::time::Duration;
 
 /// From this size on a body takes long to decode: it names thousands of partitions.
 const HEAVY_BYTES: usize = 64 << 10;
+/// From this size on a message is decoded or encoded on a helper thread.
+pub(super) const HUGE_BYTES: usize = 128 << 10;
+/// How long a huge request may keep the next one waiting.
+const HUGE_TURN_MAX: Duration = Duration::from_secs(1);
 
 /// The queue of heavy requests on one shard.
 #[derive(Debug)]
-pub(in crate::handlers) struct HeavyRequests(Rc<Semaphore>);
+pub(in crate::handlers) struct HeavyRequests {
+    heavy: Rc<Semaphore>,
+    huge: Rc<Semaphore>,
+}
 
 impl Default for HeavyRequests {
     fn default() -> Self {
-        Self(Semaphore::new(1))
+        Self { heavy: Semaphore::new(1), huge: Semaphore::new(1) }
     }
 }
 
@@ -27,11 +36,29 @@ impl HeavyRequests {
         bytes >= HEAVY_BYTES
     }
 
-    /// Runs the handler of a heavy request. Heavy requests take turns only until their handler first waits, which
-    /// includes decoding.
-    pub(in crate::handlers) async fn run<F: Future>(&self, tasks: &impl Tasks, handling: F) -> F::Output {
+    /// Runs the handler of a heavy request of this size. A huge one may take 100 times its size once it is decoded, and its
+    /// handler pauses often. So it keeps its turn until it is answered, unless it `waits` on purpose, as a Fetch does.
+    pub(in crate::handlers) async fn run_sized<F: Future>(
+        &self,
+        runtime: &(impl Tasks + Clock),
+        bytes: usize,
+        waits: bool,
+        handling: F,
+    ) -> F::Output {
+        let mut handling = pin!(self.run(runtime, handling));
+        if bytes >= HUGE_BYTES && !waits {
+            let _turn = self.huge.acquire(1).await;
+            if let Either::Left((output, _)) = select(handling.as_mut(), pin!(runtime.sleep(HUGE_TURN_MAX))).await {
+                return output;
+            }
+        }
+        handling.await
+    }
+
+    /// Runs the handler of a heavy request. Heavy requests take turns only until their handler first waits.
+    async fn run<F: Future>(&self, tasks: &impl Tasks, handling: F) -> F::Output {
         let mut handling = pin!(handling);
-        let turn = self.0.acquire(1).await;
+        let turn = self.heavy.acquire(1).await;
         tasks.yield_now().await;
         let first = poll_fn(|cx| Poll::Ready(handling.as_mut().poll(cx))).await;
         drop(turn);
@@ -65,5 +92,17 @@ mod tests {
         };
         world.block_on(join(join_all(["a", "b"].map(large)), small));
         assert_eq!(ran.into_inner(), ["small", "a", "small", "b", "small"]);
+    }
+
+    #[test]
+    fn a_huge_request_keeps_its_turn_for_a_while_unless_it_waits_on_purpose() {
+        for (takes_ms, waits, next_begins_ms) in [(300, false, 300), (5000, false, 1000), (300, true, 0)] {
+            let world = SimWorld::new(1, SimOptions::default());
+            let (runtime, heavy) = (world.node("broker").runtime(), HeavyRequests::default());
+            let first = heavy.run_sized(&runtime, HUGE_BYTES, waits, runtime.sleep(Duration::from_millis(takes_ms)));
+            let began = runtime.now();
+            let next = heavy.run_sized(&runtime, HUGE_BYTES, false, async { runtime.now().since(began) });
+            assert_eq!(world.block_on(join(first, next)).1.as_millis() / 100 * 100, next_begins_ms);
+        }
     }
 }

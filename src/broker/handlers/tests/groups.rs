@@ -592,6 +592,47 @@ fn a_broker_that_stops_does_not_say_that_it_has_no_groups() {
     });
 }
 
+/// The rebalances and the description are long steps, and the commit behind them has to wait.
+#[test]
+fn a_large_group_is_rebalanced_off_the_core_and_holds_up_no_other_for_good() {
+    const PARTITIONS: usize = coreline_pure::groups::LONG_STEP_ELEMENTS;
+    let node = Node::start(8, &[("offsets.topic.num.partitions", "1")]);
+    node.world.block_on(async {
+        node.create("t", PARTITIONS as i32, &[]).await;
+        let (mut first, mut second, mut other) = (ready(&node).await, node.connect().await, node.connect().await);
+        let join = |member: &str| {
+            ConsumerGroupHeartbeatRequest::default()
+                .with_group_id(group("large"))
+                .with_member_id(text(member))
+                .with_rebalance_timeout_ms(10_000)
+                .with_subscribed_topic_names(Some(vec![text("t").into()]))
+                .with_topic_partitions(Some(Vec::new()))
+        };
+        assert_eq!(first.ask(1, &join("a")).await.error_code, 0);
+        // While the shards' turns for long work are taken, the second member's step cannot begin.
+        let shards: Vec<_> = node.handlers.borrow().iter().map(|handlers| Rc::clone(handlers.shard())).collect();
+        let turns: Vec<_> = shards.iter().map(|shard| shard.long_work.occupy()).collect();
+        second.send(1, &join("b")).await;
+        node.runtime().sleep(Duration::from_millis(100)).await;
+        let offset = commit("small", &[("t", 0, 7, "")]);
+        let began = node.runtime().now();
+        let committed = async { (commit_codes(&mut other, 8, &offset).await, node.runtime().now().since(began)) };
+        let meanwhile = async {
+            assert_eq!(first.ask(12, &MetadataRequest::default()).await.brokers.len(), 1);
+            node.runtime().sleep(Duration::from_secs(1)).await;
+            drop(turns);
+        };
+        let ((codes, waited), ()) = futures_util::future::join(committed, meanwhile).await;
+        assert!(codes == [0] && waited >= Duration::from_secs(1), "{codes:?} after {waited:?}");
+        let (_, joined) = second.receive::<ConsumerGroupHeartbeatRequest>(1).await.expect("a response");
+        assert_eq!(joined.error_code, 0);
+        let request = ConsumerGroupDescribeRequest::default().with_group_ids(vec![group("large")]);
+        let members = first.ask(1, &request).await.groups.remove(0).members;
+        let targets = members.iter().map(|member| member.target_assignment.topic_partitions[0].partitions.len());
+        assert_eq!(targets.collect::<Vec<_>>(), [PARTITIONS / 2; 2]);
+    });
+}
+
 #[test]
 fn group_settings_apply_at_once_and_invalid_ones_are_refused() {
     let node = Node::start(9, &[]);

@@ -7,13 +7,15 @@ use super::harness::*;
 use super::transactions::load_coordinators;
 use crate::handlers::support::metadata_access::MetadataAccess;
 use crate::handlers::{
-    alter_configs, describe_configs, describe_topic_partitions, incremental_alter_configs, list_groups, list_offsets,
-    list_partition_reassignments, list_transactions, metadata, offset_fetch,
+    alter_configs, describe_configs, describe_producers, describe_topic_partitions, find_coordinator,
+    incremental_alter_configs, list_groups, list_offsets, list_partition_reassignments, list_transactions, metadata,
+    offset_fetch,
 };
 use crate::net::request_memory::RequestMemory;
 use crate::net::timeline::RequestTimeline;
 use crate::net::{Presence, RequestContext, Session};
 use crate::security::quota_usage::Usage;
+use coreline_io::Clock;
 use coreline_pure::config::ListenerId;
 use coreline_pure::ids::PartitionId;
 use coreline_pure::latency::{Stage, Timeline};
@@ -25,9 +27,10 @@ use coreline_pure::security::{Identity, Rights, SecurityProtocol};
 use coreline_shards::ShardId;
 use coreline_shards::mesh::CALL_CREDITS;
 use futures_util::FutureExt;
-use futures_util::future::join_all;
+use futures_util::future::{Either, join_all, select};
 use kafka_protocol::messages::alter_configs_request as old;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use kafka_protocol::messages::describe_producers_request::TopicRequest as TopicOfProducers;
 use kafka_protocol::messages::describe_topic_partitions_request::TopicRequest;
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
@@ -35,15 +38,17 @@ use kafka_protocol::messages::list_partition_reassignments_request::ListPartitio
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use kafka_protocol::messages::{
-    AlterConfigsRequest, DescribeConfigsRequest, DescribeConfigsResponse, DescribeTopicPartitionsRequest, GroupId,
-    IncrementalAlterConfigsRequest, ListGroupsRequest, ListOffsetsRequest, ListPartitionReassignmentsRequest,
-    ListTransactionsRequest, MetadataRequest, MetadataResponse, OffsetFetchRequest,
+    AlterConfigsRequest, DescribeConfigsRequest, DescribeConfigsResponse, DescribeProducersRequest,
+    DescribeTopicPartitionsRequest, FindCoordinatorRequest, GroupId, IncrementalAlterConfigsRequest, ListGroupsRequest,
+    ListOffsetsRequest, ListPartitionReassignmentsRequest, ListTransactionsRequest, MetadataRequest, MetadataResponse,
+    OffsetFetchRequest,
 };
 use std::cell::RefCell;
 use std::future::poll_fn;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::pin::pin;
 use std::rc::Rc;
+use std::time::Duration;
 
 /// The types of a topic and of a group in requests about settings.
 const TOPIC: i8 = 2;
@@ -74,6 +79,47 @@ async fn count_pauses<T>(handling: impl Future<Output = T>) -> (T, usize) {
         polled
     });
     (response.await, pauses)
+}
+
+#[test]
+fn others_are_served_while_many_coordinators_and_partitions_are_looked_up() {
+    const COUNT: i32 = 20_000;
+    let node = Node::start(4, &[]);
+    node.world.block_on(async {
+        drop(ready(&node).await);
+        let handlers = Rc::clone(&node.handlers.borrow()[0]);
+        let (shard, coordinators) = (handlers.shard(), (&*handlers.groups, &*handlers.transactions));
+        let request = FindCoordinatorRequest::default().with_coordinator_keys(vec![text("g"); COUNT as usize]);
+        let finding = context(ApiKey::FindCoordinator, 4);
+        let (response, pauses) = count_pauses(find_coordinator::handle(shard, coordinators, &finding, request)).await;
+        assert!(response.coordinators.len() == COUNT as usize && pauses > 0);
+
+        // The topic is unknown, so there is no other reason to wait.
+        let topic =
+            TopicOfProducers::default().with_name(text("t").into()).with_partition_indexes((0..COUNT).collect());
+        let request = DescribeProducersRequest::default().with_topics(vec![topic]);
+        let describing = context(ApiKey::DescribeProducers, 0);
+        let (response, pauses) = count_pauses(describe_producers::handle(shard, &describing, request)).await;
+        assert!(response.topics[0].partitions.len() == COUNT as usize && pauses > 0);
+    });
+}
+
+#[test]
+fn a_huge_request_waits_for_a_helper_thread_and_a_small_one_does_not() {
+    let node = Node::start(4, &[]);
+    node.world.block_on(async {
+        let (mut large, mut small) = (ready(&node).await, node.connect().await);
+        let shards: Vec<_> = node.handlers.borrow().iter().map(|handlers| Rc::clone(handlers.shard())).collect();
+        let turns: Vec<_> = shards.iter().map(|shard| shard.long_work.occupy()).collect();
+        let find = |count| FindCoordinatorRequest::default().with_coordinator_keys(vec![text(&"g".repeat(200)); count]);
+        let huge = find(1000);
+        let mut asking = pin!(large.ask(4, &huge));
+        let patience = pin!(node.runtime().sleep(Duration::from_secs(2)));
+        assert!(matches!(select(asking.as_mut(), patience).await, Either::Right(_)));
+        assert_eq!(small.ask(4, &find(1)).await.coordinators.len(), 1);
+        drop(turns);
+        assert_eq!(asking.await.coordinators.len(), 1000);
+    });
 }
 
 #[test]

@@ -6,7 +6,8 @@
 //!
 //! Searches are not in records. A coordinator that has loaded a group resolves all its expressions at the first heartbeat.
 
-use super::super::coordinator::Context;
+use super::super::config::GroupsConfig;
+use super::super::coordinator::{Context, Now, Topics};
 use super::super::timers::{Deadline, Timer, TimerKind};
 use super::state::ConsumerGroup;
 use crate::error_code::{CommandError, ErrorCode};
@@ -104,20 +105,23 @@ impl ConsumerGroup {
         }
     }
 
+    /// True if it is time to resolve all expressions again.
+    pub(super) fn is_refresh_due(&self, now: Now, config: &GroupsConfig, topics: &dyn Topics) -> bool {
+        let is_outdated = |(seen, at): (u64, i64)| {
+            let (age, interval) = (now.monotonic_ms - at, i64::from(config.consumer_regex_refresh_interval_ms));
+            age >= REFRESH_MIN_MS && (seen != topics.names_version() || age >= interval)
+        };
+        !self.regexes.is_empty()
+            && self.resolution.searches.is_empty()
+            && self.resolution.refreshed.is_none_or(is_outdated)
+    }
+
     /// Begins to resolve all expressions again if it is time. Returns true if one already has other topics than before.
     pub(super) fn refresh_regexes(&mut self, cx: &mut Context<'_>) -> bool {
-        if self.regexes.is_empty() || !self.resolution.searches.is_empty() {
+        if !self.is_refresh_due(cx.now, cx.config, cx.topics) {
             return false;
         }
-        let version = cx.topics.names_version();
-        if let Some((seen, at)) = self.resolution.refreshed {
-            let age = cx.now.monotonic_ms - at;
-            let interval = i64::from(cx.config.consumer_regex_refresh_interval_ms);
-            if age < REFRESH_MIN_MS || (seen == version && age < interval) {
-                return false;
-            }
-        }
-        self.resolution.refreshed = Some((version, cx.now.monotonic_ms));
+        self.resolution.refreshed = Some((cx.topics.names_version(), cx.now.monotonic_ms));
         self.resolution.searches = self.regexes.keys().map(|regex| Search::new(regex, cx.topics.rights())).collect();
         self.resolve_slice(cx)
     }

@@ -2,6 +2,7 @@
 
 use super::super::assignor::Assignment;
 use super::super::coordinator::Context;
+use super::super::long_steps::are_many;
 use super::super::records::{Key, ReplayError};
 use super::super::records_consumer::{
     ConsumerGroupCurrentMemberAssignmentValue, ConsumerGroupMemberMetadataValue, ConsumerGroupMetadataValue,
@@ -89,6 +90,12 @@ impl ConsumerGroup {
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.members.is_empty()
+    }
+
+    /// True if it takes long to visit all members, with their subscriptions and partitions.
+    pub(in crate::groups) fn is_large(&self) -> bool {
+        let members = self.members.values().map(|member| 1 + member.info.topics.len());
+        are_many(std::iter::once(self.owners.len()).chain(members))
     }
 
     /// The time before which the retention of no offset starts, in wall-clock milliseconds.

@@ -2,7 +2,7 @@
 
 use super::super::assignor::{self, Assignment, Assignor};
 use super::super::config::GroupsConfig;
-use super::super::coordinator::Context;
+use super::super::coordinator::{Context, Now, Topics};
 use super::state::ConsumerGroup;
 use std::sync::Arc;
 
@@ -19,6 +19,14 @@ impl ConsumerGroup {
             self.topics_compared = Some(topics_epoch);
             self.remove_partition_metadata(cx);
         }
+    }
+
+    /// True if a heartbeat of the member that changes no subscription only renews its session.
+    pub(in crate::groups) fn is_at_rest(&self, now: Now, config: &GroupsConfig, topics: &dyn Topics, id: &str) -> bool {
+        self.topics_compared == Some(topics.epoch())
+            && self.epoch == self.assignment_epoch
+            && self.members.get(id).is_some_and(|member| member.is_reconciled_to(self.epoch))
+            && !self.is_refresh_due(now, config, topics)
     }
 
     /// Computes the target assignment of the current epoch, and writes what changed.

@@ -50,6 +50,13 @@ impl ShareGroup {
             .with_assignment(sends_assignment.then(|| assignment_of(member))))
     }
 
+    /// True if a heartbeat of the member with this epoch that changes no subscription only renews its session.
+    pub(in crate::groups) fn is_at_rest(&self, topics: &dyn Topics, id: &str, epoch: i32) -> bool {
+        self.topics_compared == Some(topics.epoch())
+            && [self.metadata.epoch, self.assignment_epoch] == [epoch; 2]
+            && self.members.get(id).is_some_and(|member| member.epoch == epoch)
+    }
+
     /// Checks that the member is known and has a valid epoch, or may join.
     fn check_member(&self, cx: &Context<'_>, id: &str, epoch: i32) -> Result<(), CommandError> {
         let max = cx.config.share_max_size;
@@ -168,6 +175,17 @@ impl ShareGroup {
         self.refresh(cx, true);
     }
 
+    /// Removes a member whose session is over. All members may expire in one step, so the hash of the topics, which takes
+    /// as long as the group has partitions, is left to the next heartbeat.
+    fn expire(&mut self, cx: &mut Context<'_>, id: &Arc<str>) {
+        if self.members.len() == 1 {
+            return self.fence(cx, id);
+        }
+        self.remove_member(cx, id);
+        self.put_next_epoch(cx, self.metadata.metadata_hash);
+        self.topics_compared = None;
+    }
+
     /// Called after the log was replayed: starts the sessions of all members.
     pub fn loaded(&mut self, cx: &mut Context<'_>) {
         for id in self.members.keys().cloned().collect::<Vec<_>>() {
@@ -188,7 +206,7 @@ impl ShareGroup {
             && let Some(member) = self.members.get_mut(id)
             && member.session.take_due(cx.timers, cx.now.monotonic_ms, timer, number)
         {
-            self.fence(cx, id);
+            self.expire(cx, id);
         }
     }
 }

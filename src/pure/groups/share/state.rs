@@ -15,6 +15,7 @@ use super::records::{
     ShareGroupStatePartitionMetadataValue, ShareKey,
 };
 use super::{ShareGroupStatus, TopicPartitionsInfo};
+use crate::groups::long_steps::are_many;
 use crate::ids::{PartitionId, PartitionIndex, TopicId};
 use crate::share::progress::GroupProgress;
 use bytes::Bytes;
@@ -70,6 +71,17 @@ impl ShareGroup {
     #[must_use]
     pub fn members_len(&self) -> usize {
         self.members.len()
+    }
+
+    /// Number of share-partitions that have state.
+    pub(in crate::groups) fn progress_len(&self) -> usize {
+        self.progress.partitions().len()
+    }
+
+    /// True if it takes long to visit all members, with their subscriptions and partitions.
+    pub(in crate::groups) fn is_large(&self) -> bool {
+        let size = |member: &Member| 1 + member.info.subscribed_topic_names.len() + member.target.len();
+        are_many([self.progress_len(), self.topics.len()].into_iter().chain(self.members.values().map(size)))
     }
 
     /// Kafka's name of the group's state.

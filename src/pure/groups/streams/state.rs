@@ -10,6 +10,7 @@ use super::records::{MemberMetadataValue, MetadataValue, StreamsKey, encode};
 use super::target_assignment::Job;
 use super::tasks::{Roles, Tasks};
 use super::topology::Configured;
+use crate::groups::Topics;
 use crate::protocol::streams_group::{Assignment, Subtopology, TaskOffset, Topology};
 use bytes::Bytes;
 use std::collections::BTreeMap;
@@ -93,6 +94,11 @@ pub struct StreamsGroup {
 }
 
 impl StreamsGroup {
+    /// True if the topology was applied to these topics already.
+    pub(in crate::groups) fn knows(&self, topics: &dyn Topics) -> bool {
+        self.configured.as_ref().is_some_and(|(epoch, _)| *epoch == topics.epoch())
+    }
+
     /// An empty group. As in Kafka, its epochs are 1, so a member has a valid epoch before the first assignment.
     #[must_use]
     pub fn new(id: Arc<str>) -> Self {

@@ -6,6 +6,7 @@ use crate::ids::TopicId;
 use crate::protocol::streams_group::{
     DescribedGroup, HeartbeatRequest, HeartbeatResponse, Subtopology, TaskIds, TopicInfo, Topology,
 };
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use uuid::Uuid;
@@ -17,6 +18,8 @@ pub(super) const GROUP: &str = "group";
 pub(super) struct SomeTopics {
     all: BTreeMap<Arc<str>, Topic>,
     epoch: u64,
+    /// How often a topic was looked up by its name.
+    pub(super) lookups: Cell<usize>,
 }
 
 impl SomeTopics {
@@ -36,6 +39,7 @@ impl SomeTopics {
 
 impl Topics for SomeTopics {
     fn by_name(&self, name: &str) -> Option<Topic> {
+        self.lookups.set(self.lookups.get() + 1);
         self.all.get(name).cloned()
     }
 
@@ -45,6 +49,10 @@ impl Topics for SomeTopics {
 
     fn names(&self) -> Vec<Arc<str>> {
         self.all.keys().cloned().collect()
+    }
+
+    fn partition_count(&self) -> usize {
+        self.all.values().map(|topic| topic.partitions as usize).sum()
     }
 
     fn epoch(&self) -> u64 {

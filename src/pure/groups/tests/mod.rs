@@ -4,6 +4,7 @@ mod admin;
 mod batches;
 mod classic;
 mod harness;
+mod long_steps;
 mod membership_bed;
 mod membership_records;
 mod model;

@@ -1,0 +1,75 @@
+//! Runs long steps of a state machine, such as the rebalance of a large group, on a helper thread.
+//!
+//! ```text
+//! shard    request 1 ─┐  2 and 3 wait in the backlog   ┌─ records of 1, then steps 2 and 3
+//! helper              └─ the state machine: step 1 ────┘
+//! ```
+//!
+//! The state machine moves to the thread and back, so nothing is shared, and it gets the same events in the same order as on
+//! the shard. Only the ids of its own partition wait. If it is dropped meanwhile, because the log refuses earlier records or
+//! the partition leaves, the step has never happened: it has written nothing, and its client gets an error.
+
+use super::Coordinators;
+use super::backlog::{Input, Visit};
+use super::hosted::{Hosted, LongStep, Stepped};
+use super::kind::Kind;
+use coreline_io::Runtime;
+use coreline_io::sync::oneshot;
+use coreline_pure::ids::PartitionId;
+use futures_util::future::{Either, select};
+use std::pin::pin;
+use std::rc::Rc;
+use std::time::Duration;
+
+/// After this time the log names a step that has not ended, and a reader does without the state machine.
+const PATIENCE: Duration = Duration::from_secs(5);
+
+impl<R: Runtime, K: Kind> Coordinators<R, K> {
+    /// Runs a long step, and then everything that has come meanwhile.
+    pub(super) async fn work_off(self: Rc<Self>, hosted: Rc<Hosted<K>>, first: LongStep<K>) {
+        let load = first.load;
+        self.run_long(&hosted, first).await;
+        while let Some(input) = hosted.next_input(load) {
+            if let Input::Visit(visitor) = input {
+                let (_ends, ended) = oneshot();
+                visitor.send(Visit { _ends });
+                ended.await;
+                continue;
+            }
+            match hosted.step_now(&self.kind, self.now(), input) {
+                Some(Stepped::Short(result)) => self.apply(&hosted, result),
+                Some(Stepped::Long(step)) => self.run_long(&hosted, *step).await,
+                None => {}
+            }
+            self.shard.runtime.yield_if_due().await;
+        }
+    }
+
+    async fn run_long(self: &Rc<Self>, hosted: &Rc<Hosted<K>>, step: LongStep<K>) {
+        let LongStep { load, name, quota, now, run } = step;
+        let runtime = &self.shard.runtime;
+        let running = pin!(self.shard.long_work.run(runtime, quota, run));
+        let (machine, effects) = match select(running, pin!(runtime.sleep(PATIENCE))).await {
+            Either::Left((done, _)) => done,
+            Either::Right(((), running)) => {
+                let (index, seconds) = (hosted.id.index.0, PATIENCE.as_secs());
+                tracing::warn!(index, "the {} coordinator has been busy with {name} for {seconds} s", K::NAME);
+                running.await
+            }
+        };
+        if let Some(result) = hosted.take_back(load, machine, now.wall_ms, effects) {
+            self.apply(hosted, result);
+        }
+    }
+
+    /// Waits until the state machine of a partition is on this shard, for [`Self::look_at`]. Drop the result right after that.
+    pub(crate) async fn visit(&self, partition: PartitionId) -> Option<Visit> {
+        let hosted = self.hosted.borrow().get(&partition).filter(|hosted| hosted.has_backlog()).cloned()?;
+        let (visitor, admitted) = oneshot();
+        hosted.step(&self.kind, self.now(), Input::Visit(visitor));
+        match select(admitted, pin!(self.shard.runtime.sleep(PATIENCE))).await {
+            Either::Left((visit, _)) => visit,
+            Either::Right(_) => None,
+        }
+    }
+}

@@ -1,0 +1,39 @@
+//! Lets other tasks run during a loop whose length a client chooses.
+
+use coreline_io::Tasks;
+use std::cell::Cell;
+
+/// The items between two looks at the clock. Most requests have fewer, and never pause.
+const ITEMS_MAX: usize = 128;
+
+/// Counts the items of all loops of one request, so that many short lists count as much as a long one.
+pub(crate) struct Pauses<'a, T> {
+    tasks: &'a T,
+    items: Cell<usize>,
+}
+
+impl<'a, T: Tasks> Pauses<'a, T> {
+    pub(crate) const fn new(tasks: &'a T) -> Self {
+        Self { tasks, items: Cell::new(0) }
+    }
+
+    /// Counts an item, and lets other tasks run if that is due.
+    pub(crate) async fn step(&self) {
+        self.items.set(self.items.get() + 1);
+        if self.items.get().is_multiple_of(ITEMS_MAX) {
+            self.tasks.yield_if_due().await;
+        }
+    }
+
+    /// Collects items. The list counts as one more, because a request may have a million empty ones.
+    pub(crate) async fn collect<I: IntoIterator>(&self, items: I) -> Vec<I::Item> {
+        let items = items.into_iter();
+        let mut all = Vec::with_capacity(items.size_hint().0);
+        for item in items {
+            all.push(item);
+            self.step().await;
+        }
+        self.step().await;
+        all
+    }
+}

@@ -1,0 +1,50 @@
+//! Runs computations that cannot be divided into short steps on the node's helper threads.
+
+use coreline_io::sync::Semaphore;
+use coreline_io::{Blocking, Clock};
+use coreline_pure::security::time_quota::TimeQuota;
+use std::any::Any;
+use std::rc::Rc;
+
+/// The result of any job. With its type erased, the pool's queues are compiled once instead of once for each caller.
+type Output = Box<dyn Any + Send>;
+
+/// The long computations of one shard. They run one at a time, so the clients of a shard occupy at most one helper thread.
+#[derive(Debug)]
+pub struct LongWork {
+    helpers: Blocking,
+    turn: Rc<Semaphore>,
+}
+
+impl LongWork {
+    /// Creates the queue of a shard.
+    #[must_use]
+    pub fn new(helpers: Blocking) -> Self {
+        Self { helpers, turn: Semaphore::new(1) }
+    }
+
+    /// Returns the result of `work`. Its time counts towards `quota`, as if it had held the core.
+    pub async fn run<T: Send + 'static>(
+        &self,
+        clock: &impl Clock,
+        quota: TimeQuota,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> T {
+        let output = Box::pin(self.run_any(clock, quota, Box::new(move || Box::new(work())))).await;
+        *output.downcast().expect("the job returns its own type")
+    }
+
+    /// Keeps all work waiting while the result lives.
+    #[cfg(test)]
+    pub(crate) fn occupy(&self) -> coreline_io::sync::Permit {
+        self.turn.try_acquire(1).expect("no work runs")
+    }
+
+    async fn run_any(&self, clock: &impl Clock, quota: TimeQuota, job: Box<dyn FnOnce() -> Output + Send>) -> Output {
+        let _turn = self.turn.acquire(1).await;
+        let began = clock.now();
+        let output = self.helpers.run(job).await.expect("a panic ends the process");
+        quota.count_since(began.nanos, || clock.now().nanos);
+        output
+    }
+}
