@@ -161,8 +161,9 @@ def all_partitions(client: Client) -> Iterator[str]:
     yield "DeleteRecords, all partitions"
     client.ask(24, 1, text("transaction") + bytes(10) + partitions(TOPICS))
     yield "AddPartitionsToTxn, all partitions"
-    client.ask(1, 4, struct.pack(">iiiib", -1, 0, 0, 1 << 20, 0) + partitions(TOPICS, struct.pack(">qi", 0, 1 << 20)))
-    yield "Fetch, all partitions"
+    for topics, name in ((TOPICS[:BATCH], "6,000"), (TOPICS, "all")):
+        client.ask(1, 4, struct.pack(">iiiib", -1, 0, 0, 1 << 20, 0) + partitions(topics, struct.pack(">qi", 0, 1 << 20)))
+        yield f"Fetch, {name} partitions"
     client.ask(35, 1, struct.pack(">i", -1))
     yield "DescribeLogDirs, all partitions"
     client.ask(10, 4, b"\0" + compact_array(compact_text(f"group-{number}") for number in range(100_000)) + b"\0", is_flexible=True)
@@ -221,13 +222,20 @@ class Result:
     response_ms: float
 
 
+def favour(pid: int) -> None:
+    """Gives the shard its processor. A step is measured by the clock, so time in which another thread runs there would count."""
+    allowed = {int(thread.name): os.sched_getaffinity(int(thread.name)) for thread in Path(f"/proc/{pid}/task").iterdir()}
+    of_shard = min(allowed.values(), key=len)
+    for thread, processors in allowed.items():
+        os.sched_setaffinity(thread, processors - of_shard or processors)
+        with contextlib.suppress(PermissionError):
+            os.setpriority(os.PRIO_PROCESS, thread, -20)
+
+
 def measure(binary: str, directory: Path, port: int) -> dict[str, Result]:
     results = {}
     with running(binary, directory, 1, *SETTINGS, f"coreline.metrics.listener=127.0.0.1:{port + 1}", port=port) as node:
-        # A step is measured by the clock, so time in which another program has the processor would count.
-        for thread in Path(f"/proc/{node.pid}/task").iterdir():
-            with contextlib.suppress(PermissionError, ProcessLookupError):
-                os.setpriority(os.PRIO_PROCESS, int(thread.name), -20)
+        favour(node.pid)
         client = Client(port)
         with (directory / "stderr").open() as log:
             for name in work(client, port + 1):

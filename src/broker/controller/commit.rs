@@ -12,7 +12,9 @@ use coreline_io::{IoErrorKind, Runtime, TaskGroup};
 use coreline_pure::config::DynamicValues;
 use coreline_pure::controller::automatic_voters::VOTERS_MAX;
 use coreline_pure::controller::broker_sessions::Sessions;
-use coreline_pure::controller::commands::{Command, CommandError, Context, Evaluation, Outcome};
+use coreline_pure::controller::commands::{
+    Command, CommandError, Context, Evaluation, Outcome, SecurityCommand, delete_acls,
+};
 use coreline_pure::controller::elections::ElectionSettings;
 use coreline_pure::controller::log_comparison::Comparison;
 use coreline_pure::controller::node_messages::encode_outcomes;
@@ -261,6 +263,10 @@ impl<R: Runtime> Controller<R> {
             }
             Command::UpdateVoter { voter, .. } if !self.replica().raft(|node| node.voters().contains(&voter.id)) => {
                 (Vec::new(), Outcome::Done)
+            }
+            Command::Security(SecurityCommand::DeleteAcls(filters)) => {
+                let (image, filters) = (image.clone(), filters.clone());
+                self.helpers.run(move || delete_acls(&image, &filters)).await.expect("a panic ends the process")
             }
             _ => {
                 let mut evaluation =

@@ -7,8 +7,9 @@ use super::support::in_rounds::in_rounds;
 use super::support::repeated_names::remove_repeated;
 use super::support::response_of::response_of;
 use crate::coordinator::groups::Groups;
+use crate::cores::pauses::Pauses;
 use crate::net::RequestContext;
-use coreline_io::Runtime;
+use coreline_io::{Runtime, Tasks};
 use coreline_pure::error_code::ErrorCode;
 use coreline_pure::groups::Request;
 use coreline_pure::protocol::codec::text;
@@ -37,15 +38,24 @@ pub(super) async fn handle<R: Runtime>(
         let has_operations = with_operations && group.error_code == ErrorCode::None.code();
         group.authorized_operations =
             if has_operations { context.rights.operations(Resource::Group(&id)) } else { NO_OPERATIONS };
-        if may_see_topics(&context.rights, &group) { group } else { hidden(id) }
+        if may_see_topics(&groups.shard().runtime, &context.rights, &group).await { group } else { hidden(id) }
     });
     ConsumerGroupDescribeResponse::default().with_groups(in_rounds(&groups.shard().runtime, all).await)
 }
 
-fn may_see_topics(rights: &Rights, group: &DescribedGroup) -> bool {
+async fn may_see_topics(tasks: &impl Tasks, rights: &Rights, group: &DescribedGroup) -> bool {
     let assignments = group.members.iter().flat_map(|member| [&member.assignment, &member.target_assignment]);
-    let mut topics = assignments.flat_map(|assignment| &assignment.topic_partitions).map(|topic| &topic.topic_name);
-    !rights.are_limited() || topics.all(|name| rights.may(Operation::Describe, Resource::Topic(name)))
+    let topics = assignments.flat_map(|assignment| &assignment.topic_partitions).map(|topic| &topic.topic_name);
+    if rights.are_limited() {
+        let pauses = Pauses::new(tasks);
+        for name in topics {
+            if !rights.may(Operation::Describe, Resource::Topic(name)) {
+                return false;
+            }
+            pauses.step().await;
+        }
+    }
+    true
 }
 
 fn hidden(id: GroupId) -> DescribedGroup {

@@ -2,6 +2,7 @@
 
 use crate::Shard;
 use crate::cores::messages::{Reply, Request};
+use crate::cores::pauses::Pauses;
 use crate::disks::space::{DiskSpace, disk_space};
 use crate::disks::{LogDir, Move, absolute};
 use crate::net::RequestContext;
@@ -28,12 +29,12 @@ pub(super) async fn handle<R: Runtime>(
     request: DescribeLogDirsRequest,
 ) -> ResponseFrame {
     let response = describe_all(shard, context, request).await;
-    encode_log_dirs(&context.request, response, |name| {
-        shard
-            .store
-            .several()
-            .is_some_and(|own| own.disks.configured().any(|(_, dir)| dir.name == name && dir.is_cordoned()))
-    })
+    let dirs = shard.store.several().into_iter().flat_map(|own| own.disks.configured());
+    let cordoned: Vec<String> = dirs.filter(|(_, dir)| dir.is_cordoned()).map(|(_, dir)| dir.name.clone()).collect();
+    let count = response.results.iter().flat_map(|dir| &dir.topics).map(|topic| topic.partitions.len()).sum();
+    let request = context.request.clone();
+    let encode = move || encode_log_dirs(&request, response, |name| cordoned.iter().any(|known| known == name));
+    shard.off_core_if_many(count, encode).await
 }
 
 async fn describe_all<R: Runtime>(
@@ -71,8 +72,10 @@ async fn describe_all<R: Runtime>(
     }
     let disks = shard.store.several().map(|own| &*own.disks);
     let mut by_disk: BTreeMap<u16, ByTopic<'_>> = BTreeMap::new();
+    let pauses = Pauses::new(&shard.runtime);
     for (owner, ids) in by_shard {
         for (id, size, remote) in sizes(shard, owner, ids).await {
+            pauses.step().await;
             let Some(topic) = image.topic_by_id(id.topic) else { continue };
             let mut add = |disk, found| by_disk.entry(disk).or_default().entry(&topic.name).or_default().push(found);
             // The request first: a move that ends in between must not appear on neither disk.

@@ -7,8 +7,9 @@ use super::support::group_client::client;
 use super::support::repeated_names::{NamedPartitions, remove_repeated};
 use super::support::response_of::response_of;
 use crate::coordinator::groups::Groups;
+use crate::cores::pauses::Pauses;
 use crate::net::RequestContext;
-use coreline_io::Runtime;
+use coreline_io::{Runtime, Tasks};
 use coreline_pure::controller::ClusterImage;
 use coreline_pure::error_code::ErrorCode;
 use coreline_pure::groups::Request;
@@ -60,7 +61,8 @@ pub(super) async fn handle<R: Runtime>(
     let group = OffsetFetchRequestGroup::default().with_group_id(request.group_id).with_member_epoch(-1);
     let asked = topics.clone();
     let found = ask(groups, context, image, group.with_topics(topics), stable).await.await;
-    as_single(version, found, asked)
+    let count = found.topics.iter().map(|topic| topic.partitions.len()).sum();
+    groups.shard().off_core_if_many(count, move || as_single(version, found, asked)).await
 }
 
 /// Asks the coordinator of a group. The future that this returns waits for the answer.
@@ -75,7 +77,7 @@ async fn ask<R: Runtime>(
     let mut refused = Vec::new();
     let call = match context.rights.check(Operation::Describe, Resource::Group(&id)) {
         Ok(()) => {
-            refused = take_refused(context, image, &mut group);
+            refused = take_refused(&groups.shard().runtime, context, image, &mut group).await;
             groups.start_call(&id, &client(context), Request::OffsetFetch { group, require_stable }).await
         }
         Err(code) => Err(code),
@@ -99,7 +101,8 @@ async fn ask<R: Runtime>(
 
 /// Sets the names of topics that a request names by id. Removes partitions that it names again. Also removes topics that
 /// do not exist, and those that the client may not describe, and returns their part of the response.
-fn take_refused(
+async fn take_refused(
+    tasks: &impl Tasks,
     context: &RequestContext,
     image: &ClusterImage,
     group: &mut OffsetFetchRequestGroup,
@@ -113,8 +116,15 @@ fn take_refused(
     };
     let (mut refused, mut named) = (Vec::new(), NamedPartitions::default());
     if let Some(topics) = &mut group.topics {
-        topics.retain_mut(|topic| {
-            let Err(code) = check(topic) else { return named.keep_new(&topic.name, &mut topic.partition_indexes) };
+        let pauses = Pauses::new(tasks);
+        for mut topic in std::mem::take(topics) {
+            pauses.step().await;
+            let Err(code) = check(&mut topic) else {
+                if named.keep_new(&topic.name, &mut topic.partition_indexes) {
+                    topics.push(topic);
+                }
+                continue;
+            };
             let failed = |&index: &i32| {
                 let partition = OffsetFetchResponsePartitions::default().with_partition_index(index);
                 let partition = partition.with_committed_offset(-1).with_committed_leader_epoch(-1);
@@ -123,8 +133,7 @@ fn take_refused(
             let partitions = topic.partition_indexes.iter().map(failed).collect();
             let answer = OffsetFetchResponseTopics::default().with_name(topic.name.clone());
             refused.push(answer.with_topic_id(topic.topic_id).with_partitions(partitions));
-            false
-        });
+        }
     }
     refused
 }

@@ -52,7 +52,7 @@ pub use mirrors::{MirrorCommand, SourceSecurity, SourceTopic, check_new_link, fi
 pub use producer_ids::PRODUCER_ID_BLOCK;
 pub use reassignments::is_reassigning;
 pub use refused_truncations::RefusedTruncation;
-pub use security::{QuotaAlteration, ScramAlteration, SecurityCommand};
+pub use security::{QuotaAlteration, ScramAlteration, SecurityCommand, delete_acls};
 pub use topics::find_topic;
 
 pub use crate::error_code::CommandError;

@@ -131,7 +131,10 @@ pub(super) fn add_unknown_users_secret(
     }
 }
 
-fn delete_acls(image: &ClusterImage, filters: &[AclFilter]) -> Evaluated {
+/// Evaluates [`SecurityCommand::DeleteAcls`]. Each filter may examine all ACLs. It needs no [`Context`](super::Context), so
+/// that another thread can do it.
+#[must_use]
+pub fn delete_acls(image: &ClusterImage, filters: &[AclFilter]) -> (Vec<MetadataRecord>, Outcome) {
     let mut found: Vec<Vec<Acl>> = Vec::with_capacity(filters.len());
     let mut left = DELETED_ACLS_MAX;
     for filter in filters {
