@@ -76,12 +76,12 @@ pub(super) fn assign(members: &[Member<'_>], topics: &BTreeMap<TopicId, Topic>) 
     }
     let mut assigned: Vec<Vec<(TopicId, Vec<i32>)>> = vec![Vec::new(); members.len()];
     for Pool { class, partitions } in &pools {
-        for partition in partitions {
-            let own = &mut assigned[class.subscribers[partition.owner.expect("the second pass leaves none")]];
-            let topic = class.topics[partition.topic].id;
+        for run in partitions.chunk_by(|a, b| a.topic == b.topic && a.owner == b.owner) {
+            let own = &mut assigned[class.subscribers[run[0].owner.expect("the second pass leaves none")]];
+            let (topic, more) = (class.topics[run[0].topic].id, run.iter().map(|partition| partition.index));
             match own.last_mut() {
-                Some((last, indexes)) if *last == topic => indexes.push(partition.index),
-                _ => own.push((topic, vec![partition.index])),
+                Some((last, indexes)) if *last == topic => indexes.extend(more),
+                _ => own.push((topic, more.collect())),
             }
         }
     }
@@ -119,7 +119,8 @@ fn keep_partitions(members: &[Member<'_>], pools: &mut [Pool<'_>]) -> Vec<usize>
 
 impl<'a> Pool<'a> {
     fn new(class: Class<'a>, has_racks: bool) -> Self {
-        let mut partitions = Vec::new();
+        let count = class.topics.iter().map(|topic| usize::try_from(topic.partitions).unwrap_or(0)).sum();
+        let mut partitions = Vec::with_capacity(count);
         for (position, topic) in class.topics.iter().copied().enumerate() {
             let mut racks = topic.racks.iter().filter(|_| has_racks).fuse();
             partitions.extend((0..topic.partitions).map(|index| {
@@ -236,16 +237,22 @@ impl<'a> Offer<'a> {
     /// `held` is ascending. Partitions are ranked within their topic, so that the topic of which the giver has most goes
     /// first, and both members end up with some of each topic.
     fn new(partitions: &[Partition<'a>], held: &[usize], rack: Option<&str>) -> Self {
-        let mut order = Vec::with_capacity(held.len());
-        for of_topic in held.chunk_by(|a, b| partitions[*a].topic == partitions[*b].topic) {
-            order.extend(of_topic.iter().enumerate().map(|(rank, at)| {
+        // By whether a partition is new, whether it is far, and its rank. To sort them would take longer than all the rest.
+        let mut buckets: [[Vec<Vec<usize>>; 2]; 2] = Default::default();
+        for of_topic in held.chunk_by(|a, b| partitions[*a].topic == partitions[*b].topic).rev() {
+            for (rank, at) in of_topic.iter().enumerate() {
                 let partition = &partitions[*at];
-                (partition.previous != partition.owner, !partition.is_near(rack), rank, Reverse(*at))
-            }));
+                let (is_new, is_far) = (partition.previous != partition.owner, !partition.is_near(rack));
+                let by_rank = &mut buckets[usize::from(is_new)][usize::from(is_far)];
+                if by_rank.len() <= rank {
+                    by_rank.resize(rank + 1, Vec::new());
+                }
+                by_rank[rank].push(*at);
+            }
         }
-        order.sort_unstable();
-        let mut offer = Self::default();
-        for (is_new, _, _, Reverse(at)) in order {
+        let mut offer = Self { all: Vec::with_capacity(held.len()), ..Self::default() };
+        for at in buckets.into_iter().flatten().flatten().flatten() {
+            let is_new = partitions[at].previous != partitions[at].owner;
             offer.all.push(at);
             for rack in partitions[at].racks {
                 offer.by_rack.entry(rack).or_default().push(at);
