@@ -152,6 +152,28 @@ impl<A, O> Effects<A, O> {
         self.parts().all(|part| size(part) <= self.batch_bytes_max)
     }
 
+    /// Removes leading parts, as effects of their own with about `count` records each, so that the driver can pause between
+    /// them. The last part stays, with the responses and orders. So does everything that the log must judge as a whole.
+    pub fn take_leading(&mut self, count: usize) -> Vec<Self> {
+        let mut pieces = Vec::new();
+        if self.records.len() <= count || self.transaction.is_some() || !self.fit() {
+            return pieces;
+        }
+        let (records, mut cuts) =
+            (std::mem::take(&mut self.records), std::mem::take(&mut self.cuts).into_iter().peekable());
+        for (at, record) in records.into_iter().enumerate() {
+            if cuts.next_if_eq(&at).is_some() {
+                self.divide();
+                if self.records.len() >= count {
+                    let (records, cuts) = (std::mem::take(&mut self.records), std::mem::take(&mut self.cuts));
+                    pieces.push(Self { records, cuts, ..Self::within(self.batch_bytes_max) });
+                }
+            }
+            self.records.push(record);
+        }
+        pieces
+    }
+
     /// Removes the records after the first `count`.
     pub fn truncate(&mut self, count: usize) {
         self.records.truncate(count);
@@ -215,6 +237,22 @@ mod tests {
             assert!(effects.fit(), "{key} {value}");
             effects.batch_bytes_max = size - 1;
             assert!(!effects.fit(), "{key} {value}");
+        }
+    }
+
+    #[test]
+    fn leading_parts_are_taken_whole() {
+        let parts = |effects: &Effects<()>| effects.parts().map(<[Record]>::len).collect::<Vec<usize>>();
+        for (bytes_max, leading, rest) in
+            [(1000, vec![vec![1, 3], vec![2]], vec![1, 1]), (200, vec![], vec![1, 3, 2, 1, 1])]
+        {
+            let mut effects: Effects<()> = Effects::within(bytes_max);
+            for count in [1, 3, 2, 1, 1] {
+                effects.records.extend((0..count).map(|_| record(50, None)));
+                effects.divide();
+            }
+            assert_eq!(effects.take_leading(2).iter().map(parts).collect::<Vec<_>>(), leading);
+            assert_eq!(parts(&effects), rest);
         }
     }
 

@@ -25,6 +25,8 @@ const STALLED_BYTES_MAX: usize = 1 << 20;
 /// If more wait, heartbeats are refused, too, and the groups lose their members. Hardly any heartbeat adds records, but
 /// a member may change its subscription with each.
 const STALLED_BYTES_MAX_OF_HEARTBEATS: usize = 16 << 20;
+/// How many records of a long step are added to batches without a pause.
+const RECORDS_AT_ONCE: usize = 2048;
 /// The largest size of a record in a batch besides its key and value.
 const RECORD_OVERHEAD: usize = 32;
 
@@ -59,10 +61,11 @@ pub(super) struct LongStep<K: Kind> {
     pub(super) name: Work,
     pub(super) quota: TimeQuota,
     pub(super) now: Now,
-    pub(super) run: Box<dyn FnOnce() -> MachineAndEffects<K> + Send>,
+    pub(super) run: Box<dyn FnOnce() -> Outcome<K> + Send>,
 }
 
-type MachineAndEffects<K> = (Box<<K as Kind>::Machine>, EffectsOf<K>);
+/// The state machine after a long step, the [leading](Effects::take_leading) records of the step, and its other effects.
+type Outcome<K> = (Box<<K as Kind>::Machine>, Vec<EffectsOf<K>>, EffectsOf<K>);
 
 /// The coordinator of one partition that this shard owns.
 pub(super) struct Hosted<K: Kind> {
@@ -271,7 +274,7 @@ impl<K: Kind> Hosted<K> {
         active.backlog.get_or_insert_with(Backlog::new);
         let run = Box::new(move || {
             step(&mut machine, now, event, &mut effects);
-            (machine, effects)
+            (machine, effects.take_leading(RECORDS_AT_ONCE), effects)
         });
         Some(Stepped::Long(Box::new(LongStep { load: self.loads.get(), name, quota, now, run })))
     }
@@ -287,6 +290,13 @@ impl<K: Kind> Hosted<K> {
         self.deadline.set(K::next_deadline(&machine).filter(|_| !has_tick));
         active.machine = Some(machine);
         active.take(wall_ms, effects, self.batch_bytes.get())
+    }
+
+    /// Adds leading records of a long step. Returns `None` if the state machine of that load has been given up meanwhile.
+    pub(super) fn add_leading(&self, load: u64, wall_ms: i64, effects: EffectsOf<K>) -> Option<StepResult<K>> {
+        let mut state = self.state.borrow_mut();
+        let State::Active(active) = &mut *state else { return None };
+        (self.loads.get() == load).then(|| active.take(wall_ms, effects, self.batch_bytes.get()))
     }
 
     /// Ends a long step. Returns `None` if the state machine of that load has been given up meanwhile.
@@ -577,7 +587,7 @@ mod tests {
     #[test]
     fn inputs_wait_for_a_long_step_in_their_order() {
         let (hosted, kind, step) = busy();
-        let (machine, effects) = (step.run)();
+        let (machine, _, effects) = (step.run)();
         assert!(is_answered(&hosted.take_back(step.load, machine, 0, effects).expect("it is wanted"), 1));
         assert!(leave(&hosted, &kind, 3, 1).is_none(), "others came first");
         let inputs: Vec<_> = std::iter::from_fn(|| hosted.next_input(step.load)).collect();
@@ -593,7 +603,8 @@ mod tests {
         assert!(matches!(loaded(&hosted)[..], [Event::TopicsChanged]));
         assert!(matches!(leave(&hosted, &kind, 3, LONG_STEP_ELEMENTS), Some(Stepped::Long(_))));
         assert!(leave(&hosted, &kind, 4, 1).is_none());
-        let (machine, effects) = (step.run)();
+        let (machine, _, effects) = (step.run)();
+        assert!(hosted.add_leading(step.load, 0, Effects::default()).is_none());
         assert!(hosted.take_back(step.load, machine, 0, effects).is_none());
         assert!(hosted.next_input(step.load).is_none() && hosted.has_backlog(), "that is the successor's");
     }

@@ -7,7 +7,7 @@
 //!
 //! The state machine moves to the thread and back, so nothing is shared, and it gets the same events in the same order as on
 //! the shard. Only the ids of its own partition wait. If it is dropped meanwhile, because the log refuses earlier records or
-//! the partition leaves, the step has never happened: it has written nothing, and its client gets an error.
+//! the partition leaves, the step ends as it would with a crash, and its client gets an error.
 
 use super::Coordinators;
 use super::backlog::{Input, Visit};
@@ -49,7 +49,7 @@ impl<R: Runtime, K: Kind> Coordinators<R, K> {
         let LongStep { load, name, quota, now, run } = step;
         let runtime = &self.shard.runtime;
         let running = pin!(self.shard.long_work.run(runtime, quota, run));
-        let (machine, effects) = match select(running, pin!(runtime.sleep(PATIENCE))).await {
+        let (machine, leading, effects) = match select(running, pin!(runtime.sleep(PATIENCE))).await {
             Either::Left((done, _)) => done,
             Either::Right(((), running)) => {
                 let (index, seconds) = (hosted.id.index.0, PATIENCE.as_secs());
@@ -57,6 +57,11 @@ impl<R: Runtime, K: Kind> Coordinators<R, K> {
                 running.await
             }
         };
+        for records in leading {
+            let Some(result) = hosted.add_leading(load, now.wall_ms, records) else { return };
+            self.apply(hosted, result);
+            runtime.yield_if_due().await;
+        }
         if let Some(result) = hosted.take_back(load, machine, now.wall_ms, effects) {
             self.apply(hosted, result);
         }

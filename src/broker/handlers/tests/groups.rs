@@ -594,7 +594,7 @@ fn a_broker_that_stops_does_not_say_that_it_has_no_groups() {
 
 /// The rebalances and the description are long steps, and the commit behind them has to wait.
 #[test]
-fn a_large_group_is_rebalanced_off_the_core_and_holds_up_no_other_for_good() {
+fn the_long_steps_of_a_large_group_leave_the_core_free() {
     const PARTITIONS: usize = coreline_pure::groups::LONG_STEP_ELEMENTS;
     let node = Node::start(8, &[("offsets.topic.num.partitions", "1")]);
     node.world.block_on(async {
@@ -630,6 +630,21 @@ fn a_large_group_is_rebalanced_off_the_core_and_holds_up_no_other_for_good() {
         let members = first.ask(1, &request).await.groups.remove(0).members;
         let targets = members.iter().map(|member| member.target_assignment.topic_partitions[0].partitions.len());
         assert_eq!(targets.collect::<Vec<_>>(), [PARTITIONS / 2; 2]);
+        // The tombstones of so many offsets are added to batches in several steps.
+        let offsets: Vec<_> = (0..PARTITIONS as i32).map(|index| ("t", index, 7, "")).collect();
+        assert_eq!(commit_codes(&mut other, 8, &commit("small", &offsets)).await, vec![0; PARTITIONS]);
+        let topic = node.image().topic(OFFSETS_TOPIC).expect("it exists").partition_id(0);
+        let committed = || {
+            shards
+                .iter()
+                .filter_map(|shard| shard.store.end_offsets(topic))
+                .map(|ends| ends.high_watermark.0)
+                .sum::<i64>()
+        };
+        let before = committed();
+        let request = DeleteGroupsRequest::default().with_groups_names(vec![group("small")]);
+        assert_eq!(other.ask(2, &request).await.results[0].error_code, 0);
+        assert_eq!(committed() - before, PARTITIONS as i64 + 1);
     });
 }
 
