@@ -251,7 +251,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("binary")
     parser.add_argument("directory", type=Path)
-    parser.add_argument("--rounds", type=int, default=3)
+    parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--port", type=int, default=21000)
     arguments = parser.parse_args()
     os.environ["CORELINE_LOG"] = "warn,coreline_io::linux::stalls=debug,coreline_shards::activity=debug"
@@ -259,11 +259,12 @@ def main() -> None:
     for _ in range(arguments.rounds):
         with tempfile.TemporaryDirectory(prefix="bench-steps-", dir=arguments.directory) as home:
             rounds.append(measure(arguments.binary, Path(home), arguments.port))
-    print("| work | longest step, median | worst round | in | slowest response, median |\n| --- | --- | --- | --- | --- |")
+    print("| work | longest step: best round | median | worst round | task, in the median | slowest response, median |\n" + "| --- " * 6 + "|")
     for name in rounds[0]:
         results = sorted(of_round[name] for of_round in rounds)
-        median, worst = (f"{result.step_ms} ms" if result.step_ms else "< 10 ms" for result in (results[len(results) // 2], results[-1]))
-        print(f"| {name} | {median} | {worst} | {results[-1].culprit} | {statistics.median(result.response_ms for result in results):.0f} ms |")
+        median = results[len(results) // 2]
+        steps = " | ".join(f"{result.step_ms} ms" if result.step_ms else "< 10 ms" for result in (results[0], median, results[-1]))
+        print(f"| {name} | {steps} | {median.culprit} | {statistics.median(result.response_ms for result in results):.0f} ms |")
 
 
 if __name__ == "__main__":
