@@ -101,7 +101,11 @@ async fn open_metadata<R: Runtime>(
         loaded.map_err(|message| ServerError::new(ExitReason::Configuration, message))?;
     }
     node.metrics_address.clone()?;
-    let helpers = ControllerHelpers { lookups: node.lookups.clone(), workers: node.helpers.clone() };
+    let helpers = ControllerHelpers {
+        lookups: node.lookups.clone(),
+        workers: node.helpers.clone(),
+        long_workers: node.long_helpers.clone(),
+    };
     let controller = Controller::open(rt.clone(), config.clone(), node.fatal.clone(), helpers)
         .await
         .map_err(|e| controller_error(config, &e))?;

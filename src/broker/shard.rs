@@ -49,6 +49,8 @@ pub struct Shard<R: Runtime> {
     pub helpers: Blocking,
     /// The queue of this shard's long computations, which run on those threads.
     pub long_work: LongWork,
+    /// The same for the long steps of coordinators, so that no rebalance waits for another client's listings.
+    pub coordinator_work: LongWork,
     /// The progress of this shard's background work.
     pub jobs: Jobs,
     /// Connections to other brokers.

@@ -316,6 +316,9 @@ const DEDICATED_SPIN: Duration = Duration::from_millis(100);
 
 /// The largest number of threads that recompress batches. Smaller nodes have one per shard.
 const HELPERS_MAX: usize = 16;
+/// Long work is rare, and its threads take their time from the shards.
+const SHARDS_PER_LONG_HELPER: usize = 8;
+const LONG_HELPERS_MAX: usize = 4;
 /// The number of threads that look up the names of other nodes.
 const LOOKUPS: usize = 4;
 
@@ -417,6 +420,8 @@ fn new_node(
         }));
     }));
     node.helpers = Blocking::new(shards.clamp(1, HELPERS_MAX))?;
+    let long_helpers = (shards / SHARDS_PER_LONG_HELPER).clamp(1, LONG_HELPERS_MAX);
+    (node.long_helpers, node.coordinator_helpers) = (Blocking::new(long_helpers)?, Blocking::new(long_helpers)?);
     if !config.quorum.is_alone() {
         node.lookups = NameLookups::new(Blocking::new(LOOKUPS)?);
     }

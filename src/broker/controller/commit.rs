@@ -266,7 +266,7 @@ impl<R: Runtime> Controller<R> {
             }
             Command::Security(SecurityCommand::DeleteAcls(filters)) => {
                 let (image, filters) = (image.clone(), filters.clone());
-                self.helpers.run(move || delete_acls(&image, &filters)).await.expect("a panic ends the process")
+                self.long_helpers.run(move || delete_acls(&image, &filters)).await.expect("a panic ends the process")
             }
             _ => {
                 let mut evaluation =

@@ -10,4 +10,6 @@ pub struct ControllerHelpers {
     pub lookups: NameLookups,
     /// They complete TLS handshakes, hash passwords, and encode snapshots.
     pub workers: Blocking,
+    /// They evaluate commands that can take seconds.
+    pub long_workers: Blocking,
 }

@@ -134,6 +134,8 @@ pub struct Controller<R: Runtime> {
     config: Arc<BrokerConfig>,
     fatal: FatalHandler,
     helpers: Blocking,
+    /// Threads for commands that can take seconds.
+    long_helpers: Blocking,
     lines: Lines<R>,
     log_bytes_max: u64,
     /// This node's number in Raft.

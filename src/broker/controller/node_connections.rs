@@ -28,7 +28,7 @@ pub(super) struct Lines<R: Runtime> {
 
 impl<R: Runtime> Lines<R> {
     pub(super) fn new(runtime: &R, helpers: ControllerHelpers, config: &BrokerConfig) -> Self {
-        let ControllerHelpers { lookups, workers } = helpers;
+        let ControllerHelpers { lookups, workers, .. } = helpers;
         let security = Outgoing::new(config.to_controllers.clone(), workers);
         let line = || {
             let (runtime, security, name) = (runtime.clone(), Rc::clone(&security), format!("node-{}", config.node_id));

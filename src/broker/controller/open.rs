@@ -88,6 +88,7 @@ impl<R: Runtime> Controller<R> {
         let session = Duration::from_millis(config.integer("broker.session.timeout.ms").unsigned_abs());
         Ok(Rc::new(Self {
             helpers: helpers.workers.clone(),
+            long_helpers: helpers.long_workers.clone(),
             lines: Lines::new(&runtime, helpers, &config),
             id: joined.unwrap_or_else(|| first_voter_id(BrokerId(config.node_id))),
             directory: Cell::new(directory.unwrap_or_default()),

@@ -39,7 +39,11 @@ fn fatal() -> FatalHandler {
 
 /// Returns helpers without threads.
 fn helpers() -> ControllerHelpers {
-    ControllerHelpers { lookups: NameLookups::new(Blocking::inline()), workers: Blocking::inline() }
+    ControllerHelpers {
+        lookups: NameLookups::new(Blocking::inline()),
+        workers: Blocking::inline(),
+        long_workers: Blocking::inline(),
+    }
 }
 
 type Opened = (Rc<Controller<SimRuntime>>, ControllerHandle);

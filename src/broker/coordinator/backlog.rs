@@ -14,8 +14,8 @@ pub(super) enum Input<K: Kind> {
     Request(K::Event, TimeQuota),
     /// Any other event. A state machine that is loaded again still needs it.
     Notice(K::Event),
-    /// A deadline has passed.
-    Tick,
+    /// A deadline has passed at this time. Later ones wait for the next tick: the heartbeats that extend them may be behind this one.
+    Tick { monotonic_ms: i64 },
     /// Somebody wants to read the state machine. It stays on the shard until the [`Visit`] is dropped.
     Visit(OneshotSender<Visit>),
 }
@@ -45,14 +45,14 @@ impl<K: Kind> Backlog<K> {
     }
 
     pub(super) fn push(&mut self, input: Input<K>) {
-        if !matches!(input, Input::Tick) || !std::mem::replace(&mut self.has_tick, true) {
+        if !matches!(input, Input::Tick { .. }) || !std::mem::replace(&mut self.has_tick, true) {
             self.inputs.push_back(input);
         }
     }
 
     pub(super) fn pop(&mut self) -> Option<Input<K>> {
         let input = self.inputs.pop_front()?;
-        self.has_tick &= !matches!(input, Input::Tick);
+        self.has_tick &= !matches!(input, Input::Tick { .. });
         Some(input)
     }
 

@@ -187,13 +187,8 @@ impl<R: Runtime, K: Kind> Coordinators<R, K> {
         // Many responses come from memory alone, which a successor may have outdated.
         let hosted = hosted.filter(|_| !self.shard.lease.is_in_doubt(partition, self.shard.runtime.now()));
         let Some(hosted) = hosted else { return self.reply_error(token, target, ErrorCode::NotCoordinator) };
-        if let Some(InTransaction { producer_id, producer_epoch, guard }) = K::transaction(&request.1)
-            && let Err(code) = self.shard.store.check_txn_batch(partition, (producer_id, producer_epoch), guard)
-        {
-            // Only a fenced producer must give up. Others try again, and hear from the transaction's coordinator what has
-            // happened.
-            let is_fenced = code == ErrorCode::InvalidProducerEpoch;
-            return self.reply_error(token, target, if is_fenced { code } else { ErrorCode::CoordinatorNotAvailable });
+        if let Some(code) = K::transaction(&request.1).and_then(|transaction| self.refusal(partition, transaction)) {
+            return self.reply_error(token, target, code);
         }
         match hosted.add_target(token, target, K::is_heartbeat(&request.1)) {
             Ok(()) => self.step(&hosted, Input::Request(K::request(token, request), quota)),
@@ -201,10 +196,18 @@ impl<R: Runtime, K: Kind> Coordinators<R, K> {
         }
     }
 
+    /// Returns the error for a request whose records the log would refuse, which would have the state machine loaded again.
+    pub(super) fn refusal(&self, partition: PartitionId, transaction: InTransaction) -> Option<ErrorCode> {
+        let InTransaction { producer_id, producer_epoch, guard } = transaction;
+        let code = self.shard.store.check_txn_batch(partition, (producer_id, producer_epoch), guard).err()?;
+        // Only a fenced producer must give up. Others try again, and hear from the transaction's coordinator what has happened.
+        Some(if code == ErrorCode::InvalidProducerEpoch { code } else { ErrorCode::CoordinatorNotAvailable })
+    }
+
     fn cancel(self: &Rc<Self>, partition: PartitionId, token: Token) {
         let hosted = self.hosted.borrow().get(&partition).cloned();
         if let Some(hosted) = hosted
-            && hosted.remove_target(token)
+            && hosted.remove_target(token).is_some()
         {
             self.step(&hosted, Input::Request(K::cancelled(token), TimeQuota::default()));
         }

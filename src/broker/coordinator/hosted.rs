@@ -229,11 +229,11 @@ impl<K: Kind> Hosted<K> {
         }
     }
 
-    /// Removes the target of a request whose client has disconnected. Returns true if there was no response yet.
-    pub(super) fn remove_target(&self, token: Token) -> bool {
+    /// Removes the target of a request that the state machine is not to answer. Returns it if there was no response yet.
+    pub(super) fn remove_target(&self, token: Token) -> Option<ReplyTarget<K::Response>> {
         match &mut *self.state.borrow_mut() {
-            State::Active(active) => active.waiting.remove(&token).is_some(),
-            _ => false,
+            State::Active(active) => active.waiting.remove(&token),
+            _ => None,
         }
     }
 
@@ -256,13 +256,16 @@ impl<K: Kind> Hosted<K> {
     }
 
     /// As [`Self::step`], for an input whose turn it is.
-    pub(super) fn step_now(&self, kind: &K, now: Now, input: Input<K>) -> Option<Stepped<K>> {
+    pub(super) fn step_now(&self, kind: &K, mut now: Now, input: Input<K>) -> Option<Stepped<K>> {
         let mut state = self.state.borrow_mut();
         let State::Active(active) = &mut *state else { return None };
         let (event, quota) = match input {
             Input::Request(event, quota) => (event, quota),
             Input::Notice(event) => (event, TimeQuota::default()),
-            Input::Tick => (K::tick(), TimeQuota::default()),
+            Input::Tick { monotonic_ms } => {
+                now.monotonic_ms = monotonic_ms;
+                (K::tick(), TimeQuota::default())
+            }
             Input::Visit(_) => return None,
         };
         let mut machine = active.machine.take().expect("inputs wait during a long step");
@@ -532,8 +535,8 @@ mod tests {
     use coreline_pure::config::BrokerConfig;
     use coreline_pure::groups::config::GroupsConfig;
     use coreline_pure::groups::{Client, Coordinator, Event, LONG_STEP_ELEMENTS, Request};
-    use kafka_protocol::messages::LeaveGroupRequest;
     use kafka_protocol::messages::leave_group_request::MemberIdentity;
+    use kafka_protocol::messages::{ConsumerGroupHeartbeatRequest, GroupId, LeaveGroupRequest, TopicName};
 
     #[test]
     fn heartbeats_are_taken_until_much_more_waits_for_other_replicas() {
@@ -574,7 +577,9 @@ mod tests {
         loaded(&hosted);
         let Some(Stepped::Long(step)) = leave(&hosted, &kind, 1, LONG_STEP_ELEMENTS) else { panic!("it is long") };
         assert!(leave(&hosted, &kind, 2, 1).is_none() && hosted.look(|_| ()).is_none());
-        for input in [Input::Tick, Input::Tick, Input::Notice(Event::TopicsChanged)] {
+        for input in
+            [Input::Tick { monotonic_ms: 0 }, Input::Tick { monotonic_ms: 0 }, Input::Notice(Event::TopicsChanged)]
+        {
             assert!(hosted.step(&kind, Now::default(), input).is_none());
         }
         (hosted, kind, step)
@@ -591,8 +596,29 @@ mod tests {
         assert!(is_answered(&hosted.take_back(step.load, machine, 0, effects).expect("it is wanted"), 1));
         assert!(leave(&hosted, &kind, 3, 1).is_none(), "others came first");
         let inputs: Vec<_> = std::iter::from_fn(|| hosted.next_input(step.load)).collect();
-        assert!(matches!(inputs[..], [Input::Request(..), Input::Tick, Input::Notice(_), Input::Request(..)]));
+        assert!(matches!(inputs[..], [Input::Request(..), Input::Tick { .. }, Input::Notice(_), Input::Request(..)]));
         assert!(matches!(leave(&hosted, &kind, 4, 1), Some(Stepped::Short(result)) if is_answered(&result, 4)));
+    }
+
+    #[test]
+    fn a_tick_that_has_waited_ends_no_session_that_was_alive_when_it_came() {
+        let (hosted, kind) = (Hosted::new(PartitionId::default(), 0), GroupKind::new(&BrokerConfig::default()));
+        loaded(&hosted);
+        let join = ConsumerGroupHeartbeatRequest::default()
+            .with_group_id(GroupId("g".into()))
+            .with_member_id("m".into())
+            .with_rebalance_timeout_ms(300_000)
+            .with_subscribed_topic_names(Some(vec![TopicName("t".into())]))
+            .with_topic_partitions(Some(Vec::new()));
+        let event = GroupKind::request(Token(1), (Client::default(), Request::ConsumerGroupHeartbeat(join)));
+        hosted.step(&kind, Now::default(), Input::Request(event, TimeQuota::default()));
+        let later = Now { monotonic_ms: 100_000, wall_ms: 100_000 };
+        let is_due_after_tick = |monotonic_ms| {
+            hosted.step(&kind, later, Input::Tick { monotonic_ms });
+            hosted.deadline().is_some_and(|deadline| deadline <= later.monotonic_ms)
+        };
+        assert!(is_due_after_tick(1000), "the session of 45 s is still open");
+        assert!(!is_due_after_tick(later.monotonic_ms));
     }
 
     #[test]

@@ -71,6 +71,10 @@ pub(crate) trait Kind: Sized + 'static {
 
     /// Returns the transaction to which the records of a request belong; `None` for requests without such records.
     fn transaction(request: &Self::Request) -> Option<InTransaction>;
+    /// Returns the request in an event, for a kind whose requests can wait behind a long step.
+    fn request_in(_event: &Self::Event) -> Option<(Token, &Self::Request)> {
+        None
+    }
     /// Returns the API of a request whose work grows with a group or with the cluster. The log names it if it holds the core.
     fn costly_api(_request: &Self::Request) -> Option<ApiKey> {
         None

@@ -6,7 +6,7 @@
 //! ```
 //!
 //! The state machine moves to the thread and back, so nothing is shared, and it gets the same events in the same order as on
-//! the shard. Only the ids of its own partition wait. If it is dropped meanwhile, because the log refuses earlier records or
+//! the shard. The ids of its own partition wait, and the long steps of other partitions. If it is dropped meanwhile, because the log refuses earlier records or
 //! the partition leaves, the step ends as it would with a crash, and its client gets an error.
 
 use super::Coordinators;
@@ -27,13 +27,25 @@ const PATIENCE: Duration = Duration::from_secs(5);
 impl<R: Runtime, K: Kind> Coordinators<R, K> {
     /// Runs a long step, and then everything that has come meanwhile.
     pub(super) async fn work_off(self: Rc<Self>, hosted: Rc<Hosted<K>>, first: LongStep<K>) {
-        let load = first.load;
+        let (load, mut told) = (first.load, self.shard.runtime.now());
         self.run_long(&hosted, first).await;
         while let Some(input) = hosted.next_input(load) {
             if let Input::Visit(visitor) = input {
                 let (_ends, ended) = oneshot();
                 visitor.send(Visit { _ends });
                 ended.await;
+                continue;
+            }
+            if self.shard.runtime.now().since(told) >= PATIENCE {
+                told = self.shard.runtime.now();
+                let (index, seconds) = (hosted.id.index.0, PATIENCE.as_secs());
+                tracing::warn!(
+                    index,
+                    "requests to the {} coordinator have been queuing behind long steps for {seconds} s",
+                    K::NAME
+                );
+            }
+            if self.refuse_outdated(&hosted, &input) {
                 continue;
             }
             match hosted.step_now(&self.kind, self.now(), input) {
@@ -45,10 +57,21 @@ impl<R: Runtime, K: Kind> Coordinators<R, K> {
         }
     }
 
+    /// Refuses a request whose transaction has ended while it waited. Returns true if it has.
+    fn refuse_outdated(&self, hosted: &Hosted<K>, input: &Input<K>) -> bool {
+        let Input::Request(event, _) = input else { return false };
+        let Some((token, request)) = K::request_in(event) else { return false };
+        let Some(code) = K::transaction(request).and_then(|found| self.refusal(hosted.id, found)) else { return false };
+        if let Some(target) = hosted.remove_target(token) {
+            self.reply_error(token, target, code);
+        }
+        true
+    }
+
     async fn run_long(self: &Rc<Self>, hosted: &Rc<Hosted<K>>, step: LongStep<K>) {
         let LongStep { load, name, quota, now, run } = step;
         let runtime = &self.shard.runtime;
-        let running = pin!(self.shard.long_work.run(runtime, quota, run));
+        let running = pin!(self.shard.coordinator_work.run(runtime, quota, run));
         let (machine, leading, effects) = match select(running, pin!(runtime.sleep(PATIENCE))).await {
             Either::Left((done, _)) => done,
             Either::Right(((), running)) => {

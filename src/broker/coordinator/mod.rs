@@ -523,7 +523,7 @@ impl<R: Runtime, K: Kind> Coordinators<R, K> {
                 hosted.values().filter(|h| h.deadline().is_some_and(|at| at <= now)).cloned().collect()
             };
             for hosted in due {
-                self.step(&hosted, Input::Tick);
+                self.step(&hosted, Input::Tick { monotonic_ms: self.now().monotonic_ms });
                 self.shard.runtime.yield_if_due().await;
             }
         }

@@ -49,6 +49,10 @@ pub struct Node {
     pub on_metadata: Option<MetadataHook>,
     /// Threads for work that would hold a core. By default the work runs on the core itself, as simulations need it.
     pub helpers: Blocking,
+    /// Threads for the [long work](crate::long_work) of clients, which can take seconds: no handshake or append waits for them.
+    pub long_helpers: Blocking,
+    /// Threads for the long steps of coordinators.
+    pub coordinator_helpers: Blocking,
     /// Looks up the names of other nodes, on threads that do nothing else: each may wait for a name server for seconds.
     pub lookups: NameLookups,
     /// The rules by which connections move between shards. With `None`, only those of followers do.
@@ -122,6 +126,8 @@ impl Node {
             tune_store,
             on_metadata: None,
             helpers,
+            long_helpers: Blocking::inline(),
+            coordinator_helpers: Blocking::inline(),
             lookups: NameLookups::new(Blocking::inline()),
             steering,
             balance,

@@ -177,6 +177,10 @@ impl Kind for GroupKind {
         Some(InTransaction { producer_id, producer_epoch, guard: *guard })
     }
 
+    fn request_in(event: &Event) -> Option<(Token, &Request)> {
+        if let Event::Request { token, request, .. } = event { Some((*token, request)) } else { None }
+    }
+
     fn costly_api(request: &Request) -> Option<ApiKey> {
         Some(match request {
             Request::JoinGroup(_) => ApiKey::JoinGroup,

@@ -609,9 +609,9 @@ fn the_long_steps_of_a_large_group_leave_the_core_free() {
                 .with_topic_partitions(Some(Vec::new()))
         };
         assert_eq!(first.ask(1, &join("a")).await.error_code, 0);
-        // While the shards' turns for long work are taken, the second member's step cannot begin.
+        // While the coordinators' turns for long work are taken, the second member's step cannot begin.
         let shards: Vec<_> = node.handlers.borrow().iter().map(|handlers| Rc::clone(handlers.shard())).collect();
-        let turns: Vec<_> = shards.iter().map(|shard| shard.long_work.occupy()).collect();
+        let turns: Vec<_> = shards.iter().map(|shard| shard.coordinator_work.occupy()).collect();
         second.send(1, &join("b")).await;
         node.runtime().sleep(Duration::from_millis(100)).await;
         let offset = commit("small", &[("t", 0, 7, "")]);

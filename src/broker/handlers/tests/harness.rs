@@ -366,6 +366,7 @@ impl Node {
                     gate: PartitionGate::default(),
                     helpers: coreline_shards::Blocking::inline(),
                     long_work: crate::long_work::LongWork::new(Blocking::inline()),
+                    coordinator_work: crate::long_work::LongWork::new(Blocking::inline()),
                     move_lock: Semaphore::new(1),
                     lease: crate::lease::Lease::default(),
                     symptom: std::cell::Cell::default(),
