@@ -74,6 +74,10 @@ fn kill(hosts: &mut Hosts, servers: [ServerNumber; 2]) {
 
 /// The finale, for a cluster of 3 voters.
 pub(crate) async fn run(world: &Rc<World>, hosts: &mut Hosts) {
+    // A cluster that has begun as one server adds the others one by one.
+    let has_all = async || if world.metadata.image().voters.len() == 3 { Ok(()) } else { Err("too few".to_owned()) };
+    hosts.until("all servers become voters", has_all).await;
+    hosts.pass(ms(1000)).await;
     let rng = world.rng();
     let intact = pick(&rng, &world.brokers());
     let step = 1 + rng.index(2);

@@ -178,8 +178,11 @@ async fn delete_what_nobody_uses(world: &Rc<World>, hosts: &mut Hosts, rng: &Sim
 
 /// Sets `retention.ms` of all these topics to 0.
 async fn keep_nothing(world: &World, due: &[Partition]) -> Result<(), String> {
-    let config = AlterableConfig::default().with_name(text("retention.ms")).with_config_operation(SET);
-    let configs = vec![config.with_value(Some(text("0")))];
+    // The local retention of a tiered topic must not be longer. With -2, it is the same.
+    let set = |(key, value)| {
+        AlterableConfig::default().with_name(text(key)).with_config_operation(SET).with_value(Some(text(value)))
+    };
+    let configs = Vec::from([("retention.ms", "0"), ("local.retention.ms", "-2")].map(set));
     for first in due.iter().filter(|partition| partition.index == 0) {
         let resource = AlterConfigsResource::default().with_resource_type(OF_TOPIC).with_configs(configs.clone());
         let resource = resource.with_resource_name(first.topic.0.clone());
