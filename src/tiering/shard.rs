@@ -359,6 +359,11 @@ impl<R: Runtime> Tiers<R> {
         Ok(led)
     }
 
+    /// Forgets the manifest of a partition that has moved to another shard. It may return in the same term, with a newer one.
+    pub fn forget(&self, id: PartitionId) {
+        self.led.borrow_mut().remove(&id);
+    }
+
     pub(crate) fn all_led(&self) -> Vec<Rc<Led>> {
         self.led.borrow().values().cloned().collect()
     }

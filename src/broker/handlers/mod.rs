@@ -258,8 +258,11 @@ impl<R: Runtime> Handlers<R> {
         }
     }
 
-    /// Wakes the fetches that wait for records of a partition which has moved to another shard.
+    /// Wakes the fetches that wait for records of a partition which has moved to another shard, and forgets its manifest.
     pub fn partition_left(&self, id: PartitionId) {
+        if let Some(tiers) = self.shard.store.tiers() {
+            tiers.forget(id);
+        }
         self.fetch.partition_left(id);
     }
 

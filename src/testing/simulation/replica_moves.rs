@@ -3,10 +3,13 @@
 use crate::client::Connection;
 use crate::cluster::ClusterPlan;
 use crate::producer::REQUEST_TIMEOUT;
+use crate::replicas::{self, EARLIEST_LOCAL};
+use crate::run::{Stage, set_up};
 use crate::scenario::Scenario;
 use crate::small_cluster::{ALL, Cluster, TOPIC, lost, scenario, with_seeded_cluster};
 use crate::topics::ServerNumber;
 use crate::world::World;
+use crate::{features, mirror, side_topic};
 use coreline::protocol::move_partition::MovePartitionRequest;
 use coreline_io::sim::{SimRng, seeds};
 use coreline_io::{TaskGroup, Tasks};
@@ -81,4 +84,36 @@ fn power_losses_during_moves_lose_nothing() {
             cluster.check_all().await;
         });
     }
+}
+
+/// On a single node, the partition keeps its leader epoch when it moves.
+#[test]
+fn deleted_tiered_records_stay_deleted_when_the_partition_returns_to_a_core() {
+    let scenario = features::with_object_store(Scenario { cluster: None, shards: 2, ..scenario() });
+    let Stage { sim, world, client: _ } = set_up(1, scenario, false);
+    let cluster = &mut Cluster::new(world, sim.rng());
+    sim.block_on(async {
+        cluster
+            .until("create the topic", async |world| {
+                side_topic::create(world, TOPIC, 1, side_topic::tiered(world)).await
+            })
+            .await;
+        cluster.write(3).await;
+        let (partition, leader) = (cluster.partition("the partition", |_| true).await, 0);
+        let is_uploaded = async |world: &World| {
+            let connection = Connection::open_to(world, "reader", leader).await.map_err(lost)?;
+            let local = replicas::offset(&connection, &partition, EARLIEST_LOCAL).await;
+            if local == Ok(3) { Ok(()) } else { Err(format!("{local:?}")) }
+        };
+        cluster.until("all records are only in the object store", is_uploaded).await;
+        // A pass over the partitions would drop the manifest on the core that the partition has left.
+        cluster.hosts.all.iter_mut().for_each(|host| host.set("remote.log.manager.task.interval.ms", "600000"));
+        cluster.hosts.restart_all(None).await;
+        cluster.hosts.wait_until_ready().await;
+        assert_eq!(mirror::range(cluster).await, (0, 3));
+        cluster.until("move the partition", async |world| move_replica(world, leader).await).await;
+        cluster.delete_records().await;
+        cluster.until("move it back", async |world| move_replica(world, leader).await).await;
+        assert_eq!(mirror::range(cluster).await, (3, 3));
+    });
 }
