@@ -119,10 +119,14 @@ impl<R: Runtime> Reader<R> {
         entry: Option<TimeEntry>,
         time: i64,
     ) -> Result<Option<OffsetFound>, ReadError> {
-        let generation = self.partitions.with_log(partition, |log, _| log.segments.generation())?;
+        let (generation, end) = self.partitions.with_log(partition, |log, _| {
+            let next = log.segments.iter().map(|s| s.base).find(|base| *base > times.segment);
+            (log.segments.generation(), next.unwrap_or(log.end()))
+        })?;
         let last = times.pending.is_some();
         let wanted = |h: &RecordBatchHeader| h.record_count > 0 && h.max_timestamp >= time;
-        let mut wrong = false;
+        // No batch can contradict an entry beyond the segment's end, and a search from there would find nothing.
+        let mut wrong = entry.is_some_and(|entry| entry.offset >= end);
         let from = entry.map_or(times.segment, |entry| entry.offset);
         let found = self
             .search(partition, from, times.segment, last, |header, bytes| {
