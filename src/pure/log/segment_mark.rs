@@ -50,6 +50,13 @@ impl SegmentMark {
         kept.flat_map(|(_, entry)| entry).copied().collect()
     }
 
+    /// Returns false if the time entries are garbage. Up to version 0.3, the length of the time index file could end within an
+    /// entry, and the later entries were cut from there.
+    #[must_use]
+    pub fn has_whole_entries(&self) -> bool {
+        (self.index_bytes.1 as usize).is_multiple_of(TIME_ENTRY_LEN)
+    }
+
     /// Encodes the mark.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {

@@ -9,18 +9,23 @@ use coreline_pure::log::index::{OFFSET_ENTRY_LEN, OffsetEntry, TIME_ENTRY_LEN, T
 use coreline_pure::log::segment_mark::SegmentMark;
 use serde::{Deserialize, Serialize};
 
+/// The final part of a time index grows by this many bytes, which are both whole blocks and whole entries. So the pending bytes
+/// begin with an entry, and a mark can leave entries out.
+const TIME_UNIT: usize = 3 * BLOCK;
+const _: () = assert!(TIME_UNIT.is_multiple_of(TIME_ENTRY_LEN) && BLOCK.is_multiple_of(OFFSET_ENTRY_LEN));
+
 /// An index file that grows: whole blocks that are written, and the entries after them.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct GrowingIndex {
-    /// Length of the final part of the file; a multiple of [`BLOCK`].
+    /// Length of the final part of the file; whole blocks and whole entries.
     pub(crate) written: u64,
     pub(crate) pending: Vec<u8>,
 }
 
 impl GrowingIndex {
-    /// Creates the index from the valid bytes of a file.
-    pub(crate) fn from_bytes(bytes: &[u8]) -> Self {
-        let written = bytes.len() / BLOCK * BLOCK;
+    /// Creates the index from the valid bytes of a file, whose final part grows by `unit` bytes.
+    fn from_bytes(bytes: &[u8], unit: usize) -> Self {
+        let written = bytes.len() / unit * unit;
         Self { written: written as u64, pending: bytes[written..].to_vec() }
     }
 
@@ -44,9 +49,9 @@ impl GrowingIndex {
         Some((self.written, bytes))
     }
 
-    /// Records that the first `bytes` of `pending` (whole blocks) are in the file.
-    pub(crate) fn blocks_written(&mut self, bytes: usize) {
-        assert!(bytes.is_multiple_of(BLOCK));
+    /// Records that the file has the first `len` bytes of the index. Whole multiples of `unit` become final.
+    fn written_to(&mut self, len: u64, unit: usize) {
+        let bytes = (len - self.written) as usize / unit * unit;
         self.pending.drain(..bytes);
         self.pending.shrink_to_fit();
         self.written += bytes as u64;
@@ -90,14 +95,20 @@ impl IndexBuilder {
         let last_time = (times.len() / 12).checked_sub(1).and_then(|n| TimeEntry::get(times, base, n));
         Self {
             base,
-            offsets: GrowingIndex::from_bytes(offsets),
-            times: GrowingIndex::from_bytes(times),
+            offsets: GrowingIndex::from_bytes(offsets, BLOCK),
+            times: GrowingIndex::from_bytes(times, TIME_UNIT),
             bytes_since_entry: 0,
             last_offset_entry: last_offset,
             last_time_entry: last_time,
             max: last_time,
             newest: 0,
         }
+    }
+
+    /// Records that the files have the first `offsets` and `times` bytes of the indexes.
+    pub(crate) fn written_to(&mut self, offsets: u64, times: u64) {
+        self.offsets.written_to(offsets, BLOCK);
+        self.times.written_to(times, TIME_UNIT);
     }
 
     /// Returns the position of the newest batch that has an offset entry; 0 if there is none.
@@ -158,7 +169,8 @@ impl IndexBuilder {
     /// True if a load may resume at this mark: the index files hold at least what they held when the mark was made, and
     /// no entries of later batches. The index then lacks only a few entries, which the mark omits.
     pub(crate) fn fits(&self, mark: &SegmentMark) -> bool {
-        self.offsets.len() >= u64::from(mark.index_bytes.0)
+        mark.has_whole_entries()
+            && self.offsets.len() >= u64::from(mark.index_bytes.0)
             && self.times.len() >= u64::from(mark.index_bytes.1)
             && self.last_position() <= u64::from(mark.last_batch)
     }
@@ -190,11 +202,15 @@ impl IndexBuilder {
     }
 
     /// Restores the builder as it was when the mark was made, without reading the index files. `last_offset` and
-    /// `last_time` are the newest entries at that time.
-    pub(crate) fn at(mark: &SegmentMark, last_offset: Option<OffsetEntry>, last_time: Option<TimeEntry>) -> Self {
+    /// `last_time` are the newest entries at that time. `None` if the mark cannot be used.
+    pub(crate) fn at(
+        mark: &SegmentMark,
+        last_offset: Option<OffsetEntry>,
+        last_time: Option<TimeEntry>,
+    ) -> Option<Self> {
         let growing =
             |written: u32, pending: &[u8]| GrowingIndex { written: written.into(), pending: pending.to_vec() };
-        Self {
+        mark.has_whole_entries().then(|| Self {
             base: mark.base,
             offsets: growing(mark.index_bytes.0, &mark.offsets),
             times: growing(mark.index_bytes.1, &mark.times),
@@ -203,7 +219,7 @@ impl IndexBuilder {
             last_offset_entry: last_offset,
             last_time_entry: last_time,
             max: Some(mark.max),
-        }
+        })
     }
 
     fn push_offset(&mut self, entry: OffsetEntry) {
@@ -275,11 +291,7 @@ mod tests {
     fn a_mark_goes_on_where_it_was_made() {
         for batches in [1_i64, 2, 7, 300, 2000] {
             let mut whole = build(batches);
-            if let Some((_, blocks)) = whole.offsets.blocks() {
-                whole.offsets.blocks_written(blocks.len());
-                let times = whole.times.pending.len() / BLOCK * BLOCK;
-                whole.times.blocks_written(times);
-            }
+            whole.written_to(whole.offsets.len(), whole.times.len());
             let mark = whole.mark(5000, 77).expect("something is flushed");
             assert_eq!((mark.position, mark.last_batch), (batches as u32 * 3000, (batches as u32 - 1) * 3000));
             let all = build(batches);
@@ -305,6 +317,38 @@ mod tests {
             assert!(thin.len() + 1 >= full.len().min(16), "{batches}: {} of {}", thin.len(), full.len());
             let short = IndexBuilder::from_files(100, &offsets[..written.saturating_sub(BLOCK)], &[]);
             assert_eq!(short.fits(&mark), written == 0, "{batches}: entries that the file lost are made again");
+        }
+    }
+
+    /// A time entry has 12 bytes, so most blocks of the file end within one.
+    #[test]
+    fn a_mark_has_only_entries_of_the_time_index() {
+        let entries = |bytes: &[u8]| bytes.chunks(TIME_ENTRY_LEN).map(<[u8]>::to_vec).collect::<Vec<_>>();
+        for batches in [1100, 1500, 2100, 3000, 5000] {
+            let (all, mut whole) = (build(batches), build(batches));
+            whole.written_to(whole.offsets.len(), whole.times.len());
+            let mark = whole.mark(5000, 0).expect("something is flushed");
+            let offsets = &all.offsets.pending[..whole.offsets.written as usize];
+            let times = &all.times.pending[..whole.times.written as usize];
+            let mut resumed = IndexBuilder::from_files(100, offsets, times);
+            resumed.resume(&mark);
+            let (last_offset, last_time) = whole.last_entries();
+            for again in [resumed, IndexBuilder::at(&mark, last_offset, last_time).expect("a new mark")] {
+                let found = entries(&[&times[..again.times.written as usize], &again.times.pending].concat());
+                let known = entries(&all.times.pending);
+                assert!(found.iter().all(|entry| known.contains(entry)), "{batches}");
+                assert_eq!(found.last(), known.last(), "{batches}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_mark_that_begins_within_a_time_entry_is_not_used() {
+        let whole = build(1100);
+        let mark = whole.mark(5000, 0).expect("something is flushed");
+        for (bytes, is_used) in [(BLOCK, false), (0, true)] {
+            let mark = SegmentMark { index_bytes: (0, bytes as u32), ..mark.clone() };
+            assert_eq!((whole.fits(&mark), IndexBuilder::at(&mark, None, None).is_some()), (is_used, is_used));
         }
     }
 

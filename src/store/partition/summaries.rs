@@ -64,7 +64,7 @@ impl Log {
         let mut active = Segment::sealed(mark.base, u64::from(mark.position));
         active.first_timestamp = Some(mark.first_timestamp);
         active.max_timestamp = Some(mark.max.timestamp);
-        active.grow_again(IndexBuilder::at(&mark, last_offset, last_time), mark.index_bytes != (0, 0));
+        active.grow_again(IndexBuilder::at(&mark, last_offset, last_time)?, mark.index_bytes != (0, 0));
         segments.push(active);
         let mut log = Self::new(segments[0].base, to, segments);
         if !producers.is_empty() {

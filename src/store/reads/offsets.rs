@@ -66,7 +66,9 @@ impl<R: Runtime> Reader<R> {
         }
         loop {
             self.loader.load(&partition).await?;
-            let before = self.partitions.with_log(&partition, |log, _| (log.segments.generation(), log.start()))?;
+            let (before, readable, end_is_known) = self.partitions.with_log(&partition, |log, _| {
+                ((log.segments.generation(), log.start()), log.ends().high_watermark, check_end_is_known(log))
+            })?;
             let found = match query {
                 OffsetQuery::MaxTimestamp => self.max_timestamp(&partition).await,
                 OffsetQuery::Timestamp(at) => self.first_at_or_after(&partition, at).await,
@@ -74,11 +76,14 @@ impl<R: Runtime> Reader<R> {
             };
             // Retention or compaction may remove segments during the search, and a truncation loads the log again. Then
             // search again.
-            if partition.with(|log| (log.segments.generation(), log.start())) == Some(before) {
-                if found == Ok(None) {
-                    self.partitions.with_log(&partition, |log, _| check_end_is_known(log))??;
-                }
-                return found;
+            if partition.with(|log| (log.segments.generation(), log.start())) != Some(before) {
+                continue;
+            }
+            match (found?, query) {
+                // The high watermark has advanced, so an earlier segment may have been searched only in part.
+                (Some(found), OffsetQuery::Timestamp(_)) if found.offset >= readable => {}
+                (Some(found), _) => return Ok(Some(found)),
+                (None, _) => return end_is_known.map(|()| None),
             }
         }
     }
@@ -292,7 +297,8 @@ impl<R: Runtime> Reader<R> {
             0 => Bytes::new(),
             _ => self.indexes.growing_index(partition, base, FileKind::TimeIndex).await?,
         };
-        Ok([&file[..(*written as usize).min(file.len())], &pending[..]].concat().into())
+        let valid = (*written as usize).min(file.len()) / TIME_ENTRY_LEN * TIME_ENTRY_LEN;
+        Ok([&file[..valid], &pending[..]].concat().into())
     }
 
     /// Calls `pick` for each committed batch from offset `from` on, and returns the first result. Stops at the end of

@@ -354,9 +354,9 @@ impl<R: Runtime> SegmentWriter<R> {
             // Usually there are none. Then the entries of the time index need not be copied, either.
             let offsets = index.offsets.blocks()?;
             log.assert_synced(base);
-            Some((index.times.rest(), offsets))
+            Some((index.times.rest(), index.times.len(), offsets))
         });
-        let Some((times, (at, offsets))) = due.flatten() else { return Ok(()) };
+        let Some((times, times_len, (at, offsets))) = due.flatten() else { return Ok(()) };
         if let Some((at, times)) = times {
             self.write_index(partition, base, FileKind::TimeIndex, at, &times).await?;
         }
@@ -364,9 +364,7 @@ impl<R: Runtime> SegmentWriter<R> {
         partition.with(|log| {
             let segment = log.segments.at_mut(base);
             let Some(index) = segment.and_then(|s| s.index_mut()) else { return };
-            index.offsets.blocks_written(offsets.len());
-            let times = index.times.pending.len() / BLOCK * BLOCK;
-            index.times.blocks_written(times);
+            index.written_to(at + offsets.len() as u64, times_len);
         });
         Ok(())
     }

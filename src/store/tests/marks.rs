@@ -8,6 +8,7 @@ use bytes::BytesMut;
 use coreline_io::sim::{CrashKind, SimNode};
 use coreline_pure::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 use coreline_pure::log::batch::BatchBuilder;
+use coreline_pure::log::index::TimeEntry;
 use coreline_pure::log::log_config::LogConfig;
 use coreline_pure::log::segment::{FileKind, file_name};
 use std::path::PathBuf;
@@ -198,5 +199,37 @@ fn marks_save_reads_of_partitions_without_a_state() {
         assert!(with < records / 16, "{read}");
         assert_eq!(without < records / 16, has_states, "{read}");
         assert_eq!(without >= records, !has_states, "{read}");
+    }
+}
+
+/// The time index has several blocks on disk, which do not end with an entry, and the mark has some of the later entries.
+#[test]
+fn searches_by_time_in_a_large_segment_are_right_after_a_restart() {
+    const COUNT: u64 = 700;
+    let config = LogConfig { segment_bytes: 1 << 20, index_interval_bytes: 0, ..small_config() };
+    for is_clean in [false, true] {
+        let (world, node) = world(3);
+        with_store(&world, &node, async |store| {
+            store.assign(spec(0, 0, config.clone()));
+            flush_and_tell(&store, (0..COUNT).map(|n| batch_of(&[n], 20))).await;
+            if is_clean {
+                store.shutdown().await.expect("closes");
+            }
+        });
+        if is_clean {
+            restart(&node)
+        } else {
+            die(&node)
+        }
+        with_store(&world, &node, async |store| {
+            for n in (0..COUNT as i64).step_by(7) {
+                let found = store.list_offset(id(0), OffsetQuery::Timestamp(NOW + n), None).await.expect("it reads");
+                assert_eq!(found.map(|found| found.offset), Some(Offset(n)), "clean: {is_clean}");
+            }
+            store.shutdown().await.expect("closes");
+        });
+        let index = node.file_contents(segment().with_extension("timeindex")).expect("it exists");
+        let entries = Vec::from_iter((0..).map_while(|n| TimeEntry::get(&index, 0, n)));
+        assert!(entries.len() >= 8 && entries.iter().all(|entry| entry.timestamp == NOW + entry.offset), "{entries:?}");
     }
 }

@@ -12,6 +12,7 @@ use coreline_pure::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 use coreline_pure::log::batch;
 use coreline_pure::log::log_config::LogConfig;
 use futures_util::FutureExt;
+use futures_util::future::{Either, select};
 use std::cell::RefCell;
 use std::path::PathBuf;
 use std::pin::pin;
@@ -249,6 +250,27 @@ fn consumers_see_what_all_replicas_have() {
             assert_eq!(find(latest).await, Ok(Some(4)));
         });
     }
+}
+
+#[test]
+fn a_search_by_time_skips_nothing_while_the_high_watermark_advances() {
+    let (world, node) = world(3);
+    world.block_on(async {
+        let store = open_as(&node, &Fatals::default(), Role::Leader, 1).await;
+        store.assign(replica(Role::Leader, 1, LogConfig { index_interval_bytes: 1 << 20, ..small_config() }));
+        for number in 0..40 {
+            store.append(id(0), batch_of(&[number], 4000), LOCAL).await.expect("acked");
+        }
+        flush(&store, id(0)).await;
+        // Offsets 20 and 21 are in the first segment, and the second one begins before 40.
+        store.set_high_watermark(id(0), LeaderEpoch(1), Offset(20));
+        node.disk_faults(|faults| faults.slow(DiskOp::Read, ".log", Duration::from_secs(1)));
+        let mut search = pin!(store.list_offset(id(0), OffsetQuery::Timestamp(NOW + 21), None));
+        let meanwhile = pin!(node.runtime().sleep(Duration::from_millis(500)));
+        assert!(matches!(select(search.as_mut(), meanwhile).await, Either::Right(_)), "it reads the first segment");
+        store.set_high_watermark(id(0), LeaderEpoch(1), Offset(40));
+        assert_eq!(search.await.expect("it reads").map(|found| found.offset), Some(Offset(21)));
+    });
 }
 
 /// All batches have the same size, so the number is exact also for those that are not in memory any more.
