@@ -160,20 +160,6 @@ impl<R: Runtime> Stores<R> {
         if self.1.is_used.get() { self.of(id)?.0.tiered_spec(id) } else { None }
     }
 
-    /// As [`Self::tiered_spec`], after a wait for the disk. A tiered partition that has left its store meanwhile must not pass
-    /// for one whose local part is the whole log.
-    #[inline]
-    fn spec_after_wait(&self, id: PartitionId, was_tiered: bool) -> Result<Option<PartitionSpec>, ReadError> {
-        match self.tiered_spec(id) {
-            None if was_tiered && self.of(id).is_none() => Err(self.refusal(id)),
-            None if was_tiered => Err(ReadError::new(
-                ErrorCode::NotLeaderOrFollower,
-                format!("partition {id} has moved, or is no longer tiered"),
-            )),
-            spec => Ok(spec),
-        }
-    }
-
     /// See [`LogStore::end_offsets`]. The log start offset is that of the local part of the log.
     #[inline]
     pub fn local_end_offsets(&self, id: PartitionId) -> Option<EndOffsets> {
@@ -227,9 +213,8 @@ impl<R: Runtime> Stores<R> {
         request: ReadRequest,
         until: Option<Monotonic>,
     ) -> Result<ReadResult, ReadError> {
-        let was_tiered = self.tiered_spec(id).is_some();
         let local = local!(self, UntilHung, read(id, request));
-        match self.spec_after_wait(id, was_tiered)?.filter(|_| request.isolation != Isolation::Replica) {
+        match self.tiered_spec(id).filter(|_| request.isolation != Isolation::Replica) {
             None => local,
             // In a box: otherwise the future of each read would have space for it.
             Some(spec) => Box::pin(self.read_tiered(spec, request, local, until)).await,
@@ -362,12 +347,8 @@ impl<R: Runtime> Stores<R> {
         query: OffsetQuery,
         current_leader_epoch: Option<LeaderEpoch>,
     ) -> Result<Option<OffsetFound>, ReadError> {
-        let was_tiered = self.tiered_spec(id).is_some();
         let local = local!(self, UntilHung, list_offset(id, query, current_leader_epoch))?;
-        match self
-            .spec_after_wait(id, was_tiered)?
-            .filter(|_| !matches!(query, OffsetQuery::Latest(_) | OffsetQuery::EarliestLocal))
-        {
+        match self.tiered_spec(id).filter(|_| !matches!(query, OffsetQuery::Latest(_) | OffsetQuery::EarliestLocal)) {
             None => Ok(local),
             Some(spec) => Box::pin(self.list_tiered(spec, query, local)).await,
         }
@@ -417,11 +398,8 @@ impl<R: Runtime> Stores<R> {
         epoch: LeaderEpoch,
         current_leader_epoch: Option<LeaderEpoch>,
     ) -> Result<EpochEnd, ReadError> {
-        let was_tiered = self.tiered_spec(id).is_some();
         let local = local!(self, UntilHung, offset_for_leader_epoch(id, epoch, current_leader_epoch))?;
-        let Some(spec) = self.spec_after_wait(id, was_tiered)?.filter(|spec| epoch < spec.leader_epoch) else {
-            return Ok(local);
-        };
+        let Some(spec) = self.tiered_spec(id).filter(|spec| epoch < spec.leader_epoch) else { return Ok(local) };
         let local_start = self.load_local_offsets(id).await?.log_start;
         if !(Offset(0)..=local_start).contains(&local.end_offset) {
             return Ok(local);
