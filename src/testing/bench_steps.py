@@ -164,6 +164,11 @@ def all_partitions(client: Client) -> Iterator[str]:
     for topics, name in ((TOPICS[:BATCH], "6,000"), (TOPICS, "all")):
         client.ask(1, 4, struct.pack(">iiiib", -1, 0, 0, 1 << 20, 0) + partitions(topics, struct.pack(">qi", 0, 1 << 20)))
         yield f"Fetch, {name} partitions"
+    limits = struct.pack(">iiiib", -1, 500, 1, 1 << 20, 0)
+    response = client.ask(1, 7, limits + bytes(8) + partitions(TOPICS, struct.pack(">qqi", 0, -1, 1 << 20)) + array([]))
+    for epoch in (1, 2):
+        assert client.ask(1, 7, limits + response[6:10] + struct.pack(">i", epoch) + array([]) * 2)[4:6] == b"\0\0", "the session has ended"
+    yield "Fetch, all partitions, in a session that waits for records"
     client.ask(35, 1, struct.pack(">i", -1))
     yield "DescribeLogDirs, all partitions"
     client.ask(10, 4, b"\0" + compact_array(compact_text(f"group-{number}") for number in range(100_000)) + b"\0", is_flexible=True)
@@ -178,8 +183,8 @@ def security(client: Client) -> Iterator[str]:
     null = struct.pack(">h", -1)
     assert len(client.ask(29, 1, b"\1" + null + b"\1" + null + null + b"\1\1")) > 20 * ACLS
     yield "DescribeAcls, all"
-    client.ask(31, 1, array(b"\1" + null + b"\1" + null + text(f"10.0.0.{number}") + b"\1\1" for number in range(100)))
-    yield "DeleteAcls, 100 filters by host alone"
+    client.ask(31, 1, array(b"\1" + null + b"\1" + null + text(f"10.0.{number // 250}.{number % 250}") + b"\1\1" for number in range(5000)))
+    yield "DeleteAcls, 5,000 filters by host alone"
     for first in range(0, QUOTAS, 1000):
         rate = array([text("producer_byte_rate") + struct.pack(">db", 1e6, 0)])
         client.ask(49, 0, array(array([text("user") + text(f"u{n}")]) + rate for n in range(first, first + 1000)) + b"\0")

@@ -303,7 +303,11 @@ async fn read<R: Runtime>(
     let (mut left, mut all_empty) = (max_bytes, true);
     // The reads are sequential, but partitions are loaded together, and tiered records downloaded together.
     if reads.len() > 1 {
-        reads.iter().for_each(|read| store.start_read(read.id, read.request.offset));
+        let pauses = Pauses::new(&shard.runtime);
+        for read in &reads {
+            store.start_read(read.id, read.request.offset);
+            pauses.step().await;
+        }
     }
     let downloaded_by = store.fetch_deadline();
     for PartitionRead { id, request } in reads {
@@ -350,35 +354,32 @@ pub(crate) async fn scatter<R: Runtime, Q, A>(
     unwrap: impl Fn(PartitionReply) -> Vec<A>,
     stopping: impl Fn() -> A,
 ) -> Vec<A> {
-    let count = items.len();
-    let mut by_shard: BTreeMap<ShardId, (Vec<usize>, Vec<Q>)> = BTreeMap::new();
-    for (place, (to, item)) in items.into_iter().enumerate() {
-        let (places, items) = by_shard.entry(to).or_default();
-        places.push(place);
-        items.push(item);
-    }
-    let mut gathered: Vec<Option<A>> = std::iter::repeat_with(|| None).take(count).collect();
-    let mut place_all = |places: Vec<usize>, answers: Option<Vec<A>>| {
-        let answers = answers.unwrap_or_else(|| places.iter().map(|_| stopping()).collect());
-        assert_eq!(answers.len(), places.len(), "an answer for each item");
-        for (place, answer) in places.into_iter().zip(answers) {
-            gathered[place] = Some(answer);
-        }
+    let (count, pauses) = (items.len(), Pauses::new(&shard.runtime));
+    let checked = |reply: Option<PartitionReply>, count: usize| {
+        let answers = reply.map_or_else(|| std::iter::repeat_with(&stopping).take(count).collect(), &unwrap);
+        assert_eq!(answers.len(), count, "an answer for each item");
+        answers
     };
-    if by_shard.len() == 1 && by_shard.contains_key(&shard.id) {
+    if count > 0 && items.iter().all(|(to, _)| *to == shard.id) {
         // The usual case, once connections have moved to the core of their partitions.
-        let (places, items) = by_shard.remove(&shard.id).expect("just found");
-        place_all(places, Some(unwrap(answer(shard, wrap(items)).await)));
-    } else {
-        let calls = by_shard.into_iter().map(|(to, (places, items))| {
-            let request = wrap(items);
-            async move { (places, send(shard, to, request).await) }
-        });
-        for (places, reply) in join_all(calls).await {
-            place_all(places, reply.map(&unwrap));
-        }
+        let request = wrap(items.into_iter().map(|(_, item)| item).collect());
+        pauses.after(count).await;
+        return checked(Some(answer(shard, request).await), count);
     }
-    gathered.into_iter().map(|answer| answer.expect("every place is filled")).collect()
+    let mut order = Vec::with_capacity(count);
+    let mut by_shard: BTreeMap<ShardId, Vec<Q>> = BTreeMap::new();
+    for (to, item) in items {
+        order.push(to);
+        by_shard.entry(to).or_default().push(item);
+        pauses.step().await;
+    }
+    let calls = by_shard.into_iter().map(|(to, items)| {
+        let (count, request) = (items.len(), wrap(items));
+        async move { (to, checked(send(shard, to, request).await, count).into_iter()) }
+    });
+    let mut answers: BTreeMap<ShardId, _> = join_all(calls).await.into_iter().collect();
+    let next = |to| answers.get_mut(&to).and_then(Iterator::next).expect("an answer for each item");
+    pauses.collect(order.into_iter().map(next)).await
 }
 
 /// As [`scatter`], but some items have failed before they could be sent. Their errors are returned in place of answers.

@@ -25,6 +25,18 @@ impl<'a, T: Tasks> Pauses<'a, T> {
         }
     }
 
+    /// Lets other tasks run if that is due, after a loop over `count` items that is too quick to pause within.
+    pub(crate) async fn after(&self, count: usize) {
+        if count >= ITEMS_MAX {
+            self.tasks.yield_if_due().await;
+        }
+    }
+
+    /// Returns false if [`Self::step`] has not let other tasks run so far.
+    pub(crate) fn may_have_paused(&self) -> bool {
+        self.items.get() >= ITEMS_MAX
+    }
+
     /// Collects items. The list counts as one more, because a request may have a million empty ones.
     pub(crate) async fn collect<I: IntoIterator>(&self, items: I) -> Vec<I::Item> {
         let items = items.into_iter();

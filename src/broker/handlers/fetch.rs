@@ -9,6 +9,7 @@ use crate::Shard;
 use crate::cores::messages::{PartitionRead, PartitionReply, PartitionRequest};
 use crate::cores::partition_gate::GatePermit;
 use crate::cores::partition_requests::{scatter, stopping};
+use crate::cores::pauses::Pauses;
 use crate::cores::resolve::{Resolved, known_epoch, led_partition, replica_of};
 use crate::metrics::TopicFetches;
 use crate::net::request_memory::Reservation;
@@ -21,9 +22,9 @@ use coreline_pure::controller::{ClusterImage, PartitionImage};
 use coreline_pure::error_code::ErrorCode;
 use coreline_pure::ids::{BrokerId, Offset, PartitionId, TopicId};
 use coreline_pure::latency::{Stage, Timeline};
-use coreline_pure::protocol::fetch::{self, FetchedPartition, FetchedTopic};
+use coreline_pure::protocol::fetch::{self, Encoder, FetchedPartition, FetchedTopic};
 use coreline_pure::protocol::fetch_session::{
-    FetchPlan, FetchSessions, MovedSession, PartitionRef, Read, SessionRequest, TopicRef, Wanted,
+    FetchPlan, FetchSessions, MovedSession, PartitionRef, Read, Selection, SessionRequest, TopicRef, Wanted,
 };
 use coreline_pure::protocol::{ApiKey, ResponseFrame};
 use coreline_pure::security::acl::Operation;
@@ -247,45 +248,75 @@ impl<R: Runtime> FetchHandler<R> {
         let request = &context.request;
         let limits = self.limits(context, &fetch);
         let rack = std::mem::take(&mut fetch.rack_id);
-        let session = session_request(request.header.api_version, fetch);
+        let pauses = &Pauses::new(&self.shard.runtime);
+        let session = session_request(request.header.api_version, fetch, pauses).await;
         context.session.borrow_mut().forget_ended_fetch_session(session.epoch, session.session_id);
-        let begun = self.sessions.borrow_mut().begin(self.monotonic_ms(), session);
-        let plan = match begun {
+        let plan = match self.plan(session).await {
             Ok(plan) => plan,
             Err(error) => return Ok(fetch::encode(request, error, 0, Vec::new(), &[])),
         };
         let place = ConsumerPlace::elsewhere(&self.shard.config, &rack, context.listener());
-        let (mut items, image_index) = self.resolve_all(&plan, limits, place, &context.rights);
+        let (mut items, image_index) = self.resolve_all(&plan, limits, place, &context.rights).await;
         for (shard, _) in items.iter().filter_map(|item| item.target) {
             context.session.borrow_mut().touched.add(shard, 1);
         }
+        pauses.after(items.len()).await;
         self.read_until_enough(&mut items, image_index, limits, timeline).await;
+        pauses.after(items.len()).await;
         if request.header.api_version <= STORAGE_ERROR_UNKNOWN {
             let unknown = items.iter_mut().filter(|item| matches!(item.result, Err(ErrorCode::KafkaStorageError)));
             unknown.for_each(|item| item.result = Err(ErrorCode::NotLeaderOrFollower));
         }
         if context.usage.holds_back(items.iter().map(Item::len).sum(), self.shard.runtime.now()) {
-            let postponed = self.sessions.borrow().postpone(&plan);
+            let postponed = self.sessions.borrow_mut().postpone(&plan);
             let (error, session) = postponed.map_or_else(|error| (error, 0), |session| (ErrorCode::None, session));
             return Ok(fetch::encode(request, error, session, Vec::new(), &[]));
         }
-        let reads: Vec<Read> = items.iter().map(summary).collect();
-        let random = || self.shard.runtime.next_u64();
-        let finished = self.sessions.borrow_mut().finish(self.monotonic_ms(), random, &plan, &reads);
-        Ok(match finished {
-            Ok(selection) => {
-                context.session.borrow_mut().remember_fetch_session(selection.session_id);
-                self.count(&items, &selection.include);
-                let mut topics = collect(&plan, items, &selection.include, limits.isolation);
-                let leaders = tell_consumer(&self.shard, context.listener(), request.header.api_version, &mut topics);
-                fetch::encode(request, ErrorCode::None, selection.session_id, topics, &leaders)
+        let reads = pauses.collect(items.iter().map(summary)).await;
+        let selection = match self.select(&plan, &reads).await {
+            Ok(selection) => selection,
+            Err(error) => return Ok(fetch::encode(request, error, 0, Vec::new(), &[])),
+        };
+        context.session.borrow_mut().remember_fetch_session(selection.session_id);
+        self.count(&items, &selection.include, pauses).await;
+        let mut topics = collect(&plan, items, &selection.include, limits.isolation, pauses).await;
+        pauses.after(reads.len()).await;
+        let leaders = tell_consumer(&self.shard, context.listener(), request.header.api_version, &mut topics);
+        let mut encoder = Encoder::new(request, ErrorCode::None, selection.session_id, &topics);
+        for topic in topics {
+            encoder.begin_topic(&topic);
+            for partition in topic.partitions {
+                encoder.partition(partition);
+                pauses.step().await;
             }
-            Err(error) => fetch::encode(request, error, 0, Vec::new(), &[]),
-        })
+            encoder.end_topic();
+        }
+        Ok(encoder.finish(&leaders))
+    }
+
+    /// Applies a request to its session, and returns the partitions to read.
+    async fn plan(&self, request: SessionRequest) -> Result<FetchPlan, ErrorCode> {
+        let mut plan = self.sessions.borrow_mut().begin(self.monotonic_ms(), request)?;
+        while !plan.is_complete() {
+            self.shard.runtime.yield_if_due().await;
+            self.sessions.borrow_mut().plan_more(&mut plan)?;
+        }
+        Ok(plan)
+    }
+
+    /// Notes in the session what was read, and returns the partitions of the response.
+    async fn select(&self, plan: &FetchPlan, reads: &[Read]) -> Result<Selection, ErrorCode> {
+        let random = || self.shard.runtime.next_u64();
+        let mut selection = self.sessions.borrow_mut().finish(self.monotonic_ms(), random, plan, reads)?;
+        while selection.include.len() < reads.len() {
+            self.shard.runtime.yield_if_due().await;
+            self.sessions.borrow_mut().select_more(plan, reads, &mut selection)?;
+        }
+        Ok(selection)
     }
 
     /// Counts reads by topic, and the errors in the response. Partitions of one topic follow each other in a request.
-    fn count(&self, items: &[Item], include: &[bool]) {
+    async fn count(&self, items: &[Item], include: &[bool], pauses: &Pauses<'_, R>) {
         let meters = &self.shard.meters;
         let topic = |item: &Item| item.target.as_ref().map(|(_, read)| read.id.topic);
         let mut include = include.iter();
@@ -298,11 +329,13 @@ impl<R: Runtime> FetchHandler<R> {
                     meters.count_error(ApiKey::Fetch, *error);
                 }
             }
-            // Reads that wait for records fail when their topic is deleted. They must not bring its counts back.
-            let is_there = |topic| fetches.failed == 0 || self.shard.image().topic_by_id(topic).is_some();
+            // The topic may have been deleted during a wait or a pause. Its counts must not come back.
+            let is_recent = fetches.failed == 0 && !pauses.may_have_paused();
+            let is_there = |topic| is_recent || self.shard.image().topic_by_id(topic).is_some();
             if let Some(topic) = topic(&of_topic[0]).filter(|topic| is_there(*topic)) {
                 meters.count_fetches(topic, fetches);
             }
+            pauses.step().await;
         }
     }
 
@@ -325,7 +358,7 @@ impl<R: Runtime> FetchHandler<R> {
 
     /// Resolves the partitions of a request. A consumer that is at another `place` may be sent to followers. Also
     /// returns the index of the image that was used.
-    fn resolve_all(
+    async fn resolve_all(
         &self,
         plan: &FetchPlan,
         limits: Limits,
@@ -356,7 +389,7 @@ impl<R: Runtime> FetchHandler<R> {
             let target = Some((resolved.shard, PartitionRead { id: resolved.id, request }));
             Item { target, preferred, result: Ok(ReadResult::default()), log_error: false, more_from: None }
         };
-        (plan.partitions.iter().map(item).collect(), image.index)
+        (Pauses::new(&self.shard.runtime).collect(plan.partitions.iter().map(item)).await, image.index)
     }
 
     fn resolve<'a>(
@@ -398,15 +431,17 @@ impl<R: Runtime> FetchHandler<R> {
         limits: Limits,
         timeline: &mut Timeline,
     ) {
-        let runtime = &self.shard.runtime;
+        let (runtime, pauses) = (&self.shard.runtime, &Pauses::new(&self.shard.runtime));
         let mut now = runtime.now();
         timeline.mark(Stage::Parse, now.nanos);
         let mut deadline = now.plus(limits.max_wait);
         let mut due: BTreeSet<ShardId> = items.iter().filter_map(|i| i.target.map(|(shard, _)| shard)).collect();
         loop {
+            pauses.after(items.len()).await;
             let entered = self.enter_gate(items, limits, &mut image_index, &mut due).await;
-            let took = self.read(items, &due, limits).await;
+            let took = self.read(items, &due, limits, pauses).await;
             drop(entered);
+            pauses.after(items.len()).await;
             timeline.mark(Stage::Read, now.plus(took).nanos);
             now = runtime.now();
             timeline.mark(if due.iter().all(|id| *id == self.shard.id) { Stage::Read } else { Stage::Hop }, now.nanos);
@@ -415,6 +450,7 @@ impl<R: Runtime> FetchHandler<R> {
             let left = deadline.since(now);
             if !is_enough && !left.is_zero() {
                 let seen = pause(items, limits.isolation);
+                pauses.after(items.len()).await;
                 due = self.watches.wait(runtime, &seen, left).await;
                 now = runtime.now();
                 timeline.mark(Stage::Wait, now.nanos);
@@ -491,7 +527,13 @@ impl<R: Runtime> FetchHandler<R> {
 
     /// Reads the partitions of the shards in `due`, and drops records beyond the request's size limit. Returns how long the
     /// read took on the slowest shard.
-    async fn read(&self, items: &mut [Item], due: &BTreeSet<ShardId>, limits: Limits) -> Duration {
+    async fn read(
+        &self,
+        items: &mut [Item],
+        due: &BTreeSet<ShardId>,
+        limits: Limits,
+        pauses: &Pauses<'_, R>,
+    ) -> Duration {
         let (mut places, mut reads) = (Vec::new(), Vec::new());
         for (place, item) in items.iter().enumerate() {
             if let Some((shard, mut read)) = item.target
@@ -501,6 +543,7 @@ impl<R: Runtime> FetchHandler<R> {
                 places.push(place);
                 reads.push((shard, read));
             }
+            pauses.step().await;
         }
         let wrap = |reads| PartitionRequest::Read { reads, max_bytes: limits.of_each(due.len()) };
         let slowest = Cell::new(Duration::ZERO);
@@ -514,6 +557,7 @@ impl<R: Runtime> FetchHandler<R> {
         let results = scatter(&self.shard, reads, wrap, unwrap, || Err(stopping())).await;
         for (place, result) in places.into_iter().zip(results) {
             items[place].set(result);
+            pauses.step().await;
         }
         apply_size_limit(items, limits.max_bytes);
         slowest.get()
@@ -566,27 +610,30 @@ fn apply_size_limit(items: &mut [Item], max_bytes: usize) {
     }
 }
 
-fn session_request(version: i16, fetch: FetchRequest) -> SessionRequest {
+async fn session_request(version: i16, fetch: FetchRequest, pauses: &Pauses<'_, impl Runtime>) -> SessionRequest {
     let uses_topic_ids = version >= 13;
     let topic_ref = |name: &str, id| {
         if uses_topic_ids { TopicRef::Id(TopicId(id)) } else { TopicRef::Name(Arc::from(name)) }
     };
     let mut partitions = Vec::with_capacity(fetch.topics.iter().map(|t| t.partitions.len()).sum());
-    for topic in &fetch.topics {
+    for topic in fetch.topics {
         let topic_ref = topic_ref(&topic.topic, topic.topic_id);
-        partitions.extend(topic.partitions.iter().map(|p| {
+        for p in topic.partitions {
             let wanted = Wanted {
                 fetch_offset: p.fetch_offset,
                 max_bytes: p.partition_max_bytes,
                 current_leader_epoch: p.current_leader_epoch,
             };
-            (PartitionRef { topic: topic_ref.clone(), index: p.partition }, wanted)
-        }));
+            partitions.push((PartitionRef { topic: topic_ref.clone(), index: p.partition }, wanted));
+            pauses.step().await;
+        }
+        pauses.step().await;
     }
     let mut forgotten = Vec::new();
     for topic in &fetch.forgotten_topics_data {
         let topic_ref = topic_ref(&topic.topic, topic.topic_id);
         forgotten.extend(topic.partitions.iter().map(|p| PartitionRef { topic: topic_ref.clone(), index: *p }));
+        pauses.step().await;
     }
     // Before version 7 there are no sessions.
     let epoch = if version >= 7 { fetch.session_epoch } else { -1 };
@@ -609,10 +656,17 @@ fn summary(item: &Item) -> Read {
 }
 
 /// Returns the partitions of the response. Neighbouring partitions of one topic share an entry.
-fn collect(plan: &FetchPlan, items: Vec<Item>, include: &[bool], isolation: Isolation) -> Vec<FetchedTopic> {
+async fn collect(
+    plan: &FetchPlan,
+    items: Vec<Item>,
+    include: &[bool],
+    isolation: Isolation,
+    pauses: &Pauses<'_, impl Runtime>,
+) -> Vec<FetchedTopic> {
     let mut topics: Vec<FetchedTopic> = Vec::new();
     let mut last: Option<&TopicRef> = None;
     for (((partition, _), item), included) in plan.partitions.iter().zip(items).zip(include) {
+        pauses.step().await;
         if !included {
             continue;
         }

@@ -114,6 +114,7 @@ pub(super) async fn handle<R: Runtime>(
             ErrorCode::OffsetNotAvailable if version < NOT_AVAILABLE => ErrorCode::LeaderNotAvailable,
             code => code,
         });
+        pauses.step().await;
     }
     shard.off_core_if_many(count, move || respond(version, request.topics, found)).await
 }

@@ -85,17 +85,18 @@ pub fn encode(
     topics: Vec<FetchedTopic>,
     leaders: &[NodeEndpoint],
 ) -> ResponseFrame {
-    let mut encoder = Encoder::new(request, &topics);
-    encoder.topics(error, session_id, topics);
-    if encoder.version >= NODE_ENDPOINTS {
-        put_node_endpoints(&mut encoder.buf, leaders);
-    } else {
-        put_no_tags(&mut encoder.buf, encoder.flexible);
+    let mut encoder = Encoder::new(request, error, session_id, &topics);
+    for topic in topics {
+        encoder.begin_topic(&topic);
+        topic.partitions.into_iter().for_each(|partition| encoder.partition(partition));
+        encoder.end_topic();
     }
-    encoder.finish()
+    encoder.finish(leaders)
 }
 
-struct Encoder {
+/// The steps of [`encode`], for a caller that pauses in between.
+#[derive(Debug)]
+pub struct Encoder {
     version: i16,
     flexible: bool,
     /// The response without its records.
@@ -106,41 +107,39 @@ struct Encoder {
 }
 
 impl Encoder {
-    fn new(request: &Request, topics: &[FetchedTopic]) -> Self {
-        let version = request.response_version();
+    /// Begins the response with these topics.
+    #[must_use]
+    pub fn new(request: &Request, error: ErrorCode, session_id: i32, topics: &[FetchedTopic]) -> Self {
+        let (version, flexible) = (request.response_version(), request.flexible());
         let partitions: usize = topics.iter().map(|t| t.partitions.len()).sum();
         let capacity = 32 + topics.iter().map(|t| 28 + t.name.len()).sum::<usize>() + partitions * 56;
-        Self {
-            version,
-            flexible: request.flexible(),
-            buf: begin_response(request.api, version, request.header.correlation_id, capacity),
-            records: Vec::with_capacity(partitions),
-            records_len: 0,
+        let mut buf = begin_response(request.api, version, request.header.correlation_id, capacity);
+        buf.put_i32(0); // throttle time
+        if version >= 7 {
+            buf.put_i16(error.code());
+            buf.put_i32(session_id);
         }
+        put_length(&mut buf, flexible, topics.len());
+        Self { version, flexible, buf, records: Vec::with_capacity(partitions), records_len: 0 }
     }
 
-    fn topics(&mut self, error: ErrorCode, session_id: i32, topics: Vec<FetchedTopic>) {
-        self.buf.put_i32(0); // throttle time
-        if self.version >= 7 {
-            self.buf.put_i16(error.code());
-            self.buf.put_i32(session_id);
+    /// Begins the next topic. Each of its partitions must follow.
+    pub fn begin_topic(&mut self, topic: &FetchedTopic) {
+        if self.version >= 13 {
+            self.buf.put_slice(topic.id.0.as_bytes());
+        } else {
+            put_string(&mut self.buf, self.flexible, &topic.name);
         }
-        put_length(&mut self.buf, self.flexible, topics.len());
-        for topic in topics {
-            if self.version >= 13 {
-                self.buf.put_slice(topic.id.0.as_bytes());
-            } else {
-                put_string(&mut self.buf, self.flexible, &topic.name);
-            }
-            put_length(&mut self.buf, self.flexible, topic.partitions.len());
-            for partition in topic.partitions {
-                self.partition(partition);
-            }
-            put_no_tags(&mut self.buf, self.flexible);
-        }
+        put_length(&mut self.buf, self.flexible, topic.partitions.len());
     }
 
-    fn partition(&mut self, partition: FetchedPartition) {
+    /// Ends a topic after its last partition.
+    pub fn end_topic(&mut self) {
+        put_no_tags(&mut self.buf, self.flexible);
+    }
+
+    /// Adds the next partition.
+    pub fn partition(&mut self, partition: FetchedPartition) {
         let len = partition.records_len();
         let buf = &mut self.buf;
         buf.put_i32(partition.index);
@@ -163,7 +162,14 @@ impl Encoder {
         }
     }
 
-    fn finish(mut self) -> ResponseFrame {
+    /// Ends the response after its last topic.
+    #[must_use]
+    pub fn finish(mut self, leaders: &[NodeEndpoint]) -> ResponseFrame {
+        if self.version >= NODE_ENDPOINTS {
+            put_node_endpoints(&mut self.buf, leaders);
+        } else {
+            put_no_tags(&mut self.buf, self.flexible);
+        }
         finish_response(&mut self.buf, self.records_len);
         insert_records(self.buf, self.records)
     }

@@ -9,18 +9,25 @@
 //! (s, n), s known, n unexpected                                           INVALID_FETCH_SESSION_EPOCH
 //! (s, n), s unknown                                                       FETCH_SESSION_ID_NOT_FOUND
 //! ```
+//!
+//! A call handles at most [`STEP`] partitions, and the caller continues with [`FetchSessions::plan_more`] and
+//! [`FetchSessions::select_more`].
 
 use crate::error_code::ErrorCode;
 use crate::ids::TopicId;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
+use std::vec::IntoIter;
+
+/// The most partitions of each list that one call handles.
+pub const STEP: usize = 1024;
 
 /// The epoch of a request that asks for a new session.
 const INITIAL_EPOCH: i32 = 0;
 /// The epoch of a request that wants no session.
 const FINAL_EPOCH: i32 = -1;
 
-/// Requests with at least this many partitions are searched for duplicates.
+/// Requests with at least this many partitions are searched for duplicates. In a shorter list, they cost less than the search.
 const DEDUPLICATED_FROM: usize = 100;
 
 /// How a request names a topic.
@@ -73,6 +80,40 @@ pub struct FetchPlan {
     kind: Kind,
     /// The partitions, in the order in which to read them.
     pub partitions: Vec<(PartitionRef, Wanted)>,
+    /// What is left of the request; `None` once the plan is complete.
+    rest: Option<Rest>,
+}
+
+#[derive(Clone, Debug)]
+struct Rest {
+    partitions: IntoIter<(PartitionRef, Wanted)>,
+    forgotten: IntoIter<PartitionRef>,
+    /// For a full fetch: where each partition is in the plan.
+    places: HashMap<PartitionRef, usize>,
+    /// For an incremental fetch: the first place of the session that is not in the plan.
+    next_place: u64,
+}
+
+impl FetchPlan {
+    /// Returns false while [`FetchSessions::plan_more`] has work to do.
+    #[must_use]
+    pub fn is_complete(&self) -> bool {
+        self.rest.is_none()
+    }
+
+    /// Adds partitions of a full fetch. As in Kafka, a duplicate keeps its first place and its last parameters. Otherwise a request
+    /// could make the broker read one partition many times.
+    fn add_unique(&mut self) {
+        let Some(rest) = &mut self.rest else { return };
+        for (partition, wanted) in rest.partitions.by_ref().take(STEP) {
+            let place = *rest.places.entry(partition.clone()).or_insert(self.partitions.len());
+            match self.partitions.get_mut(place) {
+                Some((_, before)) => *before = wanted,
+                None => self.partitions.push((partition, wanted)),
+            }
+        }
+        self.rest.take_if(|rest| rest.partitions.len() == 0);
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -167,13 +208,13 @@ fn next_epoch(epoch: i32) -> i32 {
 }
 
 impl Session {
-    fn put(&mut self, partition: PartitionRef, wanted: Wanted) {
+    /// Adds a partition at a free place, or changes what is wanted from it.
+    fn put(&mut self, partition: PartitionRef, wanted: Wanted, place: u64) {
         if let Some(cached) = self.partitions.get_mut(&partition) {
             cached.wanted = wanted;
             return;
         }
-        let place = self.next_place;
-        self.next_place += 1;
+        self.next_place = self.next_place.max(place + 1);
         self.order.insert(place, partition.clone());
         self.partitions.insert(partition, Cached { wanted, place, high_watermark: -1, log_start_offset: -1 });
     }
@@ -204,28 +245,26 @@ impl Session {
         include
     }
 
-    fn plan(&self) -> Vec<(PartitionRef, Wanted)> {
-        assert_eq!(self.order.len(), self.partitions.len(), "a place for each partition of a fetch session");
-        self.order.values().map(|p| (p.clone(), self.partitions[p].wanted)).collect()
-    }
-}
-
-/// Removes duplicates. As in Kafka, a partition keeps its first place and its last parameters. Without this, a request could
-/// make the broker read one partition many times. In a short list, duplicates cost less than the search for them.
-fn without_duplicates(partitions: Vec<(PartitionRef, Wanted)>) -> Vec<(PartitionRef, Wanted)> {
-    if partitions.len() < DEDUPLICATED_FROM {
-        return partitions;
-    }
-    let mut places = HashMap::new();
-    let mut unique: Vec<(PartitionRef, Wanted)> = Vec::new();
-    for (partition, wanted) in partitions {
-        let place = *places.entry(partition.clone()).or_insert(unique.len());
-        match unique.get_mut(place) {
-            Some((_, before)) => *before = wanted,
-            None => unique.push((partition, wanted)),
+    /// Applies a part of an incremental request, or adds a part of the session to its plan. Returns true if that is complete.
+    fn plan(&mut self, rest: &mut Rest, planned: &mut Vec<(PartitionRef, Wanted)>) -> bool {
+        for (partition, wanted) in rest.partitions.by_ref().take(STEP) {
+            self.put(partition, wanted, self.next_place);
         }
+        if rest.partitions.len() > 0 {
+            return false;
+        }
+        rest.forgotten.by_ref().take(STEP).for_each(|partition| self.forget(&partition));
+        if rest.forgotten.len() > 0 {
+            return false;
+        }
+        assert_eq!(self.order.len(), self.partitions.len(), "a place for each partition of a fetch session");
+        planned.reserve_exact(self.order.len() - planned.len());
+        for (place, partition) in self.order.range(rest.next_place..).take(STEP) {
+            planned.push((partition.clone(), self.partitions[partition].wanted));
+            rest.next_place = place + 1;
+        }
+        planned.len() == self.order.len()
     }
-    unique
 }
 
 impl FetchSessions {
@@ -265,33 +304,52 @@ impl FetchSessions {
     /// The error for the whole response.
     pub fn begin(&mut self, now_ms: i64, request: SessionRequest) -> Result<FetchPlan, ErrorCode> {
         let SessionRequest { session_id, epoch, uses_topic_ids, partitions, forgotten } = request;
-        if epoch == INITIAL_EPOCH || epoch == FINAL_EPOCH {
+        let (kind, unique) = if epoch == INITIAL_EPOCH || epoch == FINAL_EPOCH {
             self.remove(session_id);
             let kind = if epoch == FINAL_EPOCH { Kind::Sessionless } else { Kind::NewSession { uses_topic_ids } };
-            return Ok(FetchPlan { kind, partitions: without_duplicates(partitions) });
+            if partitions.len() < DEDUPLICATED_FROM {
+                return Ok(FetchPlan { kind, partitions, rest: None });
+            }
+            (kind, partitions.len())
+        } else {
+            let session = self.session_at(session_id, epoch)?;
+            if session.uses_topic_ids != uses_topic_ids {
+                return Err(ErrorCode::FetchSessionTopicIdError);
+            }
+            session.epoch = next_epoch(epoch);
+            self.touch(session_id, now_ms);
+            (Kind::Incremental { session_id, next_epoch: next_epoch(epoch) }, 0)
+        };
+        let (partitions, forgotten) = (partitions.into_iter(), forgotten.into_iter());
+        let rest = Rest { partitions, forgotten, places: HashMap::with_capacity(unique), next_place: 0 };
+        let mut plan = FetchPlan { kind, partitions: Vec::with_capacity(unique), rest: Some(rest) };
+        self.plan_more(&mut plan)?;
+        Ok(plan)
+    }
+
+    /// Continues a plan that is not complete.
+    ///
+    /// # Errors
+    /// As [`finish`](Self::finish).
+    pub fn plan_more(&mut self, plan: &mut FetchPlan) -> Result<(), ErrorCode> {
+        let (Kind::Incremental { session_id, next_epoch }, Some(rest)) = (plan.kind, &mut plan.rest) else {
+            plan.add_unique();
+            return Ok(());
+        };
+        if self.session_at(session_id, next_epoch)?.plan(rest, &mut plan.partitions) {
+            plan.rest = None;
+            if plan.partitions.is_empty() {
+                self.remove(session_id);
+                plan.kind = Kind::Sessionless;
+            }
         }
-        let session = self.sessions.get_mut(&session_id).ok_or(ErrorCode::FetchSessionIdNotFound)?;
-        if session.epoch != epoch {
-            return Err(ErrorCode::InvalidFetchSessionEpoch);
-        }
-        if session.uses_topic_ids != uses_topic_ids {
-            return Err(ErrorCode::FetchSessionTopicIdError);
-        }
-        for (partition, wanted) in partitions {
-            session.put(partition, wanted);
-        }
-        for partition in &forgotten {
-            session.forget(partition);
-        }
-        if session.partitions.is_empty() {
-            self.remove(session_id);
-            return Ok(FetchPlan { kind: Kind::Sessionless, partitions: Vec::new() });
-        }
-        session.epoch = next_epoch(epoch);
-        let kind = Kind::Incremental { session_id, next_epoch: session.epoch };
-        let partitions = session.plan();
-        self.touch(session_id, now_ms);
-        Ok(FetchPlan { kind, partitions })
+        Ok(())
+    }
+
+    /// Returns a session, if its next request must have this epoch.
+    fn session_at(&mut self, id: i32, epoch: i32) -> Result<&mut Session, ErrorCode> {
+        let session = self.sessions.get_mut(&id).ok_or(ErrorCode::FetchSessionIdNotFound)?;
+        if session.epoch == epoch { Ok(session) } else { Err(ErrorCode::InvalidFetchSessionEpoch) }
     }
 
     /// Selects the partitions for the response after they were read. `random` provides the id of a new session.
@@ -306,22 +364,46 @@ impl FetchSessions {
         reads: &[Read],
     ) -> Result<Selection, ErrorCode> {
         assert_eq!(plan.partitions.len(), reads.len(), "one read for each partition of the plan");
-        match plan.kind {
-            Kind::Sessionless => Ok(Selection { session_id: 0, include: vec![true; reads.len()] }),
-            Kind::NewSession { uses_topic_ids } => {
-                let session_id = self.create(now_ms, random, uses_topic_ids, plan, reads);
-                Ok(Selection { session_id, include: vec![true; reads.len()] })
+        assert!(plan.is_complete(), "partitions are read once the plan is complete");
+        let session_id = match plan.kind {
+            Kind::Sessionless => 0,
+            Kind::NewSession { uses_topic_ids } => self.create(now_ms, random, uses_topic_ids, reads.len()),
+            Kind::Incremental { session_id, .. } => session_id,
+        };
+        let mut selection = Selection { session_id, include: Vec::with_capacity(reads.len()) };
+        self.select_more(plan, reads, &mut selection)?;
+        Ok(selection)
+    }
+
+    /// Continues a selection that is shorter than the plan.
+    ///
+    /// # Errors
+    /// As [`finish`](Self::finish).
+    pub fn select_more(
+        &mut self,
+        plan: &FetchPlan,
+        reads: &[Read],
+        selection: &mut Selection,
+    ) -> Result<(), ErrorCode> {
+        let Selection { session_id, include } = selection;
+        let (is_new, epoch) = match plan.kind {
+            _ if *session_id == 0 => {
+                include.resize(reads.len(), true);
+                return Ok(());
             }
-            Kind::Incremental { session_id, next_epoch } => {
-                let session = self.sessions.get_mut(&session_id).ok_or(ErrorCode::FetchSessionIdNotFound)?;
-                if session.epoch != next_epoch {
-                    return Err(ErrorCode::InvalidFetchSessionEpoch);
-                }
-                let include =
-                    plan.partitions.iter().zip(reads).map(|((partition, _), read)| session.note(partition, read));
-                Ok(Selection { session_id, include: include.collect() })
+            Kind::Incremental { next_epoch, .. } => (false, next_epoch),
+            Kind::Sessionless | Kind::NewSession { .. } => (true, next_epoch(INITIAL_EPOCH)),
+        };
+        let session = self.session_at(*session_id, epoch)?;
+        for (at, ((partition, wanted), read)) in
+            plan.partitions.iter().zip(reads).enumerate().skip(include.len()).take(STEP)
+        {
+            if is_new {
+                session.put(partition.clone(), *wanted, at as u64);
             }
+            include.push(session.note(partition, read) || is_new);
         }
+        Ok(())
     }
 
     /// Returns the session for a response without partitions: the client asks again for all of them. Nothing changes,
@@ -329,10 +411,9 @@ impl FetchSessions {
     ///
     /// # Errors
     /// As [`finish`](Self::finish).
-    pub fn postpone(&self, plan: &FetchPlan) -> Result<i32, ErrorCode> {
+    pub fn postpone(&mut self, plan: &FetchPlan) -> Result<i32, ErrorCode> {
         let Kind::Incremental { session_id, next_epoch } = plan.kind else { return Ok(0) };
-        let session = self.sessions.get(&session_id).ok_or(ErrorCode::FetchSessionIdNotFound)?;
-        if session.epoch == next_epoch { Ok(session_id) } else { Err(ErrorCode::InvalidFetchSessionEpoch) }
+        self.session_at(session_id, next_epoch).map(|_| session_id)
     }
 
     /// Removes a session whose connection moves to another shard.
@@ -358,15 +439,9 @@ impl FetchSessions {
         self.sessions.insert(id, session);
     }
 
-    fn create(
-        &mut self,
-        now_ms: i64,
-        mut random: impl FnMut() -> u64,
-        uses_topic_ids: bool,
-        plan: &FetchPlan,
-        reads: &[Read],
-    ) -> i32 {
-        if self.slots == 0 || (self.sessions.len() >= self.slots && !self.evict_for(now_ms, plan.partitions.len())) {
+    /// Creates an empty session with places for so many partitions. Returns 0 if no slot is free.
+    fn create(&mut self, now_ms: i64, mut random: impl FnMut() -> u64, uses_topic_ids: bool, partitions: usize) -> i32 {
+        if self.slots == 0 || (self.sessions.len() >= self.slots && !self.evict_for(now_ms, partitions)) {
             return 0;
         }
         let id = loop {
@@ -375,21 +450,15 @@ impl FetchSessions {
                 break id;
             }
         };
-        let mut session = Session {
+        let session = Session {
             epoch: next_epoch(INITIAL_EPOCH),
             uses_topic_ids,
             created_ms: now_ms,
             used_ms: now_ms,
             order: BTreeMap::new(),
-            partitions: HashMap::with_capacity(plan.partitions.len()),
-            next_place: 0,
+            partitions: HashMap::with_capacity(partitions),
+            next_place: partitions as u64,
         };
-        for (partition, wanted) in &plan.partitions {
-            session.put(partition.clone(), *wanted);
-        }
-        for ((partition, _), read) in plan.partitions.iter().zip(reads) {
-            session.note(partition, read);
-        }
         self.by_use.insert((now_ms, id));
         self.sessions.insert(id, session);
         id
@@ -463,6 +532,47 @@ mod tests {
         plan.partitions.iter().map(|(p, _)| p.index).collect()
     }
 
+    /// Returns the whole plan of a request, and the number of calls.
+    fn plan_in_steps(sessions: &mut FetchSessions, request: SessionRequest) -> (FetchPlan, usize) {
+        let (mut plan, mut calls) = (sessions.begin(0, request).unwrap(), 1);
+        while !plan.is_complete() {
+            sessions.plan_more(&mut plan).unwrap();
+            calls += 1;
+        }
+        (plan, calls)
+    }
+
+    #[test]
+    fn a_large_session_is_handled_in_steps() {
+        const COUNT: i32 = 3 * STEP as i32;
+        let (mut sessions, mut request) = (FetchSessions::new(10, 1000), full(0..COUNT));
+        request.partitions.push((part(0), wanted(7)));
+        let (plan, calls) = plan_in_steps(&mut sessions, request);
+        assert_eq!((indexes(&plan), plan.partitions[0].1, calls), ((0..COUNT).collect(), wanted(7), 4));
+        // Partition 0 has records, so it goes behind all others, also those of later steps.
+        let reads: Vec<Read> = (0..COUNT).map(|index| read(10, usize::from(index == 0))).collect();
+        let mut selection = sessions.finish(0, || 5, &plan, &reads).unwrap();
+        for steps in 1..3 {
+            assert_eq!(selection.include.len(), steps * STEP);
+            sessions.select_more(&plan, &reads, &mut selection).unwrap();
+        }
+        assert_eq!(selection, Selection { session_id: 5, include: vec![true; COUNT as usize] });
+
+        let (partitions, forgotten) = (full(COUNT..2 * COUNT).partitions, (1..COUNT).map(part).collect());
+        let (plan, calls) = plan_in_steps(&mut sessions, SessionRequest { partitions, forgotten, ..incremental(5, 1) });
+        assert_eq!((indexes(&plan), calls), ([0].into_iter().chain(COUNT..2 * COUNT).collect(), 8));
+    }
+
+    #[test]
+    fn a_later_request_ends_the_steps_of_an_earlier_one() {
+        let mut sessions = FetchSessions::new(10, 1000);
+        open(&mut sessions, 0, 5, 1);
+        let partitions = full(0..2 * STEP as i32).partitions;
+        let mut plan = sessions.begin(0, SessionRequest { partitions, ..incremental(5, 1) }).unwrap();
+        sessions.begin(0, incremental(5, 2)).unwrap();
+        assert_eq!(sessions.plan_more(&mut plan), Err(ErrorCode::InvalidFetchSessionEpoch));
+    }
+
     #[test]
     fn responses_hold_only_partitions_with_news() {
         let mut sessions = FetchSessions::new(10, 1000);
@@ -506,7 +616,8 @@ mod tests {
         let mut sessions = FetchSessions::new(10, 1000);
         let named = [3, 1].into_iter().chain(std::iter::repeat_n(3, 50_000));
         let partitions = (0..).zip(named).map(|(offset, index)| (part(index), wanted(offset))).collect();
-        let plan = sessions.begin(1, SessionRequest { partitions, epoch: -1, ..SessionRequest::default() }).unwrap();
+        let (plan, _) =
+            plan_in_steps(&mut sessions, SessionRequest { partitions, epoch: -1, ..SessionRequest::default() });
         assert_eq!(plan.partitions, [(part(3), wanted(50_001)), (part(1), wanted(1))]);
     }
 

@@ -39,6 +39,9 @@ const BEYOND_ALL: EndOffsets = EndOffsets {
     log_end: Offset(i64::MAX),
 };
 
+/// The most partitions of a watch, which is added and removed in one step. A larger fetch has several.
+const WATCHED_MAX: usize = 1024;
+
 /// Identifies a watch: the shard whose fetch waits, and the id that this shard has given.
 type Key = (ShardId, u64);
 
@@ -71,7 +74,15 @@ impl std::fmt::Debug for Watches {
 struct Waiter {
     /// The shards whose watches have fired.
     fired: RefCell<BTreeSet<ShardId>>,
+    is_woken: Cell<bool>,
     notify: Notify,
+}
+
+impl Waiter {
+    fn wake(&self) {
+        self.is_woken.set(true);
+        self.notify.notify_all();
+    }
 }
 
 impl Watches {
@@ -140,33 +151,57 @@ impl Watches {
         partitions: &BTreeMap<ShardId, Vec<Seen>>,
         wait: Duration,
     ) -> BTreeSet<ShardId> {
-        let id = self.next_id.get();
-        self.next_id.set(id + 1);
         let waiter = Rc::new(Waiter::default());
-        self.waiting.borrow_mut().insert(id, Rc::clone(&waiter));
-        let guard = Guard { watches: self, id, shards: partitions.keys().copied().collect() };
-        for (to, seen) in partitions {
-            if *to == self.here {
-                self.add((self.here, id), seen);
-            } else {
-                (self.post)(*to, Event::Watch { id, partitions: seen.clone() });
-            }
+        let parts = partitions.values().map(|seen| seen.len().div_ceil(WATCHED_MAX)).max().unwrap_or(0);
+        let first = self.watch(&waiter, partitions, 0, parts <= 1);
+        let mut further = Vec::new();
+        for part in (1..parts).take_while(|_| !waiter.is_woken.get()) {
+            runtime.yield_if_due().await;
+            further.push(self.watch(&waiter, partitions, part, false));
         }
-        if waiter.fired.borrow().is_empty() {
+        if !waiter.is_woken.get() {
             let fired = pin!(waiter.notify.notified());
             if let Either::Left(_) = select(fired, pin!(runtime.sleep(wait))).await {
                 // Other partitions of the same group commit may follow.
                 runtime.yield_now().await;
             }
         }
-        drop(guard);
+        drop(first);
+        for guard in further {
+            runtime.yield_if_due().await;
+            drop(guard);
+        }
         waiter.fired.take()
+    }
+
+    /// Watches the part with this number of each shard's partitions.
+    fn watch(
+        &self,
+        waiter: &Rc<Waiter>,
+        partitions: &BTreeMap<ShardId, Vec<Seen>>,
+        part: usize,
+        is_only: bool,
+    ) -> Guard<'_> {
+        let id = self.next_id.get();
+        self.next_id.set(id + 1);
+        self.waiting.borrow_mut().insert(id, Rc::clone(waiter));
+        let mut guard = Guard { watches: self, id, shards: Vec::with_capacity(partitions.len()), is_only };
+        for (to, all) in partitions {
+            let Some(seen) = all.chunks(WATCHED_MAX).nth(part) else { continue };
+            guard.shards.push(*to);
+            if *to == self.here {
+                self.add((self.here, id), seen);
+            } else {
+                (self.post)(*to, Event::Watch { id, partitions: seen.to_vec() });
+            }
+        }
+        guard
     }
 
     /// Ends all waits of this shard as if their time were over.
     pub(in crate::handlers) fn end_waits(&self) {
         let waiting: Vec<_> = self.waiting.borrow().values().cloned().collect();
-        waiting.iter().for_each(|waiter| waiter.notify.notify_all());
+        waiting.iter().for_each(|waiter| waiter.wake());
     }
 
     /// Adds a watch of another shard.
@@ -184,7 +219,7 @@ impl Watches {
         let waiter = self.waiting.borrow().get(&id).cloned();
         if let Some(waiter) = waiter {
             waiter.fired.borrow_mut().insert(from);
-            waiter.notify.notify_all();
+            waiter.wake();
         }
     }
 
@@ -277,6 +312,8 @@ struct Guard<'a> {
     watches: &'a Watches,
     id: u64,
     shards: Vec<ShardId>,
+    /// The fetch has no other watch, so a shard that has fired needs no Unwatch.
+    is_only: bool,
 }
 
 impl Drop for Guard<'_> {
@@ -285,7 +322,7 @@ impl Drop for Guard<'_> {
         for shard in &self.shards {
             if *shard == self.watches.here {
                 self.watches.remove((*shard, self.id));
-            } else if waiter.as_ref().is_none_or(|w| !w.fired.borrow().contains(shard)) {
+            } else if !self.is_only || waiter.as_ref().is_none_or(|w| !w.fired.borrow().contains(shard)) {
                 (self.watches.post)(*shard, Event::Unwatch { id: self.id });
             }
         }
@@ -382,6 +419,25 @@ mod tests {
         assert_eq!(sent.borrow().len(), 2);
         watches.moved(partition(1), &ends(13, 13));
         assert_eq!(sent.borrow().len(), 3);
+        assert_empty(&watches);
+    }
+
+    #[test]
+    fn a_large_fetch_has_several_watches_and_leaves_none() {
+        let world = SimWorld::new(1, SimOptions::default());
+        let (runtime, (watches, sent)) = (world.node("a").runtime(), watches());
+        let many: Vec<Seen> = (0..=2 * WATCHED_MAX as i32).map(|index| (partition(index), Offset(10), ALL)).collect();
+        let wanted = BTreeMap::from([(ShardId(0), many.clone()), (ShardId(1), many)]);
+        let firing = async {
+            runtime.sleep(Duration::from_millis(100)).await;
+            assert_eq!(watches.watched.borrow().len(), 3);
+            watches.moved(partition(2 * WATCHED_MAX as i32), &ends(11, 8));
+            watches.on_fired(ShardId(1), 0);
+        };
+        let waiting = watches.wait(&runtime, &wanted, Duration::from_secs(1));
+        let (fired, ()) = world.block_on(futures_util::future::join(waiting, firing));
+        assert_eq!(fired, BTreeSet::from([ShardId(0), ShardId(1)]));
+        assert_eq!(sent.borrow().iter().filter(|(_, event)| event.starts_with("Unwatch")).count(), 3);
         assert_empty(&watches);
     }
 
