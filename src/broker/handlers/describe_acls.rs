@@ -41,9 +41,10 @@ pub(super) async fn handle<R: Runtime>(
         .with_operation(asked.operation)
         .with_permission_type(asked.permission_type);
     // As in Kafka, codes that only a newer version knows find nothing.
-    let found = node.list(move |image| {
-        by_pattern(&filter(&asked).map(|filter| image.security.acls.find(&filter)).unwrap_or_default())
-    });
+    let found = node.list(
+        |image| image.security.acls.count(),
+        move |image| by_pattern(&filter(&asked).map(|filter| image.security.acls.find(&filter)).unwrap_or_default()),
+    );
     Ok(DescribeAclsResponse::default().with_resources(found.await))
 }
 

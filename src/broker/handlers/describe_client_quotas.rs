@@ -34,10 +34,13 @@ pub(super) async fn handle<R: Runtime>(
             .with_error_message(Some(text(&message)))
             .with_entries(None);
     }
-    let entries = node.list(move |image| {
-        let found = image.security.quotas.iter().filter(|(entity, _)| finds(&request, entity));
-        found.map(|(entity, limits)| entry(entity, limits)).collect()
-    });
+    let entries = node.list(
+        |image| image.security.quotas.iter().size_hint().0,
+        move |image| {
+            let found = image.security.quotas.iter().filter(|(entity, _)| finds(&request, entity));
+            found.map(|(entity, limits)| entry(entity, limits)).collect()
+        },
+    );
     DescribeClientQuotasResponse::default().with_error_message(None).with_entries(Some(entries.await))
 }
 

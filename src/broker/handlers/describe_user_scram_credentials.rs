@@ -28,7 +28,11 @@ pub(super) async fn handle<R: Runtime>(
         let response = response.with_error_code(code.code()).with_error_message(None);
         return response.with_results(vec![refused; asked.len()]);
     }
-    response.with_results(node.list(move |image| describe_all(&image.security.scram, &asked)).await)
+    let named = asked.len();
+    response.with_results(
+        node.list(|image| named + image.security.scram.len(), move |image| describe_all(&image.security.scram, &asked))
+            .await,
+    )
 }
 
 /// Describes the users of a request; all users if it names none.

@@ -104,7 +104,10 @@ type Rules = Arc<Vec<(u64, Arc<Rule>)>>;
 
 /// Some rules for each name. They are found by the name's hash: numbers are compared faster than texts.
 #[derive(Clone, Debug)]
-struct ByName<T>(CowMap<u64, Vec<(Arc<str>, T)>>);
+struct ByName<T>(CowMap<u64, SameHash<T>>);
+
+/// The names with one hash. They are shared, because many changes at once copy all leaves of the map.
+type SameHash<T> = Arc<[(Arc<str>, T)]>;
 
 impl<T> Default for ByName<T> {
     fn default() -> Self {
@@ -121,16 +124,15 @@ impl<T: Clone + Default> ByName<T> {
     /// Changes the rules of a name. `change` returns false if none are left.
     fn change(&mut self, name: &str, change: impl FnOnce(&mut T) -> bool) {
         let hash = XxHash3_64::oneshot(name.as_bytes());
-        if !self.0.contains_key(&hash) {
-            self.0.insert(hash, Vec::new());
+        let same_hash = self.0.get(&hash).map_or(&[][..], |same_hash| same_hash);
+        let at = same_hash.iter().position(|(known, _)| **known == *name).unwrap_or(same_hash.len());
+        if at == same_hash.len() {
+            let with_name = same_hash.iter().cloned().chain([(Arc::from(name), T::default())]).collect();
+            self.0.insert(hash, with_name);
         }
         let same_hash = self.0.get_mut(&hash).expect("it was inserted");
-        let at = same_hash.iter().position(|(known, _)| **known == *name).unwrap_or_else(|| {
-            same_hash.push((Arc::from(name), T::default()));
-            same_hash.len() - 1
-        });
-        if !change(&mut same_hash[at].1) {
-            same_hash.swap_remove(at);
+        if !change(&mut Arc::make_mut(same_hash)[at].1) {
+            *same_hash = same_hash.iter().filter(|(known, _)| **known != *name).cloned().collect();
         }
         if same_hash.is_empty() {
             self.0.remove(&hash);
@@ -138,7 +140,7 @@ impl<T: Clone + Default> ByName<T> {
     }
 
     fn values(&self) -> impl Iterator<Item = &T> {
-        self.0.iter().flat_map(|(_, same_hash)| same_hash).map(|(_, rules)| rules)
+        self.0.iter().flat_map(|(_, same_hash)| same_hash.iter()).map(|(_, rules)| rules)
     }
 }
 
@@ -146,13 +148,18 @@ fn hash_of(kind: &str, name: &str) -> u64 {
     XxHash3_64::oneshot(name.as_bytes()) ^ XxHash3_64::oneshot(kind.as_bytes()).rotate_left(1)
 }
 
+/// Returns the rules whose principal has the same hash as this one.
+fn with_hash_of<'a>(rules: &'a Rules, kind: &str, name: &str) -> &'a [(u64, Arc<Rule>)] {
+    let wanted = hash_of(kind, name);
+    let from_first = &rules[rules.partition_point(|(hash, _)| *hash < wanted)..];
+    &from_first[..from_first.iter().take_while(|(hash, _)| *hash == wanted).count()]
+}
+
 /// Returns the ACLs that are for a client: those for its principal, and those for `User:*`.
 fn for_client<'a>(rules: &'a Rules, (principal, address): Client<'a>) -> impl Iterator<Item = &'a Acl> {
     let own = (principal.kind.as_str(), principal.name.as_str());
     [own, ("User", WILDCARD)].into_iter().flat_map(move |(kind, name)| {
-        let wanted = hash_of(kind, name);
-        let first = rules.partition_point(|(hash, _)| *hash < wanted);
-        let same = rules[first..].iter().take_while(move |(hash, _)| *hash == wanted).map(|(_, rule)| rule);
+        let same = with_hash_of(rules, kind, name).iter().map(|(_, rule)| rule);
         let is_for = move |Rule { acl, hosts }: &Rule| {
             acl.principal.kind == kind && acl.principal.name == name && hosts.includes(address)
         };
@@ -227,6 +234,7 @@ impl OfKind {
 #[derive(Clone, Debug, Default)]
 pub struct Acls {
     kinds: BTreeMap<ResourceKind, OfKind>,
+    count: usize,
     version: u64,
 }
 
@@ -239,18 +247,30 @@ impl Acls {
         all.into_iter()
     }
 
+    /// Returns how many there are.
+    #[must_use]
+    pub const fn count(&self) -> usize {
+        self.count
+    }
+
     /// Returns those that a filter finds, sorted.
     #[must_use]
-    pub fn find(&self, filter: &AclFilter) -> Vec<&Acl> {
+    pub fn find<'a>(&'a self, filter: &AclFilter) -> Vec<&'a Acl> {
         let mut found = Vec::new();
         let is_wanted = |kind: ResourceKind| filter.resource.is_none_or(|wanted| wanted == kind);
         for (_, of_kind) in self.kinds.iter().filter(|(kind, _)| is_wanted(**kind)) {
             let rules: Vec<&Arc<Rule>> = match (&filter.name, &filter.principal) {
-                (Some(name), _) => {
+                (Some(name), principal) => {
                     let named = || of_kind.literal.get(name).into_iter().chain(of_kind.prefixed.get(name));
                     let is_match = filter.pattern == PatternFilter::Match;
                     let rules: Vec<&Rules> = if is_match { of_kind.about(name).collect() } else { named().collect() };
-                    rules.into_iter().flat_map(|rules| rules.iter()).map(|(_, rule)| rule).collect()
+                    // A resource may have an ACL for each of thousands of users.
+                    let principal = principal.as_deref().and_then(Principal::parse);
+                    let of_name = |rules: &'a Rules| match &principal {
+                        Some(principal) => with_hash_of(rules, &principal.kind, &principal.name),
+                        None => rules,
+                    };
+                    rules.into_iter().flat_map(of_name).map(|(_, rule)| rule).collect()
                 }
                 (None, Some(principal)) => {
                     of_kind.by_principal.get(principal).into_iter().flat_map(|all| all.iter()).collect()
@@ -261,6 +281,19 @@ impl Acls {
         }
         found.sort_unstable();
         found
+    }
+
+    /// Returns what [`Self::find`] returns for each filter. Those that name only a host share an index.
+    pub fn find_each<'a>(&'a self, filters: &'a [AclFilter]) -> impl Iterator<Item = Vec<&'a Acl>> {
+        let only_host = |f: &'a AclFilter| f.host.as_deref().filter(|_| f.name.is_none() && f.principal.is_none());
+        let mut by_host: BTreeMap<&str, Vec<&Acl>> = BTreeMap::new();
+        if filters.iter().any(|filter| only_host(filter).is_some()) {
+            self.iter().for_each(|acl| by_host.entry(&acl.host).or_default().push(acl));
+        }
+        filters.iter().map(move |filter| match only_host(filter) {
+            Some(host) => by_host.get(host).into_iter().flatten().copied().filter(|acl| filter.finds(acl)).collect(),
+            None => self.find(filter),
+        })
     }
 
     /// Returns true if an ACL exists.
@@ -283,6 +316,7 @@ impl Acls {
         }
         let rule = Arc::new(Rule { acl: acl.clone(), hosts: Hosts::parse(&acl.host) });
         self.kinds.entry(acl.resource).or_default().set(&rule, exists);
+        self.count = if exists { self.count + 1 } else { self.count - 1 };
         let mut hasher = DefaultHasher::new();
         acl.hash(&mut hasher);
         self.version ^= hasher.finish();
@@ -476,7 +510,7 @@ mod tests {
                 let changed = if exists { model.insert(acl.clone()) } else { model.remove(&acl) };
                 prop_assert_eq!((acls.contains(&acl), acls.version() != version), (exists, changed));
             }
-            prop_assert!(acls.iter().eq(&model));
+            prop_assert!(acls.iter().eq(&model) && acls.count() == model.len());
             prop_assert_eq!(&acls, &all(&model.iter().cloned().collect::<Vec<_>>()));
             let filter = AclFilter {
                 resource: fields[0].then_some(like.resource),
@@ -487,7 +521,9 @@ mod tests {
                 operation: None,
                 permission: None,
             };
-            prop_assert_eq!(acls.find(&filter), model.iter().filter(|acl| filter.finds(acl)).collect::<Vec<_>>());
+            let expected: Vec<_> = model.iter().filter(|acl| filter.finds(acl)).collect();
+            prop_assert_eq!(&acls.find(&filter), &expected);
+            prop_assert_eq!(acls.find_each(std::slice::from_ref(&filter)).collect::<Vec<_>>(), [expected]);
         }
     }
 

@@ -15,6 +15,9 @@ use coreline_pure::security::time_quota::TimeQuota;
 use coreline_pure::security::{Identity, Rights};
 use std::sync::Arc;
 
+/// A listing takes about 2 µs for each entry.
+const LISTED_ON_CORE_MAX: usize = 512;
+
 /// See the [module](self).
 pub(crate) struct MetadataAccess<'a, R: Runtime> {
     pub(crate) runtime: &'a R,
@@ -58,13 +61,14 @@ impl<'a, R: Runtime> MetadataAccess<'a, R> {
         Self { runtime, config, controller, rights, usage, identity, long_work: None, cores: None, by_controller: true }
     }
 
-    /// Makes a listing from the newest metadata. A broker does so on a helper thread, because it may be long.
+    /// Makes a listing from the newest metadata. A broker does so on a helper thread if it examines many entries.
     pub(in crate::handlers) async fn list<T: Send + 'static>(
         &self,
+        entries: impl FnOnce(&ClusterImage) -> usize,
         list: impl FnOnce(&ClusterImage) -> T + Send + 'static,
     ) -> T {
         let image = self.image();
-        match self.long_work {
+        match self.long_work.filter(|_| entries(&image) >= LISTED_ON_CORE_MAX) {
             Some(queue) => queue.run(self.runtime, TimeQuota::of_request(), move || list(&image)).await,
             None => list(&image),
         }

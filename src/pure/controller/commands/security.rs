@@ -131,14 +131,13 @@ pub(super) fn add_unknown_users_secret(
     }
 }
 
-/// Evaluates [`SecurityCommand::DeleteAcls`]. Each filter may examine all ACLs. It needs no [`Context`](super::Context), so
+/// Evaluates [`SecurityCommand::DeleteAcls`]. A filter may examine all ACLs. It needs no [`Context`](super::Context), so
 /// that another thread can do it.
 #[must_use]
 pub fn delete_acls(image: &ClusterImage, filters: &[AclFilter]) -> (Vec<MetadataRecord>, Outcome) {
     let mut found: Vec<Vec<Acl>> = Vec::with_capacity(filters.len());
     let mut left = DELETED_ACLS_MAX;
-    for filter in filters {
-        let acls = image.security.acls.find(filter);
+    for acls in image.security.acls.find_each(filters) {
         let Some(after) = left.checked_sub(acls.len()) else {
             let message = format!("Cannot remove more than {DELETED_ACLS_MAX} acls in a single delete operation.");
             let error = CommandError::new(ErrorCode::InvalidRequest, message);
