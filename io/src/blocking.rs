@@ -1,6 +1,7 @@
 //! Helper threads for work that would block a core: compression, handshakes, blocking system calls.
 
 use std::io;
+use std::time::{Duration, Instant};
 
 type Job = Box<dyn FnOnce() + Send>;
 
@@ -87,6 +88,20 @@ impl Blocking {
         });
         jobs.send_async(job).await.expect("the threads run while a sender exists");
         result.recv_async().await.map_err(|_| BlockingFailed)
+    }
+
+    /// As [`Self::run`], and also returns how long the work took, without its wait for a thread. In a pool without threads it
+    /// takes no time.
+    pub async fn run_timed<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<(T, Duration), BlockingFailed> {
+        let has_threads = self.0.is_some();
+        self.run(move || {
+            let began = has_threads.then(Instant::now);
+            (work(), began.map_or(Duration::ZERO, |began| began.elapsed()))
+        })
+        .await
     }
 }
 

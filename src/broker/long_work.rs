@@ -42,9 +42,9 @@ impl LongWork {
 
     async fn run_any(&self, clock: &impl Clock, quota: TimeQuota, job: Box<dyn FnOnce() -> Output + Send>) -> Output {
         let _turn = self.turn.acquire(1).await;
-        let began = clock.now();
-        let output = self.helpers.run(job).await.expect("a panic ends the process");
-        quota.count_since(began.nanos, || clock.now().nanos);
+        let (output, took) = self.helpers.run_timed(job).await.expect("a panic ends the process");
+        let now = clock.now().nanos;
+        quota.count_since(now.saturating_sub(took.as_nanos() as u64), || now);
         output
     }
 }

@@ -24,6 +24,7 @@ use coreline_pure::ids::Offset;
 use coreline_pure::log::batch;
 use coreline_pure::log::compression::DECOMPRESSED_BYTES_MAX;
 use coreline_pure::log::txn_marker;
+use coreline_pure::security::time_quota::TimeQuota;
 use coreline_store::{Isolation, ReadRequest};
 use futures_util::future::select;
 use std::pin::pin;
@@ -123,7 +124,11 @@ impl<R: Runtime, K: Kind> Coordinators<R, K> {
                 let bytes = rest.split_to(size.min(rest.len()));
                 let replay = move || (replay_batch::<K>(&mut machine, &bytes, &mut next), machine, next);
                 let count;
-                (count, machine, next) = if size < LONG_BYTES { replay() } else { self.shard.off_core(replay).await };
+                (count, machine, next) = if size < LONG_BYTES {
+                    replay()
+                } else {
+                    self.shard.coordinator_work.run(&self.shard.runtime, TimeQuota::default(), replay).await
+                };
                 records += count?;
                 self.shard.runtime.yield_if_due().await;
             }

@@ -67,8 +67,24 @@ pub fn encode<T: Encodable>(request: &Request, response: &T) -> ResponseFrame {
 /// # Panics
 /// As [`encode`].
 pub fn encode_as<T: Encodable>(api: &Api, version: i16, correlation_id: i32, response: &T) -> ResponseFrame {
+    let size = response.compute_size(layout(api.key, version)).unwrap_or(0);
+    encode_sized(api, version, correlation_id, response, size)
+}
+
+/// Encodes a response as [`encode`] does, unless its body has `limit` bytes or more.
+pub fn encode_below<T: Encodable>(request: &Request, response: &T, limit: usize) -> Option<ResponseFrame> {
+    let (version, size) = (request.response_version(), size(request, response));
+    (size < limit).then(|| encode_sized(request.api, version, request.header.correlation_id, response, size))
+}
+
+fn encode_sized<T: Encodable>(
+    api: &Api,
+    version: i16,
+    correlation_id: i32,
+    response: &T,
+    size: usize,
+) -> ResponseFrame {
     let (name, layout) = (api.key.name(), layout(api.key, version));
-    let size = response.compute_size(layout).unwrap_or(0);
     let mut buf = begin_response(api, version, correlation_id, size);
     if let Err(error) = response.encode(&mut buf, layout) {
         panic!("response to {name} version {version} does not encode: {error}");

@@ -86,11 +86,13 @@ impl<'a, R: Runtime> Codec<'a, R> {
         if self.timeline.work == Stage::Wait {
             self.mark(Stage::Wait);
         }
-        if self.is_huge || codec::size(self.request, &response) >= HUGE_BYTES {
-            let request = self.request.clone();
-            return Ok(Response::Large(Box::new(move || codec::encode(&request, &response))));
+        if !self.is_huge
+            && let Some(frame) = codec::encode_below(self.request, &response, HUGE_BYTES)
+        {
+            return Ok(Response::Encoded(self.encoded(frame)));
         }
-        Ok(Response::Encoded(self.encoded(codec::encode(self.request, &response))))
+        let request = self.request.clone();
+        Ok(Response::Large(Box::new(move || codec::encode(&request, &response))))
     }
 
     /// Returns the frame of a response.
