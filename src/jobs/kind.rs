@@ -21,11 +21,13 @@ pub enum Kind {
     Mirror,
     /// A share group writes to its dead-letter topic.
     DeadLetters,
+    /// A coordinator works off the requests that wait behind its long steps.
+    Coordinator,
 }
 
 impl Kind {
     /// All kinds.
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 10] = [
         Self::Replication,
         Self::Compaction,
         Self::Retention,
@@ -35,6 +37,7 @@ impl Kind {
         Self::Backup,
         Self::Mirror,
         Self::DeadLetters,
+        Self::Coordinator,
     ];
 
     /// Returns the name in metrics and in JSON.
@@ -50,6 +53,7 @@ impl Kind {
             Self::Backup => "backup",
             Self::Mirror => "mirror",
             Self::DeadLetters => "dead_letters",
+            Self::Coordinator => "coordinator",
         }
     }
 
@@ -70,6 +74,9 @@ impl Kind {
             }
             Self::Tiering | Self::Backup => "check that this broker can reach the object store",
             Self::Mirror => "check that this broker can reach the source cluster",
+            Self::Coordinator => {
+                "look in the log of this broker for the group that keeps it busy, and stop its clients"
+            }
         }
     }
 }

@@ -15,6 +15,7 @@ use super::hosted::{Hosted, LongStep, Stepped};
 use super::kind::Kind;
 use coreline_io::Runtime;
 use coreline_io::sync::oneshot;
+use coreline_jobs::{Job, Kind as JobKind};
 use coreline_pure::ids::PartitionId;
 use futures_util::future::{Either, select};
 use std::pin::pin;
@@ -28,7 +29,9 @@ impl<R: Runtime, K: Kind> Coordinators<R, K> {
     /// Runs a long step, and then everything that has come meanwhile.
     pub(super) async fn work_off(self: Rc<Self>, hosted: Rc<Hosted<K>>, first: LongStep<K>) {
         let (load, mut told) = (first.load, self.shard.runtime.now());
-        self.run_long(&hosted, first).await;
+        // A single step is no progress: what counts for the other clients of the partition is that the backlog ends.
+        let job = self.shard.jobs.track(JobKind::Coordinator, format!("{} partition {}", K::NAME, hosted.id.index.0));
+        self.run_long(&hosted, first, &job).await;
         while let Some(input) = hosted.next_input(load) {
             if let Input::Visit(visitor) = input {
                 let (_ends, ended) = oneshot();
@@ -50,7 +53,7 @@ impl<R: Runtime, K: Kind> Coordinators<R, K> {
             }
             match hosted.step_now(&self.kind, self.now(), input) {
                 Some(Stepped::Short(result)) => self.apply(&hosted, result),
-                Some(Stepped::Long(step)) => self.run_long(&hosted, *step).await,
+                Some(Stepped::Long(step)) => self.run_long(&hosted, *step, &job).await,
                 None => {}
             }
             self.shard.runtime.yield_if_due().await;
@@ -68,8 +71,10 @@ impl<R: Runtime, K: Kind> Coordinators<R, K> {
         true
     }
 
-    async fn run_long(self: &Rc<Self>, hosted: &Rc<Hosted<K>>, step: LongStep<K>) {
+    async fn run_long(self: &Rc<Self>, hosted: &Rc<Hosted<K>>, step: LongStep<K>, job: &Job) {
         let LongStep { load, name, quota, now, run } = step;
+        let next_step = "stop or slow down the clients of that group, or give it fewer partitions";
+        job.waits_for(format_args!("requests queue behind long steps, now {name}"), next_step);
         let runtime = &self.shard.runtime;
         let running = pin!(self.shard.coordinator_work.run(runtime, quota, run));
         let (machine, leading, effects) = match select(running, pin!(runtime.sleep(PATIENCE))).await {

@@ -645,6 +645,16 @@ fn the_long_steps_of_a_large_group_leave_the_core_free() {
         let request = DeleteGroupsRequest::default().with_groups_names(vec![group("small")]);
         assert_eq!(other.ask(2, &request).await.results[0].error_code, 0);
         assert_eq!(committed() - before, PARTITIONS as i64 + 1);
+        // A backlog that lasts is reported.
+        let turns: Vec<_> = shards.iter().map(|shard| shard.coordinator_work.occupy()).collect();
+        let stuck = || shards.iter().flat_map(|shard| shard.jobs.stuck()).map(|job| job.kind).collect::<Vec<_>>();
+        let meanwhile = async {
+            node.runtime().sleep(coreline_jobs::PATIENCE + Duration::from_secs(1)).await;
+            assert_eq!(stuck(), [coreline_jobs::Kind::Coordinator]);
+            drop(turns);
+        };
+        futures_util::future::join(first.ask(1, &join("c")), meanwhile).await;
+        node.until(|| stuck().is_empty()).await;
     });
 }
 
