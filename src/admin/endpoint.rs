@@ -8,6 +8,7 @@ use super::request::{Asked, Head};
 use super::server::Site;
 use bytes::Bytes;
 use coreline_broker::http_link::HttpLink;
+use coreline_broker::metrics::EndpointPage;
 use coreline_broker::metrics::busy_cores::SilentCore;
 use coreline_pure::metrics::http::{Resource, resource_at};
 use futures_util::future::{Either, LocalBoxFuture, select};
@@ -55,29 +56,28 @@ pub(super) async fn respond(link: &HttpLink, resource: Resource) -> Result<Answe
             Resource::Serving | Resource::Ready => format!("not ready: {}", stall(link, CHECK_MAX).await),
         }
     };
-    let page = match select(pin!(link.page(resource)), pin!(failure)).await {
-        Either::Left((page, _)) => page?,
+    match select(pin!(link.page(resource)), pin!(failure)).await {
+        Either::Left((page, _)) => Ok(answer(page?)),
         Either::Right((why, _)) => {
-            if resource == Resource::Live
-                && let Some(silent) = SilentCore::watch_first()
-                && let Some(alive) = why_alive(link, &silent).await
-            {
-                return Ok(Answer::text(StatusCode::OK, alive));
-            }
-            return Err(Refusal::new(StatusCode::SERVICE_UNAVAILABLE, why));
+            let again = if resource == Resource::Live { check_again(link).await } else { None };
+            again.unwrap_or_else(|| Err(Refusal::new(StatusCode::SERVICE_UNAVAILABLE, why)))
         }
-    };
-    let status = page.status.split(' ').next().and_then(|code| code.parse().ok());
-    Ok(Answer::new(status.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR), page.content_type, page.body.concat()))
+    }
 }
 
-/// Returns the response to a liveness check that core 0 has missed, if that core is only busy.
-async fn why_alive(link: &HttpLink, silent: &SilentCore) -> Option<String> {
-    match timeout(BUSY_SAMPLE, link.ping()).await {
-        Err(_) => silent.busy_with().map(|busy| format!("alive: {busy}")),
-        // It is back, or the check has failed for another reason. The other cores are yet to be checked.
-        Ok(()) => None,
+/// Checks liveness again after a check that has timed out. Returns `None` unless core 0 is only busy, or is back.
+async fn check_again(link: &HttpLink) -> Option<Result<Answer, Refusal>> {
+    let silent = SilentCore::watch_first()?;
+    if timeout(BUSY_SAMPLE, link.ping()).await.is_err() {
+        return silent.busy_with().map(|busy| Ok(Answer::text(StatusCode::OK, format!("alive: {busy}"))));
     }
+    // Its long step has just ended. The other cores are yet to be checked.
+    Some(timeout(CHECK_MAX, link.page(Resource::Live)).await.ok()?.map(answer).map_err(Into::into))
+}
+
+fn answer(page: EndpointPage) -> Answer {
+    let status = page.status.split(' ').next().and_then(|code| code.parse().ok());
+    Answer::new(status.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR), page.content_type, page.body.concat())
 }
 
 /// Completes when core 0 stops reacting, or else after `limit`. Returns the cause and the next step.
