@@ -177,6 +177,8 @@ async fn run_first<R: Runtime>(
             })
         }),
     );
+    let usable = crate::tiering::check_at_startup(&shard).await;
+    usable.map_err(|message| ServerError::new(ExitReason::Configuration, message))?;
     let listeners = open_listeners(rt, config, &ports, (ctx.shard, shard.cores.as_ref())).await?;
     drop(rt.spawn(TaskGroup::Cluster, "heartbeats", Rc::clone(&controller).send_heartbeats()));
     let watched = Rc::clone(&shard);

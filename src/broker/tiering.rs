@@ -33,7 +33,7 @@ const ELECTION_POLL: Duration = Duration::from_millis(5);
 ///
 /// # Errors
 /// Why the node must not start.
-pub(crate) async fn start<R: Runtime>(shard: &Rc<Shard<R>>, store: Option<SharedObjectStore>) -> Result<(), String> {
+pub(crate) fn start<R: Runtime>(shard: &Rc<Shard<R>>, store: Option<SharedObjectStore>) -> Result<(), String> {
     let (runtime, image) = (&shard.runtime, shard.image());
     let tiered = image.topics().find(|topic| is_enabled(&topic.configs));
     let Some(store) = store else {
@@ -55,23 +55,39 @@ pub(crate) async fn start<R: Runtime>(shard: &Rc<Shard<R>>, store: Option<Shared
     let tiers =
         Tiers::new(runtime.clone(), Rc::new(store), &image.cluster_id, logs.clone(), shard.jobs.clone(), options);
     shard.store.use_tiers(Some(Rc::clone(&tiers)), runtime);
-    if shard.id == ShardId(0) {
-        let obstacle = Box::pin(tiers.obstacle_to_start(image.topic_count() > 0));
-        let checked = match select(obstacle, pin!(runtime.sleep(CHECK_WITHIN))).await {
-            Either::Left((checked, _)) => checked,
-            Either::Right(_) => Err(ObjectError::Unavailable("no response".to_owned()).into()),
-        };
-        match checked {
-            Ok(None) => tracing::info!("tiered storage is available"),
-            Ok(Some(why)) => return Err(format!("{URL}: the object store cannot be used: {why}")),
-            Err(error) => tracing::warn!("tiered storage is not available yet; will retry: {error}"),
-        }
-    }
     let shutdown = shard.shutdown.clone();
     drop(runtime.spawn(TaskGroup::Background, "tiered storage", async move {
         let running = join(Box::pin(Rc::clone(&tiers).run()), Box::pin(logs.watch_metadata(&tiers)));
         select(pin!(running), pin!(shutdown.requested())).await;
     }));
+    Ok(())
+}
+
+/// Checks the object store before the node serves clients. Call this on shard 0, once it gets new metadata.
+///
+/// # Errors
+/// Why the node must not start.
+pub(crate) async fn check_at_startup<R: Runtime>(shard: &Shard<R>) -> Result<(), String> {
+    let (runtime, Some(tiers)) = (&shard.runtime, shard.store.tiers()) else { return Ok(()) };
+    let obstacle = || tiers.obstacle_to_start(shard.image().topic_count() > 0);
+    let confirmed = Box::pin(async {
+        if obstacle().await?.is_none() {
+            return Ok(None);
+        }
+        // Other brokers of a new cluster may have begun to use the store since this one got its metadata.
+        let caught_up = shard.controller.catch_up(runtime, IDENTIFY_WITHIN_MS).await;
+        caught_up.map_err(|error| TierError::Local(error.message))?;
+        obstacle().await
+    });
+    let checked = match select(confirmed, pin!(runtime.sleep(CHECK_WITHIN))).await {
+        Either::Left((checked, _)) => checked,
+        Either::Right(_) => Err(ObjectError::Unavailable("no response".to_owned()).into()),
+    };
+    match checked {
+        Ok(None) => tracing::info!("tiered storage is available"),
+        Ok(Some(why)) => return Err(format!("{URL}: the object store cannot be used: {why}")),
+        Err(error) => tracing::warn!("tiered storage is not available yet; will retry: {error}"),
+    }
     Ok(())
 }
 

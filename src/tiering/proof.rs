@@ -220,7 +220,7 @@ impl<R: Runtime> Tiers<R> {
     }
 
     /// Returns why a node must not start with this store. A cluster that has used it starts whatever the store refuses, and
-    /// serves its local records. This does not change the metadata, which a node cannot do before it has started.
+    /// serves its local records. This does not change the metadata.
     ///
     /// # Errors
     /// The store cannot be used now, but the node may start.

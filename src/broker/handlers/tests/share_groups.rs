@@ -312,7 +312,7 @@ fn local_records_do_not_wait_for_an_object_store_that_hangs() {
             (start_queue(&node, 3, &[("share.auto.offset.reset", "earliest")]).await, node.runtime());
         let all = node.handlers.borrow().clone();
         for handlers in &all {
-            crate::tiering::start(handlers.shard(), Some(Arc::new(ThreadObjects))).await.expect("it starts");
+            crate::tiering::start(handlers.shard(), Some(Arc::new(ThreadObjects))).expect("it starts");
         }
         let tiered = [("remote.storage.enable", "true"), ("local.retention.ms", "1000"), ("retention.ms", "-1")];
         node.create("archive", ARCHIVES, &tiered).await;
