@@ -2,6 +2,7 @@
 
 use crate::client::{Connection, Lost};
 use crate::links::Links;
+use crate::operator::Task;
 use crate::producer::REQUEST_TIMEOUT;
 use crate::scenario::{Fault, TopicPlan};
 use crate::small_cluster::lost;
@@ -130,6 +131,12 @@ async fn create(world: &World, connection: &Connection, plan: &TopicPlan) -> Res
             drop(raise_levels(world).await);
             Err(Lost)
         }
+        // A broker without the settings of the object store refuses tiered topics, until the operator corrects that.
+        Some(ErrorCode::InvalidConfig)
+            if plan.cleanup.tiered && world.scenario.has(Fault::Operator(Task::UnsetStore)) =>
+        {
+            Err(Lost)
+        }
         code if is_temporary(world, code) => Err(Lost),
         code => fail(format!("{connection:?}: CreateTopics of {}: {code:?} {:?}", plan.name, topic.error_message)),
     }
@@ -141,18 +148,20 @@ pub(crate) async fn raise_levels(world: &World) -> Result<(), String> {
     let format = i16::from(world.scenario.features.upgrades_format);
     let levels = [(METADATA_VERSION, RELEASE_4_4), (SHARE_VERSION, 2), (STREAMS_VERSION, 1), (FORMAT_VERSION, format)];
     for (feature, level) in levels {
-        if world.metadata.image().features.level(feature) >= level {
-            continue;
-        }
-        let update = FeatureUpdateKey::default().with_feature(text(feature)).with_max_version_level(level);
-        let request = UpdateFeaturesRequest::default().with_feature_updates(vec![update]);
-        let connection = Connection::open(world, "admin").await.map_err(lost)?;
-        let response = connection.call(1, &request, REQUEST_TIMEOUT).await.map_err(lost)?;
-        if response.error_code != 0 || response.results.iter().any(|result| result.error_code != 0) {
-            return Err(format!("{response:?}"));
+        if world.metadata.image().features.level(feature) < level {
+            raise_level(world, feature, level).await?;
         }
     }
     Ok(())
+}
+
+pub(crate) async fn raise_level(world: &World, feature: &str, level: i16) -> Result<(), String> {
+    let update = FeatureUpdateKey::default().with_feature(text(feature)).with_max_version_level(level);
+    let request = UpdateFeaturesRequest::default().with_feature_updates(vec![update]);
+    let connection = Connection::open(world, "admin").await.map_err(lost)?;
+    let response = connection.call(1, &request, REQUEST_TIMEOUT).await.map_err(lost)?;
+    let is_raised = response.error_code == 0 && response.results.iter().all(|result| result.error_code == 0);
+    if is_raised { Ok(()) } else { Err(format!("{response:?}")) }
 }
 
 /// Changes a topic until the last fault: adds partitions, deletes records, deletes the topic and creates it again.

@@ -319,7 +319,7 @@ fn random_id(rng: &SimRng) -> Uuid {
 }
 
 /// Returns the `node.id` of a server.
-fn node_id(server: ServerNumber) -> i32 {
+pub(crate) fn node_id(server: ServerNumber) -> i32 {
     server as i32 + 1
 }
 

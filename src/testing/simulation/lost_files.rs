@@ -99,7 +99,9 @@ pub(crate) async fn run(world: &Rc<World>, hosts: &mut Hosts) {
     world.fault(&format!("servers {down:?} are killed. On {}, {what}; states lost: {forgets}", server_name(at)));
     // A log that was loaded from its state finds out when it writes.
     hosts.all[at].may_exit_with = vec![ExitReason::SegmentFailed];
-    if matches!(target, Target::JournalFile | Target::MetadataFile) && refuses_to_start(hosts, at).await {
+    if matches!(target, Target::JournalFile | Target::MetadataFile)
+        && refuses_to_start(hosts, at, vec![ExitReason::Damaged, ExitReason::DataDirectory]).await
+    {
         let mut files = hosts.all[at].copy_directory();
         if target == Target::JournalFile {
             files.retain(|(name, _)| is_metadata(name));
@@ -131,8 +133,7 @@ pub(crate) async fn run(world: &Rc<World>, hosts: &mut Hosts) {
 }
 
 /// Starts one process of a server. Returns true if it exits instead of serving; the server then stays down.
-async fn refuses_to_start(hosts: &mut Hosts, at: ServerNumber) -> bool {
-    let allowed = vec![ExitReason::Damaged, ExitReason::DataDirectory];
+pub(crate) async fn refuses_to_start(hosts: &mut Hosts, at: ServerNumber, allowed: Vec<ExitReason>) -> bool {
     let before = std::mem::replace(&mut hosts.all[at].may_not_start, allowed);
     hosts.all[at].start();
     hosts.all[at].stay_down();

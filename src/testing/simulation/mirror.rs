@@ -3,6 +3,7 @@
 mod group_offsets;
 mod progress;
 
+use crate::admin::raise_level;
 use crate::auditor::LATEST;
 use crate::client::Connection;
 use crate::cluster::ClusterPlan;
@@ -21,9 +22,8 @@ use coreline::protocol::mirror::{
 };
 use coreline_io::Clock;
 use coreline_io::sim::{SimRng, SimWorld, run_seeds};
-use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
 use kafka_protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
-use kafka_protocol::messages::{TopicName, UpdateFeaturesRequest, WriteTxnMarkersRequest};
+use kafka_protocol::messages::{TopicName, WriteTxnMarkersRequest};
 use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
@@ -107,14 +107,7 @@ pub(crate) async fn upgrade(cluster: &mut Cluster) {
 }
 
 async fn raise(cluster: &mut Cluster, feature: &str, level: i16) {
-    let level = FeatureUpdateKey::default().with_feature(text(feature)).with_max_version_level(level);
-    let upgrade = UpdateFeaturesRequest::default().with_feature_updates(vec![level]);
-    let attempt = async |world: &World| {
-        let connection = Connection::open(world, "operator").await.map_err(lost)?;
-        let response = connection.call(1, &upgrade, REQUEST_TIMEOUT).await.map_err(lost)?;
-        if response.error_code == 0 { Ok(()) } else { Err(format!("{response:?}")) }
-    };
-    cluster.until("raise the feature level", attempt).await;
+    cluster.until("raise the feature level", async |world| raise_level(world, feature, level).await).await;
 }
 
 async fn create(cluster: &mut Cluster, source: String, flags: i32, throttle: i64) {

@@ -6,6 +6,7 @@ use crate::cluster::later_directory;
 use crate::coverage::Reach;
 use crate::disks::DISK_A;
 use crate::lost_files::is_metadata;
+use crate::lost_files::refuses_to_start;
 use crate::nemesis::{ms, others_have_all};
 use crate::scenario::{Fault, Scenario, pick};
 use crate::topics::ServerNumber;
@@ -151,7 +152,7 @@ impl Operator<'_> {
         self.host().crash_for(false, Duration::ZERO);
         self.host().replace_files(&copy);
         // A voter that has forgotten what it acknowledged exits, and its message has the steps of the manual.
-        if follows_manual || self.refuses_old_metadata().await {
+        if follows_manual || refuses_to_start(self.hosts, self.at, vec![ExitReason::Damaged]).await {
             let (new_metadata, host) = (later_directory(self.at, &cluster_id, self.rng), self.host());
             // With several disks, the manual has the whole directory of the metadata replaced.
             let is_kept = |name: &str| host.other_dirs().next().is_none() && !is_metadata(name);
@@ -162,17 +163,6 @@ impl Operator<'_> {
         self.world.reach(Reach::OlderCopy);
         // Until it has caught up, a further fault could leave it as the only one that is asked.
         self.hosts.wait_until_ready().await;
-    }
-
-    /// Starts one process, and returns true if it exits instead of serving.
-    async fn refuses_old_metadata(&mut self) -> bool {
-        let (at, host) = (self.at, self.host());
-        host.may_not_start = vec![ExitReason::Damaged];
-        host.stay_down();
-        host.start();
-        self.hosts.wait_for(|host| host.server == at && host.is_running()).await;
-        self.host().may_not_start.clear();
-        !self.host().is_running()
     }
 
     async fn rejoin(&mut self) {

@@ -6,6 +6,7 @@ use crate::groups::text;
 use crate::links::Links;
 use crate::producer::REQUEST_TIMEOUT;
 use crate::records::{self, Codec, RecordId};
+use crate::small_cluster::lost;
 use crate::topics::ServerNumber;
 use crate::world::{World, server_name};
 use bytes::Bytes;
@@ -28,10 +29,6 @@ pub(crate) struct Probe {
     links: Links,
     /// The number of records so far.
     records: u32,
-}
-
-fn lost(_: Lost) -> String {
-    "no answer".to_owned()
 }
 
 impl Probe {

@@ -7,6 +7,7 @@ use crate::all_logs::AllLogs;
 use crate::broker::{DATA_DIR, Hosts};
 use crate::bucket;
 use crate::cluster::CONTROLLER_PORT;
+use crate::cluster::node_id;
 use crate::features::Omissions;
 use crate::probe::{self, Probe};
 use crate::small_cluster::ALL;
@@ -52,17 +53,14 @@ async fn await_backup(hosts: &mut Hosts, archive: &Archive) {
     hosts.until("take a backup", is_third).await;
 }
 
-fn node_id(server: ServerNumber) -> BrokerId {
-    BrokerId(server as i32 + 1)
-}
-
 fn nodes(world: &World) -> Nodes {
-    let brokers = world.brokers().into_iter().map(|server| (node_id(server), world.scenario.features.rack(server)));
+    let brokers =
+        world.brokers().into_iter().map(|server| (BrokerId(node_id(server)), world.scenario.features.rack(server)));
     let voters = world.scenario.cluster.iter().filter(|plan| plan.servers.len() > 1).flat_map(|plan| plan.voters());
     let address = |server: ServerNumber| (world.servers[server].machine.ip().to_string(), CONTROLLER_PORT);
     Nodes {
         brokers: brokers.collect(),
-        controllers: voters.map(|(server, _)| (node_id(server), address(server))).collect(),
+        controllers: voters.map(|(server, _)| (BrokerId(node_id(server)), address(server))).collect(),
     }
 }
 
@@ -90,8 +88,9 @@ async fn restore(world: &World, hosts: &mut Hosts, archive: &Archive) -> Result<
             .map_err(text)?;
     }
     for host in &mut hosts.all {
-        let mut files = replicas((&plan, &new), &backup, archive, node_id(host.server), &host.log_dirs).await?;
-        let (metadata, mut properties) = plan.node_files(&new, node_id(host.server));
+        let mut files =
+            replicas((&plan, &new), &backup, archive, BrokerId(node_id(host.server)), &host.log_dirs).await?;
+        let (metadata, mut properties) = plan.node_files(&new, BrokerId(node_id(host.server)));
         properties.is_one_of_several = host.other_dirs().next().is_some();
         files.extend(metadata.into_iter().map(|(name, bytes)| (Path::new(DATA_DIR).join(name), bytes.to_vec())));
         files.insert(Path::new(DATA_DIR).join("meta.properties"), properties.encode().into_bytes());

@@ -9,7 +9,7 @@
 
 use crate::auditor::{EARLIEST, LATEST};
 use crate::broker::{Host, Hosts};
-use crate::client::{Connection, Lost};
+use crate::client::Connection;
 use crate::groups::text;
 use crate::nemesis::ms;
 use crate::probe::Probe;
@@ -17,6 +17,7 @@ use crate::producer::REQUEST_TIMEOUT;
 use crate::records::{self, Codec, RecordId};
 use crate::replicas::{self, Partition};
 use crate::scenario::{TopicPlan, pick};
+use crate::small_cluster::lost;
 use crate::world::{World, fail};
 use coreline::broker::fatal::ExitReason;
 use coreline_io::Clock;
@@ -62,10 +63,6 @@ pub(crate) async fn run(world: &Rc<World>, hosts: &mut Hosts) {
     for partition in &compacted {
         hosts.until("ask for a compacted log", async || begins_at_zero(world, partition).await).await;
     }
-}
-
-fn lost(_: Lost) -> String {
-    "no answer".to_owned()
 }
 
 /// Returns the settings of a partition's topic, if it is one that the oracle knows.

@@ -3,13 +3,14 @@
 //! they must take writes with `acks=all` again. Comes after all other checks.
 
 use crate::broker::Hosts;
-use crate::client::{Connection, Lost};
+use crate::client::Connection;
 use crate::cluster::Beginning;
 use crate::groups::text;
 use crate::nemesis::ms;
 use crate::probe::{self, Probe};
 use crate::producer::REQUEST_TIMEOUT;
 use crate::replicas::{self, Partition};
+use crate::small_cluster::lost;
 use crate::topics::ServerNumber;
 use crate::world::{World, server_name};
 use coreline::error_code::ErrorCode;
@@ -87,10 +88,6 @@ pub(crate) async fn run(world: &Rc<World>, hosts: &mut Hosts) {
         let what = format!("write to {} with acks=all", partition.name());
         hosts.until(&what, async || probe.write(partition.index, -1).await).await;
     }
-}
-
-fn lost(_: Lost) -> String {
-    "no answer".to_owned()
 }
 
 /// Returns the partitions of the probe that one of these servers leads.
