@@ -200,6 +200,19 @@ impl Backup {
         self.details.as_ref().is_some_and(|details| !details.gaps.is_empty() || details.split.is_some())
     }
 
+    /// Returns the least number of writes that have uploaded the records which `earlier` lacks. Tiered records take an object and
+    /// the manifest.
+    #[must_use]
+    pub fn writes_since(&self, earlier: &Self) -> usize {
+        let of_chain = |(id, chain): (&PartitionId, &Chain)| {
+            let before = earlier.chains.get(id);
+            let last = before.and_then(|before| before.chunks.iter().map(|chunk| chunk.name.attempt).max());
+            let has_tiered = chain.tiered.is_some() && chain.start > before.map_or(0, |before| before.start);
+            chain.chunks.iter().filter(|chunk| Some(chunk.name.attempt) > last).count() + 2 * usize::from(has_tiered)
+        };
+        self.chains.iter().map(of_chain).sum()
+    }
+
     /// Returns all chunks.
     pub fn chunks(&self) -> impl Iterator<Item = (PartitionId, &Chunk)> {
         self.chains.iter().flat_map(|(id, chain)| chain.chunks.iter().map(|chunk| (*id, chunk)))

@@ -2,6 +2,7 @@
 //! command line tools. What works with a cluster is in `coreline_client`.
 
 pub mod acl;
+mod backup;
 pub mod balance;
 mod base64;
 pub mod bench_suite;
@@ -142,6 +143,8 @@ enum Command {
     Partition(partition::PartitionArgs),
     /// Show and verify what tiered storage and the backup have in the object store.
     Tier(tier::TierArgs),
+    /// List the backups in the object store, and estimate their requests.
+    Backup(backup::BackupArgs),
     /// List, describe and delete consumer groups, and reset their offsets.
     Group(group::GroupArgs),
     /// List and describe transactions, and find and abort hanging ones.
@@ -228,6 +231,7 @@ pub fn main() -> ExitCode {
         Command::SelfTest(args) => return self_test::run(&args),
         Command::Tune(args) => return tune::run(&args),
         Command::Tier(args) => return tier::run(&args),
+        Command::Backup(args) => return backup::run(&args),
         Command::Restore(args) => return restore::run(&args),
         #[cfg(feature = "uring")]
         Command::Storage(args) => match kafka::storage::run(&args) {

@@ -126,6 +126,10 @@ pub(crate) struct Led {
     /// Those that `sweep` would not delete.
     pub(crate) orphans: Cell<Orphans>,
     pub(crate) sweep: RefCell<Option<Sweep>>,
+    /// When a backup last uploaded records, and applied retention with that.
+    pub(crate) backed_up: Cell<Option<Monotonic>>,
+    /// Since when objects that have expired with backups wait for a sweep, and their size. `orphans` does not count them.
+    pub(crate) expired: Cell<Option<(Monotonic, u64)>>,
     /// The objects that a rebuild of the manifest has downloaded so far.
     pub(crate) summaries: RefCell<BTreeMap<Name, Summary>>,
     /// The last index or page that was used on each level. With them, a reader advances however small the cache is.
@@ -156,6 +160,13 @@ impl Led {
 
     pub(crate) fn may_have(&self, orphans: Orphans) {
         self.orphans.set(self.orphans.get().max(orphans));
+    }
+
+    /// Lets the objects that have expired with backups wait no longer.
+    pub(crate) fn sweep_expired(&self) {
+        if self.expired.take().is_some() {
+            self.may_have(Orphans::Expired);
+        }
     }
 }
 
@@ -345,6 +356,8 @@ impl<R: Runtime> Tiers<R> {
             version: RefCell::default(),
             orphans: Cell::new(Orphans::None),
             sweep: RefCell::default(),
+            backed_up: Cell::default(),
+            expired: Cell::default(),
             summaries: RefCell::default(),
             last_indexes: RefCell::default(),
             readers: RefCell::default(),

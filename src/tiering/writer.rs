@@ -2,6 +2,9 @@
 //!
 //! After any failure of a manifest write, the leader does not know whether it took effect. It reads the manifest and writes it
 //! again, after which a write that is still under way cannot succeed.
+//!
+//! Stores bill each write. So while backups upload a partition, retention shares their write of the manifest, and the passes leave
+//! the partition alone unless it has at least an object's worth of work.
 
 use crate::TierError;
 use crate::logs::Leadership;
@@ -19,6 +22,9 @@ use std::rc::Rc;
 
 /// How many objects of one partition are uploaded before the others get their turn.
 const OBJECTS_IN_A_TURN: usize = 8;
+
+/// For so many intervals after a backup has uploaded records, the next one is expected.
+const BACKUP_WITHIN_INTERVALS: u32 = 10;
 
 /// Returns what should stay on the local disk.
 fn local_policy(leadership: &Leadership) -> Policy {
@@ -98,12 +104,29 @@ impl<R: Runtime> Tiers<R> {
 
     /// Does what is due for a partition. Returns true if it has more to upload.
     pub(crate) async fn work_on(&self, led: &Led) -> Result<bool, TierError> {
+        if self.may_wait_for_backup(led).await? {
+            return Ok(false);
+        }
+        led.sweep_expired();
         let uploaded = self.upload_some(led, 0, || led.job.advanced()).await;
         // Retention must also work if an upload cannot: the bucket may be full, or a local batch corrupt.
         if led.version.borrow().is_some() {
             self.apply_retention(led).await?;
         }
         uploaded
+    }
+
+    /// Returns true if a backup is expected soon, and little is due for upload or for local deletion.
+    async fn may_wait_for_backup(&self, led: &Led) -> Result<bool, TierError> {
+        let within = self.options.interval.saturating_mul(BACKUP_WITHIN_INTERVALS);
+        if led.backed_up.get().is_none_or(|at| self.rt.now().since(at) >= within) {
+            return Ok(false);
+        }
+        let local = self.local(led).await?;
+        let is_claimed = led.version.borrow().is_some() && self.proof.holds.get();
+        let Some(manifest) = led.manifest_for(local.start).filter(|_| is_claimed) else { return Ok(false) };
+        let due: u64 = local.segments.iter().filter(|(base, _)| *base < local.due).map(|(_, size)| size).sum();
+        Ok(due.max(lag(&local, manifest.end).1) < self.options.object_bytes as u64)
     }
 
     /// Returns the manifest, claimed by this leader, and the local log. The caller holds the lock.
@@ -226,8 +249,20 @@ impl<R: Runtime> Tiers<R> {
         next.entries.push(entry);
         next.end = entry.end;
         self.make_pages(led, &mut next).await?;
-        self.update(led, &mut next).await?;
-        led.orphans.set(orphans);
+        // A failure of retention must not fail the backup. The next pass repeats it, and reports it.
+        let mut retained = None;
+        if wanted > base {
+            retained = self.retain(led, &next).await.ok();
+            led.backed_up.set(retained.as_ref().map(|_| self.rt.now()));
+        }
+        let (mut retained, local_start) = retained.unwrap_or_else(|| (next.clone(), None));
+        self.update(led, &mut retained).await?;
+        led.orphans.set(if retained.set_aside == next.set_aside { orphans } else { Orphans::Anywhere });
+        if retained.start > next.start {
+            let (since, bytes) = led.expired.get().unwrap_or((self.rt.now(), 0));
+            led.expired.set(Some((since, bytes + next.bytes().saturating_sub(retained.bytes()))));
+        }
+        self.delete_local(led, local_start).await?;
         drop(lock);
         self.copy_pace.admit(&self.rt, entry.bytes).await;
         Ok(true)
@@ -277,14 +312,13 @@ impl<R: Runtime> Tiers<R> {
         Ok(bytes)
     }
 
-    async fn apply_retention(&self, led: &Led) -> Result<(), TierError> {
-        let _lock = led.lock.acquire(1).await;
-        let (manifest, _) = self.current(led).await?;
+    /// Returns a manifest after retention, and the offset before which local records may be deleted once it is written.
+    async fn retain(&self, led: &Led, manifest: &Manifest) -> Result<(Manifest, Option<i64>), TierError> {
         // The settings must be those that `local` was made with, since they decide whether it may delete what is not uploaded.
         let leadership = self.leadership(led)?;
         let local = self.logs.facts(led.id, led.term.epoch, local_policy(&leadership)).await?;
         let mut next = manifest.clone();
-        next.begin_at(self.retained_start(led, &manifest, &local).await?);
+        next.begin_at(self.retained_start(led, manifest, &local).await?);
         if !copies(&leadership) && !next.has_records() {
             next.begin_at(local.due);
         }
@@ -296,22 +330,38 @@ impl<R: Runtime> Tiers<R> {
         let boundaries = local.segments.iter().map(|(base, _)| *base).chain([local.due]);
         let uploaded = boundaries.filter(|offset| *offset <= local.due.min(next.end)).max();
         let local_start = uploaded.unwrap_or(0).max(next.start.min(local.high_watermark));
-        if next != manifest || local_start > local.start {
+        let deletes = local_start > local.start;
+        assert!(
+            !deletes || local_start <= next.end,
+            "offsets up to {local_start} would be deleted before their upload"
+        );
+        if deletes || next != *manifest {
+            next.local_start = next.local_start.max(local_start);
+        }
+        Ok((next, deletes.then_some(local_start)))
+    }
+
+    /// Deletes the local records before the offset that [`Self::retain`] has returned.
+    async fn delete_local(&self, led: &Led, start: Option<i64>) -> Result<(), TierError> {
+        let Some(start) = start else { return Ok(()) };
+        // If the generation has changed meanwhile, the objects do not count.
+        self.logs.advance_start(led.id, self.leadership(led)?.epoch, start).await
+    }
+
+    async fn apply_retention(&self, led: &Led) -> Result<(), TierError> {
+        let _lock = led.lock.acquire(1).await;
+        let (manifest, _) = self.current(led).await?;
+        let (mut next, local_start) = self.retain(led, &manifest).await?;
+        if next != manifest || local_start.is_some() {
             if next.set_aside != manifest.set_aside {
                 led.may_have(Orphans::Anywhere);
             } else if next.start > manifest.start {
                 led.may_have(Orphans::Expired);
             }
-            next.local_start = next.local_start.max(local_start);
             // Even if nothing has changed: the write proves that the objects are still part of the log.
             self.update(led, &mut next).await?;
         }
-        if local_start > local.start {
-            assert!(local_start <= next.end, "offsets up to {local_start} would be deleted before their upload");
-            // If the generation has changed meanwhile, the objects do not count.
-            self.logs.advance_start(led.id, self.leadership(led)?.epoch, local_start).await?;
-        }
-        Ok(())
+        self.delete_local(led, local_start).await
     }
 
     /// Deletes the records before `to`, which is not above the high watermark, from the whole log. Returns its start.

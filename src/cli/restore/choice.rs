@@ -19,7 +19,7 @@ pub(super) struct Choice {
 }
 
 /// Describes the time of a backup: `2026-12-29T10:00:00Z, 75 s ago`.
-pub(super) fn when(time_ms: i64) -> String {
+pub(crate) fn when(time_ms: i64) -> String {
     match jiff::Timestamp::from_millisecond(time_ms) {
         Ok(time) if time_ms > 0 => format!("{time:.0}, {} s ago", now_ms().saturating_sub(time_ms) / 1000),
         _ => "an unknown time".to_owned(),

@@ -18,6 +18,7 @@ use crate::log::data_dir::{properties_of_any, random_bytes};
 use crate::table::printable;
 use crate::tier::{StoreSettings, now_ms};
 use choice::Choice;
+pub(crate) use choice::when;
 use coreline_backup::{Archive, Backup, Head, Name, Nodes, Plan, defaults, incarnation_index};
 use coreline_io::objects::Version;
 use coreline_pure::config::{BrokerConfig, NamedController};

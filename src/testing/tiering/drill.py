@@ -242,6 +242,10 @@ def main(store: Directory | S3) -> None:
     partial = until("there is a partial backup", lambda: cluster.tier("status")["backup"]["partial"])
     assert "single-0 from offset" in cluster.restore(1, "--backup", partial["name"]).stdout
     backup_time = cluster.tier("status")["backup"]["time_ms"] / 1000
+    listed = json.loads(run("backup", "list", cluster.file(1), "--json").stdout)
+    states = [backup["state"] for backup in listed["backups"]]
+    assert states.count("complete") == 1 and "replaced" in states and states[-1] == "partial", listed
+    assert any(backup["writes"] for backup in listed["backups"]) and listed["requests_per_month"] > 4 * 30 * 86_400_000 / 300, listed
     assert time.time() - backup_time - 0.01 <= cluster.backup_age() <= time.time() - backup_time + 0.01
     refused(cluster.restore(1, "--execute", "--force"), "expected a new or an empty directory")
     advance(applications, 5)

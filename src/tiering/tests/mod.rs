@@ -1,5 +1,6 @@
 //! Tests on a simulated object store, with a model of the local logs.
 
+mod costs;
 mod formats;
 mod ownership;
 mod reads;

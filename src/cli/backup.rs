@@ -1,0 +1,153 @@
+//! `coreline backup`: lists the backups in the object store, and estimates what they cost. It uses the store directly, as
+//! `coreline tier` does.
+
+use crate::restore::when;
+use crate::table::table;
+use crate::tier::{StoreSettings, block_on};
+use coreline_backup::{Archive, Backup, Name};
+use coreline_client::in_words::bytes;
+use serde_json::json;
+use std::collections::BTreeSet;
+use std::process::ExitCode;
+
+const MONTH_MS: u64 = 30 * 24 * 3_600_000;
+/// Each backup writes the head twice, and an index.
+const WRITES_OF_A_BACKUP: u64 = 3;
+/// S3, GCS and their like return this many names for one request.
+const NAMES_IN_A_LISTING: usize = 1000;
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct BackupArgs {
+    #[command(subcommand)]
+    action: Action,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum Action {
+    /// List the backups that `coreline restore --backup` takes, and estimate the requests of a month.
+    List {
+        #[command(flatten)]
+        settings: StoreSettings,
+        /// Print JSON.
+        #[arg(long)]
+        json: bool,
+    },
+}
+
+struct Listed {
+    name: Name,
+    /// 0 if it is not known.
+    time_ms: i64,
+    state: &'static str,
+    partitions: usize,
+    bytes: u64,
+    /// The writes for its new records; `None` for the oldest one.
+    writes: Option<u64>,
+}
+
+#[derive(Default)]
+struct Listing {
+    /// The oldest first.
+    backups: Vec<Listed>,
+    interval_ms: u64,
+    objects: usize,
+    problems: Vec<String>,
+}
+
+pub(crate) fn run(BackupArgs { action: Action::List { settings, json } }: &BackupArgs) -> ExitCode {
+    match block_on(async { Listing::read(&StoreSettings::open(&settings.config()?).await?.1).await }) {
+        Ok(listing) => {
+            let printed = crate::print_output(&if *json { listing.json() } else { listing.text() });
+            listing.problems.iter().for_each(|problem| crate::print_error(problem));
+            if listing.problems.is_empty() { printed } else { ExitCode::FAILURE }
+        }
+        Err(problem) => {
+            crate::print_error(&problem);
+            ExitCode::FAILURE
+        }
+    }
+}
+
+impl Listing {
+    async fn read(archive: &Archive) -> Result<Self, String> {
+        let Some((head, _)) = archive.head().await? else { return Ok(Self::default()) };
+        let names = archive.names().await?;
+        let current: Vec<_> = head.latest.into_iter().chain(head.additions.partial).collect();
+        // The attempt that has written a later index has failed, or has not ended.
+        let is_replaced = |name: &Name| name.is_marked_as_index() && current.iter().any(|newer| *name < newer.index);
+        let indexes: BTreeSet<Name> =
+            names.iter().copied().filter(is_replaced).chain(current.iter().map(|each| each.index)).collect();
+        let interval_ms = head.interval_ms.unsigned_abs();
+        let (mut listing, mut earlier) =
+            (Self { interval_ms, objects: names.len(), ..Self::default() }, None::<Backup>);
+        for name in indexes {
+            let in_head = current.iter().find(|each| each.index == name);
+            let backup = match archive.backup(name).await? {
+                Ok(backup) => backup,
+                Err(why) => {
+                    // A replaced backup may have been deleted since the listing.
+                    listing.problems.extend(in_head.map(|_| why));
+                    continue;
+                }
+            };
+            let state = match in_head {
+                _ if backup.is_partial() => "partial",
+                Some(_) => "complete",
+                None => "replaced",
+            };
+            listing.backups.push(Listed {
+                name,
+                time_ms: in_head.map(|each| each.time_ms).or(backup.details.as_ref().map(|d| d.time_ms)).unwrap_or(0),
+                state,
+                partitions: backup.chains.len(),
+                bytes: backup.chunks().map(|(_, chunk)| chunk.bytes).fold(0, u64::saturating_add),
+                writes: earlier.as_ref().map(|earlier| backup.writes_since(earlier) as u64),
+            });
+            earlier = Some(backup);
+        }
+        Ok(listing)
+    }
+
+    /// Returns the writes and listings of 30 days with the load of the listed backups; `None` unless there are at least 2.
+    fn requests_per_month(&self) -> Option<u64> {
+        let writes: Vec<u64> = self.backups.iter().filter_map(|backup| backup.writes).collect();
+        let backups = MONTH_MS.checked_div(self.interval_ms)?;
+        let for_records = writes.iter().sum::<u64>().saturating_mul(backups).checked_div(writes.len() as u64)?;
+        let listings = self.objects.div_ceil(NAMES_IN_A_LISTING) as u64;
+        Some(for_records.saturating_add(backups.saturating_mul(WRITES_OF_A_BACKUP + listings)))
+    }
+
+    fn text(&self) -> String {
+        if self.backups.is_empty() {
+            return "The object store has no backup.\n".to_owned();
+        }
+        let row = |backup: &Listed| {
+            let writes = backup.writes.map_or_else(|| "-".to_owned(), |writes| writes.to_string());
+            let Listed { name, time_ms, state, partitions, .. } = *backup;
+            vec![name.to_string(), when(time_ms), state.to_owned(), partitions.to_string(), bytes(backup.bytes), writes]
+        };
+        let rows: Vec<_> = self.backups.iter().map(row).collect();
+        let estimate = match self.requests_per_month() {
+            Some(requests) => format!(
+                "With this load and a backup every {} ms, backups make at least {requests} writes and listings in 30 days.",
+                self.interval_ms
+            ),
+            None => "The requests of a month are estimated once the store has 2 backups.".to_owned(),
+        };
+        format!("{}\n{estimate}\n", table(&["name", "time", "state", "partitions", "size", "writes"], 3.., &rows))
+    }
+
+    fn json(&self) -> String {
+        let backup = |backup: &Listed| {
+            json!({
+                "name": backup.name.to_string(), "time_ms": (backup.time_ms > 0).then_some(backup.time_ms),
+                "state": backup.state, "partitions": backup.partitions, "bytes": backup.bytes, "writes": backup.writes,
+            })
+        };
+        let listing = json!({
+            "backups": self.backups.iter().map(backup).collect::<Vec<_>>(), "interval_ms": self.interval_ms,
+            "requests_per_month": self.requests_per_month(), "problems": self.problems,
+        });
+        format!("{listing:#}\n")
+    }
+}
