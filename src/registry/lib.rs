@@ -11,6 +11,7 @@
 //! | `schema` | types of schemas, compatibility levels, modes, errors: the words of the interface |
 //! | `rest` | requests and answers |
 //! | `tree_size` | how much memory a JSON body would take |
+//! | `budget` | the memory of all parsed schemas |
 //! | `access` | which rights a request needs |
 //! | `records` | the records of the topic |
 //! | `subject` | names of subjects and contexts |
@@ -24,6 +25,7 @@
 //! `src/admin/registry` reads and writes the topic, and serves the interface.
 
 pub mod access;
+mod budget;
 mod contract;
 mod errors;
 pub mod formats;
@@ -39,6 +41,7 @@ mod tests;
 mod tree_size;
 pub mod wire;
 
+pub use budget::{Budget, Counted};
 pub use records::TopicRecord;
 pub use requests::Decision;
 pub use schema::{Compatibility, Mode, Reference, RestError, SchemaId, SchemaType};

@@ -11,9 +11,11 @@ const ITEM_BYTES: usize = 64;
 /// Returns true if the objects, arrays and values of a text may take more than `bytes_max`, besides the characters of its
 /// strings. The text need not be valid.
 pub(super) fn exceeds(json: &[u8], bytes_max: usize) -> bool {
-    if json.len() <= bytes_max / OBJECT_BYTES {
-        return false;
-    }
+    json.len() > bytes_max / OBJECT_BYTES && up_to(json, bytes_max) > bytes_max
+}
+
+/// Returns the estimate that [`exceeds`] compares. It stops counting beyond `bytes_max`.
+pub(super) fn up_to(json: &[u8], bytes_max: usize) -> usize {
     let (mut bytes, mut at, mut is_in_string) = (0, 0, false);
     while at < json.len() && bytes <= bytes_max {
         match (json[at], is_in_string) {
@@ -26,7 +28,7 @@ pub(super) fn exceeds(json: &[u8], bytes_max: usize) -> bool {
         }
         at += 1;
     }
-    bytes > bytes_max
+    bytes
 }
 
 #[cfg(test)]

@@ -3,10 +3,10 @@
 
 use super::caller::Caller;
 use bytes::Bytes;
-use coreline_registry::formats::{Parsed, Referenced};
+use coreline_registry::formats::Referenced;
 use coreline_registry::rest::{RestAnswer, RestMethod, RestRequest};
 use coreline_registry::wire::Identifier;
-use coreline_registry::{Reference, SchemaType};
+use coreline_registry::{Counted, Reference, SchemaType};
 use coreline_rest::{ApiError, Format, SchemaChoice, UsedSchema, code};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
@@ -24,7 +24,7 @@ const CACHED_BYTES_MAX: usize = 1 << 20;
 #[derive(Clone, Debug)]
 pub(super) struct Schema {
     pub(super) used: Arc<UsedSchema>,
-    pub(super) parsed: Arc<Parsed>,
+    pub(super) parsed: Arc<Counted>,
 }
 
 /// The fields of the registry's responses that matter here.
@@ -56,14 +56,14 @@ impl Definition {
 
 /// The schemas that were parsed most recently, newest first.
 #[derive(Debug, Default)]
-pub(super) struct ParsedSchemas(RefCell<VecDeque<(Definition, Arc<Parsed>)>>);
+pub(super) struct ParsedSchemas(RefCell<VecDeque<(Definition, Arc<Counted>)>>);
 
 impl ParsedSchemas {
-    fn get(&self, definition: &Definition) -> Option<Arc<Parsed>> {
+    fn get(&self, definition: &Definition) -> Option<Arc<Counted>> {
         self.0.borrow().iter().find(|(known, _)| known == definition).map(|(_, parsed)| Arc::clone(parsed))
     }
 
-    fn insert(&self, definition: Definition, parsed: Arc<Parsed>) {
+    fn insert(&self, definition: Definition, parsed: Arc<Counted>) {
         let mut all = self.0.borrow_mut();
         all.push_front((definition, parsed));
         all.truncate(CACHED_MAX);
@@ -130,7 +130,7 @@ impl<'a> Source<'a> {
         id: Identifier,
         subject: &str,
         format: Format,
-    ) -> Result<Arc<Parsed>, ApiError> {
+    ) -> Result<Arc<Counted>, ApiError> {
         let described = match id {
             Identifier::Id(id) => self.get(&["schemas", "ids", &id.to_string()], &[("subject", subject)]).await?,
             Identifier::Guid(guid) => self.get(&["schemas", "guids", &guid.to_string()], &[]).await?,
@@ -138,7 +138,7 @@ impl<'a> Source<'a> {
         self.load(described, Some(format)).await
     }
 
-    async fn load(&self, described: Described, expected: Option<Format>) -> Result<Arc<Parsed>, ApiError> {
+    async fn load(&self, described: Described, expected: Option<Format>) -> Result<Arc<Counted>, ApiError> {
         let Described { schema_type: kind, schema: text, references, .. } = described;
         if let Some(expected) = expected.filter(|expected| *expected != format_of(kind)) {
             return Err(invalid(format!(
@@ -170,15 +170,19 @@ impl<'a> Source<'a> {
         Ok(resolved)
     }
 
-    async fn parse(&self, definition: Definition) -> Result<Arc<Parsed>, ApiError> {
+    async fn parse(&self, definition: Definition) -> Result<Arc<Counted>, ApiError> {
         let cache = &self.caller.shared.schemas;
         if let Some(parsed) = cache.get(&definition) {
             return Ok(parsed);
         }
-        let parse = move || (Parsed::parse(definition.kind, &definition.text, &definition.references), definition);
+        let budget = self.caller.shared.app.registry.budget();
+        let parse = move || (budget.parse(definition.kind, &definition.text, &definition.references), definition);
         let (parsed, definition) = self.caller.on_worker(parse).await?;
+        let parsed = parsed.map_err(|error| refusal(error.status, &error.message))?;
         let parsed = Arc::new(parsed.map_err(|error| invalid(error.to_string()))?);
-        cache.insert(definition, Arc::clone(&parsed));
+        if parsed.may_be_cached() {
+            cache.insert(definition, Arc::clone(&parsed));
+        }
         Ok(parsed)
     }
 
@@ -199,13 +203,20 @@ impl<'a> Source<'a> {
         let query = query.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
         let (registry, request) = (&self.caller.shared.app.registry, RestRequest { method, path, query, body });
         let RestAnswer { status, body } = registry.ask(&self.caller.user, request).await;
-        let code = match status {
-            200 => return serde_json::from_value(body).map_err(|error| invalid(format!("schema registry: {error}"))),
-            403 => code::FORBIDDEN,
-            409 => code::SCHEMA_CONFLICT,
-            500.. => code::RETRIABLE,
-            _ => code::INVALID_SCHEMA,
-        };
-        Err(ApiError::new(code, format!("schema registry: {}", body["message"].as_str().unwrap_or_default())))
+        match status {
+            200 => serde_json::from_value(body).map_err(|error| invalid(format!("schema registry: {error}"))),
+            _ => Err(refusal(status, body["message"].as_str().unwrap_or_default())),
+        }
     }
+}
+
+/// Returns the proxy's error for an HTTP status of the registry.
+fn refusal(status: u16, message: &str) -> ApiError {
+    let code = match status {
+        403 => code::FORBIDDEN,
+        409 => code::SCHEMA_CONFLICT,
+        500.. => code::RETRIABLE,
+        _ => code::INVALID_SCHEMA,
+    };
+    ApiError::new(code, format!("schema registry: {message}"))
 }

@@ -4,7 +4,7 @@ use super::caller::Caller;
 use super::limits::Reserved;
 use super::schema_source::{Schema, Source};
 use bytes::Bytes;
-use coreline_registry::formats::Parsed;
+use coreline_registry::Counted;
 use coreline_registry::wire::{self, Identifier};
 use coreline_rest::page::Undecoded;
 use coreline_rest::{ApiError, Draft, Entry, Format, SchemaChoice, UsedSchema, code, compact};
@@ -112,7 +112,7 @@ type Wanted = (String, Identifier);
 #[derive(Debug)]
 pub(super) struct Decoders {
     format: Format,
-    known: BTreeMap<Wanted, Result<Arc<Parsed>, String>>,
+    known: BTreeMap<Wanted, Result<Arc<Counted>, String>>,
     /// The schema for lack of which decoding has stopped.
     missing: RefCell<Option<Wanted>>,
 }

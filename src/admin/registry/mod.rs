@@ -138,9 +138,15 @@ impl SharedRegistry {
         Self { replica: Replica::new(access, known), changes, decisions, memory: ParsingMemory::new(None), topic: None }
     }
 
-    /// Limits the memory for parsing one large schema, if the node has a plan.
+    /// Limits the memory for parsed schemas, if the node has a plan.
     pub(super) fn within(self, large_schema_bytes: Option<usize>) -> Self {
+        large_schema_bytes.inspect(|bytes| self.replica.budget.set_limit(*bytes));
         Self { memory: ParsingMemory::new(large_schema_bytes), ..self }
+    }
+
+    /// Returns the memory for parsed schemas.
+    pub(super) fn budget(&self) -> coreline_registry::Budget {
+        self.replica.budget.clone()
     }
 
     /// Returns the same registry for decoding the records of a topic: its subjects tell in which context an id was assigned.

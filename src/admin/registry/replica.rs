@@ -14,8 +14,8 @@ use coreline_io::give_way;
 use coreline_pure::log::batch::{RecordBatchHeader, batches, check_crc, for_each_record};
 use coreline_pure::log::compression::DECOMPRESSED_BYTES_MAX;
 use coreline_pure::log::schema_ids::{KnownSchemas, SchemaIds};
-use coreline_registry::Registry;
 use coreline_registry::access::TOPIC;
+use coreline_registry::{Budget, Registry};
 use flume::{Receiver, Sender, bounded};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
@@ -119,6 +119,7 @@ impl Cursor {
 pub(super) struct Replica {
     pub(super) access: ClusterAccess,
     pub(super) progress: Progress,
+    pub(super) budget: Budget,
     known: KnownSchemas,
     state: RwLock<Registry>,
     has_begun: AtomicBool,
@@ -141,12 +142,13 @@ impl Replica {
     /// Creates a replica that reads nothing yet. `known` gets the ids of all schemas, also for appends that wait for
     /// newer ones.
     pub(super) fn new(access: ClusterAccess, known: KnownSchemas) -> Arc<Self> {
-        let waiting = known.waiting();
+        let (waiting, budget) = (known.waiting(), Budget::default());
         let replica = Arc::new(Self {
             access,
             progress: Progress::default(),
             known,
-            state: RwLock::default(),
+            state: RwLock::new(Registry::within(budget.clone())),
+            budget,
             has_begun: AtomicBool::new(false),
             wake: bounded(1),
             looked: Mutex::default(),
@@ -238,7 +240,8 @@ impl Replica {
     fn read(&self, outage: &mut Outage) -> Result<(), String> {
         let mut leaders = Leaders::connect(&self.access.servers, &self.access.options)?;
         let end = end_of_topic(&mut leaders)?;
-        let (mut cursor, mut registry) = (Cursor::at(Position { next: 0, ..end }), Registry::default());
+        let (mut cursor, mut registry) =
+            (Cursor::at(Position { next: 0, ..end }), Registry::within(self.budget.clone()));
         if let Some(id) = &leaders.cluster().id {
             registry.set_cluster_id(id.as_str());
         }

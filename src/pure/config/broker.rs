@@ -214,7 +214,7 @@ pub struct BrokerConfig {
     pub refuses_truncation: bool,
     /// `coreline.unflushed.bytes`.
     pub unflushed_bytes: usize,
-    /// What the memory plan allows the schema registry for one large schema; `None` without a plan.
+    /// What the memory plan allows the schema registry for large parsed schemas; `None` without a plan.
     pub large_schema_bytes: Option<usize>,
     /// Default of `log.cleaner.dedupe.buffer.size` from the memory plan.
     pub dedupe_bytes_planned: Option<u64>,

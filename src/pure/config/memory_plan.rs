@@ -17,8 +17,8 @@ pub(super) const REPLICA_FETCH_MAX: u64 = 64 * MIB;
 /// Limit on `log.cleaner.dedupe.buffer.size`, and on the number of such buffers that all shards share.
 const DEDUPE_MAX: u64 = 128 * MIB;
 const DEDUPE_BUFFERS_MAX: u64 = 4;
-/// What the schema registry needs for the largest schema.
-const LARGE_SCHEMA_MAX: u64 = 300 * MIB;
+/// What the schema registry needs to compare the largest schemas, beside its cache.
+const LARGE_SCHEMA_MAX: u64 = GIB;
 /// The memory for the smaller schemas that the registry parses at the same time.
 pub const SMALL_SCHEMAS_BYTES: usize = 32 << 20;
 /// The memory for all bodies of HTTP requests that are larger than the buffer of their connection.
@@ -53,7 +53,7 @@ pub struct MemoryPlan {
     pub dedupe_buffers: u64,
     /// The records that each shard of a cluster fetches from leaders. It has as much for those that it sends to followers.
     pub replica_fetch: u64,
-    /// What the schema registry may take to parse one large schema.
+    /// What the schema registry may take for large parsed schemas, and for its cache.
     pub large_schema: u64,
 }
 
@@ -230,8 +230,11 @@ mod tests {
         };
         let listener = ("coreline.http.listener", "127.0.0.1:8080");
         assert_eq!(planned(&[("coreline.http.listener", "")], GIB), 0);
-        assert_eq!([256 * MIB, GIB, 64 * GIB].map(|usable| planned(&[listener], usable)), [96 + 85, 396, 396]);
-        assert_eq!(planned(&[listener, ("coreline.http.proxy", "true")], GIB), 396 + 128);
+        assert_eq!(
+            [256 * MIB, GIB, 64 * GIB].map(|usable| planned(&[listener], usable)),
+            [96 + 85, 96 + 341, 96 + 1024]
+        );
+        assert_eq!(planned(&[listener, ("coreline.http.proxy", "true")], GIB), 96 + 341 + 128);
     }
 
     #[test]

@@ -1,9 +1,9 @@
 //! The schema in the body of a request, and the search for an equal one.
 
 use super::unsupported;
+use crate::budget::Counted;
 use crate::contract;
 use crate::errors::invalid_schema;
-use crate::formats::Parsed;
 use crate::records::Config;
 use crate::rest::RestRequest;
 use crate::schema::{Reference, RestError, SchemaId, SchemaType};
@@ -48,7 +48,7 @@ pub(super) struct Candidate<'a> {
     pub(super) definition: Definition,
     /// With the metadata and the rules that it has as a new version.
     pub(super) completed: Definition,
-    pub(super) parsed: Parsed,
+    pub(super) parsed: Counted,
     /// The text as it came. Another registry may have stored it so.
     sent: Arc<str>,
     is_normalized: bool,
@@ -124,7 +124,7 @@ impl<'a> Candidate<'a> {
             }
         }
         let resolved = registry.resolve(subject, &references).map_err(|why| invalid(kind, why))?;
-        let parsed = Parsed::parse(kind, &sent, &resolved).map_err(|why| invalid(kind, why))?;
+        let parsed = registry.budget.parse(kind, &sent, &resolved)?.map_err(|why| invalid(kind, why))?;
         let is_normalized = request.flag("normalize") || config.normalize == Some(true);
         if is_normalized {
             references.sort();
@@ -163,13 +163,17 @@ impl<'a> Candidate<'a> {
 
     /// Returns the version of the subject that has this schema, with the metadata and the rules of `wanted`. Of several, it is
     /// the one that the request states, or else the newest.
-    pub(super) fn find(&self, wanted: &Definition, which: Which) -> Option<(i32, Version)> {
-        let has_text = |(_, version): &(i32, Version)| self.has_text_of(wanted, version.id);
-        self.accepted(which).find(has_text).or_else(|| {
-            let meaning = self.parsed.meaning(self.is_normalized);
-            let means = |(_, version): &(i32, Version)| self.is_meaning_of(wanted, version.id, &meaning);
-            self.accepted(which).take(COMPARED_MAX).find(means)
-        })
+    pub(super) fn find(&self, wanted: &Definition, which: Which) -> Result<Option<(i32, Version)>, RestError> {
+        if let Some(found) = self.accepted(which).find(|(_, version)| self.has_text_of(wanted, version.id)) {
+            return Ok(Some(found));
+        }
+        let meaning = self.parsed.meaning(self.is_normalized);
+        for found in self.accepted(which).take(COMPARED_MAX) {
+            if self.is_meaning_of(wanted, found.1.id, &meaning)? {
+                return Ok(Some(found));
+            }
+        }
+        Ok(None)
     }
 
     /// Returns the versions of the subject with the id and number that the request wants, in the order of preference.
@@ -190,9 +194,9 @@ impl<'a> Candidate<'a> {
     }
 
     /// Returns true if an id stands for this schema.
-    pub(super) fn is(&self, id: SchemaId) -> bool {
+    pub(super) fn is(&self, id: SchemaId) -> Result<bool, RestError> {
         let wanted = &self.definition;
-        self.has_text_of(wanted, id) || self.is_meaning_of(wanted, id, &self.parsed.meaning(self.is_normalized))
+        Ok(self.has_text_of(wanted, id) || self.is_meaning_of(wanted, id, &self.parsed.meaning(self.is_normalized))?)
     }
 
     fn has_text_of(&self, wanted: &Definition, id: SchemaId) -> bool {
@@ -203,10 +207,14 @@ impl<'a> Candidate<'a> {
     }
 
     /// Compares parsed schemas: other registries store the same schema in another form, and clients send it in several.
-    fn is_meaning_of(&self, wanted: &Definition, id: SchemaId, meaning: &str) -> bool {
+    fn is_meaning_of(&self, wanted: &Definition, id: SchemaId, meaning: &str) -> Result<bool, RestError> {
         let known = self.registry.schemas.get(self.subject, id).filter(|known| self.fits(wanted, &known.definition));
-        let known = known.and_then(|_| self.registry.parsed_in(self.subject, id).ok());
-        known.is_some_and(|known| known.meaning(self.is_normalized) == meaning)
+        match known.map(|_| self.registry.parsed_in(self.subject, id)) {
+            Some(Ok(known)) => Ok(known.meaning(self.is_normalized) == meaning),
+            // Otherwise the schema would be registered twice.
+            Some(Err(error)) if error.status == 503 => Err(error),
+            _ => Ok(false),
+        }
     }
 
     fn fits(&self, wanted: &Definition, known: &Definition) -> bool {

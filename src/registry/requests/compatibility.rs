@@ -50,6 +50,9 @@ pub(super) fn problems(
     let mut problems = Vec::new();
     for (number, version) in versions.filter(is_compared).take(demands.versions) {
         let old = registry.parsed_in(subject, version.id).map_err(|error| {
+            if error.status == 503 {
+                return error;
+            }
             let help = "delete this version, or set the compatibility to NONE";
             invalid_schema(format!("version {number} of {subject} cannot be compared ({help}): {}", error.message))
         })?;

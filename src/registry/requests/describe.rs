@@ -2,8 +2,9 @@
 
 use super::candidate::Candidate;
 use super::unsupported;
+use crate::budget::Counted;
 use crate::errors::schema_not_found;
-use crate::formats::{Parsed, text_of_descriptor};
+use crate::formats::text_of_descriptor;
 use crate::rest::RestRequest;
 use crate::schema::{Reference, RestError, SchemaId, SchemaType};
 use crate::state::{Definition, Registry, Schema, Version};
@@ -25,7 +26,7 @@ pub(super) fn text(
 }
 
 /// Returns the text of a schema. As in other registries, a format of another schema type has no effect.
-fn formatted<P: Deref<Target = Parsed>>(
+fn formatted<P: Deref<Target = Counted>>(
     request: &RestRequest,
     definition: &Definition,
     parsed: impl FnOnce() -> Result<P, RestError>,
@@ -42,6 +43,7 @@ fn formatted<P: Deref<Target = Parsed>>(
         // Some descriptors are stored as they came. Their custom options can only be printed with the references.
         (SchemaType::Protobuf, _) if may_be_descriptor(&definition.text) => match parsed() {
             Ok(parsed) => parsed.text_of_descriptor().map(str::to_owned),
+            Err(error) if error.status == 503 => return Err(error),
             Err(_) => text_of_descriptor(&definition.text),
         },
         _ => None,

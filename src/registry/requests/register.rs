@@ -16,8 +16,10 @@ pub(super) fn find(registry: &Registry, request: &RestRequest, subject: &str) ->
     let which = if request.flag("deleted") { Which::All } else { Which::Active };
     let (subject, found) = subjects::in_any_context(registry, subject, |subject| {
         let candidate = Candidate::read(registry, request, subject)?.anywhere();
-        let completed = || candidate.config.changes_contracts().then(|| candidate.find(&candidate.completed, which))?;
-        let found = candidate.find(&candidate.definition, which).or_else(completed);
+        let mut found = candidate.find(&candidate.definition, which)?;
+        if found.is_none() && candidate.config.changes_contracts() {
+            found = candidate.find(&candidate.completed, which)?;
+        }
         found.ok_or_else(|| subjects::not_found(registry, subject, which))
     })?;
     answer(describe::version(registry, request, subject, found)?)
@@ -35,7 +37,7 @@ pub(super) fn register(registry: &Registry, request: &RestRequest, subject: &str
     // By stating the next version in its metadata, a client makes a new version of an unchanged schema.
     let states_next =
         !is_import && candidate.stated_version().is_some_and(|stated| Some(stated) == last.checked_add(1));
-    if !states_next && let Some(found) = candidate.find(wanted, Which::Active) {
+    if !states_next && let Some(found) = candidate.find(wanted, Which::Active)? {
         let (number, Version { id, .. }) = found;
         let known = registry.schemas.get(subject, id).ok_or_else(|| schema_not_found(id))?;
         return answer(describe::registered(&candidate, request, number, id, &known.definition)?);
@@ -112,7 +114,7 @@ fn import(
     let Candidate { registry, subject, .. } = *candidate;
     let of = SubjectVersion::new(subject, version);
     let known = registry.schemas.get(subject, id);
-    let same = known.filter(|_| candidate.is(id));
+    let same = if candidate.is(id)? { known } else { None };
     let mut in_the_way = BTreeSet::new();
     if let (Some(known), None) = (known, same) {
         in_the_way.extend(known.versions.iter().cloned());

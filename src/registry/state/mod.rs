@@ -13,6 +13,7 @@ pub(super) use definition::Definition;
 pub use schemas::SchemaKey;
 pub(super) use schemas::{Schema, Schemas};
 
+use super::budget::Budget;
 use super::records::{self, Config, Deletion, HighestId, Key, ModeValue, SchemaValue, SubjectVersion, shown};
 use super::schema::SchemaId;
 use super::subject;
@@ -76,9 +77,16 @@ pub struct Registry {
     pub(super) other_keys: BTreeMap<Key, BTreeSet<Vec<u8>>>,
     /// See [`Self::set_cluster_id`].
     pub(super) cluster_id: Option<String>,
+    pub(super) budget: Budget,
 }
 
 impl Registry {
+    /// Creates an empty registry whose parsed schemas count in `budget`.
+    #[must_use]
+    pub fn within(budget: Budget) -> Self {
+        Self { budget, ..Self::default() }
+    }
+
     /// Applies the next record of the topic.
     ///
     /// # Errors

@@ -4,8 +4,9 @@
 //! points into that one.
 
 use super::{Registry, SchemaKey, Version, Which};
+use crate::budget::Counted;
 use crate::errors::{invalid_schema, schema_not_found};
-use crate::formats::{Parsed, Referenced};
+use crate::formats::Referenced;
 use crate::records::SubjectVersion;
 use crate::schema::{Reference, RestError, SchemaId};
 use crate::subject;
@@ -25,7 +26,7 @@ impl Registry {
     ///
     /// # Errors
     /// There is no schema with this id, or it cannot be parsed.
-    pub fn parsed(&self, id: SchemaId) -> Result<Arc<Parsed>, RestError> {
+    pub fn parsed(&self, id: SchemaId) -> Result<Arc<Counted>, RestError> {
         self.parsed_in(subject::DEFAULT, id)
     }
 
@@ -33,11 +34,11 @@ impl Registry {
     ///
     /// # Errors
     /// See [`Self::parsed`].
-    pub fn parsed_by_key(&self, key: &SchemaKey) -> Result<Arc<Parsed>, RestError> {
+    pub fn parsed_by_key(&self, key: &SchemaKey) -> Result<Arc<Counted>, RestError> {
         self.parsed_in(&key.context, key.id)
     }
 
-    pub(crate) fn parsed_in(&self, within: &str, id: SchemaId) -> Result<Arc<Parsed>, RestError> {
+    pub(crate) fn parsed_in(&self, within: &str, id: SchemaId) -> Result<Arc<Counted>, RestError> {
         let schema = self.schemas.get(within, id).ok_or_else(|| schema_not_found(id))?;
         if let Some(parsed) = schema.parsed() {
             return Ok(parsed);
@@ -45,7 +46,7 @@ impl Registry {
         let definition = &schema.definition;
         let invalid = |why: String| invalid_schema(format!("schema {} cannot be parsed: {why}", id.0));
         let references = self.resolve(within, &definition.references).map_err(invalid)?;
-        let parsed = Parsed::parse(definition.kind, &definition.text, &references);
+        let parsed = self.budget.parse(definition.kind, &definition.text, &references)?;
         let parsed = Arc::new(parsed.map_err(|error| invalid(error.to_string()))?);
         self.schemas.keep_parsed(schema, &parsed);
         Ok(parsed)

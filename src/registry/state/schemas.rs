@@ -3,19 +3,16 @@
 //! A parameter `within` is a context, or any subject in it.
 
 use super::definition::{Definition, Opaque, from_opaque, to_opaque};
-use crate::formats::Parsed;
+use crate::budget::Counted;
 use crate::guid;
 use crate::records::{SchemaValue, SubjectVersion};
 use crate::schema::{Reference, SchemaId};
 use crate::subject::{self, context_of};
 use serde_json::{Map, Value};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use uuid::Uuid;
-
-/// The most text whose parsed schemas stay in memory: they take several times as much. Others are parsed at each use.
-const PARSED_BYTES_MAX: usize = 64 << 20;
 
 /// About what a version of a subject takes in memory besides its schema.
 const VERSION_BYTES: usize = 256;
@@ -48,7 +45,7 @@ pub(crate) struct Schema {
     pub(crate) versions: BTreeSet<SubjectVersion>,
     /// Fields of other registries, which are written again.
     unknown: Opaque,
-    parsed: OnceLock<Arc<Parsed>>,
+    parsed: OnceLock<Arc<Counted>>,
 }
 
 impl Schema {
@@ -56,7 +53,7 @@ impl Schema {
         self.definition.bytes() + self.unknown.as_ref().map_or(0, |text| text.len())
     }
 
-    pub(super) fn parsed(&self) -> Option<Arc<Parsed>> {
+    pub(super) fn parsed(&self) -> Option<Arc<Counted>> {
         self.parsed.get().cloned()
     }
 
@@ -83,8 +80,8 @@ pub(crate) struct Schemas {
     /// Each version that a schema refers to, with that schema.
     references: BTreeSet<(SubjectVersion, SchemaKey)>,
     bytes: usize,
-    /// The length of the texts whose parsed schemas are kept.
-    parsed_bytes: AtomicUsize,
+    /// False if no parsed schema is kept.
+    has_parsed: AtomicBool,
 }
 
 fn target(within: &str, reference: &Reference) -> SubjectVersion {
@@ -211,9 +208,6 @@ impl Schemas {
         let Some(schema) = context.by_id.remove(&key.id) else { return };
         context.by_definition.remove(&(Arc::clone(&schema.definition), key.id));
         self.bytes -= schema.bytes();
-        if schema.parsed.get().is_some() {
-            *self.parsed_bytes.get_mut() -= schema.definition.text.len();
-        }
         for reference in &schema.definition.references {
             self.references.remove(&(target(&key.context, reference), key.clone()));
         }
@@ -223,7 +217,7 @@ impl Schemas {
     /// Forgets what was parsed with the text of a schema that is gone now.
     fn forget_parsed(&mut self) {
         // While the topic is read from its beginning, nothing is parsed, and each such record would visit all schemas.
-        if std::mem::take(self.parsed_bytes.get_mut()) == 0 {
+        if !std::mem::take(self.has_parsed.get_mut()) {
             return;
         }
         for schema in self.contexts.values_mut().flat_map(|context| context.by_id.values_mut()) {
@@ -232,10 +226,9 @@ impl Schemas {
     }
 
     /// Keeps a parsed schema for its next use, if there is room.
-    pub(super) fn keep_parsed(&self, schema: &Schema, parsed: &Arc<Parsed>) {
-        let has_room = self.parsed_bytes.load(Ordering::Relaxed) < PARSED_BYTES_MAX;
-        if has_room && schema.parsed.set(Arc::clone(parsed)).is_ok() {
-            self.parsed_bytes.fetch_add(schema.definition.text.len(), Ordering::Relaxed);
+    pub(super) fn keep_parsed(&self, schema: &Schema, parsed: &Arc<Counted>) {
+        if parsed.may_be_cached() && schema.parsed.set(Arc::clone(parsed)).is_ok() {
+            self.has_parsed.store(true, Ordering::Relaxed);
         }
     }
 }

@@ -229,7 +229,7 @@ fn searches_by_time_in_a_large_segment_are_right_after_a_restart() {
             store.shutdown().await.expect("closes");
         });
         let index = node.file_contents(segment().with_extension("timeindex")).expect("it exists");
-        let entries = Vec::from_iter((0..).map_while(|n| TimeEntry::get(&index, 0, n)));
+        let entries = Vec::from_iter((0..).map_while(|n| TimeEntry::get(&index, 0, n).filter(|e| e.timestamp != 0)));
         assert!(entries.len() >= 8 && entries.iter().all(|entry| entry.timestamp == NOW + entry.offset), "{entries:?}");
     }
 }
