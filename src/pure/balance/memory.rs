@@ -7,7 +7,7 @@ use crate::controller::ClusterImage;
 use crate::controller::balancing::Mode;
 use crate::ids::{BrokerId, PartitionId};
 use crate::protocol::balance::Scope;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// A partition that has moved stays for this long, unless it must move or the brokers change. Shifting load thus cannot send
@@ -52,6 +52,8 @@ pub struct Memory {
     /// The partitions that stay, and until when.
     held: BTreeMap<PartitionId, Duration>,
     brokers: Vec<BrokerId>,
+    /// The brokers that are away, and whose replicas a repair replaces.
+    replaced: BTreeSet<BrokerId>,
     /// Whether a run is in progress, or is about to be started automatically.
     is_running: bool,
     imbalances: u32,
@@ -68,7 +70,9 @@ impl Memory {
         }
         // An operator who asks for a run gets the plan that the dry run has shown.
         let is_requested = image.balancing.is_running && !self.is_running && self.imbalances < CONFIRMATIONS;
-        if is_requested || !image.brokers.keys().eq(&self.brokers) {
+        // The partitions that a repair has moved are the ones that its broker gets back.
+        let has_returned = self.replaced.extract_if(.., |id| image.is_active(*id)).count() > 0;
+        if is_requested || has_returned || !image.brokers.keys().eq(&self.brokers) {
             self.brokers = image.brokers.keys().copied().collect();
             self.held.clear();
         }
@@ -112,7 +116,9 @@ impl Memory {
         self.held.retain(|_, until| now < *until);
         let (is_automatic, is_running) =
             (settings.is_automatic || scope == Scope::Automatic, image.balancing.is_running);
-        let expired = self.away.keys().copied().filter(|id| self.has_been_away(*id, settings.repair_after, now));
+        let is_gone = |id: &BrokerId| is_automatic && self.has_been_away(*id, settings.repair_after, now);
+        let expired: Vec<BrokerId> = self.away.keys().copied().filter(is_gone).collect();
+        self.replaced.extend(&expired);
         let tolerance = match scope {
             _ if is_running => Some(Tolerance::TARGET),
             Scope::Balance => Some(Tolerance::TARGET),
@@ -125,10 +131,7 @@ impl Memory {
         let holds = is_running || scope != Scope::Balance;
         Goal {
             decommission: (scope == Scope::Decommission).then_some(broker),
-            gone: expired
-                .filter(|_| is_automatic)
-                .chain(image.removed_brokers().filter(|_| replaces_removed))
-                .collect(),
+            gone: expired.into_iter().chain(image.removed_brokers().filter(|_| replaces_removed)).collect(),
             relieves_disks: is_automatic || tolerance.is_some(),
             disk_percent: settings.disk_percent,
             tolerance,

@@ -189,6 +189,22 @@ fn a_broker_is_gone_after_the_set_time_unless_it_is_in_maintenance() {
     );
 }
 
+#[test]
+fn partitions_stay_after_a_restart_but_not_after_the_return_of_a_replaced_broker() {
+    let settings = BrokerConfig::default().balance_settings(DynamicValues::default());
+    for (away, held) in [(Duration::from_secs(10), 6), (settings.repair_after, 0)] {
+        let (mut cluster, mut memory) = (Cluster::new("aaaa"), Memory::default());
+        cluster.create(6, 3, |_| (GIB, 0));
+        cluster.set_active(4, false);
+        memory.observe(&cluster.image, Duration::ZERO);
+        memory.goal(&cluster.image, settings, (Scope::Automatic, BrokerId(-1)), away);
+        memory.hold(cluster.partitions().map(|(id, _)| id), away);
+        cluster.set_active(4, true);
+        memory.observe(&cluster.image, away);
+        assert_eq!(memory.goal(&cluster.image, settings, (Scope::Automatic, BrokerId(-1)), away).held.len(), held);
+    }
+}
+
 /// `CORELINE_BROKERS=100 CORELINE_PARTITIONS=500000`, with an optimised build, prints the time that the manual states.
 #[test]
 fn a_cluster_doubles_and_shrinks_again() {
