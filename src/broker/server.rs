@@ -177,15 +177,15 @@ async fn run_first<R: Runtime>(
             })
         }),
     );
-    let usable = crate::tiering::check_at_startup(&shard).await;
-    usable.map_err(|message| ServerError::new(ExitReason::Configuration, message))?;
+    let usable = unless_stopped(&ctx, Box::pin(crate::tiering::check_at_startup(&shard))).await;
+    usable.transpose().map_err(|message| ServerError::new(ExitReason::Configuration, message))?;
     let listeners = open_listeners(rt, config, &ports, (ctx.shard, shard.cores.as_ref())).await?;
     drop(rt.spawn(TaskGroup::Cluster, "heartbeats", Rc::clone(&controller).send_heartbeats()));
     let watched = Rc::clone(&shard);
     let is_full = async move || has_full_disk(&watched).await == Ok(true);
     drop(rt.spawn(TaskGroup::Cluster, "disk watch", Rc::clone(&controller).watch_disk(is_full)));
     // A client that connects must find this broker in the metadata.
-    let is_known = unless_stopped(&ctx, controller.served()).await.is_some();
+    let is_known = !ctx.shutdown.is_requested() && unless_stopped(&ctx, controller.served()).await.is_some();
     if is_known && serve_on_all(&ctx).await? {
         let arrivals = router.arrivals.clone();
         serve_clients(&ctx, &node, (&controller, &observed), handlers, listeners, arrivals).await;

@@ -24,6 +24,7 @@ use std::time::Duration;
 
 /// How long startup waits for the object store. A node must be able to start during an outage of the store.
 const CHECK_WITHIN: Duration = Duration::from_secs(10);
+const CHECK_AGAIN_AFTER: Duration = Duration::from_secs(2);
 const IDENTIFY_WITHIN_MS: i32 = 10_000;
 /// How long the store may take to apply an election that the shard knows of.
 const ELECTION_POLLS: u32 = 200;
@@ -69,20 +70,31 @@ pub(crate) fn start<R: Runtime>(shard: &Rc<Shard<R>>, store: Option<SharedObject
 /// Why the node must not start.
 pub(crate) async fn check_at_startup<R: Runtime>(shard: &Shard<R>) -> Result<(), String> {
     let (runtime, Some(tiers)) = (&shard.runtime, shard.store.tiers()) else { return Ok(()) };
-    let obstacle = || tiers.obstacle_to_start(shard.image().topic_count() > 0);
-    let confirmed = Box::pin(async {
-        if obstacle().await?.is_none() {
-            return Ok(None);
+    let obstacle = async || {
+        let checking = Box::pin(tiers.obstacle_to_start(shard.image().topic_count() > 0));
+        match select(checking, pin!(runtime.sleep(CHECK_WITHIN))).await {
+            Either::Left((checked, _)) => checked,
+            Either::Right(_) => Err(ObjectError::Unavailable("no response".to_owned()).into()),
         }
-        // Other brokers of a new cluster may have begun to use the store since this one got its metadata.
-        let caught_up = shard.controller.catch_up(runtime, IDENTIFY_WITHIN_MS).await;
-        caught_up.map_err(|error| TierError::Local(error.message))?;
-        obstacle().await
-    });
-    let checked = match select(confirmed, pin!(runtime.sleep(CHECK_WITHIN))).await {
-        Either::Left((checked, _)) => checked,
-        Either::Right(_) => Err(ObjectError::Unavailable("no response".to_owned()).into()),
     };
+    let mut checked = obstacle().await;
+    // Other brokers of a new cluster may have begun to use the store since this one got its metadata. Only a second check with
+    // newer metadata can tell, so an outage must not end the wait: the others may have refused to start.
+    if matches!(checked, Ok(Some(_))) {
+        checked = loop {
+            let why = match shard.controller.catch_up(runtime, IDENTIFY_WITHIN_MS).await {
+                Err(error) => error.message,
+                Ok(()) => match obstacle().await {
+                    Err(TierError::Store(ObjectError::Unavailable(why))) => why,
+                    checked => break checked,
+                },
+            };
+            tracing::warn!(
+                "startup waits, because the object store may not be this cluster's; will check again: {why}"
+            );
+            runtime.sleep(CHECK_AGAIN_AFTER).await;
+        };
+    }
     match checked {
         Ok(None) => tracing::info!("tiered storage is available"),
         Ok(Some(why)) => return Err(format!("{URL}: the object store cannot be used: {why}")),
