@@ -26,6 +26,15 @@ const OBJECTS_IN_A_TURN: usize = 8;
 /// For so many intervals after a backup has uploaded records, the next one is expected.
 const BACKUP_WITHIN_INTERVALS: u32 = 10;
 
+/// Has a partition searched for orphans if it is dropped, which is when an upload fails or its future is dropped.
+struct Unnamed<'a>(&'a Led);
+
+impl Drop for Unnamed<'_> {
+    fn drop(&mut self) {
+        self.0.may_have(Orphans::Anywhere);
+    }
+}
+
 /// Returns what should stay on the local disk.
 fn local_policy(leadership: &Leadership) -> Policy {
     let config = &leadership.config;
@@ -244,7 +253,7 @@ impl<R: Runtime> Tiers<R> {
         }
         let Some((entry, parts)) = object.finish(name, self.rt.wall_ms()) else { return Ok(false) };
         // Until the manifest names it, the object is an orphan.
-        let orphans = led.orphans.replace(Orphans::Anywhere);
+        let unnamed = Unnamed(led);
         self.bucket.store.put(&self.bucket.key(led.id, name), parts, Condition::Unique).await?;
         next.entries.push(entry);
         next.end = entry.end;
@@ -257,7 +266,10 @@ impl<R: Runtime> Tiers<R> {
         }
         let (mut retained, local_start) = retained.unwrap_or_else(|| (next.clone(), None));
         self.update(led, &mut retained).await?;
-        led.orphans.set(if retained.set_aside == next.set_aside { orphans } else { Orphans::Anywhere });
+        std::mem::forget(unnamed);
+        if retained.set_aside != next.set_aside {
+            led.may_have(Orphans::Anywhere);
+        }
         if retained.start > next.start {
             let (since, bytes) = led.expired.get().unwrap_or((self.rt.now(), 0));
             led.expired.set(Some((since, bytes + next.bytes().saturating_sub(retained.bytes()))));

@@ -1,8 +1,11 @@
 //! The requests that a store bills.
 
 use super::{BATCH_BYTES, Broker, RECORDS, SECOND, Single, partition, small_options};
+use crate::shard::Orphans;
 use crate::{Options, Tiers};
 use coreline_io::Clock;
+use coreline_io::objects::ObjectFaults;
+use futures_util::future::join;
 use std::rc::Rc;
 
 /// Each backup uploads one batch, every fourth closes a segment, and retention keeps 10.
@@ -49,4 +52,20 @@ fn a_backup_costs_an_active_partition_two_writes_and_its_expired_objects_are_del
         }
     });
     assert_eq!(single.data_keys().len(), 10, "without further backups, they do not wait");
+
+    // A sweep that becomes due during an upload is not forgotten.
+    back_up(1);
+    single.store.faults.set(ObjectFaults { delay: SECOND, ..ObjectFaults::default() });
+    single.broker.append(0);
+    let led = single.tiers.led(partition(0)).expect("it leads");
+    let meanwhile = async {
+        runtime.sleep(SECOND / 2).await;
+        led.sweep_expired();
+    };
+    single
+        .world
+        .block_on(join(single.tiers.upload_to(partition(0), single.broker.end()), meanwhile))
+        .0
+        .expect("it uploads");
+    assert_eq!(led.orphans.get(), Orphans::Expired);
 }
