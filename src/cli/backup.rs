@@ -70,8 +70,12 @@ pub(crate) fn run(BackupArgs { action: Action::List { settings, json } }: &Backu
 
 impl Listing {
     async fn read(archive: &Archive) -> Result<Self, String> {
-        let Some((head, _)) = archive.head().await? else { return Ok(Self::default()) };
-        let names = archive.names().await?;
+        // The head first: the listing then has all objects of its backups.
+        let (head, names) = (archive.head().await?, archive.names().await?);
+        let Some((head, _)) = head else {
+            let orphaned = "backup/head is missing from the object store, but other objects of backups are there";
+            return if names.is_empty() { Ok(Self::default()) } else { Err(orphaned.to_owned()) };
+        };
         let current: Vec<_> = head.latest.into_iter().chain(head.additions.partial).collect();
         // The attempt that has written a later index has failed, or has not ended.
         let is_replaced = |name: &Name| name.is_marked_as_index() && current.iter().any(|newer| *name < newer.index);
@@ -90,7 +94,10 @@ impl Listing {
                     continue;
                 }
             };
+            let missing = backup.chunks().find(|(_, chunk)| !names.contains(&chunk.name));
+            listing.problems.extend(in_head.and(missing).map(|(_, chunk)| Archive::missing(chunk.name)));
             let state = match in_head {
+                _ if missing.is_some() => "incomplete",
                 _ if backup.is_partial() => "partial",
                 Some(_) => "complete",
                 None => "replaced",
@@ -110,9 +117,15 @@ impl Listing {
 
     /// Returns the writes and listings of 30 days with the load of the listed backups; `None` unless there are at least 2.
     fn requests_per_month(&self) -> Option<u64> {
-        let writes: Vec<u64> = self.backups.iter().filter_map(|backup| backup.writes).collect();
-        let backups = MONTH_MS.checked_div(self.interval_ms)?;
-        let for_records = writes.iter().sum::<u64>().saturating_mul(backups).checked_div(writes.len() as u64)?;
+        let (backups, [first, later @ .., last]) = (MONTH_MS.checked_div(self.interval_ms)?, &self.backups[..]) else {
+            return None;
+        };
+        let writes: u64 = self.backups.iter().filter_map(|backup| backup.writes).sum();
+        // Backups between the listed ones may be gone.
+        let elapsed_ms =
+            if first.time_ms > 0 { last.time_ms.saturating_sub(first.time_ms).max(0).unsigned_abs() } else { 0 };
+        let for_records =
+            writes.saturating_mul(MONTH_MS) / elapsed_ms.max(self.interval_ms.saturating_mul(later.len() as u64 + 1));
         let listings = self.objects.div_ceil(NAMES_IN_A_LISTING) as u64;
         Some(for_records.saturating_add(backups.saturating_mul(WRITES_OF_A_BACKUP + listings)))
     }
@@ -129,7 +142,7 @@ impl Listing {
         let rows: Vec<_> = self.backups.iter().map(row).collect();
         let estimate = match self.requests_per_month() {
             Some(requests) => format!(
-                "With this load and a backup every {} ms, backups make at least {requests} writes and listings in 30 days.",
+                "With this load and a backup every {} ms, backups make about {requests} writes and listings in 30 days.",
                 self.interval_ms
             ),
             None => "The requests of a month are estimated once the store has 2 backups.".to_owned(),
