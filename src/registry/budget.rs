@@ -4,15 +4,18 @@
 use crate::formats::{InvalidSchema, Parsed, Referenced};
 use crate::schema::{RestError, SchemaType};
 use crate::tree_size;
+use std::collections::VecDeque;
 use std::ops::Deref;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 const DEFAULT_BYTES: usize = 1 << 30;
 /// Schemas of up to this size are never refused, so that large ones cannot keep them out. Few requests run at a time.
 const ALWAYS_BYTES: usize = 1 << 20;
-/// Caches may fill one part in so many.
+/// The cache may fill one part in so many.
 const CACHED_ONE_IN: usize = 4;
+/// What even the shortest schema takes.
+const SCHEMA_BYTES: usize = 2048;
 /// Protobuf takes this many times its text if it consists of maps.
 const PROTOBUF_GROWTH: usize = 160;
 /// What the limits of that format allow with all imports.
@@ -20,14 +23,22 @@ const PROTOBUF_BYTES_MAX: usize = 300 << 20;
 
 /// The memory for parsed schemas. Clones share it.
 #[derive(Clone, Debug)]
-pub struct Budget(Arc<Counts>);
+pub struct Budget {
+    counts: Arc<Counts>,
+    cache: Arc<Mutex<Cache>>,
+}
+
+/// Keeps schemas alive for their next use, the oldest first. Those who look them up hold weak references.
+#[derive(Debug, Default)]
+struct Cache {
+    schemas: VecDeque<Arc<Counted>>,
+    bytes: usize,
+}
 
 #[derive(Debug)]
 struct Counts {
     limit: AtomicUsize,
     used: AtomicUsize,
-    /// The part of `used` that caches hold.
-    cached: AtomicUsize,
 }
 
 /// A parsed schema, which counts until it is dropped.
@@ -41,7 +52,6 @@ pub struct Counted {
 struct Share {
     of: Arc<Counts>,
     bytes: usize,
-    is_cached: AtomicBool,
 }
 
 /// Returns the most memory that a schema takes while it is parsed.
@@ -58,14 +68,14 @@ fn estimate(kind: SchemaType, text: &str, references: &[Referenced]) -> usize {
 
 impl Default for Budget {
     fn default() -> Self {
-        Self(Arc::new(Counts { limit: DEFAULT_BYTES.into(), used: 0.into(), cached: 0.into() }))
+        Self { counts: Arc::new(Counts { limit: DEFAULT_BYTES.into(), used: 0.into() }), cache: Arc::default() }
     }
 }
 
 impl Budget {
     /// Sets the limit, which is 1 GiB by default.
     pub fn set_limit(&self, bytes: usize) {
-        self.0.limit.store(bytes, Relaxed);
+        self.counts.limit.store(bytes, Relaxed);
     }
 
     /// Parses a schema as [`Parsed::parse`] does, if there is memory for it.
@@ -78,9 +88,12 @@ impl Budget {
         text: &str,
         references: &[Referenced],
     ) -> Result<Result<Counted, InvalidSchema>, RestError> {
-        let (bytes, limit) = (estimate(kind, text, references), self.0.limit.load(Relaxed));
+        let (bytes, limit) = (SCHEMA_BYTES + estimate(kind, text, references), self.counts.limit.load(Relaxed));
         let with_it = |used: usize| Some(used + bytes).filter(|sum| *sum <= limit || bytes <= ALWAYS_BYTES);
-        if let Err(used) = self.0.used.fetch_update(Relaxed, Relaxed, with_it) {
+        while let Err(used) = self.counts.used.fetch_update(Relaxed, Relaxed, with_it) {
+            if bytes <= limit && self.cache().evict() {
+                continue;
+            }
             let [needed, free, all] = [bytes, limit.saturating_sub(used), limit].map(|bytes| bytes.div_ceil(1 << 20));
             let need = format!("a schema may take {needed} MiB when it is parsed with its references");
             return Err(if bytes > limit {
@@ -93,20 +106,36 @@ impl Budget {
                 RestError::new(503, format!("{need}, but only {free} of {all} MiB are free; {next_step}"))
             });
         }
-        let share = Share { of: Arc::clone(&self.0), bytes, is_cached: false.into() };
-        Ok(Parsed::parse(kind, text, references).map(|parsed| Counted { parsed, share }))
+        let mut share = Share { of: Arc::clone(&self.counts), bytes };
+        let parsed = Parsed::parse(kind, text, references);
+        if let Ok(Parsed::Json(schema)) = &parsed {
+            share.bytes += schema.validator_bytes();
+            share.of.used.fetch_add(schema.validator_bytes(), Relaxed);
+        }
+        Ok(parsed.map(|parsed| Counted { parsed, share }))
+    }
+
+    /// Keeps a schema until newer ones need the memory, or not at all if it is too large.
+    #[must_use]
+    pub fn keep(&self, schema: &Arc<Counted>) -> Weak<Counted> {
+        if let Some(for_others) = (self.counts.limit.load(Relaxed) / CACHED_ONE_IN).checked_sub(schema.share.bytes) {
+            let mut cache = self.cache();
+            while cache.bytes > for_others && cache.evict() {}
+            cache.bytes += schema.share.bytes;
+            cache.schemas.push_back(Arc::clone(schema));
+        }
+        Arc::downgrade(schema)
+    }
+
+    fn cache(&self) -> MutexGuard<'_, Cache> {
+        self.cache.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Counted {
-    /// Returns true if the schema may be put into a cache. Call this once.
-    #[must_use]
-    pub fn may_be_cached(&self) -> bool {
-        let Share { of, bytes, is_cached } = &self.share;
-        let with_it = |cached: usize| Some(cached + bytes).filter(|sum| *sum <= of.limit.load(Relaxed) / CACHED_ONE_IN);
-        let fits = of.cached.fetch_update(Relaxed, Relaxed, with_it).is_ok();
-        assert!(!is_cached.swap(fits, Relaxed), "a schema counts once");
-        fits
+impl Cache {
+    /// Drops the oldest schema. Returns false if there is none.
+    fn evict(&mut self) -> bool {
+        self.schemas.pop_front().map(|oldest| self.bytes -= oldest.share.bytes).is_some()
     }
 }
 
@@ -121,33 +150,50 @@ impl Deref for Counted {
 impl Drop for Share {
     fn drop(&mut self) {
         self.of.used.fetch_sub(self.bytes, Relaxed);
-        if *self.is_cached.get_mut() {
-            self.of.cached.fetch_sub(self.bytes, Relaxed);
-        }
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use serde_json::json;
 
     #[test]
     fn large_schemas_count_until_they_are_dropped_and_small_ones_are_always_parsed() {
         let (budget, large) = (Budget::default(), format!(r#"{{"description": "{}"}}"#, "a".repeat(200_000)));
         let parse = |text: &str| budget.parse(SchemaType::Json, text, &[]).map(|parsed| parsed.expect("it is valid"));
         let status = |text: &str| parse(text).err().map(|error| error.status);
-        let bytes = estimate(SchemaType::Json, &large, &[]);
+        let bytes = SCHEMA_BYTES + estimate(SchemaType::Json, &large, &[]);
         budget.set_limit(bytes - 1);
         assert_eq!(status(&large), Some(413));
         budget.set_limit(bytes);
         let held = parse(&large).expect("it fits");
-        assert_eq!((status(&large), status("{}"), held.may_be_cached()), (Some(503), None, false));
+        assert_eq!((status(&large), status("{}")), (Some(503), None));
         drop(held);
+
         budget.set_limit(CACHED_ONE_IN * bytes);
-        for _ in 0..2 {
-            let both = [(); 2].map(|()| parse(&large).expect("it fits"));
-            assert_eq!(both.each_ref().map(Counted::may_be_cached), [true, false]);
-        }
-        assert_eq!(budget.0.used.load(Relaxed), 0);
+        let kept = [(); 2].map(|()| budget.keep(&Arc::new(parse(&large).expect("it fits"))));
+        assert_eq!(kept.each_ref().map(Weak::strong_count), [0, 1], "a newer schema displaces an older one");
+        drop([(); CACHED_ONE_IN].map(|()| parse(&large).expect("the cache gives way")));
+        assert_eq!(budget.counts.used.load(Relaxed), 0);
+    }
+
+    #[test]
+    fn copies_of_references_and_compiled_patterns_are_limited() {
+        let budget = Budget::default();
+        let large = format!(r#"{{"examples": [{}0]}}"#, "{},".repeat(9000));
+        let references = [Referenced { name: "large.json".to_owned(), text: large.into() }];
+        let referring = |addresses: usize| {
+            let all: Vec<_> = (0..addresses).map(|n| json!({ "$ref": format!("{n}/large.json") })).collect();
+            budget.parse(SchemaType::Json, &json!({ "anyOf": all }).to_string(), &references).expect("it fits").err()
+        };
+        assert!(referring(2).is_none() && referring(200).is_some_and(|why| why.to_string().contains("addresses")));
+
+        let with_patterns = |count| {
+            let schema = json!({ "allOf": vec![json!({ "pattern": r"^\p{L}{1,100}$" }); count] }).to_string();
+            budget.parse(SchemaType::Json, &schema, &[]).expect("it fits").expect("it is valid")
+        };
+        assert!(with_patterns(2).share.bytes > 10_000_000);
+        assert!(with_patterns(100).encode(&json!("a")).is_err_and(|why| why.to_string().contains("maxLength")));
     }
 }

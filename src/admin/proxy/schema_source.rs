@@ -12,7 +12,7 @@ use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use std::cell::RefCell;
 use std::collections::{BTreeSet, VecDeque};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 /// The most schemas that one schema refers to, directly or not.
 const REFERENCES_MAX: usize = 100;
@@ -56,15 +56,16 @@ impl Definition {
 
 /// The schemas that were parsed most recently, newest first.
 #[derive(Debug, Default)]
-pub(super) struct ParsedSchemas(RefCell<VecDeque<(Definition, Arc<Counted>)>>);
+pub(super) struct ParsedSchemas(RefCell<VecDeque<(Definition, Weak<Counted>)>>);
 
 impl ParsedSchemas {
     fn get(&self, definition: &Definition) -> Option<Arc<Counted>> {
-        self.0.borrow().iter().find(|(known, _)| known == definition).map(|(_, parsed)| Arc::clone(parsed))
+        self.0.borrow().iter().find(|(known, _)| known == definition).and_then(|(_, parsed)| parsed.upgrade())
     }
 
-    fn insert(&self, definition: Definition, parsed: Arc<Counted>) {
+    fn insert(&self, definition: Definition, parsed: Weak<Counted>) {
         let mut all = self.0.borrow_mut();
+        all.retain(|(_, parsed)| parsed.strong_count() > 0);
         all.push_front((definition, parsed));
         all.truncate(CACHED_MAX);
         while all.len() > 1 && all.iter().map(|(known, _)| known.bytes()).sum::<usize>() > CACHED_BYTES_MAX {
@@ -180,9 +181,7 @@ impl<'a> Source<'a> {
         let (parsed, definition) = self.caller.on_worker(parse).await?;
         let parsed = parsed.map_err(|error| refusal(error.status, &error.message))?;
         let parsed = Arc::new(parsed.map_err(|error| invalid(error.to_string()))?);
-        if parsed.may_be_cached() {
-            cache.insert(definition, Arc::clone(&parsed));
-        }
+        cache.insert(definition, self.caller.shared.app.registry.budget().keep(&parsed));
         Ok(parsed)
     }
 

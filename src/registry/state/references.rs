@@ -48,7 +48,7 @@ impl Registry {
         let references = self.resolve(within, &definition.references).map_err(invalid)?;
         let parsed = self.budget.parse(definition.kind, &definition.text, &references)?;
         let parsed = Arc::new(parsed.map_err(|error| invalid(error.to_string()))?);
-        self.schemas.keep_parsed(schema, &parsed);
+        self.schemas.note_parsed(schema, self.budget.keep(&parsed));
         Ok(parsed)
     }
 

@@ -11,7 +11,7 @@ use crate::subject::{self, context_of};
 use serde_json::{Map, Value};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 use uuid::Uuid;
 
 /// About what a version of a subject takes in memory besides its schema.
@@ -45,7 +45,7 @@ pub(crate) struct Schema {
     pub(crate) versions: BTreeSet<SubjectVersion>,
     /// Fields of other registries, which are written again.
     unknown: Opaque,
-    parsed: OnceLock<Arc<Counted>>,
+    parsed: Mutex<Weak<Counted>>,
 }
 
 impl Schema {
@@ -54,7 +54,7 @@ impl Schema {
     }
 
     pub(super) fn parsed(&self) -> Option<Arc<Counted>> {
-        self.parsed.get().cloned()
+        self.parsed.lock().unwrap_or_else(PoisonError::into_inner).upgrade()
     }
 
     /// Returns the newest version of a subject that has this schema.
@@ -181,7 +181,7 @@ impl Schemas {
         let targets = definition.references.iter().map(|reference| target(&key.context, reference));
         self.references.extend(targets.map(|target| (target, key.clone())));
         let unknown = to_opaque((!unknown.is_empty()).then_some(Value::Object(unknown)));
-        let schema = Schema { definition, guid, versions: BTreeSet::new(), unknown, parsed: OnceLock::new() };
+        let schema = Schema { definition, guid, versions: BTreeSet::new(), unknown, parsed: Mutex::default() };
         self.bytes += schema.bytes();
         let context = self.context_mut(&key.context);
         context.by_definition.insert((Arc::clone(&schema.definition), key.id));
@@ -221,14 +221,13 @@ impl Schemas {
             return;
         }
         for schema in self.contexts.values_mut().flat_map(|context| context.by_id.values_mut()) {
-            schema.parsed = OnceLock::new();
+            schema.parsed = Mutex::default();
         }
     }
 
-    /// Keeps a parsed schema for its next use, if there is room.
-    pub(super) fn keep_parsed(&self, schema: &Schema, parsed: &Arc<Counted>) {
-        if parsed.may_be_cached() && schema.parsed.set(Arc::clone(parsed)).is_ok() {
-            self.has_parsed.store(true, Ordering::Relaxed);
-        }
+    /// Lets the next use of a schema find its parsed form, while that lives.
+    pub(super) fn note_parsed(&self, schema: &Schema, parsed: Weak<Counted>) {
+        *schema.parsed.lock().unwrap_or_else(PoisonError::into_inner) = parsed;
+        self.has_parsed.store(true, Ordering::Relaxed);
     }
 }

@@ -10,6 +10,7 @@
 //! | `compare` | why a schema cannot read what another one has written |
 //! | `values`, `members`, `objects` | the keywords, one after the other |
 //! | `patterns` | regular expressions |
+//! | `pattern_size` | the memory of compiled regular expressions |
 //! | `validate` | checks records before they are written |
 //! | `types`, `problem` | sets of types; problems and their paths |
 
@@ -17,6 +18,7 @@ mod compare;
 mod members;
 mod model;
 mod objects;
+mod pattern_size;
 mod patterns;
 mod problem;
 mod read;
@@ -40,12 +42,17 @@ use std::sync::{LazyLock, OnceLock};
 /// A longer message is shortened: it leaves out the wrong value.
 const MESSAGE_LEN_MAX: usize = 300;
 
+/// The most memory for the regular expressions of one validator.
+const PATTERN_BYTES_MAX: usize = 64 << 20;
+
 /// A schema in JSON Schema. [`Parsed`](super::Parsed) says what each method must do.
 #[derive(Debug)]
 pub struct JsonSchema {
     canonical: String,
     model: Model,
     references: Vec<Referenced>,
+    /// What the regular expressions take in the validator.
+    pattern_bytes: usize,
     /// Built when the first record is encoded: most schemas are only stored and compared.
     validator: OnceLock<Result<Validator, String>>,
 }
@@ -53,9 +60,16 @@ pub struct JsonSchema {
 impl JsonSchema {
     pub(super) fn parse(text: &str, references: &[Referenced]) -> Result<Self, InvalidSchema> {
         let schema = to_value(text)?;
-        let model = read::read(&schema, draft_of(&schema), references)?;
+        let parsed = read::References::parse(references, draft_of(&schema))?;
+        let pattern_bytes = pattern_size::of_schema(&schema) + parsed.pattern_bytes();
+        let model = read::read(&schema, draft_of(&schema), parsed)?;
         let canonical = text::without_blanks(text);
-        Ok(Self { canonical, model, references: references.to_vec(), validator: OnceLock::new() })
+        Ok(Self { canonical, model, references: references.to_vec(), pattern_bytes, validator: OnceLock::new() })
+    }
+
+    /// Returns the memory that the first encoding of a record adds.
+    pub(crate) fn validator_bytes(&self) -> usize {
+        if self.pattern_bytes <= PATTERN_BYTES_MAX { self.pattern_bytes } else { 0 }
     }
 
     /// Other registries check less: theirs may have `examples` that are a text, or `"required": true`.
@@ -84,6 +98,10 @@ impl JsonSchema {
 
     pub(super) fn encode(&self, value: &Value) -> Result<Vec<u8>, RecordError> {
         let validator = self.validator.get_or_init(|| {
+            if self.pattern_bytes > PATTERN_BYTES_MAX {
+                let [needed, most] = [self.pattern_bytes, PATTERN_BYTES_MAX].map(|bytes| bytes >> 20);
+                return Err(format!("its patterns may take {needed} MiB, and the limit is {most}; use maxLength instead of long repetitions"));
+            }
             let schema = to_value(&self.canonical).map_err(|why| why.0)?;
             validate::compile(&schema, draft_of(&schema), &self.references, &self.model)
         });

@@ -2,14 +2,17 @@
 //! itself, or into those that it was registered with.
 
 use super::model::{Choice, Dependency, Members, Model, Node, Rest};
+use super::pattern_size;
 use super::problem::segment;
 use super::types::Types;
 use crate::formats::{InvalidSchema, Referenced};
+use crate::tree_size;
 use jsonschema::{Draft, ReferencingError, Registry, Retrieve, Uri};
 use serde_json::{Map, Value};
 use std::collections::{BTreeSet, HashMap};
 use std::error::Error;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 
 /// The address of a schema that has none.
 const ADDRESS: &str = "json-schema:///";
@@ -67,10 +70,14 @@ const MEANT: [(Types, &[&str]); 4] = [
 ];
 
 /// Reads a schema, which may break rules of its version.
-pub(super) fn read(schema: &Value, draft: Draft, references: &[Referenced]) -> Result<Model, InvalidSchema> {
-    let references = References::parse(references, draft)?;
+pub(super) fn read(schema: &Value, draft: Draft, references: References) -> Result<Model, InvalidSchema> {
+    let copied_bytes = Arc::clone(&references.copied_bytes);
     let builder = Registry::new().draft(draft).retriever(references).retrieve_known_draft_meta_schemas(false);
     let prepared = builder.add(ADDRESS, schema).and_then(|builder| builder.prepare());
+    // The library replaces the errors of the retriever.
+    if copied_bytes.load(Relaxed) > COPIED_BYTES_MAX {
+        return Err(InvalidSchema(TOO_MANY_ADDRESSES.to_owned()));
+    }
     let registry = prepared.map_err(|cause| leads_nowhere(&cause))?;
     let address = jsonschema::uri::from_str(ADDRESS).map_err(|cause| leads_nowhere(&cause))?;
     let root = registry.resolver(address).lookup("#").map_err(|cause| leads_nowhere(&cause))?;
@@ -96,7 +103,22 @@ fn leads_nowhere(cause: &ReferencingError) -> InvalidSchema {
 }
 
 /// The schemas that a schema was registered with, by name.
-pub(super) struct References(Vec<(String, Value)>);
+pub(super) struct References {
+    named: Vec<Reference>,
+    /// What further addresses of the same references have copied.
+    copied_bytes: Arc<AtomicUsize>,
+}
+
+struct Reference {
+    name: String,
+    schema: Value,
+    tree_bytes: usize,
+    is_retrieved: AtomicBool,
+}
+
+/// Each address that leads to a reference gets a copy of it. All copies after the first ones may take this much memory.
+const COPIED_BYTES_MAX: usize = 16 << 20;
+const TOO_MANY_ADDRESSES: &str = "its references are reached by too many different addresses; use one address for each";
 
 impl References {
     pub(super) fn parse(references: &[Referenced], draft: Draft) -> Result<Self, InvalidSchema> {
@@ -113,9 +135,15 @@ impl References {
                 // It is read as a schema of the same version as the one that refers to it.
                 keywords.remove("$schema");
             }
-            parsed.push((name.clone(), schema));
+            let tree_bytes = text.len() + tree_size::up_to(text.as_bytes(), usize::MAX);
+            parsed.push(Reference { name: name.clone(), schema, tree_bytes, is_retrieved: false.into() });
         }
-        Ok(Self(parsed))
+        Ok(Self { named: parsed, copied_bytes: Arc::default() })
+    }
+
+    /// Returns the memory that their regular expressions take in a validator.
+    pub(super) fn pattern_bytes(&self) -> usize {
+        self.named.iter().map(|reference| pattern_size::of_schema(&reference.schema)).sum()
     }
 }
 
@@ -126,9 +154,13 @@ impl Retrieve for References {
             let name = name.trim_start_matches(['.', '/']).trim_end_matches('#');
             address.as_str().strip_suffix(name).is_some_and(|before| before.is_empty() || before.ends_with('/'))
         };
-        let meant = self.0.iter().filter(|(name, _)| is_meant(name));
-        let (_, schema) = meant.max_by_key(|(name, _)| name.len()).ok_or("no reference has this name")?;
-        Ok(schema.clone())
+        let meant = self.named.iter().filter(|reference| is_meant(&reference.name));
+        let meant = meant.max_by_key(|reference| reference.name.len()).ok_or("no reference has this name")?;
+        let bytes = if meant.is_retrieved.swap(true, Relaxed) { meant.tree_bytes } else { 0 };
+        if self.copied_bytes.fetch_add(bytes, Relaxed) + bytes > COPIED_BYTES_MAX {
+            return Err(TOO_MANY_ADDRESSES.into());
+        }
+        Ok(meant.schema.clone())
     }
 }
 

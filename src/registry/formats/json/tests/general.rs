@@ -114,7 +114,7 @@ proptest! {
     fn nonsense_does_not_panic(schema in nonsense(), other in nonsense(), draft in 0..3_usize) {
         let draft = [Draft::Draft4, Draft::Draft7, Draft::Draft202012][draft];
         let _ = JsonSchema::parse(&schema.to_string(), &[]);
-        let models = [&schema, &other].map(|schema| read::read(schema, draft, &[]));
+        let models = [&schema, &other].map(|schema| read::read(schema, draft, read::References::parse(&[], draft)?));
         if let [Ok(own), Ok(other)] = &models {
             let _ = compare::compare(own, other);
         }
