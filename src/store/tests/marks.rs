@@ -204,32 +204,45 @@ fn marks_save_reads_of_partitions_without_a_state() {
 
 /// The time index has several blocks on disk, which do not end with an entry, and the mark has some of the later entries.
 #[test]
-fn searches_by_time_in_a_large_segment_are_right_after_a_restart() {
-    const COUNT: u64 = 700;
-    let config = LogConfig { segment_bytes: 1 << 20, index_interval_bytes: 0, ..small_config() };
+fn the_time_index_of_a_large_segment_is_right_after_a_restart() {
+    const COUNT: i64 = 700;
+    // An entry that is read from its fifth byte on has the upper half of the next timestamp as its offset.
+    const FIRST: i64 = (1000 << 32) + 1000;
+    let record = |n| one_record(FIRST + n, None, b"value");
+    let config = LogConfig {
+        segment_bytes: 1 << 20,
+        index_interval_bytes: 0,
+        message_timestamp_after_max_ms: i64::MAX,
+        ..small_config()
+    };
     for is_clean in [false, true] {
         let (world, node) = world(3);
         with_store(&world, &node, async |store| {
             store.assign(spec(0, 0, config.clone()));
-            flush_and_tell(&store, (0..COUNT).map(|n| batch_of(&[n], 20))).await;
+            flush_and_tell(&store, (0..COUNT).map(record)).await;
             if is_clean {
                 store.shutdown().await.expect("closes");
             }
         });
-        if is_clean {
-            restart(&node)
-        } else {
-            die(&node)
+        restart(&node);
+        if !is_clean {
+            remove_states(&node);
         }
         with_store(&world, &node, async |store| {
-            for n in (0..COUNT as i64).step_by(7) {
-                let found = store.list_offset(id(0), OffsetQuery::Timestamp(NOW + n), None).await.expect("it reads");
+            for n in (0..COUNT).step_by(7) {
+                let found = store.list_offset(id(0), OffsetQuery::Timestamp(FIRST + n), None).await.expect("it reads");
                 assert_eq!(found.map(|found| found.offset), Some(Offset(n)), "clean: {is_clean}");
             }
+            store.assign(spec(0, 0, config.clone()));
+            flush_and_tell(&store, (COUNT..2 * COUNT).map(record)).await;
             store.shutdown().await.expect("closes");
         });
         let index = node.file_contents(segment().with_extension("timeindex")).expect("it exists");
         let entries = Vec::from_iter((0..).map_while(|n| TimeEntry::get(&index, 0, n).filter(|e| e.timestamp != 0)));
-        assert!(entries.len() >= 8 && entries.iter().all(|entry| entry.timestamp == NOW + entry.offset), "{entries:?}");
+        assert!(
+            entries.last().is_some_and(|last| last.offset > COUNT)
+                && entries.iter().all(|entry| entry.timestamp == FIRST + entry.offset),
+            "{entries:?}"
+        );
     }
 }

@@ -258,16 +258,17 @@ fn a_search_by_time_skips_nothing_while_the_high_watermark_advances() {
     world.block_on(async {
         let store = open_as(&node, &Fatals::default(), Role::Leader, 1).await;
         store.assign(replica(Role::Leader, 1, LogConfig { index_interval_bytes: 1 << 20, ..small_config() }));
-        for number in 0..40 {
+        for number in 0..60 {
             store.append(id(0), batch_of(&[number], 4000), LOCAL).await.expect("acked");
         }
         flush(&store, id(0)).await;
-        // Offsets 20 and 21 are in the first segment, and the second one begins before 40.
         store.set_high_watermark(id(0), LeaderEpoch(1), Offset(20));
-        node.disk_faults(|faults| faults.slow(DiskOp::Read, ".log", Duration::from_secs(1)));
+        // Offset 21 is in the first of 3 segments. This loads its index, and not that of the second one.
+        store.list_offset(id(0), OffsetQuery::Timestamp(NOW), None).await.expect("it reads");
+        node.disk_faults(|faults| faults.slow(DiskOp::Read, ".timeindex", Duration::from_secs(1)));
         let mut search = pin!(store.list_offset(id(0), OffsetQuery::Timestamp(NOW + 21), None));
         let meanwhile = pin!(node.runtime().sleep(Duration::from_millis(500)));
-        assert!(matches!(select(search.as_mut(), meanwhile).await, Either::Right(_)), "it reads the first segment");
+        assert!(matches!(select(search.as_mut(), meanwhile).await, Either::Right(_)), "it loads the second index");
         store.set_high_watermark(id(0), LeaderEpoch(1), Offset(40));
         assert_eq!(search.await.expect("it reads").map(|found| found.offset), Some(Offset(21)));
     });
