@@ -238,6 +238,10 @@ impl Nemesis {
 
     /// Only the last online log directory may end the process. It may also crash, and start without the disk.
     async fn one_disk(&mut self, at: ServerNumber, sickness: Sickness) {
+        // The restart after an earlier fault may be under way, and then this disk would be the last one.
+        while self.host(at).offline_disk().is_some() {
+            self.hosts.pass(ms(1)).await;
+        }
         let dir = pick(&self.rng, &self.host(at).other_dirs().collect::<Vec<_>>());
         self.world.cut_off();
         self.hosts.all[at].keeps_offline_disks = true;
