@@ -15,7 +15,7 @@ use coreline_pure::security::time_quota::TimeQuota;
 use coreline_pure::security::{Identity, Rights};
 use std::sync::Arc;
 
-/// A listing takes about 2 µs for each entry.
+/// A listing of fewer entries stays on the core, so that it does not wait behind the long work of other clients.
 const LISTED_ON_CORE_MAX: usize = 512;
 
 /// See the [module](self).
