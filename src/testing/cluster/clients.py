@@ -5,9 +5,10 @@ import math
 import threading
 import time
 import traceback
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Sequence
 from itertools import count
 from random import Random
+from typing import Any, TypeVar
 
 from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Producer, TopicPartition
 
@@ -46,6 +47,8 @@ STILL_S = 60
 # All consumers. Whoever closes or frees one that stands still waits for ever, so none is freed before the process ends.
 CONSUMERS: list[Consumer] = []
 
+SomeClient = TypeVar("SomeClient", bound="Client")
+
 
 class Client(threading.Thread):
     """Works until `finish` is called, and comes to an end within FINISH_S after that."""
@@ -55,7 +58,13 @@ class Client(threading.Thread):
         self.problems: list[str] = []
         self.finishing = threading.Event()
         self.chance = Random(name)
+        self.settings: dict[str, Any] = {}
         self._until = math.inf
+
+    def using(self: SomeClient, settings: dict[str, Any]) -> SomeClient:
+        """Overrides settings of librdkafka, such as the servers or the credentials. Call it before `start`."""
+        self.settings.update(settings)
+        return self
 
     def finish(self) -> None:
         self._until = time.monotonic() + FINISH_S
@@ -81,6 +90,20 @@ class Client(threading.Thread):
         raise NotImplementedError
 
 
+def finish(clients: Iterable[Client]) -> None:
+    """Waits until clients have come to an end."""
+    clients = list(clients)
+    for client in clients:
+        client.finish()
+        if client.ident is None:
+            client.start()
+    end = time.monotonic() + 2 * FINISH_S
+    for client in clients:
+        client.join(max(end - time.monotonic(), 0))
+        if client.is_alive():
+            client.complain(f"does not end within {2 * FINISH_S} s; {client.state()}")
+
+
 class Writer(Client):
     """A producer that remembers what became of each record."""
 
@@ -103,7 +126,8 @@ class Writer(Client):
 
         # Readers remove what follows the value.
         padding = "x" * self.chance.choice([0, 10, 100, 1_000, 5_000])
-        producer.produce(topic, f"{value}|{padding}", partition=partition, on_delivery=delivered)
+        # With unique keys, compaction removes only what was aborted.
+        producer.produce(topic, f"{value}|{padding}", key=value, partition=partition, on_delivery=delivered)
         self.writes.append(write)
 
     def flush(self, producer: Producer) -> None:
@@ -123,7 +147,7 @@ class PlainWriter(Writer):
         self._topic, self._pause_s = topic, 1 / rate
 
     def work(self) -> None:
-        producer = Producer({**PRODUCER, "message.timeout.ms": 86_400_000})
+        producer = Producer({**PRODUCER, "message.timeout.ms": 86_400_000, **self.settings})
         for number in count():
             if self.finishing.wait(self._pause_s):  # limits the load
                 break
@@ -135,9 +159,13 @@ class PlainWriter(Writer):
 class LastWriter(Writer):
     """Writes the last record of each partition."""
 
+    def __init__(self, name: str, topics: Iterable[str] = TOPICS) -> None:
+        super().__init__(name)
+        self._topics = topics
+
     def work(self) -> None:
-        producer = Producer({**PRODUCER, "message.timeout.ms": 86_400_000})
-        for topic in TOPICS:
+        producer = Producer({**PRODUCER, "message.timeout.ms": 86_400_000, **self.settings})
+        for topic in self._topics:
             for partition in range(len(LEADERS)):
                 self.send(producer, topic, partition, f"{LAST} {topic}-{partition}")
         self.flush(producer)
@@ -146,9 +174,9 @@ class LastWriter(Writer):
 class TransactionalWriter(Writer):
     """Writes to partitions of several nodes in each transaction, and commits or aborts it."""
 
-    def __init__(self, name: str, rate: int) -> None:
+    def __init__(self, name: str, rate: int, topic: str = TRANSACTIONAL) -> None:
         super().__init__(name)
-        self._pause_s = 4 / rate
+        self._topic, self._pause_s = topic, 4 / rate
         self.transactions: dict[str, Outcome] = {}
 
     def work(self) -> None:
@@ -162,7 +190,7 @@ class TransactionalWriter(Writer):
         """Returns a new producer with the same transactional id. What an old one left open is over then."""
         error = None
         while self.left_s() > 0:
-            producer = Producer({**PRODUCER, "transactional.id": self.name})
+            producer = Producer({**PRODUCER, "transactional.id": self.name, **self.settings})
             error = self._insist(producer.init_transactions)
             if error is None:
                 return producer
@@ -190,7 +218,7 @@ class TransactionalWriter(Writer):
             producer.begin_transaction()
             for partition in self.chance.sample(range(len(LEADERS)), 4):  # four of six are on two nodes at least
                 for number in range(self.chance.randint(1, 3)):
-                    self.send(producer, TRANSACTIONAL, partition, f"{name} {partition} {number}", name)
+                    self.send(producer, self._topic, partition, f"{name} {partition} {number}", name)
             aborts = self.chance.random() < 0.3
             if aborts:
                 # librdkafka would else end a transaction that the coordinator may not know yet, which is a fatal error.
@@ -211,11 +239,11 @@ class TransactionalWriter(Writer):
 
 
 class Reader(Client):
-    """Reads a topic from the beginning until it has seen the last record of each partition."""
+    """Reads a topic from the offsets `starts` until it has seen the last record of each partition."""
 
-    def __init__(self, name: str, topic: str) -> None:
+    def __init__(self, name: str, topic: str, starts: Sequence[int] = (0,) * len(LEADERS)) -> None:
         super().__init__(name)
-        self._topic = topic
+        self._topic, self._starts = topic, starts
         self.reads = [Read(name, f"{topic}-{partition}", []) for partition in range(len(LEADERS))]
         # Tells of consumers that stood still.
         self.notes: list[str] = []
@@ -247,12 +275,12 @@ class Reader(Client):
         consumer = Consumer({
             **CLIENT, "group.id": "unused", "enable.auto.commit": False, "auto.offset.reset": "error",
             "isolation.level": "read_committed", "check.crcs": True,
-            "statistics.interval.ms": STATISTICS_S * 1_000, "stats_cb": self._keep,
+            "statistics.interval.ms": STATISTICS_S * 1_000, "stats_cb": self._keep, **self.settings,
         })
         CONSUMERS.append(consumer)
         reached = {partition: self.reads[partition].records[-1:] for partition in self._unfinished}
         consumer.assign([
-            TopicPartition(self._topic, partition, last[0][0] + 1 if last else 0) for partition, last in reached.items()
+            TopicPartition(self._topic, partition, last[0][0] + 1 if last else self._starts[partition]) for partition, last in reached.items()
         ])
         return consumer
 

@@ -15,7 +15,6 @@ import sys
 import time
 import traceback
 from collections import Counter
-from collections.abc import Iterable
 from dataclasses import asdict
 from pathlib import Path
 from random import Random
@@ -23,8 +22,8 @@ from random import Random
 from admin import EXISTS, create_topic, quorum_leader, told
 from checker import History, Outcome, check
 from clients import (
-    FINISH_S, LEADERS, PLAIN, SINGLE, TOPICS, TRANSACTIONAL, Client, LastWriter, PlainWriter, QuorumWatcher, Reader,
-    TopicMaker, TransactionalWriter,
+    LEADERS, PLAIN, SINGLE, TOPICS, TRANSACTIONAL, Client, LastWriter, PlainWriter, QuorumWatcher, Reader,
+    TopicMaker, TransactionalWriter, finish,
 )
 from faults import NODES, Fault, LinkFault, intact_node, rounds
 from network import Network
@@ -132,20 +131,6 @@ def time_failovers(nodes: Nodes, writers: list[PlainWriter]) -> None:
             nodes.problems.append(f"nobody can write to {led} without node {node}: {[told(other) for other in others]}")
         nodes.start(NODES)
         eventually(lambda: is_whole(nodes))
-
-
-def finish(clients: Iterable[Client]) -> None:
-    """Waits until clients have come to an end."""
-    clients = list(clients)
-    for client in clients:
-        client.finish()
-        if client.ident is None:
-            client.start()
-    end = time.monotonic() + 2 * FINISH_S
-    for client in clients:
-        client.join(max(end - time.monotonic(), 0))
-        if client.is_alive():
-            client.complain(f"does not end within {2 * FINISH_S} s; {client.state()}")
 
 
 def explain(readers: list[Reader], nodes: Nodes) -> None:

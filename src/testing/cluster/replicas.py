@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import struct
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from hashlib import sha1
 
@@ -20,7 +20,7 @@ class Replica:
     """What a node returned for one partition, up to the offset `end`."""
 
     end: int
-    # A digest of each batch, by its base offset.
+    # What is kept of each batch, normally a digest, by its base offset.
     batches: dict[int, bytes] = field(default_factory=dict)
     # The first offset and the producer id of each aborted transaction.
     aborted: set[tuple[int, int]] = field(default_factory=set)
@@ -28,7 +28,11 @@ class Replica:
     error: str | None = None
 
 
-def read(server: str, partition: str, start: int) -> Replica:
+def digest(batch: bytes) -> bytes:
+    return sha1(batch).digest()
+
+
+def read(server: str, partition: str, start: int, keep: Callable[[bytes], bytes] = digest) -> Replica:
     """Reads from `start` to the last stable offset that the node reports first."""
     replica, stable = Replica(start), None
     try:
@@ -37,7 +41,7 @@ def read(server: str, partition: str, start: int) -> Replica:
                 answer = connection.ask(_fetch(partition, replica.end))
                 if not isinstance(answer, Reader):
                     raise ConnectionError("no response")
-                reported = _add(replica, answer)
+                reported = _add(replica, answer, keep)
                 stable = reported if stable is None else stable
     except OSError as error:
         replica.error = str(error)
@@ -84,7 +88,7 @@ def _fetch(partition: str, offset: int) -> bytes:
     return bytes(header(FETCH, 11) + limits + no_session + array([string(topic) + array([wanted])]) + array([]) + string(""))
 
 
-def _add(replica: Replica, answer: Reader) -> int:
+def _add(replica: Replica, answer: Reader, keep: Callable[[bytes], bytes]) -> int:
     """Adds a Fetch response to `replica`, and returns the last stable offset."""
     _, error, _, topics = answer.i32(), answer.i16(), answer.i32(), answer.i32()
     if topics == 0:
@@ -96,7 +100,7 @@ def _add(replica: Replica, answer: Reader) -> int:
     answer.i32()
     before = replica.end
     for base, end, batch in batches(answer.data() or b""):
-        replica.batches[base], replica.end = sha1(batch).digest(), end
+        replica.batches[base], replica.end = keep(batch), end
     if error != 0 or replica.end <= before < stable:
         replica.error = f"error code {error}" if error else "no records"
     return int(stable)
