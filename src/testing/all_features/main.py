@@ -49,6 +49,7 @@ class Run:
         self._deployment, self._workload, self._seed = deployment, workload, seed
         self._done, self._checks = Counter[str](), Counter[str]()
         self._replicas, self._audit = ReplicaChecks(deployment, workload, self._checks), Audit(deployment, workload, self._checks)
+        self._tasks = Tasks(deployment, workload, random.Random(f"{seed} tasks"), say)
         self._peak_rss_mib: list[dict[int, int]] = []
         self._unclean_elections = self._safe_writes = 0
 
@@ -68,12 +69,12 @@ class Run:
         self._peak_rss_mib.append(self._deployment.main.peak_rss_mib())
 
     def load(self, minutes: float, names: list[str]) -> None:
-        tasks = Tasks(self._deployment, self._workload, random.Random(f"{self._seed} tasks"), say).by_name
+        tasks = self._tasks.by_name
         if unknown := set(names) - set(tasks):
             raise Failure(f"there are no tasks {sorted(unknown)}, only {sorted(tasks)}")
         self._workload.start()
         self._calm()
-        end, told = time.monotonic() + minutes * 60, 0
+        end, told = time.monotonic() + minutes * 60, set[str]()
         for name in shuffled(names or list(tasks), random.Random(self._seed)):
             if time.monotonic() > end:
                 break
@@ -82,9 +83,13 @@ class Run:
             self._calm()
             self._done[name] += 1
             say(f"  over; peak RSS in MiB: {self._peak_rss_mib[-1]}")
-            for problem in self._workload.problems()[told:][:3]:
+            new = [problem for problem in self.problems_under_load() if problem not in told]
+            for problem in new[:3]:
                 say(f"  WRONG: {problem}")
-            told = len(self._workload.problems())
+            told.update(new)
+
+    def problems_under_load(self) -> list[str]:
+        return [*self._tasks.problems, *self._workload.problems()]
 
     def _check(self, when: str, *checks: Callable[[], list[str]]) -> None:
         for check in checks:
@@ -151,7 +156,7 @@ def run(deployment: Deployment, options: argparse.Namespace) -> list[str]:
         with open(HOME / "threads", "w") as threads:
             faulthandler.dump_traceback(threads)
     finally:
-        problems = [*this.problems, *workload.problems(), *deployment.main.panics(), *deployment.standby.panics()]
+        problems = [*this.problems, *this.problems_under_load(), *deployment.main.panics(), *deployment.standby.panics()]
         workload.streams.process.kill()
     this.summarize()
     return problems

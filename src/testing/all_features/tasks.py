@@ -15,18 +15,28 @@ from checker import Outcome
 from deployment import BROKER_ONLY, RACKS, Deployment
 from progress import Output, eventually
 from replica_checks import read_compacted
-from topics import JOBS, PARTITIONS, TABLE, TRIMMED, UNCLEAN
+from topics import COMPACTED_TRANSACTIONS, JOBS, PARTITIONS, TABLE, TRIMMED, UNCLEAN
 from workload import Workload
 
 JOB_PARTITIONS_MAX = 16
 MOVED_AT_ONCE = 8
+# By then, the balancer must have given a broker that has returned half of its share. It normally takes 30 s.
+SHARE_S = 150
 # Their partitions can move to other brokers and disks, but stay on the cores of their coordinators.
 INTERNAL = ("__consumer_offsets", "__transaction_state")
+
+
+def replacement(partition: dict[str, Any], new: int) -> dict[str, Any]:
+    """Returns a reassignment to a new preferred leader. It replaces a broker of its rack if there is one, so the racks stay as they are."""
+    old = next((node for node in partition["replicas"] if RACKS[node] == RACKS[new]), partition["replicas"][0])
+    return {"topic": partition["topic"], "partition": partition["partition"], "replicas": [new, *(node for node in partition["replicas"] if node != old)]}
 
 
 class Tasks:
     def __init__(self, deployment: Deployment, workload: Workload, chance: Random, say: Output) -> None:
         self._deployment, self._nodes, self._workload, self._chance, self._say = deployment, deployment.main, workload, chance, say
+        # Violations after which the run can go on.
+        self.problems: list[str] = []
         faults = [self.kill, self.kill_controller, self.kill_all, self.kill_standby, self.restart, self.pause, self.store_outage, self.long_absence]
         manual = [self.reassign, self.move_to_disk, self.move_to_core, self.maintenance, self.decommission, self.add_partition, self.delete_records]
         self.by_name: dict[str, Callable[[], None]] = {task.__name__: task for task in (*faults, self.unclean_election, *manual)}
@@ -44,9 +54,12 @@ class Tasks:
         described = self._deployment.ask("topic", "describe", *topics)
         return {f"{topic['name']}-{each['partition']}": {**each, "topic": topic["name"]} for topic in described for each in topic["partitions"]}
 
+    def _await_rest(self) -> None:
+        self._deployment.wait("no replica moves", lambda: self._deployment.ask("broker", "list")["moving"]["count"] == 0)
+
     def _some_partitions(self, *internal_topics: str) -> list[dict[str, Any]]:
         """Returns partitions that the balancer is not moving."""
-        self._deployment.wait("no replica moves", lambda: self._deployment.ask("broker", "list")["moving"]["count"] == 0)
+        self._await_rest()
         topics = {*(topic for topic in self._deployment.do("topic", "list").split() if topic not in INTERNAL), *internal_topics}
         chosen = self._chance.sample(sorted(self._partitions(*sorted(topics)).items()), MOVED_AT_ONCE)
         self._say(f"  {', '.join(name for name, _ in chosen)}")
@@ -105,6 +118,7 @@ class Tasks:
         """A node returns with keys that were deleted meanwhile, and whose tombstones have expired."""
         node, acknowledged = self._node(), self._workload.table.acknowledged
         old = {key for key, _, _ in acknowledged[:]}
+        outdated = [name for name, each in self._partitions(TABLE, COMPACTED_TRANSACTIONS).items() if node in each["replicas"]]
         self._nodes.crash(node)
         since = len(acknowledged)
         self._deployment.wait(f"the replicas of node {node} are replaced", lambda: self._broker(node)["replicas"] == 0)
@@ -118,13 +132,24 @@ class Tasks:
         self._deployment.wait("the tombstones expire", have_expired)
         self._say(f"  its replicas are replaced, and {len(deleted)} tombstones of its keys have expired")
         self._bring_back(node)
+        # The balancer need not choose the partitions of which the node has outdated files.
+        self._await_rest()
+        now = self._partitions(TABLE, COMPACTED_TRANSACTIONS)
+        if plan := [replacement(now[name], node) for name in outdated if node not in now[name]["replicas"]]:
+            self._reassign(plan)
 
     def _bring_back(self, node: int) -> None:
+        def has_share() -> bool:
+            counts = {broker["id"]: broker["replicas"] for broker in self._deployment.ask("broker", "list")["brokers"]}
+            return bool(counts[node] >= sum(counts.values()) / len(counts) / 2)
+
         self._nodes.start(node)
         self._deployment.wait(f"node {node} is active", lambda: self._broker(node).get("state") == "active")
-        self._deployment.wait(f"the balancer gives node {node} replicas", lambda: self._broker(node)["replicas"] > 0)
         self._deployment.await_health()
-        self._deployment.do("cluster", "balance")
+        if not eventually(has_share, SHARE_S, pause=2):
+            self.problems.append(f"{SHARE_S} s after its return, the balancer has given node {node} only {self._broker(node)['replicas']} replicas")
+        # The command joins an automatic run that is in progress, and then asks to be repeated.
+        self._deployment.wait(f"node {node} has its share", lambda: self._deployment.on_main("cluster", "balance").returncode == 0 and has_share())
 
     def unclean_election(self) -> None:
         """The only replica that is in sync fails, and the other one returns first. One of them is no voter, so the quorum stays."""
@@ -166,13 +191,8 @@ class Tasks:
         self._deployment.wait("the reassignment is complete", is_complete, verify)
 
     def reassign(self) -> None:
-        plan = []
-        for each in self._some_partitions(*INTERNAL):
-            # Another broker of the same rack where that is possible, so that the balancer has nothing to correct.
-            new = self._chance.choice([node for node in RACKS if node not in each["replicas"]])
-            old = next((node for node in each["replicas"] if RACKS[node] == RACKS[new]), each["replicas"][0])
-            plan.append({"topic": each["topic"], "partition": each["partition"], "replicas": [new, *(node for node in each["replicas"] if node != old)]})
-        self._reassign(plan)
+        partitions = self._some_partitions(*INTERNAL)
+        self._reassign([replacement(each, self._chance.choice([node for node in RACKS if node not in each["replicas"]])) for each in partitions])
 
     def move_to_disk(self) -> None:
         plan = []
