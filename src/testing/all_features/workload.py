@@ -58,7 +58,8 @@ class Workload:
         return [*self.plain.values(), *self.transactional, self.last]
 
     def transactions(self) -> dict[str, Outcome]:
-        return {name: outcome for writer in self.transactional for name, outcome in writer.transactions.items()}
+        # Copies, because the writers add transactions meanwhile.
+        return {name: outcome for writer in self.transactional for name, outcome in writer.transactions.copy().items()}
 
     def starts(self, topic: str) -> list[int]:
         """Returns the log start offsets that a topic must have."""
