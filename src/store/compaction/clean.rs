@@ -323,8 +323,10 @@ impl<R: Runtime> Compactor<R> {
         }
         self.check_still_valid(job)?;
         self.files.sync_dir(&self.files.dir(&job.partition)).await.map_err(|e| {
-            // A deleted partition has no directory to sync.
-            if job.partition.is_ready() { self.cleaned_sync_failed(e) } else { CleanError::Changed }
+            // A partition that was deleted or emptied has no directory to sync.
+            let is_gone =
+                !job.partition.is_ready() || e.kind == IoErrorKind::NotFound && self.check_still_valid(job).is_err();
+            if is_gone { CleanError::Changed } else { self.cleaned_sync_failed(e) }
         })?;
         Ok(size)
     }
@@ -381,10 +383,12 @@ impl<R: Runtime> Compactor<R> {
         batch
     }
 
-    /// Fails if the partition's segments changed, it is leaving this shard or not compacted any more, its records must stay
+    /// Fails if the partition's segments changed or are about to, it is leaving this shard or not compacted any more, its records must stay
     /// for longer than when the cleaning began, or the store is closing.
     pub(super) fn check_still_valid(&self, job: &Job) -> Result<(), CleanError> {
-        let same = job.partition.with(|log| log.segments.generation()) == Some(job.generation.get());
+        // A log that is held may lose its directory before it is taken out of memory.
+        let same =
+            job.partition.with(|log| !log.is_held() && log.segments.generation() == job.generation.get()) == Some(true);
         let (spec, begun) = (job.partition.spec.borrow(), &job.config);
         let may_remove = spec.config.compacted
             && spec.config.min_compaction_lag_ms <= begun.min_compaction_lag_ms

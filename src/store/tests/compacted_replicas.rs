@@ -105,3 +105,26 @@ fn a_follower_that_has_missed_a_removed_marker_cannot_continue() {
     });
     assert!(fatals.borrow().is_empty());
 }
+
+/// The directory goes while the cleaner writes into it. To see it fail, let `check_still_valid` accept a log that is held.
+#[test]
+fn a_follower_begins_again_at_any_moment_of_a_compaction() {
+    for step in 0..100 {
+        let ((world, one, two), fatals) = (two_nodes(step), Fatals::default());
+        let config = LogConfig { compacted: true, min_cleanable_dirty_ratio: Ratio::new(1.0), ..small_config() };
+        let open = async |node: &SimNode, role| open_cleaning(node, &fatals, [replica(role, 1, config.clone())]).await;
+        world.block_on(async {
+            let (leader, follower) = (open(&one, Role::Alone).await, open(&two, Role::Follower).await);
+            append(&leader, 5).await;
+            catch_up(&leader, &follower, 1).await;
+            follower.set_high_watermark(id(0), LeaderEpoch(1), Offset(5));
+            follower.compact_now(id(0)).await.expect("begins");
+            two.runtime().sleep(Duration::from_micros(20 * step)).await;
+            let old = RemovedTombstones::from(&*follower);
+            old.begin_again(id(0), LeaderEpoch(1), false, |_, _| true).await.expect("emptied");
+            catch_up(&leader, &follower, 1).await;
+            assert!(bytes_of(&follower, 0).await == bytes_of(&leader, 0).await, "step {step}");
+        });
+        assert!(fatals.borrow().is_empty(), "step {step}: {fatals:?}");
+    }
+}
