@@ -37,6 +37,8 @@ pub(crate) struct Damage<R: Runtime> {
     failed_reads: RefCell<BTreeMap<PartitionId, FailedRead>>,
     /// Partitions whose files were set aside since startup.
     replaced: RefCell<BTreeSet<PartitionId>>,
+    /// New replicas that have not been loaded yet. A directory of theirs is left from an earlier assignment.
+    new_replicas: RefCell<BTreeSet<PartitionId>>,
 }
 
 impl<R: Runtime> Damage<R> {
@@ -47,7 +49,24 @@ impl<R: Runtime> Damage<R> {
             found: Notify::default(),
             failed_reads: RefCell::default(),
             replaced: RefCell::default(),
+            new_replicas: RefCell::default(),
         })
+    }
+
+    /// Records that this node gets a replica which it has not had until now.
+    pub(crate) fn begins_anew(&self, id: PartitionId) {
+        self.new_replicas.borrow_mut().insert(id);
+    }
+
+    /// Returns true if the files of a partition are left from an earlier assignment. They need not make a whole log, although
+    /// the disk is intact: what the journal had of that log has gone elsewhere ([`crate::LogStore::keep_unknown`]).
+    pub(crate) fn has_leftovers(&self, id: PartitionId) -> bool {
+        self.new_replicas.borrow().contains(&id)
+    }
+
+    /// Records that the disk cannot read the files of a partition, whatever they are.
+    pub(crate) fn disk_has_failed(&self, id: PartitionId) {
+        self.new_replicas.borrow_mut().remove(&id);
     }
 
     /// Records that the files of a partition are corrupt.
@@ -113,6 +132,7 @@ impl<R: Runtime> Damage<R> {
     pub(crate) fn forget(&self, id: PartitionId) {
         self.forget_damage(id);
         self.failed_reads.borrow_mut().remove(&id);
+        self.new_replicas.borrow_mut().remove(&id);
     }
 
     /// Waits for the next report.

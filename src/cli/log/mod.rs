@@ -49,7 +49,7 @@ enum Action {
     /// Drop the corrupt parts of a journal (write-ahead log) or of the metadata log. Keeps all readable data and a copy
     /// of the original files.
     Salvage(salvage::SalvageArgs),
-    /// List stray partition directories, which belong to no topic, and recover their records.
+    /// List stray partition directories, which no replica of the node uses, and recover their records.
     Stray(stray::StrayArgs),
 }
 

@@ -1,4 +1,4 @@
-//! `coreline log stray`: lists the directories of partitions that belong to no topic, and gives their records to a
+//! `coreline log stray`: lists the directories of partitions that the node does not have, and gives their records to a
 //! partition of an existing topic. Works on the data directory of a stopped node, and deletes nothing.
 
 use super::batch_reader::{BatchReader, Next};
@@ -28,7 +28,7 @@ pub(super) struct StrayArgs {
 
 #[derive(Debug, clap::Subcommand)]
 enum Action {
-    /// List the directories of partitions that belong to no topic.
+    /// List the directories of partitions that the node does not have.
     List {
         /// The data directory.
         directory: PathBuf,
@@ -52,11 +52,13 @@ enum Action {
     },
 }
 
-/// A directory of a partition that belongs to no topic.
+/// A directory that no replica of the node uses.
 struct Stray {
     name: String,
     /// Topic and partition that the directory belonged to. Long topic names are cut off.
     of: (String, i32),
+    /// The partition still exists, so this is an earlier replica of it.
+    is_old_replica: bool,
     segments: usize,
     bytes: u64,
 }
@@ -139,9 +141,12 @@ fn stray_directories(directory: &Path, known: &Known) -> io::Result<Vec<Stray>> 
             (None, Some(of)) if !belongs(&entry.path(), known, of) => of,
             _ => continue,
         };
-        let of = (of.0.to_owned(), of.1);
+        // The records that a journal had of an unassigned partition are in a directory that is named after the topic id.
+        let topic = missing_segments::topic_of(&entry.path()).and_then(|id| known.image.topic_by_id(id));
+        let topic = topic.filter(|topic| topic.partition(of.1).is_some());
+        let (of, is_old_replica) = ((topic.map_or(of.0, |topic| &topic.name).to_owned(), of.1), topic.is_some());
         let logs = logs(&entry.path())?;
-        found.push(Stray { name, of, segments: logs.len(), bytes: logs.iter().map(|log| log.1).sum() });
+        found.push(Stray { name, of, is_old_replica, segments: logs.len(), bytes: logs.iter().map(|log| log.1).sum() });
     }
     found.sort_by(|a, b| a.name.cmp(&b.name));
     Ok(found)
@@ -171,23 +176,30 @@ fn list(directory: &Path, as_json: bool) -> Result<String, String> {
     let stray_directories =
         stray_directories(directory, &Known::read(directory)?).map_err(|e| format!("{}: {e}", directory.display()))?;
     if as_json {
-        let one = |s: &Stray| json!({ "directory": s.name, "topic": s.of.0, "partition": s.of.1, "segments": s.segments, "bytes": s.bytes });
+        let one = |s: &Stray| json!({ "directory": s.name, "topic": s.of.0, "partition": s.of.1, "old_replica": s.is_old_replica, "segments": s.segments, "bytes": s.bytes });
         return Ok(format!("{}\n", json!(stray_directories.iter().map(one).collect::<Vec<_>>())));
     }
     if stray_directories.is_empty() {
         return Ok("no stray partition directories found\n".to_owned());
     }
     let mut text = String::new();
-    for Stray { name, of: (topic, index), segments, bytes } in &stray_directories {
-        let segments = counted(segments, "segment");
-        text += &format!("{name}: partition {index} of {topic}, {segments}, {} KiB\n", bytes.div_ceil(1024));
+    for Stray { name, of: (topic, index), is_old_replica, segments, bytes } in &stray_directories {
+        let (segments, what) = (counted(segments, "segment"), if *is_old_replica { "an old replica of " } else { "" });
+        text += &format!("{name}: {what}partition {index} of {topic}, {segments}, {} KiB\n", bytes.div_ceil(1024));
+    }
+    if stray_directories.iter().any(|stray| stray.is_old_replica) {
+        text += "The partition of an old replica has other replicas now, which have its records unless an unclean leader \
+                 election or a restore has lost some.\n";
+    }
+    if stray_directories.iter().any(|stray| !stray.is_old_replica) {
+        text += "The records of a partition that does not exist are nowhere else in the cluster.\n";
     }
     let directory = directory.display();
     Ok(text
         + &format!(
-            "These records belong to no topic. To recover them, create the topic if it does not exist, stop the \
-             broker, run `coreline log stray adopt {directory} NAME`, and start the broker. You can delete \
-             directories that you do not need while the broker is stopped.\n"
+            "To recover the records of a directory, create a topic for them, stop the broker, run `coreline log stray \
+             adopt {directory} NAME`, and start the broker. You can delete directories that you do not need while the \
+             broker is stopped.\n"
         ))
 }
 

@@ -111,6 +111,7 @@ impl<R: Runtime> LogStore<R> {
             // Nothing may wait between this and the assignment: a write of the lists would pass over the partition, and
             // count as done for it.
             self.lists.forget(id);
+            self.damage.begins_anew(id);
             self.high_watermarks.keep(id, 0);
             self.high_watermarks.note_change();
         }

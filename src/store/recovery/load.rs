@@ -173,12 +173,16 @@ impl<R: Runtime> Loader<R> {
                 }
             }
             Err(error) => {
+                if error.is_damage() && !matches!(error, StoreError::Corrupt(_)) {
+                    self.damage.disk_has_failed(partition.id);
+                }
+                let is_leftover = error.is_damage() && self.damage.has_leftovers(partition.id);
                 if error.is_damage() && partition.spec.borrow().role != Role::Alone {
                     self.damage.found_damage(partition.id);
                 }
                 let before = partition.load_error.replace(Some(error.to_string()));
                 // Each request for the partition tries again, so only a new error is logged.
-                if before != Some(error.to_string()) {
+                if before != Some(error.to_string()) && !is_leftover {
                     tracing::error!(partition = %partition.dir_name(), %error, "failed to load the partition; requests for it will be rejected");
                 }
                 for append in queued {

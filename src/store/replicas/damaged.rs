@@ -8,6 +8,9 @@
 //!
 //! The files are kept: they may be the last copy if all others turn out to be corrupt, too. A node keeps few of them,
 //! and removes only those whose partition is in sync again.
+//!
+//! The leftovers of an earlier assignment go the same way if they are no whole log, but become a stray directory: nothing is
+//! wrong with the disk.
 
 use crate::partition::{Partition, Phase};
 use crate::replicas::{Replicas, check_follows};
@@ -15,7 +18,7 @@ use crate::types::{ReadError, not_leader, read_failed, store_failed};
 use coreline_io::{Runtime, TaskGroup};
 use coreline_pure::error_code::ErrorCode;
 use coreline_pure::ids::{LeaderEpoch, PartitionId};
-use coreline_pure::protocol::topic_name::DAMAGED_SUFFIX;
+use coreline_pure::protocol::topic_name::{DAMAGED_SUFFIX, STRAY_SUFFIX};
 use std::rc::Rc;
 
 impl<R: Runtime> Replicas<R> {
@@ -101,17 +104,18 @@ impl<R: Runtime> Replicas<R> {
         is_in_sync: impl Fn(&str, i32) -> bool,
     ) -> Result<(), ReadError> {
         let (id, dir, name) = (partition.id, self.files.dir(partition), partition.dir_name());
-        self.directories.make_room_for_damaged(&dir, is_in_sync).await?;
+        let is_leftover = self.damage.has_leftovers(id);
+        if !is_leftover {
+            self.directories.make_room_for_damaged(&dir, is_in_sync).await?;
+        }
         let not_journaled = |code| ReadError::new(code, "the new start of the log could not be journaled");
         let invalidated = self.commits.journal_deletion(id).await.map_err(not_journaled)?;
         self.contents.take(id);
         self.contents.forget_flushes(id);
         self.refused.move_into(partition).await.map_err(read_failed)?;
-        let aside = self
-            .directories
-            .rename_away(partition, id.topic, DAMAGED_SUFFIX, &invalidated)
-            .await
-            .map_err(store_failed)?;
+        let suffix = if is_leftover { STRAY_SUFFIX } else { DAMAGED_SUFFIX };
+        let aside =
+            self.directories.rename_away(partition, id.topic, suffix, &invalidated).await.map_err(store_failed)?;
         self.files.forget_dir(&dir);
         if aside.is_none() && self.files.list(&dir).await.is_ok_and(|left| !left.is_empty()) {
             let dir = dir.display();
@@ -129,10 +133,17 @@ impl<R: Runtime> Replicas<R> {
         self.high_watermarks.keep(id, 0);
         self.high_watermarks.note_change();
         self.high_watermarks.write().await;
-        self.damage.was_replaced(id);
+        if !is_leftover {
+            self.damage.was_replaced(id);
+        }
         // The cleaner may have found the corruption.
         self.cleaner_queue.try_again(id);
         match aside {
+            Some(aside) if is_leftover => tracing::info!(
+                partition = %name,
+                "the files of an earlier replica are incomplete; fetching all records. They are kept in {}",
+                aside.display()
+            ),
             Some(aside) => tracing::warn!(
                 partition = %name,
                 "the replica is corrupt; fetching all records again. The old files are kept in {}",

@@ -192,6 +192,33 @@ fn a_partition_that_comes_back_does_not_begin_with_its_last_records() {
     assert!(!is_refused());
 }
 
+/// The node has started without the partition, so the journal's part of the log has gone to another directory. To see it fail, let `begins_anew` not tell `Damage`.
+#[test]
+fn the_incomplete_files_of_an_earlier_replica_are_stray_and_not_corrupt() {
+    let (world, node) = world(82);
+    let fatals = Fatals::default();
+    world.block_on(async {
+        let store = open_as(&node, &fatals, Role::Leader, 1).await;
+        append(&store, 0..5).await;
+        store.shutdown().await.expect("closes");
+    });
+    restart(&node);
+    // The log start offset is after the end of the segments.
+    let directory = PathBuf::from(SimNode::DATA_DIR).join("topic0-0");
+    node.put_file(directory.join("log-start-offset-checkpoint"), b"0\n1\ntopic0 0 9\n");
+    world.block_on(async {
+        let store = open(&node, &fatals, 0, 0).await;
+        store.begins_anew(id(0)).await;
+        store.assign(replica(Role::Follower, 3, small_config()));
+        store.committed_end(id(0)).await.expect_err("the files are no whole log");
+        store.give_up_damaged(id(0), true);
+        store.set_damaged_aside(id(0), |_, _| false).await.expect("set aside");
+        assert_eq!(store.committed_end(id(0)).await, Ok((Offset(0), LeaderEpoch(-1))));
+    });
+    let has = |suffix: &str| paths(&node).iter().any(|path| path.contains(suffix));
+    assert_eq!([has("-stray/"), has("-damaged/")], [true, false]);
+}
+
 /// The node may get the partition back while it is down. To see it fail, let a deletion note no change.
 #[test]
 fn the_next_checkpoint_is_without_a_deleted_partition() {
