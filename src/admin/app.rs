@@ -18,7 +18,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
 /// Pages and requests that wait for brokers at a time. Each has a thread meanwhile.
-pub(super) const WORK_MAX: usize = 16;
+pub(super) const WORK_MAX: usize = coreline_pure::config::PAGES_MAX;
 /// How long others wait for a thread, and how long a request waits for the metadata.
 const WAIT_MAX: Duration = Duration::from_secs(10);
 /// How long work may go on that looks for more and more.

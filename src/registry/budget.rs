@@ -78,7 +78,7 @@ impl Budget {
         self.counts.limit.store(bytes, Relaxed);
     }
 
-    /// Parses a schema as [`Parsed::parse`] does, if there is memory for it.
+    /// Parses a schema as [`Parsed::parse`] does, if there is memory for it. `beside` is a schema that the caller holds meanwhile.
     ///
     /// # Errors
     /// Status 413 if there never will be, and 503 if other schemas hold it now.
@@ -87,32 +87,45 @@ impl Budget {
         kind: SchemaType,
         text: &str,
         references: &[Referenced],
+        beside: Option<&Counted>,
     ) -> Result<Result<Counted, InvalidSchema>, RestError> {
-        let (bytes, limit) = (SCHEMA_BYTES + estimate(kind, text, references), self.counts.limit.load(Relaxed));
-        let with_it = |used: usize| Some(used + bytes).filter(|sum| *sum <= limit || bytes <= ALWAYS_BYTES);
-        while let Err(used) = self.counts.used.fetch_update(Relaxed, Relaxed, with_it) {
-            if bytes <= limit && self.cache().evict() {
-                continue;
-            }
-            let [needed, free, all] = [bytes, limit.saturating_sub(used), limit].map(|bytes| bytes.div_ceil(1 << 20));
-            let need = format!("a schema may take {needed} MiB when it is parsed with its references");
-            return Err(if bytes > limit {
-                RestError::new(
-                    413,
-                    format!("{need}, but this node has {all} MiB for schemas; use fewer or smaller ones"),
-                )
-            } else {
-                let next_step = "try again, and give the node more memory if this persists";
-                RestError::new(503, format!("{need}, but only {free} of {all} MiB are free; {next_step}"))
-            });
-        }
-        let mut share = Share { of: Arc::clone(&self.counts), bytes };
+        let (mut share, beside) =
+            (Share { of: Arc::clone(&self.counts), bytes: 0 }, beside.map_or(0, |held| held.share.bytes));
+        self.grow(&mut share, SCHEMA_BYTES + estimate(kind, text, references), beside)?;
         let parsed = Parsed::parse(kind, text, references);
-        if let Ok(Parsed::Json(schema)) = &parsed {
-            share.bytes += schema.validator_bytes();
-            share.of.used.fetch_add(schema.validator_bytes(), Relaxed);
+        // Patterns are compiled when the first record is encoded.
+        if let Ok(Parsed::Json(schema)) = &parsed
+            && schema.validator_bytes() > 0
+        {
+            self.grow(&mut share, schema.validator_bytes(), beside)?;
         }
         Ok(parsed.map(|parsed| Counted { parsed, share }))
+    }
+
+    /// Adds to the memory of a schema, at the cost of the cache. Its user holds `beside` bytes of other schemas.
+    fn grow(&self, share: &mut Share, more: usize, beside: usize) -> Result<(), RestError> {
+        let (bytes, limit) = (share.bytes + more, self.counts.limit.load(Relaxed));
+        let with_it = |used: usize| Some(used + more).filter(|sum| *sum <= limit || bytes <= ALWAYS_BYTES);
+        while let Err(used) = self.counts.used.fetch_update(Relaxed, Relaxed, with_it) {
+            let may_fit = bytes + beside <= limit;
+            if may_fit && self.cache().evict() {
+                continue;
+            }
+            let free = (limit + share.bytes).saturating_sub(used);
+            let [needed, beside, free, all] = [bytes, beside, free, limit].map(|bytes| bytes.div_ceil(1 << 20));
+            let need = format!("a schema may take {needed} MiB when it is parsed with its references");
+            if may_fit {
+                let next_step = "try again, and give the node more memory if this persists";
+                return Err(RestError::unavailable(format!(
+                    "{need}, but only {free} of {all} MiB are free; {next_step}"
+                )));
+            }
+            let other = if beside > 0 { format!(", beside {beside} MiB for the new one") } else { String::new() };
+            let why = format!("{need}{other}, but this node has {all} MiB for schemas; use fewer or smaller ones");
+            return Err(RestError::new(413, why));
+        }
+        share.bytes = bytes;
+        Ok(())
     }
 
     /// Keeps a schema until newer ones need the memory, or not at all if it is too large.
@@ -161,7 +174,8 @@ mod tests {
     #[test]
     fn large_schemas_count_until_they_are_dropped_and_small_ones_are_always_parsed() {
         let (budget, large) = (Budget::default(), format!(r#"{{"description": "{}"}}"#, "a".repeat(200_000)));
-        let parse = |text: &str| budget.parse(SchemaType::Json, text, &[]).map(|parsed| parsed.expect("it is valid"));
+        let parse =
+            |text: &str| budget.parse(SchemaType::Json, text, &[], None).map(|parsed| parsed.expect("it is valid"));
         let status = |text: &str| parse(text).err().map(|error| error.status);
         let bytes = SCHEMA_BYTES + estimate(SchemaType::Json, &large, &[]);
         budget.set_limit(bytes - 1);
@@ -169,6 +183,8 @@ mod tests {
         budget.set_limit(bytes);
         let held = parse(&large).expect("it fits");
         assert_eq!((status(&large), status("{}")), (Some(503), None));
+        let compared = budget.parse(SchemaType::Json, &large, &[], Some(&held));
+        assert_eq!(compared.err().map(|error| error.status), Some(413), "both never fit together");
         drop(held);
 
         budget.set_limit(CACHED_ONE_IN * bytes);
@@ -185,15 +201,23 @@ mod tests {
         let references = [Referenced { name: "large.json".to_owned(), text: large.into() }];
         let referring = |addresses: usize| {
             let all: Vec<_> = (0..addresses).map(|n| json!({ "$ref": format!("{n}/large.json") })).collect();
-            budget.parse(SchemaType::Json, &json!({ "anyOf": all }).to_string(), &references).expect("it fits").err()
+            budget
+                .parse(SchemaType::Json, &json!({ "anyOf": all }).to_string(), &references, None)
+                .expect("it fits")
+                .err()
         };
         assert!(referring(2).is_none() && referring(200).is_some_and(|why| why.to_string().contains("addresses")));
 
         let with_patterns = |count| {
             let schema = json!({ "allOf": vec![json!({ "pattern": r"^\p{L}{1,100}$" }); count] }).to_string();
-            budget.parse(SchemaType::Json, &schema, &[]).expect("it fits").expect("it is valid")
+            budget.parse(SchemaType::Json, &schema, &[], None).map(|parsed| parsed.expect("it is valid"))
         };
-        assert!(with_patterns(2).share.bytes > 10_000_000);
-        assert!(with_patterns(100).encode(&json!("a")).is_err_and(|why| why.to_string().contains("maxLength")));
+        let too_many = with_patterns(100).expect("they are never compiled");
+        assert!(too_many.encode(&json!("a")).is_err_and(|why| why.to_string().contains("maxLength")));
+        budget.set_limit(16 << 20);
+        let held = with_patterns(2).expect("it fits");
+        assert_eq!([2, 4].map(|count| with_patterns(count).err().map(|error| error.status)), [Some(503), Some(413)]);
+        drop((held, too_many));
+        assert_eq!(budget.counts.used.load(Relaxed), 0);
     }
 }

@@ -131,6 +131,18 @@ impl RestError {
         let status = u16::try_from(if code >= 10_000 { code / 100 } else { code }).unwrap_or(500);
         Self { status, code, message: message.into() }
     }
+
+    /// Creates the error for a request that may succeed when it is repeated.
+    #[must_use]
+    pub fn unavailable(message: impl Into<String>) -> Self {
+        Self::new(503, message)
+    }
+
+    /// Returns true for an [outage](Self::unavailable), which says nothing about the request.
+    #[must_use]
+    pub const fn is_unavailable(&self) -> bool {
+        self.status == 503
+    }
 }
 
 #[cfg(test)]

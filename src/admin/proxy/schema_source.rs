@@ -177,7 +177,7 @@ impl<'a> Source<'a> {
             return Ok(parsed);
         }
         let budget = self.caller.shared.app.registry.budget();
-        let parse = move || (budget.parse(definition.kind, &definition.text, &definition.references), definition);
+        let parse = move || (budget.parse(definition.kind, &definition.text, &definition.references, None), definition);
         let (parsed, definition) = self.caller.on_worker(parse).await?;
         let parsed = parsed.map_err(|error| refusal(error.status, &error.message))?;
         let parsed = Arc::new(parsed.map_err(|error| invalid(error.to_string()))?);

@@ -25,10 +25,12 @@ use super::request::{Asked, Head};
 use super::server::Site;
 use brokers::Brokers;
 use coreline_client::ClusterAccess;
+use coreline_pure::config::PAGE_RECORD_BYTES;
 use coreline_pure::log::schema_ids::KnownSchemas;
 use coreline_pure::security::Resource;
 use coreline_pure::security::acl::Operation;
 use coreline_registry::access::{self, Access, Denied};
+use coreline_registry::formats::Parsed;
 use coreline_registry::rest::{RestAnswer, RestMethod, RestRequest};
 use coreline_registry::wire::{self, Identifier};
 use coreline_registry::{Decision, Registry, RestError, SchemaId, SchemaKey};
@@ -50,7 +52,7 @@ const READ_WITHIN: Duration = Duration::from_secs(5);
 const CHANGE_WITHIN: Duration = Duration::from_secs(20);
 /// Requests that are decided at a time. Large schemas take a thread for seconds.
 pub(super) const DECISIONS_MAX: usize = 8;
-/// The largest key or value that is decoded for a page: what it says may take hundreds of times as much memory.
+/// The largest key or value that is decoded for a page.
 const SHOWN_BYTES_MAX: usize = 1 << 20;
 
 /// A key or value of a record that begins with the id of its schema.
@@ -122,7 +124,7 @@ fn may_be_newer(decided: &Decided) -> bool {
 }
 
 fn stopping() -> RestError {
-    RestError::new(503, "the node is shutting down")
+    RestError::unavailable("the node is shutting down")
 }
 
 /// Runs work that takes its time, on a thread for that.
@@ -183,7 +185,7 @@ impl SharedRegistry {
         let read = self.replica.progress.when(None);
         match timeout(READ_WITHIN, read.recv_async()).await {
             Ok(Ok(())) => Ok(()),
-            _ => Err(RestError::new(503, self.replica.progress.why_not_yet())),
+            _ => Err(RestError::unavailable(self.replica.progress.why_not_yet())),
         }
     }
 
@@ -203,7 +205,7 @@ impl SharedRegistry {
     /// Makes the change that a request asks for.
     async fn change(&self, request: Arc<UserRequest>) -> Result<RestAnswer, RestError> {
         let Ok(Ok(_place)) = timeout(CHANGE_WITHIN, self.changes.acquire()).await else {
-            return Err(RestError::new(503, "too many concurrent schema changes: try again shortly"));
+            return Err(RestError::unavailable("too many concurrent schema changes: try again shortly"));
         };
         // The change decides again, on the newest schemas.
         let _memory = self.memory.reserve(request.request.body.len()).await?;
@@ -230,13 +232,14 @@ impl SharedRegistry {
     /// that may block.
     #[must_use]
     pub fn decode(&self, bytes: &[u8]) -> Option<Decoded> {
-        self.decode_if(bytes, |_, _| Ok(()))
+        self.decode_if(bytes, Parsed::decode, |_, _| Ok(()))
     }
 
     /// Does the same for a page, if its user may read the schema: whoever writes records can put any id into them.
     #[must_use]
     pub fn decode_for(&self, user: &User, bytes: &[u8]) -> Option<Decoded> {
-        self.decode_if(bytes, |key, data| {
+        let decode = |schema: &Parsed, data: &[u8]| schema.decode_within(data, PAGE_RECORD_BYTES);
+        self.decode_if(bytes, decode, |key, data| {
             if !self.replica.state().may_read(key, &|wanted, topic| may(user, wanted, topic)) {
                 return Err(in_words(user, Access::Read, access::TOPIC));
             }
@@ -250,7 +253,12 @@ impl SharedRegistry {
         })
     }
 
-    fn decode_if(&self, bytes: &[u8], check: impl Fn(&SchemaKey, &[u8]) -> Result<(), String>) -> Option<Decoded> {
+    fn decode_if(
+        &self,
+        bytes: &[u8],
+        decode: impl FnOnce(&Parsed, &[u8]) -> Result<Value, String>,
+        check: impl Fn(&SchemaKey, &[u8]) -> Result<(), String>,
+    ) -> Option<Decoded> {
         let (named, data) = wire::identify(bytes)?;
         let keys = self.look_up(named);
         let Some(key) = keys.iter().find(|key| check(key, data).is_ok()).or(keys.first()) else {
@@ -263,7 +271,7 @@ impl SharedRegistry {
         // The lock is free again before the data are decoded.
         let parsed =
             check(key, data).and_then(|()| self.replica.state().parsed_by_key(key).map_err(|error| error.message));
-        Some(Decoded { schema: key.id, value: parsed.and_then(|parsed| parsed.decode(data)) })
+        Some(Decoded { schema: key.id, value: parsed.and_then(|parsed| decode(&parsed, data)) })
     }
 
     fn look_up(&self, named: Identifier) -> Vec<SchemaKey> {
@@ -482,6 +490,19 @@ mod tests {
         assert!(refused.ends_with("needs an ACL that allows READ on TOPIC _schemas"), "{refused}");
         let refused = decoded(&admin, &vec![0; SHOWN_BYTES_MAX + 1]).expect_err("it is too large");
         assert!(refused.contains("coreline consume --decode"), "{refused}");
+
+        let key = br#"{"keytype":"SCHEMA","subject":"trees-value","version":1,"magic":1}"#;
+        let applied =
+            registry.replica.state_mut().apply(Some(key), Some(br#"{"id":2,"schemaType":"JSON","schema":"{}"}"#));
+        applied.expect("a schema");
+        let objects = |count| {
+            let record = [&[0, 0, 0, 0, 2][..], json!(vec![json!({ "a": 0 }); count]).to_string().as_bytes()].concat();
+            registry.decode_for(&admin, &record).expect("it has a schema").value.map(drop)
+        };
+        assert_eq!(
+            [objects(5000), objects(10_000)],
+            [Ok(()), Err("the record needs more than 4 MiB of memory".to_owned())]
+        );
     }
 
     #[test]

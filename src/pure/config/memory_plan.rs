@@ -3,6 +3,7 @@
 //! The plan only provides defaults: settings of the user always take precedence.
 
 use super::{BrokerConfig, ZeroCopyChoice};
+use crate::log::compression::DECOMPRESSED_BYTES_MAX;
 
 const MIB: u64 = 1 << 20;
 const GIB: u64 = 1 << 30;
@@ -23,6 +24,14 @@ const LARGE_SCHEMA_MAX: u64 = GIB;
 pub const SMALL_SCHEMAS_BYTES: usize = 32 << 20;
 /// The memory for all bodies of HTTP requests that are larger than the buffer of their connection.
 pub const HTTP_BODIES_BYTES: usize = 64 << 20;
+/// The pages of the console that read from brokers at a time.
+pub const PAGES_MAX: usize = 16;
+/// What each of them may decompress of one batch. Only one page at a time has a larger batch.
+pub const PAGE_BATCH_BYTES: usize = 4 << 20;
+/// What a key or value may take when a page decodes it by its schema.
+pub const PAGE_RECORD_BYTES: usize = 4 << 20;
+/// The memory for the records of all pages.
+const PAGES_BYTES: usize = PAGES_MAX * (PAGE_BATCH_BYTES + 2 * PAGE_RECORD_BYTES) + DECOMPRESSED_BYTES_MAX;
 /// The disk space for the journals of all shards. A node writes all of it when it first starts.
 const JOURNALS_MAX: u64 = 8 * GIB;
 
@@ -35,7 +44,7 @@ const SHARE_MIN: u64 = 4 * MIB;
 const JOURNAL_MIN: u64 = 32 * MIB;
 
 /// Memory planned for data, in bytes. The process also needs about 20 MiB a shard to run at all, and memory for connections,
-/// metadata, responses that are being sent, one request of up to `socket.request.max.bytes`, and the console's pages.
+/// metadata, responses that are being sent, and one request of up to `socket.request.max.bytes`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MemoryPlan {
     /// `queued.max.request.bytes`, for all shards together.
@@ -105,7 +114,7 @@ impl BrokerConfig {
     }
 
     /// Returns the bytes that requests to `coreline.http.listener` may take at the same time: their bodies, parsed schemas,
-    /// and the buffers of the REST proxy.
+    /// the records of pages, and the buffers of the REST proxy.
     #[must_use]
     pub fn http_bytes(&self) -> u64 {
         if self.http_listener.is_none() {
@@ -114,7 +123,7 @@ impl BrokerConfig {
         let buffer = self.integer("coreline.http.proxy.buffer.bytes").unsigned_abs();
         let proxy = if self.has_http_proxy() { buffer.saturating_mul(2) } else { 0 };
         let large_schema = self.large_schema_bytes.map_or(LARGE_SCHEMA_MAX, |bytes| bytes as u64);
-        proxy.saturating_add((HTTP_BODIES_BYTES + SMALL_SCHEMAS_BYTES) as u64 + large_schema)
+        proxy.saturating_add((HTTP_BODIES_BYTES + SMALL_SCHEMAS_BYTES + PAGES_BYTES) as u64 + large_schema)
     }
 
     /// Limits the total size of the journals of `shards` shards, unless the user has set their size.
@@ -232,9 +241,9 @@ mod tests {
         assert_eq!(planned(&[("coreline.http.listener", "")], GIB), 0);
         assert_eq!(
             [256 * MIB, GIB, 64 * GIB].map(|usable| planned(&[listener], usable)),
-            [96 + 85, 96 + 341, 96 + 1024]
+            [352 + 85, 352 + 341, 352 + 1024]
         );
-        assert_eq!(planned(&[listener, ("coreline.http.proxy", "true")], GIB), 96 + 341 + 128);
+        assert_eq!(planned(&[listener, ("coreline.http.proxy", "true")], GIB), 352 + 341 + 128);
     }
 
     #[test]

@@ -65,7 +65,9 @@ pub use key_definition::{Definition, Kind, Rule, TopicDefinition};
 pub use listeners::{Endpoint, Listener, ListenerId};
 pub use log_dirs::{CORDONED_KEY, is_same_path};
 pub use membership_keys::{SessionSettings, StreamsSettings};
-pub use memory_plan::{HTTP_BODIES_BYTES, MemoryPlan, SMALL_SCHEMAS_BYTES};
+pub use memory_plan::{
+    HTTP_BODIES_BYTES, MemoryPlan, PAGE_BATCH_BYTES, PAGE_RECORD_BYTES, PAGES_MAX, SMALL_SCHEMAS_BYTES,
+};
 pub use mistyped::Mistyped;
 pub use properties::{PropertiesError, Property, parse_properties, read_properties};
 pub use quorum::{NamedController, QuorumConfig, VOTERS_MAX};

@@ -15,7 +15,7 @@ pub use protobuf::{ProtobufSchema, text_of_descriptor};
 pub use readable::hex;
 
 use super::schema::SchemaType;
-use records::Style;
+use records::{Budget, RECORD_BYTES_MAX, Style};
 use serde_json::Value;
 use std::sync::Arc;
 
@@ -170,7 +170,15 @@ impl Parsed {
     /// # Errors
     /// The bytes are not what the schema describes, or exceed a limit. The error names the field.
     pub fn decode(&self, data: &[u8]) -> Result<Value, String> {
-        self.decode_in(data, Style::Readable)
+        self.decode_within(data, RECORD_BYTES_MAX)
+    }
+
+    /// As [`decode`](Self::decode), with another limit on the memory of the result.
+    ///
+    /// # Errors
+    /// As [`decode`](Self::decode).
+    pub fn decode_within(&self, data: &[u8], bytes_max: usize) -> Result<Value, String> {
+        self.decode_in(data, Style::Readable, Budget::new(bytes_max))
     }
 
     /// As [`decode`](Self::decode), but into the JSON that [`encode`](Self::encode) takes, which is what consumers of the
@@ -179,14 +187,14 @@ impl Parsed {
     /// # Errors
     /// As [`decode`](Self::decode).
     pub fn decode_as_json(&self, data: &[u8]) -> Result<Value, String> {
-        self.decode_in(data, Style::Standard)
+        self.decode_in(data, Style::Standard, Budget::default())
     }
 
-    fn decode_in(&self, data: &[u8], style: Style) -> Result<Value, String> {
+    fn decode_in(&self, data: &[u8], style: Style, budget: Budget) -> Result<Value, String> {
         let decoded = match self {
-            Self::Avro(schema) => schema.decode(data, style),
-            Self::Json(schema) => schema.decode(data),
-            Self::Protobuf(schema) => schema.decode(data, style),
+            Self::Avro(schema) => schema.decode(data, style, budget),
+            Self::Json(schema) => schema.decode(data, budget),
+            Self::Protobuf(schema) => schema.decode(data, style, budget),
         };
         decoded.map_err(|error| error.to_string())
     }

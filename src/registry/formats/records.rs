@@ -6,7 +6,7 @@ use std::fmt;
 /// The deepest nesting of a record in Avro or JSON Schema. JSON parsers stop at the same depth.
 pub(super) const DEPTH_MAX: usize = 128;
 /// The memory that one record may take, encoded or decoded.
-const RECORD_BYTES_MAX: usize = 64 << 20;
+pub(super) const RECORD_BYTES_MAX: usize = 64 << 20;
 /// The memory of a value, besides its text or its members.
 pub(super) const VALUE_BYTES: usize = size_of::<Value>();
 /// The memory of an object with a few members: one node of a B-tree.

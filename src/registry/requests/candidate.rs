@@ -124,7 +124,7 @@ impl<'a> Candidate<'a> {
             }
         }
         let resolved = registry.resolve(subject, &references).map_err(|why| invalid(kind, why))?;
-        let parsed = registry.budget.parse(kind, &sent, &resolved)?.map_err(|why| invalid(kind, why))?;
+        let parsed = registry.budget.parse(kind, &sent, &resolved, None)?.map_err(|why| invalid(kind, why))?;
         let is_normalized = request.flag("normalize") || config.normalize == Some(true);
         if is_normalized {
             references.sort();
@@ -209,10 +209,10 @@ impl<'a> Candidate<'a> {
     /// Compares parsed schemas: other registries store the same schema in another form, and clients send it in several.
     fn is_meaning_of(&self, wanted: &Definition, id: SchemaId, meaning: &str) -> Result<bool, RestError> {
         let known = self.registry.schemas.get(self.subject, id).filter(|known| self.fits(wanted, &known.definition));
-        match known.map(|_| self.registry.parsed_in(self.subject, id)) {
+        match known.map(|_| self.registry.parsed_in(self.subject, id, Some(&self.parsed))) {
             Some(Ok(known)) => Ok(known.meaning(self.is_normalized) == meaning),
             // Otherwise the schema would be registered twice.
-            Some(Err(error)) if error.status == 503 => Err(error),
+            Some(Err(error)) if error.is_unavailable() => Err(error),
             _ => Ok(false),
         }
     }

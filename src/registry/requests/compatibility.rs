@@ -49,8 +49,8 @@ pub(super) fn problems(
     };
     let mut problems = Vec::new();
     for (number, version) in versions.filter(is_compared).take(demands.versions) {
-        let old = registry.parsed_in(subject, version.id).map_err(|error| {
-            if error.status == 503 {
+        let old = registry.parsed_in(subject, version.id, Some(&candidate.parsed)).map_err(|error| {
+            if error.is_unavailable() {
                 return error;
             }
             let help = "delete this version, or set the compatibility to NONE";

@@ -22,7 +22,7 @@ pub(super) fn text(
     id: SchemaId,
 ) -> Result<String, RestError> {
     let definition = &registry.schemas.get(within, id).ok_or_else(|| schema_not_found(id))?.definition;
-    formatted(request, definition, || registry.parsed_in(within, id))
+    formatted(request, definition, || registry.parsed_in(within, id, None))
 }
 
 /// Returns the text of a schema. As in other registries, a format of another schema type has no effect.
@@ -43,7 +43,7 @@ fn formatted<P: Deref<Target = Counted>>(
         // Some descriptors are stored as they came. Their custom options can only be printed with the references.
         (SchemaType::Protobuf, _) if may_be_descriptor(&definition.text) => match parsed() {
             Ok(parsed) => parsed.text_of_descriptor().map(str::to_owned),
-            Err(error) if error.status == 503 => return Err(error),
+            Err(error) if error.is_unavailable() => return Err(error),
             Err(_) => text_of_descriptor(&definition.text),
         },
         _ => None,

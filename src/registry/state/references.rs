@@ -27,7 +27,7 @@ impl Registry {
     /// # Errors
     /// There is no schema with this id, or it cannot be parsed.
     pub fn parsed(&self, id: SchemaId) -> Result<Arc<Counted>, RestError> {
-        self.parsed_in(subject::DEFAULT, id)
+        self.parsed_in(subject::DEFAULT, id, None)
     }
 
     /// Returns a schema of any context, ready to decode.
@@ -35,10 +35,16 @@ impl Registry {
     /// # Errors
     /// See [`Self::parsed`].
     pub fn parsed_by_key(&self, key: &SchemaKey) -> Result<Arc<Counted>, RestError> {
-        self.parsed_in(&key.context, key.id)
+        self.parsed_in(&key.context, key.id, None)
     }
 
-    pub(crate) fn parsed_in(&self, within: &str, id: SchemaId) -> Result<Arc<Counted>, RestError> {
+    /// `beside` is the schema with which it is compared.
+    pub(crate) fn parsed_in(
+        &self,
+        within: &str,
+        id: SchemaId,
+        beside: Option<&Counted>,
+    ) -> Result<Arc<Counted>, RestError> {
         let schema = self.schemas.get(within, id).ok_or_else(|| schema_not_found(id))?;
         if let Some(parsed) = schema.parsed() {
             return Ok(parsed);
@@ -46,7 +52,7 @@ impl Registry {
         let definition = &schema.definition;
         let invalid = |why: String| invalid_schema(format!("schema {} cannot be parsed: {why}", id.0));
         let references = self.resolve(within, &definition.references).map_err(invalid)?;
-        let parsed = self.budget.parse(definition.kind, &definition.text, &references)?;
+        let parsed = self.budget.parse(definition.kind, &definition.text, &references, beside)?;
         let parsed = Arc::new(parsed.map_err(|error| invalid(error.to_string()))?);
         self.schemas.note_parsed(schema, self.budget.keep(&parsed));
         Ok(parsed)

@@ -101,7 +101,7 @@ impl Content {
         content.integer = ambiguous_integer(bytes).filter(|_| header.is_none());
         match (decode(&with_prefix(header, bytes)), header) {
             (Some(Decoded { schema, value: Ok(value) }), _) => {
-                let text = if room.is_indented { format!("{value:#}") } else { value.to_string() };
+                let text = if room.is_indented { indented(&value.to_string(), room.text) } else { value.to_string() };
                 return Self { schema: Some(schema.0), ..content }.with_text(&text, false, room);
             }
             (Some(decoded), None) if decoded.is_coincidence(bytes) => {}

@@ -4,6 +4,7 @@
 use coreline_client::leaders::Leaders;
 use coreline_client::{ClusterAccess, error_reason, topic_name};
 use coreline_connection::{FetchLimits, OffsetSpec, Positions};
+use coreline_pure::config::PAGE_BATCH_BYTES;
 use coreline_pure::config::tiering::REMOTE_SIZE_TAG;
 use coreline_pure::error_code::ErrorCode;
 use coreline_pure::log::batch::{BatchError, Record, RecordBatchHeader, batches, for_each_record};
@@ -22,10 +23,7 @@ const BYTES_MAX: i64 = 1 << 20;
 /// The bytes of a usual record.
 const RECORD_BYTES: i64 = 1 << 10;
 
-/// What each page may decompress of one batch on its own.
-const SMALL_BATCH_BYTES_MAX: usize = 4 << 20;
-
-/// Held while a larger batch is in memory, so that all pages of the process together have only one.
+/// Held while a batch of more than [`PAGE_BATCH_BYTES`] is in memory, so that all pages of the process together have only one.
 static LARGE_BATCH: Mutex<()> = Mutex::new(());
 
 /// A result for each partition; an error says why there is none.
@@ -175,7 +173,7 @@ fn read_batches(bytes: &[u8], offsets: &Range<i64>, visitor: &mut dyn Visitor) -
             })
         };
         // A batch is decompressed before its first record is shown, so none is shown twice.
-        let mut seen = show(SMALL_BATCH_BYTES_MAX);
+        let mut seen = show(PAGE_BATCH_BYTES);
         if matches!(seen, Err(BatchError::TooLargeUncompressed(_))) {
             let _alone = LARGE_BATCH.lock().unwrap_or_else(PoisonError::into_inner);
             seen = show(DECOMPRESSED_BYTES_MAX);
@@ -257,7 +255,7 @@ mod tests {
 
     #[test]
     fn only_one_page_at_a_time_decompresses_a_large_batch() {
-        let record = NewRecord { value: Some(vec![0; SMALL_BATCH_BYTES_MAX].into()), ..NewRecord::default() };
+        let record = NewRecord { value: Some(vec![0; PAGE_BATCH_BYTES].into()), ..NewRecord::default() };
         let large = encode_batch(&[record], Compression::Zstd, None).expect("encodes");
         let bytes = [&large[..], &batch(1, Compression::Zstd)].concat();
         let mut notes = Notes::default();

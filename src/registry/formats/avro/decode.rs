@@ -12,8 +12,14 @@ const SCALE_MAX: usize = 100;
 const TRUNCATED: &str = "the data ends before the value that the schema describes";
 
 /// Decodes a whole record.
-pub(super) fn decode(data: &[u8], root: &Type, types: &[NamedType], style: Style) -> Result<Value, RecordError> {
-    let mut decoder = Decoder { types, rest: data, budget: Budget::default(), style };
+pub(super) fn decode(
+    data: &[u8],
+    root: &Type,
+    types: &[NamedType],
+    style: Style,
+    budget: Budget,
+) -> Result<Value, RecordError> {
+    let mut decoder = Decoder { types, rest: data, budget, style };
     let decoded = decoder.value(root, 0).and_then(|value| match decoder.rest.len() {
         0 => Ok(value),
         rest => Err(format!("{rest} bytes are left after the value that the schema describes").into()),

@@ -19,7 +19,7 @@ mod schema;
 #[cfg(test)]
 mod tests;
 
-use super::records::{RecordError, Style};
+use super::records::{Budget, RecordError, Style};
 use super::{Incompatibility, InvalidSchema, Referenced};
 use canonical::Writer;
 use compatibility::Comparison;
@@ -81,8 +81,8 @@ impl AvroSchema {
         Comparison::new(&self.types, &writer.types).problems(&self.root, &writer.root)
     }
 
-    pub(super) fn decode(&self, data: &[u8], style: Style) -> Result<Value, RecordError> {
-        decode::decode(data, &self.root, &self.types, style)
+    pub(super) fn decode(&self, data: &[u8], style: Style, budget: Budget) -> Result<Value, RecordError> {
+        decode::decode(data, &self.root, &self.types, style, budget)
     }
 
     pub(super) fn encode(&self, value: &Value) -> Result<Vec<u8>, RecordError> {

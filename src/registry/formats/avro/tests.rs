@@ -1,6 +1,6 @@
 //! The rules of the specification as tables, and schemas and records that the library makes.
 
-use super::super::records::Style;
+use super::super::records::{Budget, Style};
 use super::super::{Referenced, brief};
 use super::AvroSchema;
 use apache_avro::types::Value as AvroValue;
@@ -12,7 +12,7 @@ use std::collections::HashMap;
 
 impl AvroSchema {
     fn readable(&self, data: &[u8]) -> Result<Value, String> {
-        self.decode(data, Style::Readable).map_err(|error| error.to_string())
+        self.decode(data, Style::Readable, Budget::default()).map_err(|error| error.to_string())
     }
 }
 
@@ -434,7 +434,7 @@ proptest! {
         let (value, json) = sample.value();
         let data = encoded(&text, value);
         prop_assert_eq!(schema.readable(&data), Ok(json));
-        let standard = schema.decode(&data, Style::Standard).expect("valid");
+        let standard = schema.decode(&data, Style::Standard, Budget::default()).expect("valid");
         prop_assert_eq!(schema.encode(&standard).expect("valid"), data);
         let stored = avro(schema.canonical());
         prop_assert_eq!(stored.canonical(), schema.canonical());

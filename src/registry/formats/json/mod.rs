@@ -32,7 +32,7 @@ mod tests;
 
 pub use text::string_len;
 
-use super::records::RecordError;
+use super::records::{Budget, RecordError};
 use super::{Incompatibility, InvalidSchema, Referenced};
 use jsonschema::{Draft, ValidationError, Validator, draft201909, draft202012};
 use model::Model;
@@ -92,7 +92,8 @@ impl JsonSchema {
         compare::compare(&self.model, &writer.model)
     }
 
-    pub(super) fn decode(&self, data: &[u8]) -> Result<Value, RecordError> {
+    pub(super) fn decode(&self, data: &[u8], mut budget: Budget) -> Result<Value, RecordError> {
+        budget.charge(data.len().saturating_add(crate::tree_size::up_to(data, usize::MAX)))?;
         serde_json::from_slice(data).map_err(|cause| format!("expected JSON: {cause}").into())
     }
 

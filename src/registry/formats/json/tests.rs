@@ -2,6 +2,7 @@
 
 mod general;
 
+use super::super::records::Budget;
 use super::*;
 use serde_json::json;
 use std::sync::Arc;
@@ -393,10 +394,9 @@ fn the_text_keeps_its_order_unless_it_is_normalized() {
     let schema = JsonSchema::parse("{ \"type\": \"object\",\n \"$id\": \"a\" }", &[]).expect("valid");
     assert_eq!(schema.canonical(), r#"{"type":"object","$id":"a"}"#);
     assert_eq!(schema.normalized(), r#"{"$id":"a","type":"object"}"#);
-    assert_eq!(schema.decode(br#"{"b": [1, "x"]}"#).map_err(|error| error.to_string()), Ok(json!({"b": [1, "x"]})));
-    assert!(
-        schema.decode(b"{").map_err(|error| error.to_string()).is_err_and(|cause| cause.starts_with("expected JSON"))
-    );
+    let decode = |data: &[u8]| schema.decode(data, Budget::default()).map_err(|error| error.to_string());
+    assert_eq!(decode(br#"{"b": [1, "x"]}"#), Ok(json!({"b": [1, "x"]})));
+    assert!(decode(b"{").is_err_and(|cause| cause.starts_with("expected JSON")));
 }
 
 #[test]

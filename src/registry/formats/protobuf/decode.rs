@@ -10,10 +10,16 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde_json::{Map, Value};
 
 /// Decodes a record of one of the messages in a file.
-pub(super) fn decode(pool: &Pool, file: FileId, mut data: &[u8], style: Style) -> Result<Value, RecordError> {
+pub(super) fn decode(
+    pool: &Pool,
+    file: FileId,
+    mut data: &[u8],
+    style: Style,
+    budget: Budget,
+) -> Result<Value, RecordError> {
     let of = message_type(pool, file, &mut data)
         .ok_or("the data does not start with the index of a message in the schema")?;
-    Decoder { pool, style, budget: Budget::default() }.message(of, data, 0)
+    Decoder { pool, style, budget }.message(of, data, 0)
 }
 
 /// Takes the message indexes from the front of a record: the number of levels, then an index for each of them.

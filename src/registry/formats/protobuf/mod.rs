@@ -43,7 +43,7 @@ mod to_descriptor;
 mod well_known;
 mod wire;
 
-use super::records::{RecordError, Style};
+use super::records::{Budget, RecordError, Style};
 use super::{Incompatibility, InvalidSchema, Referenced};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use compile::{Compiled, compile, located};
@@ -121,8 +121,8 @@ impl ProtobufSchema {
         compatibility::problems(&self.compiled, &writer.compiled)
     }
 
-    pub(super) fn decode(&self, data: &[u8], style: Style) -> Result<Value, RecordError> {
-        decode::decode(&self.compiled.pool, self.compiled.file, data, style)
+    pub(super) fn decode(&self, data: &[u8], style: Style, budget: Budget) -> Result<Value, RecordError> {
+        decode::decode(&self.compiled.pool, self.compiled.file, data, style, budget)
     }
 
     pub(super) fn encode(&self, value: &Value) -> Result<Vec<u8>, RecordError> {

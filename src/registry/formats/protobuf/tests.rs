@@ -1,6 +1,6 @@
 //! The rules for compatibility as a table, and schemas and records as serializers make them.
 
-use super::super::records::Style;
+use super::super::records::{Budget, Style};
 use super::super::{Referenced, brief};
 use super::known_files::known_file;
 use super::{ProtobufSchema, text_of_descriptor};
@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 
 impl ProtobufSchema {
     fn readable(&self, data: &[u8]) -> Result<Value, String> {
-        self.decode(data, Style::Readable).map_err(|error| error.to_string())
+        self.decode(data, Style::Readable, Budget::default()).map_err(|error| error.to_string())
     }
 }
 
@@ -486,7 +486,7 @@ proptest! {
         let data = [&[0][..], &record.encode_to_vec()].concat();
         prop_assert_eq!(schema.readable(&data), Ok(expected.clone()));
         prop_assert_eq!(normalized.readable(&data), Ok(expected));
-        let standard = schema.decode(&data, Style::Standard).expect("valid");
+        let standard = schema.decode(&data, Style::Standard, Budget::default()).expect("valid");
         prop_assert_eq!(schema.encode(&standard).expect("valid"), data);
     }
 
