@@ -1,6 +1,7 @@
 //! Clusters with `coreline.cluster.balance=on`: which seeds have it, an operator who gives the balancer random tasks, and tests
 //! of what it does by itself.
 
+use crate::broker::Hosts;
 use crate::client::{Connection, Lost};
 use crate::cluster::ClusterPlan;
 use crate::producer::REQUEST_TIMEOUT;
@@ -8,6 +9,7 @@ use crate::scenario::Scenario;
 use crate::small_cluster::{Cluster, lost, scenario, with_seeded_cluster};
 use crate::topics::ServerNumber;
 use crate::world::{World, fail};
+use coreline::controller::PartitionImage;
 use coreline::error_code::ErrorCode;
 use coreline::protocol::balance::{
     Action, AlterBalanceRequest, BrokerRow, DescribeBalanceRequest, DescribeBalanceResponse,
@@ -33,13 +35,12 @@ pub(crate) fn settings() -> [(&'static str, String); 3] {
     all.map(|(key, value)| (key, value.to_owned()))
 }
 
-/// Switches the balancer on in some seeds with replicas, or in all if that is `wanted`. Some finales exclude it.
+/// Switches the balancer on in some seeds with replicas, or in all if that is `wanted`.
 pub(crate) fn choose(seed: u64, mut scenario: Scenario, wanted: bool) -> Scenario {
-    let finale = scenario.finale.filter(|finale| !finale.needs_fixed_replicas());
     if let Some(plan) = scenario.cluster.as_mut().filter(|plan| plan.replication.is_some())
-        && (wanted || finale == scenario.finale && SimRng::new(seed ^ OWN).one_in(ONE_IN))
+        && (wanted || SimRng::new(seed ^ OWN).one_in(ONE_IN))
     {
-        (plan.has_balancer, scenario.finale) = (true, finale);
+        plan.has_balancer = true;
     }
     scenario
 }
@@ -94,6 +95,28 @@ pub(crate) async fn operates(world: Rc<World>) {
     world.done(OPERATOR);
 }
 
+/// Switches the balancer off, if it is on, and waits for its last moves. The operator must have finished.
+pub(crate) async fn switch_off(world: &World, hosts: &mut Hosts) {
+    if !is_on(world) {
+        return;
+    }
+    hosts.all.iter_mut().for_each(|host| host.set("coreline.cluster.balance", "off"));
+    hosts.restart_all(None).await;
+    hosts.wait_until_ready().await;
+    let rests = async || {
+        let state = describe(world).await?;
+        let image = world.metadata.image();
+        let moves = image.topics().any(|topic| topic.partitions.iter().any(PartitionImage::is_reassigning));
+        if state.error_code != 0 || state.is_running || moves { Err(format!("{state:#?}")) } else { Ok(()) }
+    };
+    hosts.until("the balancer comes to rest", rests).await;
+}
+
+async fn describe(world: &World) -> Result<DescribeBalanceResponse, String> {
+    let connection = Connection::open(world, OPERATOR).await.map_err(lost)?;
+    connection.call(0, &DescribeBalanceRequest::default(), REQUEST_TIMEOUT).await.map_err(lost)
+}
+
 /// Starts 5 brokers with 2 cores each, and 31 partitions with 3 replicas.
 fn with_five(seed: u64, test: impl AsyncFnOnce(&mut Cluster)) {
     let cluster = Some(ClusterPlan { has_balancer: true, ..ClusterPlan::of_many(&SimRng::new(1), 5, 2) });
@@ -111,12 +134,11 @@ async fn until(
     what: &str,
     holds: impl Fn(&DescribeBalanceResponse) -> bool,
 ) -> DescribeBalanceResponse {
-    let describe = async |world: &World| {
-        let connection = Connection::open(world, OPERATOR).await.map_err(lost)?;
-        let state = connection.call(0, &DescribeBalanceRequest::default(), REQUEST_TIMEOUT).await.map_err(lost)?;
+    let ask = async |world: &World| {
+        let state = describe(world).await?;
         if holds(&state) { Ok(state) } else { Err(format!("{state:#?}")) }
     };
-    cluster.until(what, describe).await
+    cluster.until(what, ask).await
 }
 
 async fn ask(cluster: &mut Cluster, action: Action, server: ServerNumber) {

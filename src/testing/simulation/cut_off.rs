@@ -6,6 +6,7 @@
 //!   ─▶ it is cut off ─▶ the follower returns, and may be elected ─▶ the network is repaired
 //! ```
 
+use crate::balancer;
 use crate::broker::Hosts;
 use crate::client::{Connection, Lost};
 use crate::coverage::Reach;
@@ -33,7 +34,12 @@ pub(crate) async fn run(world: &Rc<World>, hosts: &mut Hosts) {
     let (rng, brokers) = (world.rng(), world.brokers());
     let leader = pick(&rng, &brokers);
     let follower = pick(&rng, &Vec::from_iter(brokers.into_iter().filter(|other| *other != leader)));
-    hosts.until("create the topic", async || create(world, [leader, follower]).await).await;
+    let mut exists = false;
+    let attempt = async || create(world, [leader, follower]).await.map(|is_created| exists = is_created);
+    hosts.until("create the topic", attempt).await;
+    if !exists {
+        return;
+    }
     let session = ms(world.scenario.cluster.as_ref().map_or(0, |cluster| cluster.session_ms));
     hosts.pass(ms(500)).await;
     if rng.one_in(2) {
@@ -73,8 +79,9 @@ pub(crate) async fn run(world: &Rc<World>, hosts: &mut Hosts) {
     world.reached_again();
 }
 
-/// Creates a topic with one partition on these servers, unless it exists.
-async fn create(world: &World, servers: [ServerNumber; 2]) -> Result<(), String> {
+/// Creates a topic with one partition on these servers, unless it exists. Returns false if an operator is decommissioning one
+/// of them.
+async fn create(world: &World, servers: [ServerNumber; 2]) -> Result<bool, String> {
     let replicas = servers.map(|server| BrokerId(server as i32 + 1));
     let topic = CreatableTopic::default()
         .with_name(TopicName(text(TOPIC)))
@@ -85,7 +92,8 @@ async fn create(world: &World, servers: [ServerNumber; 2]) -> Result<(), String>
     let connection = Connection::open(world, WHO).await.map_err(|_| "no connection")?;
     let answer = connection.call(5, &request, REQUEST_TIMEOUT).await.map_err(|_| "no answer")?;
     match ErrorCode::from_code(answer.topics[0].error_code) {
-        Some(ErrorCode::None | ErrorCode::TopicAlreadyExists) => Ok(()),
+        Some(ErrorCode::None | ErrorCode::TopicAlreadyExists) => Ok(true),
+        Some(ErrorCode::InvalidReplicaAssignment) if balancer::is_on(world) => Ok(false),
         code => Err(format!("{code:?}")),
     }
 }

@@ -2,6 +2,7 @@
 //! everything else was checked. Some seeds have one. A generator of its own chooses it, so all other choices of a seed stay
 //! as they are.
 
+use crate::balancer;
 use crate::broker::Hosts;
 use crate::cluster::{ClusterPlan, Replication};
 use crate::cut_off;
@@ -99,11 +100,6 @@ impl Finale {
         rng.one_in(one_in).then(|| pick(&rng, &fitting))
     }
 
-    /// Returns true if the finale needs replicas and leaders that stay where they are, which the balancer would move.
-    pub(crate) fn needs_fixed_replicas(self) -> bool {
-        matches!(self, Self::Shrinking | Self::LostFiles | Self::CutOff)
-    }
-
     fn fits(self, scenario: &Scenario) -> bool {
         match self {
             Self::Kills | Self::Unreadable => true,
@@ -145,6 +141,10 @@ pub(crate) async fn play(world: &Rc<World>, hosts: &mut Hosts) {
 
 /// Plays a finale that comes after all other checks.
 pub(crate) async fn play_last(world: &Rc<World>, hosts: &mut Hosts) {
+    // These choose their victims by where the replicas are.
+    if matches!(world.scenario.finale, Some(Finale::Shrinking | Finale::LostFiles)) {
+        balancer::switch_off(world, hosts).await;
+    }
     match world.scenario.finale {
         Some(Finale::Retention) => retention::run(world, hosts).await,
         Some(Finale::Shrinking) => shrinking::run(world, hosts).await,
