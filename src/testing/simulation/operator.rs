@@ -163,6 +163,15 @@ impl Operator<'_> {
         self.world.reach(Reach::OlderCopy);
         // Until it has caught up, a further fault could leave it as the only one that is asked.
         self.hosts.wait_until_ready().await;
+        let (world, broker) = (self.world, BrokerId(self.at as i32 + 1));
+        let has_caught_up = async || {
+            let image = world.metadata.image();
+            let mut partitions = image.topics().flat_map(|topic| &topic.partitions);
+            partitions
+                .find(|partition| partition.eligible.contains(&broker))
+                .map_or(Ok(()), |found| Err(format!("{found:?}")))
+        };
+        self.hosts.until("the restored broker is in sync, or cannot be elected", has_caught_up).await;
     }
 
     async fn rejoin(&mut self) {

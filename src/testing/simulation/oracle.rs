@@ -352,7 +352,7 @@ impl Oracle {
         if start < floor || (start > log.start.1 && !log.cleanup.moves_start()) {
             return Err(format!("{}: begins at {start}, expected {floor}..={}", log.name, log.start.1));
         }
-        let last_of_keys = if log.cleanup.compacted { Some(log.last_of_keys(start)) } else { None };
+        let last_of_keys = (log.cleanup.compacted && start > log.start.1).then(|| log.last_of_keys());
         for offset in log.start.1..start {
             // Other records may have been removed by compaction before.
             if last_of_keys.as_ref().is_some_and(|last| !last.contains(&offset)) {
@@ -491,18 +491,13 @@ impl Log {
         known.skip_while(|(offset, _)| *offset < self.start.1)
     }
 
-    /// Returns the offsets of the records that compaction must keep, in a log that reaches at least to `end`: the last one of
-    /// each key, unless it is a tombstone, or a later offset may have a record of that key that nobody has seen.
-    fn last_of_keys(&self, end: i64) -> BTreeSet<i64> {
+    /// Returns the offsets of the records that compaction must keep: the last one of each key, unless it is a tombstone, or a
+    /// record of that key was sent that nobody has seen. That one may be beyond the known end of the log.
+    fn last_of_keys(&self) -> BTreeSet<i64> {
         let last: BTreeMap<u32, (i64, RecordId)> = self.known().map(|(at, id)| (key(id), (at, id))).collect();
-        let is_unseen = |at: &i64| self.records.get(*at as usize).is_none_or(Option::is_none);
-        let last_unseen = (0..end.max(self.records.len() as i64)).rfind(is_unseen);
         let open_keys: BTreeSet<u32> = self.open().into_iter().map(key).collect();
-        let may_be_replaced = |at: i64, id: RecordId| last_unseen > Some(at) && open_keys.contains(&key(id));
-        last.into_values()
-            .filter(|(at, id)| !is_tombstone(*id) && !may_be_replaced(*at, *id))
-            .map(|(at, _)| at)
-            .collect()
+        let stays = |(_, id): &(i64, RecordId)| !is_tombstone(*id) && !open_keys.contains(&key(*id));
+        last.into_values().filter(stays).map(|(at, _)| at).collect()
     }
 
     /// Records that were sent more often than they were seen, so that there may be further copies in the log.
