@@ -64,6 +64,8 @@ impl<R: Runtime, K: Kind> Coordinators<R, K> {
                 Err(error) if hosted.is_closed() => {
                     tracing::debug!("a load ended, because the partition has left this core: {error}")
                 }
+                // The store lets go of a partition before its coordinator is closed, and keeps it if the move fails.
+                Err(_) if !self.shard.store.has(hosted.id) => runtime.sleep(RETRY).await,
                 Err(error) => {
                     tracing::error!(
                         index = hosted.id.index.0,
