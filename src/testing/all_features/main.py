@@ -9,8 +9,6 @@ import argparse
 import faulthandler
 import os
 import random
-import signal
-import sys
 import time
 import traceback
 from collections import Counter
@@ -21,7 +19,7 @@ import topics
 from audit import Audit
 from checker import Outcome
 from deployment import RACKS, Deployment, Failure
-from progress import Output
+from progress import Output, run_and_exit
 from replica_checks import ReplicaChecks
 from tasks import Tasks
 from workload import Workload
@@ -186,18 +184,4 @@ def main() -> int:
 
 
 if __name__ == "__main__":
-    for each in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-        signal.signal(each, signal.default_int_handler)
-    code = 1
-    try:
-        code = main()
-    except SystemExit as usage:
-        code = 2 if usage.code else 0
-    except KeyboardInterrupt:
-        say("interrupted")
-        code = 130
-    except Exception:
-        say(f"the test cannot go on:\n{traceback.format_exc()}The logs of the nodes are in {HOME}")
-    sys.stdout.flush()
-    # At once: a client that waits for a node would keep the process.
-    os._exit(code)
+    run_and_exit(main, say, f"in {HOME}")

@@ -13,7 +13,6 @@ import re
 import signal
 import sys
 import time
-import traceback
 from collections import Counter
 from dataclasses import asdict
 from pathlib import Path
@@ -28,7 +27,7 @@ from clients import (
 from faults import NODES, Fault, LinkFault, intact_node, rounds
 from network import Network
 from nodes import Nodes
-from progress import SETTLE_S, Output, eventually, why_not_whole
+from progress import SETTLE_S, Output, eventually, run_and_exit, why_not_whole
 from repair import NotRepaired, Repairs
 
 SECONDS, HOME, BINARY = int(sys.argv[1]), Path(sys.argv[2]), sys.argv[3]
@@ -227,16 +226,4 @@ def main() -> int:
 
 if __name__ == "__main__":
     faulthandler.dump_traceback_later(STEP_S, exit=True)
-    for each in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-        signal.signal(each, signal.default_int_handler)
-    code = 1
-    try:
-        code = main()
-    except KeyboardInterrupt:
-        say("interrupted")
-        code = 130
-    except Exception:
-        say(f"the test cannot go on:\n{traceback.format_exc()}The logs of the nodes are {HOME}/node-*/log")
-    sys.stderr.flush()
-    # At once: a client that waits for a node would keep the process.
-    os._exit(code)
+    run_and_exit(main, say, f"{HOME}/node-*/log")

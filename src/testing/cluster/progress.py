@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import os
+import signal
+import sys
 import time
+import traceback
 from collections.abc import Callable
 from datetime import datetime, timezone
 from pathlib import Path
-from typing import TypeVar
+from typing import NoReturn, TypeVar
 
 from admin import told
 from checker import BEHIND, NO_LEADER
@@ -29,6 +33,26 @@ class Output:
         print(line, flush=True)
         with open(self._path, "a") as output:
             print(line, file=output)
+
+
+def run_and_exit(main: Callable[[], int], say: Output, logs: str) -> NoReturn:
+    """Ends the process with the exit code that `main` returns. A signal lets it clean up first."""
+    for each in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+        signal.signal(each, signal.default_int_handler)
+    code = 1
+    try:
+        code = main()
+    except SystemExit as usage:
+        code = 2 if usage.code else 0
+    except KeyboardInterrupt:
+        say("interrupted")
+        code = 130
+    except Exception:
+        say(f"the test cannot go on:\n{traceback.format_exc()}The logs of the nodes are {logs}")
+    sys.stdout.flush()
+    sys.stderr.flush()
+    # At once: a client that waits for a node would keep the process.
+    os._exit(code)
 
 
 def eventually(ask: Callable[[], Answer], seconds: float = SETTLE_S, pause: float = 0.2) -> Answer:

@@ -185,6 +185,10 @@ def corrupt_restore(cluster: Cluster, store: Directory) -> None:
         file.write_bytes(intact)
     assert not file.exists(), "no plan has noticed a missing chunk"
     refused(cluster.restore(1, "--execute", "--force"), "add --accept-loss")
+    refused(run("backup", "list", cluster.file(1)), file.name)
+    head = (store.path / "backup/head").rename(store.path / "head")
+    refused(run("backup", "list", cluster.file(1)), "backup/head is missing")
+    head.rename(store.path / "backup/head")
     file.write_bytes(intact[:-1] + bytes([intact[-1] ^ 1]))
     refused(run("tier", "verify", cluster.file(1)), file.name)
     refused(cluster.restore(1, "--execute", "--force"), f"{file.name} in the object store is corrupt")
