@@ -3,7 +3,7 @@
 
 use crate::restore::when;
 use crate::table::table;
-use crate::tier::{StoreSettings, block_on};
+use crate::tier::{StoreSettings, block_on, print_findings};
 use coreline_backup::{Archive, Backup, Name};
 use coreline_client::in_words::bytes;
 use serde_json::json;
@@ -55,17 +55,8 @@ struct Listing {
 }
 
 pub(crate) fn run(BackupArgs { action: Action::List { settings, json } }: &BackupArgs) -> ExitCode {
-    match block_on(async { Listing::read(&StoreSettings::open(&settings.config()?).await?.1).await }) {
-        Ok(listing) => {
-            let printed = crate::print_output(&if *json { listing.json() } else { listing.text() });
-            listing.problems.iter().for_each(|problem| crate::print_error(problem));
-            if listing.problems.is_empty() { printed } else { ExitCode::FAILURE }
-        }
-        Err(problem) => {
-            crate::print_error(&problem);
-            ExitCode::FAILURE
-        }
-    }
+    let listing = block_on(async { Listing::read(&StoreSettings::open(&settings.config()?).await?.1).await });
+    print_findings(listing.map(|listing| (if *json { listing.json() } else { listing.text() }, listing.problems)))
 }
 
 impl Listing {

@@ -120,11 +120,17 @@ pub(crate) fn run(args: &TierArgs) -> ExitCode {
 }
 
 fn print_report(store: &StoreArgs, verifies: bool) -> ExitCode {
-    match block_on(inspect(store, verifies)) {
-        Ok(report) => {
-            let printed = crate::print_output(&if store.json { report.json() } else { report.text() });
-            report.problems.iter().for_each(|problem| crate::print_error(&printable(problem)));
-            if report.problems.is_empty() { printed } else { ExitCode::FAILURE }
+    let report = block_on(inspect(store, verifies));
+    print_findings(report.map(|report| (if store.json { report.json() } else { report.text() }, report.problems)))
+}
+
+/// Prints what a command has found in the object store, and the problems with it. It fails if there are any.
+pub(crate) fn print_findings(found: Result<(String, Vec<String>), String>) -> ExitCode {
+    match found {
+        Ok((text, problems)) => {
+            let printed = crate::print_output(&text);
+            problems.iter().for_each(|problem| crate::print_error(&printable(problem)));
+            if problems.is_empty() { printed } else { ExitCode::FAILURE }
         }
         Err(problem) => {
             crate::print_error(&problem);

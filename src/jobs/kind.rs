@@ -66,7 +66,8 @@ impl Kind {
     }
 
     /// Returns the next step for a job that has not said what it waits for.
-    pub(crate) const fn next_step(self) -> &'static str {
+    #[must_use]
+    pub const fn next_step(self) -> &'static str {
         match self {
             Self::Compaction | Self::Retention => "check the disk and the log of this broker",
             Self::Replication | Self::Move | Self::Repair | Self::DeadLetters => {
@@ -74,9 +75,7 @@ impl Kind {
             }
             Self::Tiering | Self::Backup => "check that this broker can reach the object store",
             Self::Mirror => "check that this broker can reach the source cluster",
-            Self::Coordinator => {
-                "look in the log of this broker for the group that keeps it busy, and stop its clients"
-            }
+            Self::Coordinator => "stop or slow down the clients of that group, or give it fewer partitions",
         }
     }
 }

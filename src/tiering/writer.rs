@@ -132,17 +132,20 @@ impl<R: Runtime> Tiers<R> {
             return Ok(false);
         }
         let local = self.local(led).await?;
-        let is_claimed = led.version.borrow().is_some() && self.proof.holds.get();
-        let Some(manifest) = led.manifest_for(local.start).filter(|_| is_claimed) else { return Ok(false) };
+        let Some(manifest) = self.claimed(led, &local) else { return Ok(false) };
         let due: u64 = local.segments.iter().filter(|(base, _)| *base < local.due).map(|(_, size)| size).sum();
         Ok(due.max(lag(&local, manifest.end).1) < self.options.object_bytes as u64)
+    }
+
+    /// Returns the manifest if this leader has claimed it, and it still fits the local log.
+    fn claimed(&self, led: &Led, local: &LocalFacts) -> Option<Rc<Manifest>> {
+        led.manifest_for(local.start).filter(|_| led.version.borrow().is_some() && self.proof.holds.get())
     }
 
     /// Returns the manifest, claimed by this leader, and the local log. The caller holds the lock.
     async fn current(&self, led: &Led) -> Result<(Manifest, LocalFacts), TierError> {
         let local = self.local(led).await?;
-        let is_claimed = led.version.borrow().is_some() && self.proof.holds.get();
-        if let Some(manifest) = led.manifest_for(local.start).filter(|_| is_claimed) {
+        if let Some(manifest) = self.claimed(led, &local) {
             return Ok(((*manifest).clone(), local));
         }
         led.version.take();

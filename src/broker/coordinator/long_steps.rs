@@ -73,7 +73,7 @@ impl<R: Runtime, K: Kind> Coordinators<R, K> {
 
     async fn run_long(self: &Rc<Self>, hosted: &Rc<Hosted<K>>, step: LongStep<K>, job: &Job) {
         let LongStep { load, name, quota, now, run } = step;
-        let next_step = "stop or slow down the clients of that group, or give it fewer partitions";
+        let next_step = JobKind::Coordinator.next_step();
         job.waits_for(format_args!("requests queue behind long steps, now {name}"), next_step);
         let runtime = &self.shard.runtime;
         let running = pin!(self.shard.coordinator_work.run(runtime, quota, run));

@@ -70,7 +70,7 @@ pub(super) async fn handle<R: Runtime>(
     };
     let _permit = enter_named(shard, named).await;
     let image = shard.image();
-    let mut found: Vec<Found> = Vec::new();
+    let mut found: Vec<Found> = Vec::with_capacity(repeated.len());
     let (mut places, mut lookups) = (Vec::new(), Vec::new());
     for (topic, allowed) in request.topics.iter().zip(allowed) {
         for partition in &topic.partitions {

@@ -49,11 +49,6 @@ const fn after_last_array(key: ApiKey, version: i16) -> usize {
     }
 }
 
-/// Returns the size of the body of the response to `request`, in bytes.
-pub fn size<T: Encodable>(request: &Request, response: &T) -> usize {
-    response.compute_size(layout(request.api.key, request.response_version())).unwrap_or(0)
-}
-
 /// Encodes the response to `request` as a whole frame.
 ///
 /// # Panics
@@ -73,7 +68,8 @@ pub fn encode_as<T: Encodable>(api: &Api, version: i16, correlation_id: i32, res
 
 /// Encodes a response as [`encode`] does, unless its body has `limit` bytes or more.
 pub fn encode_below<T: Encodable>(request: &Request, response: &T, limit: usize) -> Option<ResponseFrame> {
-    let (version, size) = (request.response_version(), size(request, response));
+    let version = request.response_version();
+    let size = response.compute_size(layout(request.api.key, version)).unwrap_or(0);
     (size < limit).then(|| encode_sized(request.api, version, request.header.correlation_id, response, size))
 }
 

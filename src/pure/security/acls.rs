@@ -149,17 +149,17 @@ fn hash_of(kind: &str, name: &str) -> u64 {
 }
 
 /// Returns the rules whose principal has the same hash as this one.
-fn with_hash_of<'a>(rules: &'a Rules, kind: &str, name: &str) -> &'a [(u64, Arc<Rule>)] {
+fn with_hash_of<'a>(rules: &'a Rules, kind: &str, name: &str) -> impl Iterator<Item = &'a Arc<Rule>> + use<'a> {
     let wanted = hash_of(kind, name);
     let from_first = &rules[rules.partition_point(|(hash, _)| *hash < wanted)..];
-    &from_first[..from_first.iter().take_while(|(hash, _)| *hash == wanted).count()]
+    from_first.iter().take_while(move |(hash, _)| *hash == wanted).map(|(_, rule)| rule)
 }
 
 /// Returns the ACLs that are for a client: those for its principal, and those for `User:*`.
 fn for_client<'a>(rules: &'a Rules, (principal, address): Client<'a>) -> impl Iterator<Item = &'a Acl> {
     let own = (principal.kind.as_str(), principal.name.as_str());
     [own, ("User", WILDCARD)].into_iter().flat_map(move |(kind, name)| {
-        let same = with_hash_of(rules, kind, name).iter().map(|(_, rule)| rule);
+        let same = with_hash_of(rules, kind, name);
         let is_for = move |Rule { acl, hosts }: &Rule| {
             acl.principal.kind == kind && acl.principal.name == name && hosts.includes(address)
         };
@@ -266,11 +266,12 @@ impl Acls {
                     let rules: Vec<&Rules> = if is_match { of_kind.about(name).collect() } else { named().collect() };
                     // A resource may have an ACL for each of thousands of users.
                     let principal = principal.as_deref().and_then(Principal::parse);
-                    let of_name = |rules: &'a Rules| match &principal {
-                        Some(principal) => with_hash_of(rules, &principal.kind, &principal.name),
-                        None => rules,
-                    };
-                    rules.into_iter().flat_map(of_name).map(|(_, rule)| rule).collect()
+                    match principal {
+                        Some(Principal { kind, name }) => {
+                            rules.into_iter().flat_map(|rules| with_hash_of(rules, &kind, &name)).collect()
+                        }
+                        None => rules.into_iter().flat_map(|rules| rules.iter()).map(|(_, rule)| rule).collect(),
+                    }
                 }
                 (None, Some(principal)) => {
                     of_kind.by_principal.get(principal).into_iter().flat_map(|all| all.iter()).collect()
