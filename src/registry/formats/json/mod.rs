@@ -53,6 +53,8 @@ pub struct JsonSchema {
     references: Vec<Referenced>,
     /// What the regular expressions take in the validator.
     pattern_bytes: usize,
+    /// What the largest subschema of a `not` takes.
+    not_bytes: usize,
     /// Built when the first record is encoded: most schemas are only stored and compared.
     validator: OnceLock<Result<Validator, String>>,
 }
@@ -62,9 +64,17 @@ impl JsonSchema {
         let schema = to_value(text)?;
         let parsed = read::References::parse(references, draft_of(&schema))?;
         let pattern_bytes = pattern_size::of_schema(&schema) + parsed.pattern_bytes();
+        let not_bytes = validate::negated_bytes(&schema).max(parsed.negated_bytes());
         let model = read::read(&schema, draft_of(&schema), parsed)?;
         let canonical = text::without_blanks(text);
-        Ok(Self { canonical, model, references: references.to_vec(), pattern_bytes, validator: OnceLock::new() })
+        Ok(Self {
+            canonical,
+            model,
+            references: references.to_vec(),
+            pattern_bytes,
+            not_bytes,
+            validator: OnceLock::new(),
+        })
     }
 
     /// Returns the memory that the first encoding of a record adds.
@@ -107,7 +117,7 @@ impl JsonSchema {
             validate::compile(&schema, draft_of(&schema), &self.references, &self.model)
         });
         let validator = validator.as_ref().map_err(|why| format!("the schema cannot validate records: {why}"))?;
-        validate::validate(validator, value, validate::steps(&self.model, value)?)?;
+        validate::validate(validator, value, validate::steps(&self.model, value)?, self.not_bytes)?;
         Ok(value.to_string().into_bytes())
     }
 }

@@ -4,8 +4,8 @@
 use serde_json::Value;
 
 const PATTERN_BYTES: usize = 4000;
-/// The library compiles no larger one.
-const PATTERN_BYTES_MAX: usize = 10 << 20;
+/// Counting ends here, far above what a validator may take. The library's own limit is for each lookaround, not for a pattern.
+const PATTERN_BYTES_MAX: usize = 1 << 32;
 const CHARACTER_BYTES: usize = 100;
 /// A class that has all of UTF-8, such as `.`
 const WIDE_CLASS_BYTES: usize = 500;
@@ -69,7 +69,7 @@ fn of_pattern(pattern: &str) -> usize {
             ('*' | '+' | '?', false) => continue,
             _ => last = CHARACTER_BYTES,
         }
-        total += last;
+        total = total.saturating_add(last);
     }
     total.min(PATTERN_BYTES_MAX)
 }
@@ -85,7 +85,8 @@ mod tests {
             (r"\p{L}{1,100}", 100 * PROPERTY_BYTES),
             (r"([\pL]{2}a){3,}", 3 * (2 * PROPERTY_BYTES + CHARACTER_BYTES)),
             (r"\d{8}-\d{4}-\d{12}", 26 * CHARACTER_BYTES),
-            (r"(.{1000}){1000}", PATTERN_BYTES_MAX - PATTERN_BYTES),
+            (&r"(?=\p{L}{1,100})".repeat(60), 60 * (100 * PROPERTY_BYTES + CHARACTER_BYTES)),
+            (r"((.{1000}){1000}){1000}", PATTERN_BYTES_MAX - PATTERN_BYTES),
         ];
         for (pattern, bytes) in table {
             assert_eq!(of_pattern(pattern) - PATTERN_BYTES, bytes, "{pattern}");

@@ -145,6 +145,11 @@ impl References {
     pub(super) fn pattern_bytes(&self) -> usize {
         self.named.iter().map(|reference| pattern_size::of_schema(&reference.schema)).sum()
     }
+
+    /// See [`super::validate::negated_bytes`].
+    pub(super) fn negated_bytes(&self) -> usize {
+        self.named.iter().map(|reference| super::validate::negated_bytes(&reference.schema)).max().unwrap_or(0)
+    }
 }
 
 impl Retrieve for References {

@@ -465,3 +465,14 @@ fn a_long_list_of_values_is_not_compared_for_ever() {
     let other = object(properties(|n| json!({"const": n})), json!({}));
     assert_eq!(found(&other, &own), ["SCHEMA_TOO_COMPLEX #/"]);
 }
+
+/// Each item that fails gets an error with a copy of the subschema.
+#[test]
+fn a_failure_is_not_explained_with_many_copies_of_a_negated_schema() {
+    let negated = json!({"type": "string", "examples": vec![json!({"a": 0}); 1000]});
+    let schema = parse(&json!({"anyOf": [{"type": "null"}, {"type": "array", "items": {"not": negated}}]}));
+    let is_explained =
+        |items| !schema.encode(&json!(vec!["x"; items])).expect_err("invalid").to_string().contains("too large");
+    assert_eq!([is_explained(1), is_explained(100)], [true, false]);
+    assert!(schema.encode(&json!(vec![1; 100])).is_ok());
+}

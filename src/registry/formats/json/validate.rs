@@ -6,6 +6,7 @@ use super::super::records::{DEPTH_MAX, RecordError};
 use super::MESSAGE_LEN_MAX;
 use super::model::{Members, Model, Node};
 use super::read::References;
+use crate::tree_size;
 use jsonschema::{Draft, ValidationError, Validator};
 use serde_json::Value;
 
@@ -14,6 +15,8 @@ const APPLIED_MAX: usize = 500;
 /// A step applies one subschema to one value. Between these limits, a record may take 4 steps for each such pair.
 const STEPS_MIN: usize = 100_000;
 const STEPS_MAX: usize = 10_000_000;
+/// The most memory for the copies of `not` subschemas in the errors that explain a failure.
+const COPIED_BYTES_MAX: usize = 8 << 20;
 
 /// Compiles a schema to validate records.
 pub(super) fn compile(
@@ -47,10 +50,15 @@ pub(super) fn steps(model: &Model, value: &Value) -> Result<usize, RecordError> 
     Ok(walk.steps)
 }
 
-/// Validates a record that takes at most so many [`steps`].
-pub(super) fn validate(validator: &Validator, value: &Value, steps: usize) -> Result<(), RecordError> {
-    // To explain a failure, the library keeps an error for each step within `anyOf` and `oneOf`.
-    if steps > STEPS_MIN {
+/// Validates a record that takes at most so many [`steps`]. `not_bytes` is the [size](negated_bytes) of a `not` at most.
+pub(super) fn validate(
+    validator: &Validator,
+    value: &Value,
+    steps: usize,
+    not_bytes: usize,
+) -> Result<(), RecordError> {
+    // To explain a failure, the library keeps an error for each step within `anyOf` and `oneOf`. That of a `not` has a copy of it.
+    if steps > STEPS_MIN || steps.saturating_mul(not_bytes) > COPIED_BYTES_MAX {
         let why = "the record is not valid under the schema, and too large to tell where";
         return if validator.is_valid(value) { Ok(()) } else { Err(why.into()) };
     }
@@ -58,6 +66,22 @@ pub(super) fn validate(validator: &Validator, value: &Value, steps: usize) -> Re
         let path = cause.instance_path().to_string();
         path.split('/').skip(1).collect::<Vec<_>>().into_iter().rev().fold(message(&cause).into(), in_step)
     })
+}
+
+/// Returns the memory of the largest subschema of a `not`.
+pub(super) fn negated_bytes(schema: &Value) -> usize {
+    let of_entry = |(key, value): (&String, &Value)| {
+        if key != "not" {
+            return negated_bytes(value);
+        }
+        let text = value.to_string();
+        text.len() + tree_size::up_to(text.as_bytes(), usize::MAX)
+    };
+    match schema {
+        Value::Object(entries) => entries.iter().map(of_entry).max().unwrap_or(0),
+        Value::Array(items) => items.iter().map(negated_bytes).max().unwrap_or(0),
+        _ => 0,
+    }
 }
 
 /// Adds a step of a JSON Pointer to the path of an error.
