@@ -53,24 +53,22 @@ class ReplicaChecks:
         if topic in (TABLE, COMPACTED_TRANSACTIONS):
             return next(filter(None, (self._compare_with_ledger(topic, index, node) for node in nodes)), None)
         name = f"{topic}-{index}"
-        start = max(min(self._compared.get(name, {}).get(node, 0) for node in nodes), self._local_start(topic, index, nodes))
-        first, *others = (self._deployment.main.address(node) for node in nodes)
+        first, *others = servers = [self._deployment.main.address(node) for node in nodes]
+        # Followers do not read from the object store.
+        starts = [replicas.local_start(server, name) if SETTINGS[topic] is TIERING else 0 for server in servers]
+        if None in starts:
+            return f"the first offsets on the nodes {nodes} are {starts}"
+        start = max(min(self._compared.get(name, {}).get(node, 0) for node in nodes), *(start or 0 for start in starts))
         expected = replicas.read(first, name, start)
         if expected.error:
             return f"it cannot be read from offset {start} on node {nodes[0]}: {expected.error}"
         for node, server in zip(nodes[1:], others):
-            if found := replicas.difference(expected, replicas.read_to(server, name, start, expected.end, 2)):
+            replica = replicas.read_to(server, name, start, expected.end, 2)
+            # If all records are only in the store, the error shows that a replica has not reached their end.
+            if found := replicas.difference(expected, replica) or replica.error:
                 return f"on node {node}, compared with node {nodes[0]} from offset {start}, {found}"
         self._compared[name] = dict.fromkeys(nodes, expected.end)
         return None
-
-    def _local_start(self, topic: str, index: int, nodes: list[int]) -> int:
-        """Returns the first offset that all replicas have on their disks. Followers do not read from the store."""
-        if SETTINGS[topic] is not TIERING:
-            return 0
-        segments = [[int(file.stem) for disk in self._deployment.disks(node) for file in disk.glob(f"{topic}-{index}/*.log")] for node in nodes]
-        starts = self._workload.starts(topic)
-        return max(starts[index], *(min(bases, default=0) for bases in segments))
 
     def _compare_with_ledger(self, topic: str, index: int, node: int) -> str | None:
         """Each replica is compacted at its own pace. So each is compared with what its writer knows."""

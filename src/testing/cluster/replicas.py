@@ -11,6 +11,8 @@ from hashlib import sha1
 from raw_probe import Connection, Reader, array, header, i8, i32, i64, string
 
 FETCH, READ_COMMITTED, FETCH_BYTES = 1, 1, 1 << 20
+# Every replica answers this replica id.
+LIST_OFFSETS, DEBUGGING, EARLIEST = 2, -2, -2
 # The base offset and the length, and the position of the last offset delta.
 BATCH_PREFIX, LAST_DELTA_AT = 12, 23
 
@@ -54,6 +56,22 @@ def read_to(server: str, partition: str, start: int, end: int, seconds: float) -
     while (replica := read(server, partition, start)).end < end and time.monotonic() < until:
         time.sleep(0.5)  # limits the load
     return replica
+
+
+def local_start(server: str, partition: str) -> int | None:
+    """Returns the first offset that a replica has on its own disk, or its end if it has none. Returns None after an error."""
+    topic, _, index = partition.rpartition("-")
+    wanted = array([string(topic) + array([i32(int(index)) + i64(EARLIEST)])])
+    try:
+        with Connection(server) as connection:
+            answer = connection.ask(bytes(header(LIST_OFFSETS, 1) + i32(DEBUGGING) + wanted))
+    except OSError:
+        return None
+    if not isinstance(answer, Reader):
+        return None
+    answer.i32(), answer.string(), answer.i32(), answer.i32()
+    error, _, offset = answer.i16(), answer.i64(), answer.i64()
+    return None if error else int(offset)
 
 
 def difference(expected: Replica, found: Replica) -> str | None:
