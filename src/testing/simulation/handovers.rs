@@ -90,7 +90,11 @@ async fn reassign(world: &World, connection: &Connection, moves: &[Move<'_>]) ->
 /// it: some may not have heard of the last moves.
 async fn complete(world: &World, brokers: &[ServerNumber]) -> Result<(), String> {
     let lost = |Lost| "no answer".to_owned();
-    let factor = world.replicas() as usize;
+    // One that an operator has decommissioned returns only with its next start.
+    let image = world.metadata.image();
+    let is_registered = |server: &ServerNumber| image.brokers.keys().any(|id| id.0 == *server as i32 + 1);
+    let brokers = &Vec::from_iter(brokers.iter().copied().filter(is_registered));
+    let factor = brokers.len().min(world.replicas() as usize);
     for asked in brokers {
         let connection = Connection::open_to(world, WHO, *asked).await.map_err(lost)?;
         let all = replicas::partitions(world, &connection).await.map_err(lost)?;

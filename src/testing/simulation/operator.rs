@@ -158,6 +158,8 @@ impl Operator<'_> {
             let is_kept = |name: &str| host.other_dirs().next().is_none() && !is_metadata(name);
             let kept = host.copy_directory().into_iter().filter(|(name, _)| is_kept(name));
             host.replace_metadata(kept.chain(new_metadata).collect());
+        } else {
+            self.world.runs_on_snapshot.set(Some(self.at));
         }
         self.host().start_after(Duration::ZERO);
         self.world.reach(Reach::OlderCopy);

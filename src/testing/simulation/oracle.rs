@@ -217,6 +217,11 @@ impl Oracle {
         self.logs[partition as usize].start
     }
 
+    /// Returns the greatest log start offset that was requested or seen for a partition with this name, in its last topic.
+    pub(crate) fn greatest_start(&self, name: &str) -> i64 {
+        self.logs.iter().rfind(|log| log.name == name).map_or(0, |log| log.start.1)
+    }
+
     /// Registers an attempt to send records with these timestamps. Must be called before each attempt.
     pub(crate) fn sending(&mut self, partition: PartitionNumber, first: RecordId, times: &[i64], idempotent: bool) {
         let count = times.len();

@@ -5,7 +5,6 @@ use crate::client::{Connection, Lost};
 use crate::coverage::Reach;
 use crate::deleted_keys;
 use crate::finale::Finale;
-use crate::operator::Task;
 use crate::producer::REQUEST_TIMEOUT;
 use crate::records::{self, HEADER, ReadRecord};
 use crate::scenario::Fault;
@@ -277,10 +276,9 @@ pub(crate) fn none_is_damaged(world: &World) {
     if is_unreadable || world.scenario.faults.iter().any(|(_, fault)| may_damage(fault)) {
         return;
     }
-    // Against the manual, such a broker starts with its old metadata. Unless it has started since the copy was made, nobody
-    // knows that it is one, and it drops what its journals have of partitions that have moved to other cores since.
-    let has_snapshot = world.scenario.has(Fault::Operator(Task::RestoredSnapshot));
-    let restored = world.scenario.cluster.as_ref().and_then(|plan| plan.frail).filter(|_| has_snapshot);
+    // Against the manual, it has started with the metadata of its copy. If nobody has noticed that, it has dropped what its
+    // journals had of partitions that have moved to other cores since.
+    let restored = world.runs_on_snapshot.get();
     for server in world.brokers().into_iter().filter(|server| Some(*server) != restored) {
         let files = world.servers[server].machine.files();
         let is_damaged = |path: &str| path.contains("-damaged/") && !may_be_outdated(world, path);

@@ -165,11 +165,13 @@ impl SecondCluster {
         if row.state == "stopped" || here.end < there.end && !may_wait {
             return Err(format!("{} is mirrored up to {} of {}: {row:?}", source.name(), here.end, there.end));
         }
-        if here.start > there.start || here.end > there.end {
+        // A leader that was replaced may have carried out a DeleteRecords that its successor does not know.
+        let asked_start = self.first.oracle.borrow().greatest_start(&source.name());
+        if here.start > there.start.max(asked_start) || here.end > there.end {
             let ranges = [here.start..here.end, there.start..there.end];
             return Err(format!("the mirror of {} has {:?} of {:?}", source.name(), ranges[0], ranges[1]));
         }
-        there.records.retain(|offset, _| *offset < here.end);
+        there.records.retain(|offset, _| (here.start..here.end).contains(offset));
         here.records.retain(|offset, _| *offset >= there.start);
         if !is_compacted && here.records != there.records {
             fail(format!("the mirror of {} differs from its source: {here:?} and {there:?}", source.name()));

@@ -10,6 +10,8 @@ use crate::replicas;
 use crate::topics::ServerNumber;
 use crate::world::{World, fail, server_name};
 use coreline::broker::fatal::ExitReason;
+use coreline::ids::BrokerId;
+use coreline::protocol::topic_name::parse_directory;
 use coreline_io::sim::{SimNode, SimRng};
 use std::rc::Rc;
 
@@ -42,7 +44,8 @@ pub(crate) async fn run(world: &Rc<World>, hosts: &mut Hosts) {
     hosts.wait_until_ready().await;
     fill_journals(world, hosts, &mut probe).await;
     if is_replaced {
-        let is_aside = async || match is_set_aside(&node, &partition) {
+        // The balancer may have taken the replica away, also before the server was chosen.
+        let is_aside = async || match is_set_aside(&node, &partition) || !has_replica(world, at, &partition) {
             true => Ok(()),
             false => Err("its files are still in their place".to_owned()),
         };
@@ -98,6 +101,12 @@ async fn fill_journals(world: &World, hosts: &mut Hosts, probe: &mut Probe) {
             hosts.until(&what, async || probe.write(index, 1).await).await;
         }
     }
+}
+
+fn has_replica(world: &World, at: ServerNumber, partition: &str) -> bool {
+    let (topic, index) = parse_directory(partition).expect("the name of a partition");
+    let image = world.metadata.image();
+    image.topic(topic).and_then(|topic| topic.partition(index)).is_none_or(|found| found.is_on(BrokerId(at as i32 + 1)))
 }
 
 /// Returns true if a server has set the files of a partition aside as damaged.

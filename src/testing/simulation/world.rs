@@ -74,6 +74,8 @@ pub(crate) struct World {
     pub(crate) finishing: Cell<bool>,
     /// All servers have started again since the last fault, and nobody writes any more.
     pub(crate) settled: Cell<bool>,
+    /// The server that was restored from an older copy, and has started with the metadata of that copy.
+    pub(crate) runs_on_snapshot: Cell<Option<ServerNumber>>,
     /// The number of faults that cut servers off or hold them up, and when the last one that is over has ended.
     cut_off: Cell<(u32, Option<Monotonic>)>,
     /// Reads fail only for this partition; the oracle had made this many checks when that began.
@@ -108,6 +110,7 @@ impl World {
             oracle: RefCell::default(),
             finishing: Cell::new(false),
             settled: Cell::new(false),
+            runs_on_snapshot: Cell::default(),
             cut_off: Cell::default(),
             only_unreadable: Cell::default(),
             clock_ahead: Cell::default(),
