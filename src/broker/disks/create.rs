@@ -1,13 +1,14 @@
 //! Creates the directories of a new node.
 
+use super::probe::PROPERTIES;
 use coreline_io::{IoErrorKind, IoResult, Runtime};
 use std::path::Path;
 
 /// Creates a directory and makes its name durable in the parent directory. Otherwise a power loss could remove the whole
 /// directory.
 pub(crate) async fn create_durably<R: Runtime>(rt: &R, dir: &Path) -> IoResult<()> {
-    // An earlier process may have ended between creating directories and syncing them. It has left this one empty then.
-    let is_in_use = rt.list_dir(dir).await.is_ok_and(|entries| !entries.is_empty());
+    // An earlier process may have ended between creating directories and syncing them. It has not formatted this one then.
+    let is_in_use = rt.read_file(&dir.join(PROPERTIES)).await.is_ok();
     rt.create_dir_all(dir).await?;
     for (level, parent) in dir.ancestors().skip(1).enumerate().take(if is_in_use { 1 } else { usize::MAX }) {
         match rt.sync_dir(if parent.as_os_str().is_empty() { Path::new(".") } else { parent }).await {
