@@ -188,11 +188,11 @@ fn list(directory: &Path, as_json: bool) -> Result<String, String> {
         text += &format!("{name}: {what}partition {index} of {topic}, {segments}, {} KiB\n", bytes.div_ceil(1024));
     }
     if stray_directories.iter().any(|stray| stray.is_old_replica) {
-        text += "The partition of an old replica has other replicas now, which have its records unless an unclean leader \
-                 election or a restore has lost some.\n";
+        text += "An old replica may have records that its partition has lost since: by an unclean leader election, a restore \
+                 or a replaced disk.\n";
     }
     if stray_directories.iter().any(|stray| !stray.is_old_replica) {
-        text += "The records of a partition that does not exist are nowhere else in the cluster.\n";
+        text += "The records of directories that are no old replicas belong to no topic.\n";
     }
     let directory = directory.display();
     Ok(text

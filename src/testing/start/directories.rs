@@ -138,5 +138,5 @@ fn records_of_a_deleted_topic_can_be_adopted() {
     // A broker names the directory after the topic id if its journal has records of a replica that has moved away.
     copy(&data.join("orders-0"), &data.join("Xa4QdA6bRt-70PTVPOq1BQ-0"));
     let (_, said) = on_files(&["log", "stray", "list"], &data, &[]);
-    assert!(said.contains("an old replica of partition 0 of orders") && !said.contains("nowhere else"), "{said}");
+    assert!(said.contains("an old replica of partition 0 of orders") && !said.contains("no topic"), "{said}");
 }
