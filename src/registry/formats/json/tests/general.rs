@@ -2,6 +2,7 @@
 
 use super::{found, referenced};
 use crate::formats::json::{JsonSchema, compare, read};
+use crate::formats::records::Budget;
 use jsonschema::{Draft, draft7};
 use proptest::prelude::*;
 use serde_json::{Value, json};
@@ -123,7 +124,7 @@ proptest! {
     #[test]
     fn arbitrary_text_does_not_panic(text in any::<String>(), data in prop::collection::vec(any::<u8>(), 0..40)) {
         if let Ok(schema) = JsonSchema::parse(&text, &[referenced("a", &json!({}))]) {
-            let _ = schema.decode(&data);
+            let _ = schema.decode(&data, Budget::default());
         }
     }
 }
