@@ -1,45 +1,55 @@
 //! Creates the directories of a new node.
 
-use super::probe::PROPERTIES;
-use coreline_io::{IoErrorKind, IoResult, Runtime};
+use coreline_io::{DirEntry, IoErrorKind, IoResult, Runtime};
 use std::path::Path;
 
 /// Creates a directory and makes its name durable in the parent directory. Otherwise a power loss could remove the whole
 /// directory.
 pub(crate) async fn create_durably<R: Runtime>(rt: &R, dir: &Path) -> IoResult<()> {
-    // An earlier process may have ended between creating directories and syncing them. It has not formatted this one then.
-    let is_in_use = rt.read_file(&dir.join(PROPERTIES)).await.is_ok();
-    rt.create_dir_all(dir).await?;
-    for (level, parent) in dir.ancestors().skip(1).enumerate().take(if is_in_use { 1 } else { usize::MAX }) {
-        match rt.sync_dir(if parent.as_os_str().is_empty() { Path::new(".") } else { parent }).await {
-            // This user may not read the parent directory, so another user has created and synced the directory.
-            Err(error) if error.kind == IoErrorKind::PermissionDenied => {}
-            // Further up there may be a file system that cannot sync, such as a read-only root.
-            Err(error) if level > 0 && error.kind != IoErrorKind::Device => {}
-            result => result?,
+    let mut above = dir.ancestors().skip(1).map(|path| if path.as_os_str().is_empty() { Path::new(".") } else { path });
+    let Some(parent) = above.next() else { return Ok(()) };
+    let is_it = |entry: &DirEntry| dir.file_name().is_some_and(|name| name == entry.name.as_str());
+    // The levels above come first, because a later process does not sync them again once it finds the directory. An earlier
+    // one may have created some of them.
+    if !rt.list_dir(parent).await.is_ok_and(|entries| entries.iter().any(is_it)) {
+        rt.create_dir_all(parent).await?;
+        for level in above {
+            // There may be a file system that cannot sync, such as a read-only root.
+            rt.sync_dir(level)
+                .await
+                .or_else(|error| if error.kind == IoErrorKind::Device { Err(error) } else { Ok(()) })?;
         }
     }
-    Ok(())
+    rt.create_dir_all(dir).await?;
+    // Always sync the parent: an earlier process may have ended between creating the directory and the sync.
+    match rt.sync_dir(parent).await {
+        // This user may not read the parent directory, so another user has created and synced the directory.
+        Err(error) if error.kind == IoErrorKind::PermissionDenied => Ok(()),
+        result => result,
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coreline_io::Disk;
     use coreline_io::sim::{CrashKind, SimOptions, SimWorld};
+    use coreline_io::{Disk, TaskGroup, Tasks};
+    use std::time::Duration;
 
     #[test]
-    fn directories_that_an_interrupted_process_has_created_become_durable() {
-        for seed in 0..20 {
-            let world = SimWorld::new(seed, SimOptions::default());
+    fn a_directory_is_durable_wherever_an_earlier_process_was_killed() {
+        for step in 0..200 {
+            let world = SimWorld::new(step, SimOptions::default());
             let (node, dir) = (world.node("a"), Path::new("/mnt/b/log"));
-            world.block_on(async {
-                node.runtime().create_dir_all(dir).await.expect("created");
-                create_durably(&node.runtime(), dir).await.expect("synced");
-            });
+            let rt = node.runtime();
+            drop(node.runtime().spawn(TaskGroup::Background, "first", async move { create_durably(&rt, dir).await }));
+            world.run_for(Duration::from_micros(5 * step));
+            node.crash_by(CrashKind::Kill);
+            node.restart();
+            world.block_on(create_durably(&node.runtime(), dir)).expect("created");
             node.crash_by(CrashKind::PowerLoss);
             node.restart();
-            assert!(world.block_on(node.runtime().list_dir(dir)).is_ok(), "seed {seed}");
+            assert!(world.block_on(node.runtime().list_dir(dir)).is_ok(), "step {step}");
         }
     }
 }
