@@ -703,6 +703,6 @@ mod tests {
         };
         begins_at(9, same_key).expect("a record that nobody has seen may have replaced it");
         assert!(begins_at(9, first).is_err(), "no other record of its key was sent");
-        assert!(begins_at(1, same_key).is_err(), "the log has no offset for another record");
+        begins_at(1, same_key).expect("that record may be after the new start, too");
     }
 }
