@@ -1,6 +1,6 @@
 //! Creates the directories of a new node.
 
-use coreline_io::{DirEntry, IoErrorKind, IoResult, Runtime};
+use coreline_io::{DirEntry, IoError, IoErrorKind, IoResult, Runtime};
 use std::path::Path;
 
 /// Creates a directory and makes its name durable in the parent directory. Otherwise a power loss could remove the whole
@@ -14,10 +14,7 @@ pub(crate) async fn create_durably<R: Runtime>(rt: &R, dir: &Path) -> IoResult<(
     if !rt.list_dir(parent).await.is_ok_and(|entries| entries.iter().any(is_it)) {
         rt.create_dir_all(parent).await?;
         for level in above {
-            // There may be a file system that cannot sync, such as a read-only root.
-            rt.sync_dir(level)
-                .await
-                .or_else(|error| if error.kind == IoErrorKind::Device { Err(error) } else { Ok(()) })?;
+            rt.sync_dir(level).await.or_else(|error| if needs_no_sync(&error) { Ok(()) } else { Err(error) })?;
         }
     }
     rt.create_dir_all(dir).await?;
@@ -29,12 +26,27 @@ pub(crate) async fn create_durably<R: Runtime>(rt: &R, dir: &Path) -> IoResult<(
     }
 }
 
+/// Returns true if a failed sync shows that this node has created nothing in the directory: it may not read it, or the file
+/// system has no sync, as some read-only ones.
+fn needs_no_sync(error: &IoError) -> bool {
+    matches!(error.kind, IoErrorKind::PermissionDenied | IoErrorKind::Unsupported)
+        || error.cause.kind() == std::io::ErrorKind::InvalidInput
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use coreline_io::sim::{CrashKind, SimOptions, SimWorld};
     use coreline_io::{Disk, TaskGroup, Tasks};
     use std::time::Duration;
+
+    #[test]
+    fn a_full_or_failing_disk_above_the_directory_is_an_error() {
+        use std::io::ErrorKind as K;
+        let is_ignored = |kind: K| needs_no_sync(&IoError::new("fsync", kind.into()));
+        assert_eq!([K::PermissionDenied, K::ReadOnlyFilesystem, K::InvalidInput].map(is_ignored), [true; 3]);
+        assert_eq!([K::StorageFull, K::UnexpectedEof, K::NotFound, K::Other].map(is_ignored), [false; 4]);
+    }
 
     #[test]
     fn a_directory_is_durable_wherever_an_earlier_process_was_killed() {
