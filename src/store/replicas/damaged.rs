@@ -105,7 +105,9 @@ impl<R: Runtime> Replicas<R> {
     ) -> Result<(), ReadError> {
         let (id, dir, name) = (partition.id, self.files.dir(partition), partition.dir_name());
         let is_leftover = self.damage.has_leftovers(id);
-        if !is_leftover {
+        if is_leftover {
+            self.directories.check_space_to_keep(&dir).await?;
+        } else {
             self.directories.make_room_for_damaged(&dir, is_in_sync).await?;
         }
         let not_journaled = |code| ReadError::new(code, "the new start of the log could not be journaled");

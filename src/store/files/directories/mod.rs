@@ -160,6 +160,23 @@ impl<R: Runtime> Directories<R> {
         self.log_strays(entries).await;
     }
 
+    /// Fails unless there is space for the files in `dir` beside the log that takes their place. Returns false if there are none.
+    pub(crate) async fn check_space_to_keep(&self, dir: &PartitionPath) -> Result<bool, ReadError> {
+        let files = self.files.list(dir).await.unwrap_or_default();
+        if files.is_empty() {
+            return Ok(false);
+        }
+        let bytes: u64 = files.iter().map(|file| file.len).sum();
+        let free = self.rt.free_bytes(&self.options.data_dir).await.map_err(read_failed)?;
+        // A part stays free: on a full disk, all partitions would refuse writes.
+        if free / 5 * 4 < bytes {
+            let why = "not enough disk space to fetch the partition again while keeping the old files";
+            let message = format!("{why} in {}: free some space, or move them elsewhere", dir.display());
+            return Err(ReadError::new(ErrorCode::KafkaStorageError, message));
+        }
+        Ok(true)
+    }
+
     /// Fails unless there is space for the corrupt files in `dir` beside the log that takes their place. Removes older
     /// corrupt files that are not needed, if there are too many.
     pub(crate) async fn make_room_for_damaged(
@@ -167,24 +184,10 @@ impl<R: Runtime> Directories<R> {
         dir: &PartitionPath,
         is_in_sync: impl Fn(&str, i32) -> bool,
     ) -> Result<(), ReadError> {
-        let files = self.files.list(dir).await.unwrap_or_default();
-        if files.is_empty() {
+        if !self.check_space_to_keep(dir).await? {
             return Ok(());
         }
         let data_dir = &self.options.data_dir;
-        let bytes: u64 = files.iter().map(|file| file.len).sum();
-        let free = self.rt.free_bytes(data_dir).await.map_err(read_failed)?;
-        // A part stays free: on a full disk, all partitions would refuse writes.
-        if free / 5 * 4 < bytes {
-            return Err(ReadError::new(
-                ErrorCode::KafkaStorageError,
-                format!(
-                    "not enough disk space to fetch the partition again while keeping the corrupt files in {}: free some \
-                 space, or move them elsewhere",
-                    dir.display()
-                ),
-            ));
-        }
         let entries = self.rt.list_dir(data_dir).await.map_err(read_failed)?;
         let kept: Vec<(&str, (&str, i32))> =
             entries.iter().filter_map(|e| Some((&*e.name, parse_directory_aside(&e.name, DAMAGED_SUFFIX)?))).collect();

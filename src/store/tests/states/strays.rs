@@ -192,7 +192,8 @@ fn a_partition_that_comes_back_does_not_begin_with_its_last_records() {
     assert!(!is_refused());
 }
 
-/// The node has started without the partition, so the journal's part of the log has gone to another directory. To see it fail, let `begins_anew` not tell `Damage`.
+/// Such files are left if a node starts without the partition, because the journal's part of the log then goes to another
+/// directory. Here a checkpoint stands for that. To see it fail, let `begins_anew` not tell `Damage`.
 #[test]
 fn the_incomplete_files_of_an_earlier_replica_are_stray_and_not_corrupt() {
     let (world, node) = world(82);
@@ -212,6 +213,10 @@ fn the_incomplete_files_of_an_earlier_replica_are_stray_and_not_corrupt() {
         store.assign(replica(Role::Follower, 3, small_config()));
         store.committed_end(id(0)).await.expect_err("the files are no whole log");
         store.give_up_damaged(id(0), true);
+        node.set_disk_capacity(Some(0));
+        let refused = store.set_damaged_aside(id(0), |_, _| false).await.expect_err("the disk is full");
+        assert!(format!("{refused:?}").contains("not enough disk space"), "{refused:?}");
+        node.set_disk_capacity(None);
         store.set_damaged_aside(id(0), |_, _| false).await.expect("set aside");
         assert_eq!(store.committed_end(id(0)).await, Ok((Offset(0), LeaderEpoch(-1))));
     });
