@@ -320,14 +320,17 @@ pub(super) struct HighestId {
     pub(super) id: SchemaId,
 }
 
-/// The most memory for the objects, arrays and values of a record. A schema is one string in it, and a request can add a
-/// quarter of this.
+/// The largest value of a record with a schema: it fits into a batch of a topic with default settings.
+pub(super) const SCHEMA_BYTES_MAX: usize = 1_000_000;
+
+/// The most memory for the objects, arrays and values of a larger record than that. A schema is one string in it.
 const TREE_BYTES_MAX: usize = 64 << 20;
 
 /// Reads a value.
 pub(super) fn parse_value<T: DeserializeOwned>(value: &[u8]) -> Result<T, String> {
-    // Whoever may write to the topic can store any record, and every node reads it at each startup.
-    if crate::tree_size::exceeds(value, TREE_BYTES_MAX) {
+    // Whoever may write to the topic can store any record, and every node reads it at each startup. What the registry of
+    // any version has accepted must still be read.
+    if value.len() > SCHEMA_BYTES_MAX && crate::tree_size::exceeds(value, TREE_BYTES_MAX) {
         return Err(format!("invalid value: its JSON would take more than {} MiB of memory", TREE_BYTES_MAX >> 20));
     }
     serde_json::from_slice(value).map_err(|error| format!("invalid value: {error}"))
@@ -350,7 +353,7 @@ mod tests {
     fn a_value_is_not_parsed_if_its_tree_is_too_large() {
         let parse =
             |objects| parse_value::<HighestId>(format!(r#"{{"id":1,"x":[{}0]}}"#, "{},".repeat(objects)).as_bytes());
-        assert_eq!(parse(90_000), Ok(HighestId { id: SchemaId(1) }));
-        assert!(parse(100_000).is_err_and(|why| why.contains("64 MiB")));
+        assert_eq!(parse(333_000), Ok(HighestId { id: SchemaId(1) }), "an earlier version may have written it");
+        assert!(parse(334_000).is_err_and(|why| why.contains("64 MiB")));
     }
 }

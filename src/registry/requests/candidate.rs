@@ -4,7 +4,7 @@ use super::unsupported;
 use crate::budget::Counted;
 use crate::contract;
 use crate::errors::invalid_schema;
-use crate::records::Config;
+use crate::records::{Config, SCHEMA_BYTES_MAX};
 use crate::rest::RestRequest;
 use crate::schema::{Reference, RestError, SchemaId, SchemaType};
 use crate::state::{Definition, Registry, Version, Which};
@@ -12,9 +12,6 @@ use serde::Deserialize;
 use serde_json::Value;
 use std::fmt::Display;
 use std::sync::Arc;
-
-/// The largest value of a record with a schema: it fits into a batch of a topic with default settings.
-pub(super) const SCHEMA_BYTES_MAX: usize = 1_000_000;
 
 /// The most versions of a subject that are parsed to find an equal schema. Older ones are found only if their text is equal.
 const COMPARED_MAX: usize = 100;
@@ -213,6 +210,7 @@ impl<'a> Candidate<'a> {
             Some(Ok(known)) => Ok(known.meaning(self.is_normalized) == meaning),
             // Otherwise the schema would be registered twice.
             Some(Err(error)) if error.is_unavailable() => Err(error),
+            // A version that this node can never parse beside the new schema must not close the subject to all others.
             _ => Ok(false),
         }
     }

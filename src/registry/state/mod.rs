@@ -138,7 +138,8 @@ impl Registry {
             return;
         };
         self.skipped.insert(of.clone());
-        if let Ok(HighestId { id }) = records::parse_value(value) {
+        // This builds no tree, so it needs no limit.
+        if let Ok(HighestId { id }) = serde_json::from_slice(value) {
             self.schemas.raise_highest_id(&of.subject, id);
         }
     }
