@@ -3,7 +3,7 @@
 
 use crate::broker::Hosts;
 use crate::client::{Connection, Lost};
-use crate::cluster::ClusterPlan;
+use crate::cluster::{ClusterPlan, node_id};
 use crate::producer::REQUEST_TIMEOUT;
 use crate::scenario::Scenario;
 use crate::small_cluster::{Cluster, lost, scenario, with_seeded_cluster};
@@ -46,7 +46,7 @@ pub(crate) fn choose(seed: u64, mut scenario: Scenario, wanted: bool) -> Scenari
 }
 
 async fn alter(connection: &Connection, action: Action, server: ServerNumber) -> Result<Option<ErrorCode>, Lost> {
-    let request = AlterBalanceRequest { action: action as i8, broker: server as i32 + 1, validate_only: false };
+    let request = AlterBalanceRequest { action: action as i8, broker: node_id(server), validate_only: false };
     Ok(ErrorCode::from_code(connection.call(0, &request, REQUEST_TIMEOUT).await?.error_code))
 }
 
@@ -151,7 +151,7 @@ async fn ask(cluster: &mut Cluster, action: Action, server: ServerNumber) {
 }
 
 fn broker(state: &DescribeBalanceResponse, server: ServerNumber) -> Option<&BrokerRow> {
-    state.brokers.iter().find(|broker| broker.id == server as i32 + 1)
+    state.brokers.iter().find(|broker| broker.id == node_id(server))
 }
 
 fn is_even(state: &DescribeBalanceResponse) -> bool {

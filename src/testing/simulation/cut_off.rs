@@ -9,6 +9,7 @@
 use crate::balancer;
 use crate::broker::Hosts;
 use crate::client::{Connection, Lost};
+use crate::cluster::node_id;
 use crate::coverage::Reach;
 use crate::groups::text;
 use crate::nemesis::ms;
@@ -58,7 +59,7 @@ pub(crate) async fn run(world: &Rc<World>, hosts: &mut Hosts) {
     let mut until = world.handle.now().plus(session * 2 + ms(3000));
     while world.handle.now() < until {
         if let Ok((id, epoch)) = leadership(world, follower).await
-            && id.0 == follower as i32 + 1
+            && id.0 == node_id(follower)
             && replaced.is_none()
         {
             replaced = Some((epoch, world.handle.now()));
@@ -82,7 +83,7 @@ pub(crate) async fn run(world: &Rc<World>, hosts: &mut Hosts) {
 /// Creates a topic with one partition on these servers, unless it exists. Returns false if an operator is decommissioning one
 /// of them.
 async fn create(world: &World, servers: [ServerNumber; 2]) -> Result<bool, String> {
-    let replicas = servers.map(|server| BrokerId(server as i32 + 1));
+    let replicas = servers.map(|server| BrokerId(node_id(server)));
     let topic = CreatableTopic::default()
         .with_name(TopicName(text(TOPIC)))
         .with_num_partitions(-1)
@@ -91,9 +92,11 @@ async fn create(world: &World, servers: [ServerNumber; 2]) -> Result<bool, Strin
     let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(1000);
     let connection = Connection::open(world, WHO).await.map_err(|_| "no connection")?;
     let answer = connection.call(5, &request, REQUEST_TIMEOUT).await.map_err(|_| "no answer")?;
+    let why = answer.topics[0].error_message.as_deref().unwrap_or_default();
+    let is_leaving = why.ends_with("is being decommissioned.") || why.ends_with("no such broker is registered.");
     match ErrorCode::from_code(answer.topics[0].error_code) {
         Some(ErrorCode::None | ErrorCode::TopicAlreadyExists) => Ok(true),
-        Some(ErrorCode::InvalidReplicaAssignment) if balancer::is_on(world) => Ok(false),
+        Some(ErrorCode::InvalidReplicaAssignment) if balancer::is_on(world) && is_leaving => Ok(false),
         code => Err(format!("{code:?}")),
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::broker::DATA_DIR;
 use crate::client::Connection;
-use crate::cluster::{ClusterPlan, later_directory};
+use crate::cluster::{ClusterPlan, later_directory, node_id};
 use crate::disks::{DISK_A, DISK_B, Sickness, describe, request_move};
 use crate::groups::text;
 use crate::nemesis::ms;
@@ -483,7 +483,7 @@ fn a_move_is_throttled_and_a_failed_target_leaves_the_replica_where_it_is() {
 }
 
 async fn reassign(cluster: &Cluster, servers: &[ServerNumber]) {
-    let ids = servers.iter().map(|server| BrokerId(*server as i32 + 1)).collect();
+    let ids = servers.iter().map(|server| BrokerId(node_id(*server))).collect();
     let wanted = ReassignablePartition::default().with_replicas(Some(ids));
     let topic = ReassignableTopic::default().with_name(TopicName(text(TOPIC))).with_partitions(vec![wanted]);
     let request = AlterPartitionReassignmentsRequest::default().with_timeout_ms(5000).with_topics(vec![topic]);

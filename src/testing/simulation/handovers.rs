@@ -4,6 +4,7 @@
 
 use crate::broker::Hosts;
 use crate::client::{Connection, Lost};
+use crate::cluster::node_id;
 use crate::nemesis::ms;
 use crate::producer::REQUEST_TIMEOUT;
 use crate::replicas::{self, Partition};
@@ -74,7 +75,7 @@ async fn reassign(world: &World, connection: &Connection, moves: &[Move<'_>]) ->
         }
     }
     let topic = |(partition, brokers): &Move<'_>| {
-        let ids = brokers.iter().map(|server| BrokerId(*server as i32 + 1)).collect();
+        let ids = brokers.iter().map(|server| BrokerId(node_id(*server))).collect();
         let wanted = ReassignablePartition::default().with_partition_index(partition.index).with_replicas(Some(ids));
         ReassignableTopic::default().with_name(partition.topic.clone()).with_partitions(vec![wanted])
     };
@@ -92,7 +93,7 @@ async fn complete(world: &World, brokers: &[ServerNumber]) -> Result<(), String>
     let lost = |Lost| "no answer".to_owned();
     // One that an operator has decommissioned returns only with its next start.
     let image = world.metadata.image();
-    let is_registered = |server: &ServerNumber| image.brokers.keys().any(|id| id.0 == *server as i32 + 1);
+    let is_registered = |server: &ServerNumber| image.brokers.keys().any(|id| id.0 == node_id(*server));
     let brokers = &Vec::from_iter(brokers.iter().copied().filter(is_registered));
     let factor = brokers.len().min(world.replicas() as usize);
     for asked in brokers {

@@ -2,7 +2,7 @@
 //! later. None of that may lose a record, or bring one back. A seed can have the same task twice.
 
 use crate::broker::{DATA_DIR, Host, Hosts};
-use crate::cluster::later_directory;
+use crate::cluster::{later_directory, node_id};
 use crate::coverage::Reach;
 use crate::disks::DISK_A;
 use crate::lost_files::is_metadata;
@@ -165,7 +165,7 @@ impl Operator<'_> {
         self.world.reach(Reach::OlderCopy);
         // Until it has caught up, a further fault could leave it as the only one that is asked.
         self.hosts.wait_until_ready().await;
-        let (world, broker) = (self.world, BrokerId(self.at as i32 + 1));
+        let (world, broker) = (self.world, BrokerId(node_id(self.at)));
         let has_caught_up = async || {
             let image = world.metadata.image();
             let mut partitions = image.topics().flat_map(|topic| &topic.partitions);

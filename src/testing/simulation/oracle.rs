@@ -55,6 +55,9 @@ struct Log {
     deleted_to: i64,
     cleanup: Cleanup,
     removed: Removed,
+    /// Records before the log start offset that were too new for retention, by offset. Compaction must have removed them for
+    /// a record that nobody had seen then.
+    replaced: BTreeMap<i64, RecordId>,
     epochs: Epochs,
     leaders: ToldLeaders,
     /// Sizes of the batches that were read, by base offset.
@@ -357,14 +360,21 @@ impl Oracle {
         if start < floor || (start > log.start.1 && !log.cleanup.moves_start()) {
             return Err(format!("{}: begins at {start}, expected {floor}..={}", log.name, log.start.1));
         }
-        let last_of_keys = (log.cleanup.compacted && start > log.start.1).then(|| log.last_of_keys());
+        let is_cleaned = log.cleanup.compacted && start > log.start.1;
+        let (last_of_keys, open) = if is_cleaned { (log.last_of_keys(), log.open()) } else { Default::default() };
+        let open_keys: BTreeSet<u32> = open.into_iter().map(key).collect();
         for offset in log.start.1..start {
             // Other records may have been removed by compaction before.
-            if last_of_keys.as_ref().is_some_and(|last| !last.contains(&offset)) {
+            let last = last_of_keys.get(&offset);
+            if is_cleaned && last.is_none() {
                 continue;
             }
             let time = log.times.get(offset as usize).copied().flatten();
             if let Some(time) = time.filter(|time| !log.cleanup.may_delete(*time, now_ms)) {
+                if let Some(id) = last.filter(|id| open_keys.contains(&key(**id))) {
+                    log.replaced.insert(offset, *id);
+                    continue;
+                }
                 return Err(format!(
                     "{}: begins at {start}, but offset {offset} with time {time} is too new",
                     log.name
@@ -473,6 +483,12 @@ impl Oracle {
         if log.cleanup.compacted {
             log.removed.check(log.known(), &log.open()).or_else(fail)?;
         }
+        for (offset, id) in &log.replaced {
+            let mut later = (offset + 1..end).map(|at| log.records.get(at as usize).copied().flatten());
+            if later.all(|other| other.is_some_and(|other| key(other) != key(*id))) {
+                return fail(format!("offset {offset} was too new for retention, and no later record has its key"));
+            }
+        }
         let bytes: usize = log.batch_bytes.range(start..end).map(|(_, bytes)| bytes).sum();
         let only_by_size = log.cleanup.retention_ms.is_none() && !log.cleanup.compacted && !log.cut;
         // A leader also counts records that its successor did not have.
@@ -496,13 +512,10 @@ impl Log {
         known.skip_while(|(offset, _)| *offset < self.start.1)
     }
 
-    /// Returns the offsets of the records that compaction must keep: the last one of each key, unless it is a tombstone, or a
-    /// record of that key was sent that nobody has seen. That one may be beyond the known end of the log.
-    fn last_of_keys(&self) -> BTreeSet<i64> {
+    /// Returns the last known record of each key, by offset, unless it is a tombstone.
+    fn last_of_keys(&self) -> BTreeMap<i64, RecordId> {
         let last: BTreeMap<u32, (i64, RecordId)> = self.known().map(|(at, id)| (key(id), (at, id))).collect();
-        let open_keys: BTreeSet<u32> = self.open().into_iter().map(key).collect();
-        let stays = |(_, id): &(i64, RecordId)| !is_tombstone(*id) && !open_keys.contains(&key(*id));
-        last.into_values().filter(stays).map(|(at, _)| at).collect()
+        last.into_values().filter(|(_, id)| !is_tombstone(*id)).collect()
     }
 
     /// Records that were sent more often than they were seen, so that there may be further copies in the log.
@@ -699,10 +712,18 @@ mod tests {
             oracle.logs[0].sent.clear();
             oracle.sending(0, first, &vec![0; last_sent.number as usize + 1], true);
             oracle.read(0, 0, 0, 9, &[batch(0, &[first])]).expect("the only record that was seen");
-            oracle.start_seen(0, 0, start, 0)
+            oracle.start_seen(0, 0, start, 0).map(|()| oracle)
         };
-        begins_at(9, same_key).expect("a record that nobody has seen may have replaced it");
+        let mut unseen = begins_at(9, same_key).expect("a record that nobody has seen may have replaced it");
+        unseen.finish(0, 9).expect("retention has deleted that one, too");
         assert!(begins_at(9, first).is_err(), "no other record of its key was sent");
-        begins_at(1, same_key).expect("that record may be after the new start, too");
+        for (next, is_replaced) in [(same_key, true), (id(1, 1), false)] {
+            assert_eq!(key(next) == key(first), is_replaced);
+            let mut oracle = begins_at(1, same_key).expect("that record may be after the new start, too");
+            let mut read = batch(1, &[next]);
+            read.records[0].time = 0;
+            oracle.read(0, 1, 0, 2, &[read]).expect("it was sent");
+            assert_eq!(oracle.finish(0, 2).is_ok(), is_replaced, "{next:?}");
+        }
     }
 }

@@ -4,7 +4,7 @@
 
 use crate::broker::Hosts;
 use crate::client::Connection;
-use crate::cluster::Beginning;
+use crate::cluster::{Beginning, node_id};
 use crate::groups::text;
 use crate::nemesis::ms;
 use crate::probe::{self, Probe};
@@ -120,7 +120,7 @@ async fn take_vote(world: &World, at: ServerNumber) -> Result<(), String> {
     let answer = connection.call(2, &request, REQUEST_TIMEOUT).await.map_err(lost)?;
     let found = answer.topics.first().and_then(|topic| topic.partitions.first());
     let Some(found) = found.filter(|found| !found.current_voters.is_empty()) else { return Err(format!("{answer:?}")) };
-    let id = at as i32 + 1;
+    let id = node_id(at);
     let Some(voter) = found.current_voters.iter().find(|voter| voter.replica_id.0 == id) else { return Ok(()) };
     // Without this, the request would name a cluster whose id is empty.
     let request = RemoveRaftVoterRequest::default().with_cluster_id(None);

@@ -4,6 +4,7 @@
 use crate::admin;
 use crate::auditor::{EARLIEST, LATEST};
 use crate::client::Connection;
+use crate::cluster::node_id;
 use crate::groups::text;
 use crate::probe::Probe;
 use crate::producer::REQUEST_TIMEOUT;
@@ -120,7 +121,7 @@ pub(crate) async fn create(world: &World, name: &str, factor: i16, settings: &[(
 
 /// Creates a topic whose only replica is on this server, unless it exists.
 pub(crate) async fn create_on(world: &World, name: &str, server: ServerNumber) -> Result<(), String> {
-    let replicas = CreatableReplicaAssignment::default().with_broker_ids(vec![BrokerId(server as i32 + 1)]);
+    let replicas = CreatableReplicaAssignment::default().with_broker_ids(vec![BrokerId(node_id(server))]);
     let topic = CreatableTopic::default().with_name(TopicName(text(name))).with_num_partitions(-1);
     let alone = CreatableTopicConfig::default().with_name(text("min.insync.replicas")).with_value(Some(text("1")));
     send(world, topic.with_replication_factor(-1).with_assignments(vec![replicas]).with_configs(vec![alone])).await

@@ -3,7 +3,7 @@
 //! If other servers have the records, the server fetches them again, and its disk need not recover.
 
 use crate::broker::Hosts;
-use crate::cluster::Beginning;
+use crate::cluster::{Beginning, node_id};
 use crate::nemesis::ms;
 use crate::probe::{self, BATCH_BYTES, PARTITIONS, Probe};
 use crate::replicas;
@@ -106,7 +106,7 @@ async fn fill_journals(world: &World, hosts: &mut Hosts, probe: &mut Probe) {
 fn has_replica(world: &World, at: ServerNumber, partition: &str) -> bool {
     let (topic, index) = parse_directory(partition).expect("the name of a partition");
     let image = world.metadata.image();
-    image.topic(topic).and_then(|topic| topic.partition(index)).is_none_or(|found| found.is_on(BrokerId(at as i32 + 1)))
+    image.topic(topic).and_then(|topic| topic.partition(index)).is_none_or(|found| found.is_on(BrokerId(node_id(at))))
 }
 
 /// Returns true if a server has set the files of a partition aside as damaged.
