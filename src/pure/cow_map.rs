@@ -10,15 +10,13 @@ use std::borrow::Borrow;
 use std::fmt;
 use std::sync::Arc;
 
-/// Maximum number of entries in a leaf; a leaf with more is split in two.
-const LEAF_MAX: usize = 128;
-
 type Leaf<K, V> = Vec<(K, V)>;
 
-/// A copy-on-write ordered map; see the [module](self).
+/// A copy-on-write ordered map; see the [module](self). A leaf with more than `LEAF_MAX` entries is split in two. Small leaves
+/// suit a map that gets many scattered changes at once.
 ///
 /// Invariant: no leaf is empty; keys ascend within each leaf and from leaf to leaf.
-pub struct CowMap<K, V> {
+pub struct CowMap<K, V, const LEAF_MAX: usize = 128> {
     leaves: Arc<Vec<Arc<Leaf<K, V>>>>,
     len: usize,
 }
@@ -30,34 +28,34 @@ pub(crate) struct Changed<'a, V> {
     pub(crate) after: Option<&'a V>,
 }
 
-impl<K, V> Clone for CowMap<K, V> {
+impl<K, V, const LEAF_MAX: usize> Clone for CowMap<K, V, LEAF_MAX> {
     fn clone(&self) -> Self {
         Self { leaves: self.leaves.clone(), len: self.len }
     }
 }
 
-impl<K, V> Default for CowMap<K, V> {
+impl<K, V, const LEAF_MAX: usize> Default for CowMap<K, V, LEAF_MAX> {
     fn default() -> Self {
         Self { leaves: Arc::default(), len: 0 }
     }
 }
 
-impl<K: fmt::Debug, V: fmt::Debug> fmt::Debug for CowMap<K, V> {
+impl<K: fmt::Debug, V: fmt::Debug, const LEAF_MAX: usize> fmt::Debug for CowMap<K, V, LEAF_MAX> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_map().entries(self.leaves.iter().flat_map(|p| p.iter()).map(|(k, v)| (k, v))).finish()
     }
 }
 
 /// Compares the contents; how they are split into leaves does not matter.
-impl<K: Ord + Clone, V: Clone + PartialEq> PartialEq for CowMap<K, V> {
+impl<K: Ord + Clone, V: Clone + PartialEq, const LEAF_MAX: usize> PartialEq for CowMap<K, V, LEAF_MAX> {
     fn eq(&self, other: &Self) -> bool {
         self.len == other.len && self.iter().eq(other.iter())
     }
 }
 
-impl<K: Ord + Clone, V: Clone + Eq> Eq for CowMap<K, V> {}
+impl<K: Ord + Clone, V: Clone + Eq, const LEAF_MAX: usize> Eq for CowMap<K, V, LEAF_MAX> {}
 
-impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
+impl<K: Ord + Clone, V: Clone, const LEAF_MAX: usize> CowMap<K, V, LEAF_MAX> {
     pub(crate) fn len(&self) -> usize {
         self.len
     }
@@ -150,6 +148,10 @@ impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
         self.leaves.iter().flat_map(|leaf| leaf.iter()).map(|(k, v)| (k, v))
     }
 
+    pub(crate) fn keys(&self) -> impl Iterator<Item = &K> {
+        self.iter().map(|(key, _)| key)
+    }
+
     /// Returns the entries that differ between `before` and `after`, in the order of the keys. `same` compares two
     /// values.
     pub(crate) fn changes<'a>(before: &'a Self, after: &'a Self, same: impl Fn(&V, &V) -> bool) -> Vec<Changed<'a, V>> {
@@ -191,7 +193,7 @@ struct Cursor<'a, K, V> {
 }
 
 impl<'a, K, V> Cursor<'a, K, V> {
-    fn new(map: &'a CowMap<K, V>) -> Self {
+    fn new<const LEAF_MAX: usize>(map: &'a CowMap<K, V, LEAF_MAX>) -> Self {
         Self { leaves: &map.leaves, at: 0 }
     }
 
@@ -245,7 +247,9 @@ mod tests {
         ]
     }
 
-    fn check(map: &CowMap<u16, u32>, model: &BTreeMap<u16, u32>) {
+    const LEAF_MAX: usize = 16;
+
+    fn check(map: &CowMap<u16, u32, LEAF_MAX>, model: &BTreeMap<u16, u32>) {
         assert!(map.iter().eq(model.iter()));
         assert_eq!(map.len(), model.len());
         assert!(map.leaves.iter().all(|p| !p.is_empty() && p.len() <= LEAF_MAX));
@@ -294,7 +298,7 @@ mod tests {
 
     #[test]
     fn comparing_skips_shared_leaves() {
-        let mut old = CowMap::default();
+        let mut old: CowMap<_, _, LEAF_MAX> = CowMap::default();
         for k in 0..10_000 {
             old.insert(k, k);
         }

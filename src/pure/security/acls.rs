@@ -102,11 +102,14 @@ struct Rule {
 /// The rules about one name, with the hashes of their principals, sorted.
 type Rules = Arc<Vec<(u64, Arc<Rule>)>>;
 
+/// One request may change 1,000 entries all over a map. With larger leaves it would copy the whole map.
+const LEAF_MAX: usize = 16;
+
 /// Some rules for each name. They are found by the name's hash: numbers are compared faster than texts.
 #[derive(Clone, Debug)]
-struct ByName<T>(CowMap<u64, SameHash<T>>);
+struct ByName<T>(CowMap<u64, SameHash<T>, LEAF_MAX>);
 
-/// The names with one hash. They are shared, because many changes at once copy all leaves of the map.
+/// The names with one hash. They are shared, so that a leaf of the map is quick to copy.
 type SameHash<T> = Arc<[(Arc<str>, T)]>;
 
 impl<T> Default for ByName<T> {
@@ -183,7 +186,7 @@ struct OfKind {
     /// The lengths of the names in `prefixed`, and how many ACLs have each.
     prefix_lengths: BTreeMap<usize, usize>,
     /// All of them again, by principal.
-    by_principal: ByName<Arc<BTreeSet<Arc<Rule>>>>,
+    by_principal: ByName<CowMap<Arc<Rule>, (), LEAF_MAX>>,
 }
 
 impl OfKind {
@@ -219,13 +222,12 @@ impl OfKind {
             !sorted.is_empty()
         });
         self.by_principal.change(&acl.principal.to_string(), |rules| {
-            let all = Arc::make_mut(rules);
             if exists {
-                all.insert(Arc::clone(rule));
+                rules.insert(Arc::clone(rule), ());
             } else {
-                all.remove(rule);
+                rules.remove(rule);
             }
-            !all.is_empty()
+            rules.len() > 0
         });
     }
 }
@@ -242,7 +244,7 @@ impl Acls {
     /// Returns all, sorted.
     pub fn iter(&self) -> impl Iterator<Item = &Acl> {
         let rules = self.kinds.values().flat_map(|of_kind| of_kind.by_principal.values());
-        let mut all: Vec<&Acl> = rules.flat_map(|rules| rules.iter()).map(|rule| &rule.acl).collect();
+        let mut all: Vec<&Acl> = rules.flat_map(CowMap::keys).map(|rule| &rule.acl).collect();
         all.sort_unstable();
         all.into_iter()
     }
@@ -274,9 +276,9 @@ impl Acls {
                     }
                 }
                 (None, Some(principal)) => {
-                    of_kind.by_principal.get(principal).into_iter().flat_map(|all| all.iter()).collect()
+                    of_kind.by_principal.get(principal).into_iter().flat_map(CowMap::keys).collect()
                 }
-                (None, None) => of_kind.by_principal.values().flat_map(|all| all.iter()).collect(),
+                (None, None) => of_kind.by_principal.values().flat_map(CowMap::keys).collect(),
             };
             found.extend(rules.into_iter().map(|rule| &rule.acl).filter(|acl| filter.finds(acl)));
         }
@@ -367,7 +369,7 @@ impl Acls {
         let Some(of_kind) = self.kinds.get(&kind) else { return false };
         let principals = [client.0.to_string(), format!("User:{WILDCARD}")];
         let rules = principals.iter().filter_map(|principal| of_kind.by_principal.get(principal));
-        let rules = rules.flat_map(|rules| rules.iter()).filter(|rule| rule.hosts.includes(client.1));
+        let rules = rules.flat_map(CowMap::keys).filter(|rule| rule.hosts.includes(client.1));
         let (denied, allowed): (Vec<&Acl>, Vec<&Acl>) = rules
             .map(|rule| &rule.acl)
             .filter(|acl| [operation, Operation::All].contains(&acl.operation))
