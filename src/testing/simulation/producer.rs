@@ -50,8 +50,8 @@ struct PartitionQueue {
     dead: bool,
     /// The server to which the producer is connected leads the partition.
     here: bool,
-    /// A batch was acknowledged, so the partition knows this producer's sequence numbers.
-    known: bool,
+    /// The first record of the newest acknowledged batch. With one, the partition knows this producer's sequence numbers.
+    newest_acked: Option<u32>,
     next_number: u32,
     /// Batches that were not acknowledged, in order.
     queue: VecDeque<Batch>,
@@ -135,7 +135,7 @@ impl Producer {
                     partition,
                     dead: false,
                     here: !self.world.is_cluster(),
-                    known: false,
+                    newest_acked: None,
                     next_number: 0,
                     queue: VecDeque::new(),
                     sent: 0,
@@ -291,7 +291,7 @@ impl Producer {
         for at in 0..self.lanes.len() {
             // As in Kafka, a partition that does not know the producer accepts any first sequence number. So wait for the
             // first acknowledgement: if the first batch failed, a second one would be accepted before it.
-            let unknown = self.plan.idempotent && !self.lanes[at].known && self.lanes[at].sent > 0;
+            let unknown = self.plan.idempotent && self.lanes[at].newest_acked.is_none() && self.lanes[at].sent > 0;
             let waits = self.lanes[at].overtaken && self.lanes[at].sent > 0;
             if self.lanes[at].dead || !self.lanes[at].here || unknown || waits {
                 continue;
@@ -399,10 +399,10 @@ impl Producer {
     /// Removes a batch that was acknowledged.
     fn remove(&mut self, at: usize, first: RecordId) {
         let lane = &mut self.lanes[at];
-        lane.known = true;
+        lane.newest_acked = lane.newest_acked.max(Some(first.number));
         if let Some(place) = lane.queue.iter().position(|b| b.first == first) {
             lane.queue.remove(place);
-            lane.overtaken = place > 0;
+            lane.overtaken = lane.queue.front().is_some_and(|oldest| Some(oldest.first.number) < lane.newest_acked);
             lane.sent -= usize::from(place < lane.sent);
         }
     }
