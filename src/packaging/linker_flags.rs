@@ -12,7 +12,7 @@ const MERGE_EQUAL_FUNCTIONS: &str = "-Wl,--icf=all";
 /// Addresses that the loader fills in are listed as a bitmap. This needs glibc 2.36.
 const PACK_RELOCATIONS: &str = "-Wl,-z,pack-relative-relocs";
 /// A linker script that places the functions of common requests side by side. A small request then runs through 100 pages
-/// of code instead of 300, each of which can miss the TLB. `scripts/hot-functions` writes it.
+/// of code instead of 300, each of which can miss the TLB. `scripts/packaging/hot-functions` writes it.
 const HOT_FUNCTIONS: &str = "src/packaging/hot_functions.ld";
 /// With the value `off`, the linker script is not used: the functions that it lacks are found best without it.
 const HOT_FUNCTIONS_SWITCH: &str = "CORELINE_HOT_FUNCTIONS";
@@ -49,7 +49,7 @@ fn main() {
         is_supported
     };
     let is_gnu_ld = !add(MERGE_EQUAL_FUNCTIONS);
-    // The packages of scripts/release also run on systems that are older than this one, and their own profile orders the
+    // The packages of scripts/packaging/release also run on systems that are older than this one, and their own profile orders the
     // functions.
     if variable("OPT_LEVEL") == "3" {
         return;

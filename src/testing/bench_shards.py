@@ -1,4 +1,4 @@
-"""Measures a node with different numbers of shards, and prints a Markdown table. `scripts/bench-shards` runs it."""
+"""Measures a node with different numbers of shards, and prints a Markdown table. `scripts/bench/shards` runs it."""
 
 import argparse
 import os

@@ -1,4 +1,4 @@
-"""Lists the longest steps for which work holds a core, as a Markdown table. `scripts/bench-steps` runs it.
+"""Lists the longest steps for which work holds a core, as a Markdown table. `scripts/bench/steps` runs it.
 
 One shard has all partitions, all coordinators and the controller. The node itself logs every step of 10 ms or more.
 """

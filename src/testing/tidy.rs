@@ -483,7 +483,7 @@ fn unsafe_code_stays_in_io_and_shards() {
     report(&problems);
 }
 
-/// Otherwise the library does not build without the feature `uring`, and `scripts/sim` needs that build.
+/// Otherwise the library does not build without the feature `uring`, and `scripts/tests/sim` needs that build.
 #[test]
 fn only_the_start_of_a_node_needs_the_backends_of_a_real_machine() {
     let mut problems = Vec::new();

@@ -1,4 +1,4 @@
-"""The librdkafka clients that scripts/cluster-test does not have. They remember what they did and saw."""
+"""The librdkafka clients that scripts/tests/cluster does not have. They remember what they did and saw."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Runs clients of all features against real nodes, while faults and an operator's tasks take turns. See scripts/cluster-test.
+"""Runs clients of all features against real nodes, while faults and an operator's tasks take turns. See scripts/tests/cluster.
 
 The environment variable CORELINE names the binary, and CORELINE_TEST_DIR the directory of the run.
 """
@@ -161,7 +161,7 @@ def run(deployment: Deployment, options: argparse.Namespace) -> list[str]:
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(prog="scripts/cluster-test all-features")
+    parser = argparse.ArgumentParser(prog="scripts/tests/cluster all-features")
     parser.add_argument("--minutes", type=float, default=20, help="how long new faults and tasks begin (default 20)")
     parser.add_argument("--seed", type=int, default=random.randrange(1 << 15), help="chooses the faults and tasks")
     parser.add_argument("--tasks", nargs="+", default=[], metavar="NAME", help="only these faults and tasks")

@@ -28,7 +28,7 @@ SETTINGS = {
     DEAD_LETTERS: ["errors.deadletterqueue.group.enable=true"],
     UNCLEAN: ["unclean.leader.election.enable=true", "min.insync.replicas=1"],
 }
-# Each has unique values, so that the checker of scripts/cluster-test can judge it.
+# Each has unique values, so that the checker of scripts/tests/cluster can judge it.
 LEDGERS = [PLAIN, TIERED, TRIMMED, TRANSACTIONAL, COMPACTED_TRANSACTIONS]
 # No topic with a short delete.retention.ms: a mirror that is further behind than that may miss tombstones.
 MIRRORED_LEDGERS = [PLAIN, TIERED, TRANSACTIONAL]

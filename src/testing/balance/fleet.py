@@ -1,4 +1,4 @@
-"""The nodes of scripts/balance-test. Nodes 1 to 3 are controllers too, and all have addresses on the loopback interface of the namespace."""
+"""The nodes of scripts/tests/balance. Nodes 1 to 3 are controllers too, and all have addresses on the loopback interface of the namespace."""
 
 from __future__ import annotations
 

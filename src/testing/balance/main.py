@@ -1,4 +1,4 @@
-"""The parts of scripts/balance-test.
+"""The parts of scripts/tests/balance.
 
     main.py PART DIRECTORY
 

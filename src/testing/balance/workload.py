@@ -1,4 +1,4 @@
-"""The clients of scripts/balance-test: idempotent and transactional producers, and a consumer group."""
+"""The clients of scripts/tests/balance: idempotent and transactional producers, and a consumer group."""
 
 from __future__ import annotations
 

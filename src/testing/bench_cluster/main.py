@@ -1,4 +1,4 @@
-"""Measures clusters of three nodes, one after the other. See scripts/bench-cluster.
+"""Measures clusters of three nodes, one after the other. See scripts/bench/cluster.
 
     main.py FILE NAME=VALUE…       writes the figures to FILE as JSON; the names are those of `Options`
 
@@ -114,7 +114,7 @@ def main() -> None:
             if failure is None:
                 remove_data()
     if failure is not None:
-        sys.exit(f"scripts/bench-cluster: {failure}\nThe logs of the nodes are in {Coreline.home} and {Kafka.home} until the next run.")
+        sys.exit(f"scripts/bench/cluster: {failure}\nThe logs of the nodes are in {Coreline.home} and {Kafka.home} until the next run.")
     print(figures_table(benchmark.figures, {system.system: system.title for system in reversed(benchmark.systems)}))
     print()
     print(goals_table(benchmark.figures))

@@ -114,7 +114,7 @@ def medians(runs: list[Values]) -> Values:
 
 def figures_table(figures: list[Figure], systems: dict[str, str]) -> str:
     """Returns a table with the medians of all runs. `systems` has the titles of the columns."""
-    lines = [f"| `scripts/bench-cluster` | {' | '.join(systems.values())} |", f"| --- |{' --- |' * len(systems)}"]
+    lines = [f"| `scripts/bench/cluster` | {' | '.join(systems.values())} |", f"| --- |{' --- |' * len(systems)}"]
     for name, words, write in ROWS:
         found = {system: [one.values for one in figures if (one.name, one.system) == (name, system)] for system in systems}
         middle = {system: medians(runs) for system, runs in found.items() if runs}

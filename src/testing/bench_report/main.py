@@ -1,4 +1,4 @@
-"""Runs a benchmark, and writes its results into the manual. See scripts/bench-report."""
+"""Runs a benchmark, and writes its results into the manual. See scripts/bench/report."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ FREE_BYTES_MIN = 40 * 10**9
 
 
 def read_arguments() -> argparse.Namespace:
-    parser = argparse.ArgumentParser(prog="scripts/bench-report")
+    parser = argparse.ArgumentParser(prog="scripts/bench/report")
     parser.add_argument("part", choices=["single-node", "stalls"])
     action = parser.add_mutually_exclusive_group(required=True)
     action.add_argument("--build", choices=list(BUILDS), help="measure; states how CORELINE_BIN was built")
@@ -69,8 +69,8 @@ def measure(arguments: argparse.Namespace) -> dict[str, Any]:
     java = output_of("java", "--version").splitlines()[0] if with_kafka else None
     machine, date, before = describe_machine(data), time.strftime("%Y-%m-%d"), CpuTimes.read()
 
-    script, part = ("bench-kafka", "headline") if is_single else ("bench-cluster", "stalls")
-    subprocess.run([str(TOP / "scripts" / script), *(["--quick"] if arguments.quick else []), "--only", part], check=True)
+    script, part = ("kafka", "headline") if is_single else ("cluster", "stalls")
+    subprocess.run([str(TOP / "scripts/bench" / script), *(["--quick"] if arguments.quick else []), "--only", part], check=True)
 
     conditions = asdict(Conditions(date, version, arguments.build, kafka, java, machine, CpuTimes.read().steal_percent_since(before)))
     if not is_single:
@@ -109,7 +109,7 @@ def main() -> None:
             (top / path).write_text(text)
             print(f"wrote {top / path}")
     except (OSError, ValueError, subprocess.CalledProcessError) as error:
-        sys.exit(f"scripts/bench-report: {error}")
+        sys.exit(f"scripts/bench/report: {error}")
 
 
 if __name__ == "__main__":

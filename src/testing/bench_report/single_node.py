@@ -1,4 +1,4 @@
-"""Turns the results of `scripts/bench-kafka --only headline` into tables and curves."""
+"""Turns the results of `scripts/bench/kafka --only headline` into tables and curves."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from markdown import number, table
 # One line of `coreline bench --json`.
 Result = dict[str, Any]
 
-# The labels of scripts/bench-kafka, which have the form "system: workload".
+# The labels of scripts/bench/kafka, which have the form "system: workload".
 CORELINE, KAFKA, KAFKA_FSYNC = "coreline", "kafka", "kafka flushed"
 STARTUP, BUSY, LIGHT = "exec to first answer", "5,000/s over 100 partitions", "500/s, 1 partition"
 BATCHES, LARGE_BATCHES = "1 KiB, 1 partition, 128 KiB batches", "1 KiB, 1 partition, batches of 1 MB"
@@ -108,8 +108,8 @@ class Results:
         )
 
     def section(self, notes: str) -> str:
-        """Returns the block of the manual. `notes` are those of scripts/bench-kafka."""
-        conditions = [*self._conditions.lines("scripts/bench-report single-node"), describe_disk(notes), self._durations()]
+        """Returns the block of the manual. `notes` are those of scripts/bench/kafka."""
+        conditions = [*self._conditions.lines("scripts/bench/report single-node"), describe_disk(notes), self._durations()]
         return "\n\n".join(["![Produce latency by percentile, for Coreline and Kafka](figures/latency.svg)", self._table(ALL_ROWS), "\n".join(conditions)])
 
     def summary(self) -> str:

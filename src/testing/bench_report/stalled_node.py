@@ -1,4 +1,4 @@
-"""Turns the results of `scripts/bench-cluster --only stalls` into a table."""
+"""Turns the results of `scripts/bench/cluster --only stalls` into a table."""
 
 from __future__ import annotations
 
@@ -30,5 +30,5 @@ def section(conditions: Conditions, figures: list[dict[str, Any]]) -> str:
         for name, fault in FAULTS.items()
         for role in ("follower", "leader")
     ]
-    command = "scripts/bench-report stalls" + (" --with-kafka" if conditions.kafka_version else "")
+    command = "scripts/bench/report stalls" + (" --with-kafka" if conditions.kafka_version else "")
     return table(["fault of the node", "its role", *titles], rows, text_columns=2) + "\n\n" + "\n".join(conditions.lines(command))

@@ -1,4 +1,4 @@
-// Preloaded into the nodes of scripts/cluster-test: slow disks, and clocks that are wrong. The file FAULTS has two integers of 64
+// Preloaded into the nodes of scripts/tests/cluster: slow disks, and clocks that are wrong. The file FAULTS has two integers of 64
 // bits, which may change at any time: how many milliseconds longer each flush takes, and how many seconds the clock is ahead.
 #define _GNU_SOURCE
 #include <dlfcn.h>

@@ -2,7 +2,7 @@
 
     ledger.py HOST:PORT,… FILE COMMAND…
 
-FILE keeps the number of acknowledged records, so each call also checks those of the calls before it. See scripts/rolling-test.
+FILE keeps the number of acknowledged records, so each call also checks those of the calls before it. See scripts/tests/rolling.
 """
 
 from __future__ import annotations

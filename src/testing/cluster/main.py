@@ -1,4 +1,4 @@
-"""Runs clients against three nodes while links and nodes fail, and has `checker` judge what they saw. See scripts/cluster-test.
+"""Runs clients against three nodes while links and nodes fail, and has `checker` judge what they saw. See scripts/tests/cluster.
 
     main.py SECONDS DIRECTORY BINARY
 
@@ -214,7 +214,7 @@ def report(history: History, problems: list[str]) -> bool:
 
 def main() -> int:
     """Returns the exit code."""
-    again = f"{'' if NETEM else 'NETEM=0 '}SEED={SEED} scripts/cluster-test {SECONDS}"
+    again = f"{'' if NETEM else 'NETEM=0 '}SEED={SEED} scripts/tests/cluster {SECONDS}"
     say(f"{SECONDS} s of faults; the same ones again: {again}")
     network = Network(HOME / "network")
     nodes = Nodes(HOME, BINARY, os.environ["SHARDS"], network, SECONDS)

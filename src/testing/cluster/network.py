@@ -1,7 +1,7 @@
 """A network of three nodes and a machine of clients, whose links fail on request.
 
 Every node has a network namespace of its own, and a virtual cable to each other machine. The clients are in the namespace
-of this process, which must be one that nothing else uses: scripts/cluster-test makes it, and all others end with it.
+of this process, which must be one that nothing else uses: scripts/tests/cluster makes it, and all others end with it.
 """
 from __future__ import annotations
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Measures for how long a Streams group with 10,000 tasks holds the core of its coordinator. See scripts/bench-streams.
+"""Measures for how long a Streams group with 10,000 tasks holds the core of its coordinator. See scripts/bench/streams.
 
     streams_speed.py HOST:PORT JARS ROUNDS SUBTOPOLOGIESxMEMBERS…      for a broker with one core
 

@@ -1,4 +1,4 @@
-"""main.py HOME BINARY PART…: see scripts/disk-test, which runs this in network and mount namespaces of its own."""
+"""main.py HOME BINARY PART…: see scripts/tests/disks, which runs this in network and mount namespaces of its own."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Runs the tutorial in one shell, as a reader would. `scripts/getting-started-test` prepares the arguments.
+"""Runs the tutorial in one shell, as a reader would. `scripts/tests/getting-started` prepares the arguments.
 
 Only the two ports differ from the page. The block that builds Coreline is replaced by the given binary.
 """
@@ -49,7 +49,7 @@ def reuse_installation(command: Command, work: Path, jars: Path, venv: Path) -> 
     else:
         sys.exit(f"{PAGE.name}:{command.line}: unknown mark {command.mark!r}; see page.py")
     if missing or not names:
-        sys.exit(f"{PAGE.name}:{command.line}: expected the client versions of scripts/conformance, found {missing or 'none'}")
+        sys.exit(f"{PAGE.name}:{command.line}: expected the client versions of scripts/tests/conformance, found {missing or 'none'}")
 
 
 def output_of(command: Command, work: Path) -> Path:

@@ -1,4 +1,4 @@
-// Prints what the Kafka on the class path has and a running Coreline lacks, one line each. See scripts/kafka-gaps.
+// Prints what the Kafka on the class path has and a running Coreline lacks, one line each. See scripts/tests/kafka-gaps.
 //
 //   Gaps HOST:PORT CORELINE_BINARY
 //

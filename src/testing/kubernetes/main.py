@@ -1,4 +1,4 @@
-"""The parts of scripts/kubernetes-test: main.py HOME BINARY PART"""
+"""The parts of scripts/tests/kubernetes: main.py HOME BINARY PART"""
 
 import json
 import ssl

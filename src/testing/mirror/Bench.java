@@ -1,4 +1,4 @@
-// The measurements of scripts/bench-mirror that need clients.
+// The measurements of scripts/bench/mirror that need clients.
 //   java Bench.java fill SERVERS TOPIC RECORDS         writes records of 1 KiB to a new topic with 12 partitions
 //   java Bench.java await SERVERS TOPIC RECORDS        returns when the topic has that many
 //   java Bench.java lag SOURCE TARGET SECONDS          at 10 MB/s: from the source's acknowledgement to a consumer of the mirror

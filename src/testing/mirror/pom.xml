@@ -1,4 +1,4 @@
-<!-- The oldest source that a mirror supports, for scripts/mirror-test. -->
+<!-- The oldest source that a mirror supports, for scripts/tests/mirror. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>coreline</groupId>

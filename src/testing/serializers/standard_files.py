@@ -21,7 +21,7 @@ def compact(text: str) -> str:
 
 def main() -> None:
     header = (INCLUDE / "google/protobuf/any.proto").read_text().split("\n\n")[0]
-    print("The files that come with protoc, without their comments. `scripts/serializers record` writes this file.\n")
+    print("The files that come with protoc, without their comments. `scripts/tests/serializers record` writes this file.\n")
     print(re.sub(r"^// ?", "", header, flags=re.MULTILINE))
     for path in sorted(INCLUDE.rglob("*.proto")):
         print(f"\n== {path.relative_to(INCLUDE)}\n{compact(path.read_text())}")

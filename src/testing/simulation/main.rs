@@ -2,7 +2,7 @@
 //! Each seed gives another run with power losses, `kill -9`, full and failing disks, network partitions and changing
 //! numbers of cores. Oracles check that the answers are correct all the same.
 //!
-//! `scripts/sim [SEEDS]` runs many seeds. `CORELINE_SEED=n scripts/sim` replays one with a trace; add `CORELINE_LOG=debug`
+//! `scripts/tests/sim [SEEDS]` runs many seeds. `CORELINE_SEED=n scripts/tests/sim` replays one with a trace; add `CORELINE_LOG=debug`
 //! for the broker's own log.
 //!
 //! | file | content |
@@ -215,7 +215,7 @@ fn seeds() {
     failed.sort();
     let bias = std::env::var("CORELINE_BIAS").map_or_else(|_| String::new(), |bias| format!("CORELINE_BIAS={bias} "));
     for (seed, message) in &failed {
-        println!("\nseed {seed}: {message}\nreplay: {bias}CORELINE_SEED={seed} scripts/sim");
+        println!("\nseed {seed}: {message}\nreplay: {bias}CORELINE_SEED={seed} scripts/tests/sim");
     }
     assert!(failed.is_empty(), "{} of the seeds failed", failed.len());
     if bias.is_empty() && chosen.end - chosen.start >= coverage::COMPLETE_FROM {

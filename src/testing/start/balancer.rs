@@ -1,4 +1,4 @@
-//! The commands of the balancer, on three real nodes. `scripts/balance-test` runs them under load.
+//! The commands of the balancer, on three real nodes. `scripts/tests/balance` runs them under load.
 
 use super::cluster::{Cluster, NODES, eventually};
 use super::features::tool;

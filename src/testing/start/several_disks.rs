@@ -1,4 +1,4 @@
-//! A node with several log directories, and the commands for them. `scripts/disk-test` has real faults.
+//! A node with several log directories, and the commands for them. `scripts/tests/disks` has real faults.
 
 use crate::{Node, SMALL_JOURNAL, coreline, directory, expected, lines, refused, text};
 use std::fs;

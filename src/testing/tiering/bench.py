@@ -1,4 +1,4 @@
-"""Measures tiered storage: bench.py BINARY DIRECTORY PART…. See scripts/bench-tier.
+"""Measures tiered storage: bench.py BINARY DIRECTORY PART…. See scripts/bench/tier.
 
 The shard of the measured broker has the first CPU. The store and the clients share the others, where those that only make load have the lowest priority.
 """

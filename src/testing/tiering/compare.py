@@ -1,4 +1,4 @@
-"""Prints what clients observe of tiered topics: compare.py PORT. scripts/tier-test runs it on Kafka and on Coreline, and compares the output.
+"""Prints what clients observe of tiered topics: compare.py PORT. scripts/tests/tier runs it on Kafka and on Coreline, and compares the output.
 
 Each record fills a segment, so that both brokers have the same segments. Times are ahead of the clock, because searches also find transaction markers.
 

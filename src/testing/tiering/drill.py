@@ -1,4 +1,4 @@
-"""The restore drill with librdkafka: drill.py BINARY DIRECTORY directory|s3 short|long. See scripts/restore-test."""
+"""The restore drill with librdkafka: drill.py BINARY DIRECTORY directory|s3 short|long. See scripts/tests/restore."""
 
 import json
 import os

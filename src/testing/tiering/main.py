@@ -1,4 +1,4 @@
-"""Tiered storage with three nodes and librdkafka: main.py BINARY DIRECTORY directory|s3|gcs|azure. See scripts/tier-test."""
+"""Tiered storage with three nodes and librdkafka: main.py BINARY DIRECTORY directory|s3|gcs|azure. See scripts/tests/tier."""
 
 import json
 import os

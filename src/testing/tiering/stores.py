@@ -1,4 +1,4 @@
-"""The object stores of scripts/tier-test. Everything listens on 127.0.0.1."""
+"""The object stores of scripts/tests/tier. Everything listens on 127.0.0.1."""
 
 import base64
 import hmac

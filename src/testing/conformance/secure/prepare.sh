@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Makes what the brokers and the clients of SECURE=1 scripts/conformance need:
+# Makes what the brokers and the clients of SECURE=1 scripts/tests/conformance need:
 #   prepare.sh DIRECTORY PASSWORD     new certificates, and files with the settings of clients; PASSWORD is that of all users
 #   prepare.sh settings DIRECTORY PASSWORD     prints the lines for server.properties, the same for Kafka and for Coreline
 #   prepare.sh certificates DIRECTORY          only new certificates: ca.pem, and node.pem with its key
