@@ -8,8 +8,6 @@
 mod imports;
 #[path = "tidy/links.rs"]
 mod links;
-#[path = "tidy/methods.rs"]
-mod methods;
 
 use imports::Imports;
 use std::collections::BTreeSet;
