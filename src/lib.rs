@@ -1,4 +1,4 @@
-//! Coreline: a broker for the Kafka protocol. Each core runs one shard, shards share no state, and a write is durable
+//! Coreline: a broker for the Kafka protocol. Each core runs one shard, which owns its partitions, and a write is durable
 //! before it is acknowledged.
 //!
 //! The code is in the crates below `src/`, which `src/docs/architecture.md` lists. This crate exports them under stable
