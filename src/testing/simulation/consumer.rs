@@ -452,6 +452,8 @@ impl Consumer {
             Ok(next) => (position.next, position.end) = (next, Some(end)),
             Err(what) => fail(format!("{}: {what}", self.name)),
         }
+        // Such a leader may still have local records that retention has removed from the manifest.
+        position.lost &= !is_unknown;
         let next = position.next;
         self.world.trace(|| format!("{} reads {topic}-{} {asked}..{next} of {end}", self.name, found.partition_index));
         Ok(())
