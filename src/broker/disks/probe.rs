@@ -72,7 +72,8 @@ pub(crate) async fn check_metadata_dir<R: Runtime>(rt: &R, config: &BrokerConfig
 async fn trace_of_replicas<R: Runtime>(rt: &R, dir: &Path) -> Result<Option<String>, IoError> {
     let is_partition = |name: &str| name != METADATA_DIRECTORY && parse_directory(name).is_some();
     for entry in rt.list_dir(dir).await?.iter().filter(|entry| entry.is_dir && is_partition(&entry.name)) {
-        if rt.list_dir(&dir.join(&entry.name)).await?.iter().any(|file| file.name.ends_with(".log")) {
+        // Any file counts. Retention may have left no segment, but the offsets must go on where they were.
+        if !rt.list_dir(&dir.join(&entry.name)).await?.is_empty() {
             return Ok(Some(format!("the partition directory {}", entry.name)));
         }
     }
@@ -242,4 +243,22 @@ async fn look_inside<R: Runtime>(
         Err(error) => return Ok(Found::Unusable(error.to_string())),
     }
     Ok(Found::Formatted { id, has_served })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use coreline_io::Disk;
+    use coreline_io::sim::{SimOptions, SimWorld};
+
+    #[test]
+    fn a_partition_whose_records_have_all_expired_is_still_a_replica() {
+        let world = SimWorld::new(1, SimOptions::default());
+        let (node, dir) = (world.node("a"), Path::new("/old"));
+        let trace = || world.block_on(trace_of_replicas(&node.runtime(), dir)).expect("listed");
+        world.block_on(node.runtime().create_dir_all(&dir.join("orders-3"))).expect("created");
+        assert_eq!(trace(), None);
+        node.put_file(dir.join("orders-3/log-start-offset-checkpoint"), b"0\n1\norders 3 14\n");
+        assert_eq!(trace().as_deref(), Some("the partition directory orders-3"));
+    }
 }
