@@ -53,8 +53,8 @@ class AptInstall(unittest.TestCase):
 
 class Names(unittest.TestCase):
     def test_every_script_that_is_named_exists(self):
-        # Many of them run only in `scripts/test --long`. The changelog also names those of earlier releases.
-        found = subprocess.run(["git", "grep", "-IhoE", r"\bscripts/[a-z][a-z./-]*", "--", ":!CHANGELOG.md"], cwd=TOP, capture_output=True, text=True)
+        # Many of them run only in `scripts/test --long`.
+        found = subprocess.run(["git", "grep", "-IhoE", r"\bscripts/[a-z][a-z./-]*"], cwd=TOP, capture_output=True, text=True)
         names = {re.sub(r"\.$", "", name) for name in found.stdout.split()}
         self.assertIn("scripts/test", names)
         self.assertEqual([name for name in sorted(names) if not (TOP / name).exists()], [])
