@@ -91,9 +91,17 @@ class Cluster:
 
         def is_healthy() -> bool:
             assert all(process.poll() is None for process in self.processes.values()), "a node has exited"
-            return run("status", "--bootstrap-server", self.bootstrap).returncode == 0
+            # A new cluster is healthy without a broker that has not registered yet.
+            return all(map(self.is_ready, self.brokers)) and run("status", "--bootstrap-server", self.bootstrap).returncode == 0
 
         until("the cluster is healthy", is_healthy)
+
+    def is_ready(self, n: int) -> bool:
+        try:
+            http(self.ports[n][2], "/health/ready")
+        except OSError:
+            return False
+        return True
 
     def kill(self, *nodes: int) -> None:
         for n in nodes or list(self.processes):
