@@ -9,8 +9,8 @@ use super::{sampler, to_cores};
 use coreline_broker::http_link::HttpLink;
 use coreline_broker::net::on_behalf::Asker;
 use coreline_client::ClusterAccess;
-use coreline_pure::config::BrokerConfig;
-use coreline_pure::controller::ClusterImage;
+use coreline_cluster::controller::ClusterImage;
+use coreline_config::BrokerConfig;
 use hyper::StatusCode;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
@@ -18,7 +18,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
 /// Pages and requests that wait for brokers at a time. Each has a thread meanwhile.
-pub(super) const WORK_MAX: usize = coreline_pure::config::PAGES_MAX;
+pub(super) const WORK_MAX: usize = coreline_config::PAGES_MAX;
 /// How long others wait for a thread, and how long a request waits for the metadata.
 const WAIT_MAX: Duration = Duration::from_secs(10);
 /// How long work may go on that looks for more and more.

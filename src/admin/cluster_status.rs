@@ -7,11 +7,11 @@ use super::history::EVERY;
 use super::login::{Limits, User};
 use coreline_client::reassignments::{Reassignment, Reassignments};
 use coreline_client::status::Status;
+use coreline_cluster::controller::{ClusterImage, PartitionImage, TopicImage};
 use coreline_connection::Topic;
-use coreline_pure::controller::{ClusterImage, PartitionImage, TopicImage};
-use coreline_pure::ids::BrokerId;
-use coreline_pure::security::Resource;
-use coreline_pure::security::acl::Operation;
+use coreline_formats::ids::BrokerId;
+use coreline_security::Resource;
+use coreline_security::acl::Operation;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -149,8 +149,8 @@ fn described(image: &ClusterImage, topic: &TopicImage) -> Topic {
 mod tests {
     use super::*;
     use coreline_client::status::samples::healthy;
-    use coreline_pure::controller::MetadataRecord;
-    use coreline_pure::ids::{PartitionIndex, TopicId};
+    use coreline_cluster::controller::MetadataRecord;
+    use coreline_formats::ids::{PartitionIndex, TopicId};
     use std::net::SocketAddr;
     use uuid::Uuid;
 

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use coreline_broker::http_link::HttpLink;
 use coreline_broker::metrics::EndpointPage;
 use coreline_broker::metrics::busy_cores::SilentCore;
-use coreline_pure::metrics::http::{Resource, resource_at};
+use coreline_monitoring::metrics::http::{Resource, resource_at};
 use futures_util::future::{Either, LocalBoxFuture, select};
 use hyper::header::{ALLOW, HeaderValue};
 use hyper::http::request::Parts;

@@ -4,8 +4,8 @@
 pub mod latencies;
 
 use coreline_client::groups::Lags;
-use coreline_pure::protocol::describe_load::{CoreRow, DescribeLoadResponse, TopicRow};
-use coreline_pure::protocol::describe_objective::DescribeObjectiveResponse;
+use coreline_formats::protocol::describe_load::{CoreRow, DescribeLoadResponse, TopicRow};
+use coreline_formats::protocol::describe_objective::DescribeObjectiveResponse;
 use latencies::Latencies;
 use std::borrow::Borrow;
 use std::collections::{BTreeMap, VecDeque};

@@ -62,7 +62,7 @@ const WRITE_STALL_MAX: Duration = Duration::from_secs(60);
 /// The largest body: schemas with everything that they refer to.
 const BODY_BYTES_MAX: usize = 8 << 20;
 /// The memory for all bodies that are larger than the buffer of their connection. Others wait until there is room.
-const BODIES_BYTES_MAX: usize = coreline_pure::config::HTTP_BODIES_BYTES;
+const BODIES_BYTES_MAX: usize = coreline_config::HTTP_BODIES_BYTES;
 /// How long to wait after an accept has failed.
 const ACCEPT_AGAIN: Duration = Duration::from_millis(500);
 

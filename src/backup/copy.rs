@@ -14,10 +14,10 @@
 use crate::format::{Chain, Chunk, Name, Tiered};
 use crate::messages::{Report, Task};
 use crate::worker::{LogFacts, Worker};
+use coreline_config::tiering::UPLOADS_MAX;
+use coreline_formats::ids::Offset;
+use coreline_formats::log::batch;
 use coreline_io::{Monotonic, Runtime};
-use coreline_pure::config::tiering::UPLOADS_MAX;
-use coreline_pure::ids::Offset;
-use coreline_pure::log::batch;
 use futures_util::{StreamExt, stream};
 use std::rc::Rc;
 use std::time::Duration;

@@ -9,8 +9,8 @@
 //!                     (7 days)         -1                 -1
 //! ```
 
-use coreline_pure::config::{BrokerConfig, DynamicValues, TOPIC_KEYS, describe_topic};
-use coreline_pure::controller::{ClusterImage, ConfigResource, MetadataRecord};
+use coreline_cluster::controller::{ClusterImage, ConfigResource, MetadataRecord};
+use coreline_config::{BrokerConfig, DynamicValues, TOPIC_KEYS, describe_topic};
 use std::collections::BTreeMap;
 
 /// Values by the name of the broker setting.

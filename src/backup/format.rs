@@ -5,10 +5,10 @@
 
 use crate::plan::Plan;
 use bytes::Bytes;
-use coreline_pure::controller::ClusterImage;
-use coreline_pure::controller::records::decode_records;
-use coreline_pure::ids::{LeaderEpoch, PartitionId, TopicId};
-use coreline_pure::protocol::topic_name::STATE_TOPIC;
+use coreline_cluster::controller::ClusterImage;
+use coreline_cluster::controller::records::decode_records;
+use coreline_formats::ids::{LeaderEpoch, PartitionId, TopicId};
+use coreline_formats::protocol::topic_name::STATE_TOPIC;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer, Serialize};
 use std::collections::BTreeMap;

@@ -3,10 +3,10 @@
 use crate::format::{Additions, Backup, Chain, Chunk, Details, HEAD, Head, INDEX, Name, seal, unseal};
 use crate::messages::{Call, MESSAGE, Report, Step, decode, encode};
 use crate::{Limits, Plan, Rebuild};
-use coreline_pure::controller::{ClusterImage, MetadataRecord};
-use coreline_pure::ids::{LeaderEpoch, Offset, PartitionId};
-use coreline_pure::log::batch::BatchBuilder;
-use coreline_pure::protocol::topic_name::OFFSETS_TOPIC;
+use coreline_cluster::controller::{ClusterImage, MetadataRecord};
+use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
+use coreline_formats::log::batch::BatchBuilder;
+use coreline_formats::protocol::topic_name::OFFSETS_TOPIC;
 
 /// Decodes any bytes as each of the formats, and must not panic.
 pub fn fuzz(bytes: &[u8]) {

@@ -9,12 +9,12 @@
 
 use crate::format::Backup;
 use bytes::Bytes;
-use coreline_pure::controller::ClusterImage;
-use coreline_pure::groups::records::{Key, OffsetCommitValue};
-use coreline_pure::groups::share::records::ShareKey;
-use coreline_pure::ids::PartitionId;
-use coreline_pure::share::progress::Stored;
-use coreline_pure::share::snapshot::Snapshot;
+use coreline_cluster::controller::ClusterImage;
+use coreline_coordinators::groups::records::{Key, OffsetCommitValue};
+use coreline_coordinators::groups::share::records::ShareKey;
+use coreline_coordinators::share_state::progress::Stored;
+use coreline_coordinators::share_state::snapshot::Snapshot;
+use coreline_formats::ids::PartitionId;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;

@@ -2,9 +2,9 @@
 
 use crate::format::{Chain, Gaps, appended, seal, unseal};
 use bytes::Bytes;
-use coreline_pure::ids::{LeaderEpoch, PartitionId};
-use coreline_pure::log::schema_ids;
-use coreline_pure::protocol::topic_name::{OFFSETS_TOPIC, STATE_TOPIC};
+use coreline_formats::ids::{LeaderEpoch, PartitionId};
+use coreline_formats::log::schema_ids;
+use coreline_formats::protocol::topic_name::{OFFSETS_TOPIC, STATE_TOPIC};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 

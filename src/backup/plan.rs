@@ -2,16 +2,16 @@
 
 use crate::format::{Additions, Head};
 use bytes::Bytes;
-use coreline_pure::controller::features::{Feature, REPLICATION_VERSION};
-use coreline_pure::controller::format::{METADATA_DIRECTORY, NewFile, SNAPSHOT};
-use coreline_pure::controller::meta_properties::MetaProperties;
-use coreline_pure::controller::raft_log::{SnapshotFile, encode_snapshot, log_after, log_name};
-use coreline_pure::controller::records::encode_image;
-use coreline_pure::controller::replica_placement::{Candidate, place_replicas};
-use coreline_pure::controller::voters::{Voter, first_voter_id, voter_id};
-use coreline_pure::controller::{ClusterImage, ConfigResource, MetadataRecord, PartitionImage};
-use coreline_pure::ids::{BrokerId, LeaderEpoch, TopicId};
-use coreline_pure::log::partition_metadata::encode_id;
+use coreline_cluster::controller::features::{Feature, REPLICATION_VERSION};
+use coreline_cluster::controller::format::{METADATA_DIRECTORY, NewFile, SNAPSHOT};
+use coreline_cluster::controller::meta_properties::MetaProperties;
+use coreline_cluster::controller::raft_log::{SnapshotFile, encode_snapshot, log_after, log_name};
+use coreline_cluster::controller::records::encode_image;
+use coreline_cluster::controller::replica_placement::{Candidate, place_replicas};
+use coreline_cluster::controller::voters::{Voter, first_voter_id, voter_id};
+use coreline_cluster::controller::{ClusterImage, ConfigResource, MetadataRecord, PartitionImage};
+use coreline_formats::ids::{BrokerId, LeaderEpoch, TopicId};
+use coreline_formats::log::partition_metadata::encode_id;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use uuid::Uuid;

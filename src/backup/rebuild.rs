@@ -8,16 +8,16 @@
 use crate::format::Chain;
 use crate::limits::Limits;
 use crate::plan::Plan;
-use coreline_pure::controller::ClusterImage;
-use coreline_pure::groups::records::GroupMetadataValue;
-use coreline_pure::ids::{LeaderEpoch, Offset, PartitionId};
-use coreline_pure::log::batch::{self, BatchBuilder, RecordBatchHeader, TRANSACTIONAL};
-use coreline_pure::log::compression::DECOMPRESSED_BYTES_MAX;
-use coreline_pure::log::leader_epochs::LeaderEpochs;
-use coreline_pure::log::producer_state::ProducerStates;
-use coreline_pure::log::segment::{FileKind, file_name};
-use coreline_pure::mirror::own_batches::{SPAN_MAX, end_markers, fillers};
-use coreline_pure::protocol::topic_name::OFFSETS_TOPIC;
+use coreline_cluster::controller::ClusterImage;
+use coreline_coordinators::groups::records::GroupMetadataValue;
+use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
+use coreline_formats::log::batch::{self, BatchBuilder, RecordBatchHeader, TRANSACTIONAL};
+use coreline_formats::log::compression::DECOMPRESSED_BYTES_MAX;
+use coreline_formats::log::leader_epochs::LeaderEpochs;
+use coreline_formats::log::producer_state::ProducerStates;
+use coreline_formats::log::segment::{FileKind, file_name};
+use coreline_formats::log::synthetic_batches::{SPAN_MAX, end_markers, fillers};
+use coreline_formats::protocol::topic_name::OFFSETS_TOPIC;
 
 const SEGMENT_BYTES: usize = 128 << 20;
 /// The key types of `__consumer_offsets` for a classic group, and for members of consumer, share and Streams groups.
@@ -163,7 +163,7 @@ impl Rebuild {
         (self.segment, self.end) = (Some((base, size + bytes.len())), header.next_offset().0);
         self.epochs.note(header.partition_leader_epoch, header.base_offset);
         if let Some(aborted) = self.producers.note(header, bytes).aborted {
-            self.append(base, FileKind::TxnIndex, &coreline_pure::log::txn_index::encode(&[aborted]));
+            self.append(base, FileKind::TxnIndex, &coreline_formats::log::txn_index::encode(&[aborted]));
         }
         self.producers.committed(header.next_offset());
     }

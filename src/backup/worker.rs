@@ -3,12 +3,12 @@
 use crate::archive::Archive;
 use crate::messages::{Call, Ends, Phase, Quiet, Report, Step};
 use bytes::Bytes;
+use coreline_cluster::controller::ClusterImage;
+use coreline_config::tiering::OBJECT_BYTES;
+use coreline_formats::ids::{LeaderEpoch, PartitionId};
+use coreline_formats::log::leader_epochs::LeaderEpochs;
 use coreline_io::sync::Notify;
 use coreline_io::{Monotonic, Runtime};
-use coreline_pure::config::tiering::OBJECT_BYTES;
-use coreline_pure::controller::ClusterImage;
-use coreline_pure::ids::{LeaderEpoch, PartitionId};
-use coreline_pure::log::leader_epochs::LeaderEpochs;
 use futures_util::future::{LocalBoxFuture, select};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;

@@ -2,10 +2,10 @@
 
 use super::Shard;
 use super::cores::core_brokers::{CORES_LISTENER, CoreBrokers};
+use coreline_cluster::controller::{ClusterImage, PartitionImage};
+use coreline_config::{Endpoint, ListenerId};
+use coreline_formats::ids::BrokerId;
 use coreline_io::Runtime;
-use coreline_pure::config::{Endpoint, ListenerId};
-use coreline_pure::controller::{ClusterImage, PartitionImage};
-use coreline_pure::ids::BrokerId;
 
 /// A broker that clients see.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -96,7 +96,7 @@ fn advertised_id(cores: Option<&CoreBrokers>, partition: &PartitionImage, id: Br
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coreline_pure::controller::{Member, MetadataRecord, NamedAddress};
+    use coreline_cluster::controller::{Member, MetadataRecord, NamedAddress};
 
     #[test]
     fn clients_see_brokers_that_serve_their_listener() {

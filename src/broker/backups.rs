@@ -8,14 +8,14 @@ use bytes::Bytes;
 use coreline_backup::{
     Archive, Call, Cluster, Driver, Ends, Local, LogFacts, Quiet, Report, Schedule, Worker, decode, defaults, encode,
 };
+use coreline_cluster::controller::ClusterImage;
+use coreline_config::backup::INTERVAL;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::{BrokerId, LeaderEpoch, Offset, PartitionId};
+use coreline_formats::protocol::backup::BackupCallRequest;
 use coreline_io::{Runtime, TaskGroup};
 use coreline_jobs::Kind;
-use coreline_pure::config::backup::INTERVAL;
-use coreline_pure::controller::ClusterImage;
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::ids::{BrokerId, LeaderEpoch, Offset, PartitionId};
-use coreline_pure::metrics::{Family, Samples};
-use coreline_pure::protocol::backup::BackupCallRequest;
+use coreline_monitoring::metrics::{Family, Samples};
 use coreline_shards::ShardId;
 use coreline_store::{Isolation, OffsetQuery, ReadRequest};
 use coreline_tiering::Tiers;

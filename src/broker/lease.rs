@@ -5,8 +5,8 @@
 //! one of two proofs: a recent heartbeat that the active controller has accepted, or recent fetches of all replicas
 //! that could be elected in its place. With the second one, partitions stay available while there is no active controller.
 
+use coreline_formats::ids::PartitionId;
 use coreline_io::Monotonic;
-use coreline_pure::ids::PartitionId;
 use std::cell::{Cell, OnceCell};
 
 /// Returns true if all replicas of a partition that could be elected still fetch it from this broker.

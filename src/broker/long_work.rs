@@ -2,7 +2,7 @@
 
 use coreline_io::sync::Semaphore;
 use coreline_io::{Blocking, Clock};
-use coreline_pure::security::time_quota::TimeQuota;
+use coreline_security::time_quota::TimeQuota;
 use std::any::Any;
 use std::rc::Rc;
 

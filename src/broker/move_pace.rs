@@ -1,8 +1,8 @@
-//! One broker's part in [pacing the balancer's moves](coreline_pure::balance::pace): it counts Produce requests by their latency,
+//! One broker's part in [pacing the balancer's moves](coreline_balancer::pace): it counts Produce requests by their latency,
 //! and keeps the copies of all its cores to the rate that it is told. Both end by themselves when the balancer falls silent.
 
+use coreline_balancer::pace::{CLASSES, class_of};
 use coreline_io::Monotonic;
-use coreline_pure::balance::pace::{CLASSES, class_of};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicU32, AtomicU64};

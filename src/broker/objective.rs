@@ -1,12 +1,12 @@
-//! Runs the [latency objective](coreline_pure::fair_share::objective): measures light producers, and throttles heavy ones.
+//! Runs the [latency objective](coreline_pacing::fair_share::objective): measures light producers, and throttles heavy ones.
 //!
 //! Both may be on different cores. Each shard counts by itself, and adds its counts to those of the node twice per period. The
 //! shard that finds a period over decides. No shard waits for another one, and no timer runs.
 
+use coreline_formats::protocol::describe_objective::{DescribeObjectiveResponse, ThrottledRow};
 use coreline_io::Monotonic;
-use coreline_pure::fair_share::load_meter::{Bucket, LIGHT_BYTES_PER_SECOND};
-use coreline_pure::fair_share::objective::{Objective, Observed, PERIOD, State};
-use coreline_pure::protocol::describe_objective::{DescribeObjectiveResponse, ThrottledRow};
+use coreline_pacing::fair_share::load_meter::{Bucket, LIGHT_BYTES_PER_SECOND};
+use coreline_pacing::fair_share::objective::{Objective, Observed, PERIOD, State};
 use std::cell::RefCell;
 use std::cmp::Reverse;
 use std::sync::atomic::{AtomicU64, Ordering};

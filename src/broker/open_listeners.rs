@@ -4,8 +4,8 @@
 use super::cores::core_brokers::{CORES_LISTENER, CoreBrokers};
 use super::fatal::ExitReason;
 use super::net::listener::OpenListener;
+use coreline_config::{BrokerConfig, Endpoint, ListenerId};
 use coreline_io::{IoError, IoErrorKind, ListenOptions, Listener as _, Runtime};
-use coreline_pure::config::{BrokerConfig, Endpoint, ListenerId};
 use coreline_shards::ShardId;
 use std::net::{SocketAddr, TcpListener, ToSocketAddrs};
 

@@ -2,13 +2,13 @@
 
 use crate::shard::Shard;
 use coreline_backup::Archive;
+use coreline_cluster::controller::object_store::may_have_objects;
+use coreline_cluster::controller::{Command, TopicImage};
+use coreline_config::tiering::{CACHE_BYTES, COPY_RATE, FETCH_RATE, INTERVAL, URL, generation, is_enabled};
+use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId, TopicId};
+use coreline_formats::log::retention::{LocalFacts, Policy};
 use coreline_io::objects::{ObjectError, SharedObjectStore};
 use coreline_io::{Runtime, TaskGroup};
-use coreline_pure::config::tiering::{CACHE_BYTES, COPY_RATE, FETCH_RATE, INTERVAL, URL, generation, is_enabled};
-use coreline_pure::controller::object_store::may_have_objects;
-use coreline_pure::controller::{Command, TopicImage};
-use coreline_pure::ids::{LeaderEpoch, Offset, PartitionId, TopicId};
-use coreline_pure::log::retention::{LocalFacts, Policy};
 use coreline_shards::ShardId;
 use coreline_store::{Isolation, ReadError, ReadRequest, Role};
 use coreline_tiering::{
@@ -158,7 +158,7 @@ impl<R: Runtime> ShardLogs<R> {
 }
 
 fn local_error(error: ReadError) -> TierError {
-    use coreline_pure::error_code::ErrorCode::{FencedLeaderEpoch, NotLeaderOrFollower, UnknownTopicOrPartition};
+    use coreline_formats::error_code::ErrorCode::{FencedLeaderEpoch, NotLeaderOrFollower, UnknownTopicOrPartition};
     match error.code {
         NotLeaderOrFollower | FencedLeaderEpoch | UnknownTopicOrPartition => TierError::NotLeader,
         _ => TierError::Local(error.to_string()),

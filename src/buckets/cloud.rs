@@ -5,12 +5,12 @@ use crate::proxy::Proxy;
 use crate::rejection::Rejection;
 use crate::s3::{self, EntityTags};
 use bytes::Bytes;
-use coreline_io::give_way;
-use coreline_io::objects::{Condition, ObjectError, ObjectStore, Response, Version};
-use coreline_pure::config::BrokerConfig;
-use coreline_pure::config::tiering::{
+use coreline_config::BrokerConfig;
+use coreline_config::tiering::{
     ACCESS_KEY, ACCOUNT_FILE, AMBIENT, CA_FILE, CREDENTIALS_FILE, ENDPOINT, PROXY, SECRET_KEY,
 };
+use coreline_io::give_way;
+use coreline_io::objects::{Condition, ObjectError, ObjectStore, Response, Version};
 use object_store::azure::MicrosoftAzureBuilder;
 use object_store::gcp::GoogleCloudStorageBuilder;
 use object_store::path::Path;

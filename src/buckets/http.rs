@@ -3,7 +3,7 @@
 
 use crate::proxy::Proxy;
 use crate::rejection::Rejection;
-use coreline_pure::security::certificates::SYSTEM_AUTHORITIES;
+use coreline_security::certificates::SYSTEM_AUTHORITIES;
 use http_body_util::{BodyExt, Limited};
 use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper::header::{CONTENT_LENGTH, HOST, HeaderValue};

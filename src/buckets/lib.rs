@@ -17,9 +17,9 @@ mod s3;
 #[cfg(test)]
 mod server_tests;
 
+use coreline_config::BrokerConfig;
+use coreline_config::tiering::{KMS_KEY, URL};
 use coreline_io::objects::SharedObjectStore;
-use coreline_pure::config::BrokerConfig;
-use coreline_pure::config::tiering::{KMS_KEY, URL};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -58,7 +58,7 @@ pub fn open(config: &BrokerConfig) -> Result<Option<SharedObjectStore>, String> 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coreline_pure::config::tiering::{ACCESS_KEY, CREDENTIALS_FILE, ENDPOINT, PATH_STYLE, PROXY, SECRET_KEY};
+    use coreline_config::tiering::{ACCESS_KEY, CREDENTIALS_FILE, ENDPOINT, PATH_STYLE, PROXY, SECRET_KEY};
 
     type Settings<'a> = &'a [(&'a str, &'a str)];
 

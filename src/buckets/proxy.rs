@@ -3,7 +3,7 @@
 use crate::http::{Failure, host_and_port, is_plain, speak_http};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use coreline_pure::config::tiering::PROXY;
+use coreline_config::tiering::PROXY;
 use hyper::header::{HOST, HeaderValue, PROXY_AUTHORIZATION};
 use hyper::upgrade::Upgraded;
 use hyper::{Request, Uri};

@@ -2,7 +2,7 @@
 //!
 //! Only the code and the message of a response are kept: the rest of it may repeat a session token.
 
-use coreline_pure::config::tiering::{ENDPOINT, REGION};
+use coreline_config::tiering::{ENDPOINT, REGION};
 use hyper::{HeaderMap, StatusCode};
 use std::error::Error;
 use std::fmt;

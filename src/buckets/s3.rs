@@ -2,10 +2,10 @@
 
 use crate::cloud::Client;
 use crate::setting;
-use coreline_pure::config::tiering::{
+use coreline_config::tiering::{
     ACCESS_KEY, AMBIENT, CHECKSUM, CREDENTIALS_FILE, ENDPOINT, KMS_KEY, PATH_STYLE, REGION, SECRET_KEY, SESSION_TOKEN,
 };
-use coreline_pure::config::{BrokerConfig, parse_properties};
+use coreline_config::{BrokerConfig, parse_properties};
 use object_store::aws::{AmazonS3Builder, AwsCredential, Checksum};
 use object_store::path::Path;
 use object_store::{CredentialProvider, Error, ObjectStoreExt, PutMode, PutPayload, PutResult, UpdateVersion};

@@ -1,12 +1,12 @@
 //! The S3 client against a server on 127.0.0.1 that gives prepared responses. All credentials are set, so that the client asks
 //! nobody else.
 
-use coreline_io::objects::{Condition, ObjectError, SharedObjectStore, Version};
-use coreline_pure::config::BrokerConfig;
-use coreline_pure::config::tiering::{
+use coreline_config::BrokerConfig;
+use coreline_config::tiering::{
     ACCESS_KEY, CA_FILE, CHECKSUM, CREDENTIALS_FILE, ENDPOINT, KMS_KEY, PATH_STYLE, PROXY, SECRET_KEY, SESSION_TOKEN,
     URL,
 };
+use coreline_io::objects::{Condition, ObjectError, SharedObjectStore, Version};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener};
 use std::sync::mpsc::{Receiver, channel};

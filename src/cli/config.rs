@@ -6,7 +6,7 @@ pub(super) mod reload;
 mod this_host;
 
 use coreline_broker::fatal::ExitReason;
-use coreline_pure::config::{Explained, Origin, Override, Unused, explain, parse_override, unused_settings};
+use coreline_config::{Explained, Origin, Override, Unused, explain, parse_override, unused_settings};
 use load::{Loaded, environment, is_formatted, load};
 use std::fmt::Write as _;
 use std::path::PathBuf;

@@ -1,6 +1,6 @@
 //! Finds the NUMA nodes of the log directories, so that `start` and `tune` choose the same cores.
 
-use coreline_pure::config::BrokerConfig;
+use coreline_config::BrokerConfig;
 use coreline_shards::Topology;
 
 /// Returns the NUMA nodes whose cores a node prefers.

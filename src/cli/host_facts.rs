@@ -2,7 +2,7 @@
 //! environment and mount options are not among them, because they may hold secrets.
 
 use super::tune;
-use coreline_pure::config::BrokerConfig;
+use coreline_config::BrokerConfig;
 use std::fs::File;
 use std::io::Read as _;
 

@@ -1,8 +1,8 @@
 //! The Kerberos library looks for keys and tickets where the environment says, and nowhere else. So what `keyTab` and
 //! `ticketCache` in `sasl.jaas.config` name must be there, too: a login with another key would surprise everybody.
 
-use coreline_pure::config::BrokerConfig;
-use coreline_pure::security::settings::{ClientLogin, KerberosService, KerberosVariable};
+use coreline_config::BrokerConfig;
+use coreline_security::settings::{ClientLogin, KerberosService, KerberosVariable};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
@@ -65,8 +65,8 @@ fn check(wanted: Vec<KerberosVariable>, find: impl Fn(&str) -> Option<String>) -
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coreline_pure::security::settings::{ClientSecurity, KerberosLogin, ListenerSecurity};
-    use coreline_pure::security::{Mechanism, Secret, SecurityProtocol};
+    use coreline_security::settings::{ClientSecurity, KerberosLogin, ListenerSecurity};
+    use coreline_security::{Mechanism, Secret, SecurityProtocol};
     use std::sync::Arc;
 
     /// Returns the settings of a node that logs in at others, and of its only listener.

@@ -7,7 +7,7 @@ use coreline_client::call_coreline;
 use coreline_client::in_words::{counted, time};
 use coreline_client::slow_requests::{Bar, api_name, reasons, stage_name, title, total, waterfall};
 use coreline_connection::Client;
-use coreline_pure::protocol::describe_latency::{
+use coreline_formats::protocol::describe_latency::{
     DescribeLatencyRequest, DescribeLatencyResponse, FlushRow, LatencyRow, SlowRow,
 };
 use serde_json::{Value, json};

@@ -5,7 +5,7 @@ mod levels;
 mod recent_lines;
 
 use coreline_broker::diagnostics::{LevelChange, Process, install_process};
-use coreline_pure::config::BrokerConfig;
+use coreline_config::BrokerConfig;
 use levels::Levels;
 use recent_lines::{RecentLines, Tee};
 use std::ffi::OsStr;

@@ -3,7 +3,7 @@
 use super::CommonArgs;
 use coreline_client::{call_coreline, error_reason};
 use coreline_connection::Client;
-use coreline_pure::protocol::move_partition::{MovePartitionRequest, MovePartitionResponse};
+use coreline_formats::protocol::move_partition::{MovePartitionRequest, MovePartitionResponse};
 use serde_json::json;
 use std::fmt::Write as _;
 use std::time::Duration;
@@ -75,6 +75,6 @@ fn to_text(found: &MovePartitionResponse) -> String {
 }
 
 fn to_json(found: &MovePartitionResponse) -> String {
-    let row = |p: &coreline_pure::protocol::move_partition::PlacedPartition| json!({ "topic": p.topic, "partition": p.index, "core": p.core });
+    let row = |p: &coreline_formats::protocol::move_partition::PlacedPartition| json!({ "topic": p.topic, "partition": p.index, "core": p.core });
     format!("{}\n", json!({ "cores": found.cores, "partitions": found.partitions.iter().map(row).collect::<Vec<_>>() }))
 }

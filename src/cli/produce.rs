@@ -8,8 +8,8 @@ use bytes::Bytes;
 use clap::ValueEnum;
 use coreline_client::now_ms;
 use coreline_client::record_sender::{BUFFER_BYTES, SendOptions, Sender};
+use coreline_config::utf8_or_latin1;
 use coreline_connection::{Compression, NewRecord};
-use coreline_pure::config::utf8_or_latin1;
 use serde_json::json;
 use std::time::Duration;
 

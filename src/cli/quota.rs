@@ -8,7 +8,7 @@ use super::table::table;
 use clap::builder::NonEmptyStringValueParser as NonEmpty;
 use coreline_client::quotas::{parse_key, parse_quota};
 use coreline_connection::Client;
-use coreline_pure::security::quota::QuotaKey;
+use coreline_security::quota::QuotaKey;
 use kafka_protocol::messages::describe_client_quotas_response::EntryData;
 use serde_json::{Map, Value, json};
 use std::net::IpAddr;

@@ -5,7 +5,7 @@ use coreline_client::fetched_records::{Fetched, Record};
 use coreline_client::group_reader::GroupReader;
 use coreline_client::groups::share_reader::ShareReader;
 use coreline_client::record_reader::Reader;
-use coreline_pure::protocol::share::AcknowledgeType;
+use coreline_formats::protocol::share::AcknowledgeType;
 use std::io::{ErrorKind, Write};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

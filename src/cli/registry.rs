@@ -5,7 +5,7 @@ use coreline_admin as admin;
 use coreline_admin::registry::{RegistrySite, SharedRegistry};
 use coreline_admin::server::Server;
 use coreline_client::ClusterAccess;
-use coreline_pure::log::schema_ids::KnownSchemas;
+use coreline_formats::log::schema_ids::KnownSchemas;
 use coreline_shards::signals;
 use futures_util::future::select;
 use std::io::Write;

@@ -9,7 +9,7 @@ use coreline_admin::registry::SharedRegistry;
 use coreline_admin::{self, User};
 use coreline_client::ClusterAccess;
 use coreline_connection::ConnectOptions;
-use coreline_pure::log::schema_ids::KnownSchemas;
+use coreline_formats::log::schema_ids::KnownSchemas;
 use coreline_registry::rest::{RestMethod, RestRequest};
 use coreline_registry::{Compatibility, Reference, SchemaType};
 use serde_json::{Value, json};

@@ -16,14 +16,14 @@ use coreline_broker::http_link::{HttpLinkToCores, http_link};
 use coreline_broker::metrics::ProcessUsage;
 use coreline_broker::peers::NameLookups;
 use coreline_broker::server::{Node, Ready, linux};
+use coreline_config::{
+    BrokerConfig, CoreChoice, Endpoint, IoChoice, MemoryPlan, PollChoice, ZeroCopyChoice, parse_override,
+};
+use coreline_formats::log::log_config::Durability;
 use coreline_io::linux::{
     Backend, HostProblem, LinuxOptions, Polling, ZeroCopy, check_directory, expect_growth, give_back_freed_memory,
     keep_freed_memory, put_code_on_huge_pages, raise_open_files,
 };
-use coreline_pure::config::{
-    BrokerConfig, CoreChoice, Endpoint, IoChoice, MemoryPlan, PollChoice, ZeroCopyChoice, parse_override,
-};
-use coreline_pure::log::log_config::Durability;
 use coreline_shards::threads::{ShardsError, ShardsOptions};
 use coreline_shards::{Blocking, CoreSelection, ShutdownHandle, install_panic_hook, signals};
 use std::io::Write;

@@ -12,7 +12,7 @@ use coreline_client::in_words::counted;
 use coreline_client::missing_replicas::MissingReplicas;
 use coreline_client::quorum::progress_in_words;
 use coreline_client::status::{Broker, Directory, LaggingGroup, Status, Unavailable};
-use coreline_pure::protocol::balance::{DescribeBalanceResponse, Scope};
+use coreline_formats::protocol::balance::{DescribeBalanceResponse, Scope};
 use serde_json::{Value, json};
 use std::fmt::Write as _;
 use std::process::ExitCode;

@@ -1,7 +1,7 @@
 //! Text as people save it: with or without a byte order mark, in UTF-8, UTF-16 or Latin-1, with LF, CRLF or CR as line
 //! ending.
 
-use coreline_pure::config::utf8_or_latin1;
+use coreline_config::utf8_or_latin1;
 use std::borrow::Cow;
 use std::io::{self, BufRead, ErrorKind, Read};
 use std::path::Path;

@@ -1,8 +1,8 @@
 //! `coreline tls`: makes the certificates of a cluster, for people who have no authority of their own.
 
 use clap::Subcommand;
-use coreline_pure::config::Endpoint;
-use coreline_pure::security::certificate_authority::Authority;
+use coreline_config::Endpoint;
+use coreline_security::certificate_authority::Authority;
 use serde_json::{Value, json};
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write};
@@ -179,9 +179,9 @@ fn settings(authority: &Path, nodes: &[Owner<'_>], clients: &[Owner<'_>]) -> Str
 mod tests {
     use super::*;
     use clap::Parser;
-    use coreline_pure::config::BrokerConfig;
-    use coreline_pure::security::certificates::{StoreFiles, client_config, server_config};
-    use coreline_pure::security::settings::{ClientAuth, TlsSettings};
+    use coreline_config::BrokerConfig;
+    use coreline_security::certificates::{StoreFiles, client_config, server_config};
+    use coreline_security::settings::{ClientAuth, TlsSettings};
     use std::collections::BTreeMap;
     use std::os::unix::fs::PermissionsExt;
 

@@ -15,8 +15,8 @@ use coreline_client::topic_changes::{
 use coreline_client::topic_partitions::{PARTITIONS_MAX, describe_topics};
 use coreline_client::{str_bytes, topic_name};
 use coreline_connection::Client;
-use coreline_pure::ids::TopicId;
-use coreline_pure::log::partition_metadata::encode_id;
+use coreline_formats::ids::TopicId;
+use coreline_formats::log::partition_metadata::encode_id;
 use kafka_protocol::messages::create_topics_response::CreatableTopicResult;
 use kafka_protocol::messages::delete_topics_response::DeletableTopicResult;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;

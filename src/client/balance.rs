@@ -5,7 +5,7 @@ use super::in_words::{bytes, counted};
 use super::status::describe as describe_cluster;
 use super::{ClusterAccess, error_name};
 use coreline_connection::{Client, host_port};
-use coreline_pure::protocol::balance::{
+use coreline_formats::protocol::balance::{
     Action, AlterBalanceRequest, DescribeBalanceRequest, DescribeBalanceResponse, MoveRow, Moves, Scope,
 };
 use kafka_protocol::protocol::Request;
@@ -19,7 +19,7 @@ pub struct Balancer {
 }
 
 impl Balancer {
-    /// Finds the brokers. The one that [runs the balancer](coreline_pure::balance::runner) is asked if possible, because it
+    /// Finds the brokers. The one that [runs the balancer](coreline_balancer::runner) is asked if possible, because it
     /// knows which partitions have just moved.
     pub fn connect(access: &ClusterAccess) -> Result<Self, String> {
         let mut all = describe_cluster(&mut Client::connect(&access.servers, &access.options)?)?.brokers;

@@ -5,7 +5,7 @@ use super::leaders::Leaders;
 use coreline_connection::{
     Client, ClientError, ClientResult, Cluster, ConnectOptions, NewRecord, ProduceOptions, ProduceRefusal,
 };
-use coreline_pure::error_code::ErrorCode;
+use coreline_formats::error_code::ErrorCode;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};

@@ -2,7 +2,7 @@
 
 use super::{RETRY, Trouble, error_reason, str_bytes};
 use coreline_connection::{Client, ClientResult, Cluster, ConnectOptions, host_port};
-use coreline_pure::error_code::ErrorCode;
+use coreline_formats::error_code::ErrorCode;
 use kafka_protocol::messages::FindCoordinatorRequest;
 use kafka_protocol::messages::find_coordinator_response::Coordinator;
 use std::collections::{BTreeMap, BTreeSet};

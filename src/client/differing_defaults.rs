@@ -1,11 +1,11 @@
-//! Finds the [defaults that protect records](coreline_pure::config::shared_defaults) in which brokers differ, for
+//! Finds the [defaults that protect records](coreline_config::shared_defaults) in which brokers differ, for
 //! `coreline status`. A difference does not make a cluster unhealthy: every rolling change of such a setting has one, and
 //! waits for a healthy cluster between its steps.
 
 use super::each_node::{NodeClient, on_each};
 use super::status::Broker;
+use coreline_config::shared_defaults::{BrokerDefaults, Difference, differences};
 use coreline_connection::ConnectOptions;
-use coreline_pure::config::shared_defaults::{BrokerDefaults, Difference, differences};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
@@ -80,7 +80,7 @@ fn named(brokers: &[i32]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coreline_pure::config::{BrokerConfig, DynamicValues};
+    use coreline_config::{BrokerConfig, DynamicValues};
 
     fn with(key: &str, value: &str) -> Result<BrokerDefaults, String> {
         let config = BrokerConfig::from_settings([(key.to_owned(), value.to_owned())]).expect("valid");

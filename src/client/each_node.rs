@@ -3,7 +3,7 @@
 use super::ClusterAccess;
 use super::status::describe;
 use coreline_connection::{Client, ClientError, ConnectOptions, host_port};
-use coreline_pure::protocol::describe_node::DescribeNodeRequest;
+use coreline_formats::protocol::describe_node::DescribeNodeRequest;
 use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use kafka_protocol::protocol::Request;
 use std::io::ErrorKind;
@@ -116,7 +116,7 @@ mod tests {
     use super::*;
     use crate::str_bytes;
     use coreline_connection::read_frame;
-    use coreline_pure::protocol::describe_traffic::DescribeTrafficRequest;
+    use coreline_formats::protocol::describe_traffic::DescribeTrafficRequest;
     use std::io::Write;
     use std::net::TcpListener;
     use std::time::Duration;

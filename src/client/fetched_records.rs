@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use coreline_connection::{AbortedTransactions, FetchedBatches};
-use coreline_pure::log::batch::{BatchError, Compression, RecordBatchHeader, batches, check_crc, for_each_record};
+use coreline_formats::log::batch::{BatchError, Compression, RecordBatchHeader, batches, check_crc, for_each_record};
 use std::collections::BTreeMap;
 
 /// Limit on the uncompressed records of a batch: the largest array of Kafka's clients.
@@ -100,8 +100,8 @@ fn decode_batch(header: &RecordBatchHeader, batch: &Bytes, from: i64) -> Result<
 mod tests {
     use super::*;
     use coreline_connection::{Compression as Codec, NewRecord, encode_batch};
-    use coreline_pure::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
-    use coreline_pure::log::batch::BatchBuilder;
+    use coreline_formats::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
+    use coreline_formats::log::batch::BatchBuilder;
 
     fn fetched(batches: Vec<u8>) -> FetchedBatches {
         let (topic, aborted) = ("t".to_owned(), vec![(20, 7)]);

@@ -4,8 +4,8 @@
 use super::groups::{Groups, Position, TopicPartition, classic_assignment, commit_request, group_id};
 use super::{Trouble, error_reason, str_bytes};
 use bytes::{BufMut, Bytes, BytesMut};
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::protocol::wire::{DecodeError, Reader, put_length, put_string};
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::protocol::wire::{DecodeError, Reader, put_length, put_string};
 use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use kafka_protocol::messages::leave_group_request::MemberIdentity;
 use kafka_protocol::messages::sync_group_request::SyncGroupRequestAssignment;

@@ -4,7 +4,7 @@
 use super::groups::TopicPartition;
 use super::{RETRY, Trouble, error_reason};
 use coreline_connection::{Client, ClientError, ClientResult, Cluster, ConnectOptions};
-use coreline_pure::error_code::ErrorCode;
+use coreline_formats::error_code::ErrorCode;
 use regex::Regex;
 use std::collections::BTreeMap;
 use std::io;

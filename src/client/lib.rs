@@ -75,7 +75,7 @@ pub mod transactions;
 pub mod users;
 
 use coreline_connection::{Client, ClientError, ConnectOptions};
-use coreline_pure::error_code::ErrorCode;
+use coreline_formats::error_code::ErrorCode;
 use kafka_protocol::messages::TopicName;
 use kafka_protocol::protocol::{Request, StrBytes};
 use std::time::{Duration, Instant, SystemTime};

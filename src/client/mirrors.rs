@@ -2,7 +2,7 @@
 
 use super::{call_coreline, error_name};
 use coreline_connection::Client;
-use coreline_pure::protocol::mirror::{AlterMirrorRequest, DescribeMirrorRequest, MirrorRow, TopicRow};
+use coreline_formats::protocol::mirror::{AlterMirrorRequest, DescribeMirrorRequest, MirrorRow, TopicRow};
 
 /// Returns the mirror with this name, or all if it is empty.
 pub fn describe(client: &mut Client, name: &str) -> Result<Vec<MirrorRow>, String> {
@@ -35,7 +35,7 @@ pub fn seconds(lag_ms: i64) -> String {
 /// Returns the note of a topic, or else how many of its partitions are not being fetched.
 #[must_use]
 pub fn remark(topic: &TopicRow) -> String {
-    use coreline_pure::protocol::mirror::partition_state::{CONNECTING, OFFLINE};
+    use coreline_formats::protocol::mirror::partition_state::{CONNECTING, OFFLINE};
     let counts =
         [OFFLINE, CONNECTING].map(|state| (state, topic.partitions.iter().filter(|p| p.state == state).count()));
     let counts = counts.iter().filter(|(_, count)| *count > 0).map(|(state, count)| format!("{count} {state}"));

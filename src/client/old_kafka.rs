@@ -4,7 +4,7 @@
 use super::{str_bytes, topic_name};
 use bytes::{BufMut, Bytes, BytesMut};
 use coreline_connection::{ConnectOptions, Route};
-use coreline_pure::error_code::ErrorCode;
+use coreline_formats::error_code::ErrorCode;
 use kafka_protocol::messages::api_versions_response::ApiVersion;
 use kafka_protocol::messages::list_groups_response::ListedGroup;
 use kafka_protocol::messages::metadata_response::{

@@ -19,7 +19,7 @@ use super::reassignments::{Reassignments, visible_reassignments};
 use super::status::Tell;
 use super::{RETRY, Trouble, error_reason};
 use coreline_connection::{Client, OffsetSpec, Topic};
-use coreline_pure::error_code::ErrorCode;
+use coreline_formats::error_code::ErrorCode;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// How often a partition is asked again, with a pause of [`RETRY`], before a retriable error counts.

@@ -2,9 +2,9 @@
 //! `kafka-metadata-quorum`.
 
 use super::{RETRY, check_code, str_bytes, topic_name};
+use coreline_cluster::controller::NamedAddress;
+use coreline_config::Endpoint;
 use coreline_connection::{Client, ConnectOptions, host_port};
-use coreline_pure::config::Endpoint;
-use coreline_pure::controller::NamedAddress;
 use kafka_protocol::messages::add_raft_voter_request::Listener;
 use kafka_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
 use kafka_protocol::messages::describe_quorum_response::{Node, ReplicaState};

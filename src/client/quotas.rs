@@ -2,7 +2,7 @@
 
 use super::{check_code, str_bytes};
 use coreline_connection::Client;
-use coreline_pure::security::quota::QuotaKey;
+use coreline_security::quota::QuotaKey;
 use kafka_protocol::messages::AlterClientQuotasRequest;
 use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 

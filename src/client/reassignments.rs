@@ -3,7 +3,7 @@
 use super::groups::TopicPartition;
 use super::{check_code, error_message, topic_name};
 use coreline_connection::{Client, ClientResult};
-use coreline_pure::error_code::ErrorCode;
+use coreline_formats::error_code::ErrorCode;
 use kafka_protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
 use kafka_protocol::messages::{
     AlterPartitionReassignmentsRequest, BrokerId, ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse,

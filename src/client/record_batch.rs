@@ -2,7 +2,7 @@
 
 use super::error_reason;
 use coreline_connection::{NewRecord, ProduceRefusal, ProducerSequence};
-use coreline_pure::error_code::ErrorCode;
+use coreline_formats::error_code::ErrorCode;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;

@@ -7,7 +7,7 @@ use super::leaders::{Leaders, Topics, trouble};
 use super::{Outage, RETRY, Trouble, error_reason};
 use clap::ValueEnum;
 use coreline_connection::{Client, ClientResult, FetchLimits, FetchedBatches, OffsetSpec, Positions};
-use coreline_pure::error_code::ErrorCode;
+use coreline_formats::error_code::ErrorCode;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 

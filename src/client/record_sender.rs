@@ -9,7 +9,7 @@ use super::{Outage, error_reason};
 use coreline_connection::{
     Cluster, Compression, ConnectOptions, NewRecord, ProduceOptions, ProduceRefusal, ProducerSequence, partition_of_key,
 };
-use coreline_pure::error_code::ErrorCode;
+use coreline_formats::error_code::ErrorCode;
 use std::collections::{BTreeMap, VecDeque};
 use std::io::Write;
 use std::sync::Arc;

@@ -2,7 +2,7 @@
 //! then.
 
 use coreline_connection::Client;
-use coreline_pure::protocol::describe_node::DescribeNodeRequest;
+use coreline_formats::protocol::describe_node::DescribeNodeRequest;
 use std::collections::BTreeSet;
 
 /// The brokers that were removed from a cluster, and have not come back.

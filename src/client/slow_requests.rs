@@ -1,9 +1,9 @@
 //! Slow requests in words: what they were, and what they waited for. `coreline latency` and the console say the same.
 
 use super::in_words::{counted, time};
-use coreline_pure::latency::Stage;
-use coreline_pure::protocol::Api;
-use coreline_pure::protocol::describe_latency::{FlushRow, SlowRow};
+use coreline_formats::protocol::Api;
+use coreline_formats::protocol::describe_latency::{FlushRow, SlowRow};
+use coreline_monitoring::latency::Stage;
 
 /// Returns the name of an API.
 pub fn api_name(api: i16) -> String {

@@ -11,10 +11,10 @@ use super::quorum::{Quorum, progress_in_words};
 use super::reassignments::Reassignments;
 use super::removed_brokers::RemovedBrokers;
 use super::topic_partitions::{PARTITIONS_MAX, describe_topics};
+use coreline_config::Endpoint;
 use coreline_connection::{Client, ConnectOptions, Node};
-use coreline_pure::config::Endpoint;
-use coreline_pure::protocol::describe_health::{DescribeHealthRequest, ProblemRow, SLOW_DISK, STUCK};
-use coreline_pure::protocol::describe_node::DescribeNodeRequest;
+use coreline_formats::protocol::describe_health::{DescribeHealthRequest, ProblemRow, SLOW_DISK, STUCK};
+use coreline_formats::protocol::describe_node::DescribeNodeRequest;
 use kafka_protocol::messages::{
     DescribeClusterRequest, DescribeClusterResponse, DescribeLogDirsRequest, DescribeQuorumRequest,
 };

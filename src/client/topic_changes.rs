@@ -3,7 +3,7 @@
 use super::leaders::Leaders;
 use super::{error_reason, str_bytes, topic_name};
 use coreline_connection::Client;
-use coreline_pure::error_code::ErrorCode;
+use coreline_formats::error_code::ErrorCode;
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_protocol::messages::create_topics_response::CreatableTopicResult;

@@ -2,8 +2,8 @@
 
 use super::leaders::Leaders;
 use super::topic_name;
+use coreline_config::tiering::REMOTE_SIZE_TAG;
 use coreline_connection::{Client, OffsetSpec};
-use coreline_pure::config::tiering::REMOTE_SIZE_TAG;
 use kafka_protocol::messages::DescribeLogDirsRequest;
 use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use std::collections::{BTreeMap, BTreeSet};

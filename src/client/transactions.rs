@@ -4,7 +4,7 @@ use super::coordinators::{CoordinatorClients, Kind};
 use super::groups::TopicPartition;
 use super::{check_code, error_name, str_bytes, topic_name};
 use coreline_connection::{Client, Cluster, ConnectOptions};
-use coreline_pure::error_code::ErrorCode;
+use coreline_formats::error_code::ErrorCode;
 use kafka_protocol::messages::describe_producers_request::TopicRequest;
 use kafka_protocol::messages::describe_producers_response::ProducerState;
 use kafka_protocol::messages::describe_transactions_response::TransactionState;

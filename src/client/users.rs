@@ -2,10 +2,10 @@
 
 use super::{check_code, error_reason, str_bytes};
 use coreline_connection::Client;
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::security::Secret;
-use coreline_pure::security::protocol::ScramHash;
-use coreline_pure::security::scram::{ITERATIONS, salted_password};
+use coreline_formats::error_code::ErrorCode;
+use coreline_security::Secret;
+use coreline_security::protocol::ScramHash;
+use coreline_security::scram::{ITERATIONS, salted_password};
 use kafka_protocol::messages::alter_user_scram_credentials_request::{
     ScramCredentialDeletion, ScramCredentialUpsertion,
 };

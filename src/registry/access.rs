@@ -10,7 +10,7 @@ use serde::Deserialize;
 use uuid::Uuid;
 
 /// The topic that has everything.
-pub const TOPIC: &str = coreline_pure::log::schema_ids::TOPIC;
+pub const TOPIC: &str = coreline_formats::log::schema_ids::TOPIC;
 
 /// What a request does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

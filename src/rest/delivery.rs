@@ -220,7 +220,7 @@ impl Delivery {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coreline_pure::log::batch::{parse_header, records};
+    use coreline_formats::log::batch::{parse_header, records};
     use proptest::prelude::*;
 
     fn draft(partition: Option<i32>, key: Option<&'static str>, value: impl Into<Bytes>) -> Entry {

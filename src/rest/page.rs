@@ -4,8 +4,10 @@
 use crate::json::{compact, write_integer, write_string};
 use crate::record::{Format, write_base64};
 use coreline_connection::AbortedTransactions;
-use coreline_pure::log::batch::{BatchError, Record, RecordBatchHeader, batches, check_crc, for_each_record, varint};
-use coreline_pure::log::schema_ids::id_headers;
+use coreline_formats::log::batch::{
+    BatchError, Record, RecordBatchHeader, batches, check_crc, for_each_record, varint,
+};
+use coreline_formats::log::schema_ids::id_headers;
 use std::borrow::Cow;
 
 pub use coreline_connection::FetchedBatches;
@@ -260,8 +262,8 @@ fn write_headers(out: &mut Vec<u8>, record: &Record<'_>) -> Result<(), String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coreline_pure::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
-    use coreline_pure::log::batch::{BatchBuilder, Compression};
+    use coreline_formats::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
+    use coreline_formats::log::batch::{BatchBuilder, Compression};
     use proptest::prelude::*;
     use serde_json::{Value, json};
 

@@ -2,9 +2,9 @@
 //! requested. Commits and flushes add to it; [`crate::compaction`] serves it.
 
 use crate::failing_partitions::FailingPartitions;
+use coreline_formats::ids::PartitionId;
 use coreline_io::sync::Notify;
 use coreline_jobs::{Jobs, Kind};
-use coreline_pure::ids::PartitionId;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::{Rc, Weak};

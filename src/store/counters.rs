@@ -1,9 +1,9 @@
 //! Counters for the metrics of a shard's log. `api/metrics.rs` reads them.
 
 use crate::types::{StoreStats, TopicIntake};
-use coreline_pure::id_map::TopicMap;
-use coreline_pure::ids::TopicId;
-use coreline_pure::metrics::Times;
+use coreline_formats::id_map::TopicMap;
+use coreline_formats::ids::TopicId;
+use coreline_monitoring::metrics::Times;
 use std::cell::{Cell, RefCell};
 
 #[derive(Debug, Default)]

@@ -4,9 +4,9 @@
 use crate::common::Common;
 use crate::partition::Partition;
 use crate::types::Role;
+use coreline_formats::ids::PartitionId;
 use coreline_io::sync::{Notified, Notify};
 use coreline_io::{Monotonic, Runtime};
-use coreline_pure::ids::PartitionId;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;

@@ -20,8 +20,8 @@ use crate::recovery::Loader;
 use crate::recovery::journal_contents::JournalContents;
 use crate::recovery::refused_partitions::RefusedRecords;
 use crate::types::{Role, StoreError, StoreOptions};
+use coreline_formats::ids::PartitionId;
 use coreline_io::{Runtime, TaskGroup};
-use coreline_pure::ids::PartitionId;
 use std::rc::Rc;
 
 /// Deletes the partitions of a shard.

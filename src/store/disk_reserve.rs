@@ -5,9 +5,9 @@
 
 use crate::lifecycle::{Lifecycle, RETRY_AFTER};
 use bytes::Bytes;
+use coreline_formats::ids::mix;
 use coreline_io::sync::{Notify, Permit, Semaphore};
 use coreline_io::{File, IoError, IoErrorKind, IoResult, OpenOptions, Runtime, TaskGroup};
-use coreline_pure::ids::mix;
 use std::cell::Cell;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
@@ -148,10 +148,10 @@ fn contents(bytes: u64) -> Bytes {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use coreline_formats::log::batch::Compression;
+    use coreline_formats::log::compression::Compressor;
     use coreline_io::BLOCK;
     use coreline_io::sim::{SimNode, SimOptions, SimWorld};
-    use coreline_pure::log::batch::Compression;
-    use coreline_pure::log::compression::Compressor;
     use futures_util::FutureExt;
     use std::io::Write;
     use std::pin::pin;

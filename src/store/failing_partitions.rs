@@ -1,8 +1,8 @@
 //! The partitions on which the cleaner or retention fails, as jobs that wait. Those on which it works cost nothing.
 
 use crate::partition::Partition;
+use coreline_formats::ids::PartitionId;
 use coreline_jobs::{Job, Jobs, Kind};
-use coreline_pure::ids::PartitionId;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fmt::Display;

@@ -2,8 +2,8 @@
 
 use crate::types::StoreError;
 use bytes::Bytes;
+use coreline_formats::log::journal::{Entry, FRAME_HEADER_LEN, FrameHeader, Lap, decode_frame, unknown_kind};
 use coreline_io::{BLOCK, File, IoResult, Runtime};
-use coreline_pure::log::journal::{Entry, FRAME_HEADER_LEN, FrameHeader, Lap, decode_frame, unknown_kind};
 
 const READ_BYTES: usize = 4 << 20;
 static ZEROS: [u8; BLOCK] = [0; BLOCK];

@@ -4,9 +4,9 @@
 //! All parts of the store report failures here. This module calls none of them: their tasks subscribe to notifications.
 
 use crate::types::{FatalReason, StoreOptions};
+use coreline_formats::error_code::ErrorCode;
 use coreline_io::sync::{Notified, Notify};
 use coreline_io::{IoError, IoErrorKind, Monotonic, Runtime};
-use coreline_pure::error_code::ErrorCode;
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;

@@ -4,9 +4,9 @@
 
 use crate::types::ReadResult;
 use bytes::Bytes;
-use coreline_pure::controller::core_balancing::PartitionLoad;
-use coreline_pure::id_map::IdMap;
-use coreline_pure::ids::PartitionId;
+use coreline_cluster::controller::core_balancing::PartitionLoad;
+use coreline_formats::id_map::IdMap;
+use coreline_formats::ids::PartitionId;
 use std::cell::{Cell, RefCell};
 
 /// Loads of the partitions that were used since the last query. Kept outside of the partitions, because most are idle.

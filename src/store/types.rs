@@ -6,14 +6,14 @@ use crate::shared::shared_cleaner::SharedCleaner;
 use crate::shared::shared_disk::SharedDisk;
 use crate::shared::startup_reads::StartupReads;
 use bytes::Bytes;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId, ProducerEpoch, ProducerId, TopicId};
+pub use coreline_formats::log::append_validation::RecordError;
+use coreline_formats::log::log_config::LogConfig;
+use coreline_formats::log::schema_ids::KnownSchemas;
+pub use coreline_formats::log::transaction_verification::{TxnProducer, VerificationGuard};
 use coreline_io::Monotonic;
 use coreline_jobs::Jobs;
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::ids::{LeaderEpoch, Offset, PartitionId, ProducerEpoch, ProducerId, TopicId};
-pub use coreline_pure::log::append_validation::RecordError;
-use coreline_pure::log::log_config::LogConfig;
-use coreline_pure::log::schema_ids::KnownSchemas;
-pub use coreline_pure::log::transaction_verification::{TxnProducer, VerificationGuard};
 use coreline_shards::Blocking;
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -224,7 +224,7 @@ impl StoreOptions {
         assert!(self.shared_sync_partitions >= 1, "a sync is of something");
         let frame = self.frame_bytes_max();
         assert!(frame <= self.journal_file_bytes, "a journal file must hold the largest group: {frame} bytes");
-        assert!(frame <= coreline_pure::log::journal::FRAME_BYTES_MAX as u64, "a frame must hold the largest group");
+        assert!(frame <= coreline_formats::log::journal::FRAME_BYTES_MAX as u64, "a frame must hold the largest group");
     }
 }
 
@@ -305,7 +305,7 @@ pub struct MirroredBatches {
     /// The log end that they continue.
     pub after: Offset,
     /// Whole batches with valid checksums and ascending offsets, from `after` on. There may be gaps.
-    pub batches: Vec<coreline_pure::mirror::own_batches::Batch>,
+    pub batches: Vec<coreline_formats::log::synthetic_batches::Batch>,
 }
 
 /// What a partition knows of a producer's transaction.

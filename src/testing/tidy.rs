@@ -24,40 +24,50 @@ const IGNORED_TOP_LEVEL: &[&str] = &["target", "data", "proptest-regressions"];
 
 const LINES_MAX: usize = 1000;
 
-/// The crates without I/O, clock and randomness.
-const PURE: &[&str] = &["src/pure/", "src/registry/", "src/rest/"];
+/// The crates below `src` without I/O, clock and randomness. They depend on no other crate of the workspace, except that the
+/// REST proxy's messages use the record format of `connection`.
+const WITHOUT_IO: &[&str] =
+    &["cluster", "config", "coordinators", "formats", "monitoring", "pacing", "registry", "rest", "security"];
 
-/// Which modules of `src/pure` each module there may import, besides itself.
-const PURE_EDGES: &[(&str, &[&str])] = &[
-    ("ids", &[]),
-    ("id_map", &["ids"]),
-    ("disks", &["ids", "id_map"]),
-    ("error_code", &[]),
-    ("cow_map", &[]),
-    ("fair_share", &[]),
-    ("latency", &[]),
-    ("metrics", &[]),
-    ("pattern", &[]),
-    ("protocol", &["ids", "error_code"]),
-    ("log", &["ids", "error_code", "cow_map"]),
-    ("security", &["cow_map", "error_code"]),
-    ("traffic", &["security"]),
-    ("config", &["ids", "error_code", "log", "pattern", "security"]),
-    ("telemetry", &["ids", "error_code", "config", "log", "protocol"]),
-    ("stalls", &["ids"]),
-    ("controller", &["ids", "error_code", "cow_map", "config", "log", "protocol", "security", "stalls"]),
-    ("replication", &["ids", "controller", "stalls"]),
-    ("balance", &["ids", "config", "controller", "error_code", "protocol", "stalls"]),
-    ("share", &["ids", "error_code", "config", "coordinator", "log", "protocol", "security"]),
-    ("mirror", &["ids", "error_code", "config", "controller", "log", "pattern", "protocol", "security"]),
-    ("coordinator", &["ids", "log", "security"]),
-    ("groups", &["ids", "error_code", "config", "coordinator", "log", "pattern", "protocol", "security", "share"]),
-    ("transactions", &["ids", "error_code", "config", "coordinator", "log", "protocol"]),
+/// The crates below `src` that run in the simulation, and so have I/O, clock and randomness only through their runtime.
+const FEATURES: &[&str] = &["backup", "balancer", "mirror", "share-groups", "tiering"];
+
+/// Which modules of a crate each module there may import, besides itself.
+type Edges = &'static [(&'static str, &'static [&'static str])];
+
+/// The crates without I/O that have several parts.
+const EDGES_WITHOUT_IO: &[(&str, Edges)] = &[
+    (
+        "formats/",
+        &[
+            ("ids", &[]),
+            ("id_map", &["ids"]),
+            ("error_code", &[]),
+            ("cow_map", &[]),
+            ("pattern", &[]),
+            ("protocol", &["ids", "error_code"]),
+            ("log", &["ids", "error_code", "cow_map"]),
+        ],
+    ),
+    (
+        "cluster/",
+        &[("disks", &[]), ("stalls", &[]), ("controller", &["stalls"]), ("replication", &["controller", "stalls"])],
+    ),
+    (
+        "coordinators/",
+        &[
+            ("coordinator", &[]),
+            ("share_state", &[]),
+            ("groups", &["coordinator", "share_state"]),
+            ("transactions", &["coordinator"]),
+        ],
+    ),
+    ("monitoring/", &[("latency", &[]), ("metrics", &[]), ("telemetry", &[]), ("traffic", &[])]),
 ];
 
 /// Which folders and files of `src/broker` each folder or file there may import, besides itself. An entry such as
 /// `net/timeline` allows that file only.
-const BROKER_EDGES: &[(&str, &[&str])] = &[
+const BROKER_EDGES: Edges = &[
     ("diagnostics", &[]),
     ("fatal", &[]),
     ("lease", &[]),
@@ -379,7 +389,9 @@ fn is_within(file: &str, allowed: &str) -> bool {
 #[test]
 fn modules_import_only_what_they_may() {
     let sources = sources();
-    let mut problems = wrong_edges(&Imports::with_tests(&sources), "pure/", PURE_EDGES);
+    let imports = Imports::with_tests(&sources);
+    let mut problems: Vec<_> =
+        EDGES_WITHOUT_IO.iter().flat_map(|(folder, edges)| wrong_edges(&imports, folder, edges)).collect();
     problems.extend(wrong_edges(&Imports::read(&sources), "broker/", BROKER_EDGES));
     report(&problems);
 }
@@ -420,9 +432,9 @@ fn every_rule_has_a_module() {
     let mut problems = Vec::new();
     let root = root();
     let exists = |path: &str| root.join("src").join(path).is_dir() || root.join(format!("src/{path}.rs")).is_file();
-    let paths = [("pure", PURE_EDGES), ("broker", BROKER_EDGES)].into_iter().flat_map(|(folder, edges)| {
+    let paths = EDGES_WITHOUT_IO.iter().chain(&[("broker/", BROKER_EDGES)]).flat_map(|(folder, edges)| {
         let names = edges.iter().flat_map(|(module, allowed)| std::iter::once(module).chain(*allowed));
-        names.map(move |name| format!("{folder}/{name}"))
+        names.map(move |name| format!("{folder}{name}"))
     });
     for path in paths.filter(|path| !exists(path)) {
         problems.push(format!("a rule names src/{path}, which does not exist: remove the name"));
@@ -434,7 +446,7 @@ fn every_rule_has_a_module() {
 fn pure_modules_do_no_io() {
     let mut problems = Vec::new();
     for source in sources() {
-        let pure = PURE.iter().any(|folder| source.path.starts_with(folder));
+        let pure = WITHOUT_IO.iter().chain(FEATURES).any(|name| source.path.starts_with(&format!("src/{name}/")));
         if !pure || source.is_test() {
             continue;
         }
@@ -443,6 +455,22 @@ fn pure_modules_do_no_io() {
             if code.contains(call) {
                 problems
                     .push(format!("{}: {call} in a module without I/O: take the value as an argument", source.path));
+            }
+        }
+    }
+    report(&problems);
+}
+
+#[test]
+fn crates_without_io_depend_on_none_with_io() {
+    let mut problems = Vec::new();
+    for name in WITHOUT_IO {
+        let manifest = fs::read_to_string(root().join(format!("src/{name}/Cargo.toml"))).expect("a manifest");
+        let (_, rest) = manifest.split_once("[dependencies]\n").expect("the manifest has dependencies");
+        let lines = rest.lines().take_while(|line| !line.starts_with('['));
+        for other in lines.filter_map(|line| line.strip_prefix("coreline-")?.split(['.', ' ']).next()) {
+            if !WITHOUT_IO.contains(&other) && (*name, other) != ("rest", "connection") {
+                problems.push(format!("src/{name} has no I/O, and must not depend on coreline-{other}"));
             }
         }
     }
@@ -539,16 +567,20 @@ fn nothing_is_left_half_done() {
 
 #[test]
 fn forbidden_imports_are_found() {
-    let text = "use crate::groups::X; // std::fs\n\n#[cfg(test)]\nmod tests {\n use std::fs; }\n";
+    let text = "use crate::protocol::X; // std::fs\n\n#[cfg(test)]\nmod tests {\n use std::fs; }\n";
     let source = |path: &str, text: &str| Source { path: path.to_owned(), text: text.to_owned() };
-    let batch = source("src/pure/log/batch.rs", text);
+    let batch = source("src/formats/log/batch.rs", text);
     assert!(!batch.code().contains("std::fs"));
     let frames =
         source("src/broker/net/frames.rs", "use crate::cores::connection_steering::Y;\nuse super::super::handlers::Z;");
     let others = ["lib", "net/mod", "cores/mod", "cores/connection_steering", "handlers/mod"]
         .map(|file| source(&format!("src/broker/{file}.rs"), ""));
-    let imports = Imports::read(&[vec![batch, frames, source("src/pure/groups/mod.rs", "")], others.into()].concat());
-    assert_eq!(wrong_edges(&imports, "pure/", PURE_EDGES), ["pure/log/batch: log must not import pure/groups/mod"]);
+    let imports =
+        Imports::read(&[vec![batch, frames, source("src/formats/protocol/mod.rs", "")], others.into()].concat());
+    assert_eq!(
+        wrong_edges(&imports, "formats/", EDGES_WITHOUT_IO[0].1),
+        ["formats/log/batch: log must not import formats/protocol/mod"]
+    );
     let in_broker = wrong_edges(&imports, "broker/", BROKER_EDGES);
     assert_eq!(in_broker, ["broker/net/frames: net must not import broker/handlers/mod"]);
 }
@@ -558,7 +590,7 @@ fn a_circle_through_two_folders_is_found() {
     let source = |file: &str, text: &str| Source { path: format!("src/broker/{file}.rs"), text: text.to_owned() };
     let (root, net) = (source("lib", ""), source("net/mod", "use crate::cores::X;"));
     let circles = |cores: &str| wrong_circles(&Imports::read(&[root.clone(), net.clone(), source("cores/mod", cores)]));
-    assert_eq!(circles("use coreline_pure::ids::Y;"), [""; 0]);
+    assert_eq!(circles("use coreline_formats::ids::Y;"), [""; 0]);
     let found = circles("use crate::net::Y;");
     assert_eq!(found[1..], ["  broker/cores/mod imports broker/net/mod", "  broker/net/mod imports broker/cores/mod"]);
 }

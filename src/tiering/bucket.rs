@@ -15,8 +15,8 @@ use crate::encoding::Malformed;
 use crate::manifest::{Entry, Manifest, Name};
 use crate::object::Block;
 use bytes::Bytes;
+use coreline_formats::ids::{PartitionId, PartitionIndex, TopicId};
 use coreline_io::objects::{Condition, ObjectError, ObjectStore, Version};
-use coreline_pure::ids::{PartitionId, PartitionIndex, TopicId};
 use std::rc::Rc;
 
 const CLUSTER: &str = "cluster";

@@ -4,8 +4,8 @@ use crate::manifest::{Entry, Manifest, Name};
 use crate::object::{Batches, ObjectBuilder, decode_index, records_by_time, split_object};
 use crate::owner::Owner;
 use bytes::Bytes;
-use coreline_pure::ids::{LeaderEpoch, Offset, ProducerId};
-use coreline_pure::log::batch::BatchBuilder;
+use coreline_formats::ids::{LeaderEpoch, Offset, ProducerId};
+use coreline_formats::log::batch::BatchBuilder;
 
 /// Decodes any bytes as each of the formats, and must not panic.
 pub fn fuzz(bytes: &[u8]) {

@@ -3,9 +3,9 @@
 use crate::TierError;
 use crate::object::Batches;
 use crate::owner::Incarnation;
-use coreline_pure::ids::{LeaderEpoch, PartitionId, TopicId};
-use coreline_pure::log::log_config::LogConfig;
-use coreline_pure::log::retention::{LocalFacts, Policy};
+use coreline_formats::ids::{LeaderEpoch, PartitionId, TopicId};
+use coreline_formats::log::log_config::LogConfig;
+use coreline_formats::log::retention::{LocalFacts, Policy};
 use futures_util::future::LocalBoxFuture;
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -24,7 +24,7 @@ pub struct Leadership {
     pub config: Arc<LogConfig>,
 }
 
-/// A leader epoch and a [generation](coreline_pure::log::log_config::Tiering::generation). When either changes, the manifest in
+/// A leader epoch and a [generation](coreline_formats::log::log_config::Tiering::generation). When either changes, the manifest in
 /// memory is outdated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Term {
@@ -53,7 +53,7 @@ impl Leadership {
 pub struct Identity {
     /// This incarnation of the cluster.
     pub incarnation: Incarnation,
-    /// See [`location`](coreline_pure::controller::object_store::ObjectStoreImage::location).
+    /// See [`location`](coreline_cluster::controller::object_store::ObjectStoreImage::location).
     pub location: Option<u64>,
     /// True if the feature level allows a lineage and a location.
     pub is_recorded: bool,

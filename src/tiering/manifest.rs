@@ -7,9 +7,9 @@
 
 use crate::encoding::{Fields, Malformed, put_list, seal, unseal};
 use bytes::{BufMut, Bytes};
-use coreline_pure::ids::{LeaderEpoch, Offset};
-use coreline_pure::log::leader_epochs::LeaderEpochs;
-use coreline_pure::log::retention::LocalFacts;
+use coreline_formats::ids::{LeaderEpoch, Offset};
+use coreline_formats::log::leader_epochs::LeaderEpochs;
+use coreline_formats::log::retention::LocalFacts;
 use std::fmt;
 use std::ops::Range;
 
@@ -179,7 +179,7 @@ pub struct Manifest {
     pub leader_epoch: LeaderEpoch,
     /// The newest index of the cluster metadata that a writer had.
     pub metadata_index: u64,
-    /// The [generation](coreline_pure::log::log_config::Tiering::generation) that the records were uploaded in.
+    /// The [generation](coreline_formats::log::log_config::Tiering::generation) that the records were uploaded in.
     pub generation: u32,
     /// When the records were given up, because the topic was deleted or is no longer tiered.
     pub closed_ms: Option<i64>,

@@ -3,9 +3,9 @@
 use crate::bucket::topic_of;
 use crate::shard::Stats;
 use bytes::Bytes;
+use coreline_formats::ids::TopicId;
 use coreline_io::objects::{Condition, ObjectError, ObjectStore, Response, Version};
 use coreline_io::{Clock, Monotonic};
-use coreline_pure::ids::TopicId;
 use futures_util::future::{Either, select};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;

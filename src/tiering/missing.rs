@@ -3,8 +3,8 @@
 use crate::TierError;
 use crate::bucket::Bucket;
 use crate::manifest::{Entry, Manifest, Walk};
+use coreline_formats::ids::PartitionId;
 use coreline_io::objects::ObjectError;
-use coreline_pure::ids::PartitionId;
 use std::collections::BTreeSet;
 use std::ops::Range;
 

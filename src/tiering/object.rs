@@ -9,9 +9,9 @@
 use crate::encoding::{Fields, Malformed, put_list, seal, unseal};
 use crate::manifest::{Entry, Name};
 use bytes::{BufMut, Bytes};
-use coreline_pure::ids::{LeaderEpoch, Offset, ProducerId};
-use coreline_pure::log::batch;
-use coreline_pure::log::leader_epochs::LeaderEpochs;
+use coreline_formats::ids::{LeaderEpoch, Offset, ProducerId};
+use coreline_formats::log::batch;
+use coreline_formats::log::leader_epochs::LeaderEpochs;
 
 const INDEX: &[u8; 4] = b"CTI1";
 /// Limits the size of an index, if a log has very small segments.

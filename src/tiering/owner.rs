@@ -7,9 +7,9 @@ use crate::TierError;
 use crate::bucket::Bucket;
 use crate::encoding::{Fields, Malformed, put_list, seal, unseal};
 use bytes::{BufMut, Bytes};
+use coreline_cluster::controller::ClusterImage;
+use coreline_cluster::controller::object_store::CHOSEN_LOCATIONS;
 use coreline_io::objects::{Condition, ObjectError, Version};
-use coreline_pure::controller::ClusterImage;
-use coreline_pure::controller::object_store::CHOSEN_LOCATIONS;
 use std::fmt;
 use std::str::FromStr;
 
@@ -24,7 +24,7 @@ pub(crate) const fn restore_of(metadata_index: u64) -> u32 {
 /// One life of a cluster, from its formatting or its restore on.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Incarnation {
-    /// See [`lineage`](coreline_pure::controller::object_store::ObjectStoreImage::lineage).
+    /// See [`lineage`](coreline_cluster::controller::object_store::ObjectStoreImage::lineage).
     pub lineage: Option<u64>,
     /// The number of the restore that has made it; 0 if it was formatted.
     pub restore: u32,
@@ -73,7 +73,7 @@ pub struct Owner {
     pub incarnation: Incarnation,
     /// The incarnation that it has taken the store from.
     pub previous: Option<Incarnation>,
-    /// See [`location`](coreline_pure::controller::object_store::ObjectStoreImage::location).
+    /// See [`location`](coreline_cluster::controller::object_store::ObjectStoreImage::location).
     pub(crate) location: u64,
     /// The highest number of a restore that has owned the store.
     pub(crate) last_restore: u32,

@@ -13,10 +13,10 @@ use crate::bucket::Bucket;
 use crate::logs::{Fate, Identity};
 use crate::owner::{Incarnation, Owner, restore_of, take_over_by};
 use crate::shard::Tiers;
+use coreline_cluster::controller::object_store::{CHOSEN_LOCATIONS, replaces_location};
+use coreline_formats::ids::PartitionId;
 use coreline_io::Runtime;
 use coreline_io::objects::{ObjectError, Version};
-use coreline_pure::controller::object_store::{CHOSEN_LOCATIONS, replaces_location};
-use coreline_pure::ids::PartitionId;
 use std::cell::Cell;
 use std::rc::Rc;
 

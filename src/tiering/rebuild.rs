@@ -17,9 +17,9 @@ use crate::proof::Standing;
 use crate::shard::{Led, Tiers};
 use crate::view::View;
 use bytes::Bytes;
+use coreline_formats::ids::{LeaderEpoch, Offset};
+use coreline_formats::log::leader_epochs::LeaderEpochs;
 use coreline_io::Runtime;
-use coreline_pure::ids::{LeaderEpoch, Offset};
-use coreline_pure::log::leader_epochs::LeaderEpochs;
 use std::collections::BTreeSet;
 use std::time::Duration;
 

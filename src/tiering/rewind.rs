@@ -14,8 +14,8 @@ use crate::TierError;
 use crate::bucket::Bucket;
 use crate::manifest::{Entry, Manifest};
 use crate::owner::restore_of;
+use coreline_formats::ids::{LeaderEpoch, PartitionId};
 use coreline_io::objects::{Condition, ObjectError, Version};
-use coreline_pure::ids::{LeaderEpoch, PartitionId};
 
 /// The beginning of the names of saved manifests.
 pub(crate) const SAVED: &str = "manifest-";

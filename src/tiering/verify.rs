@@ -5,8 +5,8 @@ use crate::bucket::{Bucket, Part};
 use crate::cleanup::survey;
 use crate::manifest::{Entry, Manifest, Walk};
 use crate::object::{decode_index, select};
-use coreline_pure::ids::PartitionId;
-use coreline_pure::log::batch;
+use coreline_formats::ids::PartitionId;
+use coreline_formats::log::batch;
 
 /// What [`verify`] has found.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -14,10 +14,10 @@ use crate::manifest::Manifest;
 use crate::owner::restore_of;
 use crate::proof::Standing;
 use crate::shard::{Led, Tiers};
+use coreline_formats::ids::Offset;
+use coreline_formats::log::retention::LocalFacts;
 use coreline_io::Runtime;
 use coreline_io::objects::Version;
-use coreline_pure::ids::Offset;
-use coreline_pure::log::retention::LocalFacts;
 use std::ops::Range;
 
 /// The uploaded part of a leader's log. Invariant: `manifest` covers `local`.

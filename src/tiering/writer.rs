@@ -14,10 +14,10 @@ use crate::owner::restore_of;
 use crate::proof::Standing;
 use crate::shard::{Led, Orphans, Tiers};
 use crate::view::View;
+use coreline_formats::ids::{Offset, PartitionId};
+use coreline_formats::log::retention::{LocalFacts, Policy};
 use coreline_io::Runtime;
 use coreline_io::objects::{Condition, Version};
-use coreline_pure::ids::{Offset, PartitionId};
-use coreline_pure::log::retention::{LocalFacts, Policy};
 use std::rc::Rc;
 
 /// How many objects of one partition are uploaded before the others get their turn.

@@ -7,9 +7,9 @@ use crate::app::{App, Work};
 use crate::request::Asked;
 use coreline_client::check_code;
 use coreline_client::each_node::{brokers, on_each};
-use coreline_pure::protocol::describe_connections::{ConnectionRow, DescribeConnectionsRequest};
-use coreline_pure::security::Resource;
-use coreline_pure::security::acl::Operation;
+use coreline_formats::protocol::describe_connections::{ConnectionRow, DescribeConnectionsRequest};
+use coreline_security::Resource;
+use coreline_security::acl::Operation;
 use maud::html;
 use std::time::Duration;
 

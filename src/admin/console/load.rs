@@ -13,8 +13,8 @@ use crate::app::{App, Work};
 use crate::request::{Asked, Params};
 use coreline_client::each_node::brokers;
 use coreline_client::traffic::{Label, Order, Row, Traffic, View};
-use coreline_pure::security::Resource;
-use coreline_pure::security::acl::Operation;
+use coreline_security::Resource;
+use coreline_security::acl::Operation;
 use maud::{Markup, html};
 use std::time::Duration;
 

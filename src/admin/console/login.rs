@@ -6,7 +6,7 @@ use super::{PATH, Page, Tab};
 use crate::answer::{Answer, Refusal};
 use crate::app::App;
 use crate::request::{Asked, Head};
-use coreline_pure::security::Secret;
+use coreline_security::Secret;
 use hyper::header::SET_COOKIE;
 use hyper::{Method, StatusCode};
 use maud::html;

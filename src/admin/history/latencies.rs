@@ -3,9 +3,9 @@
 
 use super::{CORES_MAX, POINTS_MAX, Timeline};
 use coreline_client::slow_requests::{busy, stage_of};
-use coreline_pure::latency::Stage;
-use coreline_pure::protocol::ApiKey;
-use coreline_pure::protocol::describe_latency::{DescribeLatencyResponse, LatencyRow, SlowRow};
+use coreline_formats::protocol::ApiKey;
+use coreline_formats::protocol::describe_latency::{DescribeLatencyResponse, LatencyRow, SlowRow};
+use coreline_monitoring::latency::Stage;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

@@ -2,9 +2,9 @@
 
 use coreline_broker::security::issuer_keys::IssuerKeys;
 use coreline_client::now_ms;
+use coreline_config::{BrokerConfig, HttpListener};
 use coreline_io::Blocking;
-use coreline_pure::config::{BrokerConfig, HttpListener};
-use coreline_pure::security::settings::TokenCheck;
+use coreline_security::settings::TokenCheck;
 use std::sync::Arc;
 use tokio::sync::OnceCell;
 use tokio::time::sleep;

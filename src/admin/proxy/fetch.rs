@@ -5,7 +5,7 @@ use super::schemas::Decoders;
 use coreline_client::groups::TopicPartition;
 use coreline_client::topic_name;
 use coreline_connection::{FETCH_VERSION, FetchLimits, FetchedBatches, OffsetSpec, Positions, fetch_request};
-use coreline_pure::error_code::ErrorCode;
+use coreline_formats::error_code::ErrorCode;
 use coreline_rest::page::{Layout, Page, Progress, Size, Undecoded};
 use coreline_rest::{ApiError, Format, code};
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};

@@ -1,6 +1,6 @@
 //! The limits of the proxy. A request that exceeds one fails at once with status 429, instead of waiting in a queue.
 
-use coreline_pure::config::BrokerConfig;
+use coreline_config::BrokerConfig;
 use coreline_rest::{ApiError, code};
 use std::cell::RefCell;
 use std::collections::HashMap;

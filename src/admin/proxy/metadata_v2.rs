@@ -5,11 +5,11 @@ use super::fetch::list_offsets;
 use super::http::{Request, json_array};
 use super::topic_configs;
 use crate::answer::Answer;
+use coreline_cluster::controller::{ClusterImage, PartitionImage};
 use coreline_connection::OffsetSpec;
-use coreline_pure::controller::{ClusterImage, PartitionImage};
-use coreline_pure::security::Resource;
-use coreline_pure::security::acl::Operation;
 use coreline_rest::ApiError;
+use coreline_security::Resource;
+use coreline_security::acl::Operation;
 use serde_json::{Value, json};
 use std::sync::Arc;
 

@@ -6,10 +6,10 @@ use super::topic_configs::{self, Change, ChangeKind, source_name};
 use crate::User;
 use crate::answer::Answer;
 use coreline_client::{str_bytes, topic_name};
-use coreline_pure::controller::{ClusterImage, TopicImage};
-use coreline_pure::security::Resource;
-use coreline_pure::security::acl::Operation;
+use coreline_cluster::controller::{ClusterImage, TopicImage};
 use coreline_rest::{ApiError, code, quoted};
+use coreline_security::Resource;
+use coreline_security::acl::Operation;
 use hyper::header::{HeaderValue, LOCATION};
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::create_topics_request::{

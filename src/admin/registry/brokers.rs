@@ -7,11 +7,11 @@ use super::{UserRequest, blocking, refuse, stopping};
 use coreline_client::leaders::Leaders;
 use coreline_client::transactions::Transactions;
 use coreline_client::{ClusterAccess, Trouble, error_reason, now_ms, settings, str_bytes, topic_name};
+use coreline_cluster::controller::features::REPLICATION_VERSION;
 use coreline_connection::{
     Client, Compression, NewRecord, OffsetSpec, ProduceOptions, ProduceRefusal, ProducerSequence,
 };
-use coreline_pure::controller::features::REPLICATION_VERSION;
-use coreline_pure::error_code::ErrorCode;
+use coreline_formats::error_code::ErrorCode;
 use coreline_registry::access::TOPIC;
 use coreline_registry::{Decision, RestError, TopicRecord};
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};

@@ -1,7 +1,7 @@
 //! Keeps the schemas that requests parse within the memory plan. A request reserves what its body may become at worst.
 
 use super::stopping;
-use coreline_pure::config::SMALL_SCHEMAS_BYTES;
+use coreline_config::SMALL_SCHEMAS_BYTES;
 use coreline_registry::RestError;
 use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -57,7 +57,7 @@ impl ParsingMemory {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coreline_pure::config::MemoryPlan;
+    use coreline_config::MemoryPlan;
     use coreline_registry::rest::RestAnswer;
     use futures_util::FutureExt;
 

@@ -10,10 +10,10 @@ use super::reader::Reader;
 use coreline_client::leaders::Leaders;
 use coreline_client::{ClusterAccess, Outage};
 use coreline_connection::{AbortedTransactions, FetchedBatches, OffsetSpec};
+use coreline_formats::log::batch::{RecordBatchHeader, batches, check_crc, for_each_record};
+use coreline_formats::log::compression::DECOMPRESSED_BYTES_MAX;
+use coreline_formats::log::schema_ids::{KnownSchemas, SchemaIds};
 use coreline_io::give_way;
-use coreline_pure::log::batch::{RecordBatchHeader, batches, check_crc, for_each_record};
-use coreline_pure::log::compression::DECOMPRESSED_BYTES_MAX;
-use coreline_pure::log::schema_ids::{KnownSchemas, SchemaIds};
 use coreline_registry::access::TOPIC;
 use coreline_registry::{Budget, Registry};
 use flume::{Receiver, Sender, bounded};
@@ -317,8 +317,8 @@ impl Replica {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coreline_pure::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
-    use coreline_pure::log::batch::BatchBuilder;
+    use coreline_formats::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
+    use coreline_formats::log::batch::BatchBuilder;
     use coreline_registry::SchemaId;
     use proptest::prelude::*;
 

@@ -3,7 +3,7 @@
 use super::model::id;
 use crate::format::{HEAD, INDEX, seal, unseal};
 use crate::{Backup, Chain, Ends, Head, Quiet, Report, decode, encode};
-use coreline_pure::ids::PartitionId;
+use coreline_formats::ids::PartitionId;
 
 #[test]
 fn a_backup_of_the_first_format_opens_and_is_written_as_it_was() {

@@ -2,17 +2,17 @@
 
 use crate::{Archive, Call, Cluster, Driver, Ends, Local, LogFacts, Quiet, Report, Schedule, Worker, decode, encode};
 use bytes::Bytes;
+use coreline_cluster::controller::features::FORMAT_VERSION;
+use coreline_cluster::controller::{ClusterImage, MetadataRecord, PartitionImage};
+use coreline_formats::ids::{BrokerId, LeaderEpoch, Offset, PartitionId, PartitionIndex, TopicId};
+use coreline_formats::log::batch::{self, RecordBatchHeader};
+use coreline_formats::log::leader_epochs::LeaderEpochs;
+use coreline_formats::protocol::topic_name::{OFFSETS_TOPIC, STATE_TOPIC};
 use coreline_io::objects::{SimBucket, SimObjects};
 use coreline_io::sim::SimRuntime;
 use coreline_io::sync::oneshot;
 use coreline_io::{Clock, Entropy, TaskGroup, Tasks};
 use coreline_jobs::{Jobs, Kind};
-use coreline_pure::controller::features::FORMAT_VERSION;
-use coreline_pure::controller::{ClusterImage, MetadataRecord, PartitionImage};
-use coreline_pure::ids::{BrokerId, LeaderEpoch, Offset, PartitionId, PartitionIndex, TopicId};
-use coreline_pure::log::batch::{self, RecordBatchHeader};
-use coreline_pure::log::leader_epochs::LeaderEpochs;
-use coreline_pure::protocol::topic_name::{OFFSETS_TOPIC, STATE_TOPIC};
 use futures_util::future::{Either, LocalBoxFuture, ready, select};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;

@@ -3,15 +3,15 @@
 use super::model::{first_image, id};
 use crate::format::{HEAD, seal, unseal};
 use crate::{Chain, Head, Latest, Limits, Nodes, Plan, Rebuild, fuzz, fuzz_seeds};
-use coreline_pure::controller::MetadataRecord;
-use coreline_pure::controller::voters::{Voter, parse_directory_id};
-use coreline_pure::groups::records::{Key, OffsetCommitValue};
-use coreline_pure::groups::share::records::ShareKey;
-use coreline_pure::ids::{BrokerId, LeaderEpoch, Offset, ProducerEpoch, ProducerId};
-use coreline_pure::log::batch::{self, BatchBuilder, TRANSACTIONAL};
-use coreline_pure::protocol::topic_name::OFFSETS_TOPIC;
-use coreline_pure::share::progress::Stored;
-use coreline_pure::share::snapshot::{Snapshot, Unfinished};
+use coreline_cluster::controller::MetadataRecord;
+use coreline_cluster::controller::voters::{Voter, parse_directory_id};
+use coreline_coordinators::groups::records::{Key, OffsetCommitValue};
+use coreline_coordinators::groups::share::records::ShareKey;
+use coreline_coordinators::share_state::progress::Stored;
+use coreline_coordinators::share_state::snapshot::{Snapshot, Unfinished};
+use coreline_formats::ids::{BrokerId, LeaderEpoch, Offset, ProducerEpoch, ProducerId};
+use coreline_formats::log::batch::{self, BatchBuilder, TRANSACTIONAL};
+use coreline_formats::protocol::topic_name::OFFSETS_TOPIC;
 use proptest::prelude::*;
 use uuid::Uuid;
 

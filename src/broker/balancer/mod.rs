@@ -1,5 +1,5 @@
-//! Drives the [balancer](coreline_pure::balance). Any broker answers questions about it, and one of them
-//! [runs](coreline_pure::balance::runner) it, so the active controller only checks and commits moves. Both happen on the last
+//! Drives the [balancer](coreline_balancer). Any broker answers questions about it, and one of them
+//! [runs](coreline_balancer::runner) it, so the active controller only checks and commits moves. Both happen on the last
 //! shard, and plans are computed on a helper thread. While the balancer has no task, nothing is measured.
 //!
 //! | file | job |

@@ -3,12 +3,12 @@
 
 use super::planner::settings;
 use crate::Shard;
+use coreline_balancer::pace::{Counts, PERIOD, Pace, RATE_MAX};
+use coreline_balancer::runner;
+use coreline_cluster::controller::ClusterImage;
+use coreline_formats::ids::BrokerId;
+use coreline_formats::protocol::pace_moves::PaceMovesRequest;
 use coreline_io::Runtime;
-use coreline_pure::balance::pace::{Counts, PERIOD, Pace, RATE_MAX};
-use coreline_pure::balance::runner;
-use coreline_pure::controller::ClusterImage;
-use coreline_pure::ids::BrokerId;
-use coreline_pure::protocol::pace_moves::PaceMovesRequest;
 use futures_util::future::{join, join_all};
 
 /// Paces moves whenever there is a task with such moves, and this broker runs the balancer. Never returns.

@@ -1,10 +1,10 @@
 //! Tells the [jobs](coreline_jobs) of the shard whether the task of the balancer advances. A move that has started is a job
 //! of the broker that carries it out, so this one is stuck only if moves cannot start, or the task cannot end.
 
+use coreline_cluster::controller::ClusterImage;
+use coreline_cluster::controller::balancing::Mode;
+use coreline_formats::ids::BrokerId;
 use coreline_jobs::{Job, Jobs, Kind, PATIENCE};
-use coreline_pure::controller::ClusterImage;
-use coreline_pure::controller::balancing::Mode;
-use coreline_pure::ids::BrokerId;
 use std::cell::Cell;
 use std::time::Duration;
 

@@ -3,12 +3,12 @@
 
 use super::settings::{dynamic_values, topic_config};
 use crate::disks::Stores;
+use coreline_cluster::controller::balancing::Mode;
+use coreline_cluster::controller::{ClusterImage, PartitionImage, TopicImage};
+use coreline_config::{BrokerConfig, resolve_cleaner};
+use coreline_formats::ids::{BrokerId, PartitionId, PartitionIndex};
+use coreline_formats::log::log_config::LogConfig;
 use coreline_io::{BLOCK, Runtime};
-use coreline_pure::config::{BrokerConfig, resolve_cleaner};
-use coreline_pure::controller::balancing::Mode;
-use coreline_pure::controller::{ClusterImage, PartitionImage, TopicImage};
-use coreline_pure::ids::{BrokerId, PartitionId, PartitionIndex};
-use coreline_pure::log::log_config::LogConfig;
 use coreline_shards::ShardId;
 use coreline_store::{CleanerOptions, PartitionSpec, Role};
 use futures_util::stream::{self, StreamExt};
@@ -250,11 +250,11 @@ async fn delete<R: Runtime>(store: &Stores<R>, partitions: impl Iterator<Item = 
 mod tests {
     use super::*;
     use bytes::BytesMut;
+    use coreline_cluster::controller::{Member, MetadataRecord};
+    use coreline_formats::ids::{LeaderEpoch, Offset, TopicId};
+    use coreline_formats::log::batch::BatchBuilder;
+    use coreline_formats::log::partition_state::segment_list::{self, SegmentList};
     use coreline_io::sim::{CrashKind, SimNode, SimOptions, SimWorld};
-    use coreline_pure::controller::{Member, MetadataRecord};
-    use coreline_pure::ids::{LeaderEpoch, Offset, TopicId};
-    use coreline_pure::log::batch::BatchBuilder;
-    use coreline_pure::log::partition_state::segment_list::{self, SegmentList};
     use coreline_store::{Acks, AppendOrigin, LogStore, StoreOptions, TxnAppend};
     use std::path::Path;
     use std::rc::Rc;
@@ -433,7 +433,7 @@ mod tests {
         let nothing = difference(&config, &new, &same);
         assert!(nothing.deleted.is_empty() && nothing.changed.is_empty());
         let setting = MetadataRecord::ConfigChanged {
-            resource: coreline_pure::controller::ConfigResource::Broker(None),
+            resource: coreline_cluster::controller::ConfigResource::Broker(None),
             name: "message.max.bytes".into(),
             value: Some("5".into()),
         };

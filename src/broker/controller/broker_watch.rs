@@ -10,13 +10,13 @@
 
 use super::Controller;
 use bytes::BytesMut;
+use coreline_cluster::controller::Command;
+use coreline_cluster::controller::raft_node::RaftNode;
+use coreline_cluster::controller::refused_connections::Refusals;
+use coreline_config::Endpoint;
+use coreline_formats::ids::BrokerId;
 use coreline_io::{Runtime, Stream, TaskGroup};
-use coreline_pure::config::Endpoint;
-use coreline_pure::controller::Command;
-use coreline_pure::controller::raft_node::RaftNode;
-use coreline_pure::controller::refused_connections::Refusals;
-use coreline_pure::ids::BrokerId;
-use coreline_pure::security::settings::ClientSecurity;
+use coreline_security::settings::ClientSecurity;
 use futures_util::future::{Either, select};
 use std::cell::RefCell;
 use std::collections::BTreeSet;

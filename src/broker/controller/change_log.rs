@@ -2,10 +2,10 @@
 //! it.
 
 use super::security_changes::{self, Words, deleted_acls};
-use coreline_pure::config::AlterOperation;
-use coreline_pure::controller::commands::{ConfigChange, ResourceRef};
-use coreline_pure::controller::{Command, Outcome, TopicOutcome};
-use coreline_pure::security::Principal;
+use coreline_cluster::controller::commands::{ConfigChange, ResourceRef};
+use coreline_cluster::controller::{Command, Outcome, TopicOutcome};
+use coreline_config::AlterOperation;
+use coreline_security::Principal;
 use std::borrow::Cow;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -185,9 +185,9 @@ fn in_words(change: &ConfigChange) -> Words {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coreline_pure::controller::{CommandError, NewTopic};
-    use coreline_pure::error_code::ErrorCode;
-    use coreline_pure::ids::{BrokerId, TopicId};
+    use coreline_cluster::controller::{CommandError, NewTopic};
+    use coreline_formats::error_code::ErrorCode;
+    use coreline_formats::ids::{BrokerId, TopicId};
 
     fn outcome(name: &str, result: Result<(i32, i16), CommandError>) -> TopicOutcome {
         TopicOutcome { name: Some(name.to_owned()), id: TopicId::default(), result }

@@ -1,10 +1,10 @@
 //! The commands that wait until this node, as the leader, commits them.
 
+use coreline_cluster::controller::commands::{Command, CommandError, Outcome};
+use coreline_cluster::controller::node_messages::Ticket;
+use coreline_cluster::controller::voters::Voter;
+use coreline_formats::error_code::ErrorCode;
 use coreline_io::sync::{Notify, OneshotSender, oneshot};
-use coreline_pure::controller::commands::{Command, CommandError, Outcome};
-use coreline_pure::controller::node_messages::Ticket;
-use coreline_pure::controller::voters::Voter;
-use coreline_pure::error_code::ErrorCode;
 use std::cell::{Cell, RefCell};
 
 /// The largest number of commands that are committed together.
@@ -158,8 +158,8 @@ fn batch_len<'a>(all: impl Iterator<Item = &'a Work>) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coreline_pure::controller::NewTopic;
-    use coreline_pure::controller::commands::TopicRef;
+    use coreline_cluster::controller::NewTopic;
+    use coreline_cluster::controller::commands::TopicRef;
     use futures_util::FutureExt;
 
     #[test]

@@ -7,23 +7,23 @@ use super::lost_records::LostRecords;
 use super::replica::Fate;
 use crate::fatal::ExitReason;
 use bytes::BytesMut;
-use coreline_io::sync::{OneshotReceiver, OneshotSender};
-use coreline_io::{IoErrorKind, Runtime, TaskGroup};
-use coreline_pure::config::DynamicValues;
-use coreline_pure::controller::automatic_voters::VOTERS_MAX;
-use coreline_pure::controller::broker_sessions::Sessions;
-use coreline_pure::controller::commands::{
+use coreline_cluster::controller::automatic_voters::VOTERS_MAX;
+use coreline_cluster::controller::broker_sessions::Sessions;
+use coreline_cluster::controller::commands::{
     Command, CommandError, Context, Evaluation, Outcome, SecurityCommand, delete_acls,
 };
-use coreline_pure::controller::elections::ElectionSettings;
-use coreline_pure::controller::log_comparison::Comparison;
-use coreline_pure::controller::node_messages::encode_outcomes;
-use coreline_pure::controller::raft_node::{RaftNode, VoterChange, VoterChangeError};
-use coreline_pure::controller::records::encode_records;
-use coreline_pure::controller::voters::{Voter, Voters};
-use coreline_pure::controller::{ClusterImage, MetadataRecord};
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::ids::{BrokerId, PartitionId};
+use coreline_cluster::controller::elections::ElectionSettings;
+use coreline_cluster::controller::log_comparison::Comparison;
+use coreline_cluster::controller::node_messages::encode_outcomes;
+use coreline_cluster::controller::raft_node::{RaftNode, VoterChange, VoterChangeError};
+use coreline_cluster::controller::records::encode_records;
+use coreline_cluster::controller::voters::{Voter, Voters};
+use coreline_cluster::controller::{ClusterImage, MetadataRecord};
+use coreline_config::DynamicValues;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::{BrokerId, PartitionId};
+use coreline_io::sync::{OneshotReceiver, OneshotSender};
+use coreline_io::{IoErrorKind, Runtime, TaskGroup};
 use futures_util::future::{Either, select};
 use std::pin::pin;
 use std::rc::Rc;

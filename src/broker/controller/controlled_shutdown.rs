@@ -2,10 +2,10 @@
 //! clients are sent there, before it closes its connections and logs.
 
 use super::{Controller, ControllerHandle};
+use coreline_cluster::controller::Command;
+use coreline_config::BrokerConfig;
+use coreline_formats::ids::BrokerId;
 use coreline_io::Runtime;
-use coreline_pure::config::BrokerConfig;
-use coreline_pure::controller::Command;
-use coreline_pure::ids::BrokerId;
 use coreline_shards::Shutdown;
 use futures_util::future::select;
 use std::pin::pin;

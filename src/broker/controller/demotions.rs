@@ -1,13 +1,13 @@
-//! The active controller demotes stalled brokers, and resigns if it is stalled itself. [`coreline_pure::stalls::verdicts`] decides.
+//! The active controller demotes stalled brokers, and resigns if it is stalled itself. [`coreline_cluster::stalls::verdicts`] decides.
 
 use super::Controller;
+use coreline_cluster::controller::raft_node::RaftNode;
+use coreline_cluster::controller::{ClusterImage, Command};
+use coreline_cluster::stalls::Standing;
+use coreline_cluster::stalls::self_check::{LeaderCore, Report};
+use coreline_cluster::stalls::verdicts::Cluster;
+use coreline_formats::ids::BrokerId;
 use coreline_io::Runtime;
-use coreline_pure::controller::raft_node::RaftNode;
-use coreline_pure::controller::{ClusterImage, Command};
-use coreline_pure::ids::BrokerId;
-use coreline_pure::stalls::Standing;
-use coreline_pure::stalls::self_check::{LeaderCore, Report};
-use coreline_pure::stalls::verdicts::Cluster;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;

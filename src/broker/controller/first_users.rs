@@ -3,9 +3,9 @@
 //! into them.
 
 use super::error::ControllerError;
+use coreline_cluster::controller::format::{FIRST_USERS, read_first_users};
+use coreline_cluster::controller::{ClusterImage, MetadataRecord};
 use coreline_io::{IoErrorKind, Runtime};
-use coreline_pure::controller::format::{FIRST_USERS, read_first_users};
-use coreline_pure::controller::{ClusterImage, MetadataRecord};
 use std::path::Path;
 
 /// See the [module](self).
@@ -62,10 +62,10 @@ impl FirstUsers {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coreline_pure::controller::security::SecurityChange;
-    use coreline_pure::security::Secret;
-    use coreline_pure::security::protocol::ScramHash;
-    use coreline_pure::security::scram::ScramCredential;
+    use coreline_cluster::controller::security::SecurityChange;
+    use coreline_security::Secret;
+    use coreline_security::protocol::ScramHash;
+    use coreline_security::scram::ScramCredential;
 
     #[test]
     fn the_first_users_count_until_the_cluster_has_begun() {

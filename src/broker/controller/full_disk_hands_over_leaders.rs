@@ -2,14 +2,14 @@
 //! controller about its disk, and that one lets others lead.
 
 use super::Controller;
+use coreline_cluster::controller::Command;
+use coreline_cluster::controller::broker_sessions::DiskState;
+use coreline_cluster::controller::commands::Election;
+use coreline_cluster::controller::elections::without_room;
+use coreline_cluster::controller::raft_node::RaftNode;
+use coreline_cluster::stalls::Standing;
+use coreline_formats::ids::BrokerId;
 use coreline_io::Runtime;
-use coreline_pure::controller::Command;
-use coreline_pure::controller::broker_sessions::DiskState;
-use coreline_pure::controller::commands::Election;
-use coreline_pure::controller::elections::without_room;
-use coreline_pure::controller::raft_node::RaftNode;
-use coreline_pure::ids::BrokerId;
-use coreline_pure::stalls::Standing;
 use std::rc::Rc;
 use std::time::Duration;
 

@@ -2,11 +2,11 @@
 
 use super::change_log::{Change, Requester};
 use crate::cores::messages::{BrokerMesh, Reply, Request};
+use coreline_cluster::controller::node_messages::{QuorumAnswer, QuorumCall};
+use coreline_cluster::controller::{ClusterImage, Command, CommandError, Outcome};
+use coreline_formats::error_code::ErrorCode;
 use coreline_io::Runtime;
 use coreline_io::sync::Notify;
-use coreline_pure::controller::node_messages::{QuorumAnswer, QuorumCall};
-use coreline_pure::controller::{ClusterImage, Command, CommandError, Outcome};
-use coreline_pure::error_code::ErrorCode;
 use coreline_shards::{Mesh, ShardId};
 use futures_util::future::{Either, LocalBoxFuture, select};
 use std::cell::RefCell;
@@ -250,9 +250,9 @@ fn is_single(command: &Command) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use coreline_cluster::controller::node_messages::QuorumState;
     use coreline_io::Clock as _;
     use coreline_io::sim::{SimOptions, SimWorld};
-    use coreline_pure::controller::node_messages::QuorumState;
 
     #[test]
     fn a_command_times_out_after_the_timeout_of_its_request() {

@@ -4,9 +4,9 @@
 use super::Controller;
 use super::submit::{FIND_WITHIN, Leader};
 use crate::peers::PeerError;
+use coreline_cluster::controller::node_messages::{NodeRequest, NodeResponse};
+use coreline_cluster::controller::raft_node::{Input, RaftNode};
 use coreline_io::Runtime;
-use coreline_pure::controller::node_messages::{NodeRequest, NodeResponse};
-use coreline_pure::controller::raft_node::{Input, RaftNode};
 use futures_util::future::{Either, select};
 use std::pin::pin;
 use std::rc::Rc;
@@ -76,7 +76,7 @@ async fn ask_for_votes<R: Runtime>(controller: &Controller<R>, gone: u64) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coreline_pure::controller::node_messages::QuorumView;
+    use coreline_cluster::controller::node_messages::QuorumView;
 
     #[test]
     fn a_leader_to_which_no_connection_opens_in_time_may_lead() {

@@ -23,17 +23,17 @@
 use super::error::ControllerError;
 use crate::fatal::salvage_command;
 use bytes::Bytes;
-use coreline_io::{BLOCK, File, IoError, IoErrorKind, IoResult, OpenOptions, Runtime};
-use coreline_pure::config::BrokerConfig;
-use coreline_pure::controller::ClusterImage;
-use coreline_pure::controller::format::{METADATA_DIRECTORY, SNAPSHOT};
-use coreline_pure::controller::raft_log::{
+use coreline_cluster::controller::ClusterImage;
+use coreline_cluster::controller::format::{METADATA_DIRECTORY, SNAPSHOT};
+use coreline_cluster::controller::raft_log::{
     Replayed, SnapshotFile, decode_snapshot, encode_group, encode_snapshot, group_after, is_log_name, log_name, replay,
 };
-use coreline_pure::controller::raft_node::{Durable, Persist};
-use coreline_pure::controller::raft_wire::entry_records;
-use coreline_pure::controller::records::{MetadataRecord, decode_records};
-use coreline_pure::controller::salvage::Salvage;
+use coreline_cluster::controller::raft_node::{Durable, Persist};
+use coreline_cluster::controller::raft_wire::entry_records;
+use coreline_cluster::controller::records::{MetadataRecord, decode_records};
+use coreline_cluster::controller::salvage::Salvage;
+use coreline_config::BrokerConfig;
+use coreline_io::{BLOCK, File, IoError, IoErrorKind, IoResult, OpenOptions, Runtime};
 use raft::eraftpb::{Entry, HardState};
 use std::path::{Path, PathBuf};
 
@@ -559,6 +559,6 @@ fn damaged_before(
     ))
 }
 
-fn damaged(path: &Path, error: &coreline_pure::controller::DecodeError) -> ControllerError {
+fn damaged(path: &Path, error: &coreline_cluster::controller::DecodeError) -> ControllerError {
     ControllerError::Damaged(format!("{}: {error}", path.display()))
 }

@@ -1,14 +1,14 @@
-//! Drives the [comparison of logs](coreline_pure::controller::log_comparison) on the active controller: keeps the reports of
+//! Drives the [comparison of logs](coreline_cluster::controller::log_comparison) on the active controller: keeps the reports of
 //! candidates, and elects when the wait for absent ones is over.
 
 use super::Controller;
 use super::command_queue::{Waiting, Work};
+use coreline_cluster::controller::log_comparison::{Choice, Comparison};
+use coreline_cluster::controller::partition_names::in_words;
+use coreline_cluster::controller::raft_node::RaftNode;
+use coreline_cluster::controller::{ClusterImage, Command};
+use coreline_formats::ids::PartitionId;
 use coreline_io::Runtime;
-use coreline_pure::controller::log_comparison::{Choice, Comparison};
-use coreline_pure::controller::partition_names::in_words;
-use coreline_pure::controller::raft_node::RaftNode;
-use coreline_pure::controller::{ClusterImage, Command};
-use coreline_pure::ids::PartitionId;
 use std::rc::Rc;
 use std::time::Duration;
 

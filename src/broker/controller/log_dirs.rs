@@ -1,8 +1,8 @@
 //! What the metadata directory has to know of the node's other directories.
 
 use super::{Controller, meta_properties};
+use coreline_cluster::controller::meta_properties::MetaProperties;
 use coreline_io::{IoResult, Runtime};
-use coreline_pure::controller::meta_properties::MetaProperties;
 use std::path::PathBuf;
 
 impl<R: Runtime> Controller<R> {

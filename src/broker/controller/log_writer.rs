@@ -2,10 +2,10 @@
 
 use super::log::{Compacted, MetadataLog};
 use crate::fatal::{ExitReason, FatalHandler};
+use coreline_cluster::controller::raft_node::Persist;
+use coreline_cluster::stalls::write_times::WriteTimes;
 use coreline_io::sync::{Notify, OneshotSender, oneshot};
 use coreline_io::{IoErrorKind, IoResult, Runtime};
-use coreline_pure::controller::raft_node::Persist;
-use coreline_pure::stalls::write_times::WriteTimes;
 use futures_util::future::select;
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;

@@ -1,9 +1,9 @@
 //! Names the partitions whose records are lost or in danger after a change of the metadata, and says what to do.
 
-use coreline_pure::controller::elections::NO_LEADER;
-use coreline_pure::controller::partition_names::in_words;
-use coreline_pure::controller::{ClusterImage, MetadataRecord, PartitionImage};
-use coreline_pure::ids::{BrokerId, PartitionId};
+use coreline_cluster::controller::elections::NO_LEADER;
+use coreline_cluster::controller::partition_names::in_words;
+use coreline_cluster::controller::{ClusterImage, MetadataRecord, PartitionImage};
+use coreline_formats::ids::{BrokerId, PartitionId};
 use std::collections::BTreeSet;
 
 /// Partitions by their names.
@@ -112,7 +112,7 @@ fn is_unclean(before: &PartitionImage, after: &PartitionImage, still_serves: boo
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coreline_pure::ids::{LeaderEpoch, PartitionIndex, TopicId};
+    use coreline_formats::ids::{LeaderEpoch, PartitionIndex, TopicId};
     use uuid::Uuid;
 
     fn lost_by(image: &ClusterImage, records: &[MetadataRecord]) -> LostRecords {

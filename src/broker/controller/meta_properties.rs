@@ -2,11 +2,11 @@
 
 use super::error::ControllerError;
 use super::log::metadata_files;
+use coreline_cluster::controller::meta_properties::{MetaProperties, check_owner, cluster_of_unfinished_import};
+use coreline_cluster::controller::raft_log::has_log;
+use coreline_cluster::controller::voters::parse_directory_id;
+use coreline_config::BrokerConfig;
 use coreline_io::{IoErrorKind, IoResult, Runtime};
-use coreline_pure::config::BrokerConfig;
-use coreline_pure::controller::meta_properties::{MetaProperties, check_owner, cluster_of_unfinished_import};
-use coreline_pure::controller::raft_log::has_log;
-use coreline_pure::controller::voters::parse_directory_id;
 use std::path::Path;
 use uuid::Uuid;
 

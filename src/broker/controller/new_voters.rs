@@ -2,14 +2,14 @@
 
 use super::Controller;
 use super::command_queue::{Done, NotDone};
+use coreline_cluster::controller::CommandError;
+use coreline_cluster::controller::raft_node::RaftNode;
+use coreline_cluster::controller::voters::Voter;
+use coreline_config::Endpoint;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::TopicId;
+use coreline_formats::log::partition_metadata;
 use coreline_io::Runtime;
-use coreline_pure::config::Endpoint;
-use coreline_pure::controller::CommandError;
-use coreline_pure::controller::raft_node::RaftNode;
-use coreline_pure::controller::voters::Voter;
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::ids::TopicId;
-use coreline_pure::log::partition_metadata;
 use std::time::Duration;
 
 /// How long a new voter may take to catch up.

@@ -5,10 +5,10 @@
 use super::helper_threads::ControllerHelpers;
 use crate::peers::Peers;
 use crate::security::outgoing::Outgoing;
+use coreline_cluster::controller::Command;
+use coreline_cluster::controller::node_messages::NodeRequest;
+use coreline_config::BrokerConfig;
 use coreline_io::{Runtime, TaskGroup};
-use coreline_pure::config::BrokerConfig;
-use coreline_pure::controller::Command;
-use coreline_pure::controller::node_messages::NodeRequest;
 use std::rc::Rc;
 
 /// Raft's messages of this size do not hold up its heartbeats.

@@ -1,8 +1,8 @@
 //! The results of this node's checks for stalls. `stall_watch` writes them; heartbeats and the status read them.
 
+use coreline_cluster::stalls::self_check::{Report, Symptom};
 use coreline_io::Monotonic;
 use coreline_io::sync::Notify;
-use coreline_pure::stalls::self_check::{Report, Symptom};
 use std::cell::{Cell, RefCell};
 
 /// What this node knows of its own stalls.

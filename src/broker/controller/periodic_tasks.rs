@@ -2,15 +2,15 @@
 
 use super::Controller;
 use crate::fatal::ExitReason;
+use coreline_cluster::controller::Command;
+use coreline_cluster::controller::commands::{SecurityCommand, more_internal_replicas};
+use coreline_cluster::controller::features::SupportedLevels;
+use coreline_cluster::controller::quorum_followers::Moment;
+use coreline_cluster::controller::raft_node::{ELECTION_TICKS, Input, RaftNode};
+use coreline_cluster::controller::voters::Voter;
+use coreline_cluster::stalls::verdicts::Verdicts;
+use coreline_formats::error_code::ErrorCode;
 use coreline_io::{IoErrorKind, Runtime};
-use coreline_pure::controller::Command;
-use coreline_pure::controller::commands::{SecurityCommand, more_internal_replicas};
-use coreline_pure::controller::features::SupportedLevels;
-use coreline_pure::controller::quorum_followers::Moment;
-use coreline_pure::controller::raft_node::{ELECTION_TICKS, Input, RaftNode};
-use coreline_pure::controller::voters::Voter;
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::stalls::verdicts::Verdicts;
 use std::rc::Rc;
 use std::time::Duration;
 

@@ -3,13 +3,13 @@
 
 use super::Controller;
 use super::settings::dynamic_values;
+use coreline_cluster::controller::Command;
+use coreline_cluster::controller::commands::Election;
+use coreline_cluster::controller::elections::led_in_maintenance;
+use coreline_cluster::controller::leader_return::LeaderReturn;
+use coreline_cluster::controller::raft_node::RaftNode;
+use coreline_config::DynamicValues;
 use coreline_io::Runtime;
-use coreline_pure::config::DynamicValues;
-use coreline_pure::controller::Command;
-use coreline_pure::controller::commands::Election;
-use coreline_pure::controller::elections::led_in_maintenance;
-use coreline_pure::controller::leader_return::LeaderReturn;
-use coreline_pure::controller::raft_node::RaftNode;
 use std::rc::Rc;
 use std::time::Duration;
 

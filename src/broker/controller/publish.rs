@@ -3,9 +3,9 @@
 use super::publisher::Apply;
 use super::{Controller, ControllerHandle};
 use crate::cores::messages::BrokerMesh;
+use coreline_cluster::controller::node_messages::QuorumCall;
+use coreline_cluster::controller::{ClusterImage, CommandError};
 use coreline_io::Runtime;
-use coreline_pure::controller::node_messages::QuorumCall;
-use coreline_pure::controller::{ClusterImage, CommandError};
 use coreline_shards::Mesh;
 use futures_util::future::{LocalBoxFuture, select};
 use std::pin::pin;

@@ -2,10 +2,10 @@
 
 use super::handle::ControllerHandle;
 use crate::cores::messages::{BrokerMesh, Request};
+use coreline_cluster::controller::elections::NO_LEADER;
+use coreline_cluster::controller::{ClusterImage, MetadataRecord, PartitionImage, TopicImage};
+use coreline_formats::ids::{BrokerId, PartitionIndex};
 use coreline_io::sync::Notify;
-use coreline_pure::controller::elections::NO_LEADER;
-use coreline_pure::controller::{ClusterImage, MetadataRecord, PartitionImage, TopicImage};
-use coreline_pure::ids::{BrokerId, PartitionIndex};
 use coreline_shards::{Mesh, ShardId};
 use futures_util::future::LocalBoxFuture;
 use std::cell::{Cell, OnceCell, RefCell};
@@ -222,7 +222,7 @@ fn returned(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coreline_pure::ids::TopicId;
+    use coreline_formats::ids::TopicId;
     use uuid::Uuid;
 
     #[test]

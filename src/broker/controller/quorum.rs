@@ -5,16 +5,16 @@ use super::command_queue::NotDone;
 use super::new_voters::NAMES_NO_OTHER;
 use super::submit::{Leader, no_leader};
 use crate::peers::PeerError;
-use coreline_io::Runtime;
-use coreline_pure::config::Endpoint;
-use coreline_pure::controller::automatic_voters::{KnownVoter, plan};
-use coreline_pure::controller::node_messages::{
+use coreline_cluster::controller::automatic_voters::{KnownVoter, plan};
+use coreline_cluster::controller::node_messages::{
     Follower, NodeRequest, NodeResponse, QuorumAnswer, QuorumCall, QuorumState,
 };
-use coreline_pure::controller::raft_node::{Input, RaftNode, VoterProgress};
-use coreline_pure::controller::voters::Voter;
-use coreline_pure::error_code::CommandError;
-use coreline_pure::ids::BrokerId;
+use coreline_cluster::controller::raft_node::{Input, RaftNode, VoterProgress};
+use coreline_cluster::controller::voters::Voter;
+use coreline_config::Endpoint;
+use coreline_formats::error_code::CommandError;
+use coreline_formats::ids::BrokerId;
+use coreline_io::Runtime;
 use std::time::Duration;
 
 /// How long a call may wait for a leader, and for its answer.

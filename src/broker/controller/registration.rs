@@ -3,19 +3,19 @@
 use super::settings::topic_config;
 use super::{Controller, meta_properties, with_advice};
 use crate::fatal::ExitReason;
-use coreline_io::{IoErrorKind, IoResult, Runtime};
-use coreline_pure::config::{BrokerConfig, Endpoint};
-use coreline_pure::controller::balancing::Mode;
-use coreline_pure::controller::broker_sessions::Sessions;
-use coreline_pure::controller::features::SupportedLevels;
-use coreline_pure::controller::meta_properties::MetaProperties;
-use coreline_pure::controller::{
+use coreline_cluster::controller::balancing::Mode;
+use coreline_cluster::controller::broker_sessions::Sessions;
+use coreline_cluster::controller::features::SupportedLevels;
+use coreline_cluster::controller::meta_properties::MetaProperties;
+use coreline_cluster::controller::{
     ClusterImage, Command, CommandError, Member, NamedAddress, Outcome, PartitionImage, TopicImage,
 };
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::ids::{BrokerId, PartitionId};
-use coreline_pure::log::journal::salvage::{LEFT_FILE, LogEnd, LogEnds};
-use coreline_pure::log::log_config::Durability;
+use coreline_config::{BrokerConfig, Endpoint};
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::{BrokerId, PartitionId};
+use coreline_formats::log::journal::salvage::{LEFT_FILE, LogEnd, LogEnds};
+use coreline_formats::log::log_config::Durability;
+use coreline_io::{IoErrorKind, IoResult, Runtime};
 use coreline_store::{may_lack_unsynced, note_start_of_machine, remove_outdated_notes};
 use futures_util::future::{Either, select};
 use std::path::Path;
@@ -428,8 +428,8 @@ fn partitions_at_risk(config: &BrokerConfig, image: &ClusterImage, risk: Risk) -
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coreline_pure::controller::MetadataRecord;
-    use coreline_pure::ids::{PartitionIndex, TopicId};
+    use coreline_cluster::controller::MetadataRecord;
+    use coreline_formats::ids::{PartitionIndex, TopicId};
     use uuid::Uuid;
 
     #[test]

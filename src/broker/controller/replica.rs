@@ -9,16 +9,16 @@ use super::outbox::Outbox;
 use super::unanswered_commands::UnansweredCommands;
 use crate::fatal::{ExitReason, FatalHandler};
 use bytes::Bytes;
-use coreline_io::Blocking;
-use coreline_io::sync::{Notify, OneshotReceiver, OneshotSender, Semaphore, oneshot};
-use coreline_pure::controller::image_queue::ImageQueue;
-use coreline_pure::controller::quorum_recovery::advice_for_two_histories;
-use coreline_pure::controller::raft_log::{SnapshotFile, encode_snapshot};
-use coreline_pure::controller::raft_node::{
+use coreline_cluster::controller::image_queue::ImageQueue;
+use coreline_cluster::controller::quorum_recovery::advice_for_two_histories;
+use coreline_cluster::controller::raft_log::{SnapshotFile, encode_snapshot};
+use coreline_cluster::controller::raft_node::{
     Effect, Input, NotLeader, Proposed, RaftNode, VoterChange, VoterChangeError,
 };
-use coreline_pure::controller::records::{decode_records, encode_image, encode_records};
-use coreline_pure::controller::{ClusterImage, MetadataRecord};
+use coreline_cluster::controller::records::{decode_records, encode_image, encode_records};
+use coreline_cluster::controller::{ClusterImage, MetadataRecord};
+use coreline_io::Blocking;
+use coreline_io::sync::{Notify, OneshotReceiver, OneshotSender, Semaphore, oneshot};
 use std::cell::{Cell, RefCell};
 use std::path::PathBuf;
 use std::rc::Rc;

@@ -1,9 +1,9 @@
 //! Changes of ACLs, credentials and quotas in words, for the log. Secrets are not among them.
 
-use coreline_pure::controller::Outcome;
-use coreline_pure::controller::commands::{QuotaAlteration, ScramAlteration, SecurityCommand};
-use coreline_pure::security::Acl;
-use coreline_pure::security::protocol::Mechanism;
+use coreline_cluster::controller::Outcome;
+use coreline_cluster::controller::commands::{QuotaAlteration, ScramAlteration, SecurityCommand};
+use coreline_security::Acl;
+use coreline_security::protocol::Mechanism;
 
 /// What a change is about, and what it does.
 pub(super) type Words = (String, String);
@@ -56,11 +56,11 @@ fn of_quota(alteration: &QuotaAlteration) -> Words {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coreline_pure::security::acl::{Operation, PatternKind, Permission, ResourceKind};
-    use coreline_pure::security::protocol::ScramHash;
-    use coreline_pure::security::quota::{EntityPart, QuotaEntity, QuotaKey, QuotaLimit};
-    use coreline_pure::security::scram::ScramCredential;
-    use coreline_pure::security::{Principal, Secret};
+    use coreline_security::acl::{Operation, PatternKind, Permission, ResourceKind};
+    use coreline_security::protocol::ScramHash;
+    use coreline_security::quota::{EntityPart, QuotaEntity, QuotaKey, QuotaLimit};
+    use coreline_security::scram::ScramCredential;
+    use coreline_security::{Principal, Secret};
 
     #[test]
     fn changes_are_told_without_secrets() {

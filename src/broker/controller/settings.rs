@@ -1,11 +1,11 @@
 //! The settings that hold for this node and its topics: static configuration combined with the cluster's metadata.
 
-use coreline_pure::config::{BrokerConfig, DynamicValues, resolve_topic};
-use coreline_pure::controller::{ClusterImage, TopicImage};
-use coreline_pure::ids::BrokerId;
-use coreline_pure::log::log_config::{Durability, LogConfig};
-use coreline_pure::log::schema_ids;
-use coreline_pure::protocol::topic_name::STATE_TOPIC;
+use coreline_cluster::controller::{ClusterImage, TopicImage};
+use coreline_config::{BrokerConfig, DynamicValues, resolve_topic};
+use coreline_formats::ids::BrokerId;
+use coreline_formats::log::log_config::{Durability, LogConfig};
+use coreline_formats::log::schema_ids;
+use coreline_formats::protocol::topic_name::STATE_TOPIC;
 
 /// Returns the broker settings made at run time that hold for `node`.
 #[must_use]

@@ -1,4 +1,4 @@
-//! Checks this node for stalls, and reports them to the active controller. [`coreline_pure::stalls::self_check`] decides.
+//! Checks this node for stalls, and reports them to the active controller. [`coreline_cluster::stalls::self_check`] decides.
 //!
 //! Nothing here waits for the disk, for another core or for the metadata log: any of them may be what hangs.
 
@@ -6,10 +6,10 @@ use super::Controller;
 use super::submit::Leader;
 use crate::cores::messages::{Reply, Request};
 use crate::fatal::ExitReason;
+use coreline_cluster::controller::node_messages::NodeRequest;
+use coreline_cluster::stalls::self_check::{CoreSample, Report, SelfCheck, Symptom};
+use coreline_cluster::stalls::{THRESHOLD_KEY, Thresholds};
 use coreline_io::{Monotonic, Runtime};
-use coreline_pure::controller::node_messages::NodeRequest;
-use coreline_pure::stalls::self_check::{CoreSample, Report, SelfCheck, Symptom};
-use coreline_pure::stalls::{THRESHOLD_KEY, Thresholds};
 use coreline_shards::ShardId;
 use coreline_shards::activity::Activity;
 use futures_util::future::{LocalBoxFuture, select};

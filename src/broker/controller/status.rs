@@ -3,10 +3,10 @@
 
 use super::{Controller, with_advice};
 use crate::fatal::ExitReason;
+use coreline_cluster::controller::voters::Voter;
+use coreline_cluster::stalls::self_check::Symptom;
+use coreline_formats::ids::BrokerId;
 use coreline_io::Runtime;
-use coreline_pure::controller::voters::Voter;
-use coreline_pure::ids::BrokerId;
-use coreline_pure::stalls::self_check::Symptom;
 
 /// The metadata quorum, as one node sees it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -8,17 +8,17 @@ mod registrations;
 use super::*;
 use crate::fatal::ExitReason;
 use crate::peers::NameLookups;
+use coreline_cluster::controller::commands::{ConfigChange, ResourceRef, TopicRef};
+use coreline_cluster::controller::node_messages::Ticket;
+use coreline_cluster::controller::raft_log::replay;
+use coreline_cluster::controller::records::decode_records;
+use coreline_cluster::controller::{Command, CommandError, MetadataRecord, Outcome};
+use coreline_cluster::controller::{NewTopic, TopicOutcome};
+use coreline_config::AlterOperation;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::TopicId;
 use coreline_io::sim::{CrashKind, DiskOp, SimNode, SimOptions, SimRng, SimRuntime, SimWorld, exit_node, run_seeds};
 use coreline_io::{Clock, Tasks};
-use coreline_pure::config::AlterOperation;
-use coreline_pure::controller::commands::{ConfigChange, ResourceRef, TopicRef};
-use coreline_pure::controller::node_messages::Ticket;
-use coreline_pure::controller::raft_log::replay;
-use coreline_pure::controller::records::decode_records;
-use coreline_pure::controller::{Command, CommandError, MetadataRecord, Outcome};
-use coreline_pure::controller::{NewTopic, TopicOutcome};
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::ids::TopicId;
 use coreline_shards::Blocking;
 use futures_util::future::{join, join_all};
 use std::collections::{BTreeMap, BTreeSet};
@@ -296,7 +296,7 @@ fn a_full_disk_gives_an_error_and_changes_nothing() {
         handle.submit(registration(10)).await.expect("a start must register its broker");
         assert_eq!(handle.image().brokers[&BrokerId(1)].port, 10);
         // A member of a cluster serves from its first heartbeat on.
-        let (id, host, member) = (BrokerId(2), "h".to_owned(), Some(coreline_pure::controller::Member::default()));
+        let (id, host, member) = (BrokerId(2), "h".to_owned(), Some(coreline_cluster::controller::Member::default()));
         let joining = Command::RegisterBroker { id, host, port: 11, rack: None, served: None, member };
         handle.submit(joining).await.expect("a start must register its broker");
         let epoch = handle.image().brokers[&id].epoch;
@@ -533,9 +533,9 @@ fn the_term_grows_with_each_start_and_the_directory_keeps_its_id() {
 
 #[test]
 fn delegation_tokens_that_have_ended_are_removed() {
-    use coreline_pure::controller::commands::SecurityCommand;
-    use coreline_pure::security::Principal;
-    use coreline_pure::security::delegation_token::TokenRequest;
+    use coreline_cluster::controller::commands::SecurityCommand;
+    use coreline_security::Principal;
+    use coreline_security::delegation_token::TokenRequest;
     let world = SimWorld::new(1, SimOptions::default());
     on_node(&world, &world.node("n"), async |rt| {
         let settings = [("delegation.token.secret.key", "k"), ("delegation.token.expiry.check.interval.ms", "1000")];

@@ -2,9 +2,9 @@
 //! leader. The log tells what became of them, see [`Ticket`].
 
 use bytes::Bytes;
+use coreline_cluster::controller::Outcome;
+use coreline_cluster::controller::node_messages::{Ticket, decode_outcomes};
 use coreline_io::sync::{OneshotReceiver, OneshotSender, oneshot};
-use coreline_pure::controller::Outcome;
-use coreline_pure::controller::node_messages::{Ticket, decode_outcomes};
 use std::cell::RefCell;
 
 /// What the log says of a command.
@@ -62,7 +62,7 @@ impl UnansweredCommands {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coreline_pure::controller::node_messages::encode_outcomes;
+    use coreline_cluster::controller::node_messages::encode_outcomes;
     use futures_util::FutureExt;
 
     #[test]

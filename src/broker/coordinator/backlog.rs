@@ -2,7 +2,7 @@
 
 use super::kind::Kind;
 use coreline_io::sync::OneshotSender;
-use coreline_pure::security::time_quota::TimeQuota;
+use coreline_security::time_quota::TimeQuota;
 use std::collections::VecDeque;
 
 /// If this many inputs wait, further requests are refused.

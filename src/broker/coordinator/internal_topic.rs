@@ -2,11 +2,11 @@
 //! coordinator.
 
 use crate::Shard;
+use coreline_cluster::controller::replica_placement::candidates;
+use coreline_cluster::controller::{Command, NewTopic, Outcome};
+use coreline_config::{self as config, BrokerConfig};
+use coreline_formats::error_code::ErrorCode;
 use coreline_io::Runtime;
-use coreline_pure::config::{self, BrokerConfig};
-use coreline_pure::controller::replica_placement::candidates;
-use coreline_pure::controller::{Command, NewTopic, Outcome};
-use coreline_pure::error_code::ErrorCode;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 

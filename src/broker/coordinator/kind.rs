@@ -1,11 +1,11 @@
 //! What the driver must know about a kind of coordinator: of groups or of transactions.
 
 use crate::cores::messages::{CoordinatorMessage, Event as MeshEvent};
-use coreline_pure::config::BrokerConfig;
-use coreline_pure::controller::ClusterImage;
-use coreline_pure::coordinator::{Client, Effects, InTransaction, Now, Token};
-use coreline_pure::ids::ProducerId;
-use coreline_pure::protocol::ApiKey;
+use coreline_cluster::controller::ClusterImage;
+use coreline_config::BrokerConfig;
+use coreline_coordinators::coordinator::{Client, Effects, InTransaction, Now, Token};
+use coreline_formats::ids::ProducerId;
+use coreline_formats::protocol::ApiKey;
 use coreline_shards::activity::Work;
 use std::fmt::{self, Debug};
 use std::sync::Arc;

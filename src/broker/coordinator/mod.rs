@@ -11,7 +11,7 @@
 //!                  └─ on another shard: message Reply ◀───────┘
 //! ```
 //!
-//! Each partition of the internal topic has one [state machine](coreline_pure::coordinator), on the shard that owns the
+//! Each partition of the internal topic has one [state machine](coreline_coordinators::coordinator), on the shard that owns the
 //! partition, of the broker that leads it. Committed means that all in-sync replicas have the record, as with
 //! `acks=all`: otherwise a coordinator could answer, or end a transaction, and its successor on another broker would
 //! know nothing of it.
@@ -57,12 +57,12 @@ use crate::controller::settings::topic_config;
 use crate::cores::messages::CoordinatorReply;
 use crate::cores::resolve::led_partition;
 use backlog::Input;
+use coreline_cluster::controller::{ClusterImage, TopicImage};
+use coreline_coordinators::coordinator::{Now, Token};
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::PartitionId;
 use coreline_io::sync::{Notify, OneshotSender, Semaphore};
 use coreline_io::{Runtime, TaskGroup};
-use coreline_pure::controller::{ClusterImage, TopicImage};
-use coreline_pure::coordinator::{Now, Token};
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::ids::PartitionId;
 use coreline_shards::ShardId;
 use coreline_store::{Acks, AppendError, AppendOrigin, CommitTimes, TxnAppend};
 use futures_util::future::{Either, select};

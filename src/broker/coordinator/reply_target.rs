@@ -1,10 +1,10 @@
 //! Where a coordinator's reply goes.
 
 use crate::cores::messages::CoordinatorReply;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::PartitionId;
 use coreline_io::Monotonic;
 use coreline_io::sync::OneshotSender;
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::ids::PartitionId;
 use coreline_shards::ShardId;
 
 /// Where a coordinator's reply goes.

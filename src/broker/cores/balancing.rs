@@ -1,13 +1,13 @@
 //! Moves partitions from busy cores to less busy ones, one at a time. Runs on the controller's shard: it collects the load
-//! of all partitions and carries out the moves that the [planner](coreline_pure::controller::core_balancing) proposes.
+//! of all partitions and carries out the moves that the [planner](coreline_cluster::controller::core_balancing) proposes.
 
 use super::messages::{Reply, Request};
 use super::partition_moves::run_move;
 use crate::Shard;
+use coreline_cluster::controller::commands::obstacle_to_move;
+use coreline_cluster::controller::core_balancing::{BalanceRules, Balancer, Placed};
+use coreline_cluster::controller::core_placement::spares_first_core;
 use coreline_io::Runtime;
-use coreline_pure::controller::commands::obstacle_to_move;
-use coreline_pure::controller::core_balancing::{BalanceRules, Balancer, Placed};
-use coreline_pure::controller::core_placement::spares_first_core;
 use coreline_shards::ShardId;
 use futures_util::future::join_all;
 use std::rc::Rc;

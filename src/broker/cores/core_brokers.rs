@@ -4,8 +4,8 @@
 //!
 //! The cores' ports belong to the first listener. Clients of other listeners see the node as one broker.
 
-use coreline_pure::config::{BrokerConfig, ListenerId};
-use coreline_pure::ids::BrokerId;
+use coreline_config::{BrokerConfig, ListenerId};
+use coreline_formats::ids::BrokerId;
 
 /// The difference between the broker ids of neighbouring cores: core 2 of node 1 is broker 2001. Core 0 has the node's id.
 pub const CORE_ID_STEP: i32 = 1000;

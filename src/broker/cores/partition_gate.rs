@@ -11,8 +11,8 @@
 //! A request must not await anything between the lookup and `enter`: the permit guarantees that what it has found stays
 //! true until the permit is dropped.
 
+use coreline_formats::ids::PartitionId;
 use coreline_io::sync::Notify;
-use coreline_pure::ids::PartitionId;
 use std::cell::{Cell, RefCell};
 use std::rc::{Rc, Weak};
 
@@ -144,7 +144,7 @@ impl PartitionGate {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coreline_pure::ids::{PartitionIndex, TopicId};
+    use coreline_formats::ids::{PartitionIndex, TopicId};
     use futures_util::FutureExt;
     use std::pin::pin;
 

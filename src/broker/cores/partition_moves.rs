@@ -28,12 +28,12 @@ use super::messages::{MoveStep, MoveStepResult, Reply, Request};
 use crate::Shard;
 use crate::controller::settings::topic_config;
 use crate::controller::{CONTROLLER_SHARD, ControllerHandle};
+use coreline_cluster::controller::commands::may_move_replica;
+use coreline_cluster::controller::node_messages::QuorumCall;
+use coreline_cluster::controller::{ClusterImage, Command, CommandError, Outcome, PartitionImage};
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::PartitionId;
 use coreline_io::{Runtime, TaskGroup};
-use coreline_pure::controller::commands::may_move_replica;
-use coreline_pure::controller::node_messages::QuorumCall;
-use coreline_pure::controller::{ClusterImage, Command, CommandError, Outcome, PartitionImage};
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::ids::PartitionId;
 use coreline_shards::ShardId;
 use coreline_store::{Handed, Role, StoreError};
 use futures_util::future::{Either, join_all, select};
@@ -341,10 +341,10 @@ fn apply_topic_config<R: Runtime>(shard: &Shard<R>, id: PartitionId) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use coreline_cluster::controller::MetadataRecord;
+    use coreline_cluster::controller::commands::may_move;
+    use coreline_formats::ids::{BrokerId, PartitionIndex, TopicId};
     use coreline_io::sim::{SimOptions, SimWorld};
-    use coreline_pure::controller::MetadataRecord;
-    use coreline_pure::controller::commands::may_move;
-    use coreline_pure::ids::{BrokerId, PartitionIndex, TopicId};
     use futures_util::future::LocalBoxFuture;
     use std::cell::{OnceCell, RefCell};
     use std::collections::VecDeque;

@@ -9,11 +9,11 @@ use super::pauses::Pauses;
 use crate::Shard;
 use crate::disks::Stores;
 use crate::lease::IN_DOUBT;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::{Offset, PartitionId};
 use coreline_io::{Monotonic, Runtime, TaskGroup, Tasks};
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::ids::{Offset, PartitionId};
-use coreline_pure::latency::Stage;
-use coreline_pure::security::time_quota::TimeQuota;
+use coreline_monitoring::latency::Stage;
+use coreline_security::time_quota::TimeQuota;
 use coreline_shards::{ReplyTo, ShardId};
 use coreline_store::{
     AppendError, AppendOrigin, CommitTimes, OffsetFound, OffsetQuery, ReadError, ReadRequest, ReadResult, TxnAppend,

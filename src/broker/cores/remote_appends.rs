@@ -14,7 +14,7 @@ use super::partition_requests::append;
 use crate::Shard;
 use coreline_io::sync::{OneshotReceiver, OneshotSender, oneshot};
 use coreline_io::{Runtime, TaskGroup};
-use coreline_pure::security::time_quota::TimeQuota;
+use coreline_security::time_quota::TimeQuota;
 use coreline_shards::{PostPermit, ShardId};
 use coreline_store::UntilCommitted;
 use futures_util::FutureExt;

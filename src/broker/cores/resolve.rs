@@ -2,10 +2,10 @@
 
 use crate::Shard;
 use crate::cores::partition_gate::GatePermit;
+use coreline_cluster::controller::{ClusterImage, PartitionImage, TopicImage};
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::{LeaderEpoch, PartitionId, PartitionIndex};
 use coreline_io::Runtime;
-use coreline_pure::controller::{ClusterImage, PartitionImage, TopicImage};
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::ids::{LeaderEpoch, PartitionId, PartitionIndex};
 use coreline_shards::ShardId;
 
 /// A partition that this node has.

@@ -3,8 +3,8 @@
 
 use super::redact::without_url_credentials;
 use bytes::Bytes;
+use coreline_config::BrokerConfig;
 use coreline_io::{Blocking, give_way};
-use coreline_pure::config::BrokerConfig;
 use std::sync::OnceLock;
 
 /// Kafka's names of the log levels.

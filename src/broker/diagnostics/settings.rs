@@ -2,7 +2,7 @@
 //! unknown key may belong to a plugin, and its value may be anything.
 
 use super::redact::without_url_credentials;
-use coreline_pure::config::{BROKER_KEYS, BrokerConfig, DynamicValues, Kind, Source, describe_broker};
+use coreline_config::{BROKER_KEYS, BrokerConfig, DynamicValues, Kind, Source, describe_broker};
 use std::fmt::Write as _;
 
 const SECTIONS: [(Source, &str); 4] = [

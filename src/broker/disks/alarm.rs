@@ -2,8 +2,8 @@
 //! that waited for ever would also hold up those for partitions on other disks.
 
 use super::log_dir::Trouble;
+use coreline_formats::error_code::ErrorCode;
 use coreline_io::sync::Notify;
-use coreline_pure::error_code::ErrorCode;
 use coreline_store::ReadError;
 use std::cell::Cell;
 use std::future::poll_fn;

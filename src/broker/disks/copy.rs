@@ -7,12 +7,12 @@
 //! The move has succeeded exactly if the replica's placement has this disk and this number.
 
 use bytes::Bytes;
+use coreline_cluster::disks::FUTURE_DIRECTORY;
+use coreline_formats::ids::{PartitionId, PartitionIndex};
+use coreline_formats::log::partition_metadata::{decode_id, encode_id};
+use coreline_formats::log::segment::{FileKind, file_name};
+use coreline_formats::protocol::topic_name::{DELETED_SUFFIX, STRAY_SUFFIX, directory_aside, parse_directory};
 use coreline_io::{BLOCK, File, IoError, IoErrorKind, IoResult, OpenOptions, Runtime};
-use coreline_pure::disks::FUTURE_DIRECTORY;
-use coreline_pure::ids::{PartitionId, PartitionIndex};
-use coreline_pure::log::partition_metadata::{decode_id, encode_id};
-use coreline_pure::log::segment::{FileKind, file_name};
-use coreline_pure::protocol::topic_name::{DELETED_SUFFIX, STRAY_SUFFIX, directory_aside, parse_directory};
 use coreline_store::FlushedSegments;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

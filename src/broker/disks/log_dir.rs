@@ -1,8 +1,8 @@
 //! The state of one log directory. Any shard reports to it and reads it, and none ever waits for another one here.
 
 use super::space::DiskSpace;
+use coreline_cluster::disks::recognition::Presence;
 use coreline_io::Monotonic;
-use coreline_pure::disks::recognition::Presence;
 use coreline_store::{LateDeletions, SharedCleaner, SharedDisk};
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;

@@ -3,8 +3,8 @@
 //!
 //! Copying is not always progress: a move may begin again and again, or copy for ever what producers add.
 
+use coreline_formats::ids::PartitionId;
 use coreline_jobs::{Job, Jobs, Kind};
-use coreline_pure::ids::PartitionId;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 

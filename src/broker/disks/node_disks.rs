@@ -3,10 +3,10 @@
 use super::log_dir::{LogDir, Trouble};
 use super::placements::Placements;
 use crate::fatal::{ExitReason, FatalHandler};
+use coreline_cluster::disks::choice::{Candidate, choose};
+use coreline_cluster::disks::placement_file::Placement;
+use coreline_formats::ids::PartitionId;
 use coreline_io::{IoErrorKind, Monotonic, Runtime, TaskGroup};
-use coreline_pure::disks::choice::{Candidate, choose};
-use coreline_pure::disks::placement_file::Placement;
-use coreline_pure::ids::PartitionId;
 use coreline_store::{FatalReason, StoreOptions};
 use futures_util::future::{Either, select};
 use std::any::Any;

@@ -1,14 +1,14 @@
-//! The record of which disk holds each replica, in memory and in [files](coreline_pure::disks::placement_file).
+//! The record of which disk holds each replica, in memory and in [files](coreline_cluster::disks::placement_file).
 //!
 //! A placement is durable before a store gets the replica. After a restart without some disk, the node thus knows which
 //! replicas are on it, and never takes one of them for a new, empty one.
 
-use coreline_io::{IoErrorKind, IoResult, Runtime};
-use coreline_pure::disks::placement_file::{
+use coreline_cluster::disks::placement_file::{
     DIRECTORY, Encoder, KnownDisk, Placement, PlacementFile, file_name, parse_file_name,
 };
-use coreline_pure::id_map::{IdMap, walk};
-use coreline_pure::ids::PartitionId;
+use coreline_formats::id_map::{IdMap, walk};
+use coreline_formats::ids::PartitionId;
+use coreline_io::{IoErrorKind, IoResult, Runtime};
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 

@@ -7,9 +7,9 @@
 use super::alarm::Patience;
 use super::shard_disks::{Parked, ShardDisks};
 use super::space::within;
+use coreline_cluster::disks::placement_file::Placement;
+use coreline_formats::ids::PartitionId;
 use coreline_io::{Runtime, TaskGroup};
-use coreline_pure::disks::placement_file::Placement;
-use coreline_pure::ids::PartitionId;
 use coreline_store::{PartitionSpec, StoreError};
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;

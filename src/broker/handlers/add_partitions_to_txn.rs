@@ -10,13 +10,13 @@ use crate::coordinator::transactions::Transactions;
 use crate::coordinator::transactions::state_topic::STATE_TOPIC;
 use crate::cores::pauses::Pauses;
 use crate::net::RequestContext;
+use coreline_coordinators::coordinator::Client;
+use coreline_coordinators::transactions::{Producer, Request, TopicPartition};
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::{ProducerEpoch, ProducerId};
 use coreline_io::Runtime;
-use coreline_pure::coordinator::Client;
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::ids::{ProducerEpoch, ProducerId};
-use coreline_pure::security::Resource;
-use coreline_pure::security::acl::Operation;
-use coreline_pure::transactions::{Producer, Request, TopicPartition};
+use coreline_security::Resource;
+use coreline_security::acl::Operation;
 use kafka_protocol::messages::add_partitions_to_txn_request::{AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction};
 use kafka_protocol::messages::add_partitions_to_txn_response::{
     AddPartitionsToTxnPartitionResult, AddPartitionsToTxnResult, AddPartitionsToTxnTopicResult,

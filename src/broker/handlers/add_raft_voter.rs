@@ -3,12 +3,12 @@
 use super::support::cluster_rights::check_cluster;
 use super::support::metadata_access::MetadataAccess;
 use super::support::quorum_voters::{NamedVoter, address, change_within, check_quorum, new_voter, warning};
+use coreline_cluster::controller::CommandError;
+use coreline_cluster::controller::node_messages::QuorumCall;
+use coreline_formats::protocol::codec::text;
+use coreline_formats::protocol::new_voter::NewVoter;
 use coreline_io::Runtime;
-use coreline_pure::controller::CommandError;
-use coreline_pure::controller::node_messages::QuorumCall;
-use coreline_pure::protocol::codec::text;
-use coreline_pure::protocol::new_voter::NewVoter;
-use coreline_pure::security::acl::Operation;
+use coreline_security::acl::Operation;
 use kafka_protocol::messages::AddRaftVoterResponse;
 
 pub(super) async fn handle<R: Runtime>(node: &MetadataAccess<'_, R>, voter: NewVoter) -> AddRaftVoterResponse {

@@ -2,13 +2,13 @@
 
 use super::support::cluster_rights::check_cluster;
 use super::support::metadata_access::MetadataAccess;
+use coreline_cluster::controller::commands::{BalanceCommand, check_balancing_level};
+use coreline_cluster::controller::{Command, CommandError, Outcome};
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::BrokerId;
+use coreline_formats::protocol::balance::{Action, AlterBalanceRequest, AlterBalanceResponse};
 use coreline_io::Runtime;
-use coreline_pure::controller::commands::{BalanceCommand, check_balancing_level};
-use coreline_pure::controller::{Command, CommandError, Outcome};
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::ids::BrokerId;
-use coreline_pure::protocol::balance::{Action, AlterBalanceRequest, AlterBalanceResponse};
-use coreline_pure::security::acl::Operation;
+use coreline_security::acl::Operation;
 
 /// How long the change may take. The request does not say how long the client waits.
 const TIMEOUT_MS: i32 = 30_000;

@@ -2,14 +2,14 @@
 
 use super::describe_client_quotas::{CLIENT_ID, IP, USER, canonical_address};
 use super::support::metadata_access::MetadataAccess;
+use coreline_cluster::controller::commands::{QuotaAlteration, SecurityCommand};
+use coreline_cluster::controller::{Command, CommandError};
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::protocol::codec::text;
 use coreline_io::Runtime;
-use coreline_pure::controller::commands::{QuotaAlteration, SecurityCommand};
-use coreline_pure::controller::{Command, CommandError};
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::protocol::codec::text;
-use coreline_pure::security::Resource;
-use coreline_pure::security::acl::Operation;
-use coreline_pure::security::quota::{EntityPart, QuotaEntity, QuotaKey, QuotaLimit};
+use coreline_security::Resource;
+use coreline_security::acl::Operation;
+use coreline_security::quota::{EntityPart, QuotaEntity, QuotaKey, QuotaLimit};
 use kafka_protocol::messages::alter_client_quotas_request::{EntityData as AskedPart, EntryData as Asked};
 use kafka_protocol::messages::alter_client_quotas_response::{EntityData, EntryData};
 use kafka_protocol::messages::{AlterClientQuotasRequest, AlterClientQuotasResponse};

@@ -3,11 +3,11 @@
 use super::incremental_alter_configs::commit;
 use super::support::config_resources::{changed_resource, repeated, validate_change};
 use super::support::metadata_access::MetadataAccess;
+use coreline_cluster::controller::commands::ConfigChange;
+use coreline_config::{AlterOperation, alter};
+use coreline_formats::error_code::CommandError;
+use coreline_formats::protocol::codec::text;
 use coreline_io::Runtime;
-use coreline_pure::config::{AlterOperation, alter};
-use coreline_pure::controller::commands::ConfigChange;
-use coreline_pure::error_code::CommandError;
-use coreline_pure::protocol::codec::text;
 use kafka_protocol::messages::alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::alter_configs_response::AlterConfigsResourceResponse;
 use kafka_protocol::messages::{AlterConfigsRequest, AlterConfigsResponse};

@@ -4,10 +4,10 @@ use super::support::cluster_rights::check_cluster;
 use crate::Shard;
 use crate::mirror::{Caller, Mirrors};
 use crate::net::RequestContext;
+use coreline_formats::error_code::CommandError;
+use coreline_formats::protocol::mirror::{Action, AlterMirrorRequest, AlterMirrorResponse};
 use coreline_io::Runtime;
-use coreline_pure::error_code::CommandError;
-use coreline_pure::protocol::mirror::{Action, AlterMirrorRequest, AlterMirrorResponse};
-use coreline_pure::security::acl::Operation;
+use coreline_security::acl::Operation;
 use std::rc::Rc;
 
 pub(super) async fn handle<R: Runtime>(

@@ -6,14 +6,14 @@ use super::support::metadata_access::MetadataAccess;
 use crate::Shard;
 use crate::controller::settings::dynamic_values;
 use crate::net::RequestContext;
+use coreline_cluster::controller::commands::{PARTITIONS_PER_COMMAND_MAX, Reassignment};
+use coreline_cluster::controller::{Command, CommandError, Outcome};
+use coreline_config::ListenerId;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::BrokerId;
+use coreline_formats::protocol::codec::text;
 use coreline_io::Runtime;
-use coreline_pure::config::ListenerId;
-use coreline_pure::controller::commands::{PARTITIONS_PER_COMMAND_MAX, Reassignment};
-use coreline_pure::controller::{Command, CommandError, Outcome};
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::ids::BrokerId;
-use coreline_pure::protocol::codec::text;
-use coreline_pure::security::acl::Operation;
+use coreline_security::acl::Operation;
 use kafka_protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
 use kafka_protocol::messages::alter_partition_reassignments_response::{
     ReassignablePartitionResponse, ReassignableTopicResponse,

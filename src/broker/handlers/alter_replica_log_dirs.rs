@@ -5,13 +5,13 @@ use crate::Shard;
 use crate::controller::settings::dynamic_values;
 use crate::disks::absolute;
 use crate::net::RequestContext;
+use coreline_cluster::controller::ClusterImage;
+use coreline_config::is_same_path;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::{PartitionId, PartitionIndex};
 use coreline_io::Runtime;
-use coreline_pure::config::is_same_path;
-use coreline_pure::controller::ClusterImage;
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::ids::{PartitionId, PartitionIndex};
-use coreline_pure::security::Resource;
-use coreline_pure::security::acl::Operation;
+use coreline_security::Resource;
+use coreline_security::acl::Operation;
 use kafka_protocol::messages::alter_replica_log_dirs_response::{
     AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult,
 };

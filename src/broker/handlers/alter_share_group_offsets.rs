@@ -5,14 +5,14 @@ use super::support::group_client::check;
 use super::support::response_of::response_of;
 use crate::net::RequestContext;
 use crate::share::{Shares, refusal};
+use coreline_coordinators::groups::{Client, Request};
+use coreline_coordinators::share_state::progress::ProgressRequest;
+use coreline_formats::error_code::{CommandError, ErrorCode};
+use coreline_formats::ids::{PartitionId, TopicId};
+use coreline_formats::protocol::codec::text;
 use coreline_io::Runtime;
-use coreline_pure::error_code::{CommandError, ErrorCode};
-use coreline_pure::groups::{Client, Request};
-use coreline_pure::ids::{PartitionId, TopicId};
-use coreline_pure::protocol::codec::text;
-use coreline_pure::security::Resource;
-use coreline_pure::security::acl::Operation;
-use coreline_pure::share::progress::ProgressRequest;
+use coreline_security::Resource;
+use coreline_security::acl::Operation;
 use kafka_protocol::messages::alter_share_group_offsets_response::{
     AlterShareGroupOffsetsResponsePartition as PartitionResult, AlterShareGroupOffsetsResponseTopic as TopicResult,
 };

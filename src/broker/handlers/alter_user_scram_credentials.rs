@@ -2,16 +2,16 @@
 //! those of Kafka's `ScramControlManager`.
 
 use super::support::metadata_access::MetadataAccess;
+use coreline_cluster::controller::commands::{ScramAlteration, SecurityCommand};
+use coreline_cluster::controller::security::ScramUsers;
+use coreline_cluster::controller::{Command, CommandError, Outcome};
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::protocol::codec::text;
 use coreline_io::Runtime;
-use coreline_pure::controller::commands::{ScramAlteration, SecurityCommand};
-use coreline_pure::controller::security::ScramUsers;
-use coreline_pure::controller::{Command, CommandError, Outcome};
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::protocol::codec::text;
-use coreline_pure::security::acl::Operation;
-use coreline_pure::security::protocol::ScramHash;
-use coreline_pure::security::scram::{ITERATIONS, ScramCredential};
-use coreline_pure::security::{Resource, Secret};
+use coreline_security::acl::Operation;
+use coreline_security::protocol::ScramHash;
+use coreline_security::scram::{ITERATIONS, ScramCredential};
+use coreline_security::{Resource, Secret};
 use kafka_protocol::messages::alter_user_scram_credentials_request::{
     ScramCredentialDeletion, ScramCredentialUpsertion,
 };

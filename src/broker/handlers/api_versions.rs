@@ -3,12 +3,12 @@
 use crate::net::Close;
 use crate::net::{ClientSoftware, RequestContext};
 use bytes::Bytes;
-use coreline_pure::controller::ClusterImage;
-use coreline_pure::controller::features::{FEATURES, Feature, REPLICATION_VERSION};
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::ids::BrokerId;
-use coreline_pure::protocol::newest_versions::{ExpectedNode, parse_api_versions};
-use coreline_pure::protocol::{Api, ApiKey, ResponseFrame, codec};
+use coreline_cluster::controller::ClusterImage;
+use coreline_cluster::controller::features::{FEATURES, Feature, REPLICATION_VERSION};
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::BrokerId;
+use coreline_formats::protocol::newest_versions::{ExpectedNode, parse_api_versions};
+use coreline_formats::protocol::{Api, ApiKey, ResponseFrame, codec};
 use kafka_protocol::messages::ApiVersionsResponse;
 use kafka_protocol::messages::api_versions_response::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey};
 use kafka_protocol::protocol::StrBytes;
@@ -116,9 +116,9 @@ fn is_software_name(text: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coreline_pure::controller::MetadataRecord;
-    use coreline_pure::controller::features::KRAFT_VERSION;
-    use coreline_pure::controller::voters::Voter;
+    use coreline_cluster::controller::MetadataRecord;
+    use coreline_cluster::controller::features::KRAFT_VERSION;
+    use coreline_cluster::controller::voters::Voter;
     use uuid::Uuid;
 
     /// As in Kafka. Operators look there before they give a controller a vote.

@@ -3,10 +3,10 @@
 use crate::backups::Backups;
 use crate::net::RequestContext;
 use bytes::Bytes;
+use coreline_formats::protocol::backup::{BackupCallRequest, BackupCallResponse};
 use coreline_io::Runtime;
-use coreline_pure::protocol::backup::{BackupCallRequest, BackupCallResponse};
-use coreline_pure::security::Resource;
-use coreline_pure::security::acl::Operation;
+use coreline_security::Resource;
+use coreline_security::acl::Operation;
 
 pub(super) async fn handle<R: Runtime>(
     backups: &Backups<R>,

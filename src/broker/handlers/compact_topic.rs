@@ -5,11 +5,11 @@ use crate::cores::messages::{PartitionReply, PartitionRequest};
 use crate::cores::partition_requests::{refused, scatter_resolved, stopping};
 use crate::cores::resolve::{enter_named, led_partition};
 use crate::net::RequestContext;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::protocol::compact_topic::{CompactTopicRequest, CompactTopicResponse, CompactedPartition};
 use coreline_io::Runtime;
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::protocol::compact_topic::{CompactTopicRequest, CompactTopicResponse, CompactedPartition};
-use coreline_pure::security::Resource;
-use coreline_pure::security::acl::Operation;
+use coreline_security::Resource;
+use coreline_security::acl::Operation;
 use coreline_store::{CompactionState, ReadError};
 
 pub(super) async fn handle<R: Runtime>(

@@ -2,14 +2,14 @@
 
 use super::support::delegation_tokens::{change, no_time, rules};
 use super::support::metadata_access::MetadataAccess;
+use coreline_cluster::controller::commands::SecurityCommand;
+use coreline_cluster::controller::meta_properties::new_id;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::protocol::codec::text;
 use coreline_io::Runtime;
-use coreline_pure::controller::commands::SecurityCommand;
-use coreline_pure::controller::meta_properties::new_id;
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::protocol::codec::text;
-use coreline_pure::security::acl::Operation;
-use coreline_pure::security::delegation_token::{DelegationToken, TokenRequest, may_handle_tokens};
-use coreline_pure::security::{Principal, Resource, Secret};
+use coreline_security::acl::Operation;
+use coreline_security::delegation_token::{DelegationToken, TokenRequest, may_handle_tokens};
+use coreline_security::{Principal, Resource, Secret};
 use kafka_protocol::messages::create_delegation_token_request::CreatableRenewers;
 use kafka_protocol::messages::{CreateDelegationTokenRequest, CreateDelegationTokenResponse};
 

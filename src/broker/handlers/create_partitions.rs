@@ -2,13 +2,13 @@
 
 use super::support::change_quota;
 use super::support::metadata_access::MetadataAccess;
+use coreline_cluster::controller::commands::MorePartitions;
+use coreline_cluster::controller::{Command, CommandError, Outcome};
+use coreline_formats::ids::BrokerId;
+use coreline_formats::protocol::codec::text;
 use coreline_io::Runtime;
-use coreline_pure::controller::commands::MorePartitions;
-use coreline_pure::controller::{Command, CommandError, Outcome};
-use coreline_pure::ids::BrokerId;
-use coreline_pure::protocol::codec::text;
-use coreline_pure::security::Resource;
-use coreline_pure::security::acl::Operation;
+use coreline_security::Resource;
+use coreline_security::acl::Operation;
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
 use kafka_protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse};

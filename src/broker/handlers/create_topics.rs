@@ -3,15 +3,15 @@
 use super::support::change_quota;
 use super::support::metadata_access::MetadataAccess;
 use crate::controller::settings::dynamic_values;
+use coreline_cluster::controller::{ClusterImage, Command, NewTopic, Outcome, TopicOutcome};
+use coreline_config::{describe_topic, validate_effective};
+use coreline_formats::error_code::{CommandError, ErrorCode};
+use coreline_formats::ids::BrokerId;
+use coreline_formats::protocol::codec::text;
+use coreline_formats::protocol::topic_name;
 use coreline_io::Runtime;
-use coreline_pure::config::{describe_topic, validate_effective};
-use coreline_pure::controller::{ClusterImage, Command, NewTopic, Outcome, TopicOutcome};
-use coreline_pure::error_code::{CommandError, ErrorCode};
-use coreline_pure::ids::BrokerId;
-use coreline_pure::protocol::codec::text;
-use coreline_pure::protocol::topic_name;
-use coreline_pure::security::Resource;
-use coreline_pure::security::acl::Operation;
+use coreline_security::Resource;
+use coreline_security::acl::Operation;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::create_topics_response::{CreatableTopicConfigs, CreatableTopicResult};
 use kafka_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse, TopicName};
@@ -149,7 +149,7 @@ fn result<R: Runtime>(node: &MetadataAccess<'_, R>, outcome: &TopicOutcome, topi
     }
     let image = node.image();
     let entries = describe_topic(node.config, dynamic_values(&image, node.node_id()), &topic.configs);
-    let entry = |d: &coreline_pure::config::Described| {
+    let entry = |d: &coreline_config::Described| {
         CreatableTopicConfigs::default()
             .with_name(text(d.name))
             .with_value(d.value.as_deref().map(text))

@@ -7,12 +7,12 @@ use crate::cores::partition_requests::{refused, scatter, scatter_resolved, stopp
 use crate::cores::pauses::Pauses;
 use crate::cores::resolve::{Resolved, enter_named, led_partition};
 use crate::net::RequestContext;
+use coreline_cluster::controller::ClusterImage;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::Offset;
 use coreline_io::{Monotonic, Runtime};
-use coreline_pure::controller::ClusterImage;
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::ids::Offset;
-use coreline_pure::security::Resource;
-use coreline_pure::security::acl::Operation;
+use coreline_security::Resource;
+use coreline_security::acl::Operation;
 use coreline_store::ReadError;
 use kafka_protocol::messages::delete_records_request::DeleteRecordsPartition;
 use kafka_protocol::messages::delete_records_response::{DeleteRecordsPartitionResult, DeleteRecordsTopicResult};

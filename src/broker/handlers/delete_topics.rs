@@ -2,14 +2,14 @@
 
 use super::support::change_quota;
 use super::support::metadata_access::MetadataAccess;
+use coreline_cluster::controller::commands::{TopicRef, find_topic};
+use coreline_cluster::controller::{ClusterImage, Command, CommandError, Outcome, TopicImage, TopicOutcome};
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::TopicId;
+use coreline_formats::protocol::codec::text;
 use coreline_io::Runtime;
-use coreline_pure::controller::commands::{TopicRef, find_topic};
-use coreline_pure::controller::{ClusterImage, Command, CommandError, Outcome, TopicImage, TopicOutcome};
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::ids::TopicId;
-use coreline_pure::protocol::codec::text;
-use coreline_pure::security::Resource;
-use coreline_pure::security::acl::Operation;
+use coreline_security::Resource;
+use coreline_security::acl::Operation;
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::delete_topics_response::DeletableTopicResult;
 use kafka_protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse, TopicName};

@@ -6,11 +6,11 @@ use crate::Shard;
 use crate::balancer::{Planner, planning_shard};
 use crate::cores::messages::{Reply, Request};
 use crate::net::RequestContext;
+use coreline_formats::error_code::{CommandError, ErrorCode};
+use coreline_formats::ids::BrokerId;
+use coreline_formats::protocol::balance::{DescribeBalanceRequest, DescribeBalanceResponse, Scope};
 use coreline_io::Runtime;
-use coreline_pure::error_code::{CommandError, ErrorCode};
-use coreline_pure::ids::BrokerId;
-use coreline_pure::protocol::balance::{DescribeBalanceRequest, DescribeBalanceResponse, Scope};
-use coreline_pure::security::acl::Operation;
+use coreline_security::acl::Operation;
 
 pub(super) async fn handle<R: Runtime>(
     shard: &Shard<R>,

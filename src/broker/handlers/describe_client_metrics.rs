@@ -3,10 +3,12 @@
 use crate::cores::messages::{TelemetryCall, TelemetryReply};
 use crate::net::RequestContext;
 use crate::telemetry::Telemetry;
+use coreline_formats::protocol::describe_client_metrics::{
+    DescribeClientMetricsRequest, DescribeClientMetricsResponse,
+};
 use coreline_io::Runtime;
-use coreline_pure::protocol::describe_client_metrics::{DescribeClientMetricsRequest, DescribeClientMetricsResponse};
-use coreline_pure::security::Resource;
-use coreline_pure::security::acl::Operation;
+use coreline_security::Resource;
+use coreline_security::acl::Operation;
 
 pub(super) async fn handle<R: Runtime>(
     telemetry: &Telemetry<R>,

@@ -1,12 +1,12 @@
 //! DescribeClientQuotas: lists the quotas that a filter finds.
 
 use super::support::metadata_access::MetadataAccess;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::protocol::codec::text;
 use coreline_io::Runtime;
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::protocol::codec::text;
-use coreline_pure::security::Resource;
-use coreline_pure::security::acl::Operation;
-use coreline_pure::security::quota::{EntityPart, QuotaEntity, QuotaKey, QuotaLimit};
+use coreline_security::Resource;
+use coreline_security::acl::Operation;
+use coreline_security::quota::{EntityPart, QuotaEntity, QuotaKey, QuotaLimit};
 use kafka_protocol::messages::describe_client_quotas_request::ComponentData;
 use kafka_protocol::messages::describe_client_quotas_response::{EntityData, EntryData, ValueData};
 use kafka_protocol::messages::{DescribeClientQuotasRequest, DescribeClientQuotasResponse};

@@ -5,13 +5,13 @@ use super::support::broker_loggers;
 use super::support::config_resources::{BROKER, BROKER_LOGGER, check_rights, describe, resource};
 use super::support::metadata_access::MetadataAccess;
 use super::support::repeated_names::remove_repeated;
+use coreline_config::{Described, Kind, shared_defaults};
+use coreline_formats::error_code::CommandError;
+use coreline_formats::protocol::codec::{LastArray, text};
+use coreline_formats::protocol::{Request, ResponseFrame};
 use coreline_io::Runtime;
-use coreline_pure::config::{Described, Kind, shared_defaults};
-use coreline_pure::error_code::CommandError;
-use coreline_pure::protocol::codec::{LastArray, text};
-use coreline_pure::protocol::{Request, ResponseFrame};
-use coreline_pure::security::Resource;
-use coreline_pure::security::acl::Operation;
+use coreline_security::Resource;
+use coreline_security::acl::Operation;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_configs_response::{
     DescribeConfigsResourceResult, DescribeConfigsResult, DescribeConfigsSynonym,
@@ -72,7 +72,7 @@ fn identity(resource: &DescribeConfigsResource) -> (i8, Result<i32, StrBytes>) {
 }
 
 fn entry(asked: &DescribeConfigsRequest, described: &Described) -> DescribeConfigsResourceResult {
-    let synonym = |s: &coreline_pure::config::Synonym| {
+    let synonym = |s: &coreline_config::Synonym| {
         DescribeConfigsSynonym::default()
             .with_name(text(&s.name))
             .with_value(s.value.as_deref().map(text))

@@ -4,12 +4,12 @@ use crate::Shard;
 use crate::cores::messages::{Reply, Request};
 use crate::metrics::core_connections;
 use crate::net::RequestContext;
-use coreline_io::Runtime;
-use coreline_pure::protocol::describe_connections::{
+use coreline_formats::protocol::describe_connections::{
     DescribeConnectionsRequest, DescribeConnectionsResponse, LISTED_MAX,
 };
-use coreline_pure::security::Resource;
-use coreline_pure::security::acl::Operation;
+use coreline_io::Runtime;
+use coreline_security::Resource;
+use coreline_security::acl::Operation;
 use coreline_shards::ShardId;
 
 pub(super) async fn handle<R: Runtime>(

@@ -2,12 +2,12 @@
 
 use super::support::delegation_tokens::rules;
 use super::support::metadata_access::MetadataAccess;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::protocol::codec::text;
 use coreline_io::Runtime;
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::protocol::codec::text;
-use coreline_pure::security::acl::Operation;
-use coreline_pure::security::delegation_token::DelegationToken;
-use coreline_pure::security::{Principal, Resource, Secret};
+use coreline_security::acl::Operation;
+use coreline_security::delegation_token::DelegationToken;
+use coreline_security::{Principal, Resource, Secret};
 use kafka_protocol::messages::describe_delegation_token_request::DescribeDelegationTokenOwner;
 use kafka_protocol::messages::describe_delegation_token_response::{
     DescribedDelegationToken, DescribedDelegationTokenRenewer,

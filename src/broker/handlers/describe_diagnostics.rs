@@ -8,10 +8,10 @@ use crate::diagnostics::{process_files, settings_file};
 use crate::disks::space::within;
 use crate::metrics::PageSource;
 use bytes::Bytes;
+use coreline_formats::protocol::describe_diagnostics::{DescribeDiagnosticsRequest, DescribeDiagnosticsResponse};
 use coreline_io::Runtime;
-use coreline_pure::protocol::describe_diagnostics::{DescribeDiagnosticsRequest, DescribeDiagnosticsResponse};
-use coreline_pure::security::Resource;
-use coreline_pure::security::acl::Operation;
+use coreline_security::Resource;
+use coreline_security::acl::Operation;
 use coreline_shards::ShardId;
 use std::time::Duration;
 

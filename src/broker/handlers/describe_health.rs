@@ -3,10 +3,10 @@
 use crate::Shard;
 use crate::metrics::{Problem, problems_of_broker, stuck_jobs};
 use crate::net::RequestContext;
+use coreline_formats::protocol::describe_health::{DescribeHealthRequest, DescribeHealthResponse, ProblemRow, STUCK};
 use coreline_io::Runtime;
-use coreline_pure::protocol::describe_health::{DescribeHealthRequest, DescribeHealthResponse, ProblemRow, STUCK};
-use coreline_pure::security::Resource;
-use coreline_pure::security::acl::Operation;
+use coreline_security::Resource;
+use coreline_security::acl::Operation;
 use futures_util::future::join;
 
 pub(super) async fn handle<R: Runtime>(

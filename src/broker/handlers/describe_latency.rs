@@ -4,13 +4,13 @@ use crate::Shard;
 use crate::cores::messages::{Reply, Request};
 use crate::metrics::Steps;
 use crate::net::RequestContext;
-use coreline_io::{Monotonic, Runtime};
-use coreline_pure::latency::{Part, Row, Slow, Snapshot, Span, Stage};
-use coreline_pure::protocol::describe_latency::{
+use coreline_formats::protocol::describe_latency::{
     DescribeLatencyRequest, DescribeLatencyResponse, FlushRow, LatencyRow, SlowRow,
 };
-use coreline_pure::security::Resource;
-use coreline_pure::security::acl::Operation;
+use coreline_io::{Monotonic, Runtime};
+use coreline_monitoring::latency::{Part, Row, Slow, Snapshot, Span, Stage};
+use coreline_security::Resource;
+use coreline_security::acl::Operation;
 use coreline_shards::ShardId;
 use std::cmp::Reverse;
 
@@ -130,7 +130,7 @@ fn of_slow(slow: Slow, now: Monotonic) -> SlowRow {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coreline_pure::latency::{Distribution, SlowRequest, Timeline};
+    use coreline_monitoring::latency::{Distribution, SlowRequest, Timeline};
     use futures_util::FutureExt;
     use std::cell::Cell;
 

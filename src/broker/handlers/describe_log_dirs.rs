@@ -6,15 +6,15 @@ use crate::cores::pauses::Pauses;
 use crate::disks::space::{DiskSpace, disk_space};
 use crate::disks::{LogDir, Move, absolute};
 use crate::net::RequestContext;
+use coreline_config::tiering::REMOTE_SIZE_TAG;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::{PartitionId, PartitionIndex};
+use coreline_formats::protocol::ResponseFrame;
+use coreline_formats::protocol::codec::text;
+use coreline_formats::protocol::newest_versions::encode_log_dirs;
 use coreline_io::Runtime;
-use coreline_pure::config::tiering::REMOTE_SIZE_TAG;
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::ids::{PartitionId, PartitionIndex};
-use coreline_pure::protocol::ResponseFrame;
-use coreline_pure::protocol::codec::text;
-use coreline_pure::protocol::newest_versions::encode_log_dirs;
-use coreline_pure::security::Resource;
-use coreline_pure::security::acl::Operation;
+use coreline_security::Resource;
+use coreline_security::acl::Operation;
 use coreline_shards::ShardId;
 use kafka_protocol::messages::describe_log_dirs_response::{
     DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,

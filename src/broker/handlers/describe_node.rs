@@ -1,8 +1,8 @@
 //! DescribeNode, an API of Coreline: the version and the I/O backend of this broker, and the brokers that were removed
 //! from its cluster.
 
-use coreline_pure::controller::ClusterImage;
-use coreline_pure::protocol::describe_node::{DescribeNodeRequest, DescribeNodeResponse};
+use coreline_cluster::controller::ClusterImage;
+use coreline_formats::protocol::describe_node::{DescribeNodeRequest, DescribeNodeResponse};
 
 pub(super) fn handle(image: &ClusterImage, io_backend: &str, _request: DescribeNodeRequest) -> DescribeNodeResponse {
     let removed_brokers = image.removed_brokers().map(|broker| broker.0).collect();
@@ -13,8 +13,8 @@ pub(super) fn handle(image: &ClusterImage, io_backend: &str, _request: DescribeN
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coreline_pure::controller::MetadataRecord;
-    use coreline_pure::ids::BrokerId;
+    use coreline_cluster::controller::MetadataRecord;
+    use coreline_formats::ids::BrokerId;
 
     #[test]
     fn a_broker_is_removed_until_it_registers_again() {

@@ -2,10 +2,10 @@
 
 use crate::Shard;
 use crate::net::RequestContext;
+use coreline_formats::protocol::describe_objective::{DescribeObjectiveRequest, DescribeObjectiveResponse};
 use coreline_io::Runtime;
-use coreline_pure::protocol::describe_objective::{DescribeObjectiveRequest, DescribeObjectiveResponse};
-use coreline_pure::security::Resource;
-use coreline_pure::security::acl::Operation;
+use coreline_security::Resource;
+use coreline_security::acl::Operation;
 
 pub(super) fn handle<R: Runtime>(
     shard: &Shard<R>,

@@ -4,13 +4,13 @@
 use super::support::cluster_rights::check_cluster;
 use super::support::metadata_access::MetadataAccess;
 use crate::controller::meta_properties;
+use coreline_cluster::controller::CommandError;
+use coreline_cluster::controller::node_messages::{Follower, QuorumCall, QuorumState};
+use coreline_cluster::controller::voters::{Voter, first_voter_id};
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::protocol::codec::text;
 use coreline_io::Runtime;
-use coreline_pure::controller::CommandError;
-use coreline_pure::controller::node_messages::{Follower, QuorumCall, QuorumState};
-use coreline_pure::controller::voters::{Voter, first_voter_id};
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::protocol::codec::text;
-use coreline_pure::security::acl::Operation;
+use coreline_security::acl::Operation;
 use kafka_protocol::messages::describe_quorum_request::TopicData as AskedTopic;
 use kafka_protocol::messages::describe_quorum_response::{Listener, Node, PartitionData, ReplicaState, TopicData};
 use kafka_protocol::messages::{DescribeQuorumRequest, DescribeQuorumResponse, TopicName};
@@ -125,10 +125,10 @@ fn unknown(topic: AskedTopic) -> TopicData {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coreline_pure::ids::BrokerId;
-    use coreline_pure::protocol::codec;
-    use coreline_pure::protocol::frame::{Request, RequestHeader};
-    use coreline_pure::protocol::{Api, ApiKey};
+    use coreline_formats::ids::BrokerId;
+    use coreline_formats::protocol::codec;
+    use coreline_formats::protocol::frame::{Request, RequestHeader};
+    use coreline_formats::protocol::{Api, ApiKey};
     use uuid::Uuid;
 
     #[test]

@@ -4,13 +4,13 @@
 use super::support::client_view::ClientView;
 use crate::Shard;
 use crate::net::RequestContext;
+use coreline_cluster::controller::{PartitionImage, TopicImage};
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::protocol::codec::text;
+use coreline_formats::protocol::topic_name;
 use coreline_io::Runtime;
-use coreline_pure::controller::{PartitionImage, TopicImage};
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::protocol::codec::text;
-use coreline_pure::protocol::topic_name;
-use coreline_pure::security::Resource;
-use coreline_pure::security::acl::Operation;
+use coreline_security::Resource;
+use coreline_security::acl::Operation;
 use kafka_protocol::messages::describe_topic_partitions_request::TopicRequest;
 use kafka_protocol::messages::describe_topic_partitions_response::{
     Cursor, DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic,

@@ -4,14 +4,14 @@ use crate::Shard;
 use crate::cores::messages::{Reply, Request};
 use crate::metrics::{CoreTraffic, LISTED_CLIENTS_MAX, Steps, core_traffic, signed};
 use crate::net::RequestContext;
-use coreline_io::Runtime;
-use coreline_pure::ids::TopicId;
-use coreline_pure::protocol::describe_traffic::{
+use coreline_formats::ids::TopicId;
+use coreline_formats::protocol::describe_traffic::{
     ClientRow, DescribeTrafficRequest, DescribeTrafficResponse, DiskTotals, RatesRow, TopicTotals,
 };
-use coreline_pure::security::Resource;
-use coreline_pure::security::acl::Operation;
-use coreline_pure::traffic::{ClientKey, Rates, Summary};
+use coreline_io::Runtime;
+use coreline_monitoring::traffic::{ClientKey, Rates, Summary};
+use coreline_security::Resource;
+use coreline_security::acl::Operation;
 use coreline_shards::ShardId;
 use std::collections::BTreeMap;
 

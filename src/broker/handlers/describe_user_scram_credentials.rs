@@ -1,13 +1,13 @@
 //! DescribeUserScramCredentials: which users can log in by SCRAM, and how often their passwords were hashed.
 
 use super::support::metadata_access::MetadataAccess;
+use coreline_cluster::controller::security::ScramUsers;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::protocol::codec::text;
 use coreline_io::Runtime;
-use coreline_pure::controller::security::ScramUsers;
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::protocol::codec::text;
-use coreline_pure::security::Resource;
-use coreline_pure::security::acl::Operation;
-use coreline_pure::security::protocol::ScramHash;
+use coreline_security::Resource;
+use coreline_security::acl::Operation;
+use coreline_security::protocol::ScramHash;
 use kafka_protocol::messages::describe_user_scram_credentials_request::UserName;
 use kafka_protocol::messages::describe_user_scram_credentials_response::{
     CredentialInfo, DescribeUserScramCredentialsResult,

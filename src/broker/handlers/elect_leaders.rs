@@ -3,14 +3,14 @@
 
 use super::support::cluster_rights::check_cluster;
 use super::support::metadata_access::MetadataAccess;
+use coreline_cluster::controller::commands::{Election, check_election};
+use coreline_cluster::controller::{ClusterImage, Command, CommandError, Outcome, TopicImage};
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::{PartitionId, PartitionIndex};
+use coreline_formats::protocol::codec::text;
+use coreline_formats::protocol::topic_name;
 use coreline_io::Runtime;
-use coreline_pure::controller::commands::{Election, check_election};
-use coreline_pure::controller::{ClusterImage, Command, CommandError, Outcome, TopicImage};
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::ids::{PartitionId, PartitionIndex};
-use coreline_pure::protocol::codec::text;
-use coreline_pure::protocol::topic_name;
-use coreline_pure::security::acl::Operation;
+use coreline_security::acl::Operation;
 use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
 use kafka_protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
 use kafka_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse, TopicName};

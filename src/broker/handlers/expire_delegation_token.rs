@@ -2,10 +2,10 @@
 
 use super::support::delegation_tokens::{change, find, no_time};
 use super::support::metadata_access::MetadataAccess;
+use coreline_cluster::controller::commands::SecurityCommand;
+use coreline_formats::error_code::ErrorCode;
 use coreline_io::Runtime;
-use coreline_pure::controller::commands::SecurityCommand;
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::security::delegation_token::end_after;
+use coreline_security::delegation_token::end_after;
 use kafka_protocol::messages::{ExpireDelegationTokenRequest, ExpireDelegationTokenResponse};
 
 pub(super) async fn handle<R: Runtime>(

@@ -16,19 +16,19 @@ use crate::net::request_memory::Reservation;
 use crate::net::timeline::RequestTimeline;
 use crate::net::{Close, RequestContext};
 use bytes::Bytes;
-use coreline_io::Runtime;
-use coreline_io::sync::{Permit, Semaphore};
-use coreline_pure::controller::{ClusterImage, PartitionImage};
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::ids::{BrokerId, Offset, PartitionId, TopicId};
-use coreline_pure::latency::{Stage, Timeline};
-use coreline_pure::protocol::fetch::{self, Encoder, FetchedPartition, FetchedTopic};
-use coreline_pure::protocol::fetch_session::{
+use coreline_cluster::controller::{ClusterImage, PartitionImage};
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::{BrokerId, Offset, PartitionId, TopicId};
+use coreline_formats::protocol::fetch::{self, Encoder, FetchedPartition, FetchedTopic};
+use coreline_formats::protocol::fetch_session::{
     FetchPlan, FetchSessions, MovedSession, PartitionRef, Read, Selection, SessionRequest, TopicRef, Wanted,
 };
-use coreline_pure::protocol::{ApiKey, ResponseFrame};
-use coreline_pure::security::acl::Operation;
-use coreline_pure::security::{Resource, Rights};
+use coreline_formats::protocol::{ApiKey, ResponseFrame};
+use coreline_io::Runtime;
+use coreline_io::sync::{Permit, Semaphore};
+use coreline_monitoring::latency::{Stage, Timeline};
+use coreline_security::acl::Operation;
+use coreline_security::{Resource, Rights};
 use coreline_shards::ShardId;
 use coreline_shards::mesh::{CALL_CREDITS, LONG_CALLS_MAX};
 use coreline_store::{Isolation, ReadError, ReadRequest, ReadResult};

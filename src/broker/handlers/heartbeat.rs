@@ -4,10 +4,10 @@ use super::support::group_client::{check, client, record_shard};
 use super::support::response_of::response_of;
 use crate::coordinator::groups::Groups;
 use crate::net::RequestContext;
+use coreline_coordinators::groups::Request;
+use coreline_formats::error_code::ErrorCode;
 use coreline_io::Runtime;
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::groups::Request;
-use coreline_pure::security::acl::Operation;
+use coreline_security::acl::Operation;
 use kafka_protocol::messages::{HeartbeatRequest, HeartbeatResponse};
 use std::rc::Rc;
 

@@ -6,12 +6,12 @@ use super::support::config_resources::{
     BROKER_LOGGER, changed_resource, check_change, own_values, repeated, validate_change,
 };
 use super::support::metadata_access::MetadataAccess;
+use coreline_cluster::controller::commands::{ConfigChange, ResourceRef};
+use coreline_cluster::controller::{Command, CommandError, Outcome};
+use coreline_config::{AlterOperation, Unused, alter, unused_settings};
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::protocol::codec::text;
 use coreline_io::Runtime;
-use coreline_pure::config::{AlterOperation, Unused, alter, unused_settings};
-use coreline_pure::controller::commands::{ConfigChange, ResourceRef};
-use coreline_pure::controller::{Command, CommandError, Outcome};
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::protocol::codec::text;
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::incremental_alter_configs_response::AlterConfigsResourceResponse;
 use kafka_protocol::messages::{IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse};

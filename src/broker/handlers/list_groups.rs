@@ -4,14 +4,14 @@
 use super::support::group_client::client;
 use crate::coordinator::groups::Groups;
 use crate::net::RequestContext;
+use coreline_coordinators::coordinator::ListPart;
+use coreline_coordinators::groups::{Request, Response};
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::protocol::ResponseFrame;
+use coreline_formats::protocol::codec::{self, LastArray};
 use coreline_io::Runtime;
-use coreline_pure::coordinator::ListPart;
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::groups::{Request, Response};
-use coreline_pure::protocol::ResponseFrame;
-use coreline_pure::protocol::codec::{self, LastArray};
-use coreline_pure::security::Resource;
-use coreline_pure::security::acl::Operation;
+use coreline_security::Resource;
+use coreline_security::acl::Operation;
 use kafka_protocol::messages::{ListGroupsRequest, ListGroupsResponse};
 use std::rc::Rc;
 

@@ -2,12 +2,12 @@
 
 use super::support::cluster_rights::check_cluster;
 use super::support::metadata_access::MetadataAccess;
+use coreline_cluster::controller::commands::is_reassigning;
+use coreline_cluster::controller::{PartitionImage, TopicImage};
+use coreline_formats::ids::BrokerId;
+use coreline_formats::protocol::codec::text;
 use coreline_io::Runtime;
-use coreline_pure::controller::commands::is_reassigning;
-use coreline_pure::controller::{PartitionImage, TopicImage};
-use coreline_pure::ids::BrokerId;
-use coreline_pure::protocol::codec::text;
-use coreline_pure::security::acl::Operation;
+use coreline_security::acl::Operation;
 use kafka_protocol::messages::list_partition_reassignments_response::{
     OngoingPartitionReassignment, OngoingTopicReassignment,
 };

@@ -8,14 +8,14 @@ use crate::Shard;
 use crate::cores::pauses::Pauses;
 use crate::net::Close;
 use crate::net::RequestContext;
+use coreline_cluster::controller::{ClusterImage, TopicImage};
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::{BrokerId, TopicId};
+use coreline_formats::protocol::codec::{LastArray, text};
+use coreline_formats::protocol::{ResponseFrame, topic_name};
 use coreline_io::{Runtime, Tasks};
-use coreline_pure::controller::{ClusterImage, TopicImage};
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::ids::{BrokerId, TopicId};
-use coreline_pure::protocol::codec::{LastArray, text};
-use coreline_pure::protocol::{ResponseFrame, topic_name};
-use coreline_pure::security::acl::Operation;
-use coreline_pure::security::{Resource, Rights};
+use coreline_security::acl::Operation;
+use coreline_security::{Resource, Rights};
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::metadata_response::{
     MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,

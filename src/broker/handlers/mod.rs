@@ -128,18 +128,18 @@ use crate::self_test::SelfTests;
 use crate::share::Shares;
 use crate::telemetry::{self, Telemetry};
 use bytes::{Bytes, BytesMut};
-use coreline_io::{Runtime, TaskGroup};
-use coreline_pure::controller::ClusterImage;
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::ids::PartitionId;
-use coreline_pure::latency::Stage;
-use coreline_pure::protocol::ApiKey;
-use coreline_pure::protocol::fetch_session::MovedSession;
-use coreline_pure::protocol::{
+use coreline_cluster::controller::ClusterImage;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::PartitionId;
+use coreline_formats::protocol::ApiKey;
+use coreline_formats::protocol::fetch_session::MovedSession;
+use coreline_formats::protocol::{
     Request, ResponseFrame, new_voter, newest_versions, share, txn_markers, unsupported_groups,
 };
-use coreline_pure::security::Resource;
-use coreline_pure::security::acl::Operation;
+use coreline_io::{Runtime, TaskGroup};
+use coreline_monitoring::latency::Stage;
+use coreline_security::Resource;
+use coreline_security::acl::Operation;
 use coreline_shards::ShardId;
 use fetch::FetchHandler;
 use futures_util::future::select;

@@ -4,12 +4,12 @@ use super::support::cluster_rights::check_cluster;
 use crate::Shard;
 use crate::cores::partition_moves::move_partition;
 use crate::net::RequestContext;
+use coreline_cluster::controller::{ClusterImage, CommandError};
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::{PartitionId, PartitionIndex};
+use coreline_formats::protocol::move_partition::{MovePartitionRequest, MovePartitionResponse, PlacedPartition};
 use coreline_io::Runtime;
-use coreline_pure::controller::{ClusterImage, CommandError};
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::ids::{PartitionId, PartitionIndex};
-use coreline_pure::protocol::move_partition::{MovePartitionRequest, MovePartitionResponse, PlacedPartition};
-use coreline_pure::security::acl::Operation;
+use coreline_security::acl::Operation;
 use std::rc::Rc;
 
 /// The core in requests that move nothing.

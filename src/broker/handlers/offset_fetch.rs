@@ -9,13 +9,13 @@ use super::support::response_of::response_of;
 use crate::coordinator::groups::Groups;
 use crate::cores::pauses::Pauses;
 use crate::net::RequestContext;
+use coreline_cluster::controller::ClusterImage;
+use coreline_coordinators::groups::Request;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::protocol::offsets_by_topic_id::{BY_TOPIC_ID, ByTopicId};
 use coreline_io::{Runtime, Tasks};
-use coreline_pure::controller::ClusterImage;
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::groups::Request;
-use coreline_pure::protocol::offsets_by_topic_id::{BY_TOPIC_ID, ByTopicId};
-use coreline_pure::security::Resource;
-use coreline_pure::security::acl::Operation;
+use coreline_security::Resource;
+use coreline_security::acl::Operation;
 use kafka_protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use kafka_protocol::messages::offset_fetch_response::{
     OffsetFetchResponseGroup, OffsetFetchResponsePartition, OffsetFetchResponsePartitions, OffsetFetchResponseTopic,

@@ -3,10 +3,10 @@
 use super::support::cluster_rights::check_cluster;
 use crate::Shard;
 use crate::net::RequestContext;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::protocol::pace_moves::{PaceMovesRequest, PaceMovesResponse};
 use coreline_io::Runtime;
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::protocol::pace_moves::{PaceMovesRequest, PaceMovesResponse};
-use coreline_pure::security::acl::Operation;
+use coreline_security::acl::Operation;
 
 pub(super) fn handle<R: Runtime>(
     shard: &Shard<R>,

@@ -5,7 +5,7 @@ use crate::net::RequestContext;
 use crate::telemetry::{Telemetry, sender};
 use bytes::Bytes;
 use coreline_io::Runtime;
-use coreline_pure::telemetry::PUSH_BYTES_MAX;
+use coreline_monitoring::telemetry::PUSH_BYTES_MAX;
 use kafka_protocol::messages::{PushTelemetryRequest, PushTelemetryResponse};
 
 pub(super) async fn handle<R: Runtime>(

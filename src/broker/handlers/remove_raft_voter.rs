@@ -3,11 +3,11 @@
 use super::support::cluster_rights::check_cluster;
 use super::support::metadata_access::MetadataAccess;
 use super::support::quorum_voters::{NamedVoter, check_quorum, warning};
+use coreline_cluster::controller::CommandError;
+use coreline_cluster::controller::node_messages::QuorumCall;
+use coreline_formats::protocol::codec::text;
 use coreline_io::Runtime;
-use coreline_pure::controller::CommandError;
-use coreline_pure::controller::node_messages::QuorumCall;
-use coreline_pure::protocol::codec::text;
-use coreline_pure::security::acl::Operation;
+use coreline_security::acl::Operation;
 use kafka_protocol::messages::{RemoveRaftVoterRequest, RemoveRaftVoterResponse};
 use std::time::Duration;
 

@@ -2,9 +2,9 @@
 
 use super::support::delegation_tokens::{change, find, no_time};
 use super::support::metadata_access::MetadataAccess;
+use coreline_cluster::controller::commands::SecurityCommand;
+use coreline_formats::error_code::ErrorCode;
 use coreline_io::Runtime;
-use coreline_pure::controller::commands::SecurityCommand;
-use coreline_pure::error_code::ErrorCode;
 use kafka_protocol::messages::{RenewDelegationTokenRequest, RenewDelegationTokenResponse};
 
 pub(super) async fn handle<R: Runtime>(

@@ -1,16 +1,16 @@
-//! ReplicaFetch: a follower asks for new records, see [`coreline_pure::protocol::replica_fetch`].
+//! ReplicaFetch: a follower asks for new records, see [`coreline_formats::protocol::replica_fetch`].
 
 use crate::metrics::Meters;
 use crate::net::{Close, Handled, RequestContext, TimedResponse};
 use crate::replication::Replication;
 use bytes::Bytes;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::protocol::codec;
+use coreline_formats::protocol::replica_fetch::{ReplicaFetchRequest, STREAMING, encode};
 use coreline_io::Runtime;
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::latency::Stage;
-use coreline_pure::protocol::codec;
-use coreline_pure::protocol::replica_fetch::{ReplicaFetchRequest, STREAMING, encode};
-use coreline_pure::security::Resource;
-use coreline_pure::security::acl::Operation;
+use coreline_monitoring::latency::Stage;
+use coreline_security::Resource;
+use coreline_security::acl::Operation;
 use coreline_shards::ShardId;
 use std::rc::Rc;
 

@@ -4,10 +4,10 @@ use super::support::cluster_rights::check_cluster;
 use crate::Shard;
 use crate::balancer::{measure, move_between_disks};
 use crate::net::RequestContext;
+use coreline_formats::error_code::{CommandError, ErrorCode};
+use coreline_formats::protocol::replica_loads::{ReplicaLoadsRequest, ReplicaLoadsResponse, WINDOW_MAX_MS};
 use coreline_io::Runtime;
-use coreline_pure::error_code::{CommandError, ErrorCode};
-use coreline_pure::protocol::replica_loads::{ReplicaLoadsRequest, ReplicaLoadsResponse, WINDOW_MAX_MS};
-use coreline_pure::security::acl::Operation;
+use coreline_security::acl::Operation;
 use std::time::Duration;
 
 pub(super) async fn handle<R: Runtime>(

@@ -1,7 +1,7 @@
 //! SaslAuthenticate: refused on a listener without SASL.
 
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::protocol::codec::text;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::protocol::codec::text;
 use kafka_protocol::messages::{SaslAuthenticateRequest, SaslAuthenticateResponse};
 
 pub(super) fn handle(_: SaslAuthenticateRequest) -> SaslAuthenticateResponse {

@@ -1,7 +1,7 @@
 //! SaslHandshake on a listener without SASL. As in Kafka, the client is told so and can report a wrong
 //! `security.protocol`.
 
-use coreline_pure::error_code::ErrorCode;
+use coreline_formats::error_code::ErrorCode;
 use kafka_protocol::messages::{SaslHandshakeRequest, SaslHandshakeResponse};
 
 pub(super) fn handle(_: SaslHandshakeRequest) -> SaslHandshakeResponse {

@@ -4,11 +4,11 @@ use crate::Shard;
 use crate::cores::messages::{Reply, Request};
 use crate::net::RequestContext;
 use crate::self_test::{SelfTests, directories};
+use coreline_formats::error_code::{CommandError, ErrorCode};
+use coreline_formats::protocol::self_test::{DURATION_MAX_MS, SelfTestRequest, SelfTestResponse, Step};
 use coreline_io::Runtime;
-use coreline_pure::error_code::{CommandError, ErrorCode};
-use coreline_pure::protocol::self_test::{DURATION_MAX_MS, SelfTestRequest, SelfTestResponse, Step};
-use coreline_pure::security::Resource;
-use coreline_pure::security::acl::Operation;
+use coreline_security::Resource;
+use coreline_security::acl::Operation;
 use coreline_shards::ShardId;
 use std::time::Duration;
 

@@ -2,10 +2,10 @@
 
 use crate::net::RequestContext;
 use crate::share::{Shares, refusal};
+use coreline_formats::protocol::share::call::{ShareCallRequest, ShareCallResponse};
 use coreline_io::Runtime;
-use coreline_pure::protocol::share::call::{ShareCallRequest, ShareCallResponse};
-use coreline_pure::security::Resource;
-use coreline_pure::security::acl::Operation;
+use coreline_security::Resource;
+use coreline_security::acl::Operation;
 use std::rc::Rc;
 
 pub(super) async fn handle<R: Runtime>(

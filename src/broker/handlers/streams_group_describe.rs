@@ -8,15 +8,15 @@ use super::support::response_of::response_of;
 use crate::coordinator::groups::{Groups, require_feature};
 use crate::net::{Close, RequestContext};
 use bytes::Bytes;
+use coreline_cluster::controller::features::STREAMS_VERSION;
+use coreline_coordinators::groups::Request;
+use coreline_coordinators::groups::streams::Description;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::protocol::ResponseFrame;
+use coreline_formats::protocol::streams_group::{self, DescribeResponse, DescribedGroup};
 use coreline_io::Runtime;
-use coreline_pure::controller::features::STREAMS_VERSION;
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::groups::Request;
-use coreline_pure::groups::streams::Description;
-use coreline_pure::protocol::ResponseFrame;
-use coreline_pure::protocol::streams_group::{self, DescribeResponse, DescribedGroup};
-use coreline_pure::security::acl::Operation;
-use coreline_pure::security::{Resource, Rights};
+use coreline_security::acl::Operation;
+use coreline_security::{Resource, Rights};
 use std::rc::Rc;
 
 /// The status of a topology's description (KIP-1331) that only a plugin could store.

@@ -1,8 +1,8 @@
 //! StreamsGroupTopologyDescriptionUpdate: refused, as by a Kafka broker without a plugin that stores the descriptions. Clients
 //! send it only if a heartbeat response asks for it.
 
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::protocol::codec::text;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::protocol::codec::text;
 use kafka_protocol::messages::UnregisterBrokerResponse;
 
 /// The response has the layout of UnregisterBroker's.

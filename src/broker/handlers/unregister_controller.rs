@@ -3,11 +3,11 @@
 
 use super::support::cluster_rights::check_cluster;
 use super::support::metadata_access::MetadataAccess;
+use coreline_formats::error_code::{CommandError, ErrorCode};
+use coreline_formats::ids::BrokerId;
+use coreline_formats::protocol::codec::text;
 use coreline_io::Runtime;
-use coreline_pure::error_code::{CommandError, ErrorCode};
-use coreline_pure::ids::BrokerId;
-use coreline_pure::protocol::codec::text;
-use coreline_pure::security::acl::Operation;
+use coreline_security::acl::Operation;
 use kafka_protocol::messages::UnregisterBrokerResponse;
 
 /// How long the node may take to learn of a voter that has just been removed.

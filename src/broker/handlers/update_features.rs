@@ -2,11 +2,11 @@
 
 use super::support::cluster_rights::check_cluster;
 use super::support::metadata_access::MetadataAccess;
+use coreline_cluster::controller::feature_updates::{FeatureUpdate, UpgradeType};
+use coreline_cluster::controller::{Command, Outcome};
+use coreline_formats::protocol::codec::text;
 use coreline_io::Runtime;
-use coreline_pure::controller::feature_updates::{FeatureUpdate, UpgradeType};
-use coreline_pure::controller::{Command, Outcome};
-use coreline_pure::protocol::codec::text;
-use coreline_pure::security::acl::Operation;
+use coreline_security::acl::Operation;
 use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
 use kafka_protocol::messages::update_features_response::UpdatableFeatureResult;
 use kafka_protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};

@@ -5,12 +5,12 @@ use crate::Shard;
 use crate::cores::resolve::{by_name, led_partition};
 use crate::cores::txn_markers::write_markers;
 use crate::net::RequestContext;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::{ProducerEpoch, ProducerId};
+use coreline_formats::protocol::txn_markers::Marker;
 use coreline_io::Runtime;
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::ids::{ProducerEpoch, ProducerId};
-use coreline_pure::protocol::txn_markers::Marker;
-use coreline_pure::security::Resource;
-use coreline_pure::security::acl::Operation;
+use coreline_security::Resource;
+use coreline_security::acl::Operation;
 use coreline_store::TxnMarker;
 use kafka_protocol::messages::write_txn_markers_response::{
     WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult,

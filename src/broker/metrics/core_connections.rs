@@ -2,8 +2,8 @@
 
 use super::steps::Steps;
 use crate::Shard;
+use coreline_formats::protocol::describe_connections::{ConnectionRow, DescribeConnectionsResponse, LISTED_MAX};
 use coreline_io::Runtime;
-use coreline_pure::protocol::describe_connections::{ConnectionRow, DescribeConnectionsResponse, LISTED_MAX};
 
 /// Connections in one step of the work.
 const STEP: usize = 16;

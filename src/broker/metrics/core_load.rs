@@ -3,9 +3,9 @@
 use super::shard_report::CoreLoad;
 use super::steps::Steps;
 use crate::Shard;
+use coreline_config::PollChoice;
+use coreline_formats::protocol::describe_load::CoreRow;
 use coreline_io::Runtime;
-use coreline_pure::config::PollChoice;
-use coreline_pure::protocol::describe_load::CoreRow;
 
 /// Converts a counter to the protocol's type.
 pub(crate) fn signed(number: u64) -> i64 {

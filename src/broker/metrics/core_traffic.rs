@@ -4,8 +4,8 @@ use super::core_load::{core_load, signed};
 use super::shard_report::CoreTraffic;
 use super::steps::Steps;
 use crate::Shard;
+use coreline_formats::protocol::describe_traffic::DiskTotals;
 use coreline_io::Runtime;
-use coreline_pure::protocol::describe_traffic::DiskTotals;
 use coreline_store::StoreStats;
 use std::path::Path;
 

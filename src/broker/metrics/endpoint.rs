@@ -19,12 +19,12 @@ use crate::disks::Disks;
 use crate::disks::space::{accepts_data, disk_space, within};
 use crate::security::ServerSecurity;
 use bytes::Bytes;
+use coreline_config::BrokerConfig;
+use coreline_formats::ids::BrokerId;
 use coreline_io::sync::{Notify, Semaphore};
 use coreline_io::{Runtime, TaskGroup};
-use coreline_pure::config::BrokerConfig;
-use coreline_pure::ids::BrokerId;
-use coreline_pure::metrics::http::{OK, Resource, Status, UNAVAILABLE};
-use coreline_pure::metrics::{Format, Page};
+use coreline_monitoring::metrics::http::{OK, Resource, Status, UNAVAILABLE};
+use coreline_monitoring::metrics::{Format, Page};
 use coreline_shards::{Blocking, ShardId};
 use flume::Sender;
 use futures_util::future::{Either, LocalBoxFuture, join, select};
@@ -433,7 +433,7 @@ mod tests {
             assert!(text.contains(expected.unwrap_or("ready\n")), "{text}");
             assert_eq!(ask(&world, &endpoint, Resource::Serving).0, OK, "it needs nobody to answer");
         }
-        quorum.set(QuorumStatus { symptom: Some(coreline_pure::stalls::self_check::Symptom::HungDisk), ..well });
+        quorum.set(QuorumStatus { symptom: Some(coreline_cluster::stalls::self_check::Symptom::HungDisk), ..well });
         assert!(ask(&world, &endpoint, Resource::Serving).1.contains("hangs; check the disk"));
         let page = ask(&world, &endpoint, Resource::Metrics(Format::Text)).1;
         assert!(page.contains("coreline_node_problem{cause=\"hung_disk\"} 1\n"), "{page}");

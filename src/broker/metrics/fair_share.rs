@@ -1,8 +1,8 @@
 //! The part of the page about light and heavy clients: the model of the disk, and the latency objective.
 
-use coreline_pure::fair_share::objective::State;
-use coreline_pure::metrics::{Family, Page};
-use coreline_pure::protocol::describe_objective::DescribeObjectiveResponse;
+use coreline_formats::protocol::describe_objective::DescribeObjectiveResponse;
+use coreline_monitoring::metrics::{Family, Page};
+use coreline_pacing::fair_share::objective::State;
 
 pub(super) fn put_fair_share(page: &mut Page, found: &DescribeObjectiveResponse) {
     if found.disk_bytes_per_second > 0 {

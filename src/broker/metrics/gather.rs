@@ -3,12 +3,12 @@
 use super::client_metrics::CANDIDATES;
 use super::shard_report::{HandlerStats, ShardReport};
 use crate::Shard;
+use coreline_config::PollChoice;
+use coreline_formats::ids::TopicId;
 use coreline_io::{Counters, Runtime};
-use coreline_pure::config::PollChoice;
-use coreline_pure::ids::TopicId;
-use coreline_pure::latency::Span;
-use coreline_pure::metrics::{Family, Samples, Value};
-use coreline_pure::security::quota::QuotaKey;
+use coreline_monitoring::latency::Span;
+use coreline_monitoring::metrics::{Family, Samples, Value};
+use coreline_security::quota::QuotaKey;
 use coreline_store::Survey;
 use std::time::Duration;
 

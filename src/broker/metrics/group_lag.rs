@@ -2,8 +2,8 @@
 //! watermarks, from the shards that own the partitions. Partitions of other nodes are not part of it.
 
 use super::node_report::NodeReport;
-use coreline_pure::groups::CommittedOffsets;
-use coreline_pure::metrics::{Family, Page};
+use coreline_coordinators::groups::CommittedOffsets;
+use coreline_monitoring::metrics::{Family, Page};
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::sync::Arc;

@@ -2,9 +2,9 @@
 
 use super::history::History;
 use crate::controller::QuorumStatus;
+use coreline_cluster::controller::{ClusterImage, PartitionImage};
+use coreline_formats::ids::BrokerId;
 use coreline_io::Runtime;
-use coreline_pure::controller::{ClusterImage, PartitionImage};
-use coreline_pure::ids::BrokerId;
 
 /// A node whose metadata have been behind for longer does not know which replicas are in sync.
 const METADATA_LAG_MAX_MS: u64 = 5000;
@@ -83,9 +83,9 @@ fn awaited_replica(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use coreline_cluster::controller::MetadataRecord;
+    use coreline_formats::ids::{PartitionIndex, TopicId};
     use coreline_io::sim::{SimOptions, SimWorld};
-    use coreline_pure::controller::MetadataRecord;
-    use coreline_pure::ids::{PartitionIndex, TopicId};
     use uuid::Uuid;
 
     /// Leader, replicas, in-sync replicas, those being added, and the replica that broker 1 waits for.

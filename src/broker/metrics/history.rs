@@ -1,9 +1,9 @@
 //! What one look at the metadata does not show: how often replicas fell out of sync, and since when brokers are away.
 
 use crate::controller::ControllerHandle;
+use coreline_cluster::controller::{ClusterImage, PartitionImage};
+use coreline_formats::ids::BrokerId;
 use coreline_io::{Monotonic, Runtime};
-use coreline_pure::controller::{ClusterImage, PartitionImage};
-use coreline_pure::ids::BrokerId;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -94,10 +94,10 @@ impl History {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use coreline_cluster::controller::{Member, MetadataRecord};
+    use coreline_formats::ids::{PartitionIndex, TopicId};
     use coreline_io::Clock as _;
     use coreline_io::sim::{SimOptions, SimWorld};
-    use coreline_pure::controller::{Member, MetadataRecord};
-    use coreline_pure::ids::{PartitionIndex, TopicId};
     use futures_util::future::select;
     use std::pin::pin;
     use std::sync::Arc;

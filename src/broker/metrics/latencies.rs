@@ -1,9 +1,11 @@
 //! The latencies of one shard's requests. Connections record them; DescribeLatency and the metrics read them.
 
+use coreline_formats::protocol::{ApiKey, Request};
 use coreline_io::{Monotonic, Runtime};
-use coreline_pure::latency::{LatencyHistograms, Part, Row, SlowRequest, Snapshot, Span, Stall, Timeline, Totals};
-use coreline_pure::metrics::BOUNDS_NANOS;
-use coreline_pure::protocol::{ApiKey, Request};
+use coreline_monitoring::latency::{
+    LatencyHistograms, Part, Row, SlowRequest, Snapshot, Span, Stall, Timeline, Totals,
+};
+use coreline_monitoring::metrics::BOUNDS_NANOS;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

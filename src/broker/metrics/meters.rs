@@ -1,13 +1,13 @@
 //! What handlers and connections count. The counters are plain cells of one shard.
 
+use coreline_config::BrokerConfig;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::TopicId;
+use coreline_formats::protocol::ApiKey;
+use coreline_formats::protocol::describe_connections::ConnectionRow;
 use coreline_io::Monotonic;
-use coreline_pure::config::BrokerConfig;
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::ids::TopicId;
-use coreline_pure::protocol::ApiKey;
-use coreline_pure::protocol::describe_connections::ConnectionRow;
-use coreline_pure::security::quota::QuotaKey;
-use coreline_pure::traffic::{Client, ClientTable, Slot, Summary};
+use coreline_monitoring::traffic::{Client, ClientTable, Slot, Summary};
+use coreline_security::quota::QuotaKey;
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, HashMap};
 use std::rc::{Rc, Weak};

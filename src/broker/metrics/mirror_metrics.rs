@@ -2,7 +2,7 @@
 
 use super::mirror_report::MirrorTotals;
 use super::node_report::NodeReport;
-use coreline_pure::metrics::{Family, Page};
+use coreline_monitoring::metrics::{Family, Page};
 use std::collections::BTreeMap;
 
 pub(super) fn put_mirrors(page: &mut Page, node: &NodeReport) {

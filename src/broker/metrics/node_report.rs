@@ -6,9 +6,9 @@ use super::shard_report::ShardReport;
 use crate::controller::QuorumStatus;
 use crate::disks::space::DiskSpace;
 use crate::disks::{Disks, Trouble};
-use coreline_pure::config::BrokerConfig;
-use coreline_pure::controller::{ClusterImage, PartitionImage};
-use coreline_pure::ids::{BrokerId, PartitionId};
+use coreline_cluster::controller::{ClusterImage, PartitionImage};
+use coreline_config::BrokerConfig;
+use coreline_formats::ids::{BrokerId, PartitionId};
 use coreline_store::LogFacts;
 use std::sync::Arc;
 

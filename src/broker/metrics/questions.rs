@@ -2,8 +2,8 @@
 //! metadata.
 
 use bytes::Bytes;
-use coreline_pure::controller::ClusterImage;
-use coreline_pure::metrics::http::{Resource, Status};
+use coreline_cluster::controller::ClusterImage;
+use coreline_monitoring::metrics::http::{Resource, Status};
 use flume::Sender;
 use std::sync::Arc;
 

@@ -1,9 +1,9 @@
 //! How far the followers of this node's partitions are behind.
 
 use super::shard_report::ShardReport;
-use coreline_pure::ids::BrokerId;
-use coreline_pure::metrics::{Family, Page};
-use coreline_pure::replication::leading::lag_metrics::Lag;
+use coreline_cluster::replication::leading::lag_metrics::Lag;
+use coreline_formats::ids::BrokerId;
+use coreline_monitoring::metrics::{Family, Page};
 use std::collections::BTreeMap;
 
 /// Adds the largest lag of each follower over all shards.

@@ -1,9 +1,9 @@
 //! The latencies on a page: by stage, and as Kafka shows them.
 
 use super::shard_report::ShardReport;
-use coreline_pure::latency::{Distribution, Part, Stage, Totals};
-use coreline_pure::metrics::{BOUNDS_NANOS, Family, Page, Summary, Times, Value};
-use coreline_pure::protocol::{Api, ApiKey};
+use coreline_formats::protocol::{Api, ApiKey};
+use coreline_monitoring::latency::{Distribution, Part, Stage, Totals};
+use coreline_monitoring::metrics::{BOUNDS_NANOS, Family, Page, Summary, Times, Value};
 use std::collections::BTreeMap;
 
 /// The quantiles of `coreline_request_recent_seconds`, with their labels.
@@ -101,8 +101,8 @@ fn put_kafka_times(page: &mut Page, api: i16, recent: &Recent, totals: &Totals) 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coreline_pure::latency::{LatencyHistograms, SlowRequest, Span, Timeline};
-    use coreline_pure::metrics::Format;
+    use coreline_monitoring::latency::{LatencyHistograms, SlowRequest, Span, Timeline};
+    use coreline_monitoring::metrics::Format;
     use futures_util::FutureExt;
 
     const MS: u64 = 1_000_000;

@@ -1,15 +1,15 @@
 //! What one shard reports for a scrape, and for DescribeLoad and DescribeTraffic: plain data.
 
 use super::meters::TopicFetches;
-use coreline_pure::groups::GroupSurvey;
-use coreline_pure::ids::TopicId;
-use coreline_pure::latency::{Row, Totals};
-use coreline_pure::metrics::Samples;
-use coreline_pure::protocol::describe_load::CoreRow;
-use coreline_pure::protocol::describe_objective::DescribeObjectiveResponse;
-use coreline_pure::protocol::describe_traffic::DiskTotals;
-use coreline_pure::replication::leading::lag_metrics::Lags;
-use coreline_pure::traffic::Summary;
+use coreline_cluster::replication::leading::lag_metrics::Lags;
+use coreline_coordinators::groups::GroupSurvey;
+use coreline_formats::ids::TopicId;
+use coreline_formats::protocol::describe_load::CoreRow;
+use coreline_formats::protocol::describe_objective::DescribeObjectiveResponse;
+use coreline_formats::protocol::describe_traffic::DiskTotals;
+use coreline_monitoring::latency::{Row, Totals};
+use coreline_monitoring::metrics::Samples;
+use coreline_monitoring::traffic::Summary;
 use coreline_store::{LogsById, TopicIntake};
 use std::collections::BTreeMap;
 use std::sync::Arc;

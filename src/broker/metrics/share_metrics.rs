@@ -1,7 +1,7 @@
 //! The metrics of share groups.
 
-use coreline_pure::metrics::{Family, Page};
-use coreline_pure::share::partition::Outcomes;
+use coreline_monitoring::metrics::{Family, Page};
+use coreline_share_groups::partition::Outcomes;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;

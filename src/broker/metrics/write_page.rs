@@ -13,7 +13,7 @@ use super::shard_report::ShardReport;
 use super::share_metrics::put_shares;
 use super::topic_metrics::{OtherTopics, put_topics};
 use crate::disks::{LogDir, Trouble};
-use coreline_pure::metrics::{Family, Page};
+use coreline_monitoring::metrics::{Family, Page};
 use smallvec::SmallVec;
 use std::cell::RefCell;
 

@@ -3,17 +3,17 @@
 use super::Mirrors;
 use super::commands::{SUBMIT_TIMEOUT_MS, submit};
 use super::source::{Listing, Source};
+use coreline_cluster::controller::commands::{MirrorCommand, TopicRef, check_new_link, find_link};
+use coreline_cluster::controller::mirrors::{Extras, Link, LinkState, SourceAccess};
+use coreline_cluster::controller::{Command, CommandError, Outcome};
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::pattern::Pattern;
+use coreline_formats::protocol::mirror::{Action, AlterMirrorRequest, flag};
 use coreline_io::Runtime;
-use coreline_pure::controller::commands::{MirrorCommand, TopicRef, check_new_link, find_link};
-use coreline_pure::controller::mirrors::{Extras, Link, LinkState, SourceAccess};
-use coreline_pure::controller::{Command, CommandError, Outcome};
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::mirror::source::Cluster;
-use coreline_pure::mirror::topics::{Selection, Surveyor, missing_permissions};
-use coreline_pure::pattern::Pattern;
-use coreline_pure::protocol::mirror::{Action, AlterMirrorRequest, flag};
-use coreline_pure::security::Secret;
-use coreline_pure::security::authorizer::Rights;
+use coreline_mirror::source::Cluster;
+use coreline_mirror::topics::{Selection, Surveyor, missing_permissions};
+use coreline_security::Secret;
+use coreline_security::authorizer::Rights;
 use std::rc::Rc;
 
 /// The client that asks for an action.

@@ -1,9 +1,9 @@
 //! Submits commands about mirrors to the controller.
 
 use crate::shard::Shard;
+use coreline_cluster::controller::commands::MirrorCommand;
+use coreline_cluster::controller::{Command, CommandError, Outcome};
 use coreline_io::Runtime;
-use coreline_pure::controller::commands::MirrorCommand;
-use coreline_pure::controller::{Command, CommandError, Outcome};
 
 /// How long a change of the metadata may take.
 pub(super) const SUBMIT_TIMEOUT_MS: i32 = 30_000;

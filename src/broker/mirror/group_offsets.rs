@@ -1,4 +1,4 @@
-//! Copies the offsets of groups, by the [rules of ownership](coreline_pure::mirror::group_offsets). Each broker does so for the
+//! Copies the offsets of groups, by the [rules of ownership](coreline_mirror::group_offsets). Each broker does so for the
 //! groups that it coordinates.
 
 use super::Mirrors;
@@ -11,15 +11,15 @@ use super::source::check;
 use super::source_groups::SourceGroups;
 use crate::coordinator::groups::offsets_topic::OFFSETS;
 use crate::cores::messages::{MirrorCall, MirrorReply};
+use coreline_cluster::controller::mirrors::{LinkState, MirroredTopic, TopicState};
+use coreline_cluster::controller::{ClusterImage, CommandError};
+use coreline_coordinators::groups::copied_offsets::Changes;
+use coreline_formats::ids::{BrokerId, PartitionId, PartitionIndex, TopicId};
+use coreline_formats::protocol::mirror::{Action, AlterMirrorRequest};
 use coreline_io::Runtime;
 use coreline_jobs::Kind;
-use coreline_pure::controller::mirrors::{LinkState, MirroredTopic, TopicState};
-use coreline_pure::controller::{ClusterImage, CommandError};
-use coreline_pure::groups::copied_offsets::Changes;
-use coreline_pure::ids::{BrokerId, PartitionId, PartitionIndex, TopicId};
-use coreline_pure::mirror::first_few;
-use coreline_pure::mirror::group_offsets::{self as rules, Owner, Step};
-use coreline_pure::protocol::mirror::{Action, AlterMirrorRequest};
+use coreline_mirror::first_few;
+use coreline_mirror::group_offsets::{self as rules, Owner, Step};
 use futures_util::future::try_join_all;
 use futures_util::stream::{self, StreamExt};
 use std::collections::{BTreeMap, BTreeSet};

@@ -3,9 +3,9 @@
 
 use super::partition::{Duty, Partition};
 use super::running::Running;
+use coreline_cluster::controller::mirrors::TopicState;
 use coreline_io::{Monotonic, Runtime};
 use coreline_jobs::{Job, Kind};
-use coreline_pure::controller::mirrors::TopicState;
 use std::rc::Rc;
 use std::time::Duration;
 

@@ -3,14 +3,14 @@
 
 use super::Mirrors;
 use super::offsets_state::Group;
+use coreline_coordinators::coordinator::ListPart;
+use coreline_coordinators::groups::copied_offsets::{Changes, CopyOffsets, HeldOffsets};
+use coreline_coordinators::groups::{Client, Request, Response};
+use coreline_coordinators::share_state::progress::ProgressRequest;
+use coreline_coordinators::share_state::snapshot::Snapshot;
+use coreline_formats::error_code::{CommandError, ErrorCode};
+use coreline_formats::ids::TopicId;
 use coreline_io::Runtime;
-use coreline_pure::coordinator::ListPart;
-use coreline_pure::error_code::{CommandError, ErrorCode};
-use coreline_pure::groups::copied_offsets::{Changes, CopyOffsets, HeldOffsets};
-use coreline_pure::groups::{Client, Request, Response};
-use coreline_pure::ids::TopicId;
-use coreline_pure::share::progress::ProgressRequest;
-use coreline_pure::share::snapshot::Snapshot;
 use kafka_protocol::messages::ListGroupsRequest;
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Runs the mirrors of other clusters. It drives the logic of [`coreline_pure::mirror`].
+//! Runs the mirrors of other clusters. It drives the logic of [`coreline_mirror`].
 //!
 //! The leader of each mirrored partition fetches from the source and appends with the source's offsets; its followers
 //! replicate as usual. Without a mirror, each shard has one task that waits for metadata, and nothing else.

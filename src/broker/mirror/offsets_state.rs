@@ -1,8 +1,8 @@
 //! What a broker remembers about the group offsets that it copies.
 
+use coreline_cluster::controller::ClusterImage;
+use coreline_formats::ids::{PartitionId, TopicId};
 use coreline_io::sync::Semaphore;
-use coreline_pure::controller::ClusterImage;
-use coreline_pure::ids::{PartitionId, TopicId};
 use kafka_protocol::messages::list_groups_response::ListedGroup;
 use std::cell::RefCell;
 use std::collections::BTreeMap;

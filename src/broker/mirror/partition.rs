@@ -1,12 +1,12 @@
 //! The state of one mirrored partition on its leader, for one leader epoch.
 
+use coreline_formats::ids::{LeaderEpoch, PartitionId};
+use coreline_formats::protocol::mirror::{PartitionRow, partition_state};
 use coreline_io::Monotonic;
-use coreline_pure::ids::{LeaderEpoch, PartitionId};
-use coreline_pure::mirror::cursor::Cursor;
-use coreline_pure::mirror::fetch_session::Key;
-use coreline_pure::mirror::lag::Lag;
-use coreline_pure::mirror::source::Leader;
-use coreline_pure::protocol::mirror::{PartitionRow, partition_state};
+use coreline_mirror::cursor::Cursor;
+use coreline_mirror::fetch_session::Key;
+use coreline_mirror::lag::Lag;
+use coreline_mirror::source::Leader;
 use coreline_store::EndOffsets;
 use std::cell::{Cell, RefCell};
 use std::time::Duration;

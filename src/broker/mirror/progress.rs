@@ -2,12 +2,12 @@
 
 use super::Mirrors;
 use crate::cores::messages::{MirrorCall, MirrorReply};
+use coreline_cluster::controller::CommandError;
+use coreline_cluster::controller::commands::find_link;
+use coreline_formats::ids::BrokerId;
+use coreline_formats::protocol::mirror::{DescribeMirrorRequest, MirrorRow, Progress};
 use coreline_io::Runtime;
-use coreline_pure::controller::CommandError;
-use coreline_pure::controller::commands::find_link;
-use coreline_pure::ids::BrokerId;
-use coreline_pure::mirror::report;
-use coreline_pure::protocol::mirror::{DescribeMirrorRequest, MirrorRow, Progress};
+use coreline_mirror::report;
 use coreline_shards::ShardId;
 use futures_util::future::join_all;
 use kafka_protocol::protocol::Request;

@@ -1,18 +1,18 @@
-//! Begins and ends a [reversal](coreline_pure::mirror::reversal). Once it has begun, it completes without the request and
+//! Begins and ends a [reversal](coreline_mirror::reversal). Once it has begun, it completes without the request and
 //! without the source: the broker with the lowest id also ends rewinds.
 
 use super::Mirrors;
 use super::actions::{Caller, invalid, link_of};
 use super::commands::submit;
+use coreline_cluster::controller::CommandError;
+use coreline_cluster::controller::commands::MirrorCommand;
+use coreline_cluster::controller::mirrors::TopicState;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::protocol::mirror::{Action, AlterMirrorRequest, Appended, DescribeMirrorResponse};
 use coreline_io::Runtime;
-use coreline_pure::controller::CommandError;
-use coreline_pure::controller::commands::MirrorCommand;
-use coreline_pure::controller::mirrors::TopicState;
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::mirror::copies::Copies;
-use coreline_pure::mirror::topics::Selection;
-use coreline_pure::mirror::{first_few, reversal};
-use coreline_pure::protocol::mirror::{Action, AlterMirrorRequest, Appended, DescribeMirrorResponse};
+use coreline_mirror::copies::Copies;
+use coreline_mirror::topics::Selection;
+use coreline_mirror::{first_few, reversal};
 use std::rc::Rc;
 use std::time::Duration;
 

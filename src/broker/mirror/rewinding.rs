@@ -1,15 +1,15 @@
-//! The steps of a [reversal](coreline_pure::mirror::reversal) that the leader of a partition takes.
+//! The steps of a [reversal](coreline_mirror::reversal) that the leader of a partition takes.
 
 use super::commands::submit;
 use super::fetcher::is_routine;
 use super::partition::{Duty, Partition};
 use super::running::Running;
 use crate::controller::settings::topic_config;
+use coreline_cluster::controller::commands::{MirrorCommand, RewindStep};
+use coreline_cluster::controller::mirrors::SetAside;
+use coreline_formats::ids::Offset;
 use coreline_io::Runtime;
-use coreline_pure::controller::commands::{MirrorCommand, RewindStep};
-use coreline_pure::controller::mirrors::SetAside;
-use coreline_pure::ids::Offset;
-use coreline_pure::mirror::reversal::{Next, next_step};
+use coreline_mirror::reversal::{Next, next_step};
 use coreline_store::{ReadError, Rewinder};
 use futures_util::stream::{self, StreamExt};
 use std::rc::Rc;

@@ -3,8 +3,8 @@
 
 use super::partition::{Duty, Partition, Step};
 use super::running::Running;
+use coreline_formats::log::synthetic_batches::{ENDED, end_markers};
 use coreline_io::Runtime;
-use coreline_pure::mirror::own_batches::{ENDED, end_markers};
 use coreline_store::{Acks, AppendError, AppendOrigin, MirroredBatches};
 use futures_util::stream::{self, StreamExt};
 use std::rc::Rc;

@@ -2,17 +2,17 @@
 
 use crate::peers::{Connection, Peers};
 use crate::shard::Shard;
+use coreline_cluster::controller::commands::SourceSecurity;
+use coreline_cluster::controller::mirrors::{Extras, Link, SourceAccess};
+use coreline_config::Endpoint;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::protocol::codec::text;
+use coreline_formats::protocol::mirror::{DescribeMirrorRequest, DescribeMirrorResponse, source_version};
 use coreline_io::Runtime;
-use coreline_pure::config::Endpoint;
-use coreline_pure::controller::commands::SourceSecurity;
-use coreline_pure::controller::mirrors::{Extras, Link, SourceAccess};
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::mirror::access;
-use coreline_pure::mirror::fetch_session::Key;
-use coreline_pure::mirror::source::{Cluster, Settings, read_acls, read_quotas};
-use coreline_pure::protocol::codec::text;
-use coreline_pure::protocol::mirror::{DescribeMirrorRequest, DescribeMirrorResponse, source_version};
-use coreline_pure::security::settings::ClientSecurity;
+use coreline_mirror::access;
+use coreline_mirror::fetch_session::Key;
+use coreline_mirror::source::{Cluster, Settings, read_acls, read_quotas};
+use coreline_security::settings::ClientSecurity;
 use futures_util::future::try_join_all;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};

@@ -3,9 +3,9 @@
 use super::offsets_state::Group;
 use super::source::{Listing, Source, check};
 use crate::coordinator::groups::offsets_topic::OFFSETS;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::protocol::codec::text;
 use coreline_io::Runtime;
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::protocol::codec::text;
 use futures_util::future::join_all;
 use kafka_protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
 use kafka_protocol::messages::{

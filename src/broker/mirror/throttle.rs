@@ -1,7 +1,7 @@
 //! One shard's share of the throttle of a mirror, and what it needs of it.
 
 use coreline_io::Monotonic;
-use coreline_pure::mirror::pace::UNLIMITED;
+use coreline_mirror::pace::UNLIMITED;
 use std::cell::Cell;
 use std::time::Duration;
 

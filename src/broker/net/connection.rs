@@ -34,17 +34,17 @@ use crate::security::quota_usage::{KnownQuotas, Received, Usage};
 use crate::security::sasl_gate::{Answer, FIRST_LOGIN_WITHIN, Gate, Message};
 use crate::security::{ServerSecurity, audit};
 use bytes::{Bytes, BytesMut};
+use coreline_config::{BrokerConfig, ListenerId};
+use coreline_formats::protocol::describe_connections::ConnectionRow;
+use coreline_formats::protocol::frame::SIZE_LEN;
+use coreline_formats::protocol::{ApiKey, Request};
 use coreline_io::{JoinHandle, Monotonic, Runtime, Stream};
-use coreline_pure::config::{BrokerConfig, ListenerId};
-use coreline_pure::latency::{Stage, Timeline};
-use coreline_pure::protocol::describe_connections::ConnectionRow;
-use coreline_pure::protocol::frame::SIZE_LEN;
-use coreline_pure::protocol::{ApiKey, Request};
-use coreline_pure::security::Rights;
-use coreline_pure::security::quota::QuotaKey;
-use coreline_pure::security::server_login::{Expected, Turn};
-use coreline_pure::security::time_quota::on_core;
-use coreline_pure::traffic::{Client, Slot};
+use coreline_monitoring::latency::{Stage, Timeline};
+use coreline_monitoring::traffic::{Client, Slot};
+use coreline_security::Rights;
+use coreline_security::quota::QuotaKey;
+use coreline_security::server_login::{Expected, Turn};
+use coreline_security::time_quota::on_core;
 use coreline_shards::ShardId;
 use futures_util::future::{Either, select};
 use std::cell::{Cell, RefCell};
@@ -716,10 +716,10 @@ fn settled(handled: Handled, usage: &Usage) -> Handled {
 }
 
 /// Returns the task that held the core longest while the request was served, and for how long.
-fn longest_stall<R: Runtime>(runtime: &R, timeline: &Timeline) -> Option<coreline_pure::latency::Stall> {
+fn longest_stall<R: Runtime>(runtime: &R, timeline: &Timeline) -> Option<coreline_monitoring::latency::Stall> {
     let at = |nanos| Monotonic { nanos };
     let (task, took) = runtime.longest_stall_between(at(timeline.begun()), at(timeline.ended()))?;
-    Some(coreline_pure::latency::Stall { task: task.to_owned(), nanos: took.as_nanos() as u64 })
+    Some(coreline_monitoring::latency::Stall { task: task.to_owned(), nanos: took.as_nanos() as u64 })
 }
 
 /// Waits for the next request of a client that has not authenticated.

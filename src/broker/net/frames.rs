@@ -3,10 +3,10 @@
 
 use super::request_memory::{COUNTED_WHOLE, RequestMemory, Reservation};
 use bytes::{Buf, BytesMut};
+use coreline_formats::protocol::ApiKey;
+use coreline_formats::protocol::frame::{FrameSizeError, SIZE_LEN, frame_size, token_size};
 use coreline_io::{FRESH_BUFFER, IoError, IoResult, Monotonic, Runtime, Stream};
-use coreline_pure::protocol::ApiKey;
-use coreline_pure::protocol::frame::{FrameSizeError, SIZE_LEN, frame_size, token_size};
-use coreline_pure::security::server_login::Expected;
+use coreline_security::server_login::Expected;
 use futures_util::future::{Either, select};
 use std::cell::Cell;
 use std::pin::pin;

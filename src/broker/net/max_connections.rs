@@ -12,10 +12,10 @@
 //! Clients that have not authenticated yet have at most a quarter of all connections, so that they cannot keep others
 //! out. The listener for other brokers may have as many besides: they must not push all clients out.
 
+use coreline_config::{ConnectionRules, ListenerId, ListenerRules};
 use coreline_io::Monotonic;
-use coreline_pure::config::{ConnectionRules, ListenerId, ListenerRules};
-use coreline_pure::security::quota::{QuotaKey, QuotaLimit};
-use coreline_pure::security::quota_throttling::{Account, QuotaWindows, Rate};
+use coreline_security::quota::{QuotaKey, QuotaLimit};
+use coreline_security::quota_throttling::{Account, QuotaWindows, Rate};
 use std::cell::Cell;
 use std::collections::HashMap;
 use std::fmt;

@@ -7,7 +7,7 @@ use crate::metrics::RequestInfo;
 use bytes::Bytes;
 use coreline_io::sync::Notify;
 use coreline_io::{IoResult, Monotonic, Stream};
-use coreline_pure::latency::{Stage, Timeline};
+use coreline_monitoring::latency::{Stage, Timeline};
 use futures_util::FutureExt;
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -248,8 +248,8 @@ impl Ready {
 mod tests {
     use super::*;
     use crate::net::request_memory::RequestMemory;
+    use coreline_formats::protocol::{ApiKey, ResponseFrame};
     use coreline_io::sync::oneshot;
-    use coreline_pure::protocol::{ApiKey, ResponseFrame};
     use std::pin::pin;
     use std::sync::Arc;
     use std::sync::atomic::{AtomicUsize, Ordering};

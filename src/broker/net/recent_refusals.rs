@@ -2,8 +2,8 @@
 //!
 //! A producer has several requests under way. If one batch is refused, the next one leaves a gap in the sequence numbers.
 
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::ids::TopicId;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::TopicId;
 use std::collections::BTreeMap;
 
 /// An idempotent producer sends at most this many requests behind one without an answer.

@@ -1,10 +1,10 @@
 //! The timeline of a request while its handler runs. Code below the handler finds the timeline through
 //! [`CurrentRequest`] and adds its own stages, for example the hop to another shard.
 
+use coreline_formats::protocol::ApiKey;
 use coreline_io::{Monotonic, Runtime};
-use coreline_pure::latency::{Stage, Timeline};
-use coreline_pure::protocol::ApiKey;
-use coreline_pure::security::Principal;
+use coreline_monitoring::latency::{Stage, Timeline};
+use coreline_security::Principal;
 use coreline_shards::activity::{self, Work};
 use std::cell::{Cell, RefCell};
 use std::fmt;

@@ -7,10 +7,10 @@ mod tests;
 
 use crate::security::outgoing::Outgoing;
 pub use connection::Connection;
+use coreline_config::Endpoint;
 use coreline_io::sync::{Notify, Permit, Semaphore};
 use coreline_io::{IoError, Monotonic, Runtime, TaskGroup};
-use coreline_pure::config::Endpoint;
-use coreline_pure::security::settings::ClientSecurity;
+use coreline_security::settings::ClientSecurity;
 use coreline_shards::Blocking;
 use futures_util::future::{Either, select};
 use kafka_protocol::protocol::Request;
@@ -176,7 +176,7 @@ impl<R: Runtime> Peers<R> {
     }
 
     /// Creates an empty set of connections to the brokers of another cluster. Their responses are checked before they are
-    /// decoded, so only requests with a [`source_version`](coreline_pure::protocol::mirror::source_version) can be sent.
+    /// decoded, so only requests with a [`source_version`](coreline_formats::protocol::mirror::source_version) can be sent.
     #[must_use]
     pub fn foreign(runtime: R, helpers: Blocking, security: ClientSecurity, client_id: String) -> Rc<Self> {
         let (security, names) = (Outgoing::new(security, helpers.clone()), NameLookups::new(helpers));

@@ -4,10 +4,10 @@ mod logins;
 
 use super::*;
 use bytes::{Buf, Bytes, BytesMut};
+use coreline_formats::protocol::node_call::{NodeCallRequest, NodeCallResponse};
+use coreline_formats::protocol::replica_fetch::ReplicaFetchRequest;
 use coreline_io::sim::{SimNode, SimOptions, SimRuntime, SimWorld};
 use coreline_io::{Clock, ListenOptions, Listener, Net, Stream, Tasks};
-use coreline_pure::protocol::node_call::{NodeCallRequest, NodeCallResponse};
-use coreline_pure::protocol::replica_fetch::ReplicaFetchRequest;
 use futures_util::future::join_all;
 use rustix::io::Errno;
 use std::collections::VecDeque;

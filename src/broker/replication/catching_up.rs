@@ -1,15 +1,15 @@
 //! Fetches the partitions in which this broker is far behind, on a connection of their own. What it takes, and when it
-//! rests, is decided by [`coreline_pure::replication::catching_up`].
+//! rests, is decided by [`coreline_cluster::replication::catching_up`].
 
 use super::following::{End, Fetcher, Purpose, Terms};
 use super::{LeaderCore, Replication};
 use crate::peers::Connection;
+use coreline_balancer::pace;
+use coreline_cluster::controller::PartitionImage;
+use coreline_cluster::replication::catching_up::{Behind, Urgency, is_behind};
+use coreline_cluster::replication::following::LogEnd;
+use coreline_formats::ids::PartitionId;
 use coreline_io::Runtime;
-use coreline_pure::balance::pace;
-use coreline_pure::controller::PartitionImage;
-use coreline_pure::ids::PartitionId;
-use coreline_pure::replication::catching_up::{Behind, Urgency, is_behind};
-use coreline_pure::replication::following::LogEnd;
 use coreline_store::LeadingGap;
 use futures_util::future::select;
 use std::pin::pin;

@@ -4,11 +4,11 @@ use super::Replication;
 use super::following::Purpose;
 use crate::Shard;
 use crate::lease::IN_DOUBT;
+use coreline_cluster::controller::elections::ElectionSettings;
+use coreline_cluster::stalls::self_check::CoreSample;
+use coreline_config::DynamicValues;
+use coreline_formats::ids::{BrokerId, PartitionId};
 use coreline_io::{Monotonic, Runtime};
-use coreline_pure::config::DynamicValues;
-use coreline_pure::controller::elections::ElectionSettings;
-use coreline_pure::ids::{BrokerId, PartitionId};
-use coreline_pure::stalls::self_check::CoreSample;
 use std::time::Duration;
 
 impl<R: Runtime> Replication<R> {

@@ -9,11 +9,11 @@
 //! replicas can do without it. That is not so while a follower is stuck at the damage: then another broker leads first.
 
 use super::Replication;
+use coreline_cluster::controller::commands::Election;
+use coreline_cluster::controller::{ClusterImage, Command, CommandError, Outcome};
+use coreline_formats::ids::{BrokerId, PartitionId};
 use coreline_io::Runtime;
 use coreline_jobs::{Job, Kind};
-use coreline_pure::controller::commands::Election;
-use coreline_pure::controller::{ClusterImage, Command, CommandError, Outcome};
-use coreline_pure::ids::{BrokerId, PartitionId};
 use futures_util::future::select;
 use std::collections::BTreeMap;
 use std::pin::pin;

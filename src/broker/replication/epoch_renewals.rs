@@ -3,10 +3,10 @@
 //! Each rejected append asks again, so a failed request needs no retry of its own.
 
 use crate::Shard;
+use coreline_cluster::controller::Command;
+use coreline_formats::ids::{LeaderEpoch, PartitionId};
 use coreline_io::Runtime;
 use coreline_io::sync::Notify;
-use coreline_pure::controller::Command;
-use coreline_pure::ids::{LeaderEpoch, PartitionId};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;

@@ -1,9 +1,9 @@
 //! What a shard knows of the stalls of its followers. `stalled_followers` updates it; the ISR checks read it.
 
+use coreline_cluster::stalls::Thresholds;
+use coreline_cluster::stalls::followers::FollowerStandings;
+use coreline_formats::ids::BrokerId;
 use coreline_io::sync::Notify;
-use coreline_pure::ids::BrokerId;
-use coreline_pure::stalls::Thresholds;
-use coreline_pure::stalls::followers::FollowerStandings;
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -5,18 +5,18 @@ use super::setbacks::next_step_here;
 use super::{LeaderCore, Replication};
 use crate::peers::{Connection, PeerError};
 use bytes::Bytes;
+use coreline_cluster::replication::catching_up::{CatchingUp, lag_bytes_max};
+use coreline_cluster::replication::following::{Changes, Following, LogEnd};
+use coreline_cluster::replication::response_size;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId, PartitionIndex, TopicId};
+use coreline_formats::log::batch;
+use coreline_formats::protocol::replica_fetch::{
+    LACKS_PRODUCERS, Position, ReplicaFetchRequest, ReplicaFetchResponse, ReplicaNews,
+};
 use coreline_io::sync::Notify;
 use coreline_io::{Monotonic, Runtime};
 use coreline_jobs::{Job, Kind};
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::ids::{LeaderEpoch, Offset, PartitionId, PartitionIndex, TopicId};
-use coreline_pure::log::batch;
-use coreline_pure::protocol::replica_fetch::{
-    LACKS_PRODUCERS, Position, ReplicaFetchRequest, ReplicaFetchResponse, ReplicaNews,
-};
-use coreline_pure::replication::catching_up::{CatchingUp, lag_bytes_max};
-use coreline_pure::replication::following::{Changes, Following, LogEnd};
-use coreline_pure::replication::response_size;
 use coreline_store::{AppendError, LeadingGap};
 use futures_util::future::{OptionFuture, join_all};
 use std::cell::{Cell, RefCell};

@@ -6,10 +6,10 @@
 
 use super::Replication;
 use super::leading::CHANGES_MAX;
+use coreline_cluster::controller::commands::IsrChange;
+use coreline_cluster::controller::{ClusterImage, Command};
+use coreline_formats::ids::{BrokerId, PartitionId};
 use coreline_io::Runtime;
-use coreline_pure::controller::commands::IsrChange;
-use coreline_pure::controller::{ClusterImage, Command};
-use coreline_pure::ids::{BrokerId, PartitionId};
 use std::collections::BTreeMap;
 
 impl<R: Runtime> Replication<R> {

@@ -1,16 +1,16 @@
 //! Truncates the log of a follower for its leader, but not below the high watermark unless an unclean election allows it.
-//! [`coreline_pure::replication::truncation`] decides. The active controller is told of refusals, and elects again.
+//! [`coreline_cluster::replication::truncation`] decides. The active controller is told of refusals, and elects again.
 
 use crate::Shard;
+use coreline_cluster::controller::commands::RefusedTruncation;
+use coreline_cluster::controller::partition_names::in_words;
+use coreline_cluster::controller::{Command, CommandError, Outcome};
+use coreline_cluster::replication::truncation::{LeaderLog, Verdict};
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
+use coreline_formats::protocol::replica_fetch::ReplicaNews;
 use coreline_io::Runtime;
 use coreline_io::sync::{Notify, Semaphore};
-use coreline_pure::controller::commands::RefusedTruncation;
-use coreline_pure::controller::partition_names::in_words;
-use coreline_pure::controller::{Command, CommandError, Outcome};
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::ids::{LeaderEpoch, Offset, PartitionId};
-use coreline_pure::protocol::replica_fetch::ReplicaNews;
-use coreline_pure::replication::truncation::{LeaderLog, Verdict};
 use coreline_store::{Diverged, ReadError};
 use std::cell::RefCell;
 use std::collections::BTreeMap;

@@ -5,10 +5,10 @@
 use super::Replication;
 use super::following::{End, Fetcher, Received};
 use crate::peers::Connection;
+use coreline_cluster::replication::fetch_pace::{FetchPace, InProgress, Response, SHORT_COMMIT_BYTES, Wanted};
+use coreline_formats::ids::{PartitionId, PartitionIndex, TopicId};
+use coreline_formats::protocol::replica_fetch::{LIGHT, ONLY_LIGHT, ReplicaFetchResponse, ReplicaNews, STREAMING};
 use coreline_io::Runtime;
-use coreline_pure::ids::{PartitionId, PartitionIndex, TopicId};
-use coreline_pure::protocol::replica_fetch::{LIGHT, ONLY_LIGHT, ReplicaFetchResponse, ReplicaNews, STREAMING};
-use coreline_pure::replication::fetch_pace::{FetchPace, InProgress, Response, SHORT_COMMIT_BYTES, Wanted};
 use coreline_store::LeadingGap;
 use futures_util::future::LocalBoxFuture;
 use std::collections::VecDeque;

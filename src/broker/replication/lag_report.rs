@@ -1,9 +1,9 @@
 //! Reports how far the followers of this shard's partitions are behind, for metrics.
 
 use super::Replication;
+use coreline_cluster::replication::leading::lag_metrics::Lags;
+use coreline_formats::ids::PartitionId;
 use coreline_io::Runtime;
-use coreline_pure::ids::PartitionId;
-use coreline_pure::replication::leading::lag_metrics::Lags;
 
 /// Number of partitions in one step.
 const STEP: usize = 32;

@@ -1,13 +1,13 @@
-//! Reports the logs of this shard to the active controller, where it [compares logs](coreline_pure::controller::log_comparison):
+//! Reports the logs of this shard to the active controller, where it [compares logs](coreline_cluster::controller::log_comparison):
 //! in partitions that have no leader, and of which this broker is an eligible replica. No other log is loaded for this.
 
 use super::Replication;
 use super::leading::CHANGES_MAX;
+use coreline_cluster::controller::elections::NO_LEADER;
+use coreline_cluster::controller::log_comparison::{LogReport, ReportedLog};
+use coreline_cluster::controller::{ClusterImage, Command, PartitionImage};
+use coreline_formats::ids::{BrokerId, LeaderEpoch, PartitionId};
 use coreline_io::Runtime;
-use coreline_pure::controller::elections::NO_LEADER;
-use coreline_pure::controller::log_comparison::{LogReport, ReportedLog};
-use coreline_pure::controller::{ClusterImage, Command, PartitionImage};
-use coreline_pure::ids::{BrokerId, LeaderEpoch, PartitionId};
 use futures_util::future::select;
 use std::collections::BTreeSet;
 use std::pin::pin;

@@ -1,4 +1,4 @@
-//! Replication of the partitions of one shard. It drives the state machines of [`coreline_pure::replication`].
+//! Replication of the partitions of one shard. It drives the state machines of [`coreline_cluster::replication`].
 //!
 //! A core of a follower has one connection to each core of a leader that owns some of its partitions, and one more
 //! while it is far behind in some of them. Usually that is one core of each other broker: a partition is on the same
@@ -45,12 +45,12 @@ mod stalled_followers;
 mod throttles;
 
 use crate::Shard;
+use coreline_cluster::controller::features::REPLICATION_VERSION;
+use coreline_cluster::controller::{ClusterImage, PartitionImage, TopicImage};
+use coreline_cluster::stalls::{THRESHOLD_KEY, Thresholds};
+use coreline_formats::ids::{BrokerId, LeaderEpoch, PartitionId};
 use coreline_io::sync::Notify;
 use coreline_io::{Runtime, TaskGroup};
-use coreline_pure::controller::features::REPLICATION_VERSION;
-use coreline_pure::controller::{ClusterImage, PartitionImage, TopicImage};
-use coreline_pure::ids::{BrokerId, LeaderEpoch, PartitionId};
-use coreline_pure::stalls::{THRESHOLD_KEY, Thresholds};
 use coreline_store::Offer;
 use follower_watch::FollowerWatch;
 use following::{Fetcher, Purpose};

@@ -5,11 +5,11 @@
 //! The job advances when one of them ends, or when the broker lacks fewer records of one than at the last look.
 
 use super::Replication;
+use coreline_cluster::controller::ClusterImage;
+use coreline_cluster::controller::balancing::Reason;
+use coreline_formats::ids::{BrokerId, PartitionId};
 use coreline_io::Runtime;
 use coreline_jobs::{Job, Jobs, Kind};
-use coreline_pure::controller::ClusterImage;
-use coreline_pure::controller::balancing::Reason;
-use coreline_pure::ids::{BrokerId, PartitionId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -115,9 +115,9 @@ impl<R: Runtime> Replication<R> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use coreline_cluster::controller::MetadataRecord;
+    use coreline_formats::ids::PartitionIndex;
     use coreline_io::Monotonic;
-    use coreline_pure::controller::MetadataRecord;
-    use coreline_pure::ids::PartitionIndex;
     use std::cell::Cell;
 
     /// Looks 60 times, and returns the cause if the job is stuck after any look. `lacking` returns the lag of each partition.

@@ -1,5 +1,5 @@
 //! Has a follower begin its log again if the leader has removed tombstones or transaction markers that it never received.
-//! [`coreline_pure::log::compaction::FollowerLog`] decides.
+//! [`coreline_formats::log::compaction::FollowerLog`] decides.
 //!
 //! ```text
 //! records from before the removed end ─┬─▶ the log can continue ─▶ such records are appended for this leader epoch
@@ -7,11 +7,11 @@
 //! ```
 
 use crate::Shard;
+use coreline_cluster::controller::{Command, CommandError, Outcome};
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
+use coreline_formats::protocol::replica_fetch::ReplicaNews;
 use coreline_io::Runtime;
-use coreline_pure::controller::{Command, CommandError, Outcome};
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::ids::{LeaderEpoch, Offset, PartitionId};
-use coreline_pure::protocol::replica_fetch::ReplicaNews;
 use coreline_store::{ReadError, RemovedTombstones};
 use std::cell::RefCell;
 use std::collections::BTreeMap;

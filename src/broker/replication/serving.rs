@@ -4,18 +4,18 @@ use super::Replication;
 use super::removed_tombstones::tell_removed_end;
 use crate::controller::settings::dynamic_values;
 use bytes::Bytes;
-use coreline_io::sync::Notify;
-use coreline_io::{Monotonic, Runtime};
-use coreline_pure::config::tiering::SKIP_UPLOADED;
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::fair_share::load_meter::LIGHT_REQUEST_BYTES;
-use coreline_pure::ids::{BrokerId, LeaderEpoch, Offset, PartitionId, PartitionIndex, TopicId};
-use coreline_pure::protocol::replica_fetch::{
+use coreline_cluster::replication::response_size;
+use coreline_cluster::replication::session::{FetchSession, Position, SentOffsets};
+use coreline_cluster::stalls::followers::Acknowledgements;
+use coreline_config::tiering::SKIP_UPLOADED;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::{BrokerId, LeaderEpoch, Offset, PartitionId, PartitionIndex, TopicId};
+use coreline_formats::protocol::replica_fetch::{
     LACKS_PRODUCERS, LIGHT, ONLY_LIGHT, Position as ToldPosition, ReplicaFetchRequest, ReplicaNews,
 };
-use coreline_pure::replication::response_size;
-use coreline_pure::replication::session::{FetchSession, Position, SentOffsets};
-use coreline_pure::stalls::followers::Acknowledgements;
+use coreline_io::sync::Notify;
+use coreline_io::{Monotonic, Runtime};
+use coreline_pacing::fair_share::load_meter::LIGHT_REQUEST_BYTES;
 use coreline_store::{Isolation, ReadRequest, ReadResult};
 use futures_util::future::{Either, select};
 use std::cell::{Cell, RefCell};

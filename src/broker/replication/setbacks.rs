@@ -3,10 +3,10 @@
 //! A follower that only waits for its turn, or for a throttle, is not stuck. So a partition has a job only while its attempts
 //! keep failing, or while it is being fetched without getting closer to its leader. Healthy partitions cost nothing.
 
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::PartitionId;
 use coreline_io::sync::Notify;
 use coreline_jobs::{Job, Jobs, Kind};
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::ids::PartitionId;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fmt::Display;

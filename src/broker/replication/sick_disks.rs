@@ -10,10 +10,10 @@
 use super::Replication;
 use super::leading::CHANGES_MAX;
 use crate::disks::{Absence, ShardDisks, Trouble};
+use coreline_cluster::controller::commands::Election;
+use coreline_cluster::controller::{Command, Outcome};
+use coreline_formats::ids::PartitionId;
 use coreline_io::Runtime;
-use coreline_pure::controller::commands::Election;
-use coreline_pure::controller::{Command, Outcome};
-use coreline_pure::ids::PartitionId;
 use futures_util::future::select;
 use std::collections::BTreeMap;
 use std::pin::pin;

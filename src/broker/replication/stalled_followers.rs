@@ -1,14 +1,14 @@
-//! Finds followers that stall producers, long before `replica.lag.time.max.ms`. [`coreline_pure::stalls::followers`] decides.
+//! Finds followers that stall producers, long before `replica.lag.time.max.ms`. [`coreline_cluster::stalls::followers`] decides.
 //!
 //! The check visits connections, not partitions, and runs only while records are being replicated.
 
 use super::Replication;
 use super::serving::Serving;
+use coreline_cluster::controller::commands::IsrChange;
+use coreline_cluster::stalls::Standing;
+use coreline_cluster::stalls::followers::Process;
+use coreline_formats::ids::{BrokerId, PartitionId};
 use coreline_io::Runtime;
-use coreline_pure::controller::commands::IsrChange;
-use coreline_pure::ids::{BrokerId, PartitionId};
-use coreline_pure::stalls::Standing;
-use coreline_pure::stalls::followers::Process;
 use std::rc::Rc;
 use std::time::Duration;
 

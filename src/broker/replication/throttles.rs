@@ -5,10 +5,10 @@
 //! in the metadata which ones these are.
 
 use crate::controller::settings::dynamic_values;
-use coreline_pure::config::{ReplicationRates, ThrottledReplicas, resolve_replication_rates};
-use coreline_pure::controller::ClusterImage;
-use coreline_pure::ids::{BrokerId, PartitionId, TopicId};
-use coreline_pure::replication::throttle::Throttle;
+use coreline_cluster::controller::ClusterImage;
+use coreline_cluster::replication::throttle::Throttle;
+use coreline_config::{ReplicationRates, ThrottledReplicas, resolve_replication_rates};
+use coreline_formats::ids::{BrokerId, PartitionId, TopicId};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The throttles of one core.
@@ -79,8 +79,8 @@ impl Throttles {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coreline_pure::controller::{ConfigResource, MetadataRecord, PartitionImage};
-    use coreline_pure::ids::PartitionIndex;
+    use coreline_cluster::controller::{ConfigResource, MetadataRecord, PartitionImage};
+    use coreline_formats::ids::PartitionIndex;
     use std::time::Duration;
     use uuid::Uuid;
 

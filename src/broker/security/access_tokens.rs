@@ -1,9 +1,9 @@
 //! Access tokens for logins of this process by OAUTHBEARER.
 
 use super::provider_request::ProviderRequest;
-use coreline_pure::security::Secret;
-use coreline_pure::security::oauth::token_request::{IssuedToken, read_answer};
-use coreline_pure::security::settings::{Address, ClientLogin, TokenEndpoint, TokenSource};
+use coreline_security::Secret;
+use coreline_security::oauth::token_request::{IssuedToken, read_answer};
+use coreline_security::settings::{Address, ClientLogin, TokenEndpoint, TokenSource};
 use std::path::Path;
 use std::sync::{Mutex, PoisonError};
 
@@ -120,7 +120,7 @@ mod tests {
     use crate::security::provider_request::tests::{answer, provider};
     use base64::Engine as _;
     use base64::engine::general_purpose::STANDARD;
-    use coreline_pure::security::oauth::test_provider::Provider;
+    use coreline_security::oauth::test_provider::Provider;
     use serde_json::json;
 
     fn login(url: &str) -> ClientLogin {

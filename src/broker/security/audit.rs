@@ -2,8 +2,8 @@
 //! most 100 lines a second. The first line of a later second comes with the number of the refusals without one.
 
 use crate::line_limit::LineLimit;
-use coreline_pure::security::Principal;
-use coreline_pure::security::authorizer::Refused;
+use coreline_security::Principal;
+use coreline_security::authorizer::Refused;
 use std::net::SocketAddr;
 use std::sync::{LazyLock, Mutex, PoisonError};
 use std::time::{Duration, Instant};

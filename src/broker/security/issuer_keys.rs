@@ -2,9 +2,9 @@
 //! core waits for a file or another server. It ends with the node.
 
 use super::provider_request::ProviderRequest;
-use coreline_pure::security::oauth::KeySet;
-use coreline_pure::security::oauth::key_refresh::RefreshPlan;
-use coreline_pure::security::settings::{Address, KeySource};
+use coreline_security::oauth::KeySet;
+use coreline_security::oauth::key_refresh::RefreshPlan;
+use coreline_security::settings::{Address, KeySource};
 use coreline_shards::Blocking;
 use flume::{Receiver, RecvTimeoutError, Sender};
 use futures_util::future::select;
@@ -217,9 +217,9 @@ fn fetch(source: &KeySource) -> Result<KeySet, String> {
 mod tests {
     use super::*;
     use crate::security::provider_request::tests::{answer, provider};
-    use coreline_pure::security::oauth::key_refresh::RefreshTimes;
-    use coreline_pure::security::oauth::test_provider::Provider;
-    use coreline_pure::security::settings::TlsSettings;
+    use coreline_security::oauth::key_refresh::RefreshTimes;
+    use coreline_security::oauth::test_provider::Provider;
+    use coreline_security::settings::TlsSettings;
     use futures_util::FutureExt;
     use serde_json::json;
 

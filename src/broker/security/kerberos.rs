@@ -8,10 +8,10 @@ mod library;
 mod library;
 
 use super::tls::HandshakePlaces;
-use coreline_pure::security::client_login::ClientExchange;
-use coreline_pure::security::gssapi::{GssContext, GssapiServer};
-use coreline_pure::security::kerberos_rules::KerberosRules;
-use coreline_pure::security::settings::{ClientLogin, KerberosLogin, KerberosService};
+use coreline_security::client_login::ClientExchange;
+use coreline_security::gssapi::{GssContext, GssapiServer};
+use coreline_security::kerberos_rules::KerberosRules;
+use coreline_security::settings::{ClientLogin, KerberosLogin, KerberosService};
 use coreline_shards::Blocking;
 use std::fmt::Debug;
 use std::sync::{Arc, Mutex, PoisonError};

@@ -2,10 +2,10 @@
 
 use super::limited_log::LimitedLog;
 use coreline_io::Runtime;
-use coreline_pure::security::Secret;
-use coreline_pure::security::delegation_token::DelegationToken;
-use coreline_pure::security::protocol::ScramHash;
-use coreline_pure::security::scram::ScramCredential;
+use coreline_security::Secret;
+use coreline_security::delegation_token::DelegationToken;
+use coreline_security::protocol::ScramHash;
+use coreline_security::scram::ScramCredential;
 use coreline_shards::Blocking;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};

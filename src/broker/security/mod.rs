@@ -1,4 +1,4 @@
-//! Connects the decisions of [`coreline_pure::security`] to sockets, files and clocks.
+//! Connects the decisions of [`coreline_security`] to sockets, files and clocks.
 //!
 //! | file | job |
 //! | --- | --- |
@@ -35,13 +35,13 @@ pub mod secret_files;
 pub mod tls;
 pub mod transport;
 
+use coreline_config::ListenerId;
 use coreline_io::{Clock, IoResult, Monotonic, Runtime};
-use coreline_pure::config::ListenerId;
-use coreline_pure::security::authorizer::AuthorizerRules;
-use coreline_pure::security::quota::{QuotaKey, Quotas};
-use coreline_pure::security::quota_throttling::QuotaWindows;
-use coreline_pure::security::settings::{ListenerSecurity, TokenCheck};
-use coreline_pure::security::{Acls, Identity, Rights};
+use coreline_security::authorizer::AuthorizerRules;
+use coreline_security::quota::{QuotaKey, Quotas};
+use coreline_security::quota_throttling::QuotaWindows;
+use coreline_security::settings::{ListenerSecurity, TokenCheck};
+use coreline_security::{Acls, Identity, Rights};
 use coreline_shards::Blocking;
 use issuer_keys::IssuerKeys;
 use kerberos::TicketCheck;
@@ -158,8 +158,7 @@ impl ServerSecurity {
     /// Lets clients of the only listener log in by Kerberos, with a key that a test has made.
     #[cfg(test)]
     pub(crate) fn accept_tickets(&self, key: Box<dyn kerberos::Acceptor>) {
-        let rules =
-            coreline_pure::security::kerberos_rules::KerberosRules::parse("DEFAULT", "HERE").expect("valid rules");
+        let rules = coreline_security::kerberos_rules::KerberosRules::parse("DEFAULT", "HERE").expect("valid rules");
         let tickets = vec![Some(Arc::new(TicketCheck::new(key, rules)))];
         let loaded = Loaded { helpers: Blocking::inline(), tls: vec![None], issuers: vec![None], tickets };
         assert!(self.loaded.set(loaded).is_ok(), "a test does it once");
@@ -265,9 +264,9 @@ impl ServerSecurity {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coreline_pure::security::acl::Operation;
-    use coreline_pure::security::quota::{EntityPart, QuotaEntity, QuotaLimit};
-    use coreline_pure::security::{Resource, SecurityProtocol};
+    use coreline_security::acl::Operation;
+    use coreline_security::quota::{EntityPart, QuotaEntity, QuotaLimit};
+    use coreline_security::{Resource, SecurityProtocol};
 
     /// On a node that is broker and controller, clients of both listeners come from the same addresses.
     #[test]

@@ -3,9 +3,9 @@
 
 use super::access_tokens::AccessTokens;
 use super::kerberos;
-use coreline_pure::security::client_login::ClientExchange;
-use coreline_pure::security::server_login::Nonce;
-use coreline_pure::security::settings::{ClientLogin, TokenSource};
+use coreline_security::client_login::ClientExchange;
+use coreline_security::server_login::Nonce;
+use coreline_security::settings::{ClientLogin, TokenSource};
 
 /// How this process logs in, by any mechanism. All its connections share this.
 #[derive(Debug)]

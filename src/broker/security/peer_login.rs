@@ -3,14 +3,14 @@
 
 use super::transport::Transport;
 use bytes::BytesMut;
+use coreline_formats::protocol::client_frame::{decode_answer, encode_request, next_answer};
+use coreline_formats::protocol::codec::text;
+use coreline_formats::protocol::mirror::check_source_response;
 use coreline_io::{IoError, Stream};
-use coreline_pure::protocol::client_frame::{decode_answer, encode_request, next_answer};
-use coreline_pure::protocol::codec::text;
-use coreline_pure::protocol::mirror::check_source_response;
-use coreline_pure::security::Mechanism;
-use coreline_pure::security::client_login::ClientExchange;
-use coreline_pure::security::settings::ClientLogin;
-use coreline_pure::security::tls_errors;
+use coreline_security::Mechanism;
+use coreline_security::client_login::ClientExchange;
+use coreline_security::settings::ClientLogin;
+use coreline_security::tls_errors;
 use coreline_shards::Blocking;
 use kafka_protocol::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
 use kafka_protocol::protocol::{Request, StrBytes};

@@ -1,10 +1,10 @@
 //! A request to an identity provider or a collector of metrics, over HTTPS. It blocks: whoever calls this has a thread for it.
 
 use super::tls::read_files;
-use coreline_pure::security::Secret;
-use coreline_pure::security::certificates::client_config;
-use coreline_pure::security::settings::{HttpProxy, TlsSettings};
-use coreline_pure::security::tls_errors::cause_in_words;
+use coreline_security::Secret;
+use coreline_security::certificates::client_config;
+use coreline_security::settings::{HttpProxy, TlsSettings};
+use coreline_security::tls_errors::cause_in_words;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
 use std::fmt;
@@ -176,8 +176,8 @@ impl Transport for Encrypted {
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
-    use coreline_pure::security::certificate_authority::Authority;
-    use coreline_pure::security::certificates::{StoreFiles, server_config};
+    use coreline_security::certificate_authority::Authority;
+    use coreline_security::certificates::{StoreFiles, server_config};
     use flume::Receiver;
     use rustls::{ServerConfig, ServerConnection};
     use std::io::{BufRead, BufReader};

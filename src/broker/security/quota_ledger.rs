@@ -4,8 +4,8 @@
 //! quota share an account: together they get what each of them should get, until others have paused for some seconds.
 
 use coreline_io::Monotonic;
-use coreline_pure::security::quota::{QuotaKey, QuotaLimit};
-use coreline_pure::security::quota_throttling::{Account, QuotaWindows, Rate};
+use coreline_security::quota::{QuotaKey, QuotaLimit};
+use coreline_security::quota_throttling::{Account, QuotaWindows, Rate};
 use std::collections::HashMap;
 use std::hash::{BuildHasher, Hash, RandomState};
 use std::sync::{Mutex, MutexGuard, PoisonError};

@@ -11,12 +11,12 @@
 //! A connection finds the quotas of its client with the first request, and again after they have changed.
 
 use super::quota_ledger::{Ledger, Owner};
+use coreline_formats::protocol::{Api, ApiKey, Request, ResponseFrame, throttle_time};
 use coreline_io::{Clock, Monotonic};
-use coreline_pure::protocol::{Api, ApiKey, Request, ResponseFrame, throttle_time};
-use coreline_pure::security::acl::Operation;
-use coreline_pure::security::quota::{ClientLimit, QuotaKey, Quotas};
-use coreline_pure::security::time_quota::{TimeAccount, TimeQuota, on_core};
-use coreline_pure::security::{Identity, Principal, Resource, Rights};
+use coreline_security::acl::Operation;
+use coreline_security::quota::{ClientLimit, QuotaKey, Quotas};
+use coreline_security::time_quota::{TimeAccount, TimeQuota, on_core};
+use coreline_security::{Identity, Principal, Resource, Rights};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::pin::{Pin, pin};
@@ -344,11 +344,11 @@ impl Usage {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coreline_pure::protocol::frame::RequestHeader;
-    use coreline_pure::security::SecurityProtocol;
-    use coreline_pure::security::authorizer::AuthorizerRules;
-    use coreline_pure::security::quota::{EntityPart, QuotaEntity, QuotaLimit};
-    use coreline_pure::security::quota_throttling::{QuotaWindows, Windows};
+    use coreline_formats::protocol::frame::RequestHeader;
+    use coreline_security::SecurityProtocol;
+    use coreline_security::authorizer::AuthorizerRules;
+    use coreline_security::quota::{EntityPart, QuotaEntity, QuotaLimit};
+    use coreline_security::quota_throttling::{QuotaWindows, Windows};
     use futures_util::FutureExt;
 
     const SECOND: Duration = Duration::from_secs(1);

@@ -5,21 +5,21 @@ use super::issuer_keys::IssuerKeys;
 use super::kerberos::TicketCheck;
 use super::logins::{Logins, random};
 use bytes::{BufMut, Bytes, BytesMut};
+use coreline_cluster::controller::security::SecurityImage;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::protocol::codec::{self, text};
+use coreline_formats::protocol::wire::DecodeError;
+use coreline_formats::protocol::{ApiKey, Request, ResponseFrame, refusal};
 use coreline_io::{Monotonic, Runtime};
-use coreline_pure::controller::security::SecurityImage;
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::protocol::codec::{self, text};
-use coreline_pure::protocol::wire::DecodeError;
-use coreline_pure::protocol::{ApiKey, Request, ResponseFrame, refusal};
-use coreline_pure::security::gssapi::GssapiServer;
-use coreline_pure::security::oauth::{AccessToken, KeySet, TokenRefusal};
-use coreline_pure::security::protocol::ScramHash;
-use coreline_pure::security::scram::ScramCredential;
-use coreline_pure::security::server_login::{
+use coreline_security::gssapi::GssapiServer;
+use coreline_security::oauth::{AccessToken, KeySet, TokenRefusal};
+use coreline_security::protocol::ScramHash;
+use coreline_security::scram::ScramCredential;
+use coreline_security::server_login::{
     Asked, Authenticated, Credentials, Expected, LOGGED_CHARS, Login, Refusal, Step, TokenCredential, Turn,
 };
-use coreline_pure::security::settings::{ListenerSecurity, SaslSettings, TokenCheck};
-use coreline_pure::security::{Identity, Mechanism, Principal, Secret};
+use coreline_security::settings::{ListenerSecurity, SaslSettings, TokenCheck};
+use coreline_security::{Identity, Mechanism, Principal, Secret};
 use kafka_protocol::messages::{
     SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
 };

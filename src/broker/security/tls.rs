@@ -33,14 +33,14 @@ pub use stream::TlsStream;
 use super::limited_log::LimitedLog;
 use certificate_files::CertificateFiles;
 use coreline_io::{IoError, IoResult, Monotonic, Runtime, Stream};
-use coreline_pure::security::Principal;
-use coreline_pure::security::certificates::{
+use coreline_security::Principal;
+use coreline_security::certificates::{
     CertificateError, StoreFiles, client_config, has_expired, key_store_warnings, server_config, unknown_cipher_suites,
 };
-use coreline_pure::security::distinguished_name::subject;
-use coreline_pure::security::principal_mapping::PrincipalMapping;
-use coreline_pure::security::settings::TlsSettings;
-use coreline_pure::security::tls_errors::{in_words, of_client};
+use coreline_security::distinguished_name::subject;
+use coreline_security::principal_mapping::PrincipalMapping;
+use coreline_security::settings::TlsSettings;
+use coreline_security::tls_errors::{in_words, of_client};
 use coreline_shards::Blocking;
 use handshake::HandshakeError;
 use rustls::pki_types::ServerName;

@@ -2,8 +2,8 @@
 //! of the file system, frees its space however the test ends.
 
 use super::timing::Workload;
+use coreline_formats::protocol::self_test::{Measurement, Step};
 use coreline_io::{BLOCK, File, IoErrorKind, IoResult, OpenOptions, Runtime};
-use coreline_pure::protocol::self_test::{Measurement, Step};
 use std::path::Path;
 use std::slice::from_ref;
 use std::time::Duration;

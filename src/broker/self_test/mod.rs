@@ -13,11 +13,11 @@ mod timing;
 
 use crate::Shard;
 use crate::disks::space::within;
+use coreline_config::BrokerConfig;
+use coreline_formats::error_code::{CommandError, ErrorCode};
+use coreline_formats::ids::BrokerId;
+use coreline_formats::protocol::self_test::{GRACE_MS, Measurement, Step};
 use coreline_io::Runtime;
-use coreline_pure::config::BrokerConfig;
-use coreline_pure::error_code::{CommandError, ErrorCode};
-use coreline_pure::ids::BrokerId;
-use coreline_pure::protocol::self_test::{GRACE_MS, Measurement, Step};
 use std::cell::Cell;
 use std::path::{Path, PathBuf};
 use std::time::Duration;

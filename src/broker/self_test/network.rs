@@ -3,10 +3,10 @@
 
 use super::timing::Workload;
 use crate::Shard;
+use coreline_formats::error_code::{CommandError, ErrorCode};
+use coreline_formats::ids::BrokerId;
+use coreline_formats::protocol::self_test::{Measurement, SelfTestRequest, Step};
 use coreline_io::Runtime;
-use coreline_pure::error_code::{CommandError, ErrorCode};
-use coreline_pure::ids::BrokerId;
-use coreline_pure::protocol::self_test::{Measurement, SelfTestRequest, Step};
 use std::time::Duration;
 
 const ROUND_TRIP: Workload = Workload { bytes: 0, concurrency: 1 };

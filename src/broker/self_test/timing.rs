@@ -2,8 +2,8 @@
 
 use crate::metrics::signed;
 use bytes::Bytes;
+use coreline_formats::protocol::self_test::Measurement;
 use coreline_io::Runtime;
-use coreline_pure::protocol::self_test::Measurement;
 use futures_util::future::try_join_all;
 use std::cell::{Cell, RefCell};
 use std::time::Duration;

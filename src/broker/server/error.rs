@@ -3,8 +3,8 @@
 use crate::controller::ControllerError;
 use crate::fatal::ExitReason;
 use crate::open_listeners::Refused;
+use coreline_config::BrokerConfig;
 use coreline_io::{IoError, IoErrorKind};
-use coreline_pure::config::BrokerConfig;
 use coreline_store::StoreError;
 
 /// Why a node did not start or cannot go on. The process ends with the exit code of the reason.

@@ -7,9 +7,9 @@ use crate::controller::Controller;
 use crate::cores::messages::BrokerMesh;
 use crate::disks::{self, Disks};
 use crate::fatal::ExitReason;
+use coreline_cluster::controller::ClusterImage;
+use coreline_formats::ids::BrokerId;
 use coreline_io::Runtime;
-use coreline_pure::controller::ClusterImage;
-use coreline_pure::ids::BrokerId;
 use coreline_shards::ShardContext;
 use std::sync::Arc;
 

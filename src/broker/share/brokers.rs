@@ -1,18 +1,18 @@
 //! Requests to the group coordinator and to the leaders of partitions. The code is the same for this broker and for others;
-//! only requests to others go through the network, as [ShareCall](coreline_pure::protocol::share::call).
+//! only requests to others go through the network, as [ShareCall](coreline_formats::protocol::share::call).
 
 use super::{Shares, refusal};
 use crate::cores::messages::{AppendRequest, OffsetLookup, PartitionReply, PartitionRequest};
 use crate::cores::partition_requests::{refused, scatter, scatter_resolved, stopping};
 use bytes::{Bytes, BytesMut};
+use coreline_cluster::controller::TopicImage;
+use coreline_config::share_keys::DEAD_LETTER_ENABLE;
+use coreline_coordinators::groups::{Client, Request, Response};
+use coreline_coordinators::share_state::progress::{ProgressRequest, ProgressResponse};
+use coreline_formats::error_code::{CommandError, ErrorCode};
+use coreline_formats::ids::{BrokerId, PartitionId};
+use coreline_formats::protocol::share::call::{APPEND, CLAIM, END_OFFSETS, ShareCallRequest, ShareCallResponse, WRITE};
 use coreline_io::Runtime;
-use coreline_pure::config::share_keys::DEAD_LETTER_ENABLE;
-use coreline_pure::controller::TopicImage;
-use coreline_pure::error_code::{CommandError, ErrorCode};
-use coreline_pure::groups::{Client, Request, Response};
-use coreline_pure::ids::{BrokerId, PartitionId};
-use coreline_pure::protocol::share::call::{APPEND, CLAIM, END_OFFSETS, ShareCallRequest, ShareCallResponse, WRITE};
-use coreline_pure::share::progress::{ProgressRequest, ProgressResponse};
 use coreline_store::{Acks, AppendError, Isolation, OffsetQuery};
 use futures_util::future::join_all;
 use std::collections::BTreeMap;

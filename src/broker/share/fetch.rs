@@ -5,15 +5,15 @@
 
 use super::{Shares, refusal};
 use crate::cores::messages::{Acquire, ShareMessage, ShareReply, ShareTask};
+use coreline_formats::error_code::{CommandError, ErrorCode};
+use coreline_formats::ids::PartitionId;
+use coreline_formats::protocol::share::Acknowledgement;
 use coreline_io::Runtime;
 use coreline_io::sync::Notify;
-use coreline_pure::error_code::{CommandError, ErrorCode};
-use coreline_pure::ids::PartitionId;
-use coreline_pure::protocol::share::Acknowledgement;
-use coreline_pure::share::delivery::Delivery;
-use coreline_pure::share::partition::Allowance;
-use coreline_pure::share::session::SessionKey;
 use coreline_shards::ShardId;
+use coreline_share_groups::delivery::Delivery;
+use coreline_share_groups::partition::Allowance;
+use coreline_share_groups::session::SessionKey;
 use futures_util::FutureExt;
 use futures_util::future::{Either, select};
 use std::cell::{Cell, RefCell};

@@ -6,13 +6,13 @@
 use super::Shares;
 use super::memory::Account;
 use crate::cores::messages::ShareMessage;
+use coreline_formats::error_code::CommandError;
+use coreline_formats::ids::PartitionId;
 use coreline_io::Runtime;
 use coreline_io::sync::{Notify, Semaphore};
-use coreline_pure::error_code::CommandError;
-use coreline_pure::ids::PartitionId;
-use coreline_pure::share::partition::SharePartition;
-use coreline_pure::share::session::SessionKey;
 use coreline_shards::ShardId;
+use coreline_share_groups::partition::SharePartition;
+use coreline_share_groups::session::SessionKey;
 use coreline_store::EndOffsets;
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};

@@ -11,11 +11,11 @@
 
 use super::Shares;
 use crate::cores::messages::{Event, Settlement, ShareMessage};
+use coreline_formats::ids::PartitionId;
+use coreline_formats::protocol::share::Acquired;
 use coreline_io::Runtime;
-use coreline_pure::ids::PartitionId;
-use coreline_pure::protocol::share::Acquired;
-use coreline_pure::share::session::SessionKey;
 use coreline_shards::ShardId;
+use coreline_share_groups::session::SessionKey;
 use std::collections::BTreeMap;
 use std::time::Duration;
 

@@ -2,14 +2,14 @@
 
 use super::queue::Queue;
 use super::{Shares, refusal};
+use coreline_config::share_keys::OffsetReset;
+use coreline_coordinators::share_state::lineage::Lineage;
+use coreline_coordinators::share_state::snapshot::Snapshot;
+use coreline_formats::error_code::{CommandError, ErrorCode};
+use coreline_formats::ids::{LeaderEpoch, Offset};
+use coreline_formats::protocol::share::call::{CLAIM, ShareCallRequest, ShareCallResponse, WRITE};
 use coreline_io::Runtime;
-use coreline_pure::config::share_keys::OffsetReset;
-use coreline_pure::error_code::{CommandError, ErrorCode};
-use coreline_pure::ids::{LeaderEpoch, Offset};
-use coreline_pure::protocol::share::call::{CLAIM, ShareCallRequest, ShareCallResponse, WRITE};
-use coreline_pure::share::lineage::Lineage;
-use coreline_pure::share::partition::SharePartition;
-use coreline_pure::share::snapshot::Snapshot;
+use coreline_share_groups::partition::SharePartition;
 use coreline_store::{EpochEnd, Isolation, OffsetQuery, ReadError};
 use futures_util::future::select;
 use std::pin::pin;

@@ -4,10 +4,10 @@
 use crate::line_limit::LineLimit;
 use crate::security::provider_request::{ProviderRequest, in_words};
 use crate::shard::Shard;
+use coreline_config::BrokerConfig;
 use coreline_io::{Runtime, TaskGroup};
-use coreline_pure::config::BrokerConfig;
-use coreline_pure::security::settings::TlsSettings;
-use coreline_pure::telemetry::{PUSH_BYTES_MAX, Sender, decompressed, otlp};
+use coreline_monitoring::telemetry::{PUSH_BYTES_MAX, Sender, decompressed, otlp};
+use coreline_security::settings::TlsSettings;
 use kafka_protocol::messages::PushTelemetryRequest;
 use std::rc::Rc;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Runs the [collector of client metrics](coreline_pure::telemetry). It lives on the last shard, so that its limits hold for the
+//! Runs the [collector of client metrics](coreline_monitoring::telemetry). It lives on the last shard, so that its limits hold for the
 //! whole node and a client keeps its state when its connection moves to another core.
 
 mod forwarder;
@@ -6,12 +6,12 @@ mod forwarder;
 use crate::cores::messages::{Reply, Request, TelemetryCall, TelemetryReply};
 use crate::net::RequestContext;
 use crate::shard::Shard;
+use coreline_cluster::controller::ClusterImage;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::protocol::ApiKey;
 use coreline_io::Runtime;
-use coreline_pure::controller::ClusterImage;
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::metrics::{Family, Samples, Value};
-use coreline_pure::protocol::ApiKey;
-use coreline_pure::telemetry::{Collector, Sender};
+use coreline_monitoring::metrics::{Family, Samples, Value};
+use coreline_monitoring::telemetry::{Collector, Sender};
 use coreline_shards::ShardId;
 use forwarder::Forwarder;
 use std::cell::RefCell;

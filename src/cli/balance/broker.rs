@@ -6,7 +6,7 @@ use super::{TaskArgs, WINDOW, connect};
 use crate::CommonArgs;
 use coreline_client::balance::{Balancer, moves_in_words};
 use coreline_client::in_words::counted;
-use coreline_pure::protocol::balance::{Action, BrokerRow, DescribeBalanceResponse, Scope};
+use coreline_formats::protocol::balance::{Action, BrokerRow, DescribeBalanceResponse, Scope};
 use std::time::Duration;
 
 /// List brokers, put them into maintenance, and decommission them.

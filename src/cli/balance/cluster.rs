@@ -5,7 +5,7 @@ use super::output::{Report, Status};
 use super::{PLAN_WINDOW, TaskArgs, connect};
 use crate::CommonArgs;
 use coreline_client::balance::{Balancer, moves_in_words};
-use coreline_pure::protocol::balance::{Action, Scope};
+use coreline_formats::protocol::balance::{Action, Scope};
 use std::time::Duration;
 
 /// Balance the cluster.

@@ -4,7 +4,7 @@ use super::WINDOW;
 use crate::terminal::{Progress, note};
 use coreline_client::Outage;
 use coreline_client::balance::{Balancer, progress_in_words};
-use coreline_pure::protocol::balance::{DescribeBalanceResponse, Scope};
+use coreline_formats::protocol::balance::{DescribeBalanceResponse, Scope};
 use std::collections::BTreeSet;
 use std::io::IsTerminal;
 use std::time::{Duration, Instant};

@@ -3,7 +3,7 @@
 use crate::table::{printable, table};
 use coreline_client::balance::{move_in_words, moves_in_words, progress_in_words, time_left};
 use coreline_client::in_words::bytes;
-use coreline_pure::protocol::balance::{BrokerRow, DescribeBalanceResponse, MoveRow, Moves};
+use coreline_formats::protocol::balance::{BrokerRow, DescribeBalanceResponse, MoveRow, Moves};
 use serde_json::{Value, json};
 use std::fmt::Write as _;
 

@@ -1,7 +1,7 @@
 //! SIGHUP: the node reads its file again.
 
 use crate::start::StartArgs;
-use coreline_pure::config::{BrokerConfig, Reloaded};
+use coreline_config::{BrokerConfig, Reloaded};
 use coreline_shards::signals;
 use rustix::process::{Signal, getpid, kill_process};
 use std::io::{self, IsTerminal, stderr};

@@ -1,6 +1,6 @@
 //! The name of this machine, and the address at which others reach it.
 
-use coreline_pure::config::ThisHost;
+use coreline_config::ThisHost;
 use std::fs::read_to_string;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::path::Path;

@@ -20,8 +20,8 @@ use coreline_client::{error_reason, now_ms};
 use coreline_connection::{
     Client, Compression, ConnectOptions, NewRecord, OffsetSpec, ProduceOptions, partition_of_key,
 };
-use coreline_pure::ids::mix;
-use coreline_pure::protocol::share::AcknowledgeType;
+use coreline_formats::ids::mix;
+use coreline_formats::protocol::share::AcknowledgeType;
 use serde_json::json;
 use std::sync::mpsc::Sender;
 use std::thread::sleep;

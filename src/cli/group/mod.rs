@@ -9,7 +9,7 @@ use super::kafka::consumer_groups::describe::{self, Section};
 use super::kafka::consumer_groups::named_partitions;
 use coreline_client::error_reason;
 use coreline_client::groups::Groups;
-use coreline_pure::error_code::ErrorCode;
+use coreline_formats::error_code::ErrorCode;
 use serde_json::{Value, json};
 use std::fmt::Write as _;
 use std::time::Duration;

@@ -12,11 +12,11 @@
 use super::kafka_directory::PartitionFiles;
 use crate::log::batch_reader::{BatchReader, Next};
 use crate::log::data_dir::{bases_of, names, read_if_there, sync_dir, write_synced};
-use coreline_pure::ids::TopicId;
-use coreline_pure::log::index::{OFFSET_ENTRY_LEN, OffsetEntry, valid_offset_index, valid_time_index};
-use coreline_pure::log::leader_epochs::LeaderEpochs;
-use coreline_pure::log::segment::{FileKind, file_name};
-use coreline_pure::log::{batch, partition_metadata, txn_index};
+use coreline_formats::ids::TopicId;
+use coreline_formats::log::index::{OFFSET_ENTRY_LEN, OffsetEntry, valid_offset_index, valid_time_index};
+use coreline_formats::log::leader_epochs::LeaderEpochs;
+use coreline_formats::log::segment::{FileKind, file_name};
+use coreline_formats::log::{batch, partition_metadata, txn_index};
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, Read, Seek, SeekFrom};

@@ -5,7 +5,7 @@
 
 use super::kafka_directory::{Gap, KafkaDirectory, PartitionFiles};
 use super::kafka_metadata::{KafkaMetadata, KafkaPartition, OF_TOPIC};
-use coreline_pure::ids::{LeaderEpoch, TopicId};
+use coreline_formats::ids::{LeaderEpoch, TopicId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 

@@ -2,14 +2,14 @@
 
 use crate::log::batch_reader::{BatchReader, Next};
 use crate::log::data_dir::{META_PROPERTIES, METADATA, bases_of, names, read_if_there};
-use coreline_pure::config::read_properties;
-use coreline_pure::controller::raft_log::has_log;
-use coreline_pure::ids::{LeaderEpoch, TopicId};
-use coreline_pure::log::index::OffsetEntry;
-use coreline_pure::log::leader_epochs::LeaderEpochs;
-use coreline_pure::log::partition_metadata;
-use coreline_pure::log::segment::{FileKind, file_name};
-use coreline_pure::protocol::topic_name::parse_directory;
+use coreline_cluster::controller::raft_log::has_log;
+use coreline_config::read_properties;
+use coreline_formats::ids::{LeaderEpoch, TopicId};
+use coreline_formats::log::index::OffsetEntry;
+use coreline_formats::log::leader_epochs::LeaderEpochs;
+use coreline_formats::log::partition_metadata;
+use coreline_formats::log::segment::{FileKind, file_name};
+use coreline_formats::protocol::topic_name::parse_directory;
 use rustix::fs::{FlockOperation, fcntl_lock};
 use rustix::io::Errno;
 use std::collections::BTreeMap;

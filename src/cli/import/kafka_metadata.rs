@@ -4,14 +4,14 @@
 //! record   frame version 1 | number of its type | version of its type | fields, in the protocol's flexible encoding
 //! ```
 
-use coreline_pure::controller::security::{SecurityChange, SecurityImage};
-use coreline_pure::ids::TopicId;
-use coreline_pure::protocol::wire::{DecodeError, Reader};
-use coreline_pure::security::acl::{Acl, Operation, PatternKind, Permission, ResourceKind};
-use coreline_pure::security::protocol::ScramHash;
-use coreline_pure::security::quota::{EntityPart, QuotaEntity, QuotaKey, QuotaLimit};
-use coreline_pure::security::scram::ScramCredential;
-use coreline_pure::security::{Principal, Secret};
+use coreline_cluster::controller::security::{SecurityChange, SecurityImage};
+use coreline_formats::ids::TopicId;
+use coreline_formats::protocol::wire::{DecodeError, Reader};
+use coreline_security::acl::{Acl, Operation, PatternKind, Permission, ResourceKind};
+use coreline_security::protocol::ScramHash;
+use coreline_security::quota::{EntityPart, QuotaEntity, QuotaKey, QuotaLimit};
+use coreline_security::scram::ScramCredential;
+use coreline_security::{Principal, Secret};
 use std::collections::{BTreeMap, BTreeSet};
 use uuid::Uuid;
 
@@ -359,7 +359,7 @@ fn read_quota(r: &mut Reader<'_>) -> Result<(QuotaEntity, QuotaKey, Option<Quota
 pub(super) mod tests {
     use super::*;
     use bytes::{BufMut, BytesMut};
-    use coreline_pure::protocol::wire::{put_length, put_nullable_string, put_string, put_varint};
+    use coreline_formats::protocol::wire::{put_length, put_nullable_string, put_string, put_varint};
     use proptest::prelude::*;
 
     /// Encodes a record. `fields` writes all fields, and the number of tagged ones at the end.

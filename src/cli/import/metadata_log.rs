@@ -8,9 +8,9 @@
 use super::kafka_metadata::KafkaMetadata;
 use crate::log::batch_reader::{BatchReader, Next};
 use crate::log::data_dir::names;
-use coreline_pure::log::batch;
-use coreline_pure::log::compression::DECOMPRESSED_BYTES_MAX;
-use coreline_pure::log::segment::{FileKind, parse_file_name};
+use coreline_formats::log::batch;
+use coreline_formats::log::compression::DECOMPRESSED_BYTES_MAX;
+use coreline_formats::log::segment::{FileKind, parse_file_name};
 use std::fmt::Display;
 use std::path::Path;
 

@@ -4,17 +4,17 @@
 use crate::log::data_dir::{
     META_PROPERTIES, METADATA, lock, names, properties_of_any, random_bytes, read_if_there, write_file,
 };
-use coreline_pure::controller::MetadataRecord;
-use coreline_pure::controller::format::NewFile;
-use coreline_pure::controller::meta_properties::{
+use coreline_cluster::controller::MetadataRecord;
+use coreline_cluster::controller::format::NewFile;
+use coreline_cluster::controller::meta_properties::{
     MetaProperties, cluster_of_unfinished_import, new_id, unfinished_import,
 };
-use coreline_pure::controller::raft_log::{first_log, log_name};
-use coreline_pure::controller::records::encode_records;
-use coreline_pure::controller::voters::first_voter_id;
-use coreline_pure::disks::METADATA_LINK;
-use coreline_pure::ids::BrokerId;
-use coreline_pure::protocol::topic_name::parse_directory;
+use coreline_cluster::controller::raft_log::{first_log, log_name};
+use coreline_cluster::controller::records::encode_records;
+use coreline_cluster::controller::voters::first_voter_id;
+use coreline_cluster::disks::METADATA_LINK;
+use coreline_formats::ids::BrokerId;
+use coreline_formats::protocol::topic_name::parse_directory;
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io;

@@ -3,11 +3,11 @@
 use super::imported_topics::Plan;
 use super::kafka_metadata::{KafkaMetadata, OF_BROKER, OF_CLIENT_METRICS, OF_GROUP, OF_TOPIC, Settings};
 use coreline_client::in_words::counted;
-use coreline_pure::config::{AlterOperation, Scope, alter, broker_key, tiering};
-use coreline_pure::controller::features::FeatureLevels;
-use coreline_pure::controller::{ClusterImage, ConfigResource, MetadataRecord, PartitionImage};
-use coreline_pure::ids::{BrokerId, PartitionIndex};
-use coreline_pure::protocol::topic_name::{OFFSETS_TOPIC, STATE_TOPIC};
+use coreline_cluster::controller::features::FeatureLevels;
+use coreline_cluster::controller::{ClusterImage, ConfigResource, MetadataRecord, PartitionImage};
+use coreline_config::{AlterOperation, Scope, alter, broker_key, tiering};
+use coreline_formats::ids::{BrokerId, PartitionIndex};
+use coreline_formats::protocol::topic_name::{OFFSETS_TOPIC, STATE_TOPIC};
 use std::collections::BTreeMap;
 
 /// The first free producer id if Kafka's metadata are missing. No cluster has ever used this many.
@@ -107,7 +107,7 @@ pub(super) fn new_metadata(
         records.push(MetadataRecord::PartitionsCreated { topic: topic.id, first: PartitionIndex(0), partitions });
         let mut settings = settings_of_topic(&topic.name, kafka, given);
         // The new node has no object store yet. The plan reports the records that stay in Kafka's.
-        settings.remove(coreline_pure::config::tiering::ENABLE);
+        settings.remove(coreline_config::tiering::ENABLE);
         let resource = ConfigResource::Topic(topic.id);
         records.extend(known_settings(Scope::Topic, &resource, &settings, &format!("topic {}", topic.name), notes));
     }

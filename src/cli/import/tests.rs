@@ -6,18 +6,18 @@ use super::kafka_metadata::{OF_BROKER, OF_TOPIC};
 use super::{ImportArgs, run};
 use crate::log::data_dir::{META_PROPERTIES, METADATA, names, properties, topics};
 use clap::Parser;
-use coreline_pure::controller::meta_properties::unfinished_import;
-use coreline_pure::ids::{LeaderEpoch, Offset, ProducerId, TopicId};
-use coreline_pure::log::batch::BatchBuilder;
-use coreline_pure::log::partition_metadata;
-use coreline_pure::log::txn_index::{self, AbortedTxn};
+use coreline_cluster::controller::meta_properties::unfinished_import;
+use coreline_formats::ids::{LeaderEpoch, Offset, ProducerId, TopicId};
+use coreline_formats::log::batch::BatchBuilder;
+use coreline_formats::log::partition_metadata;
+use coreline_formats::log::txn_index::{self, AbortedTxn};
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use uuid::Uuid;
 
-const KAFKA: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../pure/log/testdata/kafka-4.2");
-const KAFKA_TXN: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../pure/log/testdata/kafka-4.2-txn");
+const KAFKA: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../formats/log/testdata/kafka-4.2");
+const KAFKA_TXN: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../formats/log/testdata/kafka-4.2-txn");
 const LOG: &str = "00000000000000000000.log";
 const PAYMENTS: TopicId = TopicId(Uuid::from_u128(5));
 

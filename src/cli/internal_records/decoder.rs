@@ -2,10 +2,10 @@
 
 use super::schemas::{Field, Schema, Type};
 use crate::base64;
-use coreline_pure::ids::TopicId;
-use coreline_pure::log::partition_metadata::encode_id;
-use coreline_pure::protocol::wire::DecodeError;
-pub(super) use coreline_pure::protocol::wire::Reader;
+use coreline_formats::ids::TopicId;
+use coreline_formats::log::partition_metadata::encode_id;
+use coreline_formats::protocol::wire::DecodeError;
+pub(super) use coreline_formats::protocol::wire::Reader;
 
 /// A decoded value.
 #[derive(Clone, Debug, PartialEq)]

@@ -6,7 +6,7 @@
 mod decoder;
 mod schemas;
 
-use coreline_pure::protocol::wire::DecodeError;
+use coreline_formats::protocol::wire::DecodeError;
 use decoder::{Reader, decode, object, text};
 use schemas::{ASSIGNMENT, RecordType, SUBSCRIPTION};
 
@@ -112,10 +112,10 @@ impl Decoded {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coreline_pure::groups::records::{GroupMetadataValue, Key, MemberMetadata, OffsetCommitValue};
-    use coreline_pure::ids::{ProducerId, TopicId};
-    use coreline_pure::transactions::records as transactions;
-    use coreline_pure::transactions::transaction::{State, Transaction};
+    use coreline_coordinators::groups::records::{GroupMetadataValue, Key, MemberMetadata, OffsetCommitValue};
+    use coreline_coordinators::transactions::records as transactions;
+    use coreline_coordinators::transactions::transaction::{State, Transaction};
+    use coreline_formats::ids::{ProducerId, TopicId};
     use proptest::prelude::*;
     use std::collections::BTreeSet;
     use uuid::Uuid;

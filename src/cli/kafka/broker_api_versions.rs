@@ -5,7 +5,7 @@ use super::client_config::ConnectionArgs;
 use super::{ToolResult, print};
 use clap::Parser;
 use coreline_connection::Client;
-use coreline_pure::protocol::Api;
+use coreline_formats::protocol::Api;
 use kafka_protocol::messages::DescribeClusterRequest;
 use std::fmt::Write as _;
 

@@ -6,8 +6,8 @@
 use crate::client_security::read_security;
 use crate::config::load::ThisProcess;
 use coreline_client::quorum::{connect_to_any, describe_controllers};
+use coreline_config::replace_variables_of_client;
 use coreline_connection::{Client, ConnectOptions, Security};
-use coreline_pure::config::replace_variables_of_client;
 use kafka_protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -205,7 +205,7 @@ impl ClientConfig {
 /// Reads a file in the format of Java's `Properties`. If a key is set twice, the last value counts.
 pub(super) fn read_properties(path: &Path) -> Result<BTreeMap<String, String>, String> {
     let file = std::fs::read(path).map_err(|e| format!("{}: {e}", path.display()))?;
-    let found = coreline_pure::config::read_properties(&file).map_err(|e| format!("{}: {e}", path.display()))?;
+    let found = coreline_config::read_properties(&file).map_err(|e| format!("{}: {e}", path.display()))?;
     Ok(found.into_iter().map(|property| (property.key, property.value)).collect())
 }
 

@@ -9,7 +9,7 @@ use coreline_client::groups::Groups;
 use coreline_client::groups::share_reader::ShareReader;
 use coreline_client::leaders::Leaders;
 use coreline_connection::ConnectOptions;
-use coreline_pure::protocol::share::AcknowledgeType;
+use coreline_formats::protocol::share::AcknowledgeType;
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::path::PathBuf;

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use clap::Parser;
 use coreline_client::str_bytes;
 use coreline_connection::Client;
-use coreline_pure::security::Principal;
+use coreline_security::Principal;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use kafka_protocol::messages::create_delegation_token_request::CreatableRenewers;

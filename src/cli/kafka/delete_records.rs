@@ -8,7 +8,7 @@ use crate::text_input::read_file;
 use clap::Parser;
 use coreline_client::topic_name;
 use coreline_connection::{Client, ConnectOptions};
-use coreline_pure::error_code::ErrorCode;
+use coreline_formats::error_code::ErrorCode;
 use kafka_protocol::messages::DeleteRecordsRequest;
 use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use serde_json::Value;

@@ -5,8 +5,8 @@ use super::release_versions::{feature_dependencies, find, level_name, levels, pa
 use super::{TIMEOUT_MS, ToolResult, print};
 use clap::{Parser, Subcommand};
 use coreline_client::{check_code, error_message, str_bytes};
+use coreline_cluster::controller::features::METADATA_VERSION;
 use coreline_connection::{Client, host_port};
-use coreline_pure::controller::features::METADATA_VERSION;
 use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
 use kafka_protocol::messages::{
     ApiVersionsRequest, ApiVersionsResponse, UpdateFeaturesRequest, UpdateFeaturesResponse,

@@ -1,6 +1,6 @@
 //! The names and texts of Kafka's Java exceptions, which its tools print.
 
-use coreline_pure::error_code::ErrorCode;
+use coreline_formats::error_code::ErrorCode;
 
 /// The exceptions whose names do not follow from those of the error codes.
 const IRREGULAR: [(ErrorCode, &str); 13] = [

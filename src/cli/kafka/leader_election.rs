@@ -8,7 +8,7 @@ use clap::Parser;
 use coreline_client::elections::{ElectionType, Partitions, elect_leaders};
 use coreline_client::error_reason;
 use coreline_connection::Client;
-use coreline_pure::error_code::ErrorCode;
+use coreline_formats::error_code::ErrorCode;
 use kafka_protocol::messages::elect_leaders_response::ElectLeadersResponse;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};

@@ -6,7 +6,7 @@ use super::{ToolResult, print};
 use clap::Parser;
 use coreline_client::{error_name, topic_name};
 use coreline_connection::{Client, host_port};
-use coreline_pure::error_code::ErrorCode;
+use coreline_formats::error_code::ErrorCode;
 use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use kafka_protocol::messages::{DescribeClusterRequest, DescribeLogDirsRequest, DescribeLogDirsResponse};
 use serde_json::{Value, json};

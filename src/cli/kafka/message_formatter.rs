@@ -281,7 +281,7 @@ impl MessageFormatter {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coreline_pure::groups::records::{Key, OffsetCommitValue};
+    use coreline_coordinators::groups::records::{Key, OffsetCommitValue};
 
     const PACKAGE: &str = "org.apache.kafka.tools.consumer";
 

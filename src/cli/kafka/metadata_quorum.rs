@@ -8,11 +8,11 @@ use crate::transaction::table;
 use clap::{Parser, Subcommand};
 use coreline_client::now_ms;
 use coreline_client::quorum::{Quorum, Replica, add_voter, listener_in_words, remove_voter};
+use coreline_cluster::controller::voters::parse_directory_id;
+use coreline_config::BrokerConfig;
 use coreline_connection::ConnectOptions;
-use coreline_pure::config::BrokerConfig;
-use coreline_pure::controller::voters::parse_directory_id;
-use coreline_pure::ids::TopicId;
-use coreline_pure::log::partition_metadata;
+use coreline_formats::ids::TopicId;
+use coreline_formats::log::partition_metadata;
 use std::path::{Path, PathBuf};
 use uuid::Uuid;
 

@@ -9,7 +9,7 @@ use clap::{ArgGroup, Parser};
 use coreline_bench::load::{Acknowledged, LoadError, RecordLoad};
 use coreline_client::error_reason;
 use coreline_connection::ConnectOptions;
-use coreline_pure::ids::mix;
+use coreline_formats::ids::mix;
 use regex::Regex;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

@@ -2,7 +2,7 @@
 //! and `kafka-storage`.
 
 use super::{ToolResult, print};
-use coreline_pure::controller::features::{
+use coreline_cluster::controller::features::{
     Feature, GROUP_VERSION, METADATA_VERSION, METADATA_VERSIONS, MetadataVersion,
 };
 use std::fmt::Write as _;

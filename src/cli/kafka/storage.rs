@@ -22,9 +22,9 @@ use super::{ToolResult, print};
 use crate::log::data_dir::{properties, random_bytes};
 use crate::start::{StartArgs, read_config};
 use clap::{Parser, Subcommand};
-use coreline_pure::config::BrokerConfig;
-use coreline_pure::controller::features::METADATA_VERSION;
-use coreline_pure::controller::meta_properties::new_id;
+use coreline_cluster::controller::features::METADATA_VERSION;
+use coreline_cluster::controller::meta_properties::new_id;
+use coreline_config::BrokerConfig;
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 

@@ -12,7 +12,7 @@ use crate::terminal::note;
 use clap::{ArgGroup, Parser};
 use coreline_client::error_name;
 use coreline_client::groups::Groups;
-use coreline_pure::protocol::streams_group::{DescribedGroup, DescribedSubtopology};
+use coreline_formats::protocol::streams_group::{DescribedGroup, DescribedSubtopology};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::path::PathBuf;
@@ -230,7 +230,7 @@ fn reset_offsets(groups: &mut Groups, args: &Args, names: &BTreeSet<String>) -> 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coreline_pure::protocol::streams_group::{DescribedTopology, TopicInfo};
+    use coreline_formats::protocol::streams_group::{DescribedTopology, TopicInfo};
 
     #[test]
     fn one_action_and_its_arguments_are_required() {

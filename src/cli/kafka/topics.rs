@@ -10,8 +10,8 @@ use coreline_client::settings::TOPIC;
 use coreline_client::topic_partitions::{PARTITIONS_MAX, describe_topics};
 use coreline_client::{check_code, error_message, str_bytes, topic_name};
 use coreline_connection::Client;
-use coreline_pure::ids::TopicId;
-use coreline_pure::log::partition_metadata::encode_id;
+use coreline_formats::ids::TopicId;
+use coreline_formats::log::partition_metadata::encode_id;
 use kafka_protocol::messages::create_partitions_request::{CreatePartitionsAssignment, CreatePartitionsTopic};
 use kafka_protocol::messages::create_topics_request::{
     CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig,

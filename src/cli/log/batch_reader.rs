@@ -1,6 +1,6 @@
 //! Reads a segment batch by batch, so that it need not fit in memory.
 
-use coreline_pure::log::batch::{HEADER_LEN, LENGTH_END, RecordBatchHeader, parse_header};
+use coreline_formats::log::batch::{HEADER_LEN, LENGTH_END, RecordBatchHeader, parse_header};
 use std::fs::File;
 use std::io::{self, BufReader, Read};
 use std::path::Path;

@@ -4,7 +4,7 @@ use super::CompactArgs;
 use crate::terminal::{self, Progress};
 use coreline_client::{call_coreline, error_name, error_reason};
 use coreline_connection::Client;
-use coreline_pure::protocol::compact_topic::{CompactTopicRequest, CompactTopicResponse, CompactedPartition};
+use coreline_formats::protocol::compact_topic::{CompactTopicRequest, CompactTopicResponse, CompactedPartition};
 use serde_json::json;
 use std::fmt::Write as _;
 use std::time::Duration;

@@ -2,13 +2,13 @@
 //! it, and writes single files.
 
 use bytes::Bytes;
-use coreline_pure::controller::ClusterImage;
-use coreline_pure::controller::meta_properties::{MetaProperties, check_owner};
-use coreline_pure::controller::raft_log::{decode_snapshot, has_log, log_name};
-use coreline_pure::controller::salvage::readable_image;
-use coreline_pure::ids::{PartitionId, PartitionIndex};
-use coreline_pure::log::partition_metadata;
-use coreline_pure::log::segment::{FileKind, parse_file_name};
+use coreline_cluster::controller::ClusterImage;
+use coreline_cluster::controller::meta_properties::{MetaProperties, check_owner};
+use coreline_cluster::controller::raft_log::{decode_snapshot, has_log, log_name};
+use coreline_cluster::controller::salvage::readable_image;
+use coreline_formats::ids::{PartitionId, PartitionIndex};
+use coreline_formats::log::partition_metadata;
+use coreline_formats::log::segment::{FileKind, parse_file_name};
 use std::collections::HashMap;
 use std::fs::{self, File, OpenOptions};
 use std::hash::{BuildHasher, RandomState};

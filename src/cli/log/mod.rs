@@ -23,9 +23,9 @@ mod tests;
 mod verify;
 
 use crate::CommonArgs;
-use coreline_pure::controller::format::FIRST_USERS;
-use coreline_pure::disks::placement_file;
-use coreline_pure::log::segment::{FileKind, parse_file_name};
+use coreline_cluster::controller::format::FIRST_USERS;
+use coreline_cluster::disks::placement_file;
+use coreline_formats::log::segment::{FileKind, parse_file_name};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 

@@ -4,9 +4,9 @@
 //! directories that name each other belong together, so a command on a copy never reaches the original.
 
 use super::data_dir::{METADATA, names, properties_of_any};
-use coreline_pure::disks::METADATA_LINK;
-use coreline_pure::disks::placement_file::{DIRECTORY, PlacementFile, parse_file_name};
-use coreline_pure::ids::PartitionId;
+use coreline_cluster::disks::METADATA_LINK;
+use coreline_cluster::disks::placement_file::{DIRECTORY, PlacementFile, parse_file_name};
+use coreline_formats::ids::PartitionId;
 use std::fs;
 use std::path::{Path, PathBuf};
 

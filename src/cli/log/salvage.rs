@@ -18,16 +18,16 @@ use super::node_directories::{NodeDirectories, is_same};
 use crate::terminal::{self, with_clock};
 use bytes::Bytes;
 use coreline_client::in_words::counted;
-use coreline_pure::controller::DecodeError;
-use coreline_pure::controller::meta_properties::MetaProperties;
-use coreline_pure::controller::raft_log::{decode_snapshot, group_after, log_name, replay};
-use coreline_pure::controller::salvage::{Salvage as Metadata, followers};
-use coreline_pure::ids::{BrokerId, Offset, PartitionId};
-use coreline_pure::log::batch;
-use coreline_pure::log::index::{OFFSET_ENTRY_LEN, OffsetEntry};
-use coreline_pure::log::journal::salvage::{LEFT_FILE, LapPart, LogEnd, LogEnds, Salvage};
-use coreline_pure::log::journal::{FrameHeader, Lap, decode_frame};
-use coreline_pure::log::segment::{FileKind, file_name};
+use coreline_cluster::controller::DecodeError;
+use coreline_cluster::controller::meta_properties::MetaProperties;
+use coreline_cluster::controller::raft_log::{decode_snapshot, group_after, log_name, replay};
+use coreline_cluster::controller::salvage::{Salvage as Metadata, followers};
+use coreline_formats::ids::{BrokerId, Offset, PartitionId};
+use coreline_formats::log::batch;
+use coreline_formats::log::index::{OFFSET_ENTRY_LEN, OffsetEntry};
+use coreline_formats::log::journal::salvage::{LEFT_FILE, LapPart, LogEnd, LogEnds, Salvage};
+use coreline_formats::log::journal::{FrameHeader, Lap, decode_frame};
+use coreline_formats::log::segment::{FileKind, file_name};
 use serde_json::json;
 use std::collections::hash_map::RandomState;
 use std::collections::{BTreeMap, HashMap};
@@ -360,12 +360,12 @@ pub(crate) fn copy_journals(data_dir: &Path, aside: &Path) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coreline_pure::controller::raft_log::{SnapshotFile, encode_group, encode_snapshot};
-    use coreline_pure::controller::records::encode_records;
-    use coreline_pure::controller::{Member, MetadataRecord, PartitionImage};
-    use coreline_pure::ids::{LeaderEpoch, PartitionIndex, TopicId};
-    use coreline_pure::log::batch::BatchBuilder;
-    use coreline_pure::log::journal::{Entry as Journaled, FrameBuilder};
+    use coreline_cluster::controller::raft_log::{SnapshotFile, encode_group, encode_snapshot};
+    use coreline_cluster::controller::records::encode_records;
+    use coreline_cluster::controller::{Member, MetadataRecord, PartitionImage};
+    use coreline_formats::ids::{LeaderEpoch, PartitionIndex, TopicId};
+    use coreline_formats::log::batch::BatchBuilder;
+    use coreline_formats::log::journal::{Entry as Journaled, FrameBuilder};
     use raft::eraftpb::Entry;
     use uuid::Uuid;
 

@@ -7,11 +7,11 @@ use super::node_directories::NodeDirectories;
 use super::verify::{ended_cleanly, missing_segments};
 use crate::terminal;
 use coreline_client::in_words::counted;
-use coreline_pure::controller::{ClusterImage, PartitionImage};
-use coreline_pure::ids::{BrokerId, PartitionId, PartitionIndex, TopicId};
-use coreline_pure::log::partition_metadata;
-use coreline_pure::log::segment::{FileKind, parse_file_name};
-use coreline_pure::protocol::topic_name::{
+use coreline_cluster::controller::{ClusterImage, PartitionImage};
+use coreline_formats::ids::{BrokerId, PartitionId, PartitionIndex, TopicId};
+use coreline_formats::log::partition_metadata;
+use coreline_formats::log::segment::{FileKind, parse_file_name};
+use coreline_formats::protocol::topic_name::{
     BROKER_ENTRIES, STRAY_SUFFIX, directory_aside, parse_directory, parse_directory_aside,
 };
 use serde_json::json;
@@ -306,7 +306,7 @@ fn cut_torn_end(segment: &Path) -> io::Result<i64> {
     loop {
         let position = match reader.next()? {
             Next::Batch { header, position, bytes } => {
-                if coreline_pure::log::batch::check_crc(&header, &bytes).is_ok() && header.base_offset.0 >= end {
+                if coreline_formats::log::batch::check_crc(&header, &bytes).is_ok() && header.base_offset.0 >= end {
                     end = header.next_offset().0;
                     continue;
                 }

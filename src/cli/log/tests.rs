@@ -3,19 +3,19 @@
 use super::salvage::{self, SalvageArgs};
 use super::verify::{Report, verify};
 use super::{data_dir, dump, kind_of};
-use coreline_pure::controller::MetadataRecord;
-use coreline_pure::controller::raft_log::{encode_group, replay};
-use coreline_pure::controller::records::encode_records;
-use coreline_pure::groups::records::Key;
-use coreline_pure::ids::{LeaderEpoch, Offset, PartitionId};
-use coreline_pure::log::batch::BatchBuilder;
-use coreline_pure::log::index::OffsetEntry;
-use coreline_pure::log::journal::{Entry, FRAME_HEADER_LEN, FrameBuilder, FrameHeader, Lap};
+use coreline_cluster::controller::MetadataRecord;
+use coreline_cluster::controller::raft_log::{encode_group, replay};
+use coreline_cluster::controller::records::encode_records;
+use coreline_coordinators::groups::records::Key;
+use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
+use coreline_formats::log::batch::BatchBuilder;
+use coreline_formats::log::index::OffsetEntry;
+use coreline_formats::log::journal::{Entry, FRAME_HEADER_LEN, FrameBuilder, FrameHeader, Lap};
 use std::fs;
 use std::path::Path;
 
-const KAFKA: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../pure/log/testdata/kafka-4.2");
-const KAFKA_TXN: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../pure/log/testdata/kafka-4.2-txn");
+const KAFKA: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../formats/log/testdata/kafka-4.2");
+const KAFKA_TXN: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../formats/log/testdata/kafka-4.2-txn");
 const LOG: &str = "00000000000000000000.log";
 /// Returns the printed text and the reported problems.
 fn dumped(path: &Path) -> (String, Vec<String>) {

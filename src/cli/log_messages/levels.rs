@@ -110,9 +110,9 @@ mod tests {
     #[test]
     fn every_logger_is_a_module() {
         let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-        for path in
-            LOGGERS.iter().filter_map(|logger| logger.strip_prefix("coreline.")).map(|name| name.replace('.', "/"))
-        {
+        // The coordinators log under the name of the crate that they were released in.
+        let names = LOGGERS.iter().filter_map(|logger| logger.strip_prefix("coreline.")).filter(|name| *name != "pure");
+        for path in names.map(|name| name.replace('.', "/")) {
             let places = [path.clone(), format!("{path}.rs"), format!("../{path}")];
             assert!(places.iter().any(|place| sources.join(place).exists()), "{path}");
         }

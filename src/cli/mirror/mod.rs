@@ -12,7 +12,7 @@ use super::CommonArgs;
 use super::kafka::client_config::security_of_file;
 use coreline_client::mirrors::{alter, describe};
 use coreline_connection::Client;
-use coreline_pure::protocol::mirror::{Action, AlterMirrorRequest, SecuritySettings, flag};
+use coreline_formats::protocol::mirror::{Action, AlterMirrorRequest, SecuritySettings, flag};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -249,7 +249,7 @@ fn execute(MirrorArgs { command, common }: &MirrorArgs) -> Result<String, String
     Ok(output::messages(&messages, common.json))
 }
 
-fn describe_one(client: &mut Client, name: &str) -> Result<coreline_pure::protocol::mirror::MirrorRow, String> {
+fn describe_one(client: &mut Client, name: &str) -> Result<coreline_formats::protocol::mirror::MirrorRow, String> {
     let found = describe(client, name)?.into_iter().find(|mirror| mirror.name == name);
     found.ok_or_else(|| format!("There is no mirror named '{name}'. See `coreline mirror list`."))
 }

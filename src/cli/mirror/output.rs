@@ -3,7 +3,7 @@
 use crate::table::{printable, table};
 use coreline_client::in_words::bytes;
 use coreline_client::mirrors::{lag, remark, seconds};
-use coreline_pure::protocol::mirror::{MirrorRow, PartitionRow, TopicRow};
+use coreline_formats::protocol::mirror::{MirrorRow, PartitionRow, TopicRow};
 use serde_json::{Value, json};
 
 pub(super) fn messages(messages: &[String], is_json: bool) -> String {

@@ -6,10 +6,10 @@
 use crate::config::load::{Loaded, config_of, load};
 use crate::log::data_dir::{METADATA, names, properties_of_any};
 use coreline_client::quorum::NewVoter;
-use coreline_pure::config::{BrokerConfig, ConfigError, Endpoint, Setting};
-use coreline_pure::controller::NamedAddress;
-use coreline_pure::controller::raft_log::has_log;
-use coreline_pure::controller::voters::parse_directory_id;
+use coreline_cluster::controller::NamedAddress;
+use coreline_cluster::controller::raft_log::has_log;
+use coreline_cluster::controller::voters::parse_directory_id;
+use coreline_config::{BrokerConfig, ConfigError, Endpoint, Setting};
 use std::path::Path;
 
 /// The settings, or the beginnings of their names, that say who a controller is and how to connect to others. The rest
@@ -97,8 +97,8 @@ fn new_voter(config: &BrokerConfig) -> Result<NewVoter, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coreline_pure::config::{Listener, QuorumConfig};
-    use coreline_pure::controller::raft_log::log_name;
+    use coreline_cluster::controller::raft_log::log_name;
+    use coreline_config::{Listener, QuorumConfig};
 
     #[test]
     fn a_controller_is_what_its_file_and_directory_say() {

@@ -1,5 +1,5 @@
 //! `coreline quorum recover`: makes the data directory of a stopped node the only voter, when most voters are gone for
-//! good. `coreline_pure::controller::quorum_recovery` says what becomes of the metadata. The old files stay below `set-aside` in the
+//! good. `coreline_cluster::controller::quorum_recovery` says what becomes of the metadata. The old files stay below `set-aside` in the
 //! data directory.
 //!
 //! An interruption leaves the old voter or a directory that has no vote, never both. The command can then be repeated.
@@ -8,12 +8,12 @@ use crate::log::data_dir::{META_PROPERTIES, METADATA, lock, names, properties, r
 use crate::log::salvage::{copy_journals, set_aside};
 use bytes::Bytes;
 use coreline_client::in_words::counted;
-use coreline_pure::controller::meta_properties::{MetaProperties, new_id};
-use coreline_pure::controller::quorum_recovery::Remains;
-use coreline_pure::controller::raft_log::{decode_snapshot, encode_group, encode_snapshot, has_log, log_name};
-use coreline_pure::controller::salvage::followers;
-use coreline_pure::controller::voters::{first_voter_id, parse_directory_id, voter_id};
-use coreline_pure::ids::BrokerId;
+use coreline_cluster::controller::meta_properties::{MetaProperties, new_id};
+use coreline_cluster::controller::quorum_recovery::Remains;
+use coreline_cluster::controller::raft_log::{decode_snapshot, encode_group, encode_snapshot, has_log, log_name};
+use coreline_cluster::controller::salvage::followers;
+use coreline_cluster::controller::voters::{first_voter_id, parse_directory_id, voter_id};
+use coreline_formats::ids::BrokerId;
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -171,11 +171,11 @@ fn write(data_dir: &Path, found: &MetaProperties, remains: &Remains) -> io::Resu
 mod tests {
     use super::*;
     use crate::log::data_dir::topics;
-    use coreline_pure::controller::features::FeatureLevels;
-    use coreline_pure::controller::format::NewDirectory;
-    use coreline_pure::controller::records::encode_records;
-    use coreline_pure::controller::voters::{Voter, Voters};
-    use coreline_pure::controller::{Member, MetadataRecord};
+    use coreline_cluster::controller::features::FeatureLevels;
+    use coreline_cluster::controller::format::NewDirectory;
+    use coreline_cluster::controller::records::encode_records;
+    use coreline_cluster::controller::voters::{Voter, Voters};
+    use coreline_cluster::controller::{Member, MetadataRecord};
     use raft::eraftpb::Entry;
     use uuid::Uuid;
 

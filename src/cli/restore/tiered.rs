@@ -4,7 +4,7 @@ use super::survey::Survey;
 use super::{REQUESTS_AT_ONCE, Restore, patiently};
 use coreline_backup::Chain;
 use coreline_client::in_words::{bytes, counted};
-use coreline_pure::ids::{Offset, PartitionId, TopicId};
+use coreline_formats::ids::{Offset, PartitionId, TopicId};
 use coreline_tiering::{Bucket, Manifest, TierError};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use std::collections::BTreeMap;

@@ -8,7 +8,7 @@ use coreline_client::each_node::{NodeClient, brokers, on_each};
 use coreline_client::error_reason;
 use coreline_client::in_words::bytes;
 use coreline_client::traffic::{Order, Traffic, View};
-use coreline_pure::protocol::self_test::{GRACE_MS, Measurement, SelfTestRequest, SelfTestResponse, Step};
+use coreline_formats::protocol::self_test::{GRACE_MS, Measurement, SelfTestRequest, SelfTestResponse, Step};
 use report::{Report, Subject, Tested};
 use std::collections::BTreeMap;
 use std::process::ExitCode;

@@ -2,7 +2,7 @@
 
 use crate::table::{printable, table};
 use coreline_client::in_words::{bytes, counted, time};
-use coreline_pure::protocol::self_test::{Measurement, Step};
+use coreline_formats::protocol::self_test::{Measurement, Step};
 use serde_json::{Value, json};
 use std::fmt::Write as _;
 

@@ -1,7 +1,7 @@
 //! Chooses how the node reads and writes files, and says what the choice costs.
 
+use coreline_config::IoChoice;
 use coreline_io::linux::{Backend, check_io_uring};
-use coreline_pure::config::IoChoice;
 
 /// What follows after the reason why io_uring is not used.
 pub(super) const WITHOUT_IO_URING: &str = "Running without io_uring: file I/O uses a thread pool. This takes more CPU, and consumers that are far behind \

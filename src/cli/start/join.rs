@@ -11,12 +11,12 @@
 use super::service_manager;
 use crate::client_security::connect_as;
 use crate::kafka::storage::{format_new, is_empty};
+use coreline_cluster::controller::node_messages::{self, NodeRequest, NodeResponse};
+use coreline_config::{BrokerConfig, Endpoint};
 use coreline_connection::{Client, ConnectOptions};
-use coreline_pure::config::{BrokerConfig, Endpoint};
-use coreline_pure::controller::node_messages::{self, NodeRequest, NodeResponse};
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::ids::BrokerId;
-use coreline_pure::protocol::node_call::NodeCallRequest;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::BrokerId;
+use coreline_formats::protocol::node_call::NodeCallRequest;
 use coreline_shards::ShutdownHandle;
 use kafka_protocol::messages::MetadataRequest;
 use std::time::Duration;

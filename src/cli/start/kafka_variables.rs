@@ -5,7 +5,7 @@ use super::join::may_join;
 use crate::config::load::environment;
 use crate::kafka::storage::format_new;
 use crate::log::data_dir::properties;
-use coreline_pure::config::{BROKER_KEYS, BrokerConfig, key_of_variable};
+use coreline_config::{BROKER_KEYS, BrokerConfig, key_of_variable};
 
 /// The id of the cluster to which a new data directory will belong.
 const CLUSTER_ID: &str = "CLUSTER_ID";

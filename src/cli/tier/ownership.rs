@@ -4,7 +4,7 @@ use super::{StoreSettings, now_ms};
 use crate::table::printable;
 use coreline_backup::Archive;
 use coreline_client::in_words::counted;
-use coreline_pure::ids::TopicId;
+use coreline_formats::ids::TopicId;
 use coreline_tiering::{Bucket, Incarnation};
 use serde_json::json;
 use uuid::Uuid;

@@ -5,7 +5,7 @@ use crate::json_records::{text_or_hex, write_line};
 use crate::table::table;
 use coreline_client::fetched_records::Fetched;
 use coreline_connection::FetchedBatches;
-use coreline_pure::ids::PartitionId;
+use coreline_formats::ids::PartitionId;
 use coreline_tiering::{Batches, Bucket, SetAside, TierError};
 use serde_json::json;
 

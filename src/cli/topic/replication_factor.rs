@@ -3,10 +3,10 @@
 use coreline_client::groups::TopicPartition;
 use coreline_client::reassignments::{Reassignments, reassign, reassignments};
 use coreline_client::status::registered_brokers;
+use coreline_cluster::controller::replica_placement::{Candidate, check_factor};
+use coreline_cluster::controller::replication_factor::ReplicaChooser;
 use coreline_connection::Client;
-use coreline_pure::controller::replica_placement::{Candidate, check_factor};
-use coreline_pure::controller::replication_factor::ReplicaChooser;
-use coreline_pure::ids::BrokerId;
+use coreline_formats::ids::BrokerId;
 use kafka_protocol::messages::MetadataResponse;
 use std::collections::BTreeMap;
 

@@ -4,7 +4,7 @@ use super::host::Host;
 use super::kernel_text::{Cpus, Mount, mount_of, parse_cpus, words_after};
 use crate::disk_locality::numa_nodes_of_disks;
 use coreline_broker::self_test::directories;
-use coreline_pure::config::{BrokerConfig, CoreChoice};
+use coreline_config::{BrokerConfig, CoreChoice};
 use coreline_shards::CoreSelection;
 use std::path::Path;
 

@@ -23,7 +23,7 @@ use super::{print_error, print_output};
 use changes::{Attempt, Outcome};
 use checks::{CHECKS, Check, Finding, State};
 use clap::builder::PossibleValuesParser;
-use coreline_pure::config::{BrokerConfig, Override, parse_override};
+use coreline_config::{BrokerConfig, Override, parse_override};
 use host::Host;
 use machine::Machine;
 use serde_json::{Value, json};

@@ -4,7 +4,7 @@
 use super::committed::committed_offsets;
 use super::{Groups, Listed, TopicPartition, group_id};
 use coreline_connection::OffsetSpec;
-use coreline_pure::protocol::streams_group::DescribeRequest;
+use coreline_formats::protocol::streams_group::DescribeRequest;
 use kafka_protocol::messages::offset_fetch_response::OffsetFetchResponseTopics;
 use kafka_protocol::messages::{
     ConsumerGroupDescribeRequest, DescribeGroupsRequest, GroupId, ShareGroupDescribeRequest,

@@ -3,8 +3,8 @@
 use super::{Description, Groups, Member, group_id, the_group};
 use crate::topic_changes::{check, delete_topics};
 use crate::{check_code, str_bytes};
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::protocol::streams_group::{DescribeRequest, DescribeResponse, DescribedGroup, TaskIds};
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::protocol::streams_group::{DescribeRequest, DescribeResponse, DescribedGroup, TaskIds};
 use kafka_protocol::messages::{ShareGroupDescribeRequest, ShareGroupDescribeResponse};
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -3,9 +3,9 @@
 use super::{Groups, TopicPartition, group_id, the_group};
 use crate::{Trouble, check_code, error_reason, topic_name};
 use coreline_connection::Client;
-use coreline_pure::protocol::share::client::OffsetsRequest;
-use coreline_pure::protocol::share::offsets::GroupOffsets;
-use coreline_pure::protocol::wire::DecodeError;
+use coreline_formats::protocol::share::client::OffsetsRequest;
+use coreline_formats::protocol::share::offsets::GroupOffsets;
+use coreline_formats::protocol::wire::DecodeError;
 use kafka_protocol::messages::alter_share_group_offsets_request::{
     AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
 };

@@ -6,7 +6,7 @@ pub use views::{Column, Label, Order, Row, Unit, View};
 
 use super::each_node::{NodeClient, on_each};
 use super::error_reason;
-use coreline_pure::protocol::describe_traffic::{DescribeTrafficRequest, DescribeTrafficResponse};
+use coreline_formats::protocol::describe_traffic::{DescribeTrafficRequest, DescribeTrafficResponse};
 use std::collections::BTreeMap;
 use std::time::Duration;
 

@@ -1,8 +1,8 @@
 //! The tables of the load. The terminal, JSON and the console all show these labels and columns.
 
 use crate::in_words::bytes;
-use coreline_pure::protocol::describe_traffic::{DescribeTrafficResponse as Response, RatesRow};
-use coreline_pure::traffic::REQUEST_WEIGHT_BYTES;
+use coreline_formats::protocol::describe_traffic::{DescribeTrafficResponse as Response, RatesRow};
+use coreline_monitoring::traffic::REQUEST_WEIGHT_BYTES;
 use std::collections::BTreeMap;
 use std::fmt;
 
@@ -260,8 +260,8 @@ impl Period<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coreline_pure::protocol::describe_load::CoreRow;
-    use coreline_pure::protocol::describe_traffic::{DiskTotals, TopicTotals};
+    use coreline_formats::protocol::describe_load::CoreRow;
+    use coreline_formats::protocol::describe_traffic::{DiskTotals, TopicTotals};
 
     /// Returns the response of a broker that has run for some seconds at constant rates.
     fn after(seconds: i64) -> Response {

@@ -5,7 +5,7 @@ use super::{Registry, SchemaKey, Which};
 use crate::schema::SchemaId;
 use crate::subject;
 use crate::wire::{Identifier, topic_of};
-use coreline_pure::log::schema_ids::{Allowed, SchemaIds};
+use coreline_formats::log::schema_ids::{Allowed, SchemaIds};
 use std::sync::Arc;
 
 impl Registry {

@@ -9,7 +9,7 @@ mod topics;
 use super::formats::Parsed;
 use super::rest::{RestAnswer, RestMethod, RestRequest};
 use super::{Decision, Registry, SchemaType, TopicRecord};
-use coreline_pure::log::schema_ids::SchemaIds;
+use coreline_formats::log::schema_ids::SchemaIds;
 use serde_json::{Value, json};
 
 const NOTHING: Value = Value::Null;

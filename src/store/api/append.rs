@@ -8,11 +8,11 @@ use crate::types::{
     OfferHook, ReadError, TxnAppend, TxnMarker, TxnState, UntilCommitted,
 };
 use bytes::BytesMut;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::{Offset, PartitionId, ProducerEpoch, ProducerId};
+use coreline_formats::log::transaction_verification::{TxnProducer, VerificationGuard};
 use coreline_io::sync::{Gathering, oneshot};
 use coreline_io::{Monotonic, Runtime};
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::ids::{Offset, PartitionId, ProducerEpoch, ProducerId};
-use coreline_pure::log::transaction_verification::{TxnProducer, VerificationGuard};
 use std::rc::Rc;
 
 impl<R: Runtime> LogStore<R> {

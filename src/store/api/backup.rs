@@ -1,9 +1,9 @@
 //! What a backup needs of a log.
 
 use crate::LogStore;
+use coreline_formats::ids::PartitionId;
+use coreline_formats::log::leader_epochs::LeaderEpochs;
 use coreline_io::Runtime;
-use coreline_pure::ids::PartitionId;
-use coreline_pure::log::leader_epochs::LeaderEpochs;
 use std::rc::Rc;
 
 impl<R: Runtime> LogStore<R> {

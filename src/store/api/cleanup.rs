@@ -2,8 +2,8 @@
 
 use crate::LogStore;
 use crate::types::{CleanerOptions, CompactionState, EndOffsets, ReadError};
+use coreline_formats::ids::{Offset, PartitionId};
 use coreline_io::Runtime;
-use coreline_pure::ids::{Offset, PartitionId};
 use std::rc::Rc;
 
 impl<R: Runtime> LogStore<R> {

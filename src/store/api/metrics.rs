@@ -5,12 +5,12 @@ use crate::LogStore;
 use crate::partition::Log;
 use crate::shared::shared_disk::SharedDisk;
 use crate::types::{Role, StoreStats, TopicIntake};
+use coreline_cluster::controller::core_balancing::PartitionLoad;
+use coreline_cluster::stalls::write_times::WriteTimes;
+use coreline_formats::id_map::IdMap;
+use coreline_formats::ids::{PartitionId, TopicId};
 use coreline_io::Runtime;
-use coreline_pure::controller::core_balancing::PartitionLoad;
-use coreline_pure::id_map::IdMap;
-use coreline_pure::ids::{PartitionId, TopicId};
-use coreline_pure::metrics::Times;
-use coreline_pure::stalls::write_times::WriteTimes;
+use coreline_monitoring::metrics::Times;
 use std::sync::Arc;
 
 /// Maximum number of partitions listed in [`Survey::uncleanable`].

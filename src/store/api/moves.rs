@@ -4,8 +4,8 @@ use crate::LogStore;
 use crate::hand_over::Withdrawn;
 use crate::partition::carried_state::Handed;
 use crate::types::StoreError;
+use coreline_formats::ids::PartitionId;
 use coreline_io::Runtime;
-use coreline_pure::ids::PartitionId;
 use std::rc::Rc;
 
 impl<R: Runtime> LogStore<R> {

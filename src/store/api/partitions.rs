@@ -3,10 +3,10 @@
 use crate::LogStore;
 use crate::partition::Partition;
 use crate::types::{PartitionSpec, Role, StoreError};
+use coreline_formats::ids::{LeaderEpoch, PartitionId, TopicId};
+use coreline_formats::log::log_config::LogConfig;
+use coreline_formats::log::partition_metadata;
 use coreline_io::Runtime;
-use coreline_pure::ids::{LeaderEpoch, PartitionId, TopicId};
-use coreline_pure::log::log_config::LogConfig;
-use coreline_pure::log::partition_metadata;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;

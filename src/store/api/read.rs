@@ -2,8 +2,8 @@
 
 use crate::LogStore;
 use crate::types::{EndOffsets, EpochEnd, OffsetFound, OffsetQuery, ProducerInfo, ReadError, ReadRequest, ReadResult};
+use coreline_formats::ids::{LeaderEpoch, PartitionId};
 use coreline_io::Runtime;
-use coreline_pure::ids::{LeaderEpoch, PartitionId};
 use std::rc::Rc;
 
 impl<R: Runtime> LogStore<R> {

@@ -12,9 +12,9 @@ use crate::LogStore;
 use crate::hand_over::Departed;
 use crate::partition::{Partition, Phase};
 use crate::types::{AppendError, PartitionSpec, ReadError, Role, StoreError};
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::PartitionId;
 use coreline_io::Runtime;
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::ids::PartitionId;
 use std::rc::Rc;
 
 /// The bytes in the segment files of a log that do not change any more.

@@ -4,11 +4,11 @@ use crate::LogStore;
 use crate::replicas::{Diverged, RemovedTombstones, Rewinder};
 use crate::types::{AppendError, LeadingGap, ReadError};
 use bytes::Bytes;
+use coreline_cluster::replication::truncation::PlannedTruncation;
+use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
+use coreline_formats::log::journal::salvage::LogEnd;
 use coreline_io::Runtime;
 use coreline_io::sync::Notified;
-use coreline_pure::ids::{LeaderEpoch, Offset, PartitionId};
-use coreline_pure::log::journal::salvage::LogEnd;
-use coreline_pure::replication::truncation::PlannedTruncation;
 use std::rc::Rc;
 
 impl<R: Runtime> LogStore<R> {

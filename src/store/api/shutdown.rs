@@ -3,8 +3,8 @@
 use crate::LogStore;
 use crate::journal::{Journal, last_lap};
 use crate::types::{PartitionSpec, StoreError, StoreOptions};
+use coreline_formats::ids::PartitionId;
 use coreline_io::{IoError, IoErrorKind, IoResult, Runtime, TaskGroup};
-use coreline_pure::ids::PartitionId;
 use futures_util::future::{Either, select};
 use std::collections::BTreeSet;
 use std::path::Path;

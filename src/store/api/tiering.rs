@@ -3,9 +3,9 @@
 
 use crate::LogStore;
 use crate::types::{PartitionSpec, ReadError};
+use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
+use coreline_formats::log::retention::{LocalFacts, Policy};
 use coreline_io::Runtime;
-use coreline_pure::ids::{LeaderEpoch, Offset, PartitionId};
-use coreline_pure::log::retention::{LocalFacts, Policy};
 use std::rc::Rc;
 
 impl<R: Runtime> LogStore<R> {

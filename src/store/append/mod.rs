@@ -25,9 +25,9 @@ use crate::partition::{Partition, Phase};
 use crate::recovery::Loader;
 use crate::types::{AppendError, AppendOrigin, StoreOptions};
 use bytes::BytesMut;
+use coreline_formats::ids::PartitionId;
 use coreline_io::Runtime;
 use coreline_io::sync::{OneshotReceiver, oneshot};
-use coreline_pure::ids::PartitionId;
 use std::rc::Rc;
 
 /// Validates appends, and passes them to their logs in order.

@@ -6,11 +6,11 @@
 //! Unknown ids that were looked for are then refused for good. For others, clients get an error after which they try
 //! again, and the registry follows meanwhile.
 
+use coreline_formats::id_map::TopicMap;
+use coreline_formats::ids::TopicId;
+use coreline_formats::log::log_config::LogConfig;
+use coreline_formats::log::schema_ids::{Identifier, KnownSchemas, SchemaIds};
 use coreline_io::{Clock, Monotonic};
-use coreline_pure::id_map::TopicMap;
-use coreline_pure::ids::TopicId;
-use coreline_pure::log::log_config::LogConfig;
-use coreline_pure::log::schema_ids::{Identifier, KnownSchemas, SchemaIds};
 use futures_util::future::{Either, select};
 use std::cell::{Ref, RefCell};
 use std::pin::pin;

@@ -3,10 +3,10 @@
 use crate::append::Appender;
 use crate::partition::pending_appends::Payload;
 use crate::types::{Acks, AppendError, AppendOrigin, ReadError, Role, TxnMarker, TxnState, not_leader};
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::{Offset, PartitionId, ProducerEpoch, ProducerId};
+use coreline_formats::log::transaction_verification::{TxnProducer, VerificationGuard};
 use coreline_io::{Runtime, TaskGroup};
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::ids::{Offset, PartitionId, ProducerEpoch, ProducerId};
-use coreline_pure::log::transaction_verification::{TxnProducer, VerificationGuard};
 use futures_util::FutureExt;
 use std::rc::Rc;
 

@@ -18,11 +18,11 @@ use crate::partition::Partition;
 use crate::partition::pending_appends::{AnswerSender, Outcome, Payload, QueuedAppend};
 use crate::types::{AppendError, AppendOrigin, PartitionSpec, TxnAppend};
 use bytes::BytesMut;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::TopicId;
+use coreline_formats::log::append_validation::{Accepted, Intake, Refused, Unregistered};
+use coreline_formats::log::schema_ids::SchemaIds;
 use coreline_io::{Monotonic, Runtime, TaskGroup};
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::ids::TopicId;
-use coreline_pure::log::append_validation::{Accepted, Intake, Refused, Unregistered};
-use coreline_pure::log::schema_ids::SchemaIds;
 use std::rc::Rc;
 use std::sync::Arc;
 

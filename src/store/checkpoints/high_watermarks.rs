@@ -21,12 +21,12 @@ use crate::partition::map::Partitions;
 use crate::shared::startup_reads::Unclaimed;
 use crate::types::{Role, StoreOptions};
 use bytes::{Buf, Bytes};
+use coreline_formats::id_map::IdMap;
+use coreline_formats::ids::{Offset, PartitionId};
+use coreline_formats::log::journal::{ENTRY_HEADER_LEN, Entry, FileBuilder, FrameBuilder, Lap, decode_frame};
+use coreline_formats::log::log_config::Durability;
 use coreline_io::sync::{Notify, Semaphore};
 use coreline_io::{BLOCK, IoErrorKind, IoResult, Runtime};
-use coreline_pure::id_map::IdMap;
-use coreline_pure::ids::{Offset, PartitionId};
-use coreline_pure::log::journal::{ENTRY_HEADER_LEN, Entry, FileBuilder, FrameBuilder, Lap, decode_frame};
-use coreline_pure::log::log_config::Durability;
 use std::cell::{Cell, RefCell};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
@@ -370,8 +370,8 @@ pub(crate) async fn read_checkpoints<R: Runtime>(rt: &R, data_dir: &Path) -> Sav
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coreline_pure::ids::PartitionIndex;
-    use coreline_pure::log::journal::FRAME_BYTES;
+    use coreline_formats::ids::PartitionIndex;
+    use coreline_formats::log::journal::FRAME_BYTES;
     use proptest::prelude::*;
 
     fn partition(index: i32) -> PartitionId {

@@ -1,6 +1,6 @@
 //! Writes and checks lists of each partition's segments, which are stored outside the partitions' directories. If a
 //! load finds fewer segments, it refuses the partition instead of serving a log with a gap. For the format, and why an
-//! old list stays valid, see [`coreline_pure::log::partition_state::segment_list`].
+//! old list stays valid, see [`coreline_formats::log::partition_state::segment_list`].
 //!
 //! Each shard writes a file with the lists of all its partitions when the store is closed, and every few minutes while
 //! it is in use. Each shard needs the files of all shards at its first load that reads a directory, because its
@@ -18,11 +18,11 @@ use crate::partition::Partition;
 use crate::partition::map::Partitions;
 use crate::shared::startup_reads::Unclaimed;
 use crate::types::{StoreError, StoreOptions};
+use coreline_formats::id_map::{IdMap, walk};
+use coreline_formats::ids::PartitionId;
+use coreline_formats::log::partition_state::segment_list::{Encoder, SegmentList, decode};
 use coreline_io::sync::Semaphore;
 use coreline_io::{IoErrorKind, IoResult, Monotonic, Runtime};
-use coreline_pure::id_map::{IdMap, walk};
-use coreline_pure::ids::PartitionId;
-use coreline_pure::log::partition_state::segment_list::{Encoder, SegmentList, decode};
 use std::cell::{Cell, RefCell};
 use std::cmp::Ordering;
 use std::collections::BTreeMap;

@@ -9,8 +9,8 @@ use crate::flush_queue::queue::Limit;
 use crate::lifecycle::DISK_FULL_CODE;
 use crate::partition::{Lane, Log, Partition};
 use crate::types::CommitTimes;
+use coreline_formats::log::log_config::Durability;
 use coreline_io::{IoErrorKind, Runtime, TaskGroup};
-use coreline_pure::log::log_config::Durability;
 use std::rc::Rc;
 
 impl<R: Runtime> Committer<R> {

@@ -2,16 +2,16 @@
 //!
 //! | heavy clients | light clients |
 //! | --- | --- |
-//! | Their direct writes take turns in the [window](coreline_pure::fair_share::disk_window). | |
+//! | Their direct writes take turns in the [window](coreline_pacing::fair_share::disk_window). | |
 //! | A group commit has half a window of their batches. | Their batches go first. |
 //! | They wait as soon as the journal is getting full. | They use the space that is left. |
 
 use crate::commit::Committer;
 use crate::partition::{Lane, PIECE_BYTES_MAX, Partition};
 use crate::shared::shared_disk::SharedDisk;
+use coreline_formats::ids::PartitionId;
 use coreline_io::{Monotonic, Runtime};
-use coreline_pure::fair_share::disk_window::{Phase, Write};
-use coreline_pure::ids::PartitionId;
+use coreline_pacing::fair_share::disk_window::{Phase, Write};
 use std::rc::Rc;
 
 /// The share of the disk that heavy clients of this shard have at the moment.

@@ -1,7 +1,7 @@
 //! Hooks that are called when records are committed or become readable, and when transaction markers are committed.
 
 use crate::types::{CommitHook, EndOffsets, HighWatermarkHook, MarkerHook, TxnMarker};
-use coreline_pure::ids::{Offset, PartitionId};
+use coreline_formats::ids::{Offset, PartitionId};
 use std::cell::RefCell;
 use std::rc::Rc;
 

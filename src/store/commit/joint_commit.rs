@@ -16,9 +16,9 @@ use crate::commit::Committer;
 use crate::commit::group_commit::Group;
 use crate::partition::Partition;
 use crate::types::Role;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::PartitionId;
 use coreline_io::{IoError, Runtime};
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::ids::PartitionId;
 
 impl<R: Runtime> Committer<R> {
     /// See [`crate::LogStore::can_join`].

@@ -40,10 +40,10 @@ use crate::partition::map::Partitions;
 use crate::partition_load::Activity;
 use crate::segments::SegmentWriter;
 use crate::types::{OfferHook, StoreOptions};
+use coreline_cluster::stalls::write_times::WriteTimes;
+use coreline_formats::ids::PartitionId;
 use coreline_io::sync::Notify;
 use coreline_io::{Monotonic, Runtime};
-use coreline_pure::ids::PartitionId;
-use coreline_pure::stalls::write_times::WriteTimes;
 use std::cell::{Cell, OnceCell};
 use std::rc::Rc;
 

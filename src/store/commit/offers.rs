@@ -12,8 +12,8 @@ use crate::commit::Committer;
 use crate::lifecycle::DISK_FULL_CODE;
 use crate::partition::Log;
 use crate::types::{AppendError, Offer, OfferHook};
+use coreline_formats::ids::{LeaderEpoch, PartitionId};
 use coreline_io::Runtime;
-use coreline_pure::ids::{LeaderEpoch, PartitionId};
 
 impl<R: Runtime> Committer<R> {
     /// See [`crate::LogStore::offer_uncommitted`].

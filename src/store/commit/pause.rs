@@ -1,4 +1,4 @@
-//! Lets a group commit wait for more appends, as [`coreline_pure::log::commit_pace`] decides.
+//! Lets a group commit wait for more appends, as [`coreline_formats::log::commit_pace`] decides.
 
 use crate::commit::Committer;
 use coreline_io::{Monotonic, Runtime};

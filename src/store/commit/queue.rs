@@ -2,13 +2,13 @@
 
 use crate::partition::Partition;
 use bytes::BytesMut;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::id_map::IdMap;
+use coreline_formats::ids::PartitionId;
+use coreline_formats::log::commit_pace::CommitPace;
+use coreline_formats::log::journal::{EncodedFrame, Entry};
 use coreline_io::Monotonic;
 use coreline_io::sync::{Notify, OneshotSender};
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::id_map::IdMap;
-use coreline_pure::ids::PartitionId;
-use coreline_pure::log::commit_pace::CommitPace;
-use coreline_pure::log::journal::{EncodedFrame, Entry};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeSet, VecDeque};
 use std::rc::Rc;

@@ -5,9 +5,9 @@ use crate::commit::Committer;
 use crate::flush_queue::queue::Limit;
 use crate::partition::Partition;
 use crate::types::{FatalReason, StoreError};
+use coreline_formats::ids::PartitionId;
+use coreline_formats::log::log_config::Durability;
 use coreline_io::{Monotonic, Runtime, TaskGroup};
-use coreline_pure::ids::PartitionId;
-use coreline_pure::log::log_config::Durability;
 use std::rc::Rc;
 use std::time::Duration;
 

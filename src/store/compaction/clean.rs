@@ -8,19 +8,19 @@ use crate::compaction::{CleanError, Compactor, check_not_rebuilding, rules, seal
 use crate::files::PartitionPath;
 use crate::partition::{Partition, TxnFile};
 use bytes::Bytes;
-use coreline_io::{File, IoError, IoErrorKind, Runtime};
-use coreline_pure::ids::{Offset, ProducerId};
-use coreline_pure::log::batch::RecordBatchHeader;
-use coreline_pure::log::compaction::{
+use coreline_formats::ids::{Offset, ProducerId};
+use coreline_formats::log::batch::RecordBatchHeader;
+use coreline_formats::log::compaction::{
     Assessment, BatchCleaner, Cleaned, Counts, KeyReader, KeyStep, OffsetMap, Retention, SegmentView, Step, Swap,
     Transactions, group,
 };
-use coreline_pure::log::leader_epochs::LeaderEpochs;
-use coreline_pure::log::log_config::LogConfig;
-use coreline_pure::log::producer_state::ProducerEntry;
-use coreline_pure::log::segment::{FileKind, file_name};
-use coreline_pure::log::txn_index::{AbortedTxn, FileNote};
-use coreline_pure::log::{batch, txn_index};
+use coreline_formats::log::leader_epochs::LeaderEpochs;
+use coreline_formats::log::log_config::LogConfig;
+use coreline_formats::log::producer_state::ProducerEntry;
+use coreline_formats::log::segment::{FileKind, file_name};
+use coreline_formats::log::txn_index::{AbortedTxn, FileNote};
+use coreline_formats::log::{batch, txn_index};
+use coreline_io::{File, IoError, IoErrorKind, Runtime};
 use std::cell::Cell;
 use std::collections::HashMap;
 use std::rc::Rc;

@@ -5,9 +5,9 @@ use crate::compaction::CleanError;
 use crate::files::{PartitionPath, ReadOnlyFile};
 use crate::partition::index_builder::IndexBuilder;
 use bytes::{Bytes, BytesMut};
+use coreline_formats::log::batch;
+use coreline_formats::log::batch::RecordBatchHeader;
 use coreline_io::{BLOCK, File, IoResult, Runtime};
-use coreline_pure::log::batch;
-use coreline_pure::log::batch::RecordBatchHeader;
 
 /// Reads a sealed segment batch by batch, and checks each batch.
 pub(super) struct BatchReader<R: Runtime> {

@@ -5,8 +5,8 @@
 use crate::compaction::clean::Job;
 use crate::compaction::{CleanError, Compactor};
 use crate::shared::shared_cleaner::Loan;
+use coreline_formats::log::compaction::OffsetMap;
 use coreline_io::Runtime;
-use coreline_pure::log::compaction::OffsetMap;
 use std::time::Duration;
 
 /// How often a waiting cleaner checks whether it may go on, or must give up.

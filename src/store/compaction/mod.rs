@@ -9,7 +9,7 @@
 //! | `on_demand` | compaction on request |
 //! | `swap` | replaces old segments with the cleaned one |
 //!
-//! [`coreline_pure::log::compaction`] makes the decisions: dirty ratio, ranges, which records stay.
+//! [`coreline_formats::log::compaction`] makes the decisions: dirty ratio, ranges, which records stay.
 
 mod clean;
 mod files;
@@ -33,12 +33,12 @@ use crate::segment_locks::SegmentLocks;
 use crate::segments::SegmentWriter;
 use crate::shared::shared_cleaner::SharedCleaner;
 use crate::types::{CleanerOptions, StoreError};
-use coreline_io::{IoErrorKind, Monotonic, Runtime};
-use coreline_pure::log::compaction::{
+use coreline_formats::log::compaction::{
     Assessment, CleanerCheckpoint, CleaningRules, LogView, SegmentView, assess, choose,
 };
-use coreline_pure::log::index::{OFFSET_ENTRY_LEN, TIME_ENTRY_LEN};
-use coreline_pure::log::log_config::LogConfig;
+use coreline_formats::log::index::{OFFSET_ENTRY_LEN, TIME_ENTRY_LEN};
+use coreline_formats::log::log_config::LogConfig;
+use coreline_io::{IoErrorKind, Monotonic, Runtime};
 use futures_util::future::select;
 use std::cell::RefCell;
 use std::pin::pin;

@@ -8,10 +8,10 @@
 use crate::compaction::{CleanError, Compactor};
 use crate::partition::{Log, Partition, Segment};
 use crate::types::{CompactionState, EndOffsets, ReadError};
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::{Offset, PartitionId};
+use coreline_formats::log::compaction::Assessment;
 use coreline_io::Runtime;
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::ids::{Offset, PartitionId};
-use coreline_pure::log::compaction::Assessment;
 use std::rc::Rc;
 use std::time::Duration;
 

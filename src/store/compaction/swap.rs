@@ -19,8 +19,8 @@ use crate::files::swap::ignore_missing;
 use crate::partition::segments_lock::SegmentsLock;
 use crate::partition::tail::RemovedRuns;
 use crate::partition::{Log, Partition, Segment, TxnFile};
+use coreline_formats::log::compaction::Swap;
 use coreline_io::{IoErrorKind, IoResult, Runtime};
-use coreline_pure::log::compaction::Swap;
 use std::rc::Rc;
 use std::time::Duration;
 

@@ -3,8 +3,8 @@
 use crate::file_names::CHECKPOINT_FILE;
 use crate::files::PartitionFiles;
 use crate::partition::Partition;
+use coreline_formats::log::compaction::CleanerCheckpoint;
 use coreline_io::{IoErrorKind, IoResult, Runtime};
-use coreline_pure::log::compaction::CleanerCheckpoint;
 
 impl<R: Runtime> PartitionFiles<R> {
     /// Returns the checkpoint, which has zeros if the log has never been compacted.

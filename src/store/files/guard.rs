@@ -16,10 +16,10 @@ use crate::checkpoints::states::Invalidated;
 use crate::file_names::{DELETED_FILE_SUFFIX, REWRITTEN_FILE};
 use crate::files::{PartitionFiles, PartitionPath};
 use crate::partition::{Partition, Piece, Segment};
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::log::log_config::Durability;
+use coreline_formats::log::segment::{FileKind, parse_file_name};
 use coreline_io::{IoErrorKind, IoResult, OpenOptions, Runtime};
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::log::log_config::Durability;
-use coreline_pure::log::segment::{FileKind, parse_file_name};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 

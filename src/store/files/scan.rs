@@ -4,11 +4,11 @@ use crate::files::PartitionFiles;
 use crate::partition::Partition;
 use crate::types::StoreError;
 use bytes::{Buf, Bytes};
+use coreline_formats::log::batch;
+use coreline_formats::log::batch::RecordBatchHeader;
+use coreline_formats::log::index::OffsetEntry;
+use coreline_formats::log::segment::{FileKind, ScanEnd, scan};
 use coreline_io::Runtime;
-use coreline_pure::log::batch;
-use coreline_pure::log::batch::RecordBatchHeader;
-use coreline_pure::log::index::OffsetEntry;
-use coreline_pure::log::segment::{FileKind, ScanEnd, scan};
 use std::ops::ControlFlow;
 use std::rc::Rc;
 

@@ -5,9 +5,9 @@ use crate::checkpoints::states::Invalidated;
 use crate::files::PartitionFiles;
 use crate::files::guard::WriteGuard;
 use crate::types::StoreError;
+use coreline_formats::log::compaction::Swap;
+use coreline_formats::log::segment::{FileKind, file_name};
 use coreline_io::{DirEntry, IoError, IoErrorKind, IoResult, Runtime};
-use coreline_pure::log::compaction::Swap;
-use coreline_pure::log::segment::{FileKind, file_name};
 
 impl<R: Runtime> PartitionFiles<R> {
     pub(crate) async fn rename_cleaned(&self, guard: &WriteGuard<'_, R, Invalidated>, swap: &Swap) -> IoResult<()> {

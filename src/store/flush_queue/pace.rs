@@ -11,7 +11,7 @@
 //! and the journal can free its files.
 //!
 //! The pace holds while nobody waits for the flushers. Otherwise they write as fast as they can, or, beside light clients, one
-//! [window](coreline_pure::fair_share::disk_window) at a time.
+//! [window](coreline_pacing::fair_share::disk_window) at a time.
 
 use crate::flush_queue::FlushScheduler;
 use crate::flush_queue::queue::Limit;

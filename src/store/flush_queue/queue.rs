@@ -1,10 +1,10 @@
 //! The queue of partitions that wait for a flush, how many of them a round takes, and the state of its pace.
 
 use crate::partition::{PIECE_BYTES_MAX, Partition};
+use coreline_formats::id_map::walk;
+use coreline_formats::ids::PartitionId;
 use coreline_io::sync::Notify;
 use coreline_io::{BLOCK, Monotonic};
-use coreline_pure::id_map::walk;
-use coreline_pure::ids::PartitionId;
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::rc::Rc;
@@ -121,8 +121,8 @@ impl FlushQueue {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coreline_pure::id_map::IdMap;
-    use coreline_pure::ids::PartitionIndex;
+    use coreline_formats::id_map::IdMap;
+    use coreline_formats::ids::PartitionIndex;
 
     #[test]
     fn passes_take_turns_if_there_are_too_many_partitions_for_one() {

@@ -15,13 +15,13 @@ use crate::indexes::short_segments::lost_by_index;
 use crate::partition::{Log, Partition, Segment, TxnFile};
 use crate::types::{ReadError, read_failed};
 use bytes::Bytes;
-use coreline_io::{IoErrorKind, Runtime};
-use coreline_pure::log::batch;
-use coreline_pure::log::batch::RecordBatchHeader;
-use coreline_pure::log::index::{
+use coreline_formats::log::batch;
+use coreline_formats::log::batch::RecordBatchHeader;
+use coreline_formats::log::index::{
     OffsetEntry, TimeEntry, offset_index_is_sound, time_index_is_sound, valid_offset_index,
 };
-use coreline_pure::log::segment::FileKind;
+use coreline_formats::log::segment::FileKind;
+use coreline_io::{IoErrorKind, Runtime};
 use std::ops::ControlFlow;
 use std::rc::Rc;
 

@@ -9,10 +9,10 @@ use crate::indexes::transactions::is_abort;
 use crate::partition::index_builder::IndexBuilder;
 use crate::partition::{Log, Partition, Segment, TxnFile};
 use crate::types::StoreError;
+use coreline_formats::log::batch;
+use coreline_formats::log::batch::RecordBatchHeader;
+use coreline_formats::log::segment::FileKind;
 use coreline_io::{Runtime, TaskGroup};
-use coreline_pure::log::batch;
-use coreline_pure::log::batch::RecordBatchHeader;
-use coreline_pure::log::segment::FileKind;
 use std::rc::Rc;
 use std::time::Duration;
 

@@ -11,9 +11,9 @@
 
 use crate::files::PartitionFiles;
 use crate::partition::Partition;
+use coreline_formats::log::index::{OffsetEntry, offset_index_is_sound, valid_offset_index};
+use coreline_formats::log::segment::FileKind;
 use coreline_io::Runtime;
-use coreline_pure::log::index::{OffsetEntry, offset_index_is_sound, valid_offset_index};
-use coreline_pure::log::segment::FileKind;
 use std::ops::Range;
 use std::rc::Rc;
 

@@ -10,8 +10,8 @@
 //! frames in the files would count again then, also those of partitions that another shard has had since.
 
 use bytes::Bytes;
+use coreline_formats::log::journal::{Entry, FrameBuilder, Lap, decode_frame};
 use coreline_io::{File, IoErrorKind, IoResult, OpenOptions, Runtime};
-use coreline_pure::log::journal::{Entry, FrameBuilder, Lap, decode_frame};
 use std::path::{Path, PathBuf};
 
 const DIRECTORY: &str = "journal-laps";

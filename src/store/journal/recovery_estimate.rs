@@ -3,8 +3,8 @@
 
 use crate::journal::Journal;
 use crate::partition::Log;
+use coreline_formats::log::recovery_time::Remains;
 use coreline_io::Runtime;
-use coreline_pure::log::recovery_time::Remains;
 
 /// An estimate looks at so many partitions at most: a group commit waits for it.
 const SAMPLE_MAX: usize = 2048;

@@ -1,14 +1,14 @@
 //! Limits the size of the journal, so that a restart after a crash takes no longer than `coreline.recovery.max.ms`.
 //!
 //! The limit is calculated when all partitions are assigned and whenever a lap begins, from what such a restart would
-//! have to recover ([`coreline_pure::log::recovery_time`]). Above the limit, the batches of the oldest lap are flushed
+//! have to recover ([`coreline_formats::log::recovery_time`]). Above the limit, the batches of the oldest lap are flushed
 //! to segments, with pauses, like other flushes that nobody waits for. A quarter above the limit, they are flushed as
 //! fast as possible. Laps are only freed as a whole, so the limit is at least one file.
 //!
 //! If the partitions alone take longer than a restart may, no journal is short enough. Its flushes then keep their
 //! pauses: they would only hold up the clients.
 
-use coreline_pure::log::recovery_time::{RecoveryCosts, Remains};
+use coreline_formats::log::recovery_time::{RecoveryCosts, Remains};
 use std::cell::Cell;
 use std::time::Duration;
 

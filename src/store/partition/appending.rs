@@ -4,12 +4,12 @@
 use super::Log;
 use crate::types::{AppendError, AppendOrigin, Appended, PartitionSpec, TxnAppend, TxnMarker};
 use bytes::{Bytes, BytesMut};
-use coreline_pure::ids::Offset;
-use coreline_pure::log::append_validation::Accepted;
-use coreline_pure::log::batch::{self, RecordBatchHeader};
-use coreline_pure::log::log_config::{LogConfig, TimestampType};
-use coreline_pure::log::producer_state::{Check, ProducerError};
-use coreline_pure::log::txn_marker::{EndTxnMarker, build_marker, read_marker};
+use coreline_formats::ids::Offset;
+use coreline_formats::log::append_validation::Accepted;
+use coreline_formats::log::batch::{self, RecordBatchHeader};
+use coreline_formats::log::log_config::{LogConfig, TimestampType};
+use coreline_formats::log::producer_state::{Check, ProducerError};
+use coreline_formats::log::txn_marker::{EndTxnMarker, build_marker, read_marker};
 
 /// The result of an append.
 pub(crate) struct Done {

@@ -2,10 +2,10 @@
 
 use super::Log;
 use crate::types::{PartitionSpec, Role};
-use coreline_pure::ids::LeaderEpoch;
-use coreline_pure::log::partition_state::segment_list::SegmentList;
-use coreline_pure::log::producer_state::ProducerStates;
-use coreline_pure::log::transaction_verification::Verifications;
+use coreline_formats::ids::LeaderEpoch;
+use coreline_formats::log::partition_state::segment_list::SegmentList;
+use coreline_formats::log::producer_state::ProducerStates;
+use coreline_formats::log::transaction_verification::Verifications;
 
 /// State of a log at the time of the move. The other shard applies it right after the load, before the first append.
 #[derive(Clone, Debug)]

@@ -8,9 +8,9 @@
 use super::pending_appends::AnswerSender;
 use super::{Commit, Log, Progress, Waiter};
 use crate::types::{Appended, CommitTimes, PartitionSpec};
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::log::log_config::Durability;
 use coreline_io::Monotonic;
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::log::log_config::Durability;
 use std::num::NonZeroI64;
 use std::ops::Range;
 

@@ -4,8 +4,8 @@ use super::segments_lock::SegmentsLock;
 use super::tail::{RunRef, TailBatch};
 use super::{Log, Segment};
 use bytes::Bytes;
+use coreline_formats::log::partition_state::PRODUCERS_BYTES_MAX;
 use coreline_io::BLOCK;
-use coreline_pure::log::partition_state::PRODUCERS_BYTES_MAX;
 
 /// Limit on the bytes of one write to a segment.
 pub(crate) const PIECE_BYTES_MAX: usize = 4 << 20;
@@ -287,9 +287,9 @@ impl Log {
 mod tests {
     use super::*;
     use crate::partition::Segment;
-    use coreline_pure::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
-    use coreline_pure::log::batch::{BatchBuilder, parse_header};
-    use coreline_pure::log::producer_state::ProducerStates;
+    use coreline_formats::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
+    use coreline_formats::log::batch::{BatchBuilder, parse_header};
+    use coreline_formats::log::producer_state::ProducerStates;
 
     #[test]
     fn a_flush_does_not_encode_more_producers_than_a_state_has_room_for() {

@@ -4,9 +4,9 @@
 //! follows when the segment is sealed or the store is closed. After a crash, a scan from the last written entry
 //! restores the rest.
 
+use coreline_formats::log::index::{OFFSET_ENTRY_LEN, OffsetEntry, TIME_ENTRY_LEN, TimeEntry};
+use coreline_formats::log::segment_mark::SegmentMark;
 use coreline_io::BLOCK;
-use coreline_pure::log::index::{OFFSET_ENTRY_LEN, OffsetEntry, TIME_ENTRY_LEN, TimeEntry};
-use coreline_pure::log::segment_mark::SegmentMark;
 use serde::{Deserialize, Serialize};
 
 /// The final part of a time index grows by this many bytes, which are both whole blocks and whole entries. So the pending bytes
@@ -268,9 +268,9 @@ mod tests {
     /// entry.
     #[test]
     fn indexes_are_kafkas() {
-        let log = include_bytes!("../../pure/log/testdata/kafka-4.2/00000000000000000000.log");
+        let log = include_bytes!("../../formats/log/testdata/kafka-4.2/00000000000000000000.log");
         let mut built = IndexBuilder::new(0);
-        let _ = coreline_pure::log::segment::scan(log, 0, |header, position| {
+        let _ = coreline_formats::log::segment::scan(log, 0, |header, position| {
             if header.base_offset.0 == 24 {
                 built.push_time();
                 return std::ops::ControlFlow::Break(());
@@ -279,8 +279,8 @@ mod tests {
             built.on_batch(base, last, header.max_timestamp, position as u64, header.size_in_bytes() as u32, 300);
             std::ops::ControlFlow::Continue(())
         });
-        let offsets = include_bytes!("../../pure/log/testdata/kafka-4.2/00000000000000000000.index");
-        let times = include_bytes!("../../pure/log/testdata/kafka-4.2/00000000000000000000.timeindex");
+        let offsets = include_bytes!("../../formats/log/testdata/kafka-4.2/00000000000000000000.index");
+        let times = include_bytes!("../../formats/log/testdata/kafka-4.2/00000000000000000000.timeindex");
         assert_eq!(built.offsets.pending, offsets[..5 * 8]);
         assert_eq!(built.times.pending, times[..5 * 12]);
     }

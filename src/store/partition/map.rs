@@ -3,10 +3,10 @@
 use crate::partition::carried_state::Handed;
 use crate::partition::{Log, Partition, prefetch};
 use crate::types::{AppendError, ReadError};
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::id_map::{IdMap, walk};
+use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId, PartitionIndex, TopicId};
 use coreline_io::Monotonic;
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::id_map::{IdMap, walk};
-use coreline_pure::ids::{LeaderEpoch, Offset, PartitionId, PartitionIndex, TopicId};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;

@@ -4,9 +4,9 @@ use super::Log;
 use super::appending::Done;
 use crate::types::{AppendError, Appended, MirroredBatches, PartitionSpec};
 use bytes::Bytes;
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::ids::Offset;
-use coreline_pure::log::batch::RecordBatchHeader;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::Offset;
+use coreline_formats::log::batch::RecordBatchHeader;
 
 /// Adds batches of another cluster, with their offsets. Their producers were checked there.
 pub(crate) fn append(

@@ -46,12 +46,12 @@ mod unsynced;
 
 use crate::types::{Appended, EndOffsets, PartitionSpec};
 pub(crate) use committing::Submitted;
+use coreline_formats::ids::{Offset, PartitionId};
+use coreline_formats::log::compaction::CleanerCheckpoint;
+use coreline_formats::log::leader_epochs::LeaderEpochs;
+use coreline_formats::log::partition_metadata;
 use coreline_io::Monotonic;
 use coreline_io::sync::Notify;
-use coreline_pure::ids::{Offset, PartitionId};
-use coreline_pure::log::compaction::CleanerCheckpoint;
-use coreline_pure::log::leader_epochs::LeaderEpochs;
-use coreline_pure::log::partition_metadata;
 pub(crate) use files::Directory;
 use files::Files;
 pub(crate) use flushing::{Flushed, PIECE_BYTES_MAX, Piece};

@@ -5,9 +5,9 @@ use super::seldom::Seldom;
 use crate::types::{
     AppendError, AppendOrigin, Appended, CommitTimes, MirroredBatches, TxnAppend, TxnMarker, UntilCommitted,
 };
+use coreline_formats::log::append_validation::Accepted;
 use coreline_io::Monotonic;
 use coreline_io::sync::OneshotSender;
-use coreline_pure::log::append_validation::Accepted;
 use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::rc::Rc;

@@ -1,7 +1,7 @@
 //! Snapshots of the producer state: existing files, and new snapshots, each written once all batches before it are
 //! durable.
 
-use coreline_pure::log::producer_state::ProducerStates;
+use coreline_formats::log::producer_state::ProducerStates;
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 

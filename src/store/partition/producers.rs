@@ -1,13 +1,13 @@
 //! The producers of a log: their sequence numbers and transactions, and how to take back what removed batches changed.
 
 use crate::types::{TxnMarker, TxnState};
+use coreline_formats::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
+use coreline_formats::log::batch::{RecordBatchHeader, TRANSACTIONAL};
+use coreline_formats::log::producer_state::{Check, ExpiryStep, Noted, ProducerError, ProducerStates, Undo};
+use coreline_formats::log::transaction_verification::{TxnProducer, VerificationGuard, Verifications};
+use coreline_formats::log::txn_index::AbortedTxn;
+use coreline_formats::log::txn_marker::EndTxnMarker;
 use coreline_io::prefetch;
-use coreline_pure::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
-use coreline_pure::log::batch::{RecordBatchHeader, TRANSACTIONAL};
-use coreline_pure::log::producer_state::{Check, ExpiryStep, Noted, ProducerError, ProducerStates, Undo};
-use coreline_pure::log::transaction_verification::{TxnProducer, VerificationGuard, Verifications};
-use coreline_pure::log::txn_index::AbortedTxn;
-use coreline_pure::log::txn_marker::EndTxnMarker;
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 

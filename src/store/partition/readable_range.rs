@@ -4,9 +4,9 @@
 use super::Log;
 use super::replica::Replica;
 use crate::types::{AppendError, CommitTimes, EndOffsets, Isolation, ReadError, Role, TxnMarker};
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::Offset;
 use coreline_io::Monotonic;
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::ids::Offset;
 use std::collections::VecDeque;
 
 /// Changes that follow from a commit or from the other replicas. The caller reports them to listeners and to the

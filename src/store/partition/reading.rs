@@ -3,8 +3,8 @@
 use super::Log;
 use super::tail::{RunRef, TailBatch};
 use crate::types::{Isolation, ReadError, ReadRequest, ReadResult};
-use coreline_pure::ids::Offset;
-use coreline_pure::log::index::TimeEntry;
+use coreline_formats::ids::Offset;
+use coreline_formats::log::index::TimeEntry;
 
 /// What a read finds in memory: the result, or where to look on disk.
 pub(crate) enum ReadPlan {

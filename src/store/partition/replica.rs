@@ -2,8 +2,8 @@
 
 use super::pending_appends::AnswerSender;
 use crate::types::{AppendError, Appended, CommitTimes};
+use coreline_formats::error_code::ErrorCode;
 use coreline_io::Monotonic;
-use coreline_pure::error_code::ErrorCode;
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 
@@ -113,8 +113,8 @@ impl Replica {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use coreline_formats::ids::Offset;
     use coreline_io::sync::oneshot;
-    use coreline_pure::ids::Offset;
     use futures_util::FutureExt;
 
     #[test]

@@ -2,8 +2,8 @@
 
 use super::index_builder::IndexBuilder;
 use crate::types::ReadError;
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::log::txn_index::{AbortedTxn, FileNote};
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::log::txn_index::{AbortedTxn, FileNote};
 use serde::{Deserialize, Serialize};
 
 /// A segment of a log, on disk or still to be written.

@@ -3,9 +3,9 @@
 use super::read_hints::{Hint, Hints};
 use super::segment::{Segment, TxnFile};
 use super::tail::TailBatch;
-use coreline_pure::log::batch::RecordBatchHeader;
-use coreline_pure::log::log_config::LogConfig;
-use coreline_pure::log::segment_roll::{ActiveSegment, roll_jitter_ms};
+use coreline_formats::log::batch::RecordBatchHeader;
+use coreline_formats::log::log_config::LogConfig;
+use coreline_formats::log::segment_roll::{ActiveSegment, roll_jitter_ms};
 use serde::{Deserialize, Serialize};
 use std::ops::Deref;
 

@@ -3,11 +3,11 @@
 
 use super::index_builder::IndexBuilder;
 use super::{Log, Segment, TxnFile};
-use coreline_pure::ids::{LeaderEpoch, Offset};
-use coreline_pure::log::partition_state::PartitionState;
-use coreline_pure::log::partition_state::segment_list::SegmentList;
-use coreline_pure::log::producer_state::ProducerStates;
-use coreline_pure::log::segment_mark::SegmentMark;
+use coreline_formats::ids::{LeaderEpoch, Offset};
+use coreline_formats::log::partition_state::PartitionState;
+use coreline_formats::log::partition_state::segment_list::SegmentList;
+use coreline_formats::log::producer_state::ProducerStates;
+use coreline_formats::log::segment_mark::SegmentMark;
 
 impl Log {
     /// Returns the mark of everything that is synced. `None` during a flush, because the index already contains what

@@ -3,8 +3,8 @@
 
 use super::{Commit, Log, Segment};
 use crate::types::AppendError;
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::ids::Offset;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::Offset;
 
 impl Log {
     /// Removes all batches that are not committed and refuses the appends that wait for them. None of these was

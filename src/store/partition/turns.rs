@@ -1,7 +1,7 @@
 //! A lock per partition for operations that remove batches from the end of its log, or all of them.
 
+use coreline_formats::ids::PartitionId;
 use coreline_io::sync::Notify;
-use coreline_pure::ids::PartitionId;
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 
@@ -54,7 +54,7 @@ impl Turns {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coreline_pure::ids::PartitionIndex;
+    use coreline_formats::ids::PartitionIndex;
     use futures_util::FutureExt;
 
     #[test]

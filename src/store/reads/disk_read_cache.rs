@@ -3,9 +3,9 @@
 
 use crate::types::ReadError;
 use bytes::Bytes;
+use coreline_formats::id_map::IdMap;
 use coreline_io::Monotonic;
 use coreline_io::sync::{Notify, Semaphore};
-use coreline_pure::id_map::IdMap;
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::{HashMap, VecDeque};
 use std::hash::{BuildHasherDefault, DefaultHasher};

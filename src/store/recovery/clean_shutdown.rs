@@ -3,8 +3,8 @@
 
 use crate::journal::last_lap;
 use crate::types::StoreError;
+use coreline_formats::log::journal::Lap;
 use coreline_io::{IoErrorKind, Runtime};
-use coreline_pure::log::journal::Lap;
 use std::collections::BTreeSet;
 use std::path::Path;
 

@@ -5,8 +5,8 @@ use crate::recovery::Loader;
 use crate::recovery::load::OnDisk;
 use crate::types::Role;
 use bytes::Bytes;
+use coreline_formats::log::partition_state::PartitionState;
 use coreline_io::{DirContents, Runtime};
-use coreline_pure::log::partition_state::PartitionState;
 use std::rc::Rc;
 
 impl<R: Runtime> Loader<R> {

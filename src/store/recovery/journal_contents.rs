@@ -2,10 +2,10 @@
 //! part.
 
 use bytes::Bytes;
-use coreline_pure::id_map::IdMap;
-use coreline_pure::ids::PartitionId;
-use coreline_pure::log::batch;
-use coreline_pure::log::segment_mark::SegmentMark;
+use coreline_formats::id_map::IdMap;
+use coreline_formats::ids::PartitionId;
+use coreline_formats::log::batch;
+use coreline_formats::log::segment_mark::SegmentMark;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 

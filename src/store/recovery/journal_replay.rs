@@ -18,10 +18,10 @@ use crate::journal::ring::{LapState, Live, Ring, file_name, make_dir, parse_file
 use crate::recovery::clean_shutdown::take_clean_mark;
 use crate::recovery::journal_contents::{JournalContents, Recovered, ReplayedEntries, Unsettled};
 use crate::types::{StoreError, StoreOptions};
+use coreline_formats::id_map::IdMap;
+use coreline_formats::log::journal::{Entry, Lap};
+use coreline_formats::log::recovery_time::RecoveryCosts;
 use coreline_io::{File, OpenOptions, Runtime};
-use coreline_pure::id_map::IdMap;
-use coreline_pure::log::journal::{Entry, Lap};
-use coreline_pure::log::recovery_time::RecoveryCosts;
 use std::collections::VecDeque;
 use std::path::Path;
 

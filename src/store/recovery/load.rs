@@ -14,12 +14,12 @@ use crate::recovery::directory_files::{list, small_files};
 use crate::recovery::journal_contents::Recovered;
 use crate::types::{AppendError, ReadError, Role, StoreError};
 use bytes::Bytes;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::{Offset, PartitionId};
+use coreline_formats::log::batch;
+use coreline_formats::log::segment::FileKind;
+use coreline_formats::log::txn_index::decode_notes;
 use coreline_io::{DirContents, IoError, IoErrorKind, IoResult, Runtime, TaskGroup};
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::ids::{Offset, PartitionId};
-use coreline_pure::log::batch;
-use coreline_pure::log::segment::FileKind;
-use coreline_pure::log::txn_index::decode_notes;
 use std::rc::Rc;
 use std::time::Duration;
 

@@ -4,8 +4,8 @@ use crate::partition::Partition;
 use crate::recovery::Loader;
 use crate::recovery::directory_files::Listing;
 use crate::types::StoreError;
+use coreline_formats::log::segment::FileKind;
 use coreline_io::Runtime;
-use coreline_pure::log::segment::FileKind;
 use std::rc::Rc;
 
 impl<R: Runtime> Loader<R> {

@@ -26,8 +26,8 @@ use crate::recovery::Loader;
 use crate::recovery::journal_contents::Recovered;
 use crate::recovery::load::OnDisk;
 use crate::types::StoreError;
+use coreline_formats::log::segment::{FileKind, file_name};
 use coreline_io::Runtime;
-use coreline_pure::log::segment::{FileKind, file_name};
 use std::ops::Range;
 
 impl<R: Runtime> Loader<R> {

@@ -4,8 +4,8 @@ use crate::file_names::REWRITTEN_FILE;
 use crate::partition::Partition;
 use crate::recovery::Loader;
 use crate::types::StoreError;
+use coreline_formats::log::partition_state::segment_list::Found;
 use coreline_io::{DirContents, Runtime};
-use coreline_pure::log::partition_state::segment_list::Found;
 
 impl<R: Runtime> Loader<R> {
     /// Refuses a partition whose directory is missing or lacks a listed segment. `start` is the log start offset,

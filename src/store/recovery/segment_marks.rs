@@ -17,9 +17,9 @@ use crate::partition::index_builder::IndexBuilder;
 use crate::recovery::Loader;
 use crate::types::StoreError;
 use bytes::Bytes;
+use coreline_formats::log::batch;
+use coreline_formats::log::segment_mark::SegmentMark;
 use coreline_io::Runtime;
-use coreline_pure::log::batch;
-use coreline_pure::log::segment_mark::SegmentMark;
 
 impl<R: Runtime> Loader<R> {
     /// Returns the mark of the last segment, which begins at `base`, with the offset where the mark ends, and the

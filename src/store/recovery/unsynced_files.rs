@@ -25,8 +25,8 @@ use crate::recovery::Loader;
 use crate::recovery::journal_contents::Recovered;
 use crate::types::StoreError;
 use bytes::Bytes;
+use coreline_formats::log::segment::{FileKind, file_name};
 use coreline_io::{BLOCK, DirContents, File, IoError, IoErrorKind, IoResult, Runtime};
-use coreline_pure::log::segment::{FileKind, file_name};
 use std::rc::Rc;
 
 static ZEROS: [u8; BLOCK] = [0; BLOCK];

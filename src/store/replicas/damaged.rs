@@ -15,10 +15,10 @@
 use crate::partition::{Partition, Phase};
 use crate::replicas::{Replicas, check_follows};
 use crate::types::{ReadError, not_leader, read_failed, store_failed};
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::{LeaderEpoch, PartitionId};
+use coreline_formats::protocol::topic_name::{DAMAGED_SUFFIX, STRAY_SUFFIX};
 use coreline_io::{Runtime, TaskGroup};
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::ids::{LeaderEpoch, PartitionId};
-use coreline_pure::protocol::topic_name::{DAMAGED_SUFFIX, STRAY_SUFFIX};
 use std::rc::Rc;
 
 impl<R: Runtime> Replicas<R> {

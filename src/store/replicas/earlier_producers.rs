@@ -11,11 +11,11 @@ use crate::partition::{Log, Partition};
 use crate::replicas::{Replicas, check_follows};
 use crate::types::{ReadError, read_failed};
 use bytes::Bytes;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
+use coreline_formats::log::producer_state::ProducerStates;
+use coreline_formats::log::segment::FileKind;
 use coreline_io::{Runtime, TaskGroup};
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::ids::{LeaderEpoch, Offset, PartitionId};
-use coreline_pure::log::producer_state::ProducerStates;
-use coreline_pure::log::segment::FileKind;
 use std::rc::Rc;
 
 impl<R: Runtime> Replicas<R> {

@@ -6,12 +6,12 @@ use crate::partition::{Log, Partition};
 use crate::replicas::Replicas;
 use crate::types::{AppendError, Appended, LeadingGap, PartitionSpec, Role};
 use bytes::Bytes;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
+use coreline_formats::log::batch;
+use coreline_formats::log::batch::{BatchError, RecordBatchHeader};
 use coreline_io::sync::{OneshotReceiver, oneshot};
 use coreline_io::{Monotonic, Runtime};
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::ids::{LeaderEpoch, Offset, PartitionId};
-use coreline_pure::log::batch;
-use coreline_pure::log::batch::{BatchError, RecordBatchHeader};
 use std::rc::Rc;
 
 /// The batches of one fetch in the log, on their way to be committed.

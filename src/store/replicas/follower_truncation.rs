@@ -17,12 +17,12 @@ use crate::replicas::fetched::last_epoch;
 use crate::replicas::unreadable::UNREADABLE;
 use crate::replicas::{CheckRole, Diverged, Replicas, check_follows};
 use crate::types::{EndOffsets, ReadError, Role, not_leader, read_failed};
+use coreline_cluster::replication::truncation::PlannedTruncation;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
+use coreline_formats::log::journal::Entry;
+use coreline_formats::log::journal::salvage::LogEnd;
 use coreline_io::{Runtime, TaskGroup};
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::ids::{LeaderEpoch, Offset, PartitionId};
-use coreline_pure::log::journal::Entry;
-use coreline_pure::log::journal::salvage::LogEnd;
-use coreline_pure::replication::truncation::PlannedTruncation;
 use std::rc::Rc;
 
 /// How to truncate a log.

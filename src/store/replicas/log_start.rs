@@ -14,12 +14,12 @@ use crate::partition::Partition;
 use crate::recovery::journal_contents::Recovered;
 use crate::replicas::{Replicas, check_follows};
 use crate::types::{ReadError, Role, StoreError, not_leader, read_failed, store_failed};
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
+use coreline_formats::log::journal::Entry;
+use coreline_formats::log::segment::FileKind;
+use coreline_formats::protocol::topic_name::DAMAGED_SUFFIX;
 use coreline_io::{Runtime, TaskGroup};
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::ids::{LeaderEpoch, Offset, PartitionId};
-use coreline_pure::log::journal::Entry;
-use coreline_pure::log::segment::FileKind;
-use coreline_pure::protocol::topic_name::DAMAGED_SUFFIX;
 use std::path::PathBuf;
 use std::rc::Rc;
 

@@ -14,9 +14,9 @@ use crate::partition::Partition;
 use crate::replicas::log_start::OldFiles;
 use crate::replicas::{Replicas, check_follows};
 use crate::types::{ReadError, not_leader, read_failed};
+use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
+use coreline_formats::log::compaction::{CleanerCheckpoint, FollowerLog};
 use coreline_io::{Runtime, TaskGroup};
-use coreline_pure::ids::{LeaderEpoch, Offset, PartitionId};
-use coreline_pure::log::compaction::{CleanerCheckpoint, FollowerLog};
 use std::rc::Rc;
 
 /// The operations of a store about tombstones and markers that have expired.

@@ -1,12 +1,12 @@
-//! Sets aside and removes the end of a leader's log, when a mirror is [reversed](coreline_pure::mirror::reversal). The log
+//! Sets aside and removes the end of a leader's log, when a mirror is [reversed](coreline_mirror::reversal). The log
 //! takes no appends in this leader epoch, and its followers learn of the truncation in the next one.
 
 use crate::partition::Partition;
 use crate::replicas::{Diverged, Replicas};
 use crate::types::{ReadError, Role, not_leader};
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
 use coreline_io::{Runtime, TaskGroup};
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::ids::{LeaderEpoch, Offset, PartitionId};
 use std::ops::Range;
 use std::path::PathBuf;
 use std::rc::Rc;

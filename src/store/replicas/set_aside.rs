@@ -10,12 +10,12 @@ use crate::partition::Partition;
 use crate::replicas::{CheckRole, Replicas};
 use crate::types::{Isolation, ReadError, ReadRequest, read_failed};
 use bytes::Bytes;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::{LeaderEpoch, Offset};
+use coreline_formats::log::batch;
+use coreline_formats::log::segment::{FileKind, file_name};
+use coreline_formats::protocol::topic_name::{TRUNCATED_SUFFIX, directory_aside};
 use coreline_io::Runtime;
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::ids::{LeaderEpoch, Offset};
-use coreline_pure::log::batch;
-use coreline_pure::log::segment::{FileKind, file_name};
-use coreline_pure::protocol::topic_name::{TRUNCATED_SUFFIX, directory_aside};
 use std::path::PathBuf;
 use std::rc::Rc;
 

@@ -17,9 +17,9 @@ use crate::indexes::short_segments::lost_offsets;
 use crate::partition::Partition;
 use crate::replicas::{Replicas, check_follows};
 use crate::types::{ReadError, StoreError};
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::{LeaderEpoch, PartitionId};
 use coreline_io::{IoErrorKind, Runtime, TaskGroup};
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::ids::{LeaderEpoch, PartitionId};
 use std::rc::Rc;
 use std::time::Duration;
 

@@ -10,9 +10,9 @@ use crate::recovery::journal_contents::Recovered;
 use crate::replicas::{Replicas, Rewinder};
 use crate::retention::tiered::check_leads;
 use crate::types::{ReadError, read_failed};
+use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
+use coreline_formats::log::journal::Entry;
 use coreline_io::{Runtime, TaskGroup};
-use coreline_pure::ids::{LeaderEpoch, Offset, PartitionId};
-use coreline_pure::log::journal::Entry;
 use std::ops::Range;
 use std::rc::Rc;
 

@@ -1,4 +1,4 @@
-//! Retention: carries out what [`coreline_pure::log::retention`] plans. Each shard makes a pass over its partitions every
+//! Retention: carries out what [`coreline_formats::log::retention`] plans. Each shard makes a pass over its partitions every
 //! `log.retention.check.interval.ms`, in the background, one partition at a time.
 //!
 //! For a loaded partition, a pass uses the data in memory, and reads one time index if the age of the oldest segment is
@@ -45,15 +45,15 @@ use crate::retention::untimed_segments::{FileTimes, UntimedSegments, has_no_time
 use crate::segment_locks::SegmentLocks;
 use crate::segments::SegmentWriter;
 use crate::types::{EndOffsets, PartitionSpec, ReadError, Role, StoreError, StoreOptions, not_leader, store_failed};
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::{Offset, PartitionId};
+use coreline_formats::log::batch;
+use coreline_formats::log::index::{TIME_ENTRY_LEN, TimeEntry};
+use coreline_formats::log::journal::Entry;
+use coreline_formats::log::retention::{LogFacts, Plan, Policy, SegmentFacts, plan};
+use coreline_formats::log::segment::{FileKind, parse_file_name};
 use coreline_io::{DirContents, IoError, IoErrorKind, IoResult, Runtime};
 use coreline_jobs::Kind;
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::ids::{Offset, PartitionId};
-use coreline_pure::log::batch;
-use coreline_pure::log::index::{TIME_ENTRY_LEN, TimeEntry};
-use coreline_pure::log::journal::Entry;
-use coreline_pure::log::retention::{LogFacts, Plan, Policy, SegmentFacts, plan};
-use coreline_pure::log::segment::{FileKind, parse_file_name};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;

@@ -7,9 +7,9 @@
 
 use crate::partition::Log;
 use crate::retention::Retention;
+use coreline_formats::ids::{PartitionId, ProducerId};
+use coreline_formats::log::producer_state::ExpiryStep;
 use coreline_io::Runtime;
-use coreline_pure::ids::{PartitionId, ProducerId};
-use coreline_pure::log::producer_state::ExpiryStep;
 use std::time::Duration;
 
 pub(super) const CHECK_INTERVAL: Duration = Duration::from_secs(600);

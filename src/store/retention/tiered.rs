@@ -5,9 +5,9 @@ use crate::partition::{Log, Partition};
 use crate::retention::untimed_segments::{FileTimes, has_no_times};
 use crate::retention::{Retention, facts, is_rebuilding};
 use crate::types::{ReadError, Role, not_leader, read_failed, store_failed};
+use coreline_formats::ids::{LeaderEpoch, PartitionId};
+use coreline_formats::log::retention::{LocalFacts, Plan, Policy, plan};
 use coreline_io::Runtime;
-use coreline_pure::ids::{LeaderEpoch, PartitionId};
-use coreline_pure::log::retention::{LocalFacts, Plan, Policy, plan};
 use std::rc::Rc;
 
 impl<R: Runtime> Retention<R> {

@@ -5,9 +5,9 @@
 use crate::partition::{Log, Partition, Segment};
 use crate::retention::Retention;
 use crate::types::StoreError;
+use coreline_formats::ids::PartitionId;
+use coreline_formats::log::retention::SegmentFacts;
 use coreline_io::{Monotonic, Runtime};
-use coreline_pure::ids::PartitionId;
-use coreline_pure::log::retention::SegmentFacts;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 

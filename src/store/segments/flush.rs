@@ -11,9 +11,9 @@ use crate::lifecycle::storage_full;
 use crate::partition::{Flushed, Partition, Piece};
 use crate::segments::SegmentWriter;
 use bytes::Bytes;
+use coreline_formats::log::partition_metadata;
+use coreline_formats::log::segment::{FileKind, file_name};
 use coreline_io::{BLOCK, File, IoError, IoErrorKind, IoResult, Runtime, WriteSyncError};
-use coreline_pure::log::partition_metadata;
-use coreline_pure::log::segment::{FileKind, file_name};
 use std::rc::Rc;
 
 static ZEROS: [u8; BLOCK] = [0; BLOCK];

@@ -5,8 +5,8 @@ use crate::frame_reader::write_again;
 use crate::partition::Partition;
 use crate::segments::SegmentWriter;
 use bytes::Bytes;
+use coreline_formats::log::segment::FileKind;
 use coreline_io::{File, IoErrorKind, IoResult, Runtime};
-use coreline_pure::log::segment::FileKind;
 use std::rc::Rc;
 
 impl<R: Runtime> SegmentWriter<R> {

@@ -1,6 +1,6 @@
 //! The deletions of partitions that wait until a journal has space for them.
 
-use coreline_pure::ids::PartitionId;
+use coreline_formats::ids::PartitionId;
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

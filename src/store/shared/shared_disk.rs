@@ -3,7 +3,7 @@
 //! No shard ever waits for another one here, so a stopped core delays nobody.
 
 use coreline_io::Monotonic;
-use coreline_pure::fair_share::disk_window::{DeviceModel, DiskWindow, Write};
+use coreline_pacing::fair_share::disk_window::{DeviceModel, DiskWindow, Write};
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicU64, AtomicUsize};
 use std::sync::{Arc, Mutex};

@@ -3,9 +3,9 @@
 //! A partition may have been on any shard, so each store looks for it in the checkpoint files of all shards. If each read
 //! them itself, the work and the memory would grow with the square of the number of shards.
 
+use coreline_formats::id_map::IdMap;
+use coreline_formats::ids::PartitionId;
 use coreline_io::{Runtime, TaskGroup};
-use coreline_pure::id_map::IdMap;
-use coreline_pure::ids::PartitionId;
 use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};

@@ -3,12 +3,12 @@
 use super::harness::*;
 use crate::*;
 use bytes::BytesMut;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::{LeaderEpoch, Offset};
+use coreline_formats::log::batch;
+use coreline_formats::log::log_config::{Durability, LogConfig, TimestampType};
 use coreline_io::Clock;
 use coreline_io::sim::{CrashKind, SimNode, SimOptions, SimWorld};
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::ids::{LeaderEpoch, Offset};
-use coreline_pure::log::batch;
-use coreline_pure::log::log_config::{Durability, LogConfig, TimestampType};
 use futures_util::FutureExt;
 use std::cell::RefCell;
 use std::rc::Rc;

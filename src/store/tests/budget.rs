@@ -3,9 +3,9 @@
 
 use super::harness::*;
 use crate::*;
+use coreline_formats::log::log_config::{Durability, LogConfig};
 use coreline_io::sim::{DiskOp, SimNode};
 use coreline_io::{BLOCK, Clock};
-use coreline_pure::log::log_config::{Durability, LogConfig};
 use futures_util::future::{join_all, select};
 use std::pin::pin;
 use std::time::Duration;

@@ -5,11 +5,11 @@ use super::replicas::{bytes_of, catch_up, replica, two_nodes};
 use super::txn::{marker, produce_v};
 use crate::*;
 use bytes::BytesMut;
+use coreline_formats::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
+use coreline_formats::log::batch::BatchBuilder;
+use coreline_formats::log::log_config::{LogConfig, Ratio};
 use coreline_io::Clock;
 use coreline_io::sim::SimNode;
-use coreline_pure::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
-use coreline_pure::log::batch::BatchBuilder;
-use coreline_pure::log::log_config::{LogConfig, Ratio};
 use std::time::Duration;
 
 /// Appends records of one key.

@@ -3,9 +3,9 @@
 use super::harness::*;
 use super::replicas::bytes_of;
 use crate::*;
+use coreline_formats::ids::{LeaderEpoch, Offset};
+use coreline_formats::log::log_config::{LogConfig, Ratio};
 use coreline_io::sim::{DiskOp, SimNode, SimWorld};
-use coreline_pure::ids::{LeaderEpoch, Offset};
-use coreline_pure::log::log_config::{LogConfig, Ratio};
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -16,12 +16,12 @@ use super::harness::*;
 use super::txn::{marker, produce_v};
 use crate::*;
 use bytes::BytesMut;
+use coreline_formats::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
+use coreline_formats::log::batch::{self, BatchBuilder};
+use coreline_formats::log::log_config::{LogConfig, Ratio};
+use coreline_formats::log::txn_marker::read_marker;
 use coreline_io::Clock;
 use coreline_io::sim::{CrashKind, SimNode, SimRng, SimRuntime, SimWorld, run_seeds};
-use coreline_pure::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
-use coreline_pure::log::batch::{self, BatchBuilder};
-use coreline_pure::log::log_config::{LogConfig, Ratio};
-use coreline_pure::log::txn_marker::read_marker;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 

@@ -4,11 +4,11 @@
 use super::harness::*;
 use crate::*;
 use bytes::BytesMut;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
+use coreline_formats::log::batch::{self, BatchBuilder, Compression};
+use coreline_formats::log::log_config::{Encoding, LogConfig, TimestampType};
 use coreline_io::sim::SimRuntime;
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
-use coreline_pure::log::batch::{self, BatchBuilder, Compression};
-use coreline_pure::log::log_config::{Encoding, LogConfig, TimestampType};
 use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;

@@ -2,8 +2,8 @@
 
 use super::harness::*;
 use crate::*;
+use coreline_formats::log::log_config::{Durability, LogConfig};
 use coreline_io::sim::{DiskOp, SimNode};
-use coreline_pure::log::log_config::{Durability, LogConfig};
 use futures_util::future::join;
 
 /// More than half of the harness's `direct_bytes_min`.

@@ -2,9 +2,9 @@
 
 use super::harness::*;
 use crate::*;
+use coreline_formats::log::log_config::LogConfig;
 use coreline_io::Clock;
 use coreline_io::sim::{DiskFaults, DiskOp, SimNode, SimOptions, SimWorld};
-use coreline_pure::log::log_config::LogConfig;
 use futures_util::future::join_all;
 use futures_util::{FutureExt, poll};
 use std::pin::pin;

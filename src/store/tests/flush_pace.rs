@@ -4,10 +4,10 @@
 use super::harness::*;
 use crate::partition::Partition;
 use crate::*;
+use coreline_formats::ids::Offset;
+use coreline_formats::log::log_config::{Durability, LogConfig};
 use coreline_io::sim::{DiskOp, SimNode};
 use coreline_io::{BLOCK, TaskGroup, Tasks};
-use coreline_pure::ids::Offset;
-use coreline_pure::log::log_config::{Durability, LogConfig};
 use futures_util::future::join_all;
 use std::rc::Rc;
 use std::time::Duration;

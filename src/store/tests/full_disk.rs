@@ -2,10 +2,10 @@
 
 use super::harness::*;
 use crate::*;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::Offset;
+use coreline_formats::log::log_config::LogConfig;
 use coreline_io::sim::{CrashKind, DiskOp, SimNode};
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::ids::Offset;
-use coreline_pure::log::log_config::LogConfig;
 use futures_util::future::join;
 use std::time::Duration;
 

@@ -2,12 +2,12 @@
 
 use crate::*;
 use bytes::BytesMut;
+use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId, PartitionIndex, ProducerEpoch, ProducerId, TopicId};
+use coreline_formats::log::batch::{self, BatchBuilder};
+use coreline_formats::log::log_config::LogConfig;
+use coreline_formats::log::segment::{FileKind, parse_file_name};
 use coreline_io::sim::{CrashKind, SimNode, SimOptions, SimRng, SimRuntime, SimWorld, exit_node};
 use coreline_io::{Clock, Runtime, TaskGroup, Tasks};
-use coreline_pure::ids::{LeaderEpoch, Offset, PartitionId, PartitionIndex, ProducerEpoch, ProducerId, TopicId};
-use coreline_pure::log::batch::{self, BatchBuilder};
-use coreline_pure::log::log_config::LogConfig;
-use coreline_pure::log::segment::{FileKind, parse_file_name};
 use futures_util::future::{Either, select};
 use std::cell::RefCell;
 use std::pin::pin;

@@ -3,10 +3,10 @@
 use super::harness::*;
 use super::txn::{marker, produce_v, txn_batch};
 use crate::*;
+use coreline_formats::ids::Offset;
+use coreline_formats::log::index::{OffsetEntry, TimeEntry};
 use coreline_io::Clock;
 use coreline_io::sim::{DiskOp, SimNode};
-use coreline_pure::ids::Offset;
-use coreline_pure::log::index::{OffsetEntry, TimeEntry};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 

@@ -2,8 +2,8 @@
 
 use super::harness::*;
 use crate::{PartitionSpec, Role};
+use coreline_formats::ids::PartitionId;
 use coreline_io::sim::{CrashKind, DiskOp};
-use coreline_pure::ids::PartitionId;
 use std::collections::BTreeSet;
 use std::time::Duration;
 

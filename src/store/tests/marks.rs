@@ -5,12 +5,12 @@ use super::harness::*;
 use crate::flush_queue::queue::Limit;
 use crate::*;
 use bytes::BytesMut;
+use coreline_formats::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
+use coreline_formats::log::batch::BatchBuilder;
+use coreline_formats::log::index::TimeEntry;
+use coreline_formats::log::log_config::LogConfig;
+use coreline_formats::log::segment::{FileKind, file_name};
 use coreline_io::sim::{CrashKind, SimNode};
-use coreline_pure::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
-use coreline_pure::log::batch::BatchBuilder;
-use coreline_pure::log::index::TimeEntry;
-use coreline_pure::log::log_config::LogConfig;
-use coreline_pure::log::segment::{FileKind, file_name};
 use std::path::PathBuf;
 use std::time::Duration;
 

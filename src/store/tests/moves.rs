@@ -4,12 +4,12 @@
 use super::compaction::{of_one_key, survivors, without_room_for_swaps};
 use super::harness::*;
 use crate::*;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::Offset;
+use coreline_formats::log::journal::{Entry, FrameBuilder, Lap};
+use coreline_formats::log::log_config::{Durability, LogConfig};
 use coreline_io::sim::{CrashKind, DiskOp, SimNode, SimRng, SimRuntime, SimWorld, run_seeds};
 use coreline_io::{Clock, IoErrorKind, TaskGroup, Tasks};
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::ids::Offset;
-use coreline_pure::log::journal::{Entry, FrameBuilder, Lap};
-use coreline_pure::log::log_config::{Durability, LogConfig};
 use futures_util::future::{Either, select};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -490,7 +490,7 @@ fn what_the_journal_has_of_a_shard_from_before_a_start_counts_no_more() {
         restart(&node);
         world.block_on(async {
             if other_count {
-                let names = |partition: coreline_pure::ids::PartitionId| {
+                let names = |partition: coreline_formats::ids::PartitionId| {
                     let known = (0..2).find(|n| id(*n) == partition);
                     known.map(|n| spec(n, 2, small_config()))
                 };
@@ -611,7 +611,8 @@ fn what_did_not_count_at_one_start_does_not_count_later() {
 
 /// Empties the journals, which have records of partition 0 only.
 async fn drain(node: &SimNode, fatals: &Fatals) -> Result<(), StoreError> {
-    let names = |partition: coreline_pure::ids::PartitionId| (partition == id(0)).then(|| spec(0, 2, small_config()));
+    let names =
+        |partition: coreline_formats::ids::PartitionId| (partition == id(0)).then(|| spec(0, 2, small_config()));
     LogStore::drain_journals(&node.runtime(), &dying_options(0, fatals), &names).await
 }
 

@@ -3,9 +3,9 @@
 use super::harness::*;
 use super::replicas::{append, bytes_of, ends, open_as, replica, stored};
 use crate::*;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::{LeaderEpoch, Offset};
 use coreline_io::sim::{DiskFaults, DiskOp};
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::ids::{LeaderEpoch, Offset};
 use futures_util::FutureExt;
 use std::cell::RefCell;
 use std::pin::pin;

@@ -3,8 +3,8 @@
 use super::harness::*;
 use super::txn::{produce_v, txn_batch};
 use crate::*;
+use coreline_formats::ids::{Offset, ProducerEpoch, ProducerId};
 use coreline_io::sim::SimNode;
-use coreline_pure::ids::{Offset, ProducerEpoch, ProducerId};
 
 /// Opens a store of two partitions, which keeps no flushed batches in memory.
 async fn open_packing_above(node: &SimNode, pack_above_partitions: usize) -> Store {

@@ -3,8 +3,8 @@
 use super::harness::*;
 use super::txn::{produce_v, txn_batch};
 use crate::*;
+use coreline_formats::ids::{ProducerEpoch, ProducerId};
 use coreline_io::Clock;
-use coreline_pure::ids::{ProducerEpoch, ProducerId};
 use std::time::Duration;
 
 const EXPIRATION: Duration = Duration::from_secs(86_400);

@@ -4,12 +4,12 @@
 use super::compaction::{of_one_key, ten_batches_a_segment};
 use super::harness::*;
 use crate::*;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::Offset;
+use coreline_formats::log::batch;
+use coreline_formats::log::log_config::{LogConfig, Ratio};
 use coreline_io::Clock;
 use coreline_io::sim::{DiskOp, SimNode};
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::ids::Offset;
-use coreline_pure::log::batch;
-use coreline_pure::log::log_config::{LogConfig, Ratio};
 use futures_util::FutureExt;
 use futures_util::future::join_all;
 use std::time::Duration;

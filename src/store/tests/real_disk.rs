@@ -2,10 +2,10 @@
 
 use super::harness::*;
 use crate::*;
+use coreline_formats::ids::Offset;
+use coreline_formats::log::log_config::LogConfig;
 use coreline_io::linux::{Backend, LinuxRuntime};
 use coreline_io::{Meter, Runtime};
-use coreline_pure::ids::Offset;
-use coreline_pure::log::log_config::LogConfig;
 use coreline_shards::threads::{ShardsOptions, run};
 use coreline_shards::{CoreSelection, MeshProtocol};
 use std::path::PathBuf;

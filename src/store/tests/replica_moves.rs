@@ -3,10 +3,10 @@
 use super::harness::*;
 use super::replicas::{append, bytes_of, catch_up, crash_all, ends, open_as, replica};
 use crate::*;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::{LeaderEpoch, Offset};
 use coreline_io::Clock;
 use coreline_io::sim::SimNode;
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::ids::{LeaderEpoch, Offset};
 use futures_util::future::join;
 use std::time::Duration;
 

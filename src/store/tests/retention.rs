@@ -3,11 +3,11 @@
 use super::compaction::ten_batches_a_segment;
 use super::harness::*;
 use crate::{LogStore, StoreOptions};
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::Offset;
+use coreline_formats::log::log_config::{LogConfig, Ratio};
 use coreline_io::Clock;
 use coreline_io::sim::{DiskOp, SimNode, SimWorld};
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::ids::Offset;
-use coreline_pure::log::log_config::{LogConfig, Ratio};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;

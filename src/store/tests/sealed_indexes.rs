@@ -3,11 +3,11 @@
 
 use super::harness::*;
 use crate::*;
+use coreline_formats::ids::Offset;
+use coreline_formats::log::log_config::LogConfig;
+use coreline_formats::log::segment::FileKind;
 use coreline_io::Clock;
 use coreline_io::sim::{CrashKind, DiskOp, SimNode, SimRng, run_seeds};
-use coreline_pure::ids::Offset;
-use coreline_pure::log::log_config::LogConfig;
-use coreline_pure::log::segment::FileKind;
 use std::path::PathBuf;
 use std::time::Duration;
 

@@ -3,11 +3,11 @@
 use super::harness::*;
 use crate::*;
 use bytes::BytesMut;
+use coreline_formats::ids::{LeaderEpoch, Offset};
+use coreline_formats::log::batch::BatchBuilder;
+use coreline_formats::log::log_config::LogConfig;
 use coreline_io::Clock;
 use coreline_io::sim::SimNode;
-use coreline_pure::ids::{LeaderEpoch, Offset};
-use coreline_pure::log::batch::BatchBuilder;
-use coreline_pure::log::log_config::LogConfig;
 use std::time::Duration;
 
 const KEYS: u16 = 100;

@@ -4,10 +4,10 @@
 use super::harness::*;
 use super::replicas::{catch_up, ends, replica, stored, two_nodes};
 use crate::*;
+use coreline_formats::ids::{LeaderEpoch, Offset};
+use coreline_formats::log::log_config::{Durability, LogConfig};
 use coreline_io::Clock;
 use coreline_io::sim::{CrashKind, SimNode, SimWorld};
-use coreline_pure::ids::{LeaderEpoch, Offset};
-use coreline_pure::log::log_config::{Durability, LogConfig};
 use futures_util::future::select;
 use std::ops::Range;
 use std::path::{Path, PathBuf};

@@ -3,11 +3,11 @@
 
 use super::harness::*;
 use crate::*;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::{Offset, PartitionId};
+use coreline_formats::log::log_config::{Durability, LogConfig};
 use coreline_io::sim::{CrashKind, DiskOp, SimNode, SimRng, SimRuntime, SimWorld, run_seeds};
 use coreline_io::{Clock, TaskGroup, Tasks};
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::ids::{Offset, PartitionId};
-use coreline_pure::log::log_config::{Durability, LogConfig};
 use futures_util::future::{Either, select};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};

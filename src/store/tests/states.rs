@@ -11,12 +11,12 @@ use super::guards::block;
 use super::harness::*;
 use crate::flush_queue::queue::Limit;
 use crate::*;
+use coreline_formats::ids::{Offset, PartitionId};
+use coreline_formats::log::journal::{Entry, FRAME_HEADER_LEN, FrameBuilder, Lap};
+use coreline_formats::log::log_config::{Durability, LogConfig};
+use coreline_formats::log::segment::{FileKind, file_name};
 use coreline_io::sim::{CrashKind, DiskOp, SimNode, SimOptions, SimWorld};
 use coreline_io::{BLOCK, Clock, IoErrorKind, TaskGroup, Tasks};
-use coreline_pure::ids::{Offset, PartitionId};
-use coreline_pure::log::journal::{Entry, FRAME_HEADER_LEN, FrameBuilder, Lap};
-use coreline_pure::log::log_config::{Durability, LogConfig};
-use coreline_pure::log::segment::{FileKind, file_name};
 use futures_util::FutureExt;
 use futures_util::future::{join_all, select};
 use std::cell::Cell;
@@ -640,7 +640,7 @@ fn a_cut_takes_snapshots_that_are_not_known() {
     });
     die(&node, CrashKind::Kill);
     let snapshot = segment(0).with_file_name(file_name(3, FileKind::Snapshot));
-    node.put_file(&snapshot, &coreline_pure::log::producer_state::ProducerStates::default().encode_snapshot());
+    node.put_file(&snapshot, &coreline_formats::log::producer_state::ProducerStates::default().encode_snapshot());
     with_store(&world, &node, async |store| {
         store.load_end_offsets(id(0)).await.expect("loads");
         assert!(

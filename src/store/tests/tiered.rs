@@ -3,9 +3,9 @@
 use super::harness::*;
 use super::replicas::{append, crash_all, ends, open_as, replica};
 use crate::*;
+use coreline_formats::ids::{LeaderEpoch, Offset};
+use coreline_formats::log::log_config::{LogConfig, Tiering};
 use coreline_io::sim::SimNode;
-use coreline_pure::ids::{LeaderEpoch, Offset};
-use coreline_pure::log::log_config::{LogConfig, Tiering};
 use futures_util::future::join;
 
 async fn open_tiered(node: &SimNode, fatals: &Fatals, epoch: i32) -> Store {

@@ -4,11 +4,11 @@ use super::harness::*;
 use super::replicas::{open_as, replica};
 use crate::*;
 use bytes::BytesMut;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId, ProducerEpoch, ProducerId};
+use coreline_formats::log::batch::{self, BatchBuilder};
+use coreline_formats::log::txn_marker::read_marker;
 use coreline_io::Runtime;
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::ids::{LeaderEpoch, Offset, PartitionId, ProducerEpoch, ProducerId};
-use coreline_pure::log::batch::{self, BatchBuilder};
-use coreline_pure::log::txn_marker::read_marker;
 use std::cell::RefCell;
 use std::rc::Rc;
 

@@ -7,11 +7,11 @@ use super::replicas::{bytes_of, catch_up, replica, two_nodes};
 use super::txn::{marker, produce_v};
 use crate::*;
 use bytes::BytesMut;
+use coreline_formats::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
+use coreline_formats::log::batch::{self, BatchBuilder};
+use coreline_formats::log::log_config::{LogConfig, Ratio};
+use coreline_formats::log::txn_marker::read_marker;
 use coreline_io::sim::{CrashKind, DiskOp, SimNode, SimRng, run_seeds};
-use coreline_pure::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
-use coreline_pure::log::batch::{self, BatchBuilder};
-use coreline_pure::log::log_config::{LogConfig, Ratio};
-use coreline_pure::log::txn_marker::read_marker;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 

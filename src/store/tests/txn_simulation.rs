@@ -7,13 +7,13 @@
 use super::harness::*;
 use super::txn::{marker, produce_v, txn_batch};
 use crate::*;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::Offset;
+use coreline_formats::log::batch::{self, RecordBatchHeader};
+use coreline_formats::log::segment::{FileKind, file_name, parse_file_name};
+use coreline_formats::log::txn_marker::read_marker;
 use coreline_io::sim::{CrashKind, SimNode, SimRng, SimRuntime, SimWorld, run_seeds};
 use coreline_io::{TaskGroup, Tasks};
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::ids::Offset;
-use coreline_pure::log::batch::{self, RecordBatchHeader};
-use coreline_pure::log::segment::{FileKind, file_name, parse_file_name};
-use coreline_pure::log::txn_marker::read_marker;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;

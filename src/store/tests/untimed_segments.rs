@@ -4,9 +4,9 @@
 use super::compaction::ten_batches_a_segment;
 use super::harness::*;
 use bytes::BytesMut;
+use coreline_formats::log::log_config::LogConfig;
 use coreline_io::sim::SimNode;
 use coreline_io::{Clock, Disk};
-use coreline_pure::log::log_config::LogConfig;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;

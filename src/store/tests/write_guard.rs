@@ -3,7 +3,7 @@
 use crate::flush_queue::queue::Limit;
 use crate::partition::Partition;
 use crate::tests::harness::*;
-use coreline_pure::log::segment::FileKind;
+use coreline_formats::log::segment::FileKind;
 use std::rc::Rc;
 
 /// Runs `test` on a partition that has one flushed batch and a state checkpoint. The test holds the segments lock.

@@ -1,5 +1,5 @@
 // Prints how Kafka's TransactionCoordinator decides on every request in every state of a transaction. The output is the
-// table src/pure/transactions/testdata/answers.txt.
+// table src/coordinators/transactions/testdata/answers.txt.
 //   java -Dorg.slf4j.simpleLogger.defaultLogLevel=off -cp "$(scripts/kafka classpath)" \
 //     src/testing/conformance/TransactionAnswers.java
 // No broker is needed: the decisions are methods that take a TransactionMetadata. These methods are private and have the

@@ -7,7 +7,7 @@ Prints one line for each answer: that of a user without rights, of users with ex
 user with all rights, and of users who lack only one that the API needs, if theirs differs from that. The lines must be the same
 on every broker. Requests are about a topic, a group and a transactional id that exist, and then about others that do not.
 
-What an API needs is in src/pure/security/required_rights.rs. The program ends with an error if the broker has an API that is not there,
+What an API needs is in src/security/required_rights.rs. The program ends with an error if the broker has an API that is not there,
 or the other way round. Environment: SECURE_PASSWORD (of the super user `admin`) and SECURE_CA, as `secure/prepare.sh` makes them.
 """
 import os
@@ -22,7 +22,7 @@ import login  # noqa: E402
 from kafka_messages import NO_ID, Protocol, has  # noqa: E402
 from raw_probe import TIMEOUT_S, Connection, Reader, batch  # noqa: E402
 
-TABLE = Path(__file__).parents[2] / "pure/security/required_rights.rs"
+TABLE = Path(__file__).parents[2] / "security/required_rights.rs"
 OPERATIONS = dict(All=2, Read=3, Write=4, Create=5, Delete=6, Alter=7, Describe=8, ClusterAction=9, DescribeConfigs=10, AlterConfigs=11,
                   IdempotentWrite=12, CreateTokens=13, DescribeTokens=14, TwoPhaseCommit=15)
 KINDS = dict(Topic=2, Group=3, Cluster=4, TransactionalId=5, DelegationToken=6, User=7)

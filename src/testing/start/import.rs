@@ -27,7 +27,7 @@ fn offsets(node: &Node, topic: &str, isolation: &str) -> Vec<i64> {
 fn a_node_serves_the_records_of_kafka_with_their_offsets() {
     let dir = directory();
     let (kafka, data) = (dir.path().join("kafka"), dir.path().join("data"));
-    let written = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/pure/log/testdata");
+    let written = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/formats/log/testdata");
     for (from, name) in [("kafka-4.2", "orders-0"), ("kafka-4.2-txn", "payments-0")] {
         fs::create_dir_all(kafka.join(name)).expect("a directory");
         for file in fs::read_dir(written.join(from)).expect("the files").flatten() {

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 fn file_of_kafka(name: &str) -> PathBuf {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/pure/config/testdata/server-properties");
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/config/testdata/server-properties");
     folder.join(name).with_extension("properties")
 }
 

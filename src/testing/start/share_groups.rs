@@ -4,10 +4,10 @@ use super::http::{ANY_PORT, send};
 use super::metrics::{self, endpoint, scrape, sum};
 use super::{Node, PATIENCE, coreline, directory, lines};
 use coreline_connection::Client;
-use coreline_pure::ids::{PartitionId, PartitionIndex, TopicId};
-use coreline_pure::protocol::share::AcknowledgeType::{self, Accept, Reject, Release, Renew};
-use coreline_pure::protocol::share::client::FetchRequest;
-use coreline_pure::protocol::share::{Acknowledgement, FetchLimits, ShareRequest};
+use coreline_formats::ids::{PartitionId, PartitionIndex, TopicId};
+use coreline_formats::protocol::share::AcknowledgeType::{self, Accept, Reject, Release, Renew};
+use coreline_formats::protocol::share::client::FetchRequest;
+use coreline_formats::protocol::share::{Acknowledgement, FetchLimits, ShareRequest};
 use kafka_protocol::messages::{MetadataRequest, ShareFetchResponse};
 use serde_json::json;
 

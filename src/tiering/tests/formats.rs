@@ -6,8 +6,8 @@ use crate::manifest::{Entry, Manifest, Name};
 use crate::object::{Batches, ObjectBuilder, decode_index, select, split_object};
 use crate::owner::{Incarnation, Owner};
 use bytes::Bytes;
-use coreline_pure::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
-use coreline_pure::log::txn_marker::{EndTxnMarker, build_marker};
+use coreline_formats::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
+use coreline_formats::log::txn_marker::{EndTxnMarker, build_marker};
 use proptest::prelude::*;
 
 const NAME: Name = Name { base: 0, sequence: 1, random: 2, is_page: false };

@@ -12,15 +12,15 @@ use crate::{
     BackupFacts, Batches, Fate, Identity, Incarnation, Leadership, LocalLogs, Options, Stats, TierError, Tiers,
 };
 use bytes::Bytes;
+use coreline_cluster::controller::object_store::replaces_location;
+use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId, PartitionIndex, TopicId};
+use coreline_formats::log::batch::{self, BatchBuilder};
+use coreline_formats::log::log_config::{LogConfig, Tiering};
+use coreline_formats::log::retention::{LocalFacts, Policy};
 use coreline_io::objects::{SimBucket, SimObjects};
 use coreline_io::sim::{SimOptions, SimRuntime, SimWorld};
 use coreline_io::{Clock, Entropy};
 use coreline_jobs::Jobs;
-use coreline_pure::controller::object_store::replaces_location;
-use coreline_pure::ids::{LeaderEpoch, Offset, PartitionId, PartitionIndex, TopicId};
-use coreline_pure::log::batch::{self, BatchBuilder};
-use coreline_pure::log::log_config::{LogConfig, Tiering};
-use coreline_pure::log::retention::{LocalFacts, Policy};
 use futures_util::future::LocalBoxFuture;
 use std::cell::{Cell, RefCell};
 use std::ops::Range;

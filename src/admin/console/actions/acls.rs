@@ -9,9 +9,9 @@ use crate::console::security::acls::{HEADINGS, cells};
 use crate::request::Params;
 use coreline_client::acls::{Entry, Resource, create, delete};
 use coreline_client::error_reason;
-use coreline_pure::security::acl::{CLUSTER_NAME, Operation, PatternKind, Permission, ResourceKind, WILDCARD};
-use coreline_pure::security::acls::check_host;
-use coreline_pure::security::{Acl, Principal};
+use coreline_security::acl::{CLUSTER_NAME, Operation, PatternKind, Permission, ResourceKind, WILDCARD};
+use coreline_security::acls::check_host;
+use coreline_security::{Acl, Principal};
 use maud::html;
 use std::collections::BTreeSet;
 

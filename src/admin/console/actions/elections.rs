@@ -8,12 +8,12 @@ use crate::console::page_elements::{ROWS, address, table};
 use coreline_client::elections::{ElectionType, Partitions, elect_leaders};
 use coreline_client::in_words::counted;
 use coreline_client::topic_changes::check;
+use coreline_cluster::controller::{ClusterImage, PartitionImage};
 use coreline_connection::host_port;
-use coreline_pure::controller::{ClusterImage, PartitionImage};
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::ids::BrokerId;
-use coreline_pure::security::Resource;
-use coreline_pure::security::acl::Operation;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::BrokerId;
+use coreline_security::Resource;
+use coreline_security::acl::Operation;
 use maud::html;
 use serde_json::json;
 

@@ -7,7 +7,7 @@ use crate::console::page_elements::address;
 use coreline_client::error_reason;
 use coreline_client::groups::Groups;
 use coreline_client::in_words::counted;
-use coreline_pure::security::acl::Operation;
+use coreline_security::acl::Operation;
 use maud::html;
 
 pub(in crate::console) static DELETE: Action = Action {

@@ -11,8 +11,8 @@ use coreline_client::leaders::Leaders;
 use coreline_client::record_json::{from_hex, text_or_hex};
 use coreline_client::{error_reason, now_ms};
 use coreline_connection::{Compression, NewRecord, ProduceOptions, partition_of_key};
-use coreline_pure::security::Resource;
-use coreline_pure::security::acl::Operation;
+use coreline_security::Resource;
+use coreline_security::acl::Operation;
 use maud::html;
 use serde_json::Value;
 

@@ -7,8 +7,8 @@ use crate::console::Tab;
 use crate::console::page_elements::address;
 use crate::console::security::quotas::{DEFAULT, in_words};
 use coreline_client::quotas::{change_quotas, parse_key, parse_quota};
-use coreline_pure::security::acl::Operation;
-use coreline_pure::security::quota::{EntityPart, QuotaEntity};
+use coreline_security::acl::Operation;
+use coreline_security::quota::{EntityPart, QuotaEntity};
 use maud::html;
 
 /// The parts of an entity. Parameters, flags and the protocol use the same names.

@@ -10,13 +10,13 @@ use coreline_client::leaders::Leaders;
 use coreline_client::settings::{TOPIC, change_settings};
 use coreline_client::topic_changes::{END, Mode, add_partitions, check, create_topics, delete_records, delete_topics};
 use coreline_client::topic_volumes::{Volume, measure};
+use coreline_cluster::controller::TopicImage;
+use coreline_config::tiering::{ENABLE, is_enabled};
+use coreline_config::{topic_key, validate_topic};
 use coreline_connection::Client;
-use coreline_pure::config::tiering::{ENABLE, is_enabled};
-use coreline_pure::config::{topic_key, validate_topic};
-use coreline_pure::controller::TopicImage;
-use coreline_pure::security::Resource;
-use coreline_pure::security::acl::Operation;
 use coreline_registry::access::TOPIC as SCHEMAS;
+use coreline_security::Resource;
+use coreline_security::acl::Operation;
 use maud::html;
 use std::collections::BTreeMap;
 

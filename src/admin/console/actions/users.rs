@@ -6,8 +6,8 @@ use crate::answer::Refusal;
 use crate::console::Tab;
 use crate::console::page_elements::address;
 use coreline_client::users::{self, Credentials, PASSWORD_BYTES_MAX, chosen, delete_credentials};
-use coreline_pure::security::acl::Operation;
-use coreline_pure::security::{Mechanism, Secret};
+use coreline_security::acl::Operation;
+use coreline_security::{Mechanism, Secret};
 use maud::html;
 
 const USER: Field = Field("user", "User", Given);

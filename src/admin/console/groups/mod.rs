@@ -18,8 +18,8 @@ use crate::app::App;
 use crate::login::User;
 use crate::request::Asked;
 use coreline_client::groups::Listed;
-use coreline_pure::security::Resource;
-use coreline_pure::security::acl::Operation;
+use coreline_security::Resource;
+use coreline_security::acl::Operation;
 use std::time::Duration;
 
 const REFRESH: Duration = Duration::from_secs(10);

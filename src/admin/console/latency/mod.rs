@@ -19,10 +19,10 @@ use crate::history::EVERY;
 use crate::history::latencies::{Latencies, SlowRequest};
 use crate::request::{Asked, Params};
 use coreline_client::slow_requests::{api_name, busy, stage_name, stage_of};
-use coreline_pure::latency::Stage;
-use coreline_pure::protocol::describe_latency::LatencyRow;
-use coreline_pure::security::Resource;
-use coreline_pure::security::acl::Operation;
+use coreline_formats::protocol::describe_latency::LatencyRow;
+use coreline_monitoring::latency::Stage;
+use coreline_security::Resource;
+use coreline_security::acl::Operation;
 use maud::{Markup, html};
 use std::cmp::Reverse;
 
@@ -157,7 +157,7 @@ fn table(rows: &[LatencyRow], node: Option<i32>, query: &Params) -> Markup {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coreline_pure::protocol::describe_latency::DescribeLatencyResponse;
+    use coreline_formats::protocol::describe_latency::DescribeLatencyResponse;
     use std::collections::BTreeMap;
 
     #[test]

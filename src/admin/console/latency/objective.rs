@@ -2,8 +2,8 @@
 
 use crate::console::page_elements::{Mood, notice, number, time};
 use coreline_client::in_words::bytes;
-use coreline_pure::fair_share::objective::State;
-use coreline_pure::protocol::describe_objective::DescribeObjectiveResponse;
+use coreline_formats::protocol::describe_objective::DescribeObjectiveResponse;
+use coreline_pacing::fair_share::objective::State;
 use maud::{Markup, html};
 use std::collections::BTreeMap;
 
@@ -66,7 +66,7 @@ fn throttled(found: &DescribeObjectiveResponse) -> Markup {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coreline_pure::protocol::describe_objective::ThrottledRow;
+    use coreline_formats::protocol::describe_objective::ThrottledRow;
 
     #[test]
     fn each_broker_says_whom_it_throttles_and_why() {

@@ -4,7 +4,7 @@ use super::heat_map::{MINUTE_MS, clock};
 use crate::console::page_elements::{Mood, facts, moment, notice, time};
 use crate::history::latencies::{Latencies, SlowRequest};
 use coreline_client::slow_requests::{Bar, busy, reasons, stage_name, title, total, waterfall};
-use coreline_pure::latency::Stage;
+use coreline_monitoring::latency::Stage;
 use maud::{Markup, html};
 use std::cmp::Reverse;
 
@@ -103,7 +103,7 @@ const fn meaning(stage: Stage) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coreline_pure::protocol::describe_latency::{DescribeLatencyResponse, FlushRow, SlowRow};
+    use coreline_formats::protocol::describe_latency::{DescribeLatencyResponse, FlushRow, SlowRow};
     use std::collections::BTreeMap;
 
     #[test]

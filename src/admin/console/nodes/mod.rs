@@ -11,10 +11,10 @@ use crate::history::{CoreRates, History};
 use crate::request::Asked;
 use coreline_client::quorum::{Quorum, progress_in_words};
 use coreline_client::status::{Broker, Status};
-use coreline_pure::controller::{ClusterImage, Registration};
-use coreline_pure::ids::BrokerId;
-use coreline_pure::security::Resource;
-use coreline_pure::security::acl::Operation;
+use coreline_cluster::controller::{ClusterImage, Registration};
+use coreline_formats::ids::BrokerId;
+use coreline_security::Resource;
+use coreline_security::acl::Operation;
 use maud::{Markup, html};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -225,7 +225,7 @@ fn strip(cores: &[CoreRates]) -> Markup {
 mod tests {
     use super::*;
     use coreline_client::status::samples::healthy;
-    use coreline_pure::controller::MetadataRecord;
+    use coreline_cluster::controller::MetadataRecord;
 
     /// Returns the metadata of two brokers.
     pub(super) fn two_brokers() -> ClusterImage {
@@ -264,7 +264,7 @@ mod tests {
             sent: 0.0,
             written: 0.0,
             read: 0.0,
-            totals: coreline_pure::protocol::describe_load::CoreRow { core, ..Default::default() },
+            totals: coreline_formats::protocol::describe_load::CoreRow { core, ..Default::default() },
         };
         let strip = strip(&[core(0, Some(0.02)), core(1, Some(1.0)), core(2, None)]).into_string();
         assert!(strip.contains("heat-0") && strip.contains("heat-9") && strip.contains("core 1: 100 %"), "{strip}");

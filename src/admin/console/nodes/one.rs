@@ -8,10 +8,10 @@ use super::{Node, Nodes, nothing};
 use crate::answer::Refusal;
 use crate::history::{CoreRates, History};
 use crate::request::{Asked, Params};
-use coreline_pure::controller::{ClusterImage, PartitionImage, TopicImage};
-use coreline_pure::ids::BrokerId;
-use coreline_pure::security::Resource;
-use coreline_pure::security::acl::Operation;
+use coreline_cluster::controller::{ClusterImage, PartitionImage, TopicImage};
+use coreline_formats::ids::BrokerId;
+use coreline_security::Resource;
+use coreline_security::acl::Operation;
 use maud::{Markup, html};
 use std::sync::Arc;
 
@@ -165,8 +165,8 @@ fn partitions(image: &ClusterImage, node: i32, core: Option<u16>, asked: &Asked)
 mod tests {
     use super::super::tests::two_brokers;
     use super::*;
-    use coreline_pure::controller::MetadataRecord;
-    use coreline_pure::ids::{PartitionIndex, TopicId};
+    use coreline_cluster::controller::MetadataRecord;
+    use coreline_formats::ids::{PartitionIndex, TopicId};
     use uuid::Uuid;
 
     #[test]

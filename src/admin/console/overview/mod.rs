@@ -12,9 +12,9 @@ use crate::history::{CoreRates, History};
 use crate::request::Asked;
 use coreline_client::in_words::counted;
 use coreline_client::status::{LaggingGroup, Status};
-use coreline_pure::controller::ClusterImage;
-use coreline_pure::security::Resource;
-use coreline_pure::security::acl::Operation;
+use coreline_cluster::controller::ClusterImage;
+use coreline_security::Resource;
+use coreline_security::acl::Operation;
 use findings::{Finding, findings, remarks};
 use maud::{Markup, html};
 use std::collections::BTreeMap;
@@ -237,7 +237,7 @@ fn lagging_groups(lagging: &[&LaggingGroup]) -> Markup {
 mod tests {
     use super::*;
     use coreline_client::status::samples::healthy;
-    use coreline_pure::protocol::describe_load::{CoreRow, DescribeLoadResponse, TopicRow};
+    use coreline_formats::protocol::describe_load::{CoreRow, DescribeLoadResponse, TopicRow};
 
     fn history(busy: f64) -> History {
         let mut history = History::default();

@@ -4,7 +4,7 @@ use crate::console::actions::Offer;
 use crate::console::actions::acls::{ADD, PARAMETERS, REMOVE};
 use crate::console::page_elements::{Mood, filter, notice, pager, rows_of_page};
 use crate::request::Params;
-use coreline_pure::security::{Acl, Acls};
+use coreline_security::{Acl, Acls};
 use maud::{Markup, html};
 
 pub(in crate::console) const HEADINGS: [&str; 7] =

@@ -5,10 +5,10 @@ use crate::answer::Refusal;
 use crate::console::actions::acls::read_access;
 use crate::console::page_elements::{Mood, ROWS, notice, table};
 use crate::request::Params;
-use coreline_pure::security::Acls;
-use coreline_pure::security::acl::{Operation, Permission, ResourceKind};
-use coreline_pure::security::acls::{Verdict, address};
-use coreline_pure::security::authorizer::AuthorizerRules;
+use coreline_security::Acls;
+use coreline_security::acl::{Operation, Permission, ResourceKind};
+use coreline_security::acls::{Verdict, address};
+use coreline_security::authorizer::AuthorizerRules;
 use maud::{Markup, html};
 
 pub(super) fn content(acls: &Acls, rules: Option<&AuthorizerRules>, query: &Params) -> Markup {
@@ -63,8 +63,8 @@ fn verdict(acls: &Acls, rules: &AuthorizerRules, query: &Params) -> Result<Marku
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coreline_pure::security::acl::PatternKind;
-    use coreline_pure::security::{Acl, Principal};
+    use coreline_security::acl::PatternKind;
+    use coreline_security::{Acl, Principal};
 
     #[test]
     fn a_verdict_names_its_reason() {

@@ -4,7 +4,7 @@ use crate::console::actions::Offer;
 use crate::console::actions::quotas::{DELETE, PARTS, SET};
 use crate::console::page_elements::{bytes, filter, pager, rows_of_page, table};
 use crate::request::Params;
-use coreline_pure::security::quota::{EntityPart, QuotaEntity, QuotaKey, Quotas};
+use coreline_security::quota::{EntityPart, QuotaEntity, QuotaKey, Quotas};
 use maud::{Markup, html};
 
 /// Stands for each user, client id or address that has no quota of its own, as in Kafka.

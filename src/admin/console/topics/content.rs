@@ -12,7 +12,7 @@
 use super::super::indent::indented;
 use super::super::page_elements::{Mood, badge, bytes as in_bytes};
 use crate::registry::Decoded;
-use coreline_pure::log::batch::Record;
+use coreline_formats::log::batch::Record;
 use coreline_registry::wire::{ambiguous_integer, id_headers, identify, with_prefix};
 use maud::{Markup, html};
 use regex::Regex;

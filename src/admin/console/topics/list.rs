@@ -14,10 +14,10 @@ use crate::request::{Asked, Params};
 use coreline_broker::controller::settings::topic_config;
 use coreline_client::leaders::Leaders;
 use coreline_client::topic_volumes::{Volume, measure};
-use coreline_pure::config::BrokerConfig;
-use coreline_pure::controller::{ClusterImage, TopicImage};
-use coreline_pure::security::Resource;
-use coreline_pure::security::acl::Operation;
+use coreline_cluster::controller::{ClusterImage, TopicImage};
+use coreline_config::BrokerConfig;
+use coreline_security::Resource;
+use coreline_security::acl::Operation;
 use maud::{Markup, html};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -199,8 +199,8 @@ pub(super) fn state(troubles: Troubles) -> Markup {
 mod tests {
     use super::super::tests::with_topics;
     use super::*;
-    use coreline_pure::controller::MetadataRecord;
-    use coreline_pure::ids::BrokerId;
+    use coreline_cluster::controller::MetadataRecord;
+    use coreline_formats::ids::BrokerId;
 
     fn names(image: &ClusterImage, query: &str, figures: &Figures) -> Vec<String> {
         let query = Params::parse(query.as_bytes());

@@ -3,12 +3,12 @@
 
 use coreline_client::leaders::Leaders;
 use coreline_client::{ClusterAccess, error_reason, topic_name};
+use coreline_config::PAGE_BATCH_BYTES;
+use coreline_config::tiering::REMOTE_SIZE_TAG;
 use coreline_connection::{FetchLimits, OffsetSpec, Positions};
-use coreline_pure::config::PAGE_BATCH_BYTES;
-use coreline_pure::config::tiering::REMOTE_SIZE_TAG;
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::log::batch::{BatchError, Record, RecordBatchHeader, batches, for_each_record};
-use coreline_pure::log::compression::DECOMPRESSED_BYTES_MAX;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::log::batch::{BatchError, Record, RecordBatchHeader, batches, for_each_record};
+use coreline_formats::log::compression::DECOMPRESSED_BYTES_MAX;
 use kafka_protocol::messages::DescribeLogDirsRequest;
 use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use std::collections::BTreeMap;

@@ -29,9 +29,9 @@ use super::Page;
 use crate::answer::Refusal;
 use crate::app::App;
 use crate::request::Asked;
-use coreline_pure::controller::{ClusterImage, PartitionImage, TopicImage};
-use coreline_pure::security::Resource;
-use coreline_pure::security::acl::Operation;
+use coreline_cluster::controller::{ClusterImage, PartitionImage, TopicImage};
+use coreline_security::Resource;
+use coreline_security::acl::Operation;
 
 pub(super) async fn page(app: &App, asked: &Asked, rest: &[&str]) -> Result<Page, Refusal> {
     let image = app.metadata().await?;
@@ -75,8 +75,8 @@ impl Troubles {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coreline_pure::controller::MetadataRecord;
-    use coreline_pure::ids::{BrokerId, PartitionIndex, TopicId};
+    use coreline_cluster::controller::MetadataRecord;
+    use coreline_formats::ids::{BrokerId, PartitionIndex, TopicId};
     use uuid::Uuid;
 
     /// Returns the metadata of broker 1, and of topics with one partition each.

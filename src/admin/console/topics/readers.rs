@@ -9,8 +9,8 @@ use crate::app::{App, Work};
 use crate::login::User;
 use crate::request::Asked;
 use coreline_client::groups::{Groups, Listed, TopicPartition};
+use coreline_cluster::controller::TopicImage;
 use coreline_connection::OffsetSpec;
-use coreline_pure::controller::TopicImage;
 use maud::html;
 use std::collections::BTreeMap;
 

@@ -8,10 +8,10 @@ use super::records::timestamp;
 use crate::answer::Refusal;
 use crate::app::App;
 use crate::request::Asked;
-use coreline_pure::controller::TopicImage;
-use coreline_pure::log::batch::{Record, RecordBatchHeader};
-use coreline_pure::security::Resource;
-use coreline_pure::security::acl::Operation;
+use coreline_cluster::controller::TopicImage;
+use coreline_formats::log::batch::{Record, RecordBatchHeader};
+use coreline_security::Resource;
+use coreline_security::acl::Operation;
 use maud::{Markup, html};
 
 /// Headers on one page.
@@ -144,8 +144,8 @@ fn content(topic: &str, (partition, offset): (i32, i64), whole: &Whole) -> Marku
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coreline_pure::ids::{LeaderEpoch, Offset};
-    use coreline_pure::log::batch::{BatchBuilder, for_each_record, parse_header};
+    use coreline_formats::ids::{LeaderEpoch, Offset};
+    use coreline_formats::log::batch::{BatchBuilder, for_each_record, parse_header};
 
     #[test]
     fn odd_bytes_are_shown_as_they_are() {

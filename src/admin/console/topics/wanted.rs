@@ -9,7 +9,7 @@ use super::search::Order;
 use crate::answer::Refusal;
 use crate::request::Params;
 use coreline_client::in_words::parse_time;
-use coreline_pure::log::batch::Record;
+use coreline_formats::log::batch::Record;
 use coreline_registry::wire::{ambiguous_integer, id_headers, with_prefix};
 use regex::bytes::{Regex, RegexBuilder};
 use serde_json::Value;
@@ -143,7 +143,7 @@ pub(super) fn write_rest(rest: &BTreeMap<i32, i64>) -> String {
 mod tests {
     use super::*;
     use crate::registry::Decoded;
-    use coreline_pure::ids::Offset;
+    use coreline_formats::ids::Offset;
     use coreline_registry::SchemaId;
     use proptest::prelude::*;
     use serde_json::json;

@@ -10,8 +10,8 @@ use crate::console::{Page, Tab};
 use crate::request::{Asked, Params};
 use coreline_client::groups::TopicPartition;
 use coreline_client::transactions::{Abort, Description, Transactions};
-use coreline_pure::security::Resource;
-use coreline_pure::security::acl::Operation;
+use coreline_security::Resource;
+use coreline_security::acl::Operation;
 use hyper::StatusCode;
 use maud::{Markup, html};
 

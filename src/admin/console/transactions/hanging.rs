@@ -13,9 +13,9 @@ use coreline_client::groups::TopicPartition;
 use coreline_client::in_words::counted;
 use coreline_client::now_ms;
 use coreline_client::transactions::{Open, Transactions};
-use coreline_pure::controller::{ClusterImage, TopicImage};
-use coreline_pure::security::Resource;
-use coreline_pure::security::acl::Operation;
+use coreline_cluster::controller::{ClusterImage, TopicImage};
+use coreline_security::Resource;
+use coreline_security::acl::Operation;
 use maud::{Markup, html};
 use std::collections::BTreeMap;
 

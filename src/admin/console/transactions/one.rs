@@ -10,8 +10,8 @@ use crate::request::{Asked, Params};
 use coreline_client::groups::TopicPartition;
 use coreline_client::now_ms;
 use coreline_client::transactions::{Description, Transactions};
-use coreline_pure::security::Resource;
-use coreline_pure::security::acl::Operation;
+use coreline_security::Resource;
+use coreline_security::acl::Operation;
 use maud::{Markup, html};
 use std::collections::BTreeMap;
 

@@ -10,7 +10,7 @@
 
 use crate::proxy::fetch::Offsets;
 use coreline_client::groups::TopicPartition;
-use coreline_pure::ids::TopicId;
+use coreline_formats::ids::TopicId;
 use std::collections::BTreeMap;
 
 /// Partitions with the ids of their topics, which tell a topic from a later one with the same name.

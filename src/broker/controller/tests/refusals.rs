@@ -1,10 +1,10 @@
 //! Tests of directories that this version must not use: it names the reason, and changes nothing in them.
 
 use super::*;
-use coreline_pure::controller::meta_properties::unfinished_import;
-use coreline_pure::controller::raft_log::{encode_group, first_log};
-use coreline_pure::controller::records::encode_records;
-use coreline_pure::controller::voters::first_voter_id;
+use coreline_cluster::controller::meta_properties::unfinished_import;
+use coreline_cluster::controller::raft_log::{encode_group, first_log};
+use coreline_cluster::controller::records::encode_records;
+use coreline_cluster::controller::voters::first_voter_id;
 use raft::eraftpb::{Entry, EntryType};
 
 const PROPERTIES: &str = "version=1\nnode.id=1\ncluster.id=sYv1yAYxRbSvBsM5A5kOYQ\n";

@@ -1,10 +1,10 @@
 //! Tests of what follows from a registration: new leader epochs, and a snapshot that tells them to older versions.
 
 use super::*;
-use coreline_pure::config::Endpoint;
-use coreline_pure::controller::Member;
-use coreline_pure::controller::feature_updates::{FeatureUpdate, UpgradeType};
-use coreline_pure::controller::raft_log::decode_snapshot;
+use coreline_cluster::controller::Member;
+use coreline_cluster::controller::feature_updates::{FeatureUpdate, UpgradeType};
+use coreline_cluster::controller::raft_log::decode_snapshot;
+use coreline_config::Endpoint;
 use std::path::PathBuf;
 
 async fn register(controller: &Controller<SimRuntime>) {

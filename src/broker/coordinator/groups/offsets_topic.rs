@@ -1,7 +1,7 @@
 //! `__consumer_offsets`, the topic that holds groups and their offsets.
 
 use crate::coordinator::internal_topic::InternalTopic;
-pub use coreline_pure::protocol::topic_name::OFFSETS_TOPIC;
+pub use coreline_formats::protocol::topic_name::OFFSETS_TOPIC;
 
 /// The topic and its settings.
 pub const OFFSETS: InternalTopic = InternalTopic {

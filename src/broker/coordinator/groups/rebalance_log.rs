@@ -2,8 +2,8 @@
 //! together.
 
 use crate::line_limit::LineLimit;
+use coreline_coordinators::groups::Rebalance;
 use coreline_io::Monotonic;
-use coreline_pure::groups::Rebalance;
 use std::cell::RefCell;
 use std::time::Duration;
 

@@ -1,8 +1,8 @@
 //! The configuration in the form that the state machine of groups takes.
 
-use coreline_pure::config::{BrokerConfig, SessionSettings, StreamsSettings, resolve_group};
-use coreline_pure::controller::ClusterImage;
-use coreline_pure::groups::config::{GroupConfigs, GroupsConfig, MigrationPolicy};
+use coreline_cluster::controller::ClusterImage;
+use coreline_config::{BrokerConfig, SessionSettings, StreamsSettings, resolve_group};
+use coreline_coordinators::groups::config::{GroupConfigs, GroupsConfig, MigrationPolicy};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

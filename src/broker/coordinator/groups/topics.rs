@@ -1,9 +1,9 @@
 //! The topics of the cluster as the state machine of groups sees them.
 
-use coreline_pure::controller::image::TopicChange;
-use coreline_pure::controller::{ClusterImage, PartitionImage, TopicImage};
-use coreline_pure::groups::{Topic, Topics};
-use coreline_pure::ids::{BrokerId, TopicId};
+use coreline_cluster::controller::image::TopicChange;
+use coreline_cluster::controller::{ClusterImage, PartitionImage, TopicImage};
+use coreline_coordinators::groups::{Topic, Topics};
+use coreline_formats::ids::{BrokerId, TopicId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -120,8 +120,8 @@ impl Topics for TopicsView {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coreline_pure::controller::MetadataRecord;
-    use coreline_pure::ids::PartitionIndex;
+    use coreline_cluster::controller::MetadataRecord;
+    use coreline_formats::ids::PartitionIndex;
     use uuid::Uuid;
 
     fn with(image: &Arc<ClusterImage>, records: &[MetadataRecord]) -> Arc<ClusterImage> {

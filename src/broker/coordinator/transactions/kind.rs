@@ -4,12 +4,14 @@ use super::state_topic;
 use crate::coordinator::Coordinators;
 use crate::coordinator::kind::{ClientRequest, EffectsOf, Kind, Replayed};
 use crate::cores::messages::{Event as MeshEvent, TransactionMessage};
+use coreline_cluster::controller::ClusterImage;
+use coreline_config::BrokerConfig;
+use coreline_coordinators::coordinator::{InTransaction, Now, Token};
+use coreline_coordinators::transactions::{
+    Coordinator, Event, Order, Request, Response, TopicPartition, TransactionsConfig,
+};
+use coreline_formats::error_code::ErrorCode;
 use coreline_io::Runtime;
-use coreline_pure::config::BrokerConfig;
-use coreline_pure::controller::ClusterImage;
-use coreline_pure::coordinator::{InTransaction, Now, Token};
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::transactions::{Coordinator, Event, Order, Request, Response, TopicPartition, TransactionsConfig};
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 
@@ -149,8 +151,8 @@ impl Kind for TransactionKind {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coreline_pure::controller::{MetadataRecord, PartitionImage};
-    use coreline_pure::ids::{PartitionIndex, ProducerId, TopicId};
+    use coreline_cluster::controller::{MetadataRecord, PartitionImage};
+    use coreline_formats::ids::{PartitionIndex, ProducerId, TopicId};
     use uuid::Uuid;
 
     #[test]

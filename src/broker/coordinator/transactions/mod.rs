@@ -1,4 +1,4 @@
-//! The coordinators of transactions: one [`Coordinator`](coreline_pure::transactions::Coordinator) for each partition of
+//! The coordinators of transactions: one [`Coordinator`](coreline_coordinators::transactions::Coordinator) for each partition of
 //! `__transaction_state`.
 //!
 //! ```text

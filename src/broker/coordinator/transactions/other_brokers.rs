@@ -2,12 +2,12 @@
 //! where they run the coordinator. Both are Kafka's own APIs between brokers.
 
 use crate::Shard;
+use coreline_coordinators::transactions::{Producer, TopicPartition};
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::BrokerId;
+use coreline_formats::protocol::codec::text;
+use coreline_formats::protocol::txn_markers::{Marker, TRANSACTION_VERSION, WriteMarkersRequest, WriteMarkersResponse};
 use coreline_io::Runtime;
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::ids::BrokerId;
-use coreline_pure::protocol::codec::text;
-use coreline_pure::protocol::txn_markers::{Marker, TRANSACTION_VERSION, WriteMarkersRequest, WriteMarkersResponse};
-use coreline_pure::transactions::{Producer, TopicPartition};
 use kafka_protocol::messages::add_partitions_to_txn_request::{AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction};
 use kafka_protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, TopicName, TransactionalId};
 use std::collections::{BTreeMap, HashMap};

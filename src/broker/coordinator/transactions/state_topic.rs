@@ -1,7 +1,7 @@
 //! `__transaction_state`, the topic that holds transactional ids.
 
 use crate::coordinator::internal_topic::InternalTopic;
-pub use coreline_pure::protocol::topic_name::STATE_TOPIC;
+pub use coreline_formats::protocol::topic_name::STATE_TOPIC;
 
 /// The topic and its settings.
 pub const STATE: InternalTopic = InternalTopic {

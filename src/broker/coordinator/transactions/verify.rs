@@ -5,11 +5,11 @@ use super::kind::Transactions;
 use super::other_brokers;
 use crate::controller::settings::dynamic_values;
 use crate::cores::resolve::owned_without_replicas;
+use coreline_coordinators::coordinator::Client;
+use coreline_coordinators::transactions::{Producer, Request, Response, TopicPartition};
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::{BrokerId, PartitionId, ProducerEpoch, ProducerId};
 use coreline_io::Runtime;
-use coreline_pure::coordinator::Client;
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::ids::{BrokerId, PartitionId, ProducerEpoch, ProducerId};
-use coreline_pure::transactions::{Producer, Request, Response, TopicPartition};
 use std::rc::Rc;
 use std::sync::Arc;
 

@@ -1,12 +1,13 @@
 //! Requests to the coordinator of a group or a transaction, and its replies. Both travel as events: a JoinGroup may
 //! wait for minutes, and a call of the mesh must not be held that long.
 
+use coreline_coordinators::coordinator::{Client, Token};
+use coreline_coordinators::groups;
+use coreline_coordinators::transactions;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::PartitionId;
 use coreline_io::Monotonic;
-use coreline_pure::coordinator::{Client, Token};
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::ids::PartitionId;
-use coreline_pure::security::time_quota::TimeQuota;
-use coreline_pure::{groups, transactions};
+use coreline_security::time_quota::TimeQuota;
 use coreline_store::CommitTimes;
 
 /// The messages between shards about groups.

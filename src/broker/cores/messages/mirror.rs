@@ -1,6 +1,6 @@
 //! The messages between cores about mirrors.
 
-use coreline_pure::protocol::mirror::Progress;
+use coreline_formats::protocol::mirror::Progress;
 
 /// A request about mirrors.
 #[derive(Debug)]

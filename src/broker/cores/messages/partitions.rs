@@ -1,8 +1,8 @@
 //! Requests about partitions, to the shard that owns them.
 
 use bytes::BytesMut;
+use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
 use coreline_io::Monotonic;
-use coreline_pure::ids::{LeaderEpoch, Offset, PartitionId};
 use coreline_shards::ShardId;
 use coreline_store::{
     Acks, AppendError, Appended, CommitTimes, CompactionState, EpochEnd, Isolation, OffsetFound, OffsetQuery,

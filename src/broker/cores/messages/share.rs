@@ -1,14 +1,14 @@
 //! The messages between the core of a share consumer's connection and the cores of its partitions. They travel as events:
 //! an acknowledgement waits for another broker, and a call of the mesh must not be held that long.
 
-use coreline_pure::error_code::CommandError;
-use coreline_pure::ids::PartitionId;
-use coreline_pure::protocol::share::{Acknowledgement, Acquired};
-use coreline_pure::security::time_quota::TimeQuota;
-use coreline_pure::share::delivery::Delivery;
-use coreline_pure::share::partition::Allowance;
-use coreline_pure::share::session::SessionKey;
+use coreline_formats::error_code::CommandError;
+use coreline_formats::ids::PartitionId;
+use coreline_formats::protocol::share::{Acknowledgement, Acquired};
+use coreline_security::time_quota::TimeQuota;
 use coreline_shards::ShardId;
+use coreline_share_groups::delivery::Delivery;
+use coreline_share_groups::partition::Allowance;
+use coreline_share_groups::session::SessionKey;
 use std::sync::Arc;
 
 /// A message about share groups.

@@ -1,8 +1,10 @@
 //! The messages about client metrics, which the last shard collects for the whole node.
 
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::protocol::describe_client_metrics::{DescribeClientMetricsRequest, DescribeClientMetricsResponse};
-use coreline_pure::telemetry::Sender;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::protocol::describe_client_metrics::{
+    DescribeClientMetricsRequest, DescribeClientMetricsResponse,
+};
+use coreline_monitoring::telemetry::Sender;
 use kafka_protocol::messages::{GetTelemetrySubscriptionsResponse, PushTelemetryRequest};
 use uuid::Uuid;
 

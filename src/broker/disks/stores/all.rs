@@ -4,11 +4,11 @@ use super::assignment::patiently;
 use super::requests::routed;
 use super::{Layout, Stores};
 use crate::disks::alarm::Patience;
+use coreline_cluster::controller::core_balancing::PartitionLoad;
+use coreline_cluster::stalls::write_times::WriteTimes;
+use coreline_formats::ids::{PartitionId, TopicId};
 use coreline_io::Runtime;
-use coreline_pure::controller::core_balancing::PartitionLoad;
-use coreline_pure::fair_share::disk_window::DeviceModel;
-use coreline_pure::ids::{PartitionId, TopicId};
-use coreline_pure::stalls::write_times::WriteTimes;
+use coreline_pacing::fair_share::disk_window::DeviceModel;
 use coreline_store::{
     CommitHook, LogStore, MarkerHook, OfferHook, ReadError, StoreError, StoreStats, Survey, TopicIntake,
 };
@@ -37,7 +37,7 @@ impl<R: Runtime> Stores<R> {
     }
 
     routed! { of:
-        fn hold_for_backup(id) -> (Option<Rc<()>>, Option<coreline_pure::log::leader_epochs::LeaderEpochs>);
+        fn hold_for_backup(id) -> (Option<Rc<()>>, Option<coreline_formats::log::leader_epochs::LeaderEpochs>);
         fn is_given_up(id) -> bool;
         fn give_up_damaged(id, is_given_up: bool);
     }

@@ -3,11 +3,11 @@
 use super::requests::routed;
 use super::{Layout, Stores};
 use crate::disks::alarm::{Alarm, Patience};
+use coreline_config::{BrokerConfig, DynamicValues};
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::{PartitionId, TopicId};
+use coreline_formats::log::log_config::LogConfig;
 use coreline_io::Runtime;
-use coreline_pure::config::{BrokerConfig, DynamicValues};
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::ids::{PartitionId, TopicId};
-use coreline_pure::log::log_config::LogConfig;
 use coreline_store::{CleanerOptions, Handed, LogStore, PartitionSpec, StoreError, Withdrawn};
 use std::rc::Rc;
 use std::sync::Arc;

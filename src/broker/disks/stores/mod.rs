@@ -15,8 +15,8 @@ mod whole_log;
 
 use super::alarm::Alarm;
 use super::shard_disks::ShardDisks;
+use coreline_formats::ids::PartitionId;
 use coreline_io::Runtime;
-use coreline_pure::ids::PartitionId;
 use coreline_store::{LogStore, ReadError};
 use std::rc::Rc;
 

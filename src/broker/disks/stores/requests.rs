@@ -3,11 +3,11 @@
 use super::{Layout, Routed, Stores};
 use crate::disks::alarm::{Alarm, Patience};
 use bytes::{Bytes, BytesMut};
+use coreline_cluster::replication::truncation::PlannedTruncation;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId, ProducerEpoch, ProducerId};
+use coreline_formats::log::journal::salvage::LogEnd;
 use coreline_io::{Monotonic, Runtime};
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::ids::{LeaderEpoch, Offset, PartitionId, ProducerEpoch, ProducerId};
-use coreline_pure::log::journal::salvage::LogEnd;
-use coreline_pure::replication::truncation::PlannedTruncation;
 use coreline_store::{
     AppendError, AppendOrigin, Appended, CommitTimes, CompactionState, Diverged, LeadingGap, LogStore, MirroredBatches,
     ProducerInfo, ReadError, Rewinder, TxnAppend, TxnMarker, TxnProducer, TxnState, UntilCommitted, VerificationGuard,

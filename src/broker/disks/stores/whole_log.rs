@@ -7,10 +7,10 @@
 
 use super::Stores;
 use crate::disks::alarm::Patience;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
+use coreline_formats::log::retention::{LocalFacts, Policy};
 use coreline_io::{Monotonic, Runtime};
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::ids::{LeaderEpoch, Offset, PartitionId};
-use coreline_pure::log::retention::{LocalFacts, Policy};
 use coreline_store::{
     AbortedTransaction, EndOffsets, EpochEnd, HighWatermarkHook, Isolation, LogStore, LogsById, OffsetFound,
     OffsetQuery, PartitionSpec, ReadError, ReadRequest, ReadResult, Rewinder, Role,

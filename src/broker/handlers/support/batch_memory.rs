@@ -4,7 +4,7 @@
 //! minute, and the limits on memory count only the batch.
 
 use bytes::BytesMut;
-use coreline_pure::protocol::produce::ProduceRequest;
+use coreline_formats::protocol::produce::ProduceRequest;
 use coreline_store::OWNED_BYTES_MIN;
 
 /// A batch may keep a request alive that is at most this many times as large.
@@ -27,7 +27,7 @@ pub(in crate::handlers) fn separate_batches(produce: &mut ProduceRequest, reques
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coreline_pure::protocol::produce::{ProducePartition, ProduceTopic};
+    use coreline_formats::protocol::produce::{ProducePartition, ProduceTopic};
 
     #[test]
     fn a_large_batch_leaves_a_much_larger_request() {

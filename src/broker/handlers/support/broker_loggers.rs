@@ -3,11 +3,11 @@
 
 use super::metadata_access::MetadataAccess;
 use crate::diagnostics::{LOG_LEVELS, LevelChange, Process, ROOT_LOGGER, process};
+use coreline_config::AlterOperation;
+use coreline_formats::error_code::{CommandError, ErrorCode};
+use coreline_formats::ids::BrokerId;
+use coreline_formats::protocol::codec::text;
 use coreline_io::Runtime;
-use coreline_pure::config::AlterOperation;
-use coreline_pure::error_code::{CommandError, ErrorCode};
-use coreline_pure::ids::BrokerId;
-use coreline_pure::protocol::codec::text;
 use kafka_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use kafka_protocol::messages::incremental_alter_configs_request::AlterableConfig;
 use tracing::Level;

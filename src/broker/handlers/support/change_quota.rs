@@ -2,10 +2,10 @@
 //! counts.
 
 use super::metadata_access::MetadataAccess;
+use coreline_cluster::controller::CommandError;
+use coreline_cluster::controller::commands::PARTITIONS_PER_COMMAND_MAX;
+use coreline_formats::error_code::ErrorCode;
 use coreline_io::Runtime;
-use coreline_pure::controller::CommandError;
-use coreline_pure::controller::commands::PARTITIONS_PER_COMMAND_MAX;
-use coreline_pure::error_code::ErrorCode;
 use std::collections::BTreeSet;
 
 /// Returns what a client is told that must ask again later.

@@ -3,11 +3,11 @@
 
 use crate::Shard;
 use crate::advertised_brokers::AdvertisedBroker;
+use coreline_cluster::controller::{ClusterImage, PartitionImage};
+use coreline_config::ListenerId;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::BrokerId;
 use coreline_io::Runtime;
-use coreline_pure::config::ListenerId;
-use coreline_pure::controller::{ClusterImage, PartitionImage};
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::ids::BrokerId;
 use kafka_protocol::messages::BrokerId as CodecId;
 
 /// What the clients of one listener are told about one image.

@@ -1,8 +1,8 @@
 //! Rights on the cluster, for APIs whose whole request fails without them.
 
-use coreline_pure::controller::CommandError;
-use coreline_pure::security::acl::Operation;
-use coreline_pure::security::{Resource, Rights};
+use coreline_cluster::controller::CommandError;
+use coreline_security::acl::Operation;
+use coreline_security::{Resource, Rights};
 
 /// Checks that the client may do something with the cluster.
 ///

@@ -2,18 +2,18 @@
 
 use super::metadata_access::MetadataAccess;
 use crate::controller::settings::dynamic_values;
-use coreline_io::Runtime;
-use coreline_pure::config::{
+use coreline_cluster::controller::ClusterImage;
+use coreline_cluster::controller::commands::ResourceRef;
+use coreline_config::{
     CORDONED_KEY, ConfigError, Described, Source, client_metrics, describe_broker, describe_group, describe_topic,
     validate_effective, validate_group,
 };
-use coreline_pure::controller::ClusterImage;
-use coreline_pure::controller::commands::ResourceRef;
-use coreline_pure::error_code::{CommandError, ErrorCode};
-use coreline_pure::ids::BrokerId;
-use coreline_pure::protocol::topic_name;
-use coreline_pure::security::Resource;
-use coreline_pure::security::acl::Operation;
+use coreline_formats::error_code::{CommandError, ErrorCode};
+use coreline_formats::ids::BrokerId;
+use coreline_formats::protocol::topic_name;
+use coreline_io::Runtime;
+use coreline_security::Resource;
+use coreline_security::acl::Operation;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Types of resources, as in `ConfigResource.Type` of Kafka's clients.
@@ -157,8 +157,7 @@ pub(in crate::handlers) fn describe<R: Runtime>(
         // The resource that stands for all brokers lists only the settings that were made for all brokers.
         ResourceRef::Broker(None) => {
             let set = dynamic.default;
-            let mut all =
-                describe_broker(node.config, coreline_pure::config::DynamicValues { broker: None, default: set });
+            let mut all = describe_broker(node.config, coreline_config::DynamicValues { broker: None, default: set });
             all.retain(|d| set.is_some_and(|s| s.contains_key(d.name)));
             all.iter_mut().for_each(|d| d.synonyms.retain(|s| s.source == Source::DynamicDefaultBroker));
             Ok(all)

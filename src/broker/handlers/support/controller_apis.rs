@@ -14,8 +14,8 @@ use crate::handlers::{
 use crate::metrics::PageSource;
 use crate::net::Close;
 use bytes::Bytes;
+use coreline_formats::protocol::{ApiKey, Request, ResponseFrame, codec, new_voter, newest_versions};
 use coreline_io::Runtime;
-use coreline_pure::protocol::{ApiKey, Request, ResponseFrame, codec, new_voter, newest_versions};
 use kafka_protocol::protocol::Request as CodecRequest;
 
 /// The APIs, besides ApiVersions, sorted by key.
@@ -167,7 +167,7 @@ fn decode<T: CodecRequest>(request: &Request, body: Bytes) -> Result<T, Close> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coreline_pure::protocol::Api;
+    use coreline_formats::protocol::Api;
 
     #[test]
     fn the_table_is_sorted_and_has_no_api_of_brokers() {

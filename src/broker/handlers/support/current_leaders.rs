@@ -2,15 +2,15 @@
 
 use super::client_view::ClientView;
 use crate::Shard;
+use coreline_cluster::controller::{ClusterImage, TopicImage};
+use coreline_config::ListenerId;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::PartitionId;
+use coreline_formats::protocol::current_leader::NodeEndpoint;
+use coreline_formats::protocol::fetch::{FetchedTopic, NODE_ENDPOINTS};
+use coreline_formats::protocol::produce::{CURRENT_LEADERS, TopicOutcome};
+use coreline_formats::protocol::share::PartitionResponse;
 use coreline_io::Runtime;
-use coreline_pure::config::ListenerId;
-use coreline_pure::controller::{ClusterImage, TopicImage};
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::ids::PartitionId;
-use coreline_pure::protocol::current_leader::NodeEndpoint;
-use coreline_pure::protocol::fetch::{FetchedTopic, NODE_ENDPOINTS};
-use coreline_pure::protocol::produce::{CURRENT_LEADERS, TopicOutcome};
-use coreline_pure::protocol::share::PartitionResponse;
 
 /// Adds the current leaders to the outcomes of partitions that this broker does not lead. Returns their addresses.
 pub(in crate::handlers) fn tell_producer<R: Runtime>(

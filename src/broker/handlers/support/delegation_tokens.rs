@@ -1,11 +1,11 @@
 //! What the requests about delegation tokens share (KIP-48). Any node answers them: the metadata hold the tokens.
 
 use super::metadata_access::MetadataAccess;
+use coreline_cluster::controller::commands::SecurityCommand;
+use coreline_cluster::controller::{Command, Outcome};
+use coreline_formats::error_code::ErrorCode;
 use coreline_io::Runtime;
-use coreline_pure::controller::commands::SecurityCommand;
-use coreline_pure::controller::{Command, Outcome};
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::security::delegation_token::{DelegationToken, TokenRules, may_handle_tokens};
+use coreline_security::delegation_token::{DelegationToken, TokenRules, may_handle_tokens};
 
 /// How long to wait for the newest metadata: another node may have created the token.
 const NEWEST_WITHIN_MS: i32 = 30_000;

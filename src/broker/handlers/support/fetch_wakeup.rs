@@ -13,11 +13,11 @@
 
 use crate::Shard;
 use crate::cores::messages::Event;
+use coreline_cluster::controller::{ClusterImage, TopicImage};
+use coreline_formats::id_map::IdMap;
+use coreline_formats::ids::{BrokerId, Offset, PartitionId};
 use coreline_io::sync::Notify;
 use coreline_io::{Runtime, TaskGroup};
-use coreline_pure::controller::{ClusterImage, TopicImage};
-use coreline_pure::id_map::IdMap;
-use coreline_pure::ids::{BrokerId, Offset, PartitionId};
 use coreline_shards::ShardId;
 use coreline_store::{EndOffsets, Isolation};
 use futures_util::future::{Either, select};
@@ -332,10 +332,10 @@ impl Drop for Guard<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use coreline_cluster::controller::{MetadataRecord, PartitionImage};
+    use coreline_formats::ids::{LeaderEpoch, PartitionIndex, TopicId};
     use coreline_io::sim::{SimOptions, SimWorld};
     use coreline_io::{Clock, Tasks};
-    use coreline_pure::controller::{MetadataRecord, PartitionImage};
-    use coreline_pure::ids::{LeaderEpoch, PartitionIndex, TopicId};
     use std::collections::BTreeSet;
     use uuid::Uuid;
 

@@ -1,15 +1,15 @@
-//! Forward, an API of Coreline: answers a request that another broker passes on, see [`coreline_pure::protocol::forward`].
+//! Forward, an API of Coreline: answers a request that another broker passes on, see [`coreline_formats::protocol::forward`].
 
 use crate::net::on_behalf::{self, Asker};
 use crate::net::request_memory::Reservation;
 use crate::net::{Close, RequestContext, Service, TimedResponse};
 use bytes::Bytes;
-use coreline_pure::config::ListenerId;
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::protocol::codec;
-use coreline_pure::protocol::forward::{ForwardRequest, ForwardResponse};
-use coreline_pure::security::acl::Operation;
-use coreline_pure::security::{Identity, Principal, Resource};
+use coreline_config::ListenerId;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::protocol::codec;
+use coreline_formats::protocol::forward::{ForwardRequest, ForwardResponse};
+use coreline_security::acl::Operation;
+use coreline_security::{Identity, Principal, Resource};
 use std::sync::Arc;
 
 fn refused(code: ErrorCode, why: impl Into<String>) -> ForwardResponse {

@@ -2,12 +2,12 @@
 
 use crate::coordinator::groups::Groups;
 use crate::net::RequestContext;
+use coreline_cluster::controller::features::GROUP_VERSION;
+use coreline_coordinators::groups::Client;
+use coreline_formats::error_code::ErrorCode;
 use coreline_io::Runtime;
-use coreline_pure::controller::features::GROUP_VERSION;
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::groups::Client;
-use coreline_pure::security::Resource;
-use coreline_pure::security::acl::Operation;
+use coreline_security::Resource;
+use coreline_security::acl::Operation;
 use std::rc::Rc;
 use std::sync::Arc;
 

@@ -2,8 +2,8 @@
 
 use crate::Shard;
 use crate::coordinator::internal_topic::InternalTopic;
+use coreline_formats::error_code::ErrorCode;
 use coreline_io::Runtime;
-use coreline_pure::error_code::ErrorCode;
 use futures_util::future::{Either, select};
 use std::pin::pin;
 use std::rc::Rc;

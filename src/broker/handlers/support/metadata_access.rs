@@ -7,12 +7,12 @@ use crate::cores::core_brokers::CoreBrokers;
 use crate::long_work::LongWork;
 use crate::net::RequestContext;
 use crate::security::quota_usage::Usage;
+use coreline_cluster::controller::{ClusterImage, CommandError};
+use coreline_config::BrokerConfig;
+use coreline_formats::ids::BrokerId;
 use coreline_io::Runtime;
-use coreline_pure::config::BrokerConfig;
-use coreline_pure::controller::{ClusterImage, CommandError};
-use coreline_pure::ids::BrokerId;
-use coreline_pure::security::time_quota::TimeQuota;
-use coreline_pure::security::{Identity, Rights};
+use coreline_security::time_quota::TimeQuota;
+use coreline_security::{Identity, Rights};
 use std::sync::Arc;
 
 /// A listing of fewer entries stays on the core, so that it does not wait behind the long work of other clients.

@@ -1,8 +1,8 @@
 //! Sends consumers to a replica in their own rack (KIP-392, `replica.selector.class`).
 
-use coreline_pure::config::{BrokerConfig, ListenerId};
-use coreline_pure::controller::{ClusterImage, PartitionImage};
-use coreline_pure::ids::BrokerId;
+use coreline_cluster::controller::{ClusterImage, PartitionImage};
+use coreline_config::{BrokerConfig, ListenerId};
+use coreline_formats::ids::BrokerId;
 
 /// Where a consumer is, and how it reaches brokers.
 #[derive(Clone, Copy, Debug)]
@@ -46,7 +46,7 @@ impl<'a> ConsumerPlace<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coreline_pure::controller::{Member, MetadataRecord, NamedAddress};
+    use coreline_cluster::controller::{Member, MetadataRecord, NamedAddress};
 
     const RACK_AWARE: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
 

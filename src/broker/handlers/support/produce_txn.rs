@@ -6,11 +6,11 @@ use crate::cores::partition_requests::{append, txn_states};
 use crate::handlers::produce::{
     AckRule, PendingAppend, ProduceHandler, Refusal, RoutedBatches, Target, TargetBatches, is_transactional,
 };
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::{PartitionId, ProducerEpoch, ProducerId};
+use coreline_formats::protocol::produce::TopicOutcome;
 use coreline_io::Runtime;
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::ids::{PartitionId, ProducerEpoch, ProducerId};
-use coreline_pure::latency::{Stage, Timeline};
-use coreline_pure::protocol::produce::TopicOutcome;
+use coreline_monitoring::latency::{Stage, Timeline};
 use coreline_store::{TxnProducer, TxnState, VerificationGuard};
 use std::rc::Rc;
 

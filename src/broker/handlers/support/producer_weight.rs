@@ -2,9 +2,9 @@
 
 use crate::Shard;
 use crate::net::Session;
+use coreline_formats::protocol::describe_objective::ThrottledRow;
+use coreline_formats::protocol::{Request, ResponseFrame, throttle_time};
 use coreline_io::{Monotonic, Runtime};
-use coreline_pure::protocol::describe_objective::ThrottledRow;
-use coreline_pure::protocol::{Request, ResponseFrame, throttle_time};
 use std::time::Duration;
 
 /// The kind of client that has sent a request.

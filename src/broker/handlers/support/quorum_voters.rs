@@ -2,15 +2,15 @@
 //! removed (KIP-853).
 
 use super::metadata_access::MetadataAccess;
+use coreline_cluster::controller::automatic_voters::VOTERS_MAX;
+use coreline_cluster::controller::node_messages::QuorumState;
+use coreline_cluster::controller::voters::{Voter, voter_id};
+use coreline_cluster::controller::{ClusterImage, CommandError};
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::{BrokerId, TopicId};
+use coreline_formats::log::partition_metadata::encode_id;
+use coreline_formats::protocol::new_voter::{NewVoter, VoterAddress};
 use coreline_io::Runtime;
-use coreline_pure::controller::automatic_voters::VOTERS_MAX;
-use coreline_pure::controller::node_messages::QuorumState;
-use coreline_pure::controller::voters::{Voter, voter_id};
-use coreline_pure::controller::{ClusterImage, CommandError};
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::ids::{BrokerId, TopicId};
-use coreline_pure::log::partition_metadata::encode_id;
-use coreline_pure::protocol::new_voter::{NewVoter, VoterAddress};
 use std::time::Duration;
 use uuid::Uuid;
 
@@ -156,7 +156,7 @@ pub(in crate::handlers) fn change_within(timeout_ms: i32) -> Duration {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coreline_pure::controller::node_messages::Follower;
+    use coreline_cluster::controller::node_messages::Follower;
 
     fn directory(node: i32) -> Uuid {
         Uuid::from_u128(node as u128)

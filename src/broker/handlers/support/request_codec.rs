@@ -6,10 +6,10 @@ use crate::Shard;
 use crate::net::Close;
 use crate::net::timeline::RequestTimeline;
 use bytes::Bytes;
+use coreline_formats::protocol::wire::DecodeError;
+use coreline_formats::protocol::{Request, ResponseFrame, codec};
 use coreline_io::Runtime;
-use coreline_pure::latency::Stage;
-use coreline_pure::protocol::wire::DecodeError;
-use coreline_pure::protocol::{Request, ResponseFrame, codec};
+use coreline_monitoring::latency::Stage;
 use kafka_protocol::protocol::{Encodable, Request as CodecRequest};
 use std::cell::Cell;
 

@@ -4,7 +4,7 @@
 macro_rules! response_of {
     ($result:expr, $coordinator:ident::$kind:ident) => {
         match $result {
-            Ok(coreline_pure::$coordinator::Response::$kind(response)) => Ok(response),
+            Ok(coreline_coordinators::$coordinator::Response::$kind(response)) => Ok(response),
             Ok(other) => unreachable!("expected the response {}, got {other:?}", stringify!($kind)),
             Err(code) => Err(code),
         }

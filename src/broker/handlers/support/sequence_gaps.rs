@@ -8,9 +8,9 @@
 use crate::Shard;
 use crate::net::Session;
 use crate::net::recent_refusals::RecentRefusals;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::protocol::produce::{PartitionOutcome, TopicOutcome};
 use coreline_io::Runtime;
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::protocol::produce::{PartitionOutcome, TopicOutcome};
 use std::cell::RefCell;
 use std::rc::Rc;
 

@@ -1,10 +1,10 @@
 //! What the handlers of transaction APIs have in common.
 
 use crate::net::RequestContext;
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::security::Resource;
-use coreline_pure::security::acl::Operation;
-use coreline_pure::transactions::TopicPartition;
+use coreline_coordinators::transactions::TopicPartition;
+use coreline_formats::error_code::ErrorCode;
+use coreline_security::Resource;
+use coreline_security::acl::Operation;
 use kafka_protocol::messages::TopicName;
 use kafka_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
 use std::sync::Arc;
@@ -44,7 +44,7 @@ pub(in crate::handlers) fn by_topic(partitions: &[TopicPartition]) -> Vec<(Topic
     for (name, index) in partitions {
         match topics.last_mut() {
             Some((last, indexes)) if ***last == **name => indexes.push(*index),
-            _ => topics.push((TopicName(coreline_pure::protocol::codec::text(name)), vec![*index])),
+            _ => topics.push((TopicName(coreline_formats::protocol::codec::text(name)), vec![*index])),
         }
     }
     topics

@@ -1,9 +1,9 @@
 use super::harness::*;
 use super::producing::{produce, topic_data};
 use bytes::{BufMut, Bytes, BytesMut};
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::protocol::Api;
-use coreline_pure::protocol::codec::text;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::protocol::Api;
+use coreline_formats::protocol::codec::text;
 use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use kafka_protocol::messages::describe_producers_request::TopicRequest;

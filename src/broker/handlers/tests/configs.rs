@@ -1,8 +1,8 @@
 //! Configurations. The expected responses are those of Kafka 4.2 to the same requests.
 
 use super::harness::*;
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::protocol::codec::text;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::protocol::codec::text;
 use kafka_protocol::messages::alter_configs_request as old;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
@@ -79,7 +79,7 @@ fn configurations_in_every_version() {
         let mut client = node.connect().await;
         for version in 1..=4 {
             let all = describe(&mut client, version, TOPIC, "t", None).await;
-            assert_eq!(all.configs.len(), coreline_pure::config::TOPIC_KEYS.len());
+            assert_eq!(all.configs.len(), coreline_config::TOPIC_KEYS.len());
             let own = all.configs.iter().find(|c| c.name.as_str() == "flush.ms").unwrap();
             assert_eq!((own.value.as_ref().unwrap().as_str(), own.config_source, own.read_only), ("5000", 1, false));
             assert_eq!(

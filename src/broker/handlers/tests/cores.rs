@@ -2,8 +2,8 @@
 
 use super::fetching::{partitions_of, put, wanted};
 use super::harness::*;
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::protocol::codec::text;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::protocol::codec::text;
 use kafka_protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::{

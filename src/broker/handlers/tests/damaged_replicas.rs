@@ -4,11 +4,11 @@ use super::fetching::{fetch, partitions_of, wanted};
 use super::harness::*;
 use super::replicas::{LONG_MS, NODES, cut_off, start, to_first, until_in_sync, write};
 use bytes::BytesMut;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::{BrokerId, LeaderEpoch, Offset};
+use coreline_formats::log::batch::assign;
 use coreline_io::Clock;
 use coreline_io::sim::SimNode;
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::ids::{BrokerId, LeaderEpoch, Offset};
-use coreline_pure::log::batch::assign;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 

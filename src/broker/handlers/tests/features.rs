@@ -3,8 +3,8 @@
 
 use super::groups::ready;
 use super::harness::*;
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::protocol::codec::text;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::protocol::codec::text;
 use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
 use kafka_protocol::messages::{
     ApiVersionsRequest, ApiVersionsResponse, ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatRequest, GroupId,

@@ -1,10 +1,10 @@
 use super::harness::*;
 use super::producing::{produce, topic_data};
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::{Offset, PartitionId, PartitionIndex};
+use coreline_formats::protocol::codec::text;
 use coreline_io::sim::SimRuntime;
 use coreline_io::{Clock, TaskGroup, Tasks};
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::ids::{Offset, PartitionId, PartitionIndex};
-use coreline_pure::protocol::codec::text;
 use coreline_store::{Isolation, ReadRequest};
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
 use kafka_protocol::messages::{FetchRequest, FetchResponse};

@@ -8,11 +8,11 @@ use super::replicas::{
     to_first, write,
 };
 use bytes::BytesMut;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::Offset;
+use coreline_formats::protocol::ApiKey;
+use coreline_formats::protocol::replica_fetch::{Position, ReplicaFetchRequest, ReplicaFetchResponse};
 use coreline_io::Clock;
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::ids::Offset;
-use coreline_pure::protocol::ApiKey;
-use coreline_pure::protocol::replica_fetch::{Position, ReplicaFetchRequest, ReplicaFetchResponse};
 use std::time::Duration;
 
 /// Fetches as another session of the third node does.

@@ -5,16 +5,16 @@ use crate::http_link::{LocalRequest, answer_one};
 use crate::net::on_behalf::Asker;
 use crate::net::request_memory::RequestMemory;
 use bytes::{Bytes, BytesMut};
-use coreline_pure::controller::MetadataRecord;
-use coreline_pure::controller::security::SecurityChange;
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::protocol::ApiKey;
-use coreline_pure::protocol::client_frame::{decode_answer, encode_request};
-use coreline_pure::protocol::codec::text;
-use coreline_pure::protocol::describe_load::{DescribeLoadRequest, DescribeLoadResponse};
-use coreline_pure::protocol::forward::{ForwardRequest, ForwardResponse};
-use coreline_pure::security::acl::{Operation, PatternKind, Permission, ResourceKind, WILDCARD};
-use coreline_pure::security::{Acl, Principal};
+use coreline_cluster::controller::MetadataRecord;
+use coreline_cluster::controller::security::SecurityChange;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::protocol::ApiKey;
+use coreline_formats::protocol::client_frame::{decode_answer, encode_request};
+use coreline_formats::protocol::codec::text;
+use coreline_formats::protocol::describe_load::{DescribeLoadRequest, DescribeLoadResponse};
+use coreline_formats::protocol::forward::{ForwardRequest, ForwardResponse};
+use coreline_security::acl::{Operation, PatternKind, Permission, ResourceKind, WILDCARD};
+use coreline_security::{Acl, Principal};
 use kafka_protocol::messages::{MetadataRequest, MetadataResponse};
 use kafka_protocol::protocol::{Decodable, Encodable};
 use std::net::SocketAddr;
@@ -130,8 +130,9 @@ fn the_load_is_that_of_all_cores() {
         let mut answer = client.ask_bytes(ApiKey::DescribeLoad, 0, &body).await.expect("a response");
         let found = DescribeLoadResponse::decode(&mut answer, 0).expect("decodes");
         assert_eq!(found.cores.iter().map(|core| core.core).collect::<Vec<_>>(), [0, 1, 2]);
-        let sum =
-            |of: fn(&coreline_pure::protocol::describe_load::CoreRow) -> i64| found.cores.iter().map(of).sum::<i64>();
+        let sum = |of: fn(&coreline_formats::protocol::describe_load::CoreRow) -> i64| {
+            found.cores.iter().map(of).sum::<i64>()
+        };
         assert_eq!((sum(|core| core.partitions), sum(|core| core.requests)), (7, 7));
         let topics: Vec<_> = found.topics.iter().map(|topic| (topic.name.as_str(), topic.records)).collect();
         assert_eq!(topics, [("b", 2), ("t", 12)]);

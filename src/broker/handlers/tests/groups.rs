@@ -4,15 +4,15 @@ use super::harness::*;
 use super::producing::{produce, topic_data};
 use crate::coordinator::groups::offsets_topic::OFFSETS_TOPIC;
 use bytes::Bytes;
+use coreline_cluster::controller::MetadataRecord;
+use coreline_coordinators::groups::Request;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::PartitionIndex;
+use coreline_formats::log::log_config::LogConfig;
+use coreline_formats::protocol::codec::text;
+use coreline_formats::protocol::offsets_by_topic_id::ByTopicId;
 use coreline_io::Clock;
 use coreline_io::sim::DiskOp;
-use coreline_pure::controller::MetadataRecord;
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::groups::Request;
-use coreline_pure::ids::PartitionIndex;
-use coreline_pure::log::log_config::LogConfig;
-use coreline_pure::protocol::codec::text;
-use coreline_pure::protocol::offsets_by_topic_id::ByTopicId;
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use kafka_protocol::messages::leave_group_request::MemberIdentity;
@@ -586,7 +586,7 @@ fn a_broker_that_stops_does_not_say_that_it_has_no_groups() {
         handlers.shard().shutdown.request();
         node.until(|| handlers.groups.hosted().is_empty()).await;
         let request = |after| Request::ListGroups { request: ListGroupsRequest::default(), after };
-        let client = coreline_pure::coordinator::Client::default();
+        let client = coreline_coordinators::coordinator::Client::default();
         let listed = handlers.groups.list(|_| true, &client, request, |_| None).await;
         assert_eq!(listed, Err(ErrorCode::CoordinatorLoadInProgress));
     });
@@ -595,7 +595,7 @@ fn a_broker_that_stops_does_not_say_that_it_has_no_groups() {
 /// The rebalances and the description are long steps, and the commit behind them has to wait.
 #[test]
 fn the_long_steps_of_a_large_group_leave_the_core_free() {
-    const PARTITIONS: usize = coreline_pure::groups::LONG_STEP_ELEMENTS;
+    const PARTITIONS: usize = coreline_coordinators::groups::LONG_STEP_ELEMENTS;
     let node = Node::start(8, &[("offsets.topic.num.partitions", "1")]);
     node.world.block_on(async {
         node.create("t", PARTITIONS as i32, &[]).await;

@@ -19,19 +19,19 @@ use crate::net::timeline::CurrentRequest;
 use crate::peers::Peers;
 use crate::security::ServerSecurity;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use coreline_cluster::controller::node_messages::{Follower, QuorumState};
+use coreline_cluster::controller::{
+    self, ClusterImage, Command, Member, MetadataRecord, NamedAddress, NewTopic, Outcome, PartitionImage,
+};
+use coreline_config::{BrokerConfig, Endpoint, ListenerId};
+use coreline_formats::ids::{BrokerId, LeaderEpoch, Offset, PartitionId, ProducerEpoch, ProducerId};
+use coreline_formats::log::batch::BatchBuilder;
+use coreline_formats::log::schema_ids::KnownSchemas;
+use coreline_formats::protocol;
 use coreline_io::sim::{SimNode, SimOptions, SimRuntime, SimWorld};
 use coreline_io::sync::Semaphore;
 use coreline_io::{Clock as _, Entropy, ListenOptions, Net, Stream, TaskGroup, Tasks};
-use coreline_pure::config::{BrokerConfig, Endpoint, ListenerId};
-use coreline_pure::controller::node_messages::{Follower, QuorumState};
-use coreline_pure::controller::{
-    self, ClusterImage, Command, Member, MetadataRecord, NamedAddress, NewTopic, Outcome, PartitionImage,
-};
-use coreline_pure::ids::{BrokerId, LeaderEpoch, Offset, PartitionId, ProducerEpoch, ProducerId};
-use coreline_pure::log::batch::BatchBuilder;
-use coreline_pure::log::schema_ids::KnownSchemas;
-use coreline_pure::protocol;
-use coreline_pure::security::authorizer::AuthorizerRules;
+use coreline_security::authorizer::AuthorizerRules;
 use coreline_shards::{Blocking, MeshHandler, ReplyTo, ShardId};
 use coreline_store::{EndOffsets, LogStore, PartitionSpec, StoreOptions};
 use futures_util::future::LocalBoxFuture;
@@ -212,7 +212,7 @@ fn context(random: &mut dyn FnMut() -> u64) -> controller::Context<'_> {
         may_serve_soon: &|_, _| false,
         salvaged_end: &|_, _| None,
         disk_of: &|_| controller::broker_sessions::DiskState::HasRoom,
-        standing_of: &|_| coreline_pure::stalls::Standing::Healthy,
+        standing_of: &|_| coreline_cluster::stalls::Standing::Healthy,
         comparison: None,
     }
 }
@@ -602,9 +602,9 @@ pub(super) fn produced_batch(values: &[&str], producer_id: i64, epoch: i16, sequ
 /// Returns the values of all records in whole batches.
 pub(super) fn values(records: &[u8]) -> Vec<String> {
     let mut found = Vec::new();
-    for batch in coreline_pure::log::batch::batches(records) {
+    for batch in coreline_formats::log::batch::batches(records) {
         let (header, range) = batch.expect("whole batches");
-        for record in coreline_pure::log::batch::records(&header, &records[range]) {
+        for record in coreline_formats::log::batch::records(&header, &records[range]) {
             let record = record.expect("whole records");
             found.push(String::from_utf8(record.value.expect("a value").to_vec()).unwrap());
         }

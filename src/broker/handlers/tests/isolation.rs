@@ -2,11 +2,11 @@
 
 use super::harness::*;
 use bytes::BytesMut;
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::ids::{LeaderEpoch, Offset, PartitionId, PartitionIndex, ProducerEpoch, ProducerId, TopicId};
-use coreline_pure::log::batch::BatchBuilder;
-use coreline_pure::protocol::ApiKey;
-use coreline_pure::protocol::codec::text;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId, PartitionIndex, ProducerEpoch, ProducerId, TopicId};
+use coreline_formats::log::batch::BatchBuilder;
+use coreline_formats::protocol::ApiKey;
+use coreline_formats::protocol::codec::text;
 use coreline_store::{Acks, AppendOrigin, TxnAppend, TxnProducer, TxnState};
 use futures_util::future::join;
 use kafka_protocol::messages::describe_producers_request::TopicRequest;

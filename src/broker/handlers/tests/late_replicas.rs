@@ -6,10 +6,10 @@ use super::replicas::{
     LONG_MS, NODES, come_back, leave_behind, partition_on, start, start_with, start_with_group, to_all, until_in_sync,
     write,
 };
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::protocol::codec::text;
 use coreline_io::Clock;
 use coreline_io::sim::DiskOp;
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::protocol::codec::text;
 use kafka_protocol::messages::{GroupId, HeartbeatRequest, OffsetCommitRequest};
 use std::time::Duration;
 

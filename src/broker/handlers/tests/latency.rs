@@ -3,11 +3,11 @@
 use super::groups::{commit, commit_codes, ready};
 use super::harness::*;
 use super::producing::{produce, topic_data};
+use coreline_formats::protocol::ApiKey;
+use coreline_formats::protocol::codec::text;
+use coreline_formats::protocol::describe_latency::{DescribeLatencyRequest, DescribeLatencyResponse, SlowRow};
 use coreline_io::sim::DiskOp;
-use coreline_pure::latency::Stage;
-use coreline_pure::protocol::ApiKey;
-use coreline_pure::protocol::codec::text;
-use coreline_pure::protocol::describe_latency::{DescribeLatencyRequest, DescribeLatencyResponse, SlowRow};
+use coreline_monitoring::latency::Stage;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::{BrokerId, FetchRequest, HeartbeatRequest, ListOffsetsRequest, MetadataRequest};

@@ -1,11 +1,11 @@
 use super::harness::*;
 use bytes::Bytes;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::{LeaderEpoch, Offset};
+use coreline_formats::log::batch::{BatchBuilder, Compression};
+use coreline_formats::protocol::codec::text;
 use coreline_io::Clock;
 use coreline_io::sim::DiskOp;
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::ids::{LeaderEpoch, Offset};
-use coreline_pure::log::batch::{BatchBuilder, Compression};
-use coreline_pure::protocol::codec::text;
 use futures_util::future::join;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};

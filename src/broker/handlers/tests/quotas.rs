@@ -3,11 +3,11 @@
 use super::fetching::{fetch, partitions_of, put, wanted};
 use super::harness::*;
 use super::producing::{produce, topic_data};
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::protocol::codec::text;
 use coreline_io::Clock;
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::protocol::codec::text;
-use coreline_pure::security::acl::{CLUSTER_NAME, Operation, ResourceKind};
-use coreline_pure::security::authorizer::AuthorizerRules;
+use coreline_security::acl::{CLUSTER_NAME, Operation, ResourceKind};
+use coreline_security::authorizer::AuthorizerRules;
 use futures_util::future::join_all;
 use kafka_protocol::messages as m;
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;

@@ -2,7 +2,7 @@
 
 use super::groups::ready;
 use super::harness::*;
-use coreline_pure::protocol::codec::text;
+use coreline_formats::protocol::codec::text;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_producers_request::TopicRequest;
 use kafka_protocol::messages::describe_producers_response::TopicResponse;

@@ -10,11 +10,11 @@ use super::replicas::{
 use crate::controller::CONTROLLER_SHARD;
 use crate::cores::messages::{PartitionReply, PartitionRequest};
 use crate::cores::partition_requests::{scatter, stopping};
+use coreline_cluster::controller::{Command, MetadataRecord, PartitionImage, Registration};
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::{BrokerId, Offset, PartitionId, PartitionIndex};
+use coreline_formats::protocol::codec::text;
 use coreline_io::Clock;
-use coreline_pure::controller::{Command, MetadataRecord, PartitionImage, Registration};
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::ids::{BrokerId, Offset, PartitionId, PartitionIndex};
-use coreline_pure::protocol::codec::text;
 use coreline_shards::mesh::CALL_CREDITS;
 use futures_util::future::{Either, join, join_all, select};
 use kafka_protocol::messages::DeleteRecordsRequest;

@@ -2,9 +2,9 @@
 
 use super::harness::*;
 use super::producing::{produce, topic_data};
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::log::schema_ids::SchemaIds;
 use coreline_io::Clock;
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::log::schema_ids::SchemaIds;
 use kafka_protocol::messages::ProduceRequest;
 use kafka_protocol::messages::produce_response::PartitionProduceResponse;
 use std::time::Duration;

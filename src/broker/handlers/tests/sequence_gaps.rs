@@ -3,7 +3,7 @@
 use super::harness::*;
 use super::producing::{produce, topic_data};
 use super::replicas::{LONG_MS, NODES, elect_second, start, write};
-use coreline_pure::error_code::ErrorCode;
+use coreline_formats::error_code::ErrorCode;
 use uuid::Uuid;
 
 const WRONG_LEADER: i16 = ErrorCode::NotLeaderOrFollower.code();

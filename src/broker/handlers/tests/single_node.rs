@@ -1,10 +1,10 @@
 //! What a single node without security answers to requests about security, replicas and the metadata quorum.
 
 use super::harness::*;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::protocol::codec::text;
+use coreline_formats::protocol::{Api, ApiKey};
 use coreline_io::sim::SimNode;
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::protocol::codec::text;
-use coreline_pure::protocol::{Api, ApiKey};
 use kafka_protocol::messages as m;
 use kafka_protocol::protocol::Request as CodecRequest;
 use std::ops::RangeInclusive;

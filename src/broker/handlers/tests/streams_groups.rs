@@ -4,14 +4,14 @@ use super::harness::*;
 use super::rights::allow;
 use super::transactions::load_coordinators;
 use bytes::BytesMut;
-use coreline_pure::controller::MetadataRecord;
-use coreline_pure::controller::features::STREAMS_VERSION;
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::protocol::ApiKey;
-use coreline_pure::protocol::streams_group::{
+use coreline_cluster::controller::MetadataRecord;
+use coreline_cluster::controller::features::STREAMS_VERSION;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::protocol::ApiKey;
+use coreline_formats::protocol::streams_group::{
     DescribeRequest, DescribeResponse, DescribedGroup, HeartbeatRequest, Subtopology, TopicInfo, Topology,
 };
-use coreline_pure::security::acl::{Operation, ResourceKind, WILDCARD};
+use coreline_security::acl::{Operation, ResourceKind, WILDCARD};
 use kafka_protocol::protocol::Decodable;
 
 const AUTHORIZER: &[(&str, &str)] =

@@ -1,10 +1,10 @@
 //! What clients may do with topics, and what they learn about others.
 
 use super::harness::*;
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::protocol::codec::text;
-use coreline_pure::security::acl::{CLUSTER_NAME, Operation, ResourceKind};
-use coreline_pure::security::authorizer::AuthorizerRules;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::protocol::codec::text;
+use coreline_security::acl::{CLUSTER_NAME, Operation, ResourceKind};
+use coreline_security::authorizer::AuthorizerRules;
 use kafka_protocol::messages as m;
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;

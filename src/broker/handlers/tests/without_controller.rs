@@ -2,10 +2,10 @@
 
 use super::fetching::put;
 use super::harness::*;
+use coreline_cluster::controller::commands::PRODUCER_ID_BLOCK;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::protocol::codec::text;
 use coreline_io::Clock;
-use coreline_pure::controller::commands::PRODUCER_ID_BLOCK;
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::protocol::codec::text;
 use coreline_shards::ShardId;
 use coreline_shards::mesh::CALL_CREDITS;
 use futures_util::future::{Either, select};

@@ -1,8 +1,8 @@
 //! Which connections a node accepts, and which it closes.
 
 use super::*;
-use coreline_pure::config::ConnectionRules;
-use coreline_pure::security::quota::EntityPart;
+use coreline_config::ConnectionRules;
+use coreline_security::quota::EntityPart;
 use futures_util::future::{Either, select};
 use std::pin::pin;
 

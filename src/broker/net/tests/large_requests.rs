@@ -1,7 +1,7 @@
 //! Large requests that are only announced, sent slowly or never completed, and other clients that are served meanwhile.
 
 use super::*;
-use coreline_pure::protocol::ApiKey;
+use coreline_formats::protocol::ApiKey;
 use futures_util::future::{join, join_all};
 use std::sync::LazyLock;
 

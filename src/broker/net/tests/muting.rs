@@ -2,8 +2,8 @@
 
 use super::*;
 use coreline_io::Entropy;
-use coreline_pure::security::quota::EntityPart;
-use coreline_pure::security::quota_throttling::{QuotaWindows, Windows};
+use coreline_security::quota::EntityPart;
+use coreline_security::quota_throttling::{QuotaWindows, Windows};
 use futures_util::future::{join, select};
 use std::pin::pin;
 

@@ -3,11 +3,11 @@
 use super::*;
 use crate::security::tls::TlsServer;
 use bytes::BufMut;
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::protocol::codec::text;
-use coreline_pure::security::certificate_authority::Authority;
-use coreline_pure::security::settings::{ClientLogin, TlsSettings};
-use coreline_pure::security::{Mechanism, Secret};
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::protocol::codec::text;
+use coreline_security::certificate_authority::Authority;
+use coreline_security::settings::{ClientLogin, TlsSettings};
+use coreline_security::{Mechanism, Secret};
 use futures_util::future::join;
 use kafka_protocol::messages::{
     SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,

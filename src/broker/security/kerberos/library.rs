@@ -2,7 +2,7 @@
 //! `src/cli/kerberos_environment.rs` checks that this is what the settings say.
 
 use super::Acceptor;
-use coreline_pure::security::gssapi::{GssContext, GssError};
+use coreline_security::gssapi::{GssContext, GssError};
 use libgssapi::context::{ClientCtx, CtxFlags, SecurityContext, ServerCtx};
 use libgssapi::credential::{Cred, CredUsage};
 use libgssapi::error::Error;

@@ -2,7 +2,7 @@
 //! so nobody sees these errors.
 
 use super::Acceptor;
-use coreline_pure::security::gssapi::GssContext;
+use coreline_security::gssapi::GssContext;
 
 const WHY: &str = "this build of Coreline does not support Kerberos";
 

@@ -2,9 +2,9 @@
 
 use super::session::TlsSession;
 use bytes::{Bytes, BytesMut};
-use coreline_pure::security::certificate_authority::Authority;
-use coreline_pure::security::certificates::{StoreFiles, client_config, server_config};
-use coreline_pure::security::settings::TlsSettings;
+use coreline_security::certificate_authority::Authority;
+use coreline_security::certificates::{StoreFiles, client_config, server_config};
+use coreline_security::settings::TlsSettings;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ContentType, ServerConfig};
 use std::collections::VecDeque;

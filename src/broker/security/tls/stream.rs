@@ -8,7 +8,7 @@ use super::session::TlsSession;
 use super::traffic::PIECE;
 use bytes::{Bytes, BytesMut};
 use coreline_io::{IoError, IoResult, Stream};
-use coreline_pure::security::tls_errors::ConnectionError;
+use coreline_security::tls_errors::ConnectionError;
 use futures_util::FutureExt;
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;

@@ -5,7 +5,7 @@ use super::json_files::{Replica, Replicas, in_words};
 use crate::kafka::print;
 use coreline_client::groups::TopicPartition;
 use coreline_client::{error_name, str_bytes, topic_name};
-use coreline_pure::error_code::ErrorCode;
+use coreline_formats::error_code::ErrorCode;
 use kafka_protocol::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
 use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use kafka_protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;

@@ -2,11 +2,11 @@
 
 use crate::log::data_dir::{META_PROPERTIES, METADATA, lock, names, properties, random_bytes, write_file};
 use crate::log::node_directories::is_same;
-use coreline_pure::config::{BrokerConfig, is_same_path};
-use coreline_pure::controller::format::NewDirectory;
-use coreline_pure::controller::meta_properties::{MetaProperties, new_id};
-use coreline_pure::controller::voters::parse_directory_id;
-use coreline_pure::ids::BrokerId;
+use coreline_cluster::controller::format::NewDirectory;
+use coreline_cluster::controller::meta_properties::{MetaProperties, new_id};
+use coreline_cluster::controller::voters::parse_directory_id;
+use coreline_config::{BrokerConfig, is_same_path};
+use coreline_formats::ids::BrokerId;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 

@@ -4,10 +4,10 @@
 use crate::base64;
 use crate::secret_text::SecretText;
 use coreline_client::users::random_salt;
-use coreline_pure::controller::security::SecurityChange;
-use coreline_pure::security::Secret;
-use coreline_pure::security::protocol::{Mechanism, ScramHash};
-use coreline_pure::security::scram::{ITERATIONS, ScramCredential, salted_password};
+use coreline_cluster::controller::security::SecurityChange;
+use coreline_security::Secret;
+use coreline_security::protocol::{Mechanism, ScramHash};
+use coreline_security::scram::{ITERATIONS, ScramCredential, salted_password};
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;
 

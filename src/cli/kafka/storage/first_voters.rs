@@ -1,10 +1,10 @@
 //! Decides what a new data directory is for, by the settings of its node and the flags of the command. The rules and
 //! most messages are Kafka's (KIP-853).
 
-use coreline_pure::config::{BrokerConfig, Endpoint, NamedController, QuorumConfig};
-use coreline_pure::controller::automatic_voters::VOTERS_MAX;
-use coreline_pure::controller::voters::{Voter, Voters, parse_directory_id, voter_id};
-use coreline_pure::ids::BrokerId;
+use coreline_cluster::controller::automatic_voters::VOTERS_MAX;
+use coreline_cluster::controller::voters::{Voter, Voters, parse_directory_id, voter_id};
+use coreline_config::{BrokerConfig, Endpoint, NamedController, QuorumConfig};
+use coreline_formats::ids::BrokerId;
 use uuid::Uuid;
 
 /// What a new data directory is for.
@@ -150,7 +150,7 @@ fn parse_voter(item: &str) -> Option<Voter> {
 mod tests {
     use super::*;
     use clap::Parser;
-    use coreline_pure::config::Listener;
+    use coreline_config::Listener;
     use proptest::prelude::*;
 
     const IDS: [&str; 3] = ["JEXY6aqzQY-32P5TStzaFg", "MvDxzVmcRsaTz33bUuRU6A", "07R5amHmR32VDA6jHkGbTA"];

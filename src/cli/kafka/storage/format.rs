@@ -9,17 +9,17 @@ use crate::log::data_dir::{META_PROPERTIES, METADATA, lock, names, properties, r
 use crate::log::node_directories::NodeDirectories;
 use crate::secret_text::SecretText;
 use bytes::Bytes;
-use coreline_pure::config::{BrokerConfig, is_same_path};
-use coreline_pure::controller::MetadataRecord;
-use coreline_pure::controller::features::{FEATURES, Feature, FeatureLevels, KRAFT_VERSION, METADATA_VERSION};
-use coreline_pure::controller::format::{FIRST_USERS, NewDirectory, NewFile, first_users_file};
-use coreline_pure::controller::meta_properties::{MetaProperties, is_id, new_id};
-use coreline_pure::controller::raft_log::{decode_snapshot, first_log, has_log, is_log_name, log_name, replay};
-use coreline_pure::controller::records::encode_records;
-use coreline_pure::controller::security::SecurityChange;
-use coreline_pure::controller::voters::{first_voter_id, parse_directory_id};
-use coreline_pure::disks::METADATA_LINK;
-use coreline_pure::ids::BrokerId;
+use coreline_cluster::controller::MetadataRecord;
+use coreline_cluster::controller::features::{FEATURES, Feature, FeatureLevels, KRAFT_VERSION, METADATA_VERSION};
+use coreline_cluster::controller::format::{FIRST_USERS, NewDirectory, NewFile, first_users_file};
+use coreline_cluster::controller::meta_properties::{MetaProperties, is_id, new_id};
+use coreline_cluster::controller::raft_log::{decode_snapshot, first_log, has_log, is_log_name, log_name, replay};
+use coreline_cluster::controller::records::encode_records;
+use coreline_cluster::controller::security::SecurityChange;
+use coreline_cluster::controller::voters::{first_voter_id, parse_directory_id};
+use coreline_cluster::disks::METADATA_LINK;
+use coreline_config::{BrokerConfig, is_same_path};
+use coreline_formats::ids::BrokerId;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
@@ -328,9 +328,9 @@ mod tests {
     use super::*;
     use crate::kafka::storage::info;
     use clap::Parser;
-    use coreline_pure::config::{Endpoint, Listener, NamedController, QuorumConfig};
-    use coreline_pure::controller::format::first_snapshot;
-    use coreline_pure::controller::raft_log::encode_snapshot;
+    use coreline_cluster::controller::format::first_snapshot;
+    use coreline_cluster::controller::raft_log::encode_snapshot;
+    use coreline_config::{Endpoint, Listener, NamedController, QuorumConfig};
 
     #[derive(Parser)]
     struct Line {

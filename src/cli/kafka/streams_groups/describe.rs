@@ -5,7 +5,7 @@ use super::super::{ToolResult, print};
 use super::Args;
 use coreline_client::groups::{Description, Groups, TopicPartition, rows};
 use coreline_connection::OffsetSpec;
-use coreline_pure::protocol::streams_group::{Assignment, DescribedGroup, DescribedMember, TaskIds};
+use coreline_formats::protocol::streams_group::{Assignment, DescribedGroup, DescribedMember, TaskIds};
 
 pub(super) fn run(groups: &mut Groups, args: &Args, name: &str) -> ToolResult {
     let out = if args.members {

@@ -1,8 +1,8 @@
 //! Small text files of a partition: leader epochs, topic id, log start offset.
 
 use super::super::Kind;
-use coreline_pure::log::leader_epochs::LeaderEpochs;
-use coreline_pure::log::partition_metadata;
+use coreline_formats::log::leader_epochs::LeaderEpochs;
+use coreline_formats::log::partition_metadata;
 use std::io::{self, Write};
 
 pub(super) fn print(bytes: &[u8], kind: Kind, out: &mut impl Write, problems: &mut Vec<String>) -> io::Result<()> {

@@ -1,11 +1,11 @@
 //! Offset, time and transaction indexes: a line for each entry, as Kafka's dump-log prints them.
 
 use super::Options;
-use coreline_pure::ids::Offset;
-use coreline_pure::log::batch;
-use coreline_pure::log::index::{OFFSET_ENTRY_LEN, OffsetEntry, TIME_ENTRY_LEN, TimeEntry};
-use coreline_pure::log::segment::{FileKind, file_name};
-use coreline_pure::log::txn_index;
+use coreline_formats::ids::Offset;
+use coreline_formats::log::batch;
+use coreline_formats::log::index::{OFFSET_ENTRY_LEN, OffsetEntry, TIME_ENTRY_LEN, TimeEntry};
+use coreline_formats::log::segment::{FileKind, file_name};
+use coreline_formats::log::txn_index;
 use std::fs;
 use std::io::{self, Read, Seek, Write};
 use std::path::Path;

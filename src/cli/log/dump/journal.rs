@@ -2,11 +2,11 @@
 
 use super::{Options, segment};
 use bytes::Bytes;
-use coreline_pure::ids::PartitionId;
-use coreline_pure::log::batch;
-use coreline_pure::log::journal::{Entry, FrameHeader, Lap, decode_frame};
-use coreline_pure::log::partition_metadata;
-use coreline_pure::log::partition_state::PartitionState;
+use coreline_formats::ids::PartitionId;
+use coreline_formats::log::batch;
+use coreline_formats::log::journal::{Entry, FrameHeader, Lap, decode_frame};
+use coreline_formats::log::partition_metadata;
+use coreline_formats::log::partition_state::PartitionState;
 use std::io::{self, Write};
 
 /// Formats a lap as its number and its random part.

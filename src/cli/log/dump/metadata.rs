@@ -1,11 +1,11 @@
 //! The metadata log and its snapshots: a line for each entry, and for each metadata record in it.
 
 use bytes::Bytes;
-use coreline_pure::controller::DecodeError;
-use coreline_pure::controller::raft_log::{decode_snapshot, group_after, replay};
-use coreline_pure::controller::raft_wire::entry_records;
-use coreline_pure::controller::records::decode_records;
-use coreline_pure::log::journal::BLOCK;
+use coreline_cluster::controller::DecodeError;
+use coreline_cluster::controller::raft_log::{decode_snapshot, group_after, replay};
+use coreline_cluster::controller::raft_wire::entry_records;
+use coreline_cluster::controller::records::decode_records;
+use coreline_formats::log::journal::BLOCK;
 use std::io::{self, Write};
 
 pub(super) fn print_log(file: &Bytes, out: &mut impl Write, problems: &mut Vec<String>) -> io::Result<()> {

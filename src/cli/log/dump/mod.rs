@@ -15,7 +15,7 @@ use crate::internal_records::InternalTopic;
 use crate::terminal::note;
 use bytes::Bytes;
 use clap::ValueEnum;
-use coreline_pure::log::segment::FileKind;
+use coreline_formats::log::segment::FileKind;
 use std::fs;
 use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};

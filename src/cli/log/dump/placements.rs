@@ -1,7 +1,7 @@
 //! Prints a file of `replica-placement/`, which records the log directory of each replica.
 
-use coreline_pure::disks::placement_file::{Placement, PlacementFile};
-use coreline_pure::ids::PartitionId;
+use coreline_cluster::disks::placement_file::{Placement, PlacementFile};
+use coreline_formats::ids::PartitionId;
 use serde_json::{Value, json};
 use std::io::{self, Write};
 

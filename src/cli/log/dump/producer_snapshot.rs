@@ -1,6 +1,6 @@
 //! Snapshots of the producers' state: a line for each producer, as Kafka's dump-log prints them.
 
-use coreline_pure::log::producer_state::snapshot_entries;
+use coreline_formats::log::producer_state::snapshot_entries;
 use std::fs;
 use std::io::{self, Write};
 use std::path::Path;

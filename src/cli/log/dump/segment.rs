@@ -3,8 +3,8 @@
 use super::super::batch_reader::{BatchReader, Next};
 use super::{Decoder, Options};
 use crate::internal_records::{InternalTopic, Undecoded, record as internal_record};
-use coreline_pure::log::batch::{self, Compression, Record, RecordBatchHeader};
-use coreline_pure::log::compression::DECOMPRESSED_BYTES_MAX;
+use coreline_formats::log::batch::{self, Compression, Record, RecordBatchHeader};
+use coreline_formats::log::compression::DECOMPRESSED_BYTES_MAX;
 use std::io::{self, Write};
 use std::path::Path;
 

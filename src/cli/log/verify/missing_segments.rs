@@ -7,17 +7,17 @@ use crate::log::dump::checkpoints::log_start;
 use crate::log::dump::journal::frames;
 use crate::log::node_directories::NodeDirectories;
 use bytes::Bytes;
-use coreline_pure::ids::{BrokerId, PartitionId};
-use coreline_pure::log::journal::Entry;
-use coreline_pure::log::partition_metadata;
-use coreline_pure::log::partition_state::segment_list::{Found, SegmentList, decode};
-use coreline_pure::log::segment::FileKind;
+use coreline_formats::ids::{BrokerId, PartitionId};
+use coreline_formats::log::journal::Entry;
+use coreline_formats::log::partition_metadata;
+use coreline_formats::log::partition_state::segment_list::{Found, SegmentList, decode};
+use coreline_formats::log::segment::FileKind;
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
 /// Reads the topic id of a partition's directory.
-pub(in crate::log) fn topic_of(directory: &Path) -> Option<coreline_pure::ids::TopicId> {
+pub(in crate::log) fn topic_of(directory: &Path) -> Option<coreline_formats::ids::TopicId> {
     partition_metadata::decode(&fs::read_to_string(directory.join("partition.metadata")).ok()?)
 }
 
@@ -133,11 +133,11 @@ fn journaled_starts(directory: &Path) -> BTreeMap<PartitionId, i64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coreline_pure::controller::raft_log::{SnapshotFile, encode_snapshot};
-    use coreline_pure::controller::records::encode_records;
-    use coreline_pure::controller::{MetadataRecord, PartitionImage};
-    use coreline_pure::ids::{LeaderEpoch, PartitionIndex, TopicId};
-    use coreline_pure::log::partition_state::segment_list::encode;
+    use coreline_cluster::controller::raft_log::{SnapshotFile, encode_snapshot};
+    use coreline_cluster::controller::records::encode_records;
+    use coreline_cluster::controller::{MetadataRecord, PartitionImage};
+    use coreline_formats::ids::{LeaderEpoch, PartitionIndex, TopicId};
+    use coreline_formats::log::partition_state::segment_list::encode;
     use uuid::Uuid;
 
     #[test]

@@ -12,11 +12,11 @@ use super::{Kind, VerifyArgs, kind_of};
 use crate::parallel::in_parallel;
 use crate::terminal;
 use coreline_client::in_words::counted;
-use coreline_pure::disks::FUTURE_DIRECTORY;
-use coreline_pure::ids::{BrokerId, PartitionId};
-use coreline_pure::log::compaction::Swap;
-use coreline_pure::log::segment::FileKind;
-use coreline_pure::protocol::topic_name::{
+use coreline_cluster::disks::FUTURE_DIRECTORY;
+use coreline_formats::ids::{BrokerId, PartitionId};
+use coreline_formats::log::compaction::Swap;
+use coreline_formats::log::segment::FileKind;
+use coreline_formats::protocol::topic_name::{
     DAMAGED_SUFFIX, DELETED_SUFFIX, STRAY_SUFFIX, TRUNCATED_SUFFIX, parse_directory,
 };
 use files::{Checked, Finding};
@@ -272,8 +272,8 @@ fn to_json(directories: &[&Path], report: &Report) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coreline_pure::ids::{LeaderEpoch, Offset};
-    use coreline_pure::log::batch::BatchBuilder;
+    use coreline_formats::ids::{LeaderEpoch, Offset};
+    use coreline_formats::log::batch::BatchBuilder;
 
     fn batches(offsets: &[i64]) -> Vec<u8> {
         let batch = |offset: &i64| {

@@ -5,10 +5,10 @@ use crate::frame_reader::{FrameReader, write_again};
 use crate::partition::Partition;
 use crate::types::StoreError;
 use bytes::Bytes;
+use coreline_formats::id_map::IdMap;
+use coreline_formats::ids::{Offset, PartitionId};
+use coreline_formats::log::journal::{Entry, FRAME_BYTES, FRAME_HEADER_LEN, FileBuilder, FrameHeader, Lap};
 use coreline_io::{BLOCK, File, IoErrorKind, IoResult, OpenOptions, Runtime};
-use coreline_pure::id_map::IdMap;
-use coreline_pure::ids::{Offset, PartitionId};
-use coreline_pure::log::journal::{Entry, FRAME_BYTES, FRAME_HEADER_LEN, FileBuilder, FrameHeader, Lap};
 use std::rc::Rc;
 
 pub(crate) const STATES_FILE: &str = "states";

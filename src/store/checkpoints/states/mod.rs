@@ -36,7 +36,7 @@
 //! or the last one is within a sector, the file is corrupt, and none of its states is used. If a store finds that while
 //! it runs, it removes the file, which invalidates all states.
 //!
-//! The file has frames in the journal's format ([`coreline_pure::log::journal`]), but it is not a ring: it is compacted when
+//! The file has frames in the journal's format ([`coreline_formats::log::journal`]), but it is not a ring: it is compacted when
 //! half of it is outdated. A store that opens the file writes its last frame again, because the sync of that one may
 //! have failed. A store that was closed in time leaves no file.
 
@@ -50,14 +50,14 @@ use crate::partition::map::Partitions;
 use crate::request_queue::RequestQueue;
 use crate::types::FatalReason;
 use bytes::Bytes;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::id_map::IdMap;
+use coreline_formats::ids::{Offset, PartitionId};
+use coreline_formats::log::journal::{Entry, FrameBuilder};
+use coreline_formats::log::log_config::Durability;
+use coreline_formats::log::partition_state::PartitionState;
 use coreline_io::sync::oneshot;
 use coreline_io::{BLOCK, File, IoError, IoErrorKind, IoResult, OpenOptions, Runtime, TaskGroup, WriteSyncError};
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::id_map::IdMap;
-use coreline_pure::ids::{Offset, PartitionId};
-use coreline_pure::log::journal::{Entry, FrameBuilder};
-use coreline_pure::log::log_config::Durability;
-use coreline_pure::log::partition_state::PartitionState;
 use futures_util::future::join_all;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;

@@ -18,14 +18,14 @@ use crate::files::PartitionPath;
 use crate::files::directories::Directories;
 use crate::partition::Partition;
 use crate::types::StoreError;
-use coreline_io::{DirEntry, IoErrorKind, IoResult, Runtime};
-use coreline_pure::ids::TopicId;
-use coreline_pure::log::compaction::Swap;
-use coreline_pure::log::partition_metadata;
-use coreline_pure::log::segment::{FileKind, parse_file_name};
-use coreline_pure::protocol::topic_name::{
+use coreline_formats::ids::TopicId;
+use coreline_formats::log::compaction::Swap;
+use coreline_formats::log::partition_metadata;
+use coreline_formats::log::segment::{FileKind, parse_file_name};
+use coreline_formats::protocol::topic_name::{
     BROKER_ENTRIES, DAMAGED_SUFFIX, DELETED_SUFFIX, STRAY_SUFFIX, directory_aside, parse_directory,
 };
+use coreline_io::{DirEntry, IoErrorKind, IoResult, Runtime};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 

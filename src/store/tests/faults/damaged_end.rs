@@ -4,10 +4,10 @@
 use super::super::harness::*;
 use crate::*;
 use bytes::BytesMut;
+use coreline_formats::ids::Offset;
+use coreline_formats::log::log_config::LogConfig;
 use coreline_io::BLOCK;
 use coreline_io::sim::SimNode;
-use coreline_pure::ids::Offset;
-use coreline_pure::log::log_config::LogConfig;
 use futures_util::future::join_all;
 use std::ops::Range;
 use std::path::PathBuf;

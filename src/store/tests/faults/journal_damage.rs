@@ -4,9 +4,9 @@
 use super::super::harness::*;
 use crate::*;
 use bytes::Bytes;
+use coreline_formats::log::journal::{Entry, FRAME_HEADER_LEN, FrameBuilder, FrameHeader, decode_frame};
 use coreline_io::Disk;
 use coreline_io::sim::{CrashKind, SimNode};
-use coreline_pure::log::journal::{Entry, FRAME_HEADER_LEN, FrameBuilder, FrameHeader, decode_frame};
 use std::path::{Path, PathBuf};
 
 const SHARD: &str = "/data/journal/shard-0000";

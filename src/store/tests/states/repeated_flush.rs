@@ -4,9 +4,9 @@ use super::{append, die, numbers};
 use crate::tests::harness::*;
 use crate::*;
 use bytes::BytesMut;
+use coreline_formats::log::log_config::LogConfig;
 use coreline_io::BLOCK;
 use coreline_io::sim::{CrashKind, DiskOp, SimNode};
-use coreline_pure::log::log_config::LogConfig;
 use futures_util::FutureExt;
 use std::ops::Range;
 

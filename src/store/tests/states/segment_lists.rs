@@ -5,12 +5,12 @@ use super::{WRAPS, segment, wrap_journal};
 use crate::tests::compaction::{of_one_key, ten_batches_a_segment};
 use crate::tests::harness::*;
 use crate::*;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::{LeaderEpoch, Offset};
+use coreline_formats::log::batch;
+use coreline_formats::log::partition_state::segment_list::{self, SegmentList};
 use coreline_io::Clock;
 use coreline_io::sim::{DiskOp, SimNode, SimWorld};
-use coreline_pure::error_code::ErrorCode;
-use coreline_pure::ids::{LeaderEpoch, Offset};
-use coreline_pure::log::batch;
-use coreline_pure::log::partition_state::segment_list::{self, SegmentList};
 use std::path::PathBuf;
 use std::time::Duration;
 

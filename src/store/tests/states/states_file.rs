@@ -3,8 +3,8 @@
 use super::{append, die, numbers};
 use crate::tests::harness::*;
 use crate::*;
+use coreline_formats::log::journal::FRAME_HEADER_LEN;
 use coreline_io::sim::{CrashKind, DiskOp, SimNode};
-use coreline_pure::log::journal::FRAME_HEADER_LEN;
 use std::path::PathBuf;
 
 /// Returns path and contents of the file of states.

@@ -4,9 +4,9 @@
 use crate::tests::harness::*;
 use crate::tests::replicas::{append, ends, open_as, replica, stored};
 use crate::*;
+use coreline_formats::ids::{LeaderEpoch, Offset};
 use coreline_io::Clock;
 use coreline_io::sim::{DiskOp, SimNode};
-use coreline_pure::ids::{LeaderEpoch, Offset};
 use std::cell::Cell;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
@@ -55,7 +55,7 @@ fn records_in_the_journal_of_an_unknown_topic_are_kept() {
             store.append(id(0), batch_of(&[7], 100), LOCAL).await.expect("acked");
         });
         restart(&node);
-        let known = |partition: coreline_pure::ids::PartitionId| partition == id(1);
+        let known = |partition: coreline_formats::ids::PartitionId| partition == id(1);
         world.block_on(async {
             if other_cores {
                 let names = |partition| known(partition).then(|| spec(1, 0, small_config()));

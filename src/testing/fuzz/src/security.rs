@@ -56,7 +56,7 @@ pub(crate) fn text_seeds() -> Vec<Vec<u8>> {
 }
 
 /// The keys of an identity provider, and access tokens that it has signed.
-const SIGNED: &str = include_str!("../../../pure/security/oauth/testdata/signed-by-openssl.json");
+const SIGNED: &str = include_str!("../../../security/oauth/testdata/signed-by-openssl.json");
 /// A time at which these tokens are valid, in milliseconds since the Unix epoch.
 const SIGNED_MS: i64 = 1_700_000_060_000;
 
@@ -108,8 +108,8 @@ pub(crate) fn access_token_seeds() -> Vec<Vec<u8>> {
 
 /// A CA, and a version 1 certificate that it has issued.
 const CHAIN: &str = concat!(
-    include_str!("../../../pure/security/key_store/testdata/ca.pem"),
-    include_str!("../../../pure/security/key_store/testdata/node.pem")
+    include_str!("../../../security/key_store/testdata/ca.pem"),
+    include_str!("../../../security/key_store/testdata/node.pem")
 );
 
 /// Reads the file of a key store and of a trust store, and the certificate of a peer.
@@ -136,10 +136,10 @@ pub(crate) fn store_seeds() -> Vec<Vec<u8>> {
     let (authority, _) = Authority::create("fuzz", valid()).expect("an authority");
     let identity = authority.issue("node", vec!["localhost".to_owned()], valid()).expect("a certificate");
     let stores: [&[u8]; 4] = [
-        include_bytes!("../../../pure/security/key_store/testdata/trust.jks"),
-        include_bytes!("../../../pure/security/key_store/testdata/node.jks"),
-        include_bytes!("../../../pure/security/key_store/testdata/trust.p12"),
-        include_bytes!("../../../pure/security/key_store/testdata/legacy.p12"),
+        include_bytes!("../../../security/key_store/testdata/trust.jks"),
+        include_bytes!("../../../security/key_store/testdata/node.jks"),
+        include_bytes!("../../../security/key_store/testdata/trust.p12"),
+        include_bytes!("../../../security/key_store/testdata/legacy.p12"),
     ];
     let pem = [[&identity, authority.certificate()].concat().into_bytes(), authority.certificate().into()];
     pem.into_iter().chain(stores.map(Vec::from)).chain(certificates_in(CHAIN)).collect()

@@ -358,7 +358,8 @@ pub(crate) fn group_records() -> Vec<Vec<u8>> {
         let length = u16::try_from(bytes.len()).expect("a short record");
         [&length.to_be_bytes()[..], &bytes].concat()
     };
-    let table = include_str!("../../../pure/groups/testdata/records.txt").lines().filter(|line| !line.starts_with('#'));
+    let table =
+        include_str!("../../../coordinators/groups/testdata/records.txt").lines().filter(|line| !line.starts_with('#'));
     let mut seeds: Vec<Vec<u8>> = table
         .map(|line| {
             let columns: Vec<&str> = line.split(' ').collect();
@@ -368,7 +369,7 @@ pub(crate) fn group_records() -> Vec<Vec<u8>> {
     // A share-partition of group "g" with two unfinished ranges. Kafka has no such record.
     let (key, owner) = (format!("2710000167{}", "01".repeat(20)), "00".repeat(22));
     seeds.push([framed(&key), framed(&format!("{owner}00000000000000140200050401010006000200"))].concat());
-    let membership = include_str!("../../../pure/groups/testdata/membership_records.txt").lines().skip(1);
+    let membership = include_str!("../../../coordinators/groups/testdata/membership_records.txt").lines().skip(1);
     seeds.extend(membership.map(|line| line.split(' ').flat_map(framed).collect()));
     seeds.push(seeds.concat());
     seeds
@@ -377,7 +378,7 @@ pub(crate) fn group_records() -> Vec<Vec<u8>> {
 /// Returns each key and each value of the same table as a seed. The table's lines have the form
 /// `name version key value`, with key and value in hexadecimal digits.
 pub(crate) fn group_values() -> Vec<Vec<u8>> {
-    let table = include_str!("../../../pure/groups/testdata/records.txt");
+    let table = include_str!("../../../coordinators/groups/testdata/records.txt");
     let fields = table.lines().filter(|line| !line.starts_with('#')).flat_map(|line| line.split(' ').skip(2));
     fields.map(from_hex).collect()
 }

@@ -1,12 +1,12 @@
 //! Key stores and certificates as Kafka's users have them. The files are described in
-//! `src/pure/security/key_store/testdata/make.sh`.
+//! `src/security/key_store/testdata/make.sh`.
 
 use super::{AUTHORIZER, Client, start};
 use crate::cluster::{Cluster, NODES, eventually, free_port};
 use crate::directory;
 use std::fs;
 
-const FILES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/pure/security/key_store/testdata");
+const FILES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/security/key_store/testdata");
 
 /// Returns the settings of a node or a client with JKS files. Its certificate is X.509 version 1, and names `localhost`
 /// only in its common name.

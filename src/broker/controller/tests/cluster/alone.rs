@@ -1,8 +1,8 @@
 //! What no node decides without the others: who belongs to the cluster, and what its metadata say.
 
 use super::*;
-use coreline_pure::controller::features::FeatureLevels;
-use coreline_pure::controller::voters::{Voters, voter_id};
+use coreline_cluster::controller::features::FeatureLevels;
+use coreline_cluster::controller::voters::{Voters, voter_id};
 
 /// Its disk may have failed. It would begin another cluster at the address that clients know.
 #[test]

@@ -2,11 +2,11 @@
 //! tests say who is in sync.
 
 use super::*;
-use coreline_pure::controller::commands::{Election, IsrChange};
-use coreline_pure::controller::elections::NO_LEADER;
-use coreline_pure::controller::{Member, PartitionImage, Registration};
-use coreline_pure::ids::{LeaderEpoch, Offset, PartitionId, PartitionIndex};
-use coreline_pure::log::journal::salvage::{LEFT_FILE, LogEnd, LogEnds};
+use coreline_cluster::controller::commands::{Election, IsrChange};
+use coreline_cluster::controller::elections::NO_LEADER;
+use coreline_cluster::controller::{Member, PartitionImage, Registration};
+use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId, PartitionIndex};
+use coreline_formats::log::journal::salvage::{LEFT_FILE, LogEnd, LogEnds};
 
 /// Waits until all brokers serve, and creates a topic whose partitions have these replicas. Returns the machine that
 /// leads the quorum.

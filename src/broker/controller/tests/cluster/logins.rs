@@ -1,13 +1,13 @@
 //! Nodes that log in to each other.
 
 use super::*;
-use coreline_pure::controller::commands::{ScramAlteration, SecurityCommand};
-use coreline_pure::controller::format::first_users_file;
-use coreline_pure::controller::security::SecurityChange;
-use coreline_pure::security::protocol::ScramHash;
-use coreline_pure::security::scram::{ScramCredential, salted_password};
-use coreline_pure::security::settings::{ClientSecurity, ListenerSecurity};
-use coreline_pure::security::{Secret, SecurityProtocol};
+use coreline_cluster::controller::commands::{ScramAlteration, SecurityCommand};
+use coreline_cluster::controller::format::first_users_file;
+use coreline_cluster::controller::security::SecurityChange;
+use coreline_security::protocol::ScramHash;
+use coreline_security::scram::{ScramCredential, salted_password};
+use coreline_security::settings::{ClientSecurity, ListenerSecurity};
+use coreline_security::{Secret, SecurityProtocol};
 use std::num::NonZeroU32;
 
 /// Returns the settings of a node that logs in to controllers as the user `node`. With PLAIN, its own listener lets

@@ -1,10 +1,10 @@
 //! Clusters that begin with `--initial-controllers`, and disks that are formatted with the same flag again.
 
 use super::*;
-use coreline_pure::controller::PartitionImage;
-use coreline_pure::controller::features::FeatureLevels;
-use coreline_pure::controller::meta_properties::MetaProperties;
-use coreline_pure::controller::voters::{Voters, voter_id};
+use coreline_cluster::controller::PartitionImage;
+use coreline_cluster::controller::features::FeatureLevels;
+use coreline_cluster::controller::meta_properties::MetaProperties;
+use coreline_cluster::controller::voters::{Voters, voter_id};
 
 /// Returns machines with empty disks, whose settings name the controllers only as bootstrap servers.
 fn machines(seed: u64, count: i32) -> Cluster {

@@ -1,0 +1,118 @@
+//! Moves that are necessary: off brokers that are being decommissioned or are gone, and off disks that are filling up.
+
+use super::DiskMove;
+use super::model::{Mobility, Role};
+use super::placement::Placement;
+use coreline_cluster::controller::ClusterImage;
+use coreline_cluster::controller::balancing::Reason;
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+/// Moves all replicas off the brokers that leave. Returns why some cannot move.
+pub(super) fn empty_brokers(placement: &mut Placement, image: &ClusterImage) -> Vec<String> {
+    let model = &placement.model;
+    let mut leaving = Vec::new();
+    for (at, partition) in model.partitions.iter().enumerate() {
+        for from in &partition.replicas {
+            if let Role::Leaving(reason) = model.brokers[*from].role {
+                leaving.push((at, *from, reason));
+            }
+        }
+    }
+    // The small ones fill the gaps that the large ones leave.
+    leaving.sort_by_key(|(at, ..)| Reverse(model.partitions[*at].bytes));
+    // By broker and cause: the first partition, and their number.
+    let mut stuck: BTreeMap<(usize, &str), (usize, usize)> = BTreeMap::new();
+    for (at, from, reason) in leaving {
+        match replacement(placement, at, from) {
+            Ok(to) => placement.shift(at, from, to, reason),
+            Err(why) => stuck.entry((from, why)).or_insert((at, 0)).1 += 1,
+        }
+    }
+    let describe = |((from, why), (first, count)): ((usize, &str), (usize, usize))| {
+        let (broker, name) =
+            (placement.model.brokers[from].id, image.partition_name(placement.model.partitions[first].id));
+        let more = if count > 1 { format!(" and {} more", count - 1) } else { String::new() };
+        format!("{name}{more} cannot move off broker {broker}: {why}")
+    };
+    stuck.into_iter().map(describe).collect()
+}
+
+/// Returns the broker that takes a replica in place of one that leaves.
+fn replacement(placement: &Placement, at: usize, from: usize) -> Result<usize, &'static str> {
+    let (model, partition) = (&placement.model, &placement.model.partitions[at]);
+    match partition.mobility {
+        Mobility::Offline => return Err("the partition is offline"),
+        Mobility::Reassigning => return Err("an operator's reassignment is in progress"),
+        Mobility::Free | Mobility::Held => {}
+    }
+    // A broker that is only rebooting still counts: its rack is worth the wait.
+    let could_take =
+        |to: &usize| !matches!(model.brokers[*to].role, Role::Leaving(_)) && !partition.replicas.contains(to);
+    let in_rack = (0..model.brokers.len()).filter(could_take).map(|to| placement.in_rack_of(partition, from, to)).min();
+    let in_rack_min = in_rack.ok_or("every other broker has a replica already; add a broker")?;
+    let in_rack_max = in_rack_min.max(placement.in_rack_of(partition, from, from));
+    let found = placement.best_broker(at, from, in_rack_max, model.high_percent);
+    found.ok_or("no running broker in a suitable rack has disk space below coreline.cluster.balance.disk.percent")
+}
+
+/// Moves replicas off the disks above the high mark until they are below the low mark: to another disk of the same broker if
+/// possible. Returns why some disks stay above the high mark.
+pub(super) fn relieve_disks(placement: &mut Placement, disk_moves: &mut Vec<DiskMove>) -> Vec<String> {
+    let (high, low) = (placement.model.high_percent, placement.model.low_percent);
+    let mut obstacles = Vec::new();
+    for broker in 0..placement.model.brokers.len() {
+        for disk in 0..placement.model.brokers[broker].disks.len() {
+            let room = |placement: &Placement, percent| placement.model.brokers[broker].disks[disk].room(percent);
+            let model = &placement.model;
+            if room(placement, high) >= 0 || matches!(model.brokers[broker].role, Role::Leaving(_)) {
+                continue;
+            }
+            let mut left = model.brokers[broker].disks[disk].replicas.clone();
+            left.retain(|at| model.partitions[*at].bytes > 0);
+            left.sort_by_key(|at| Reverse(model.partitions[*at].bytes));
+            // First the largest ones that are needed as a whole, then the smallest ones that are not.
+            left.retain(|at| {
+                let is_needed = placement.model.partitions[*at].bytes <= -room(placement, low);
+                !(is_needed && move_off(placement, *at, (broker, disk), disk_moves))
+            });
+            for at in left.into_iter().rev() {
+                if room(placement, low) < 0 {
+                    move_off(placement, at, (broker, disk), disk_moves);
+                }
+            }
+            if room(placement, high) < 0 {
+                let id = placement.model.brokers[broker].id;
+                obstacles.push(format!(
+                    "a disk of broker {id} is more than {high} % full, and no other disk can take its replicas; add \
+                     capacity or shorten retention"
+                ));
+            }
+        }
+    }
+    obstacles
+}
+
+/// Moves a replica off a disk. Returns false if it has nowhere to go.
+fn move_off(
+    placement: &mut Placement,
+    at: usize,
+    (from, disk): (usize, usize),
+    disk_moves: &mut Vec<DiskMove>,
+) -> bool {
+    let (model, partition) = (&placement.model, &placement.model.partitions[at]);
+    let (id, bytes, broker, low) = (partition.id, partition.bytes, model.brokers[from].id, model.low_percent);
+    let reason = Reason::DiskUsage(broker);
+    if let Some(other) = model.brokers[from].disk_for(bytes, low) {
+        disk_moves.push(DiskMove { partition: id, broker, disk: other as i16, reason, bytes });
+        placement.model.brokers[from].disks[other].used += bytes;
+        placement.model.brokers[from].is_changing = true;
+    } else {
+        let may_move = matches!(partition.mobility, Mobility::Free | Mobility::Held);
+        let found = placement.best_broker(at, from, placement.in_rack_of(partition, from, from), low);
+        let Some(to) = found.filter(|_| may_move) else { return false };
+        placement.shift(at, from, to, reason);
+    }
+    placement.model.brokers[from].disks[disk].used -= bytes;
+    true
+}

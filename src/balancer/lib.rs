@@ -1,0 +1,152 @@
+//! The balancer: decides which replicas move to other brokers or disks, and which replicas should lead. `broker/balancer`
+//! drives it. [`core_balancing`](coreline_cluster::controller::core_balancing) does the same for the cores of one broker.
+//!
+//! [`plan`] is a function of the metadata, the loads that brokers report, and a [`Goal`]. It works on a model in which every
+//! reassignment in progress is complete, so a plan that is computed halfway continues the earlier one.
+//!
+//! | file | job |
+//! | --- | --- |
+//! | `model` | the cluster as the planner sees and changes it |
+//! | `health` | when the balancer must wait |
+//! | `shares` | the fair share of each broker, as far as racks allow it |
+//! | `tally` | how far each broker is from its share, and whether a move helps |
+//! | `placement` | the tallies of all replicas, and the rules that every move obeys |
+//! | `evacuation` | moves that are necessary: off brokers that leave, and off disks that are filling up |
+//! | `evenness` | moves that even out racks, writes, bytes and replica counts |
+//! | `leaders` | preferred leaders |
+//! | `disks` | moves between the disks of a broker |
+//! | `schedule` | which planned moves start now |
+//! | `pace` | how fast they are copied |
+//! | `memory` | what the balancer remembers between plans |
+//! | `rates` | the loads of a broker's replicas, from two samples |
+//! | `report` | the response to DescribeBalance |
+
+mod disks;
+mod evacuation;
+mod evenness;
+mod health;
+mod leaders;
+mod memory;
+mod model;
+pub mod pace;
+mod placement;
+pub mod rates;
+mod report;
+mod schedule;
+mod shares;
+mod tally;
+#[cfg(test)]
+mod tests;
+
+pub use memory::{Memory, Situation, runner};
+pub use report::report;
+pub use schedule::Schedule;
+
+use coreline_cluster::controller::ClusterImage;
+use coreline_cluster::controller::balancing::Reason;
+use coreline_cluster::controller::commands::Move;
+use coreline_formats::ids::{BrokerId, PartitionId};
+use coreline_formats::protocol::replica_loads::ReplicaLoadsResponse;
+use model::Model;
+use placement::Placement;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// What the brokers that have responded report.
+pub type Loads = BTreeMap<BrokerId, ReplicaLoadsResponse>;
+
+/// How far a broker may be from its share, in percent of that share.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Tolerance {
+    /// For bytes and counts.
+    pub stored_percent: i64,
+    /// For rates, which vary from one measurement to the next.
+    pub rate_percent: i64,
+}
+
+impl Tolerance {
+    /// A balancing run ends within this tolerance.
+    pub const TARGET: Self = Self { stored_percent: 2, rate_percent: 15 };
+    /// An automatic run starts only beyond this one. The gap between the two prevents oscillation.
+    pub const TRIGGER: Self = Self { stored_percent: 15, rate_percent: 40 };
+}
+
+/// What a plan is to achieve, besides emptying the brokers that are being decommissioned.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Goal {
+    /// A further broker to empty, for a dry run.
+    pub decommission: Option<BrokerId>,
+    /// Brokers whose replicas are re-created elsewhere.
+    pub gone: BTreeSet<BrokerId>,
+    /// Whether to move replicas off disks that are filling up.
+    pub relieves_disks: bool,
+    /// `coreline.cluster.balance.disk.percent`.
+    pub disk_percent: i64,
+    /// Present if the cluster is to be evened out.
+    pub tolerance: Option<Tolerance>,
+    /// Partitions that move only if they must.
+    pub held: BTreeSet<PartitionId>,
+}
+
+/// A move of a replica between the disks of a broker.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DiskMove {
+    /// The partition.
+    pub partition: PartitionId,
+    /// The broker.
+    pub broker: BrokerId,
+    /// The position of the new directory in `log.dirs`.
+    pub disk: i16,
+    /// Why.
+    pub reason: Reason,
+    /// The size of the replica.
+    pub bytes: i64,
+}
+
+/// What remains to be done.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Plan {
+    /// At most one for each partition. The necessary ones come first.
+    pub moves: Vec<Move>,
+    /// Moves between disks.
+    pub disk_moves: Vec<DiskMove>,
+    /// Why the cluster is not evened out now.
+    pub paused: Option<String>,
+    /// Why replicas that have to move cannot.
+    pub obstacles: Vec<String>,
+    /// The partitions that operators are reassigning.
+    pub of_operators: Vec<PartitionId>,
+}
+
+impl Plan {
+    /// Returns the reason of the first move; `None` if there is nothing to do.
+    #[must_use]
+    pub fn reason(&self) -> Option<Reason> {
+        self.moves.first().map(|first| first.reason).or_else(|| Some(self.disk_moves.first()?.reason))
+    }
+}
+
+/// Returns the moves that reach a goal. This may take seconds in a large cluster: do not call it on a shard.
+#[must_use]
+pub fn plan(image: &ClusterImage, loads: &Loads, goal: &Goal) -> Plan {
+    let mut plan = Plan { paused: health::pause(image, loads), ..Plan::default() };
+    if let Some(outage) = health::outage(image) {
+        plan.obstacles.push(outage);
+        return plan;
+    }
+    let tolerance = goal.tolerance.filter(|_| plan.paused.is_none());
+    let mut placement = Placement::new(Model::new(image, loads, goal), tolerance.unwrap_or(Tolerance::TARGET));
+    plan.obstacles = evacuation::empty_brokers(&mut placement, image);
+    if goal.relieves_disks {
+        plan.obstacles.extend(evacuation::relieve_disks(&mut placement, &mut plan.disk_moves));
+    }
+    if tolerance.is_some() {
+        evenness::even_out(&mut placement);
+    }
+    let mut model = placement.into_model();
+    // Without a tolerance, only partitions that move anyway get another preferred leader.
+    leaders::even_out(&mut model, tolerance);
+    if let Some(tolerance) = tolerance {
+        disks::even_out(&mut model, tolerance, &mut plan.disk_moves);
+    }
+    Plan { moves: model.moves(), of_operators: model.of_operators(), ..plan }
+}

@@ -1,0 +1,141 @@
+//! What the balancer remembers between plans. Nothing of this is stored: a broker that takes the balancer over waits longer
+//! before a repair, and may move a partition sooner again.
+
+use super::{Goal, Tolerance};
+use coreline_cluster::controller::ClusterImage;
+use coreline_cluster::controller::balancing::Mode;
+use coreline_config::BalanceSettings;
+use coreline_formats::ids::{BrokerId, PartitionId};
+use coreline_formats::protocol::balance::Scope;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// A partition that has moved stays for this long, unless it must move or the brokers change. Shifting load thus cannot send
+/// it back and forth.
+const HELD_FOR: Duration = Duration::from_secs(3600);
+/// A move is cancelled once its new broker has been away for this long, which is longer than a restart takes.
+const ABANDONED_AFTER: Duration = Duration::from_secs(60);
+/// The number of consecutive measurements that must find an imbalance before an automatic run starts.
+const CONFIRMATIONS: u32 = 2;
+
+/// Returns the broker that runs the balancer: the active one with the lowest id, among those without a mode if there are any.
+/// Two brokers may both believe for a moment that they are meant. That is harmless, because the controller checks every move.
+#[must_use]
+pub fn runner(image: &ClusterImage) -> Option<BrokerId> {
+    let active = image.brokers.keys().copied().filter(|id| image.is_active(*id));
+    active.min_by_key(|id| image.balancing.mode(*id).is_some())
+}
+
+/// What a plan depends on, apart from partitions and loads. When it changes, the plan is outdated.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Situation {
+    brokers: Vec<(BrokerId, bool)>,
+    modes: BTreeMap<BrokerId, Mode>,
+    is_running: bool,
+    settings: BalanceSettings,
+}
+
+impl Situation {
+    /// Returns the present situation.
+    #[must_use]
+    pub fn of(image: &ClusterImage, settings: BalanceSettings) -> Self {
+        let brokers = image.brokers.iter().map(|(id, broker)| (*id, broker.fenced)).collect();
+        Self { brokers, modes: image.balancing.modes.clone(), is_running: image.balancing.is_running, settings }
+    }
+}
+
+/// See the [module](self). Times are those of the broker's monotonic clock.
+#[derive(Clone, Debug, Default)]
+pub struct Memory {
+    /// The fenced brokers: the epoch of the registration, and since when.
+    away: BTreeMap<BrokerId, (i64, Duration)>,
+    /// The partitions that stay, and until when.
+    held: BTreeMap<PartitionId, Duration>,
+    brokers: Vec<BrokerId>,
+    /// The brokers that are away, and whose replicas a repair replaces.
+    replaced: BTreeSet<BrokerId>,
+    /// Whether a run is in progress, or is about to be started automatically.
+    is_running: bool,
+    imbalances: u32,
+}
+
+impl Memory {
+    /// Takes note of the newest metadata.
+    pub fn observe(&mut self, image: &ClusterImage, now: Duration) {
+        // The time of a repair begins when maintenance ends.
+        let is_away = |id: &BrokerId| !image.is_active(*id) && !image.balancing.is_in_maintenance(*id);
+        self.away.retain(|id, (epoch, _)| is_away(id) && image.brokers.get(id).is_some_and(|b| b.epoch == *epoch));
+        for (id, broker) in image.brokers.iter().filter(|(id, _)| is_away(id)) {
+            self.away.entry(*id).or_insert((broker.epoch, now));
+        }
+        // An operator who asks for a run gets the plan that the dry run has shown.
+        let is_requested = image.balancing.is_running && !self.is_running && self.imbalances < CONFIRMATIONS;
+        // The partitions that a repair has moved are the ones that its broker gets back.
+        let has_returned = self.replaced.extract_if(.., |id| image.is_active(*id)).count() > 0;
+        if is_requested || has_returned || !image.brokers.keys().eq(&self.brokers) {
+            self.brokers = image.brokers.keys().copied().collect();
+            self.held.clear();
+        }
+        self.is_running = image.balancing.is_running;
+        if self.is_running {
+            self.imbalances = 0;
+        }
+    }
+
+    /// Keeps partitions where they are, because the balancer or an operator has just moved them.
+    pub fn hold(&mut self, partitions: impl IntoIterator<Item = PartitionId>, now: Duration) {
+        self.held.extend(partitions.into_iter().map(|id| (id, now + HELD_FOR)));
+    }
+
+    /// Notes whether a measurement has found an imbalance. Returns true if an automatic run is due.
+    pub const fn confirms_imbalance(&mut self, is_found: bool) -> bool {
+        self.imbalances = if is_found { self.imbalances.saturating_add(1) } else { 0 };
+        self.imbalances >= CONFIRMATIONS
+    }
+
+    fn has_been_away(&self, broker: BrokerId, time: Duration, now: Duration) -> bool {
+        self.away.get(&broker).is_some_and(|(_, since)| now.saturating_sub(*since) >= time)
+    }
+
+    /// Returns the moves of the balancer that wait for a new broker which is away.
+    #[must_use]
+    pub fn abandoned(&self, image: &ClusterImage, now: Duration) -> Vec<PartitionId> {
+        let is_lost = |id: &BrokerId| self.has_been_away(*id, ABANDONED_AFTER, now) || !image.brokers.contains_key(id);
+        let waits = |id: &PartitionId| image.partition(*id).is_some_and(|p| p.adding.iter().any(is_lost));
+        image.balancing.moves.keys().copied().filter(waits).collect()
+    }
+
+    /// Returns the goal of a plan. `broker` is that of [`Scope::Decommission`].
+    pub fn goal(
+        &mut self,
+        image: &ClusterImage,
+        settings: BalanceSettings,
+        (scope, broker): (Scope, BrokerId),
+        now: Duration,
+    ) -> Goal {
+        self.held.retain(|_, until| now < *until);
+        let (is_automatic, is_running) =
+            (settings.is_automatic || scope == Scope::Automatic, image.balancing.is_running);
+        let is_gone = |id: &BrokerId| is_automatic && self.has_been_away(*id, settings.repair_after, now);
+        let expired: Vec<BrokerId> = self.away.keys().copied().filter(is_gone).collect();
+        self.replaced.extend(&expired);
+        let tolerance = match scope {
+            _ if is_running => Some(Tolerance::TARGET),
+            Scope::Balance => Some(Tolerance::TARGET),
+            Scope::Automatic => Some(Tolerance::TRIGGER),
+            Scope::Current | Scope::Decommission => None,
+        };
+        // The controller refuses every reassignment that keeps a replica on an unregistered broker.
+        let is_decommissioning = image.balancing.modes.values().any(|mode| *mode == Mode::Decommissioning);
+        let replaces_removed = is_automatic || is_decommissioning || scope == Scope::Decommission;
+        let holds = is_running || scope != Scope::Balance;
+        Goal {
+            decommission: (scope == Scope::Decommission).then_some(broker),
+            gone: expired.into_iter().chain(image.removed_brokers().filter(|_| replaces_removed)).collect(),
+            relieves_disks: is_automatic || tolerance.is_some(),
+            disk_percent: settings.disk_percent,
+            tolerance,
+            held: self.held.keys().copied().filter(|_| holds).collect(),
+        }
+    }
+}

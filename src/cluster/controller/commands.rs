@@ -1,0 +1,647 @@
+//! Commands change the metadata: each is checked against an image and turned into records.
+//!
+//! | file | commands about |
+//! | --- | --- |
+//! | `topics` | new and deleted topics |
+//! | `partitions`, `replicas` | new partitions, and their brokers; moves to other cores |
+//! | `reassignments` | other replicas for partitions that exist |
+//! | `internal_replicas` | more replicas for internal topics when the cluster grows |
+//! | `isr`, `leaders` | in-sync replicas; elections |
+//! | `stalled_brokers` | demotions of brokers that are slow or stalled |
+//! | `longest_logs`, `refused_truncations` | elections after a comparison of logs, and after a follower's refusal |
+//! | `balancing`, `broker_modes` | the balancer's moves; maintenance and decommissioning |
+//! | `mirrors`, `mirror_reversal` | links to other clusters, and their topics |
+//! | `configs` | settings |
+//! | `producer_ids` | blocks of producer ids |
+//! | `broker_registration`, `brokers` | registrations; heartbeats, voters |
+//! | `security` | ACLs, credentials, quotas, delegation tokens |
+//!
+//! A command that concerns all partitions returns a `sweep`, which an [`Evaluation`] applies to one topic at a time.
+
+mod balancing;
+mod broker_modes;
+mod broker_registration;
+mod brokers;
+mod configs;
+mod core_moves;
+mod epoch_renewals;
+mod evaluation;
+mod internal_replicas;
+mod isr;
+mod leaders;
+mod longest_logs;
+mod mirror_reversal;
+mod mirrors;
+mod partitions;
+mod producer_ids;
+mod reassignments;
+mod refused_truncations;
+mod replicas;
+mod security;
+mod stalled_brokers;
+mod sweep;
+mod topics;
+
+pub use balancing::{BalanceCommand, Move, check_level as check_balancing_level};
+pub use core_moves::{may_move, may_move_replica, obstacle_to_move};
+pub use evaluation::Evaluation;
+pub use internal_replicas::more_internal_replicas;
+pub use leaders::check_election;
+pub use mirror_reversal::{ReversedTopic, RewindStep};
+pub use mirrors::{MirrorCommand, SourceSecurity, SourceTopic, check_new_link, find_link, security_records};
+pub use producer_ids::PRODUCER_ID_BLOCK;
+pub use reassignments::is_reassigning;
+pub use refused_truncations::RefusedTruncation;
+pub use security::{QuotaAlteration, ScramAlteration, SecurityCommand, delete_acls};
+pub use topics::find_topic;
+
+pub use coreline_formats::error_code::CommandError;
+
+use super::broker_sessions::DiskState;
+use super::core_placement;
+use super::elections::{ElectionRules, ElectionSettings};
+use super::feature_updates::{FeatureUpdate, update_features};
+use super::features::SupportedLevels;
+use super::image::{ClusterImage, Member, TopicImage};
+use super::log_comparison::{Comparison, LogReport};
+use super::records::MetadataRecord;
+use super::voters::Voter;
+use crate::stalls::Standing;
+use coreline_config::{AlterOperation, Scope};
+use coreline_formats::ids::{BrokerId, LeaderEpoch, PartitionId, TopicId};
+use coreline_formats::log::journal::salvage::{LogEnd, LogEnds};
+use coreline_security::Acl;
+use evaluation::Decision;
+use isr::Loss;
+use reassignments::ReassignmentRules;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use sweep::{BrokerChange, Sweep};
+
+/// Maximum number of partitions that one request may create, as in Kafka.
+pub const PARTITIONS_PER_COMMAND_MAX: i64 = 10_000;
+
+/// A topic to create. `partitions` or `replication_factor` of -1 stands for the broker's default. `assignments`, if
+/// given, replaces both: they must be -1 then.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NewTopic {
+    /// Name of the new topic.
+    pub name: String,
+    /// Number of partitions.
+    pub partitions: i32,
+    /// Number of replicas of each partition.
+    pub replication_factor: i16,
+    /// Partition indexes and their replicas; empty if the controller chooses.
+    pub assignments: Vec<(i32, Vec<i32>)>,
+    /// Settings of the new topic.
+    pub configs: BTreeMap<String, String>,
+}
+
+/// A topic by name or by id.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum TopicRef {
+    /// By name.
+    Name(String),
+    /// By id.
+    Id(TopicId),
+}
+
+/// A request to add partitions to a topic.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MorePartitions {
+    /// Name of the topic.
+    pub name: String,
+    /// The new total number of partitions.
+    pub count: i32,
+    /// Replicas of the new partitions; `None` if the controller chooses.
+    pub assignments: Option<Vec<Vec<i32>>>,
+}
+
+/// A request to give a partition other replicas (AlterPartitionReassignments, KIP-455).
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Reassignment {
+    /// Name of the topic.
+    pub topic: String,
+    /// Index of the partition.
+    pub partition: i32,
+    /// Node ids of the new replicas, the preferred leader first; `None` cancels what is going on.
+    pub replicas: Option<Vec<i32>>,
+}
+
+/// The resource whose settings change, as clients name it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ResourceRef {
+    /// A topic by name.
+    Topic(String),
+    /// A broker, or all brokers (`None`).
+    Broker(Option<BrokerId>),
+    /// A group by id; it need not exist.
+    Group(String),
+    /// A subscription to client metrics by name. It exists as long as it has a setting.
+    ClientMetrics(String),
+}
+
+impl ResourceRef {
+    /// Returns the kind of resource.
+    #[must_use]
+    pub const fn scope(&self) -> Scope {
+        match self {
+            Self::Topic(_) => Scope::Topic,
+            Self::Broker(_) => Scope::Broker,
+            Self::Group(_) => Scope::Group,
+            Self::ClientMetrics(_) => Scope::ClientMetrics,
+        }
+    }
+}
+
+/// Changes of the settings of one resource.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ConfigChange {
+    /// The resource whose settings change.
+    pub resource: ResourceRef,
+    /// Keys, and what to do with their values. The active controller does it: two nodes may add to one list at once.
+    pub operations: Vec<(String, AlterOperation, Option<String>)>,
+    /// True if settings without an operation are removed (AlterConfigs, not IncrementalAlterConfigs).
+    pub replace: bool,
+}
+
+/// Other in-sync replicas for a partition, as its leader asks for them (AlterPartition, KIP-497).
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct IsrChange {
+    /// The partition.
+    pub partition: PartitionId,
+    /// The epoch of the leader. Another one is refused.
+    pub leader_epoch: LeaderEpoch,
+    /// The epoch of the partition that the leader knows. Another one is refused.
+    pub partition_epoch: i32,
+    /// Node ids of the in-sync replicas, each with the epoch of the registration under which it has followed. A process
+    /// that has started since may lack records (KIP-903).
+    pub isr: Vec<(BrokerId, i64)>,
+}
+
+/// The kind of an election. Clients ask for the first two (KIP-460).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Election {
+    /// The first replica leads, if it is in sync.
+    Preferred,
+    /// Any replica leads where nobody does. Records are lost if none with all of them is there.
+    Unclean,
+    /// An in-sync replica with room on its disk leads, if the disk of the leader is full. Only the active controller asks
+    /// for it: older versions do not know it.
+    WithRoom,
+    /// Another in-sync replica leads in the place of this broker, which cannot read records that a replica lacks. The broker
+    /// itself asks for it. Older versions refuse it.
+    InPlaceOf(BrokerId),
+}
+
+/// A change of the metadata. Any node may ask for one; the active controller makes it. Items are checked one by one: an
+/// invalid topic does not fail the others of its request.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Command {
+    /// Create topics.
+    CreateTopics {
+        /// The topics to create.
+        topics: Vec<NewTopic>,
+        /// Check the command without carrying it out.
+        validate_only: bool,
+    },
+    /// Delete topics.
+    DeleteTopics {
+        /// The topics to delete.
+        topics: Vec<TopicRef>,
+    },
+    /// Add partitions to topics.
+    CreatePartitions {
+        /// The topics and their new number of partitions.
+        topics: Vec<MorePartitions>,
+        /// Check the command without carrying it out.
+        validate_only: bool,
+    },
+    /// Give partitions other replicas.
+    AlterReassignments {
+        /// The partitions, each with its new replicas.
+        reassignments: Vec<Reassignment>,
+        /// Whether partitions may get another number of replicas (KIP-860).
+        factor_may_change: bool,
+        /// The `unclean.leader.election.enable` of the node that asks, for topics without a setting of their own.
+        unclean: bool,
+    },
+    /// Give partitions of internal topics more replicas, some at a time.
+    AddInternalReplicas {
+        /// Names of the topics, and the number of replicas that each partition should have.
+        factors: Vec<(String, i16)>,
+    },
+    /// Change settings. The request's handler has compared the values with the broker's own settings, which the active
+    /// controller does not know.
+    AlterConfigs {
+        /// The changes, one for each resource.
+        changes: Vec<ConfigChange>,
+        /// Check the command without carrying it out.
+        validate_only: bool,
+    },
+    /// Allocate a block of producer ids.
+    AllocateProducerIds,
+    /// Register a broker that has started.
+    RegisterBroker {
+        /// Node id of the broker.
+        id: BrokerId,
+        /// Host name that other brokers connect to.
+        host: String,
+        /// Port that other brokers connect to.
+        port: u16,
+        /// The broker's rack.
+        rack: Option<String>,
+        /// Epoch of the last registration under which the broker has served from its directory, if it is known there.
+        served: Option<i64>,
+        /// What it tells the others; `None` for a node that is a cluster of its own.
+        member: Option<Member>,
+    },
+    /// A registered broker says that it is alive, and whether it serves clients.
+    Heartbeat {
+        /// Node id of the broker.
+        id: BrokerId,
+        /// Epoch of the broker's registration.
+        epoch: i64,
+        /// False while it starts or stops.
+        serves: bool,
+        /// The broker's disk. It counts as one with room if an older version does not tell it.
+        #[serde(default)]
+        disk: DiskState,
+    },
+    /// Fence brokers that have not been heard of for too long.
+    FenceBrokers {
+        /// Node ids of the brokers, and the epochs of their registrations.
+        brokers: Vec<(BrokerId, i64)>,
+    },
+    /// Store the address of a voter of the metadata quorum, and what its program supports.
+    UpdateVoter {
+        /// The voter, with its new address.
+        voter: Voter,
+        /// The levels of features that its program supports.
+        levels: SupportedLevels,
+    },
+    /// Remove a broker that is gone for good.
+    UnregisterBroker {
+        /// Node id of the broker.
+        id: BrokerId,
+    },
+    /// Change the in-sync replicas of partitions that a broker leads.
+    AlterIsr {
+        /// Node id of the leader.
+        leader: BrokerId,
+        /// Epoch of the leader's registration.
+        epoch: i64,
+        /// The changes, one for each partition.
+        changes: Vec<IsrChange>,
+    },
+    /// A broker may lack records of these partitions that it had: it leaves the replicas that may lead them, and
+    /// another one leads. Where no other one can, the partition stays as it is. But if all that may lead it wait with
+    /// salvaged journals, they leave it to the one whose log reaches furthest. If another one may serve soon, as after an
+    /// outage, the broker gets `LEADER_NOT_AVAILABLE`, and should ask again.
+    LoseRecords {
+        /// Node id of the broker.
+        broker: BrokerId,
+        /// Epoch of the broker's registration.
+        epoch: i64,
+        /// The partitions.
+        partitions: Vec<PartitionId>,
+        /// How far the logs of the broker reach, if it waits with a salvaged journal until others can lead. Older
+        /// versions do not tell it.
+        #[serde(default)]
+        log_ends: LogEnds,
+    },
+    /// As [`Self::LoseRecords`], after the disk of these replicas was replaced: the broker leaves them even if no other
+    /// replica can lead. Older versions refuse it.
+    LoseReplicas {
+        /// Node id of the broker.
+        broker: BrokerId,
+        /// Epoch of the broker's registration.
+        epoch: i64,
+        /// The partitions.
+        partitions: Vec<PartitionId>,
+    },
+    /// Treat a broker as stalled in these partitions only, because the disk of its replicas hangs. Older versions refuse it.
+    DemoteReplicas {
+        /// Node id of the broker.
+        broker: BrokerId,
+        /// Epoch of the broker's registration.
+        epoch: i64,
+        /// The partitions.
+        partitions: Vec<PartitionId>,
+    },
+    /// Elect leaders of these partitions.
+    ElectLeaders {
+        /// The kind of the elections.
+        election: Election,
+        /// The partitions.
+        partitions: Vec<PartitionId>,
+    },
+    /// Elect a leader for each partition without one, where the settings allow it. A new active controller asks for
+    /// this, because its own settings may differ from those of the last one, one that has read its settings again, and one
+    /// that has seen a broker for the first time.
+    ElectMissingLeaders,
+    /// Elect other leaders in place of slow and stalled brokers, and remove stalled ones from the ISR. Only the active
+    /// controller asks for this.
+    DemoteBrokers,
+    /// An eligible replica reports its logs of partitions without a leader, which get one if enough candidates have reported.
+    /// The caller notes the reports in [`Context::comparison`] first. Older versions refuse it, and never wait for it.
+    ReportLogs {
+        /// Node id of the broker.
+        broker: BrokerId,
+        /// Epoch of the broker's registration.
+        epoch: i64,
+        /// The reports, one for each partition.
+        reports: Vec<LogReport>,
+    },
+    /// Elect leaders of partitions that do not wait for the reports of absent candidates any more. Only the active
+    /// controller asks for it.
+    ElectLongestLogs {
+        /// The partitions.
+        partitions: Vec<PartitionId>,
+    },
+    /// A follower has committed records that its leaders lack, and does not remove them. Older versions refuse it.
+    RefuseTruncations {
+        /// Node id of the follower.
+        broker: BrokerId,
+        /// Epoch of the follower's registration.
+        epoch: i64,
+        /// The refusals, one for each partition.
+        refusals: Vec<RefusedTruncation>,
+    },
+    /// Begin new leader epochs, with the same leader. It has removed batches that its followers may have, and must not reuse
+    /// their offsets in the same epoch. Only sent from level 1 of `coreline.replication.version` on.
+    RenewLeaderEpochs {
+        /// Node id of the leader.
+        leader: BrokerId,
+        /// Epoch of the leader's registration.
+        epoch: i64,
+        /// The partitions, each with the leader epoch that must end. Another one is refused.
+        partitions: Vec<(PartitionId, LeaderEpoch)>,
+    },
+    /// Set the cluster id of a new cluster.
+    Format {
+        /// 22 characters of base64.
+        cluster_id: String,
+    },
+    /// Move a partition to another shard. Before the caller submits this, the old shard must have closed the partition.
+    MovePartition {
+        /// The partition to move.
+        partition: PartitionId,
+        /// The epoch of the partition that the old shard has closed. Another one is refused: a command that comes late
+        /// would move a partition that is in use. Older versions do not tell it.
+        #[serde(default)]
+        partition_epoch: Option<i32>,
+        /// The new shard.
+        to: u16,
+    },
+    /// As [`Command::MovePartition`], for one of several replicas. Only sent from level 2 of `coreline.replication.version` on.
+    MoveReplica {
+        /// The partition.
+        partition: PartitionId,
+        /// The epoch of the partition that the old shard has closed.
+        partition_epoch: i32,
+        /// The broker that moves its replica.
+        broker: BrokerId,
+        /// The epoch of its registration.
+        epoch: i64,
+        /// The new shard.
+        to: u16,
+    },
+    /// Place all partitions of a broker again, for a new number of shards.
+    ChangeShards {
+        /// The broker; `None` for a node that is a cluster of its own.
+        broker: Option<BrokerId>,
+        /// Epoch of the broker's registration. Another one is refused: the next process may have other shards. Older
+        /// versions do not tell it, and a node that is a cluster of its own need not.
+        #[serde(default)]
+        epoch: Option<i64>,
+        /// The new number of shards.
+        shards: u16,
+    },
+    /// Change the levels of features: all of them or none.
+    UpdateFeatures {
+        /// This node, which error messages name.
+        controller: BrokerId,
+        /// The new levels.
+        updates: Vec<FeatureUpdate>,
+        /// Check the command without carrying it out.
+        validate_only: bool,
+    },
+    /// Change ACLs, credentials, quotas or delegation tokens.
+    Security(SecurityCommand),
+    /// Give the balancer a task, or carry out its decisions. Older versions refuse it.
+    Balance {
+        /// What to do.
+        command: BalanceCommand,
+        /// The time of the decision, in milliseconds since the Unix epoch.
+        at_ms: i64,
+        /// Check the command without carrying it out.
+        validate_only: bool,
+    },
+    /// Change the mirror with this name. Older versions refuse it.
+    Mirror(String, MirrorCommand),
+    /// Give the cluster a [lineage](super::object_store::ObjectStoreImage::lineage) unless it has one. Older versions refuse it.
+    IdentifyObjectStore {
+        /// The [location](super::object_store::ObjectStoreImage::location) that a broker has found in its object store.
+        location: Option<u64>,
+    },
+}
+
+/// The result for one topic of a command.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TopicOutcome {
+    /// Name of the topic, if known.
+    pub name: Option<String>,
+    /// Id of the topic, if known.
+    pub id: TopicId,
+    /// Number of partitions and replication factor (-1 if not reported), or the error.
+    pub result: Result<(i32, i16), CommandError>,
+}
+
+/// The result of a command.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Outcome {
+    /// One result for each topic, in the order of the command.
+    Topics(Vec<TopicOutcome>),
+    /// One result for each change, in the order of the command.
+    Configs(Vec<Result<(), CommandError>>),
+    /// Whether the partition was moved.
+    Moved(Result<(), CommandError>),
+    /// Whether a broker's registration, heartbeat or removal was accepted.
+    Broker(Result<(), CommandError>),
+    /// Whether the features have their new levels.
+    Features(Result<(), CommandError>),
+    /// One result for each partition, in the order of the command.
+    Partitions(Vec<Result<(), CommandError>>),
+    /// One result for each item of a [`SecurityCommand`], in the order of the command.
+    Items(Vec<Result<(), CommandError>>),
+    /// The ACLs that each filter has found. They are deleted.
+    DeletedAcls(Vec<Vec<Acl>>),
+    /// What a [`BalanceCommand`] or a [`MirrorCommand`] has decided, in words.
+    Decisions(Result<Vec<String>, CommandError>),
+    /// The first id of a block of [`PRODUCER_ID_BLOCK`].
+    ProducerIds(i64),
+    /// Success, with nothing to report.
+    Done,
+}
+
+/// Settings and randomness that commands need besides the image.
+pub struct Context<'a> {
+    /// `num.partitions`.
+    pub num_partitions: i32,
+    /// `default.replication.factor`.
+    pub replication_factor: i16,
+    /// `delete.topic.enable`.
+    pub delete_topics: bool,
+    /// Settings about leaders, for topics of which the metadata have none.
+    pub elections: ElectionSettings,
+    /// Source of random numbers, for new topic ids and secrets.
+    pub random: &'a mut dyn FnMut() -> u64,
+    /// Tells whether a broker has been heard of lately.
+    pub is_alive: &'a dyn Fn(BrokerId) -> bool,
+    /// Tells whether the process that has registered a broker last has certainly not ended.
+    pub is_running: &'a dyn Fn(BrokerId) -> bool,
+    /// Tells whether a broker may have ended before this controller has started, although the image says that it serves.
+    pub may_have_ended: &'a dyn Fn(BrokerId) -> bool,
+    /// Tells whether a broker that does not serve clients may do so soon, with all its records of a partition.
+    pub may_serve_soon: &'a dyn Fn(BrokerId, PartitionId) -> bool,
+    /// Tells how far the log of a partition reaches on a broker that waits with a salvaged journal; `None` for all other
+    /// brokers.
+    pub salvaged_end: &'a dyn Fn(BrokerId, PartitionId) -> Option<LogEnd>,
+    /// Tells what is known of the disk of a broker.
+    pub disk_of: &'a dyn Fn(BrokerId) -> DiskState,
+    /// Tells whether a broker is stalled, or was a short time ago.
+    pub standing_of: &'a dyn Fn(BrokerId) -> Standing,
+    /// The logs that candidates have reported; `None` in tests that elect without comparing logs.
+    pub comparison: Option<Comparison<'a>>,
+}
+
+impl Context<'_> {
+    /// Returns the rules for the partitions of a topic, while the brokers serve clients for which `is_active` is true.
+    fn election_rules<'a>(
+        &'a self,
+        image: &'a ClusterImage,
+        topic: &TopicImage,
+        is_active: &'a dyn Fn(BrokerId) -> bool,
+    ) -> ElectionRules<'a> {
+        let (settings, compares_logs) = (self.elections.of_topic(image, topic), self.comparison.is_some());
+        let may_have_ended = self.may_have_ended;
+        ElectionRules { image, is_active, emptied: None, may_have_ended, settings, preferred: None, compares_logs }
+    }
+}
+
+impl std::fmt::Debug for Context<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Context").field("num_partitions", &self.num_partitions).finish_non_exhaustive()
+    }
+}
+
+/// The records to commit, and the result to report once they are committed.
+type Evaluated = (Vec<MetadataRecord>, Outcome);
+
+/// Checks a command against an image. Returns the records to commit, and the result to report once they are committed.
+pub fn evaluate(image: &ClusterImage, command: &Command, context: &mut Context<'_>) -> (Vec<MetadataRecord>, Outcome) {
+    Evaluation::begin(image, command, context).finish(context)
+}
+
+/// Evaluates a command without its sweep, and without the reassignments that it completes.
+fn decide(image: &ClusterImage, command: &Command, context: &mut Context<'_>) -> Decision {
+    let only = |sweep| Decision { sweep, records: Vec::new(), outcome: Outcome::Done };
+    Decision::from(match command {
+        Command::CreateTopics { topics, validate_only } => {
+            topics::create_topics(image, topics, *validate_only, context)
+        }
+        Command::DeleteTopics { topics } => topics::delete_topics(image, topics, context),
+        Command::CreatePartitions { topics, validate_only } => {
+            partitions::create_partitions(image, topics, *validate_only)
+        }
+        Command::AlterReassignments { reassignments, factor_may_change, unclean } => {
+            let rules = ReassignmentRules { factor_may_change: *factor_may_change, unclean: *unclean };
+            reassignments::alter(image, reassignments, rules, context)
+        }
+        Command::AddInternalReplicas { factors } => (internal_replicas::add(image, factors), Outcome::Done),
+        Command::AlterConfigs { changes, validate_only } => {
+            leaders::follow_settings(image, configs::alter_configs(image, changes, *validate_only), context)
+        }
+        Command::AllocateProducerIds => producer_ids::allocate(image),
+        Command::RegisterBroker { id, host, port, rack, served, member } => {
+            if let Err(error) = broker_registration::check_registration(image, *id, member.as_ref(), context) {
+                return (Vec::new(), Outcome::Broker(Err(error))).into();
+            }
+            let record = MetadataRecord::BrokerRegistered {
+                id: *id,
+                host: host.clone(),
+                port: *port,
+                rack: rack.clone(),
+                epoch: broker_registration::next_epoch(image, *id, *served),
+                member: member.clone(),
+            };
+            let mut records = vec![record];
+            if member.as_ref().is_some_and(|member| broker_registration::is_emptied(image, *id, member, *served)) {
+                // The new directory may come from a backup, with journals of other cores than the metadata say. This
+                // makes the broker empty them before it places its partitions again.
+                records
+                    .push(MetadataRecord::ShardsChanged { broker: Some(*id), shards: core_placement::CORES_UNKNOWN });
+            }
+            let sweep = broker_registration::leave_partitions(image, *id, member.as_ref(), *served);
+            return Decision { sweep, records, outcome: Outcome::Broker(Ok(())) };
+        }
+        Command::Heartbeat { id, epoch, serves, .. } => return brokers::heartbeat(image, (*id, *epoch), *serves),
+        Command::FenceBrokers { brokers } => return brokers::fence(image, brokers, context),
+        Command::UnregisterBroker { id } => return brokers::unregister(image, *id, context),
+        Command::UpdateVoter { voter, levels } => brokers::update_voter(image, voter, levels),
+        Command::AlterIsr { leader, epoch, changes } => isr::alter(image, (*leader, *epoch), changes, context),
+        Command::LoseRecords { broker, epoch, partitions, .. } => {
+            isr::lose_records(image, (*broker, *epoch), partitions, Loss::Possible, context)
+        }
+        Command::LoseReplicas { broker, epoch, partitions } => {
+            isr::lose_records(image, (*broker, *epoch), partitions, Loss::Certain, context)
+        }
+        Command::DemoteReplicas { broker, epoch, partitions } => {
+            stalled_brokers::demote_replicas(image, (*broker, *epoch), partitions, context)
+        }
+        Command::ElectLeaders { election, partitions } => leaders::elect(image, *election, partitions, context),
+        Command::ElectMissingLeaders => return only(Sweep::settle(image, BrokerChange::default())),
+        Command::DemoteBrokers => return only(Some(stalled_brokers::demote(image, context))),
+        Command::ReportLogs { reports, .. } => longest_logs::elect(image, reports.iter().map(|r| r.partition), context),
+        Command::ElectLongestLogs { partitions } => longest_logs::elect(image, partitions.iter().copied(), context),
+        Command::RefuseTruncations { broker, epoch, refusals } => {
+            refused_truncations::decide(image, (*broker, *epoch), refusals, context)
+        }
+        Command::RenewLeaderEpochs { leader, epoch, partitions } => {
+            epoch_renewals::renew(image, (*leader, *epoch), partitions)
+        }
+        Command::Format { cluster_id } => {
+            (vec![MetadataRecord::ClusterFormatted { cluster_id: cluster_id.clone() }], Outcome::Done)
+        }
+        Command::MovePartition { partition, partition_epoch, to } => {
+            core_moves::move_partition(image, *partition, *partition_epoch, *to)
+        }
+        Command::MoveReplica { partition, partition_epoch, broker, epoch, to } => {
+            core_moves::move_replica(image, (*partition, *partition_epoch), (*broker, *epoch), *to)
+        }
+        Command::ChangeShards { broker, epoch, shards } => brokers::change_shards(image, *broker, *epoch, *shards),
+        Command::UpdateFeatures { controller, updates, validate_only } => {
+            match update_features(image, *controller, updates) {
+                Ok(records) if !validate_only => (records, Outcome::Features(Ok(()))),
+                checked => (Vec::new(), Outcome::Features(checked.map(drop))),
+            }
+        }
+        Command::Balance { command, at_ms, validate_only } => {
+            balancing::evaluate(image, command, (*at_ms, *validate_only), context)
+        }
+        Command::Mirror(name, command) => mirrors::evaluate(image, name, command, context),
+        Command::IdentifyObjectStore { location } => {
+            (Vec::from_iter(super::object_store::identify(image, *location, &mut *context.random)), Outcome::Done)
+        }
+        Command::Security(command) => {
+            let (mut records, outcome) = security::evaluate(image, command);
+            security::add_unknown_users_secret(image, &mut records, context.random);
+            (records, outcome)
+        }
+    })
+}
+
+#[cfg(test)]
+#[path = "commands_tests.rs"]
+mod tests;

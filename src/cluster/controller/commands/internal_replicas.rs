@@ -1,0 +1,68 @@
+//! More replicas for internal topics. They are created with as many as there are brokers, which may be one, and get the
+//! others when the cluster grows: a few partitions at a time, because copies take disks and network from clients.
+
+use super::Command;
+use super::reassignments::{is_reassigning, reassigned};
+use crate::controller::core_placement::slot_of_shared;
+use crate::controller::image::{ClusterImage, PartitionImage, TopicImage};
+use crate::controller::records::MetadataRecord;
+use crate::controller::replica_placement::candidates;
+use crate::controller::replication_factor::ReplicaChooser;
+use coreline_config::BrokerConfig;
+use coreline_formats::ids::{BrokerId, PartitionId, PartitionIndex};
+use coreline_formats::protocol::topic_name::{OFFSETS_TOPIC, STATE_TOPIC};
+
+/// The internal topics, and the settings for their replication factors.
+const FACTORS: [(&str, &str); 2] =
+    [(OFFSETS_TOPIC, "offsets.topic.replication.factor"), (STATE_TOPIC, "transaction.state.log.replication.factor")];
+
+/// The largest number of partitions that get replicas at the same time.
+const AT_ONCE: usize = 10;
+
+/// Returns the command that gives internal topics more replicas; `None` if they have what the settings ask for, or as
+/// many as there are brokers that serve. The active controller calls this regularly.
+#[must_use]
+pub fn more_internal_replicas(image: &ClusterImage, config: &BrokerConfig) -> Option<Command> {
+    let factor = |key| i16::try_from(config.integer(key)).unwrap_or(i16::MAX);
+    let factors = FACTORS.map(|(topic, key)| (topic.to_owned(), factor(key))).to_vec();
+    let is_due = !add(image, &factors).is_empty();
+    is_due.then_some(Command::AddInternalReplicas { factors })
+}
+
+/// Returns the records that give partitions of these topics more replicas, up to the factor of each topic.
+pub(super) fn add(image: &ClusterImage, factors: &[(String, i16)]) -> Vec<MetadataRecord> {
+    let brokers = candidates(image);
+    let found = |(name, factor): &(String, i16)| Some((&**image.topic(name)?, usize::try_from(*factor).ok()?));
+    let topics: Vec<(&TopicImage, usize)> = factors.iter().filter_map(found).collect();
+    let copies = topics.iter().flat_map(|(topic, _)| &topic.partitions).filter(|partition| is_copied(image, partition));
+    let mut left = AT_ONCE.saturating_sub(copies.count());
+    let mut records = Vec::new();
+    for (topic, factor) in topics {
+        let mut chooser = ReplicaChooser::new(&brokers, topic.partitions.iter().map(|partition| &*partition.replicas));
+        let mut partitions = Vec::new();
+        for (index, partition) in (0..).map(PartitionIndex).zip(&topic.partitions) {
+            let has_leader = image.leader_of(partition).is_some();
+            if left == 0 || partition.replicas.len() >= factor || is_reassigning(partition) || !has_leader {
+                continue;
+            }
+            let target = chooser.choose(&partition.replicas, factor);
+            if target.len() > partition.replicas.len() {
+                let mut after = reassigned(partition, &target);
+                after.partition_epoch = partition.partition_epoch.wrapping_add(1);
+                after.shard = slot_of_shared(image, PartitionId { topic: topic.id, index }, partition);
+                partitions.push((index, after));
+                left -= 1;
+            }
+        }
+        if !partitions.is_empty() {
+            records.push(MetadataRecord::PartitionsChanged { topic: topic.id, partitions });
+        }
+    }
+    records
+}
+
+/// Returns true if a new replica is being filled. A replica whose broker is away does not count: it waits.
+fn is_copied(image: &ClusterImage, partition: &PartitionImage) -> bool {
+    let is_filled = |id: &BrokerId| image.is_active(*id) && !partition.isr.contains(id);
+    image.leader_of(partition).is_some() && partition.adding.iter().any(is_filled)
+}

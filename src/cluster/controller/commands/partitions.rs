@@ -1,0 +1,128 @@
+//! New partitions.
+
+use super::replicas::replicas_of_more;
+use super::topics::unknown_topic;
+use super::{CommandError, Evaluated, MorePartitions, Outcome, PARTITIONS_PER_COMMAND_MAX, TopicOutcome};
+use crate::controller::BrokerList;
+use crate::controller::core_placement::Placer;
+use crate::controller::image::{ClusterImage, PartitionImage, Registration};
+use crate::controller::mirrors::read_only_message;
+use crate::controller::records::MetadataRecord;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::{BrokerId, LeaderEpoch, PartitionIndex, TopicId};
+use coreline_formats::protocol::topic_name::{self, OFFSETS_TOPIC, STATE_TOPIC};
+use std::collections::BTreeMap;
+
+/// The topics whose number of partitions stays, and the settings for it. An id's hash and this number tell in which
+/// partition a group or a transactional id is: with another number, most would be looked for elsewhere.
+const FIXED: [(&str, &str); 2] =
+    [(OFFSETS_TOPIC, "offsets.topic.num.partitions"), (STATE_TOPIC, "transaction.state.log.num.partitions")];
+
+/// Refuses a request that creates more partitions than Kafka allows for one request.
+pub(super) fn check_partition_limit(partitions: impl Iterator<Item = i64>) -> Result<(), CommandError> {
+    if partitions.sum::<i64>() > PARTITIONS_PER_COMMAND_MAX {
+        let message = "Excessively large number of partitions per request.";
+        return Err(CommandError::new(ErrorCode::PolicyViolation, message));
+    }
+    Ok(())
+}
+
+/// Counts how often each name occurs.
+pub(super) fn count_names<'a>(names: impl Iterator<Item = &'a str>) -> BTreeMap<&'a str, usize> {
+    let mut times = BTreeMap::new();
+    names.for_each(|name| *times.entry(name).or_default() += 1);
+    times
+}
+
+/// Adds partitions to topics, one by one: an invalid request for one does not fail the others.
+pub(super) fn create_partitions(image: &ClusterImage, topics: &[MorePartitions], validate_only: bool) -> Evaluated {
+    let mut records = Vec::new();
+    let mut outcomes = Vec::new();
+    let added = |more: &MorePartitions| {
+        let there = image.topic(&more.name).map_or(0, |t| t.partitions.len() as i64);
+        (i64::from(more.count) - there).max(0)
+    };
+    let limit = check_partition_limit(topics.iter().map(added));
+    let times = count_names(topics.iter().map(|t| t.name.as_str()));
+    let mut placer = Placer::new(image);
+    for more in topics {
+        let checked = if let Err(e) = &limit {
+            Err(e.clone())
+        } else if times[more.name.as_str()] > 1 {
+            Err(CommandError::new(ErrorCode::InvalidRequest, "Duplicate topic name."))
+        } else if let Some(mirrored) = image.topic(&more.name).and_then(|topic| image.mirrors.read_only(topic.id)) {
+            Err(CommandError::new(ErrorCode::PolicyViolation, read_only_message(&more.name, &mirrored.link)))
+        } else {
+            add_partitions(image, more, &mut placer)
+        };
+        let result = checked.map(|record| {
+            if !validate_only {
+                records.push(record);
+            }
+            (more.count, -1)
+        });
+        outcomes.push(TopicOutcome { name: Some(more.name.clone()), id: TopicId::default(), result });
+    }
+    (records, Outcome::Topics(outcomes))
+}
+
+pub(super) fn add_partitions(
+    image: &ClusterImage,
+    more: &MorePartitions,
+    placer: &mut Placer<'_>,
+) -> Result<MetadataRecord, CommandError> {
+    let topic = image.topic(&more.name).ok_or_else(|| unknown_topic(&more.name))?;
+    let there = topic.partitions.len();
+    let refuse = |code, message: String| Err(CommandError::new(code, message));
+    let wanted = usize::try_from(more.count).unwrap_or(0);
+    if wanted <= there {
+        let message = if wanted == there {
+            format!("Topic already has {there} partition(s).")
+        } else {
+            let (name, count) = (&more.name, more.count);
+            format!("The topic {name} currently has {there} partition(s); {count} would not be an increase.")
+        };
+        return refuse(ErrorCode::InvalidPartitions, message);
+    }
+    if let Some((name, setting)) = FIXED.iter().find(|(name, _)| *name == more.name) {
+        let message = format!(
+            "The number of partitions of {name} cannot be changed: it determines the coordinator of each group and \
+             transactional ID, and most of them would lose their state. {setting} applies only when the topic is \
+             created."
+        );
+        return refuse(ErrorCode::InvalidRequest, message);
+    }
+    if !topic_name::has_room_for(&more.name, more.count) {
+        let message = format!("The name of partition {}'s directory would be longer than 255 bytes.", more.count - 1);
+        return refuse(ErrorCode::InvalidPartitions, message);
+    }
+    let replicas = replicas_of_more(image, topic, wanted - there, more.assignments.as_deref())?;
+    let first = PartitionIndex(i32::try_from(there).expect("partitions are counted in 31 bits"));
+    Ok(MetadataRecord::PartitionsCreated {
+        topic: topic.id,
+        first,
+        partitions: place_partitions(image, placer, topic.id, &topic.partitions, replicas),
+    })
+}
+
+/// Makes new partitions of a topic whose other partitions are `existing`. Each is led by its first active replica.
+///
+/// They begin at the leader epoch of their leader's registration, which is 0 at the first start. Clients that know a
+/// deleted topic of the same name remember its epochs, and ignore metadata with lower ones.
+pub(super) fn place_partitions(
+    image: &ClusterImage,
+    placer: &mut Placer<'_>,
+    topic: TopicId,
+    existing: &[PartitionImage],
+    replicas: Vec<Vec<BrokerId>>,
+) -> Vec<PartitionImage> {
+    let new = |replicas: Vec<BrokerId>| {
+        let isr: BrokerList = replicas.iter().copied().filter(|broker| image.is_active(*broker)).collect();
+        let leader = isr[0];
+        let leader_epoch = image.brokers.get(&leader).map_or(LeaderEpoch(0), Registration::leader_epoch);
+        PartitionImage { leader, leader_epoch, replicas: replicas.into(), isr, ..PartitionImage::default() }
+    };
+    let mut partitions: Vec<PartitionImage> = replicas.into_iter().map(new).collect();
+    placer.place(topic, existing, &mut partitions);
+    partitions
+}

@@ -1,0 +1,288 @@
+//! Who leads a partition, and who may: the rules of Kafka 4.2 with eligible leader replicas (KIP-966), for one
+//! partition at a time.
+//!
+//! An in-sync replica whose broker is gone leaves the ISR as long as another replica can lead. If fewer than
+//! `min.insync.replicas` are left, it becomes an eligible replica. The high watermark stands still while there is one,
+//! so it keeps all that was acknowledged with `acks=all`. The next leader comes from the ISR, then from the eligible
+//! replicas, both in the order of the replicas; then from all others, if somebody accepts that records are lost.
+//!
+//! While nobody can lead, everything stays as it is: nobody writes, so nobody falls behind. With three replicas and
+//! `min.insync.replicas=2`, where a leader in brackets is gone:
+//!
+//! ```text
+//! event                         leader   ISR     eligible
+//!                               1        1 2 3
+//! 1 fails                       2        2 3
+//! 2 fails                       3        3       2
+//! 3 fails                       (3)      3       2
+//! 2 comes back                  2        2       3
+//! 1 comes back and catches up   2        2 1
+//! ```
+//!
+//! After a power loss of all nodes, the metadata still say that every broker serves. So whoever comes back leaves the ISR
+//! to the others, but stays eligible until the controller has heard of one of them, also if enough are in sync. With two
+//! replicas and `min.insync.replicas=1`:
+//!
+//! ```text
+//! event                         leader   ISR     eligible
+//! 2 comes back                  1        1       2
+//! 1 does not: its session ends  2        2
+//! ```
+//!
+//! Both examples leave out a step. Where several replicas may lead and none that is in sync can, the partition has
+//! [`NO_LEADER`] until the controller has [compared their logs](super::log_comparison).
+
+use super::broker_list::BrokerList;
+use super::broker_sessions::DiskState;
+use super::features::REPLICATION_VERSION;
+use super::image::{ClusterImage, PartitionImage, TopicImage};
+use super::records::MetadataRecord;
+use coreline_formats::ids::{BrokerId, LeaderEpoch, PartitionId};
+
+/// The leader of a partition without any replica that may lead, or whose candidates have yet to be compared.
+pub const NO_LEADER: BrokerId = BrokerId(-1);
+
+const MIN_IN_SYNC: &str = "min.insync.replicas";
+const UNCLEAN: &str = "unclean.leader.election.enable";
+
+/// Settings about leaders: those of a topic, or the controller's own, which hold where the metadata have none.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ElectionSettings {
+    /// `min.insync.replicas`.
+    pub min_in_sync: usize,
+    /// `unclean.leader.election.enable`.
+    pub unclean: bool,
+}
+
+impl Default for ElectionSettings {
+    fn default() -> Self {
+        Self { min_in_sync: 1, unclean: false }
+    }
+}
+
+impl ElectionSettings {
+    /// Returns the settings of a topic: its own, then those of the whole cluster, then these. Those of a single broker
+    /// do not count: another one may lead next.
+    #[must_use]
+    pub fn of_topic(self, image: &ClusterImage, topic: &TopicImage) -> Self {
+        let cluster = image.broker_configs.get(&None);
+        // Values were checked when they were set.
+        let value = |key: &str| topic.configs.get(key).or_else(|| cluster?.get(key)).map(|text| text.trim());
+        Self {
+            min_in_sync: value(MIN_IN_SYNC).and_then(|text| text.parse().ok()).unwrap_or(self.min_in_sync),
+            unclean: value(UNCLEAN).map_or(self.unclean, |text| text.eq_ignore_ascii_case("true")),
+        }
+    }
+
+    /// Returns true if a record changes one of these settings.
+    #[must_use]
+    pub fn is_changed_by(record: &MetadataRecord) -> bool {
+        matches!(record, MetadataRecord::ConfigChanged { name, .. } if name == MIN_IN_SYNC || name == UNCLEAN)
+    }
+}
+
+/// What the leaders of a topic's partitions follow from.
+#[derive(Clone, Copy)]
+pub struct ElectionRules<'a> {
+    /// The brokers' registrations.
+    pub image: &'a ClusterImage,
+    /// Returns true if a broker can lead: clients are sent to it.
+    pub is_active: &'a dyn Fn(BrokerId) -> bool,
+    /// A broker whose disk has no records any more.
+    pub emptied: Option<BrokerId>,
+    /// Returns true if the controller has not heard of a broker since an outage, although the image may say that it serves.
+    pub may_have_ended: &'a dyn Fn(BrokerId) -> bool,
+    /// The settings of the topic.
+    pub settings: ElectionSettings,
+    /// Who leads in the place of the current leader, if it is in sync.
+    pub preferred: Option<BrokerId>,
+    /// Whether an eligible replica leads only after a comparison of logs.
+    pub compares_logs: bool,
+}
+
+impl std::fmt::Debug for ElectionRules<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("ElectionRules").field("settings", &self.settings).finish_non_exhaustive()
+    }
+}
+
+impl ElectionRules<'_> {
+    fn can_lead(&self, id: BrokerId) -> bool {
+        (self.is_active)(id)
+    }
+
+    /// Returns true if none of these candidates may lead before their logs are compared, unless it is in sync. A broker of an
+    /// older version would never report its log.
+    fn must_compare(&self, candidates: &[BrokerId]) -> bool {
+        let reports = |id: &BrokerId| {
+            let member = self.image.brokers.get(id).and_then(|broker| broker.member.as_ref());
+            member.is_none_or(|member| member.levels.check(REPLICATION_VERSION, 1).is_ok())
+        };
+        self.compares_logs && candidates.len() > 1 && candidates.iter().all(reports)
+    }
+
+    /// Returns the in-sync replicas of a partition after a broker has `restarted`. That broker is only eligible then, even if
+    /// the ISR becomes empty: its disk may have come back with less than it had.
+    #[must_use]
+    pub fn isr_after(&self, partition: &PartitionImage, restarted: Option<BrokerId>) -> BrokerList {
+        let mut isr = partition.isr.clone();
+        if let Some(restarted) = restarted.filter(|id| isr.contains(id))
+            && self.must_compare(&isr.iter().chain(&partition.eligible).copied().collect::<BrokerList>())
+        {
+            isr.retain(|id| *id != restarted);
+        }
+        isr
+    }
+
+    /// Returns true if the partition is nearly certain to stay as it is. Cheap: a change of one broker looks at all
+    /// partitions.
+    #[must_use]
+    pub fn is_settled(&self, partition: &PartitionImage) -> bool {
+        let is_emptied = |id: &BrokerId| Some(*id) == self.emptied;
+        let PartitionImage { leader, isr, eligible, .. } = partition;
+        isr.contains(leader)
+            && isr.iter().all(|id| self.can_lead(*id) && !is_emptied(id))
+            && (eligible.is_empty() || isr.len() < self.min_in_sync(partition) && !eligible.iter().any(is_emptied))
+    }
+
+    /// Returns how many replicas must be in sync: at most all.
+    fn min_in_sync(&self, partition: &PartitionImage) -> usize {
+        partition.min_in_sync(self.settings.min_in_sync)
+    }
+
+    /// Returns what becomes of the partition `before`, or `None` if it stays as it is. `isr` are its in-sync replicas, or
+    /// those that its leader asks for.
+    #[must_use]
+    pub fn settle(&self, before: &PartitionImage, isr: &[BrokerId]) -> Option<PartitionImage> {
+        let has_records = |id: &BrokerId| Some(*id) != self.emptied;
+        let mut after = PartitionImage { isr: isr.iter().copied().filter(has_records).collect(), ..before.clone() };
+        let has_all = |id: &BrokerId| isr.contains(id) || before.isr.contains(id) || before.eligible.contains(id);
+        // The replicas with all that was acknowledged, in the order in which they lead.
+        let safe = before.replicas.iter().copied().filter(|id| has_records(id) && has_all(id));
+        let safe: Vec<BrokerId> = safe.collect();
+        let is_clean = self.elect(&mut after, &safe);
+        // While nobody leads, nothing is acknowledged: whoever has everything may still lead, also after the minimum was
+        // lowered.
+        let may_acknowledge = self.can_lead(after.leader)
+            && after.isr.len() >= self.min_in_sync(&after)
+            && after.isr.iter().any(|id| !(self.may_have_ended)(*id));
+        after.eligible = if is_clean && !may_acknowledge {
+            safe.into_iter().filter(|id| !after.isr.contains(id)).collect()
+        } else {
+            BrokerList::default()
+        };
+        if after == *before {
+            return None;
+        }
+        after.partition_epoch = before.partition_epoch.wrapping_add(1);
+        if after.leader != before.leader {
+            let next = LeaderEpoch(before.leader_epoch.0.saturating_add(1));
+            let leader = self.image.brokers.get(&after.leader);
+            after.leader_epoch = leader.map_or(next, |leader| next.max(leader.leader_epoch()));
+        }
+        Some(after)
+    }
+
+    /// Chooses the leader, and the in-sync replicas that go with it. `safe` are the replicas with all acknowledged
+    /// records. Returns false if the new leader is none of them.
+    fn elect(&self, partition: &mut PartitionImage, safe: &[BrokerId]) -> bool {
+        let old = partition.leader;
+        let in_sync: BrokerList = partition.isr.iter().copied().filter(|id| self.can_lead(*id)).collect();
+        if !in_sync.is_empty() {
+            let is_in_sync = |id: &BrokerId| in_sync.contains(id);
+            let preferred = self.preferred.filter(is_in_sync);
+            let stays = Some(old).filter(is_in_sync);
+            let is_in_maintenance = |id: &BrokerId| self.image.balancing.is_in_maintenance(*id);
+            let next = partition.replicas.iter().copied().filter(is_in_sync).min_by_key(is_in_maintenance);
+            partition.leader = preferred.or(stays).or(next).unwrap_or(NO_LEADER);
+            partition.isr = in_sync;
+            return true;
+        }
+        let must_compare = self.must_compare(safe);
+        if let Some(leader) = safe.iter().copied().find(|id| self.can_lead(*id)) {
+            if must_compare {
+                partition.leader = NO_LEADER;
+                return true;
+            }
+            (partition.leader, partition.isr) = (leader, [leader].into());
+            return true;
+        }
+        let present = partition.replicas.iter().copied().filter(|id| self.can_lead(*id));
+        // One that a reassignment adds comes last: it may have next to nothing yet.
+        let any = present.min_by_key(|id| partition.adding.contains(id));
+        if let Some(leader) = any.filter(|_| self.settings.unclean) {
+            (partition.leader, partition.isr) = (leader, [leader].into());
+            return false;
+        }
+        if partition.isr.is_empty() && !must_compare {
+            // One with all records may come back.
+            partition.isr = safe.first().copied().into_iter().collect();
+        }
+        if !partition.isr.contains(&old) {
+            partition.leader = partition.isr.first().copied().unwrap_or(NO_LEADER);
+        }
+        true
+    }
+}
+
+/// Returns partitions whose first replica is in sync and has room on its disk, and does not lead: `max` at most.
+#[must_use]
+pub fn displaced(image: &ClusterImage, disk_of: &dyn Fn(BrokerId) -> DiskState, max: usize) -> Vec<PartitionId> {
+    find(image, max, |partition| {
+        let Some(first) = partition.replicas.first() else { return false };
+        partition.leader != *first
+            && partition.isr.contains(first)
+            && image.is_active(*first)
+            && image.is_active(partition.leader)
+            && disk_of(*first) == DiskState::HasRoom
+            && !image.balancing.is_in_maintenance(*first)
+    })
+}
+
+/// Returns partitions that a broker in maintenance leads, although a healthy one that is not in maintenance could: `max` at
+/// most.
+pub fn led_in_maintenance(
+    image: &ClusterImage,
+    broker: BrokerId,
+    disk_of: &dyn Fn(BrokerId) -> DiskState,
+    max: usize,
+) -> Vec<PartitionId> {
+    let can_lead = |id: &BrokerId| {
+        image.is_active(*id) && !image.balancing.is_in_maintenance(*id) && disk_of(*id) == DiskState::HasRoom
+    };
+    find(image, max, |partition| image.leader_of(partition) == Some(broker) && partition.isr.iter().any(can_lead))
+}
+
+/// Returns partitions whose leader has a full disk, while another replica can lead: `max` at most.
+#[must_use]
+pub fn without_room(image: &ClusterImage, disk_of: &dyn Fn(BrokerId) -> DiskState, max: usize) -> Vec<PartitionId> {
+    if !image.brokers.keys().any(|id| image.is_active(*id) && disk_of(*id) == DiskState::Full) {
+        return Vec::new();
+    }
+    find(image, max, |partition| successor_with_room(image, partition, disk_of).is_some())
+}
+
+/// Returns who should lead a partition because the disk of its leader is full: the first in-sync replica with room. If the
+/// disks of all are full, the leader stays: another one could not do more, and each election takes up room for metadata.
+#[must_use]
+pub fn successor_with_room(
+    image: &ClusterImage,
+    partition: &PartitionImage,
+    disk_of: &dyn Fn(BrokerId) -> DiskState,
+) -> Option<BrokerId> {
+    if disk_of(partition.leader) != DiskState::Full {
+        return None;
+    }
+    let can_lead =
+        |id: &BrokerId| partition.isr.contains(id) && image.is_active(*id) && disk_of(*id) == DiskState::HasRoom;
+    partition.replicas.iter().copied().find(can_lead)
+}
+
+/// Returns the partitions that are `wanted`: `max` at most.
+fn find(image: &ClusterImage, max: usize, wanted: impl Fn(&PartitionImage) -> bool) -> Vec<PartitionId> {
+    let of_topic = |topic: &TopicImage| {
+        let found = topic.partitions.iter().enumerate().filter(|(_, partition)| wanted(partition));
+        found.map(|(index, _)| topic.partition_id(index)).collect::<Vec<_>>()
+    };
+    image.topics().flat_map(|topic| of_topic(topic)).take(max).collect()
+}

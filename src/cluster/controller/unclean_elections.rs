@@ -1,0 +1,64 @@
+//! Records unclean elections in the metadata, so that a follower can tell a loss that somebody has accepted from a leader
+//! that came back with less than it acknowledged.
+//!
+//! From level 1 of [`REPLICATION_VERSION`] on, each partition has an [`unclean_epoch`](PartitionImage::unclean_epoch):
+//!
+//! ```text
+//! leader epoch   3        4        5 (unclean)   6
+//! unclean epoch  0        0        5             5
+//!                └── may be lost ──┘└─ committed records of these epochs are protected
+//! ```
+//!
+//! At any level, an unclean election also empties the ISR and the eligible replicas, and so do those of older versions. So
+//! the committed records of a replica that is still in one of these lists are always protected.
+
+use super::features::REPLICATION_VERSION;
+use super::image::{ClusterImage, PartitionImage, TopicImage};
+use super::records::MetadataRecord;
+use coreline_formats::ids::{BrokerId, LeaderEpoch, PartitionIndex};
+
+/// Returns true if a broker must not remove committed records of a partition. The newest of them is of `epoch`.
+#[must_use]
+pub fn is_protected(image: &ClusterImage, partition: &PartitionImage, broker: BrokerId, epoch: LeaderEpoch) -> bool {
+    // A replica that is being added may have files from an earlier assignment, of which the metadata say nothing.
+    let is_recorded = are_recorded(image) && !partition.adding.contains(&broker);
+    partition.is_candidate(broker) || is_recorded && epoch >= partition.unclean_epoch
+}
+
+fn are_recorded(image: &ClusterImage) -> bool {
+    image.features.level(REPLICATION_VERSION) >= 1
+}
+
+/// Completes the records of a command that changes `image`: marks its unclean elections, or, if it raises the feature level,
+/// the partitions that may have had one before.
+pub(super) fn record(image: &ClusterImage, records: &mut Vec<MetadataRecord>) {
+    if !are_recorded(image) {
+        let raises = |r: &MetadataRecord| matches!(r, MetadataRecord::FeatureLevelChanged { name, .. } if name == REPLICATION_VERSION);
+        if records.iter().any(raises) {
+            records.extend(image.topics().filter_map(|topic| mark_unknown_past(topic)));
+        }
+        return;
+    }
+    for record in records {
+        let MetadataRecord::PartitionsChanged { topic, partitions } = record else { continue };
+        let Some(topic) = image.topic_by_id(*topic) else { continue };
+        for (index, after) in partitions {
+            let was_candidate = topic.partition(index.0).is_none_or(|before| before.is_candidate(after.leader));
+            if after.is_on(after.leader) && !was_candidate {
+                after.unclean_epoch = after.leader_epoch;
+            }
+        }
+    }
+}
+
+/// Marks the partitions with a replica that is out of sync. It may have missed an unclean election that was not recorded, and
+/// would take the leader for one that has lost records.
+fn mark_unknown_past(topic: &TopicImage) -> Option<MetadataRecord> {
+    let mark = |(index, before): (PartitionIndex, &PartitionImage)| {
+        let (unclean_epoch, partition_epoch) = (before.leader_epoch, before.partition_epoch.wrapping_add(1));
+        let has_outsider = before.replicas.iter().any(|broker| !before.is_candidate(*broker));
+        has_outsider.then(|| (index, PartitionImage { unclean_epoch, partition_epoch, ..before.clone() }))
+    };
+    let partitions: Vec<_> = (0..).map(PartitionIndex).zip(&topic.partitions).filter_map(mark).collect();
+    (!partitions.is_empty()).then_some(MetadataRecord::PartitionsChanged { topic: topic.id, partitions })
+}

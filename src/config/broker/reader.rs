@@ -1,0 +1,405 @@
+//! Reads the settings of a broker from their texts, and checks those that depend on each other.
+
+use super::{
+    BrokerConfig, CLIENT_AUTH, CoreChoice, IoChoice, PollChoice, Texts, ThisHost, ZeroCopyChoice, parse_durability,
+};
+use crate::acl_keys::authorizer;
+use crate::broker_keys::BROKER_KEYS;
+use crate::group::validate_broker;
+use crate::http_listener::{self, HttpListener, knows_clients, read_certificate};
+use crate::listeners::{Endpoint, Listener, ListenerSettings, Listeners, read_listeners};
+use crate::memory_plan::REPLICA_FETCH_MAX;
+use crate::quorum::{QuorumConfig, QuorumSettings, read_quorum};
+use crate::reload::Reloads;
+use crate::security_keys::security_default;
+use crate::value::{ConfigError, Value, items, parse_value};
+use crate::variables::unreplaced;
+use coreline_security::SecurityProtocol;
+use coreline_security::settings::{ClientSecurity, Find, ListenerSecurity, SettingError, TokenCheck};
+use std::cell::Cell;
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::time::Duration;
+
+/// The login modules with the users of PLAIN and the options of OAUTHBEARER, and the one that counts if they are not set.
+const PLAIN_LOGIN: &str = "plain.sasl.jaas.config";
+pub(super) const TOKEN_LOGIN: &str = "oauthbearer.sasl.jaas.config";
+pub(super) const LOGIN: &str = "sasl.jaas.config";
+/// These choose a validator of access tokens by its name.
+const TOKEN_HANDLERS: [&str; 2] =
+    ["oauthbearer.sasl.server.callback.handler.class", "sasl.server.callback.handler.class"];
+
+const TEST_SHARDS: &str = "coreline.test.shards";
+
+/// Returns values as they are set, or their defaults.
+pub(super) struct Reader<'a> {
+    /// The text of each key that is set.
+    pub(super) explicit: &'a BTreeMap<String, String>,
+}
+
+impl Reader<'_> {
+    /// Returns the value as set, or the default; `None` if there is neither. Set values are valid, because they were
+    /// checked before.
+    pub(super) fn value(&self, name: &str) -> Option<Value> {
+        let definition = BROKER_KEYS.iter().find(|d| d.name == name).expect("a key of the table");
+        let text = self.explicit.get(name).map(String::as_str).or(definition.default)?;
+        parse_value(name, definition.kind, definition.rule, text).ok()
+    }
+
+    pub(super) fn integer(&self, name: &str) -> i64 {
+        match self.value(name) {
+            Some(Value::Integer(n)) => n,
+            other => unreachable!("{name} is a number with a default, not {other:?}"),
+        }
+    }
+
+    fn size(&self, name: &str) -> usize {
+        usize::try_from(self.integer(name)).expect("the rule keeps it positive")
+    }
+
+    pub(super) fn boolean(&self, name: &str) -> bool {
+        self.value(name) == Some(Value::Boolean(true))
+    }
+
+    fn text(&self, name: &str) -> Option<String> {
+        match self.value(name)? {
+            Value::Text(text) => Some(text),
+            _ => None,
+        }
+    }
+
+    pub(super) fn list(&self, name: &str) -> Option<Vec<String>> {
+        match self.value(name)? {
+            Value::List(items) => Some(items),
+            _ => None,
+        }
+    }
+
+    /// Reads all settings, which were recognized before.
+    ///
+    /// # Errors
+    /// The first value or combination that does not work.
+    pub(super) fn typed(&self, host: &ThisHost) -> Result<BrokerConfig, ConfigError> {
+        let positive = |n: i64| u64::try_from(n).ok();
+        let node_id = self.node_id()?;
+        let (listeners, quorum) = self.listeners(host, node_id)?;
+        let (to_brokers, to_controllers) = (self.to_brokers(&listeners, &quorum)?, self.to_controllers(&quorum)?);
+        self.check_token_key(listeners.open.iter().chain(&quorum.listener))?;
+        validate_broker(&|name| self.integer(name))?;
+        self.check_replica_times()?;
+        self.check_addresses()?;
+        authorizer(self.explicit)?;
+        let http_listener = self.http_listener(&listeners)?;
+        let queued = positive(self.integer("queued.max.request.bytes")).and_then(|n| usize::try_from(n).ok());
+        let (data_dir, several_dirs) = self.directories()?;
+        Ok(BrokerConfig {
+            node_id,
+            listeners: listeners.open,
+            registered_listener: listeners.registered,
+            closed_listeners: listeners.closed,
+            to_brokers,
+            to_controllers,
+            cores: if quorum.is_broker { self.cores()? } else { self.cores()?.first() },
+            test_shards: self.value(TEST_SHARDS).filter(|_| quorum.is_broker).map(|_| self.size(TEST_SHARDS)),
+            quorum,
+            host: host.address.clone().unwrap_or_else(|| "localhost".to_owned()),
+            rack: self.text("broker.rack").filter(|rack| !rack.is_empty()),
+            data_dir,
+            several_dirs,
+            num_partitions: self.integer("num.partitions") as i32,
+            default_replication_factor: i16::try_from(self.integer("default.replication.factor")).unwrap_or(i16::MAX),
+            auto_create_topics: self.boolean("auto.create.topics.enable"),
+            delete_topics: self.boolean("delete.topic.enable"),
+            request_bytes_max: self.size("socket.request.max.bytes"),
+            listen_backlog: self.integer("socket.listen.backlog.size") as u32,
+            connections_max: self.size("max.connections"),
+            connections_possible: usize::MAX,
+            controller_connections_max: usize::MAX,
+            peer_connections_max: usize::MAX,
+            connection_idle_ms: positive(self.integer("connections.max.idle.ms")),
+            queued_request_bytes: queued,
+            fetch_bytes_max: self.size("fetch.max.bytes"),
+            fetch_session_slots: self.size("max.incremental.fetch.session.cache.slots"),
+            producer_id_expiration_ms: self.integer("producer.id.expiration.ms"),
+            retention_check_interval: Duration::from_millis(
+                self.integer("log.retention.check.interval.ms").unsigned_abs(),
+            ),
+            core_port: self.value("coreline.core.port").map(|_| self.integer("coreline.core.port") as u16),
+            steering: self.text("coreline.steering").as_deref() == Some("on"),
+            balance: (self.text("coreline.balance").as_deref() != Some("off"))
+                .then(|| Duration::from_millis(self.integer("coreline.balance.interval.ms").unsigned_abs())),
+            balances_eagerly: self.text("coreline.balance").as_deref() == Some("on"),
+            io_backend: match self.text("coreline.io.backend").as_deref() {
+                Some("io_uring") => IoChoice::IoUring,
+                Some("epoll") => IoChoice::Epoll,
+                _ => IoChoice::Auto,
+            },
+            poll: match self.text("coreline.poll").as_deref() {
+                Some("adaptive") => PollChoice::Adaptive,
+                Some("dedicated") => PollChoice::Dedicated,
+                _ => PollChoice::Never,
+            },
+            durability: parse_durability(self.text("coreline.durability").as_deref()),
+            journal_bytes: self.integer("coreline.journal.bytes") as u64,
+            commit_pause_max: Duration::from_micros(self.integer("coreline.commit.pause.max.us") as u64),
+            latency_objective: Some(Duration::from_millis(self.integer("coreline.latency.objective.ms") as u64))
+                .filter(|objective| !objective.is_zero()),
+            preallocates_journal: self.text("coreline.journal.preallocate").as_deref() == Some("on"),
+            zero_copy: match self.text("coreline.socket.zerocopy").as_deref() {
+                Some("always") => ZeroCopyChoice::Always,
+                Some("off") => ZeroCopyChoice::Off,
+                _ => ZeroCopyChoice::Auto,
+            },
+            recovery_max: Duration::from_millis(self.integer("coreline.recovery.max.ms") as u64),
+            cache_bytes: self.size("coreline.cache.bytes"),
+            cache_bytes_grown: 0,
+            compares_logs: true,
+            refuses_truncation: true,
+            unflushed_bytes: self.size("coreline.unflushed.bytes"),
+            large_schema_bytes: None,
+            dedupe_bytes_planned: None,
+            dedupe_buffers_planned: 1,
+            replica_fetch_bytes: REPLICA_FETCH_MAX as usize,
+            open_files: self.size("coreline.open.files"),
+            huge_code: self.text("coreline.huge.code").as_deref() == Some("on"),
+            latency: self.text("coreline.latency").as_deref() == Some("on"),
+            metrics_listener: self.metrics_listener()?,
+            http_listener,
+            unused: Vec::new(),
+            explicit: Texts(self.explicit.clone()),
+            reloads: Reloads::default(),
+        })
+    }
+
+    fn node_id(&self) -> Result<i32, ConfigError> {
+        match (self.explicit.get("node.id"), self.explicit.get("broker.id")) {
+            (Some(node), Some(broker)) if node.trim() != broker.trim() => {
+                Err(ConfigError::Conflict(format!("node.id is {node} and broker.id is {broker}: set one of them")))
+            }
+            (None, Some(_)) => Ok(self.integer("broker.id") as i32),
+            _ => Ok(self.integer("node.id") as i32),
+        }
+    }
+
+    /// Checks that a follower is not taken for late while its leader lets it wait, as Kafka does.
+    fn check_replica_times(&self) -> Result<(), ConfigError> {
+        let (wait_key, lag_key) = ("replica.fetch.wait.max.ms", "replica.lag.time.max.ms");
+        let (wait, lag) = (self.integer(wait_key), self.integer(lag_key));
+        if wait <= lag {
+            return Ok(());
+        }
+        Err(ConfigError::Conflict(format!(
+            "{wait_key} is {wait} and {lag_key} is {lag}: the first must not exceed the second, or followers that \
+             wait for new records would be removed from the ISR"
+        )))
+    }
+
+    /// Refuses a node to which nobody can connect, as Kafka does.
+    fn check_addresses(&self) -> Result<(), ConfigError> {
+        let (key, overrides) = ("max.connections.per.ip", "max.connections.per.ip.overrides");
+        if self.integer(key) > 0 || items(&self.text(overrides).unwrap_or_default()).next().is_some() {
+            return Ok(());
+        }
+        Err(ConfigError::Conflict(format!(
+            "{key} can be set to zero only if {overrides} property is set: otherwise no client could connect"
+        )))
+    }
+
+    fn directories(&self) -> Result<(PathBuf, Vec<PathBuf>), ConfigError> {
+        let named = match (self.explicit.get("log.dirs"), self.text("log.dir")) {
+            (None, Some(dir)) => vec![dir],
+            _ => self.list("log.dirs").expect("log.dirs has a default"),
+        };
+        crate::log_dirs::read(&named, self.text("metadata.log.dir"))
+    }
+
+    /// Reads the settings about listeners and controllers.
+    fn listeners(&self, host: &ThisHost, node_id: i32) -> Result<(Listeners, QuorumConfig), ConfigError> {
+        let list = |name| self.list(name).unwrap_or_default();
+        let (name, protocol) = ("inter.broker.listener.name", "security.inter.broker.protocol");
+        if self.explicit.contains_key(name) && self.explicit.contains_key(protocol) {
+            return Err(ConfigError::Conflict(format!("only one of {name} and {protocol} may be set")));
+        }
+        let (roles, listener_names) = (list("process.roles"), list("controller.listener.names"));
+        let protocols = "listener.security.protocol.map";
+        let secure = |name: &str, protocol: SecurityProtocol| {
+            // As in Kafka, clients of SASL_SSL need a certificate only if a setting of their own listener says so.
+            let is_own_only =
+                |key: &str| key == PLAIN_LOGIN || protocol == SecurityProtocol::SaslSsl && key == CLIENT_AUTH;
+            let find = |key: &str| match is_own_only(key) {
+                true => self.of_one_listener(name, key),
+                false => self.of_listener(name, key),
+            };
+            let read = self.read_security(&find, |find| ListenerSecurity::read(protocol, find));
+            read.and_then(|security| self.with_own_logins(name, security))
+        };
+        let settings = ListenerSettings {
+            is_broker: roles.iter().any(|role| role == "broker"),
+            listeners: list("listeners"),
+            advertised: list("advertised.listeners"),
+            protocols: items(&self.text(protocols).unwrap_or_default()).map(str::to_owned).collect(),
+            are_protocols_set: self.explicit.contains_key(protocols),
+            controllers: listener_names.clone(),
+            inter_broker: self.explicit.get(name).or_else(|| self.explicit.get(protocol)).cloned(),
+        };
+        let mut listeners = read_listeners(&settings, &secure)?;
+        let settings = QuorumSettings {
+            node_id,
+            roles,
+            listener_names,
+            voters: list("controller.quorum.voters"),
+            bootstrap_servers: list("controller.quorum.bootstrap.servers"),
+            joins: self.boolean("controller.quorum.auto.join.enable"),
+            election_timeout: Duration::from_millis(
+                self.integer("controller.quorum.election.timeout.ms").unsigned_abs(),
+            ),
+            has_core_port: self.explicit.contains_key("coreline.core.port"),
+        };
+        let advertised = listeners.open.iter().filter_map(|listener| listener.advertised.as_ref());
+        let own = listeners.open.iter().map(|listener| &listener.address).chain(advertised);
+        let own: Vec<String> = own.chain(&listeners.controller_addresses).map(|own| own.host.clone()).collect();
+        let is_own = |name: &str| own.iter().any(|host| host.eq_ignore_ascii_case(name));
+        let quorum = read_quorum(&settings, &mut listeners, |name| host.is_called(name) || is_own(name))?;
+        Ok((listeners, quorum))
+    }
+
+    /// Returns the text of a setting about TLS or SASL for a listener: its own, or the one for all, or the default.
+    fn of_listener(&self, listener: &str, key: &str) -> Option<String> {
+        let set = self.of_one_listener(listener, key).or_else(|| self.explicit.get(key).cloned());
+        set.or_else(|| security_default(key).map(str::to_owned))
+    }
+
+    /// Returns the text of a setting that was set for one listener only.
+    fn of_one_listener(&self, listener: &str, key: &str) -> Option<String> {
+        self.explicit.get(&format!("listener.name.{}.{key}", listener.to_lowercase())).cloned()
+    }
+
+    /// Leaves out users of PLAIN that are not in a setting of their listener, as Kafka does. `sasl.jaas.config` for all
+    /// listeners is the node's own login: who is named there as well must not get in everywhere.
+    ///
+    /// # Errors
+    /// Only that setting asks to believe access tokens without a signature.
+    fn with_own_logins(
+        &self,
+        listener: &str,
+        mut security: ListenerSecurity,
+    ) -> Result<ListenerSecurity, SettingError> {
+        let has_own = |login| [login, LOGIN].into_iter().any(|key| self.of_one_listener(listener, key).is_some());
+        if let Some(sasl) = security.sasl.as_mut() {
+            if !has_own(PLAIN_LOGIN) {
+                sasl.plain_users.clear();
+            }
+            let is_believed = matches!(sasl.access_tokens, Some(TokenCheck::Unsecured(_)));
+            let is_chosen = TOKEN_HANDLERS.into_iter().any(|key| self.of_listener(listener, key).is_some());
+            if is_believed && !is_chosen && !has_own(TOKEN_LOGIN) {
+                let key = "sasl.oauthbearer.jwks.endpoint.url".to_owned();
+                let own = format!("listener.name.{}.{TOKEN_LOGIN}", listener.to_lowercase());
+                let expected = format!("expected a URL: unsecuredValidator… options take effect only in {own}");
+                return Err(SettingError { key, expected });
+            }
+        }
+        Ok(security)
+    }
+
+    /// Reads settings about TLS or SASL with `read`, which looks them up.
+    ///
+    /// # Errors
+    /// The error of `read`, or a variable without a value.
+    fn read_security<T>(
+        &self,
+        find: Find<'_>,
+        read: impl FnOnce(Find<'_>) -> Result<T, SettingError>,
+    ) -> Result<T, SettingError> {
+        let missing = Cell::new(None);
+        let find_value = |key: &str| -> Option<String> {
+            let text = find(key)?;
+            if let Some(error) = self.without_value(key, &text) {
+                missing.set(Some(error));
+            }
+            Some(text)
+        };
+        let found = read(&find_value);
+        match missing.take() {
+            Some(error) => Err(error),
+            None => found,
+        }
+    }
+
+    /// Returns the error about a text with a variable that has no value; `None` if there is none.
+    fn without_value(&self, key: &str, text: &str) -> Option<SettingError> {
+        let variable = unreplaced(text, self.explicit.get("config.providers").map_or("", String::as_str))?;
+        let expected = format!("expected a value, got {variable}: its provider in config.providers cannot resolve it");
+        Some(SettingError { key: key.to_owned(), expected })
+    }
+
+    /// Checks that the key of delegation tokens has a value. Clients can ask for tokens wherever they authenticate, also
+    /// by a certificate.
+    fn check_token_key<'a>(&self, mut listeners: impl Iterator<Item = &'a Listener>) -> Result<(), ConfigError> {
+        let key = "delegation.token.secret.key";
+        let error = self.explicit.get(key).and_then(|text| self.without_value(key, text));
+        match error.filter(|_| listeners.any(|listener| listener.security != ListenerSecurity::default())) {
+            Some(error) => Err(error.into()),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns how this node connects to other brokers: they have the same listener for that.
+    fn to_brokers(&self, listeners: &Listeners, quorum: &QuorumConfig) -> Result<ClientSecurity, ConfigError> {
+        let registered = listeners.open.get(listeners.registered.0).filter(|_| !quorum.is_alone());
+        let Some(listener) = registered else { return Ok(ClientSecurity::default()) };
+        let find: Find<'_> = &|key| self.of_listener(&listener.name, key);
+        let (protocol, mechanism) = (listener.security.protocol, "sasl.mechanism.inter.broker.protocol");
+        Ok(self.read_security(find, |find| ClientSecurity::read(protocol, mechanism, find))?)
+    }
+
+    /// Returns how this node connects to controllers: they have the first listener in `controller.listener.names`.
+    fn to_controllers(&self, quorum: &QuorumConfig) -> Result<ClientSecurity, ConfigError> {
+        let names = self.list("controller.listener.names").unwrap_or_default();
+        let Some(name) = names.first().filter(|_| !quorum.is_alone()) else { return Ok(ClientSecurity::default()) };
+        let protocols = self.text("listener.security.protocol.map").unwrap_or_default();
+        let mut protocols = items(&protocols).filter_map(|item| item.split_once(':'));
+        let protocol = protocols.find(|(listener, _)| listener.trim().eq_ignore_ascii_case(name));
+        let protocol = protocol.and_then(|(_, protocol)| SecurityProtocol::parse(protocol)).unwrap_or_default();
+        let find: Find<'_> = &|key| self.of_listener(name, key);
+        let mechanism = "sasl.mechanism.controller.protocol";
+        Ok(self.read_security(find, |find| ClientSecurity::read(protocol, mechanism, find))?)
+    }
+
+    fn metrics_listener(&self) -> Result<Option<Endpoint>, ConfigError> {
+        let key = "coreline.metrics.listener";
+        let Some(text) = self.text(key).filter(|text| !text.trim().is_empty()) else { return Ok(None) };
+        let parsed = Endpoint::parse(text.trim());
+        let expected = "expected host:port, with a port from 0 to 65535".to_owned();
+        let invalid = ConfigError::Invalid { key: key.to_owned(), value: text.clone(), expected };
+        parsed.map(Some).ok_or(invalid)
+    }
+
+    fn http_listener(&self, listeners: &Listeners) -> Result<Option<HttpListener>, ConfigError> {
+        let text = self.text(http_listener::KEY).unwrap_or_default();
+        let Some((address, is_encrypted)) = http_listener::parse(&text)? else { return Ok(None) };
+        let find: Find<'_> = &|key| self.of_listener(http_listener::NAME, key);
+        let tls = if is_encrypted { Some(self.read_security(find, read_certificate)?) } else { None };
+        let has_authorizer = authorizer(self.explicit)?.is_some();
+        let needs_login = has_authorizer || listeners.open.iter().any(|listener| knows_clients(&listener.security));
+        Ok(Some(HttpListener { address, tls, needs_login }))
+    }
+
+    fn cores(&self) -> Result<CoreChoice, ConfigError> {
+        let text = self.text("coreline.cores").expect("coreline.cores has a default");
+        let invalid = || ConfigError::Invalid {
+            key: "coreline.cores".to_owned(),
+            value: text.clone(),
+            expected: "expected all, a count of at least 1, or a list such as 0,2,4".to_owned(),
+        };
+        if text == "all" {
+            return Ok(CoreChoice::All);
+        }
+        if !text.contains(',') {
+            let count = text.parse().ok().filter(|n| *n > 0);
+            return count.map(CoreChoice::Count).ok_or_else(invalid);
+        }
+        let cores: Vec<usize> = items(&text).map(|c| c.parse().map_err(|_| invalid())).collect::<Result<_, _>>()?;
+        let twice = cores.iter().enumerate().any(|(i, c)| cores[..i].contains(c));
+        if cores.is_empty() || twice { Err(invalid()) } else { Ok(CoreChoice::List(cores)) }
+    }
+}

@@ -1,0 +1,189 @@
+//! `coreline.http.listener`: where a node serves the console and the schema registry, and who may use them.
+
+use super::BrokerConfig;
+use super::describe::DynamicValues;
+use super::listeners::Endpoint;
+use super::value::ConfigError;
+use coreline_security::settings::{ClientAuth, Find, ListenerSecurity, SettingError, TlsSettings};
+use std::net::IpAddr;
+
+/// The setting.
+pub(super) const KEY: &str = "coreline.http.listener";
+/// The setting that enables the REST proxy.
+const PROXY_KEY: &str = "coreline.http.proxy";
+/// The name of this listener in settings of its own: `listener.name.http.ssl.keystore.location`, for example.
+pub(super) const NAME: &str = "http";
+
+/// The address of the console and the schema registry, and who may use them.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct HttpListener {
+    /// Where to accept connections.
+    pub address: Endpoint,
+    /// Present if connections are encrypted.
+    pub tls: Option<TlsSettings>,
+    /// Whether users must log in: they must if the broker asks any of its clients who they are, or has an authorizer.
+    pub needs_login: bool,
+}
+
+impl HttpListener {
+    /// Returns true if only programs on this machine reach the address.
+    #[must_use]
+    pub fn is_loopback(&self) -> bool {
+        is_loopback(&self.address)
+    }
+}
+
+fn is_loopback(address: &Endpoint) -> bool {
+    address.host == "localhost" || address.host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
+}
+
+/// Reads the address, and whether connections are encrypted; `None` for an empty text.
+pub(super) fn parse(text: &str) -> Result<Option<(Endpoint, bool)>, ConfigError> {
+    let text = text.trim();
+    if text.is_empty() {
+        return Ok(None);
+    }
+    let (address, is_encrypted) = match text.strip_prefix("https://") {
+        Some(address) => (address, true),
+        None => (text.strip_prefix("http://").unwrap_or(text), false),
+    };
+    let address = address.strip_suffix('/').unwrap_or(address);
+    let expected = "expected http://host:port or https://host:port, with a port from 0 to 65535".to_owned();
+    let invalid = || ConfigError::Invalid { key: KEY.to_owned(), value: text.to_owned(), expected };
+    let is_address = !address.contains('/');
+    let parsed = Endpoint::parse(address).filter(|_| is_address).ok_or_else(invalid)?;
+    Ok(Some((parsed, is_encrypted)))
+}
+
+/// Reads the certificate of the listener. Browsers need none: their users log in.
+pub(super) fn read_certificate(find: Find<'_>) -> Result<TlsSettings, SettingError> {
+    let settings = TlsSettings::read(find)?;
+    if settings.key_store.is_none() {
+        let expected = format!("expected a key store file with the node's certificate, because {KEY} uses https");
+        return Err(SettingError { key: "ssl.keystore.location".to_owned(), expected });
+    }
+    Ok(TlsSettings { client_auth: ClientAuth::None, ..settings })
+}
+
+/// Returns true if the clients of a listener say who they are, and prove it.
+pub(super) fn knows_clients(security: &ListenerSecurity) -> bool {
+    security.sasl.is_some() || security.tls.as_ref().is_some_and(|tls| tls.client_auth == ClientAuth::Required)
+}
+
+impl BrokerConfig {
+    /// Returns true if the settings have this name for the node.
+    #[must_use]
+    pub fn is_host_called(&self, name: &str) -> bool {
+        let listeners = self.listeners.iter().map(|listener| &listener.address);
+        let advertised = self.listeners.iter().filter_map(|listener| listener.advertised.as_ref());
+        let addresses = listeners.chain(advertised).chain(self.http_listener.iter().map(|http| &http.address));
+        addresses.map(|address| &address.host).chain([&self.host]).any(|host| host.eq_ignore_ascii_case(name))
+    }
+
+    /// Returns true if the REST proxy is enabled.
+    #[must_use]
+    pub fn has_http_proxy(&self) -> bool {
+        self.flag(DynamicValues::default(), PROXY_KEY)
+    }
+
+    /// Tells if the HTTP side is open to more people than it seems to be, or if the REST proxy cannot be reached.
+    pub(super) fn http_notice(&self) -> Option<String> {
+        if self.http_listener.is_none() && self.has_http_proxy() {
+            return Some(format!("{PROXY_KEY}=true has no effect without an HTTP listener: set {KEY}"));
+        }
+        let http = self.http_listener.as_ref().filter(|http| !http.is_loopback())?;
+        if http.needs_login {
+            return http.tls.is_none().then(|| {
+                format!(
+                    "console passwords are sent in plain text: use https:// in {KEY}, or put a TLS proxy in front of \
+                     it"
+                )
+            });
+        }
+        let is_closed = self.listeners.iter().all(|listener| is_loopback(&listener.address));
+        is_closed.then(|| {
+            format!(
+                "the console at {} is reachable from other machines without authentication, and gives them the same \
+                 access as local clients",
+                http.address
+            )
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tests::map;
+
+    #[test]
+    fn the_address_says_whether_connections_are_encrypted() {
+        let endpoint = |host: &str, port| Endpoint { host: host.to_owned(), port };
+        for (text, expected) in [
+            ("", None),
+            ("127.0.0.1:8081", Some((endpoint("127.0.0.1", 8081), false))),
+            ("http://:0/", Some((endpoint("", 0), false))),
+            ("https://[::1]:443", Some((endpoint("::1", 443), true))),
+        ] {
+            assert_eq!(parse(text), Ok(expected), "{text:?}");
+        }
+        for wrong in ["8081", "http://a", "ftp://a:1", "a:99999", "http://a:1/console"] {
+            let error = parse(wrong).expect_err(wrong).to_string();
+            assert!(error.contains(wrong) && error.contains("expected http://host:port"), "{error}");
+        }
+    }
+
+    #[test]
+    fn users_log_in_where_clients_do() {
+        let needs_login = |settings: &[(&str, &str)]| {
+            let config = BrokerConfig::of(&[&[(KEY, "127.0.0.1:0")], settings].concat());
+            config.http_listener.expect("it is set").needs_login
+        };
+        let authorizer = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+        assert!(!needs_login(&[]));
+        assert!(needs_login(&[("authorizer.class.name", authorizer)]));
+        let store = ("ssl.keystore.location", "/k");
+        assert!(!needs_login(&[("listeners", "SSL://:9093"), store]), "clients prove nothing");
+        assert!(needs_login(&[("listeners", "SSL://:9093"), store, ("ssl.client.auth", "required")]));
+        let plain = ("sasl.enabled.mechanisms", "PLAIN");
+        assert!(needs_login(&[("listeners", "SASL_PLAINTEXT://:9093,PLAINTEXT://:9092"), plain]));
+    }
+
+    #[test]
+    fn an_encrypted_listener_has_a_certificate() {
+        let https = (KEY, "https://:8443");
+        let errors = BrokerConfig::from_settings(map(&[https])).expect_err("it has none");
+        assert!(errors[0].to_string().starts_with("ssl.keystore.location: expected"), "{errors:?}");
+        for key in ["ssl.keystore.location", "listener.name.http.ssl.keystore.location"] {
+            let config = BrokerConfig::of(&[https, (key, "/k"), ("ssl.client.auth", "required")]);
+            let tls = config.http_listener.as_ref().and_then(|http| http.tls.as_ref()).expect("TLS");
+            assert_eq!(
+                (tls.client_auth, config.unused.iter().any(|unused| unused.key == key)),
+                (ClientAuth::None, false)
+            );
+        }
+    }
+
+    #[test]
+    fn the_names_of_a_node_are_in_its_settings() {
+        let (listener, told) = ("PLAINTEXT://one.example.org:1", "PLAINTEXT://two.example.org:1");
+        let settings = [("listeners", listener), ("advertised.listeners", told), (KEY, "three.example.org:0")];
+        let config = BrokerConfig::of(&settings);
+        for name in ["one", "Two", "three"].map(|name| format!("{name}.example.org")) {
+            assert!(config.is_host_called(&name), "{name}");
+        }
+        assert!(!config.is_host_called("example.org"));
+    }
+
+    #[test]
+    fn who_may_be_surprised_is_told() {
+        let notice = |settings: &[(&str, &str)]| BrokerConfig::of(settings).http_notice();
+        let (everywhere, plain) = ((KEY, "0.0.0.0:1"), ("sasl.enabled.mechanisms", "SCRAM-SHA-256"));
+        assert_eq!(notice(&[(KEY, "127.0.0.1:1"), (PROXY_KEY, "true")]), None);
+        assert!(notice(&[(PROXY_KEY, "true")]).is_some_and(|notice| notice.ends_with("set coreline.http.listener")));
+        assert!(notice(&[everywhere]).is_some_and(|notice| notice.contains("0.0.0.0:1 is reachable from other")));
+        assert_eq!(notice(&[everywhere, ("listeners", "PLAINTEXT://0.0.0.0:9092")]), None);
+        let sasl = ("listeners", "SASL_PLAINTEXT://0.0.0.0:9092");
+        assert!(notice(&[everywhere, sasl, plain]).is_some_and(|notice| notice.contains("https://")));
+    }
+}

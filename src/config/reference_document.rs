@@ -1,0 +1,112 @@
+//! Writes `src/docs/configuration.md` from the tables of keys.
+
+use super::broker_keys::BROKER_KEYS;
+use super::kafka_keys::{KEYS_WITHOUT_EFFECT, REFUSED_KEYS};
+use super::key_definition::{Definition, Rule};
+use super::topic_defaults::TOPIC_KEYS;
+use std::fmt::Write as _;
+
+fn rule_text(rule: Rule) -> String {
+    match rule {
+        Rule::Any => String::new(),
+        Rule::AtLeast(min) => format!("≥ {min}"),
+        Rule::Between(min, max) => format!("{min} … {max}"),
+        Rule::OneOf(words) => words.join(" \\| "),
+        Rule::SomeOf(words) => format!("any of {}", words.join(", ")),
+        Rule::AnyOf(words) => format!("any of {}, or empty", words.join(", ")),
+        Rule::GzipLevel => "1 … 9, or -1".to_owned(),
+        Rule::Replicas => "* or partition:broker, …".to_owned(),
+        Rule::AddressLimits => "address:number, …".to_owned(),
+        Rule::Share => "0 … 1".to_owned(),
+        Rule::Positive => "> 0".to_owned(),
+        Rule::NotEmpty => "not empty".to_owned(),
+        Rule::PositiveOrUnset => "> 0, or -1".to_owned(),
+    }
+}
+
+fn row(text: &mut String, d: &Definition, last: &str) {
+    let default = d.default.map_or("–".to_owned(), |v| format!("`{v}`"));
+    let _ =
+        writeln!(text, "| `{}` | {} | {default} | {} | {last} | {} |", d.name, d.kind.name(), rule_text(d.rule), d.doc);
+}
+
+/// Returns the text of `src/docs/configuration.md`.
+#[must_use]
+pub fn reference_markdown() -> String {
+    let mut text = String::from(
+        "# Configuration\n\nThis page is generated from `src/config` by `UPDATE_DOCS=1 cargo test -p \
+         coreline-config configuration_document`. Do not edit it by hand.\n\nConfigure a node with `coreline start \
+         --config FILE` or with `--override key=value`, which takes precedence over the file. With \
+         `--kafka-variables`, as in the container image, environment variables such as `KAFKA_NUM_PARTITIONS` are \
+         also read. They take precedence over the file, and `--override` takes precedence over them. Kafka's \
+         `server.properties` can be used unchanged: settings that have no effect in Coreline are listed in one \
+         warning at startup. An unknown key is rejected, and the error suggests the closest known name.\n\nTwo \
+         commands work without starting a node. `coreline config check FILE` reports errors and settings that have no \
+         effect, and `coreline config show FILE [--json]` prints the effective value and the source of each \
+         setting.\n\n## Broker\n\n| key | type | default | valid values | dynamic | description |\n| --- | --- | --- \
+         | --- | --- | --- |\n",
+    );
+    for d in BROKER_KEYS {
+        row(&mut text, d, if d.dynamic { "yes" } else { "no" });
+    }
+    text.push_str(
+        "\n## Topic\n\nAll topic settings can be changed dynamically. The broker settings in the fifth column provide \
+         the defaults.\n\n| key | type | default | valid values | broker setting | description |\n| --- | --- | --- | \
+         --- | --- | --- |\n",
+    );
+    for t in TOPIC_KEYS {
+        let names: Vec<String> = t.synonyms.iter().map(|(n, _)| format!("`{n}`")).collect();
+        row(&mut text, &t.key, &names.join(", "));
+    }
+    text.push_str(
+        "\n## Group\n\nThese settings apply to individual groups and can be changed dynamically. \
+         The broker settings in the fifth column provide the defaults, and their `min` and `max` variants set the \
+         limits.\n\n| key | type | default | valid values | broker setting | description |\n| --- | --- | --- | --- | \
+         --- | --- |\n",
+    );
+    for (key, broker) in super::group::group_keys() {
+        row(&mut text, key, &broker.map(|name| format!("`{name}`")).unwrap_or_default());
+    }
+    text.push_str(
+        "\n## Client metrics\n\nThese settings make up a subscription to client metrics (KIP-714).\n\n| key | type | default | \
+         valid values | broker setting | description |\n| --- | --- | --- | --- | --- | --- |\n",
+    );
+    super::client_metrics::SUBSCRIPTION_KEYS.iter().for_each(|key| row(&mut text, key, ""));
+    other_keys(&mut text);
+    text
+}
+
+/// Writes the keys of Kafka that the broker does not obey.
+fn other_keys(text: &mut String) {
+    text.push_str(
+        "\n## Kafka's other keys\n\nThe following settings are rejected unless they have the value in the second \
+         column, which is Kafka's default. Ignoring any other value would affect safety or correctness.\n\n| key | \
+         accepted value | why other values are rejected |\n| --- | --- | --- |\n",
+    );
+    for refused in REFUSED_KEYS {
+        let accepted = if refused.accepted.is_empty() { "empty".to_owned() } else { format!("`{}`", refused.accepted) };
+        let _ = writeln!(text, "| `{}` | {accepted} | {} |", refused.name, refused.why);
+    }
+    text.push_str("\nThe following settings are accepted but have no effect.\n\n| reason | keys |\n| --- | --- |\n");
+    for group in KEYS_WITHOUT_EFFECT {
+        let shown = |name: &&str| if name.ends_with('.') { format!("`{name}*`") } else { format!("`{name}`") };
+        let names: Vec<String> = group.keys.iter().map(shown).collect();
+        let _ = writeln!(text, "| {} | {} |", group.why, names.join(", "));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_configuration_document_is_up_to_date() {
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/configuration.md");
+        let made = reference_markdown();
+        if std::env::var_os("UPDATE_DOCS").is_some() {
+            std::fs::write(path, &made).expect("the document is writable");
+        }
+        let committed = std::fs::read_to_string(path).unwrap_or_default();
+        assert!(committed == made, "{path} is stale: UPDATE_DOCS=1 cargo test configuration_document");
+    }
+}

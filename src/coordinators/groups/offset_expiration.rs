@@ -1,0 +1,167 @@
+//! Expiration of committed offsets, and of groups that have neither offsets nor members left. Also deletes the offsets
+//! of deleted topics.
+//!
+//! Both are done by sweeps. A sweep visits all groups in order and pauses when it has written many tombstones; the next
+//! step continues there.
+
+use super::coordinator::{Context, Coordinator, Group, Groups, Slot};
+use super::records::OffsetCommitValue;
+use super::timers::{Deadline, Timer, TimerKind};
+use super::{Effects, Now, Topics};
+use coreline_formats::ids::TopicId;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::Bound;
+use std::sync::Arc;
+
+/// Maximum number of tombstones in one step. Other requests run in between.
+const TOMBSTONES_MAX: usize = 4000;
+
+/// The items that a sweep removes.
+#[derive(Debug)]
+enum Sweep {
+    /// Expired offsets, and groups that are empty without them.
+    Expired,
+    /// Offsets of these topics, by name and id.
+    Topics(BTreeMap<Arc<str>, Vec<TopicId>>),
+}
+
+/// The sweeps in progress, and the next ones.
+#[derive(Debug, Default)]
+pub(super) struct Expiration {
+    /// Time of the next search for expired offsets.
+    next_search: Deadline,
+    /// Set while a sweep has to continue.
+    resume: Deadline,
+    sweeps: VecDeque<Sweep>,
+    /// The last group that the first sweep has finished; `None` if it is at the start.
+    after: Option<Arc<str>>,
+}
+
+fn timer(kind: TimerKind) -> Timer {
+    // These timers belong to no group. Groups with an empty id have no timers.
+    Timer { group: Arc::from(""), kind }
+}
+
+impl Coordinator {
+    pub(super) fn schedule_expiration(&mut self, now: Now) {
+        let at = now.monotonic_ms.saturating_add(self.config.offsets_retention_check_interval_ms.max(1));
+        self.expiration.next_search.set(&mut self.timers, at, || timer(TimerKind::OffsetExpiration));
+    }
+
+    /// Handles an expired timer of this module.
+    pub(super) fn on_expiration_timer(
+        &mut self,
+        now: Now,
+        topics: &dyn Topics,
+        effects: &mut Effects,
+        timer: &Timer,
+        number: u64,
+    ) {
+        let (expiration, timers) = (&mut self.expiration, &mut self.timers);
+        if expiration.next_search.take_due(timers, now.monotonic_ms, timer, number) {
+            expiration.sweeps.push_back(Sweep::Expired);
+            self.schedule_expiration(now);
+            self.sweep(now, topics, effects);
+        } else if expiration.resume.take_due(timers, now.monotonic_ms, timer, number) {
+            self.sweep(now, topics, effects);
+        }
+    }
+
+    /// Deletes the offsets of deleted topics. Offsets that were committed to a newer topic of the same name stay.
+    pub(super) fn topics_deleted(
+        &mut self,
+        now: Now,
+        topics: &dyn Topics,
+        effects: &mut Effects,
+        deleted: Vec<(Arc<str>, TopicId)>,
+    ) {
+        let mut by_name: BTreeMap<Arc<str>, Vec<TopicId>> = BTreeMap::new();
+        for (name, id) in deleted {
+            by_name.entry(name).or_default().push(id);
+        }
+        self.expiration.sweeps.push_back(Sweep::Topics(by_name));
+        if !self.expiration.resume.is_set() {
+            self.sweep(now, topics, effects);
+        }
+    }
+
+    /// Continues the sweeps, up to the limit of one step.
+    fn sweep(&mut self, now: Now, topics: &dyn Topics, effects: &mut Effects) {
+        let mut budget = TOMBSTONES_MAX;
+        while let Some(sweep) = self.expiration.sweeps.pop_front() {
+            let mut after = self.expiration.after.take();
+            let (mut cx, groups) = self.split(now, topics, effects);
+            if !sweep_groups(&mut cx, groups, &sweep, &mut after, &mut budget) {
+                self.expiration.sweeps.push_front(sweep);
+                self.expiration.after = after;
+                let at = now.monotonic_ms + 1;
+                self.expiration.resume.set(&mut self.timers, at, || timer(TimerKind::Sweep));
+                return;
+            }
+        }
+    }
+}
+
+/// Continues a sweep after the group `after`, and sets `after` to the last finished group. Returns true at the end.
+fn sweep_groups(
+    cx: &mut Context<'_>,
+    groups: &mut Groups,
+    sweep: &Sweep,
+    after: &mut Option<Arc<str>>,
+    budget: &mut usize,
+) -> bool {
+    let mut removed = Vec::new();
+    let mut complete = true;
+    let from = after.clone().map_or(Bound::Unbounded, Bound::Excluded);
+    for (id, slot) in groups.range_mut::<Arc<str>, _>((from, Bound::Unbounded)) {
+        complete = *budget > 0 && sweep_group(cx, id, slot, sweep, budget);
+        if !complete {
+            break;
+        }
+        if matches!(sweep, Sweep::Expired) && slot.offsets.is_empty() && slot.group.expires() {
+            cx.effects.divide();
+            slot.group.tombstones(cx);
+            *budget = budget.saturating_sub(1);
+            removed.push(id.clone());
+        }
+        *after = Some(id.clone());
+    }
+    for id in removed {
+        groups.remove(&id);
+    }
+    complete
+}
+
+fn sweep_group(cx: &mut Context<'_>, id: &str, slot: &mut Slot, sweep: &Sweep, budget: &mut usize) -> bool {
+    let Slot { group, offsets } = slot;
+    let (now_ms, retention_ms) = (cx.now.wall_ms, cx.config.offsets_retention_ms);
+    if let (Group::Share(group), Sweep::Topics(deleted)) = (&mut *group, sweep) {
+        let ids: BTreeSet<&TopicId> = deleted.values().flatten().collect();
+        *budget = budget.saturating_sub(group.remove_progress(cx, |topic| ids.contains(&topic)));
+    }
+    match sweep {
+        Sweep::Topics(deleted) => offsets.remove_if(id, cx.effects, budget, |topic, value| {
+            deleted.get(topic).is_some_and(|ids| value.topic_id == TopicId::default() || ids.contains(&value.topic_id))
+        }),
+        Sweep::Expired => {
+            let from_ms = match &*group {
+                Group::Classic(group) => group.retention_start(),
+                Group::Consumer(group) => Some(group.retention_start()),
+                Group::Streams(group) => Some(group.retention_start()),
+                Group::Share(_) => None,
+            };
+            let Some(from_ms) = from_ms else { return true };
+            offsets.expire(id, cx.effects, budget, |topic, value| {
+                is_expired(value, from_ms, now_ms, retention_ms) && !group.is_subscribed(topic)
+            })
+        }
+    }
+}
+
+/// Retention starts at `from_ms`, or with the commit if that is later.
+fn is_expired(value: &OffsetCommitValue, from_ms: i64, now_ms: i64, retention_ms: i64) -> bool {
+    if value.expire_timestamp_ms != -1 {
+        return now_ms >= value.expire_timestamp_ms;
+    }
+    now_ms.saturating_sub(from_ms.max(value.commit_timestamp_ms)) >= retention_ms
+}

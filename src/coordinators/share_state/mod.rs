@@ -1,0 +1,11 @@
+//! What the group coordinator stores for share groups. `coreline_share_groups` delivers their records.
+//!
+//! | file | job |
+//! | --- | --- |
+//! | `snapshot` | the durable form of a share-partition |
+//! | `lineage` | the leader epochs of a share-partition, which reveal reused offsets |
+//! | `progress` | the snapshots of one group, and how earlier leaders are fenced |
+
+pub mod lineage;
+pub mod progress;
+pub mod snapshot;

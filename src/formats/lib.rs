@@ -1,0 +1,10 @@
+//! The vocabulary of all other crates: ids, error codes, and the formats of Kafka's protocol and of the log. Nothing here
+//! has I/O, a clock or randomness.
+
+pub mod cow_map;
+pub mod error_code;
+pub mod id_map;
+pub mod ids;
+pub mod log;
+pub mod pattern;
+pub mod protocol;

@@ -1,0 +1,43 @@
+//! The address and the security settings of a source.
+
+use coreline_cluster::controller::mirrors::SourceAccess;
+use coreline_config::Endpoint;
+use coreline_security::SecurityProtocol;
+use coreline_security::settings::{ClientSecurity, TokenSource};
+
+/// The most bytes in all security settings of a link, which every node keeps in memory.
+const SECURITY_BYTES_MAX: usize = 256 << 10;
+
+/// Reads the bootstrap servers and the security settings.
+///
+/// # Errors
+/// Says what is wrong, without any value of a security setting.
+pub fn read(access: &SourceAccess) -> Result<(Vec<Endpoint>, ClientSecurity), String> {
+    let endpoint = |text: &str| {
+        let parsed = Endpoint::parse(text.trim()).filter(|endpoint| !endpoint.host.is_empty() && endpoint.port > 0);
+        parsed.ok_or_else(|| format!("expected HOST:PORT as the address of the source, found '{text}'"))
+    };
+    let endpoints = access.bootstrap.split(',').map(endpoint).collect::<Result<_, _>>()?;
+    if access.security.iter().map(|(key, value)| key.len() + value.expose().len()).sum::<usize>() > SECURITY_BYTES_MAX {
+        return Err(format!("the security settings of a source may have at most {} KiB", SECURITY_BYTES_MAX >> 10));
+    }
+    let find = |key: &str| match access.security.get(key) {
+        Some(value) => Some(String::from_utf8_lossy(value.expose()).into_owned()),
+        // The default of Kafka's clients.
+        None => (key == "sasl.mechanism").then(|| "GSSAPI".to_owned()),
+    };
+    let protocol = match find("security.protocol") {
+        None if access.security.is_empty() => Some(SecurityProtocol::Plaintext),
+        text => text.and_then(|text| SecurityProtocol::parse(&text)),
+    };
+    let names = || SecurityProtocol::ALL.map(SecurityProtocol::name).join(", ");
+    let protocol = protocol.ok_or_else(|| format!("security.protocol of the source: expected one of {}", names()))?;
+    let security = ClientSecurity::read(protocol, "sasl.mechanism", &find).map_err(|error| error.to_string())?;
+    let tokens = security.login.as_ref().and_then(|login| login.tokens.as_ref());
+    if tokens.is_some_and(|tokens| matches!(tokens.source, TokenSource::File(_))) {
+        // Otherwise a client could make the brokers send one of their files to an address of its choice.
+        return Err("sasl.oauthbearer.token.endpoint.url: a mirror does not read tokens from files; use an https URL"
+            .to_owned());
+    }
+    Ok((endpoints, security))
+}

@@ -1,0 +1,77 @@
+//! What one cluster tells another about the ACLs and quotas that it has copied from there.
+//!
+//! Without it, two clusters that mirror each other would return each other's revoked ACLs, and a former source would not know
+//! which of its ACLs the promoted cluster has revoked.
+
+use bytes::Bytes;
+use coreline_cluster::controller::ClusterImage;
+use coreline_cluster::controller::commands::SourceSecurity;
+use coreline_cluster::controller::mirrors::{Copied, LinkState, left_behind, moved_from};
+use coreline_security::Acl;
+use coreline_security::acl::{PatternKind, ResourceKind, WILDCARD};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+
+/// The ACLs and quotas that a cluster has copied from the one that asks, even if they were deleted since.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Copies {
+    /// Those about which the cluster that asks still decides.
+    pub echoes: BTreeSet<Copied>,
+    /// Those that a promotion has handed over to the cluster that responds.
+    pub handed_over: BTreeSet<Copied>,
+}
+
+impl Copies {
+    /// Returns what this cluster has copied from the one with this id.
+    #[must_use]
+    pub fn of(image: &ClusterImage, cluster_id: &str) -> Self {
+        let held_by = |holder: String| image.mirrors.copies_of(&holder).cloned().collect();
+        let mut copies =
+            Self { echoes: held_by(left_behind(cluster_id)), handed_over: held_by(moved_from(cluster_id)) };
+        for (name, link) in image.mirrors.links.iter().filter(|(_, link)| link.source_cluster_id == cluster_id) {
+            let set = if link.state == LinkState::Promoted { &mut copies.handed_over } else { &mut copies.echoes };
+            set.extend(image.mirrors.copies_of(name).cloned());
+        }
+        copies
+    }
+
+    /// Encodes it as JSON, like the metadata that it comes from.
+    #[must_use]
+    pub fn encode(&self) -> Bytes {
+        serde_json::to_vec(self).expect("it has no maps").into()
+    }
+
+    /// Decodes it. An older version sends nothing.
+    ///
+    /// # Errors
+    /// The bytes are invalid.
+    pub fn decode(bytes: &[u8]) -> Result<Self, String> {
+        if bytes.is_empty() {
+            return Ok(Self::default());
+        }
+        serde_json::from_slice(bytes).map_err(|error| format!("cannot read which ACLs the source has copied: {error}"))
+    }
+
+    /// Adds it to what was read from the source.
+    pub fn add_to(self, security: &mut SourceSecurity) {
+        security.echoes.extend(self.echoes);
+        security.handed_over.extend(self.handed_over);
+    }
+}
+
+/// Leaves those ACLs to this cluster that a promotion has handed over, but whose topics have stayed: they are about some of the
+/// topics `here`, and about none that the link has `selected`. A mirror copies all ACLs, also if it moves only a few topics.
+pub fn keep_for_topics_that_stayed(security: &mut SourceSecurity, here: &BTreeSet<&str>, selected: &BTreeSet<&str>) {
+    let stayed = security
+        .handed_over
+        .iter()
+        .filter(|copied| matches!(copied, Copied::Acl(acl) if is_about_any(acl, here) && !is_about_any(acl, selected)));
+    security.echoes.extend(stayed.cloned());
+}
+
+fn is_about_any(acl: &Acl, topics: &BTreeSet<&str>) -> bool {
+    let first = if acl.pattern == PatternKind::Literal && acl.name == WILDCARD { "" } else { acl.name.as_str() };
+    // Names with the same beginning are neighbours.
+    topics.range(first..).next().is_some_and(|topic| acl.is_about(ResourceKind::Topic, topic))
+}

@@ -1,0 +1,147 @@
+//! Decides which offsets of the source's groups to commit or to delete here.
+//!
+//! A copied offset is stored with a mark, which any commit of a client removes. While all offsets of a group in a mirror's
+//! topics have the mark, the source owns the group, and they follow it in both directions. One offset without it makes this
+//! cluster the owner, until the group is deleted here.
+
+use coreline_cluster::controller::mirrors::MirroredTopic;
+
+/// The cluster that decides about an offset here.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Owner {
+    /// It is marked as a copy.
+    Source,
+    /// It follows the source, but may never have been there: a reversal has handed it over, or it is the start offset of a
+    /// share group, which has no mark.
+    SourceIfKnown,
+    /// A client of this cluster has committed it.
+    Here,
+    /// The topic is from before copies were marked.
+    Unknown,
+}
+
+impl Owner {
+    /// Returns the owner of a committed offset in a partition of a mirrored topic.
+    #[must_use]
+    pub fn of_committed(topic: &MirroredTopic, index: i32, offset: i64, is_copy: bool) -> Self {
+        if is_copy {
+            Self::Source
+        } else if topic.rewind(index).is_some_and(|rewind| offset <= rewind.common_end) {
+            Self::SourceIfKnown
+        } else if topic.marks_copies {
+            Self::Here
+        } else {
+            Self::Unknown
+        }
+    }
+
+    /// Returns the owner of a start offset of a share group. Before a reversal, its members were rightly here.
+    #[must_use]
+    pub fn of_start(topic: &MirroredTopic, has_had_members: bool) -> Self {
+        if has_had_members && topic.rewinds.is_empty() { Self::Here } else { Self::SourceIfKnown }
+    }
+}
+
+/// What is known about one group in one partition.
+#[derive(Clone, Copy, Debug)]
+pub struct Offsets {
+    /// The offset at the source; `None` if its coordinator there has said that there is none.
+    pub source: Option<i64>,
+    /// The offset at the source when this broker last saw one.
+    pub before: Option<i64>,
+    /// The offset in this cluster.
+    pub here: Option<(i64, Owner)>,
+    /// The high watermark of the mirrored partition.
+    pub end: i64,
+}
+
+/// A change of one offset here.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Step {
+    /// Commit this offset.
+    Commit(i64),
+    /// Delete the offset.
+    Delete,
+}
+
+impl Offsets {
+    /// Returns the change that is due. With `can_mark`, a commit marks the offset as a copy.
+    #[must_use]
+    pub fn step(self, can_mark: bool) -> Option<Step> {
+        let Self { source, before, here, end } = self;
+        assert!(end >= 0 && source.is_none_or(|source| source >= 0), "{self:?}");
+        let Some((here, owner)) = here else { return Some(Step::Commit(source?.min(end))) };
+        let Some(source) = source else {
+            let is_copy = match owner {
+                Owner::Source => true,
+                Owner::SourceIfKnown => before.is_some(),
+                Owner::Here => false,
+                Owner::Unknown => before.is_some_and(|before| here <= before),
+            };
+            return is_copy.then_some(Step::Delete);
+        };
+        // The end may be out of date, which is no reason to move back.
+        let wanted = source.min(end.max(here));
+        let is_due = match owner {
+            Owner::Source => wanted != here,
+            Owner::SourceIfKnown => wanted != here || can_mark,
+            Owner::Here => false,
+            // Otherwise a group that has moved to this cluster would be rewound whenever it has no members for a moment.
+            Owner::Unknown => wanted > here || wanted < here && before.is_some_and(|before| before != source),
+        };
+        is_due.then_some(Step::Commit(wanted))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Owner::{Here, Source, SourceIfKnown, Unknown};
+    use super::Step::{Commit, Delete};
+    use super::*;
+
+    #[test]
+    fn offsets_follow_their_owner_and_stay_within_the_log() {
+        // At the source, there before, here, and what is done if the log ends at 100.
+        let table = [
+            (Some(140), None, None, Some(Commit(100))),
+            (None, Some(40), None, None),
+            (Some(140), None, Some((40, Source)), Some(Commit(100))),
+            (Some(140), None, Some((110, Source)), None),
+            (Some(10), None, Some((40, Source)), Some(Commit(10))),
+            (None, None, Some((40, Source)), Some(Delete)),
+            (Some(80), Some(70), Some((0, Here)), None),
+            (None, Some(70), Some((70, Here)), None),
+            (Some(40), None, Some((70, SourceIfKnown)), Some(Commit(40))),
+            (Some(70), None, Some((70, SourceIfKnown)), Some(Commit(70))),
+            (None, None, Some((70, SourceIfKnown)), None),
+            (None, Some(70), Some((70, SourceIfKnown)), Some(Delete)),
+            (Some(140), Some(130), Some((40, Unknown)), Some(Commit(100))),
+            (Some(40), Some(40), Some((70, Unknown)), None),
+            (Some(40), None, Some((70, Unknown)), None),
+            (Some(10), Some(40), Some((40, Unknown)), Some(Commit(10))),
+            (None, Some(40), Some((40, Unknown)), Some(Delete)),
+            (None, Some(40), Some((70, Unknown)), None),
+        ];
+        for (source, before, here, expected) in table {
+            let offsets = Offsets { source, before, here, end: 100 };
+            assert_eq!(offsets.step(true), expected, "{offsets:?}");
+        }
+    }
+
+    #[test]
+    fn an_unmarked_offset_belongs_to_this_cluster_unless_the_topic_is_older_than_marks_or_was_reversed() {
+        let released = r#"{"link":"m","source_id":"00000000-0000-0000-0000-000000000001","since_ms":5,"has_caught_up":true,
+            "state":"Mirroring","warning":null,"ends":[],"promoted_ms":0,"is_reversed":false,
+            "rewinds":[{"common_end":70,"copies":[],"is_done":true}]}"#;
+        let old: MirroredTopic = serde_json::from_str(released).expect("the format of the last release");
+        assert!(!serde_json::to_string(&old).expect("encodes").contains("marks_copies"));
+        let new = MirroredTopic { marks_copies: true, ..old.clone() };
+        let cases = [(&old, 71, false), (&new, 71, false), (&new, 70, false), (&old, 71, true)];
+        let owners = cases.map(|(topic, offset, is_copy)| Owner::of_committed(topic, 0, offset, is_copy));
+        assert_eq!(owners, [Unknown, Here, SourceIfKnown, Source]);
+        let created = MirroredTopic::default();
+        let owners =
+            [(&created, false), (&created, true), (&new, true)].map(|(t, was_used)| Owner::of_start(t, was_used));
+        assert_eq!(owners, [SourceIfKnown, Here, SourceIfKnown]);
+    }
+}

@@ -1,0 +1,48 @@
+//! The logic of mirrors, which copy topics from another cluster with the same offsets. Their metadata is in
+//! [`controller::mirrors`](coreline_cluster::controller::mirrors).
+//!
+//! | file | job |
+//! | --- | --- |
+//! | `access` | the address and the security settings of a source |
+//! | `cursor` | where a partition continues, and which fetched batches it appends |
+//! | `fetch_session` | incremental Fetch requests to one broker of the source |
+//! | `lag` | how old the records are that a failure of the source would lose |
+//! | `pace` | the size of fetches, and the shares of the throttle |
+//! | `source` | the topics, settings, ACLs and quotas in a source's responses |
+//! | `topics` | which topics to create, update or stop |
+//! | `copies` | which ACLs and quotas of a source came from this cluster |
+//! | `lockout` | whether the ACLs of a source would harm this cluster |
+//! | `group_offsets` | which cluster owns a group, and which offsets to copy or to delete |
+//! | `promotion` | what a promotion waits for |
+//! | `reversal` | how a former source becomes the mirror |
+//! | `report` | the response to DescribeMirror |
+//! | `verify` | compares the batches of both clusters |
+//! | `fuzz` | the fuzz target for the responses of a source |
+
+pub mod access;
+pub mod copies;
+pub mod cursor;
+pub mod fetch_session;
+pub mod fuzz;
+pub mod group_offsets;
+pub mod lag;
+pub mod lockout;
+pub mod pace;
+pub mod promotion;
+pub mod report;
+pub mod reversal;
+pub mod source;
+#[cfg(test)]
+mod tests;
+pub mod topics;
+pub mod verify;
+
+pub use coreline_formats::log::synthetic_batches as own_batches;
+
+/// Joins the first few of some texts, and counts the others.
+#[must_use]
+pub fn first_few(texts: &[String], separator: &str) -> String {
+    const SHOWN: usize = 5;
+    let shown = texts[..texts.len().min(SHOWN)].join(separator);
+    if texts.len() > SHOWN { format!("{shown}{separator}and {} more", texts.len() - SHOWN) } else { shown }
+}

@@ -1,0 +1,136 @@
+//! Whether the ACLs of a source would harm this cluster: by having no effect here, or by locking out its nodes, its operators or
+//! the clients of its own topics.
+
+use super::first_few;
+use coreline_cluster::controller::commands::{SourceSecurity, security_records};
+use coreline_cluster::controller::mirrors::Copied;
+use coreline_cluster::controller::security::SecurityChange;
+use coreline_cluster::controller::{ClusterImage, MetadataRecord};
+use coreline_config::BrokerConfig;
+use coreline_security::Principal;
+use coreline_security::acl::{CLUSTER_NAME, Operation, Permission, ResourceKind};
+use coreline_security::acls::{Acls, Verdict, address};
+use coreline_security::authorizer::AuthorizerRules;
+use coreline_security::settings::ClientSecurity;
+use std::collections::BTreeSet;
+
+/// Why copied ACLs have no effect on a broker.
+pub const NOT_ENFORCED: &str = "has no authorizer, so the source's ACLs have no effect there, and any client can read the \
+    mirrored topics. Set authorizer.class.name and super.users on all nodes";
+
+/// The authorizer of this cluster, and its nodes.
+#[derive(Clone, Debug)]
+pub struct Guard {
+    /// The settings of the authorizer.
+    pub rules: AuthorizerRules,
+    /// The principals with which this node connects to others; `None` for one that only a certificate, an access token or a
+    /// ticket tells.
+    pub nodes: Vec<Option<Principal>>,
+}
+
+/// Stands for a client that no ACL names.
+fn unnamed() -> Principal {
+    Principal::user("")
+}
+
+impl Guard {
+    /// Returns `None` if the node has no authorizer.
+    #[must_use]
+    pub fn of(config: &BrokerConfig) -> Option<Self> {
+        let principal = |to: &ClientSecurity| match to {
+            ClientSecurity { login: Some(login), .. } => (!login.user.is_empty()).then(|| Principal::user(&login.user)),
+            ClientSecurity { tls, .. } => tls.is_none().then(Principal::anonymous),
+        };
+        let others = [&config.to_brokers, &config.to_controllers].into_iter().filter(|_| !config.quorum.is_alone());
+        Some(Self { rules: config.authorizer()?, nodes: others.map(principal).collect() })
+    }
+
+    /// Says who would lose ClusterAction or Alter on the cluster if the ACLs became `after`: a node, the last operator, or a
+    /// principal that this cluster has itself given that permission.
+    #[must_use]
+    pub fn locked_out(&self, image: &ClusterImage, after: &Acls) -> Option<String> {
+        let before = &image.security.acls;
+        let copied: BTreeSet<&Copied> = image.mirrors.all_copies().collect();
+        let nodes =
+            self.nodes.iter().map(|node| (node.clone().unwrap_or_else(unnamed), None, Operation::ClusterAction));
+        let mut needs: Vec<_> = nodes.collect();
+        needs.extend(self.rules.super_users.is_empty().then(|| (unnamed(), None, Operation::Alter)));
+        for acl in before.iter().filter(|acl| acl.resource == ResourceKind::Cluster) {
+            if acl.permission == Permission::Allow && !copied.contains(&Copied::Acl(acl.clone())) {
+                let operations = [Operation::ClusterAction, Operation::Alter];
+                let granted = operations.into_iter().filter(|operation| acl.operation.implies(*operation));
+                needs.extend(granted.map(|operation| (acl.principal.clone(), address(&acl.host), operation)));
+            }
+        }
+        let (who, _, operation) = needs.into_iter().find(|(who, host, operation)| {
+            let allows =
+                |acls: &Acls| match acls.decide((who, *host), *operation, (ResourceKind::Cluster, CLUSTER_NAME)) {
+                    Verdict::NoAcl => self.rules.allows_without_acl,
+                    verdict => verdict == Verdict::Allowed,
+                };
+            !self.rules.super_users.contains(who) && allows(before) && !allows(after)
+        })?;
+        let who = match operation {
+            _ if who != unnamed() => who.to_string(),
+            Operation::Alter => "the operators".to_owned(),
+            _ => "the nodes".to_owned(),
+        };
+        Some(lockout_message(&who, operation))
+    }
+
+    /// Names the topics of this cluster itself that are open to everyone now, and would not be with the ACLs `after`.
+    #[must_use]
+    pub fn closed_topics(&self, image: &ClusterImage, after: &Acls) -> Option<String> {
+        let own = image.topics().filter(|topic| !topic.internal && image.mirrors.read_only(topic.id).is_none());
+        let closed =
+            own.filter(|topic| self.is_open(&image.security.acls, &topic.name) && !self.is_open(after, &topic.name));
+        let names: Vec<String> = closed.map(|topic| topic.name.to_string()).collect();
+        (!names.is_empty()).then(|| {
+            format!(
+                "the source's ACLs would lock out the clients of these topics, which rely on allow.everyone.if.no.acl.found: {}. \
+                 Give those clients ACLs first",
+                first_few(&names, ", ")
+            )
+        })
+    }
+
+    /// Returns true if every client may use a topic, because no ACL is about it.
+    #[must_use]
+    pub fn is_open(&self, acls: &Acls, topic: &str) -> bool {
+        self.rules.allows_without_acl
+            && acls.decide((&unnamed(), None), Operation::Read, (ResourceKind::Topic, topic)) == Verdict::NoAcl
+    }
+}
+
+/// Says that somebody would lose a permission on the cluster, and how to prevent that.
+#[must_use]
+pub fn lockout_message(who: &str, operation: Operation) -> String {
+    format!(
+        "the source's ACLs would take {} on this cluster away from {who}. If that is intended, remove the permission here. \
+         Otherwise add the nodes and the operators to super.users, or grant them ClusterAction and Alter with `coreline acl \
+         add --cluster` and remove what denies it at the source",
+        operation.name()
+    )
+}
+
+/// Returns the ACLs that this cluster has once a link has followed its source.
+#[must_use]
+pub fn acls_after(image: &ClusterImage, link: &str, source: &SourceSecurity) -> Acls {
+    let mut after = (*image.security.acls).clone();
+    for record in security_records(image, link, source) {
+        if let MetadataRecord::Security(SecurityChange::Acl { acl, exists }) = record {
+            after.set(&acl, exists);
+        }
+    }
+    after
+}
+
+/// Makes a link leave the ACLs on the cluster resource as they are, so that it can still follow all others.
+pub fn spare_cluster(image: &ClusterImage, source: &mut SourceSecurity) {
+    let Some(acls) = &mut source.acls else { return };
+    acls.retain(|acl| acl.resource != ResourceKind::Cluster);
+    for acl in image.security.acls.iter().filter(|acl| acl.resource == ResourceKind::Cluster) {
+        acls.insert(acl.clone());
+        source.echoes.insert(Copied::Acl(acl.clone()));
+    }
+}

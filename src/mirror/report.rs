@@ -1,0 +1,72 @@
+//! Builds the response to DescribeMirror from the metadata and the progress that brokers report.
+
+use super::reversal;
+use coreline_cluster::controller::ClusterImage;
+use coreline_cluster::controller::mirrors::{Link, LinkState, TopicState};
+use coreline_formats::protocol::mirror::{MirrorRow, PartitionRow, Progress, TopicRow, partition_state};
+use std::collections::BTreeMap;
+
+/// The most problems of one mirror in a response.
+const PROBLEMS_MAX: usize = 20;
+
+/// Describes a link. It has nothing of the security settings.
+#[must_use]
+pub fn describe(image: &ClusterImage, name: &str, link: &Link, progress: Progress) -> MirrorRow {
+    let Progress { partitions, written_at_source, mut problems } = progress;
+    let mut reported: BTreeMap<_, _> = partitions.into_iter().map(|(id, row)| ((id, row.index), row)).collect();
+    let written: BTreeMap<_, _> = written_at_source.into_iter().collect();
+    let topics = image.mirrors.topics_of(name).filter_map(|(id, mirrored)| {
+        let local = image.topic_by_id(id)?;
+        let written_at_source = written.get(&id.0).copied().unwrap_or(0);
+        let (state, note) = match &mirrored.state {
+            TopicState::Mirroring if !mirrored.has_caught_up => ("copying", None),
+            TopicState::Mirroring => ("mirroring", None),
+            TopicState::Rewinding => ("rewinding", None),
+            TopicState::Promoted if mirrored.is_reversed => ("reversed", None),
+            TopicState::Stopped(why) => ("stopped", Some(why.clone())),
+            TopicState::Promoting => {
+                ("promoting", Some("if this lasts, run `coreline mirror promote` again".to_owned()))
+            }
+            TopicState::Promoted => {
+                let note =
+                    || format!("the source has {written_at_source} offsets that were not mirrored: stop its producers");
+                ("promoted", (written_at_source > 0).then(note))
+            }
+        };
+        let count = if mirrored.state == TopicState::Promoted { 0 } else { local.partitions.len() };
+        let partitions = (0..).take(count).map(|index| {
+            let state = partition_state::OFFLINE.to_owned();
+            reported.remove(&(id.0, index)).unwrap_or(PartitionRow {
+                index,
+                state,
+                end: -1,
+                last_stable: -1,
+                source_end: -1,
+                lag_ms: 0,
+            })
+        });
+        let (name, state, note) = (local.name.to_string(), state.to_owned(), note.or_else(|| mirrored.warning.clone()));
+        let set_aside = reversal::set_aside(&name, mirrored);
+        Some(TopicRow { name, state, note, written_at_source, set_aside, partitions: partitions.collect() })
+    });
+    let mut topics: Vec<TopicRow> = topics.collect();
+    topics.sort_by(|a, b| a.name.cmp(&b.name));
+    problems.sort();
+    problems.dedup();
+    problems.truncate(PROBLEMS_MAX);
+    let state = match link.state {
+        LinkState::Active => "active",
+        LinkState::Paused => "paused",
+        LinkState::Promoted => "promoted",
+    };
+    MirrorRow {
+        name: name.to_owned(),
+        source: link.access.bootstrap.clone(),
+        source_cluster_id: link.source_cluster_id.clone(),
+        pattern: link.topics.clone(),
+        state: state.to_owned(),
+        throttle: i64::try_from(link.throttle).unwrap_or(i64::MAX),
+        topics,
+        problems,
+    }
+}

@@ -1,0 +1,194 @@
+//! Reads the topics, settings, ACLs and quotas in the responses of a source.
+
+use coreline_config::{Endpoint, validate_topic};
+use coreline_security::acl::{Operation, PatternKind, Permission, ResourceKind};
+use coreline_security::quota::{EntityPart, QuotaEntity, QuotaKey, QuotaLimit};
+use coreline_security::{Acl, Principal, acls};
+use kafka_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
+use kafka_protocol::messages::{DescribeAclsResponse, DescribeClientQuotasResponse, MetadataResponse};
+use std::collections::{BTreeMap, BTreeSet};
+use uuid::Uuid;
+
+/// The most brokers of a source. Each may cost a connection on every core.
+const BROKERS_MAX: usize = 1000;
+/// The `config_source` of a setting that nobody has set.
+const DEFAULT_CONFIG: i8 = 5;
+/// Settings that decide which records exist. They are copied even if they have Kafka's default, because the brokers of this
+/// cluster may have another one.
+const ALWAYS_COPIED: [&str; 4] = ["cleanup.policy", "delete.retention.ms", "retention.bytes", "retention.ms"];
+/// The beginnings of settings about the brokers and disks of one cluster. They stay as they are here.
+const LOCAL: [&str; 8] = [
+    "coreline.",
+    "flush.",
+    "follower.replication.throttled.replicas",
+    "leader.replication.throttled.replicas",
+    "local.retention.",
+    "min.insync.replicas",
+    "remote.",
+    "unclean.leader.election.enable",
+];
+
+/// The leader of a partition at the source.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Leader {
+    /// Its node id; -1 if there is none.
+    pub broker: i32,
+    /// Its leader epoch.
+    pub epoch: i32,
+}
+
+/// A topic in the metadata of a source.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Topic {
+    /// Its id; nil if the source has none.
+    pub id: Uuid,
+    /// Kafka's error code.
+    pub error_code: i16,
+    /// Its leaders, by partition.
+    pub leaders: Vec<Leader>,
+    /// Its replication factor.
+    pub replicas: i16,
+    /// The operations that the mirror may perform, if they were requested. See [`allows`].
+    pub operations: i32,
+}
+
+impl Topic {
+    /// Returns true if this is another topic than the one that had `id`. A source without ids cannot tell.
+    #[must_use]
+    pub fn replaces(&self, id: Uuid) -> bool {
+        self.id != id && !self.id.is_nil() && !id.is_nil()
+    }
+}
+
+/// The metadata of a source.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Cluster {
+    /// Its id.
+    pub id: String,
+    /// Its brokers that are online.
+    pub brokers: BTreeMap<i32, Endpoint>,
+    /// Its topics by name.
+    pub topics: BTreeMap<String, Topic>,
+    /// The operations on the cluster that the mirror may perform, if they were requested.
+    pub operations: i32,
+}
+
+impl Cluster {
+    /// Reads a response.
+    #[must_use]
+    pub fn of(response: &MetadataResponse) -> Self {
+        let brokers = response.brokers.iter().take(BROKERS_MAX).filter_map(|broker| {
+            Some((broker.node_id.0, Endpoint { host: broker.host.to_string(), port: u16::try_from(broker.port).ok()? }))
+        });
+        let topics = response.topics.iter().filter_map(|topic| {
+            let mut leaders = vec![Leader { broker: -1, epoch: -1 }; topic.partitions.len()];
+            for partition in &topic.partitions {
+                if let Some(leader) = usize::try_from(partition.partition_index).ok().and_then(|at| leaders.get_mut(at))
+                {
+                    *leader = Leader { broker: partition.leader_id.0, epoch: partition.leader_epoch };
+                }
+            }
+            // During a reassignment, some partitions have more replicas.
+            let replicas = topic.partitions.iter().map(|partition| partition.replica_nodes.len()).min().unwrap_or(1);
+            let (id, error_code, operations) = (topic.topic_id, topic.error_code, topic.topic_authorized_operations);
+            let replicas = i16::try_from(replicas).unwrap_or(i16::MAX);
+            Some((topic.name.as_ref()?.to_string(), Topic { id, error_code, leaders, replicas, operations }))
+        });
+        Self {
+            id: response.cluster_id.as_deref().unwrap_or_default().to_owned(),
+            brokers: brokers.collect(),
+            topics: topics.collect(),
+            operations: response.cluster_authorized_operations,
+        }
+    }
+
+    /// Returns the leader of a partition, if it is online.
+    #[must_use]
+    pub fn leader(&self, topic: &str, index: i32) -> Option<Leader> {
+        let leader = self.topics.get(topic)?.leaders.get(usize::try_from(index).ok()?)?;
+        self.brokers.contains_key(&leader.broker).then_some(*leader)
+    }
+}
+
+/// Returns true if Kafka's bit field of authorized operations has this one, or if the source has not told.
+#[must_use]
+pub const fn allows(operations: i32, operation: Operation) -> bool {
+    operations == i32::MIN || operations & (1 << operation as i32) != 0
+}
+
+/// The settings of a topic at the source.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Settings {
+    /// Those that follow the source; `None` for a default.
+    pub followed: BTreeMap<String, Option<String>>,
+    /// `key=value` of those that are set there, and that Coreline does not support.
+    pub unsupported: Vec<String>,
+}
+
+impl Settings {
+    /// Reads the settings of one topic, including those that it inherits from the source's brokers.
+    #[must_use]
+    pub fn of(configs: &[DescribeConfigsResourceResult]) -> Self {
+        let mut settings = Self::default();
+        for config in configs.iter().filter(|config| !LOCAL.iter().any(|local| config.name.starts_with(local))) {
+            let key = config.name.to_string();
+            let is_set = config.config_source != DEFAULT_CONFIG || ALWAYS_COPIED.contains(&key.as_str());
+            match config.value.as_deref().filter(|_| is_set).map(str::to_owned) {
+                None => drop(settings.followed.insert(key, None)),
+                Some(value) if validate_topic(&[(key.clone(), value.clone())].into()).is_ok() => {
+                    settings.followed.insert(key, Some(value));
+                }
+                Some(value) => settings.unsupported.push(format!("{key}={value}")),
+            }
+        }
+        settings
+    }
+}
+
+/// Reads ACLs.
+///
+/// # Errors
+/// One cannot be expressed here. None may be copied then, because it could be the one that denies what others allow.
+pub fn read_acls(response: &DescribeAclsResponse) -> Result<BTreeSet<Acl>, String> {
+    let all = response.resources.iter().flat_map(|resource| resource.acls.iter().map(move |entry| (resource, entry)));
+    all.map(|(resource, entry)| {
+        let acl = || {
+            Some(Acl {
+                resource: ResourceKind::from_code(resource.resource_type)?,
+                pattern: PatternKind::from_code(resource.pattern_type)?,
+                name: resource.resource_name.to_string(),
+                principal: Principal::parse(&entry.principal)?,
+                host: entry.host.to_string(),
+                operation: Operation::from_code(entry.operation)?,
+                permission: Permission::from_code(entry.permission_type)?,
+            })
+        };
+        acl().ok_or_else(|| format!("an ACL of {} on {} is not supported", entry.principal, resource.resource_name))
+    })
+    .collect()
+}
+
+/// Reads the quotas of the kinds that Coreline has.
+#[must_use]
+pub fn read_quotas(response: &DescribeClientQuotasResponse) -> Vec<(QuotaEntity, QuotaKey, QuotaLimit)> {
+    let entries = response.entries.iter().flatten().filter_map(|entry| {
+        let mut entity = QuotaEntity::default();
+        for part in &entry.entity {
+            let (place, name) = match (part.entity_type.as_str(), part.entity_name.as_deref()) {
+                ("user", name) => (&mut entity.user, name.map(str::to_owned)),
+                ("client-id", name) => (&mut entity.client_id, name.map(str::to_owned)),
+                ("ip", None) => (&mut entity.ip, None),
+                ("ip", Some(name)) => (&mut entity.ip, Some(acls::address(name)?.to_string())),
+                _ => return None,
+            };
+            *place = Some(name.map_or(EntityPart::Default, EntityPart::Named));
+        }
+        (entity != QuotaEntity::default()).then_some((entity, &entry.values))
+    });
+    let limits = entries.flat_map(|(entity, values)| {
+        values.iter().filter_map(move |value| {
+            Some((entity.clone(), QuotaKey::parse(&value.key)?, QuotaLimit::new(value.value)?))
+        })
+    });
+    limits.collect()
+}

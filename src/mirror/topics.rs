@@ -1,0 +1,174 @@
+//! Compares the topics of a source with those of its mirror: which to create, to update, or to stop.
+
+use super::first_few;
+use super::source::{Cluster, Settings, Topic, allows};
+use coreline_cluster::controller::ClusterImage;
+use coreline_cluster::controller::commands::SourceTopic;
+use coreline_cluster::controller::mirrors::{Link, TopicState};
+use coreline_formats::ids::TopicId;
+use coreline_formats::log::schema_ids;
+use coreline_formats::pattern::Pattern;
+use coreline_formats::protocol::mirror::{TopicRow, partition_state};
+use coreline_security::acl::Operation;
+use std::collections::BTreeMap;
+
+/// A topic counts as deleted when this many consecutive listings lack it: one broker's metadata may be behind.
+const ABSENCES_MAX: u8 = 3;
+/// Why a topic stops whose id has changed.
+pub const CREATED_AGAIN: &str = "the topic was deleted and created again at the source";
+
+/// Decides which topics of a source a link mirrors.
+#[derive(Clone, Debug)]
+pub struct Selection {
+    pattern: Pattern,
+    has_schemas: bool,
+}
+
+impl Selection {
+    /// Compiles the pattern of a link.
+    ///
+    /// # Errors
+    /// It is no regular expression, or too large.
+    pub fn of(link: &Link) -> Result<Self, String> {
+        let pattern = Pattern::stored(&link.topics);
+        let pattern = pattern.map_err(|error| format!("expected a regular expression for the topics: {error}"))?;
+        Ok(Self { pattern, has_schemas: link.extras.schemas })
+    }
+
+    /// Returns the selected topics. Those that begin with `__` belong to the brokers of one cluster.
+    pub fn topics<'a>(&self, source: &'a Cluster) -> impl Iterator<Item = (&'a String, &'a Topic)> {
+        source.topics.iter().filter(|(name, topic)| {
+            let matches = if *name == schema_ids::TOPIC { self.has_schemas } else { self.pattern.is_match(name) };
+            matches && !name.starts_with("__") && !topic.leaders.is_empty()
+        })
+    }
+}
+
+/// What one listing of the source's topics calls for.
+#[derive(Debug, Default)]
+pub struct Survey {
+    /// Topics to create or to extend. Their settings are still missing.
+    pub changed: Vec<SourceTopic>,
+    /// The other topics that are mirrored. Their settings may have changed.
+    pub unchanged: Vec<SourceTopic>,
+    /// Topics to stop, and why.
+    pub stopped: Vec<(TopicId, String)>,
+    /// Selected topics whose names are in use here.
+    pub conflicts: Vec<String>,
+}
+
+/// Remembers for how long topics have been missing at the source, and where their first copies end.
+#[derive(Debug, Default)]
+pub struct Surveyor {
+    absences: BTreeMap<TopicId, u8>,
+    first_ends: BTreeMap<TopicId, Vec<i64>>,
+}
+
+impl Surveyor {
+    /// Compares a listing of all topics with the metadata here.
+    pub fn survey(&mut self, image: &ClusterImage, link: &str, selection: &Selection, source: &Cluster) -> Survey {
+        let mut survey = Survey::default();
+        for (name, topic) in selection.topics(source) {
+            let partitions = i32::try_from(topic.leaders.len()).unwrap_or(i32::MAX);
+            let mut found = SourceTopic {
+                name: name.clone(),
+                id: topic.id,
+                partitions,
+                replicas: topic.replicas,
+                ..Default::default()
+            };
+            let Some(local) = image.topic(name) else {
+                survey.changed.push(found);
+                continue;
+            };
+            match image.mirrors.topic(local.id).filter(|mirrored| mirrored.link == link) {
+                None => survey.conflicts.push(name.clone()),
+                Some(mirrored) if mirrored.state != TopicState::Mirroring => {}
+                Some(mirrored) if topic.replaces(mirrored.source_id) => {
+                    survey.stopped.push((local.id, CREATED_AGAIN.to_owned()))
+                }
+                Some(mirrored) => {
+                    // The source may have got its ids by an upgrade.
+                    found.id = mirrored.source_id;
+                    let has_grown = topic.leaders.len() > local.partitions.len();
+                    if has_grown { &mut survey.changed } else { &mut survey.unchanged }.push(found);
+                }
+            }
+        }
+        let before = std::mem::take(&mut self.absences);
+        for (id, mirrored) in image.mirrors.topics_of(link) {
+            let is_absent = image.topic_by_id(id).is_some_and(|local| !source.topics.contains_key(&*local.name));
+            if is_absent && mirrored.state == TopicState::Mirroring {
+                let absences = before.get(&id).map_or(1, |absences| absences.saturating_add(1));
+                self.absences.insert(id, absences);
+                if absences >= ABSENCES_MAX {
+                    let why = "the topic was deleted at the source, or the mirror may no longer describe it";
+                    survey.stopped.push((id, why.to_owned()));
+                }
+            }
+        }
+        survey
+    }
+
+    /// Returns the topics whose first copy is complete: each partition has no lag, or all that the source had when this was
+    /// first called. A source with overlapping transactions is always ahead.
+    pub fn caught_up(&mut self, image: &ClusterImage, rows: &[TopicRow]) -> Vec<TopicId> {
+        let (mut before, mut done) = (std::mem::take(&mut self.first_ends), Vec::new());
+        for row in rows.iter().filter(|row| row.state == "copying") {
+            let Some(id) = image.topic(&row.name).map(|topic| topic.id) else { continue };
+            let mut ends = before.remove(&id).unwrap_or_default();
+            ends.resize(row.partitions.len(), -1);
+            let mut is_done = true;
+            for (partition, first) in row.partitions.iter().zip(&mut ends) {
+                *first = if *first < 0 { partition.source_end } else { *first };
+                let has_all = partition.lag_ms == 0 || (0..=partition.end).contains(first);
+                is_done &= partition.state == partition_state::FETCHING && has_all;
+            }
+            done.extend(is_done.then_some(id));
+            self.first_ends.insert(id, ends);
+        }
+        done
+    }
+}
+
+/// Returns true for the topics from which Kafka Streams deletes records as soon as it has processed them: repartition topics,
+/// and those of foreign-key joins, whose names are in lower case if the join has a name.
+#[must_use]
+pub fn is_purged_by_streams(name: &str) -> bool {
+    let name = name.to_ascii_lowercase();
+    let parts = ["-subscription-registration-", "-subscription-response-"];
+    name.ends_with("-repartition") || name.ends_with("-topic") && parts.iter().any(|part| name.contains(part))
+}
+
+/// Gives a topic its settings. Returns false if the topic here has them, and all partitions.
+pub fn complete(image: &ClusterImage, topic: &mut SourceTopic, settings: Settings) -> bool {
+    topic.configs = settings.followed;
+    image.topic(&topic.name).is_none_or(|local| {
+        usize::try_from(topic.partitions).is_ok_and(|count| count > local.partitions.len())
+            || topic.configs.iter().any(|(key, value)| local.configs.get(key) != value.as_ref())
+    })
+}
+
+/// Names the permissions at the source that a link needs and lacks.
+#[must_use]
+pub fn missing_permissions(link: &Link, selection: &Selection, source: &Cluster) -> Vec<String> {
+    let mut missing = Vec::new();
+    for operation in [Operation::Read, Operation::DescribeConfigs] {
+        let denied = selection.topics(source).filter(|(_, topic)| !allows(topic.operations, operation));
+        let names: Vec<String> = denied.map(|(name, _)| name.clone()).collect();
+        if !names.is_empty() {
+            missing.push(format!("{} on the topics {}", operation.name(), first_few(&names, ", ")));
+        }
+    }
+    let on_cluster = [
+        (link.extras.groups, Operation::Describe, "to list all groups (or use --no-groups)"),
+        (link.extras.acls, Operation::Describe, "to read ACLs (or use --no-acls)"),
+        (link.extras.quotas, Operation::DescribeConfigs, "to read quotas (or use --no-quotas)"),
+    ];
+    for (is_needed, operation, purpose) in on_cluster {
+        if is_needed && !allows(source.operations, operation) {
+            missing.push(format!("{} on the cluster, {purpose}", operation.name()));
+        }
+    }
+    missing
+}

@@ -1,0 +1,4 @@
+//! How fast work may go. Everything here takes the time as an argument.
+
+pub mod backoff;
+pub mod fair_share;

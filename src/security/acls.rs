@@ -1,0 +1,657 @@
+//! All ACLs of a cluster, with an index: a check reads only those that are about its resource and for its client. They
+//! decide as Kafka's StandardAuthorizer does.
+
+use super::acl::{Acl, AclFilter, Operation, PatternFilter, PatternKind, Permission, ResourceKind, WILDCARD};
+use super::principal::Principal;
+use core::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use coreline_formats::cow_map::CowMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::Arc;
+use twox_hash::XxHash3_64;
+
+/// What the ACLs say about one operation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Verdict {
+    /// An ACL forbids it, or none allows it.
+    Denied,
+    /// An ACL allows it, and none forbids it.
+    Allowed,
+    /// There is no ACL about the resource.
+    NoAcl,
+}
+
+/// A client: its principal and its address.
+pub type Client<'a> = (&'a Principal, Option<IpAddr>);
+
+/// Reads an address as Java or Rust print it. Both may write the same IPv6 address in different ways.
+#[must_use]
+pub fn address(text: &str) -> Option<IpAddr> {
+    let without_scope = text.split_once('%').map_or(text, |(address, _)| address);
+    without_scope.parse().ok().map(|address: IpAddr| address.to_canonical())
+}
+
+/// Checks the host of a new ACL, as Kafka 4.4 does. A malformed range would be stored and match no client, so a DENY with
+/// a typo in it would keep nobody out.
+///
+/// # Errors
+/// The host is empty, or has a slash and is no range. The message begins like Kafka's.
+pub fn check_host(host: &str) -> Result<(), String> {
+    if host.is_empty() {
+        return Err("Host pattern cannot be null or empty".to_owned());
+    }
+    if host.contains('/') && !matches!(Hosts::parse(host), Hosts::Range(..)) {
+        let expected = "an IP address and a prefix length of at most 32 (IPv4) or 128 (IPv6), such as 10.0.0.0/8";
+        return Err(format!(
+            "Invalid CIDR notation '{}': expected {expected}",
+            host.chars().take(100).collect::<String>()
+        ));
+    }
+    Ok(())
+}
+
+/// From where the clients of an ACL connect.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Hosts {
+    All,
+    /// `None` if the text of the ACL is no address: no client has it.
+    One(Option<IpAddr>),
+    /// All addresses that begin with as many bits of this one.
+    Range(IpAddr, u32),
+}
+
+impl Hosts {
+    /// Reads the host of an ACL: `*`, an address, or a range such as `10.0.0.0/8`.
+    fn parse(host: &str) -> Self {
+        if host == WILDCARD {
+            return Self::All;
+        }
+        let range = host.split_once('/').and_then(|(first, bits)| {
+            let (first, bits) = (address(first)?, bits.parse::<u32>().ok()?);
+            let most = if first.is_ipv4() { Ipv4Addr::BITS } else { Ipv6Addr::BITS };
+            (bits <= most).then_some(Self::Range(first, bits))
+        });
+        range.unwrap_or_else(|| Self::One(address(host)))
+    }
+
+    fn includes(self, client: Option<IpAddr>) -> bool {
+        match self {
+            Self::All => true,
+            Self::One(address) => address.is_some() && address == client,
+            Self::Range(first, bits) => client.is_some_and(|client| begin_alike(first, client, bits)),
+        }
+    }
+}
+
+/// Returns true if the first `bits` bits of two addresses are the same.
+fn begin_alike(one: IpAddr, other: IpAddr, bits: u32) -> bool {
+    match (one, other) {
+        (IpAddr::V4(one), IpAddr::V4(other)) => (one.to_bits() ^ other.to_bits()).leading_zeros() >= bits,
+        (IpAddr::V6(one), IpAddr::V6(other)) => (one.to_bits() ^ other.to_bits()).leading_zeros() >= bits,
+        _ => false,
+    }
+}
+
+/// An ACL, ready for checks.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Rule {
+    acl: Acl,
+    hosts: Hosts,
+}
+
+/// The rules about one name, with the hashes of their principals, sorted.
+type Rules = Arc<Vec<(u64, Arc<Rule>)>>;
+
+/// One request may change 1,000 entries all over a map. With larger leaves it would copy the whole map.
+const LEAF_MAX: usize = 16;
+
+/// Some rules for each name. They are found by the name's hash: numbers are compared faster than texts.
+#[derive(Clone, Debug)]
+struct ByName<T>(CowMap<u64, SameHash<T>, LEAF_MAX>);
+
+/// The names with one hash. They are shared, so that a leaf of the map is quick to copy.
+type SameHash<T> = Arc<[(Arc<str>, T)]>;
+
+impl<T> Default for ByName<T> {
+    fn default() -> Self {
+        Self(CowMap::default())
+    }
+}
+
+impl<T: Clone + Default> ByName<T> {
+    fn get(&self, name: &str) -> Option<&T> {
+        let same_hash = self.0.get(&XxHash3_64::oneshot(name.as_bytes()))?;
+        same_hash.iter().find(|(known, _)| **known == *name).map(|(_, rules)| rules)
+    }
+
+    /// Changes the rules of a name. `change` returns false if none are left.
+    fn change(&mut self, name: &str, change: impl FnOnce(&mut T) -> bool) {
+        let hash = XxHash3_64::oneshot(name.as_bytes());
+        let same_hash = self.0.get(&hash).map_or(&[][..], |same_hash| same_hash);
+        let at = same_hash.iter().position(|(known, _)| **known == *name).unwrap_or(same_hash.len());
+        if at == same_hash.len() {
+            let with_name = same_hash.iter().cloned().chain([(Arc::from(name), T::default())]).collect();
+            self.0.insert(hash, with_name);
+        }
+        let same_hash = self.0.get_mut(&hash).expect("it was inserted");
+        if !change(&mut Arc::make_mut(same_hash)[at].1) {
+            *same_hash = same_hash.iter().filter(|(known, _)| **known != *name).cloned().collect();
+        }
+        if same_hash.is_empty() {
+            self.0.remove(&hash);
+        }
+    }
+
+    fn values(&self) -> impl Iterator<Item = &T> {
+        self.0.iter().flat_map(|(_, same_hash)| same_hash.iter()).map(|(_, rules)| rules)
+    }
+}
+
+fn hash_of(kind: &str, name: &str) -> u64 {
+    XxHash3_64::oneshot(name.as_bytes()) ^ XxHash3_64::oneshot(kind.as_bytes()).rotate_left(1)
+}
+
+/// Returns the rules whose principal has the same hash as this one.
+fn with_hash_of<'a>(rules: &'a Rules, kind: &str, name: &str) -> impl Iterator<Item = &'a Arc<Rule>> + use<'a> {
+    let wanted = hash_of(kind, name);
+    let from_first = &rules[rules.partition_point(|(hash, _)| *hash < wanted)..];
+    from_first.iter().take_while(move |(hash, _)| *hash == wanted).map(|(_, rule)| rule)
+}
+
+/// Returns the ACLs that are for a client: those for its principal, and those for `User:*`.
+fn for_client<'a>(rules: &'a Rules, (principal, address): Client<'a>) -> impl Iterator<Item = &'a Acl> {
+    let own = (principal.kind.as_str(), principal.name.as_str());
+    [own, ("User", WILDCARD)].into_iter().flat_map(move |(kind, name)| {
+        let same = with_hash_of(rules, kind, name);
+        let is_for = move |Rule { acl, hosts }: &Rule| {
+            acl.principal.kind == kind && acl.principal.name == name && hosts.includes(address)
+        };
+        same.filter(move |rule| is_for(rule)).map(|rule| &rule.acl)
+    })
+}
+
+/// Returns true if an ACL is about an operation. Only one that allows is also about the operations that it implies.
+fn covers(acl: &Acl, operation: Operation) -> bool {
+    match acl.permission {
+        Permission::Deny => [operation, Operation::All].contains(&acl.operation),
+        Permission::Allow => acl.operation.implies(operation),
+    }
+}
+
+/// The ACLs about one kind of resources.
+#[derive(Clone, Debug, Default)]
+struct OfKind {
+    literal: ByName<Rules>,
+    prefixed: ByName<Rules>,
+    /// The lengths of the names in `prefixed`, and how many ACLs have each.
+    prefix_lengths: BTreeMap<usize, usize>,
+    /// All of them again, by principal.
+    by_principal: ByName<CowMap<Arc<Rule>, (), LEAF_MAX>>,
+}
+
+impl OfKind {
+    /// Returns the ACLs that are about the resource with this name.
+    fn about<'a>(&'a self, name: &str) -> impl Iterator<Item = &'a Rules> {
+        let names = std::iter::once(name).chain(Some(WILDCARD).filter(|every| *every != name));
+        let beginnings = self.prefix_lengths.range(..=name.len()).filter_map(move |(length, _)| name.get(..*length));
+        let prefixed = beginnings.filter_map(|beginning| self.prefixed.get(beginning));
+        names.filter_map(|name| self.literal.get(name)).chain(prefixed)
+    }
+
+    /// Adds an ACL that does not exist, or removes one that does.
+    fn set(&mut self, rule: &Arc<Rule>, exists: bool) {
+        let acl = &rule.acl;
+        let by_name = match acl.pattern {
+            PatternKind::Literal => &mut self.literal,
+            PatternKind::Prefixed => {
+                let used = self.prefix_lengths.entry(acl.name.len()).or_default();
+                *used = if exists { *used + 1 } else { *used - 1 };
+                if *used == 0 {
+                    self.prefix_lengths.remove(&acl.name.len());
+                }
+                &mut self.prefixed
+            }
+        };
+        by_name.change(&acl.name, |rules| {
+            let entry = (hash_of(&acl.principal.kind, &acl.principal.name), Arc::clone(rule));
+            let sorted = Arc::make_mut(rules);
+            match sorted.binary_search(&entry) {
+                Ok(at) => drop(sorted.remove(at)),
+                Err(at) => sorted.insert(at, entry),
+            }
+            !sorted.is_empty()
+        });
+        self.by_principal.change(&acl.principal.to_string(), |rules| {
+            if exists {
+                rules.insert(Arc::clone(rule), ());
+            } else {
+                rules.remove(rule);
+            }
+            !rules.is_empty()
+        });
+    }
+}
+
+/// All ACLs of a cluster. Clones share what has not changed since.
+#[derive(Clone, Debug, Default)]
+pub struct Acls {
+    kinds: BTreeMap<ResourceKind, OfKind>,
+    count: usize,
+    version: u64,
+}
+
+impl Acls {
+    /// Returns all, sorted.
+    pub fn iter(&self) -> impl Iterator<Item = &Acl> {
+        let rules = self.kinds.values().flat_map(|of_kind| of_kind.by_principal.values());
+        let mut all: Vec<&Acl> = rules.flat_map(CowMap::keys).map(|rule| &rule.acl).collect();
+        all.sort_unstable();
+        all.into_iter()
+    }
+
+    /// Returns how many there are.
+    #[must_use]
+    pub const fn count(&self) -> usize {
+        self.count
+    }
+
+    /// Returns those that a filter finds, sorted.
+    #[must_use]
+    pub fn find<'a>(&'a self, filter: &AclFilter) -> Vec<&'a Acl> {
+        let mut found = Vec::new();
+        let is_wanted = |kind: ResourceKind| filter.resource.is_none_or(|wanted| wanted == kind);
+        for (_, of_kind) in self.kinds.iter().filter(|(kind, _)| is_wanted(**kind)) {
+            let rules: Vec<&Arc<Rule>> = match (&filter.name, &filter.principal) {
+                (Some(name), principal) => {
+                    let named = || of_kind.literal.get(name).into_iter().chain(of_kind.prefixed.get(name));
+                    let is_match = filter.pattern == PatternFilter::Match;
+                    let rules: Vec<&Rules> = if is_match { of_kind.about(name).collect() } else { named().collect() };
+                    // A resource may have an ACL for each of thousands of users.
+                    let principal = principal.as_deref().and_then(Principal::parse);
+                    match principal {
+                        Some(Principal { kind, name }) => {
+                            rules.into_iter().flat_map(|rules| with_hash_of(rules, &kind, &name)).collect()
+                        }
+                        None => rules.into_iter().flat_map(|rules| rules.iter()).map(|(_, rule)| rule).collect(),
+                    }
+                }
+                (None, Some(principal)) => {
+                    of_kind.by_principal.get(principal).into_iter().flat_map(CowMap::keys).collect()
+                }
+                (None, None) => of_kind.by_principal.values().flat_map(CowMap::keys).collect(),
+            };
+            found.extend(rules.into_iter().map(|rule| &rule.acl).filter(|acl| filter.finds(acl)));
+        }
+        found.sort_unstable();
+        found
+    }
+
+    /// Returns what [`Self::find`] returns for each filter. Those that name only a host share an index.
+    pub fn find_each<'a>(&'a self, filters: &'a [AclFilter]) -> impl Iterator<Item = Vec<&'a Acl>> {
+        let only_host = |f: &'a AclFilter| f.host.as_deref().filter(|_| f.name.is_none() && f.principal.is_none());
+        let mut by_host: BTreeMap<&str, Vec<&Acl>> = BTreeMap::new();
+        if filters.iter().any(|filter| only_host(filter).is_some()) {
+            self.iter().for_each(|acl| by_host.entry(&acl.host).or_default().push(acl));
+        }
+        filters.iter().map(move |filter| match only_host(filter) {
+            Some(host) => by_host.get(host).into_iter().flatten().copied().filter(|acl| filter.finds(acl)).collect(),
+            None => self.find(filter),
+        })
+    }
+
+    /// Returns true if an ACL exists.
+    #[must_use]
+    pub fn contains(&self, acl: &Acl) -> bool {
+        let Some(of_kind) = self.kinds.get(&acl.resource) else { return false };
+        let by_name = match acl.pattern {
+            PatternKind::Literal => &of_kind.literal,
+            PatternKind::Prefixed => &of_kind.prefixed,
+        };
+        let wanted = (hash_of(&acl.principal.kind, &acl.principal.name), acl);
+        let is_there = |rules: &Rules| rules.binary_search_by(|(hash, rule)| (*hash, &rule.acl).cmp(&wanted)).is_ok();
+        by_name.get(&acl.name).is_some_and(is_there)
+    }
+
+    /// Adds or removes an ACL.
+    pub fn set(&mut self, acl: &Acl, exists: bool) {
+        if self.contains(acl) == exists {
+            return;
+        }
+        let rule = Arc::new(Rule { acl: acl.clone(), hosts: Hosts::parse(&acl.host) });
+        self.kinds.entry(acl.resource).or_default().set(&rule, exists);
+        self.count = if exists { self.count + 1 } else { self.count - 1 };
+        let mut hasher = DefaultHasher::new();
+        acl.hash(&mut hasher);
+        self.version ^= hasher.finish();
+    }
+
+    /// Returns a number that changes with every change of the ACLs.
+    #[must_use]
+    pub const fn version(&self) -> u64 {
+        self.version
+    }
+
+    /// Decides whether a client may do something with a resource.
+    #[must_use]
+    pub fn decide(&self, client: Client<'_>, operation: Operation, (kind, name): (ResourceKind, &str)) -> Verdict {
+        let Some(of_kind) = self.kinds.get(&kind) else { return Verdict::NoAcl };
+        let mut verdict = Verdict::NoAcl;
+        for rules in of_kind.about(name) {
+            if verdict == Verdict::NoAcl {
+                verdict = Verdict::Denied;
+            }
+            for acl in for_client(rules, client).filter(|acl| covers(acl, operation)) {
+                match acl.permission {
+                    Permission::Deny => return Verdict::Denied,
+                    Permission::Allow => verdict = Verdict::Allowed,
+                }
+            }
+        }
+        verdict
+    }
+
+    /// Returns the ACLs that allow or deny a client an operation on a resource, sorted: the reasons of [`Self::decide`].
+    #[must_use]
+    pub fn matching<'a>(
+        &'a self,
+        client: Client<'a>,
+        operation: Operation,
+        (kind, name): (ResourceKind, &str),
+    ) -> BTreeSet<&'a Acl> {
+        let rules = self.kinds.get(&kind).into_iter().flat_map(|of_kind| of_kind.about(name));
+        rules.flat_map(|rules| for_client(rules, client)).filter(|acl| covers(acl, operation)).collect()
+    }
+
+    /// Returns true if ACLs allow a client an operation on some resource of a kind. Implied operations do not count, as
+    /// in Kafka.
+    #[must_use]
+    pub fn allow_on_any(&self, client: Client<'_>, operation: Operation, kind: ResourceKind) -> bool {
+        let Some(of_kind) = self.kinds.get(&kind) else { return false };
+        let principals = [client.0.to_string(), format!("User:{WILDCARD}")];
+        let rules = principals.iter().filter_map(|principal| of_kind.by_principal.get(principal));
+        let rules = rules.flat_map(CowMap::keys).filter(|rule| rule.hosts.includes(client.1));
+        let (denied, allowed): (Vec<&Acl>, Vec<&Acl>) = rules
+            .map(|rule| &rule.acl)
+            .filter(|acl| [operation, Operation::All].contains(&acl.operation))
+            .partition(|acl| acl.permission == Permission::Deny);
+        let denied: BTreeSet<(PatternKind, &str)> =
+            denied.into_iter().map(|acl| (acl.pattern, acl.name.as_str())).collect();
+        let is_free = |acl: &Acl| {
+            let mut beginnings = (1..=acl.name.len()).filter_map(|length| acl.name.get(..length));
+            !denied.contains(&(acl.pattern, acl.name.as_str()))
+                && !beginnings.any(|beginning| denied.contains(&(PatternKind::Prefixed, beginning)))
+        };
+        let every = (PatternKind::Literal, WILDCARD);
+        let is_every = |acl: &Acl| (acl.pattern, acl.name.as_str()) == every;
+        !denied.contains(&every) && allowed.into_iter().any(|acl| is_every(acl) || is_free(acl))
+    }
+}
+
+impl PartialEq for Acls {
+    fn eq(&self, other: &Self) -> bool {
+        self.version == other.version && self.iter().eq(other.iter())
+    }
+}
+
+impl Eq for Acls {}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+    use proptest::sample::select;
+
+    /// Addresses as ACLs have them, and as clients of Java's brokers have them.
+    const HOSTS: &[&str] = &["10.0.0.1", "10.0.0.2", "0:0:0:0:0:0:0:1"];
+
+    fn any_name() -> impl Strategy<Value = String> {
+        select(vec!["a", "ab", "abc", "b", "é", "éa", "*", "*a"]).prop_map(str::to_owned)
+    }
+
+    fn any_principal() -> impl Strategy<Value = Principal> {
+        (select(vec!["User", "Group"]), select(vec!["alice", "bob", WILDCARD]))
+            .prop_map(|(kind, name)| Principal { kind: kind.to_owned(), name: name.to_owned() })
+    }
+
+    fn any_acl() -> impl Strategy<Value = Acl> {
+        use Operation::{All, Alter, AlterConfigs, Describe, DescribeConfigs, Read, Write};
+        let about = (select(vec![ResourceKind::Topic, ResourceKind::Group]), select(PatternKind::ALL), any_name());
+        let hosts = select(vec![WILDCARD, HOSTS[0], HOSTS[1], HOSTS[2], "no address"]);
+        let operation = select(vec![All, Alter, AlterConfigs, Describe, DescribeConfigs, Read, Write]);
+        (about, any_principal(), hosts, operation, select(Permission::ALL)).prop_map(
+            |((resource, pattern, name), principal, host, operation, permission)| Acl {
+                resource,
+                pattern,
+                name,
+                principal,
+                host: host.to_owned(),
+                operation,
+                permission,
+            },
+        )
+    }
+
+    fn any_pattern() -> impl Strategy<Value = PatternFilter> {
+        select(vec![PatternFilter::Any, PatternFilter::Match, PatternFilter::Is(PatternKind::Prefixed)])
+    }
+
+    proptest! {
+        #[test]
+        fn the_matching_acls_are_those_that_decide_alone(
+            acls in prop::collection::vec(any_acl(), 0..30),
+            asked in any_acl(),
+        ) {
+            let (client, resource) = ((&asked.principal, address(&asked.host)), (asked.resource, asked.name.as_str()));
+            let decide = |acls: &[Acl]| all(acls).decide(client, asked.operation, resource);
+            let allowing = Acl { host: WILDCARD.to_owned(), pattern: PatternKind::Literal, permission: Permission::Allow, ..asked.clone() };
+            let decides = |acl: &&Acl| match acl.permission {
+                Permission::Allow => decide(&[(*acl).clone()]) == Verdict::Allowed,
+                Permission::Deny => decide(&[(*acl).clone(), allowing.clone()]) == Verdict::Denied,
+            };
+            let indexed = all(&acls);
+            prop_assert_eq!(indexed.matching(client, asked.operation, resource), acls.iter().filter(decides).collect());
+        }
+    }
+
+    fn all(acls: &[Acl]) -> Acls {
+        let mut all = Acls::default();
+        acls.iter().for_each(|acl| all.set(acl, true));
+        all
+    }
+
+    /// Reads every ACL, as the rules are written down.
+    fn model(
+        acls: &[Acl],
+        (principal, host): (&Principal, &str),
+        operation: Operation,
+        (kind, name): (ResourceKind, &str),
+    ) -> Verdict {
+        let mut verdict = Verdict::NoAcl;
+        for acl in acls.iter().filter(|acl| acl.is_about(kind, name)) {
+            let is_for = (acl.principal == *principal || acl.principal == Principal::user(WILDCARD))
+                && (acl.host == WILDCARD || acl.host == host);
+            match acl.permission {
+                Permission::Deny if is_for && [operation, Operation::All].contains(&acl.operation) => {
+                    return Verdict::Denied;
+                }
+                Permission::Allow if is_for && acl.operation.implies(operation) => verdict = Verdict::Allowed,
+                _ if verdict == Verdict::NoAcl => verdict = Verdict::Denied,
+                _ => {}
+            }
+        }
+        verdict
+    }
+
+    proptest! {
+        #[test]
+        fn the_index_says_what_all_acls_say(
+            acls in prop::collection::vec(any_acl(), 0..12),
+            principal in any_principal(),
+            host in select(HOSTS),
+            name in any_name(),
+        ) {
+            let index = all(&acls);
+            for operation in [Operation::Read, Operation::Describe, Operation::DescribeConfigs, Operation::Delete] {
+                for kind in [ResourceKind::Topic, ResourceKind::Group, ResourceKind::Cluster] {
+                    let decided = index.decide((&principal, address(host)), operation, (kind, &name));
+                    prop_assert_eq!(decided, model(&acls, (&principal, host), operation, (kind, &name)));
+                }
+            }
+        }
+
+        #[test]
+        fn it_holds_and_finds_what_a_set_does(
+            changes in prop::collection::vec((any_acl(), any::<bool>()), 0..40),
+            like in any_acl(),
+            fields in any::<[bool; 4]>(),
+            pattern in any_pattern(),
+        ) {
+            let (mut acls, mut model) = (Acls::default(), BTreeSet::new());
+            for (acl, exists) in changes {
+                let version = acls.version();
+                acls.set(&acl, exists);
+                let changed = if exists { model.insert(acl.clone()) } else { model.remove(&acl) };
+                prop_assert_eq!((acls.contains(&acl), acls.version() != version), (exists, changed));
+            }
+            prop_assert!(acls.iter().eq(&model) && acls.count() == model.len());
+            prop_assert_eq!(&acls, &all(&model.iter().cloned().collect::<Vec<_>>()));
+            let filter = AclFilter {
+                resource: fields[0].then_some(like.resource),
+                pattern,
+                name: fields[1].then_some(like.name),
+                principal: fields[2].then(|| like.principal.to_string()),
+                host: fields[3].then_some(like.host),
+                operation: None,
+                permission: None,
+            };
+            let expected: Vec<_> = model.iter().filter(|acl| filter.finds(acl)).collect();
+            prop_assert_eq!(&acls.find(&filter), &expected);
+            prop_assert_eq!(acls.find_each(std::slice::from_ref(&filter)).collect::<Vec<_>>(), [expected]);
+        }
+    }
+
+    fn acl(text: &str) -> Acl {
+        let parts: Vec<&str> = text.split(' ').collect();
+        let [permission, principal, operation, name, host] = parts[..] else { panic!("five words: {text}") };
+        let (name, pattern) = match name.strip_suffix("...") {
+            Some(beginning) => (beginning, PatternKind::Prefixed),
+            None => (name, PatternKind::Literal),
+        };
+        Acl {
+            resource: ResourceKind::Topic,
+            pattern,
+            name: name.to_owned(),
+            principal: Principal::parse(principal).expect("a principal has a colon"),
+            host: host.to_owned(),
+            operation: *Operation::ALL.iter().find(|known| known.name() == operation).expect("a known operation"),
+            permission: if permission == "allow" { Permission::Allow } else { Permission::Deny },
+        }
+    }
+
+    #[test]
+    fn what_is_forbidden_comes_first() {
+        use Operation::{Alter, AlterConfigs, Describe, DescribeConfigs, Read, Write};
+        let acls = all(&[
+            acl("allow User:alice READ a... *"),
+            acl("deny User:alice READ ab *"),
+            acl("allow User:* WRITE * 10.0.0.1"),
+            acl("deny User:bob ALL abc *"),
+            acl("allow Group:* ALTER * *"),
+            acl("allow User:carol ALTER_CONFIGS c... 10.0.0.2"),
+        ]);
+        let table = [
+            ("User:alice", Read, "a", Verdict::Allowed),
+            ("User:alice", Read, "ab", Verdict::Denied),
+            // What an ACL forbids does not forbid what the operation implies.
+            ("User:alice", Describe, "ab", Verdict::Allowed),
+            ("User:alice", Alter, "a", Verdict::Denied),
+            ("User:bob", Read, "a", Verdict::Denied),
+            ("User:bob", Write, "a", Verdict::Allowed),
+            ("User:bob", Write, "abc", Verdict::Denied),
+            // "User:*" is for every client, and no other type has such a name.
+            ("Group:staff", Write, "a", Verdict::Allowed),
+            ("Group:staff", Alter, "a", Verdict::Denied),
+            ("User:carol", AlterConfigs, "c", Verdict::Denied),
+        ];
+        let decide = |client: &str, host: &str, operation, topic: &str| {
+            let client = Principal::parse(client).expect("a principal has a colon");
+            acls.decide((&client, address(host)), operation, (ResourceKind::Topic, topic))
+        };
+        for (client, operation, topic, expected) in table {
+            assert_eq!(decide(client, "10.0.0.1", operation, topic), expected, "{client} {operation:?} {topic}");
+        }
+        assert_eq!(decide("User:carol", "10.0.0.2", DescribeConfigs, "cd"), Verdict::Allowed);
+        assert_eq!(decide("User:carol", "10.0.0.2", Write, "cd"), Verdict::Denied, "from another host");
+        let group = (ResourceKind::Group, "a");
+        assert_eq!(acls.decide((&Principal::user("alice"), None), Read, group), Verdict::NoAcl);
+    }
+
+    #[test]
+    fn hosts_are_the_same_however_they_are_written() {
+        let same =
+            [("::1", "0:0:0:0:0:0:0:1"), ("fe80::1%eth0", "fe80:0:0:0:0:0:0:1%2"), ("::ffff:10.0.0.1", "10.0.0.1")];
+        for (ours, javas) in same {
+            assert!(address(ours).is_some() && address(ours) == address(javas), "{ours}");
+        }
+        assert_eq!(["localhost", "10.0.0.0/8", "*", ""].map(address), [None; 4]);
+        assert!(!Hosts::One(None).includes(None), "an ACL for no address is not for a client without one");
+    }
+
+    #[test]
+    fn a_range_is_for_all_addresses_that_begin_like_it() {
+        let table = [
+            ("10.1.0.0/16", "10.1.255.255", true),
+            ("10.1.0.0/16", "10.2.0.0", false),
+            ("10.1.2.3/16", "10.1.0.0", true),
+            ("10.0.0.2/31", "10.0.0.3", true),
+            ("10.0.0.2/31", "10.0.0.4", false),
+            ("10.0.0.1/32", "10.0.0.1", true),
+            ("10.0.0.1/32", "10.0.0.0", false),
+            ("0.0.0.0/0", "255.0.0.1", true),
+            ("0.0.0.0/0", "::1", false),
+            ("2001:db8::/32", "2001:db8:ffff:0:0:0:0:1", true),
+            ("2001:db8::/32", "2001:db9::", false),
+            ("::/0", "2001:db8::1", true),
+            ("::/0", "10.0.0.1", false),
+            // These are no ranges.
+            ("10.0.0.0/33", "10.0.0.0", false),
+            ("10.0.0.0/", "10.0.0.0", false),
+            ("10.0.0/8", "10.0.0.0", false),
+            ("/8", "10.0.0.0", false),
+        ];
+        for (hosts, client, expected) in table {
+            assert_eq!(Hosts::parse(hosts).includes(address(client)), expected, "{hosts} {client}");
+        }
+        assert!(!Hosts::parse("0.0.0.0/0").includes(None), "nothing is known of the client");
+        let acls = all(&[acl("allow User:* READ a 10.0.0.0/8"), acl("deny User:* READ a 10.1.0.0/16")]);
+        let decide = |host: &str| {
+            let client = (&Principal::user("alice"), address(host));
+            acls.decide(client, Operation::Read, (ResourceKind::Topic, "a"))
+        };
+        let expected = [Verdict::Allowed, Verdict::Denied, Verdict::Denied];
+        assert_eq!(["10.2.0.1", "10.1.0.1", "11.0.0.1"].map(decide), expected);
+    }
+
+    #[test]
+    fn a_right_on_any_topic_must_be_left_by_what_is_forbidden() {
+        let table: [(&[&str], bool); 10] = [
+            (&[], false),
+            (&["allow User:alice WRITE a *"], true),
+            (&["allow User:bob WRITE a *"], false),
+            (&["allow User:* ALL a... 10.0.0.1"], true),
+            (&["allow User:* ALL a... 10.0.0.2"], false),
+            (&["allow User:alice WRITE a *", "deny User:* WRITE a *"], false),
+            (&["allow User:alice WRITE a... *", "deny User:* WRITE a *"], true),
+            (&["allow User:alice WRITE ab *", "deny User:* ALL a... *"], false),
+            (&["allow User:alice WRITE * *", "deny User:* ALL a... *"], true),
+            (&["allow User:alice WRITE a *", "deny User:alice WRITE * *"], false),
+        ];
+        let alice = Principal::user("alice");
+        for (acls, expected) in table {
+            let all = all(&acls.iter().map(|text| acl(text)).collect::<Vec<_>>());
+            let client = (&alice, address("10.0.0.1"));
+            assert_eq!(all.allow_on_any(client, Operation::Write, ResourceKind::Topic), expected, "{acls:?}");
+            assert!(!all.allow_on_any(client, Operation::Write, ResourceKind::Group));
+        }
+    }
+}

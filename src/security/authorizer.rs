@@ -1,0 +1,360 @@
+//! Decides what the client of one request may do. Handlers ask here, with one call for each resource:
+//!
+//! ```text
+//! context.rights.check(Operation::Write, Resource::Topic(name))?     the error code of the protocol
+//! context.rights.sees(Operation::Describe, Resource::Topic(name))    for lists, which leave out what is not seen
+//! ```
+//!
+//! The rights are those of the moment at which the request came in. What other cores must know of them is in
+//! [`ClientRights`].
+
+use super::acl::{CLUSTER_NAME, Operation, ResourceKind};
+use super::acls::{Acls, Verdict, address};
+use super::principal::{Identity, Principal};
+use core::net::IpAddr;
+use coreline_formats::error_code::ErrorCode;
+use std::cell::RefCell;
+use std::fmt;
+use std::rc::Rc;
+use std::sync::Arc;
+
+/// The most refusals of one request that are remembered for the log.
+const REFUSALS_MAX: usize = 10;
+
+/// The most bytes of a resource's name in the log: those of the longest topic name. Clients may send 32 KiB.
+const NAME_BYTES_MAX: usize = 249;
+
+/// Kafka's name for a resource that stands for any, when a client needs a right on one of them.
+const SOME_NAME: &str = "hardcode";
+
+/// A resource that a client wants to use.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Resource<'a> {
+    /// A topic by name.
+    Topic(&'a str),
+    /// A group by id.
+    Group(&'a str),
+    /// The cluster.
+    Cluster,
+    /// A transactional id.
+    TransactionalId(&'a str),
+    /// A delegation token by id.
+    DelegationToken(&'a str),
+    /// A user, as `type:name`.
+    User(&'a str),
+}
+
+impl<'a> Resource<'a> {
+    /// Returns kind and name, as ACLs have them.
+    #[must_use]
+    pub const fn parts(self) -> (ResourceKind, &'a str) {
+        match self {
+            Self::Topic(name) => (ResourceKind::Topic, name),
+            Self::Group(name) => (ResourceKind::Group, name),
+            Self::Cluster => (ResourceKind::Cluster, CLUSTER_NAME),
+            Self::TransactionalId(name) => (ResourceKind::TransactionalId, name),
+            Self::DelegationToken(name) => (ResourceKind::DelegationToken, name),
+            Self::User(name) => (ResourceKind::User, name),
+        }
+    }
+
+    /// Returns the error code for a client that may not use the resource.
+    #[must_use]
+    pub const fn refusal(self) -> ErrorCode {
+        match self {
+            Self::Topic(_) => ErrorCode::TopicAuthorizationFailed,
+            Self::Group(_) => ErrorCode::GroupAuthorizationFailed,
+            Self::Cluster => ErrorCode::ClusterAuthorizationFailed,
+            Self::TransactionalId(_) => ErrorCode::TransactionalIdAuthorizationFailed,
+            Self::DelegationToken(_) | Self::User(_) => ErrorCode::DelegationTokenAuthorizationFailed,
+        }
+    }
+
+    /// Returns Kafka's error message for a client that may not use the resource.
+    #[must_use]
+    pub const fn message(self) -> &'static str {
+        match self {
+            Self::Topic(_) => "Topic authorization failed.",
+            Self::Group(_) => "Group authorization failed.",
+            Self::Cluster => "Cluster authorization failed.",
+            Self::TransactionalId(_) => "Transactional Id authorization failed.",
+            Self::DelegationToken(_) | Self::User(_) => "Delegation Token authorization failed.",
+        }
+    }
+}
+
+/// The settings of the authorizer.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct AuthorizerRules {
+    /// `super.users`: they may do everything.
+    pub super_users: Vec<Principal>,
+    /// `allow.everyone.if.no.acl.found`.
+    pub allows_without_acl: bool,
+}
+
+/// An operation that was refused, for the log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Refused {
+    /// What the client wanted to do.
+    pub operation: Operation,
+    /// The kind of the resource.
+    pub kind: ResourceKind,
+    /// The name of the resource, or its beginning if it is very long.
+    pub name: String,
+    /// How many refusals came after this one that are not remembered.
+    pub others: usize,
+}
+
+impl Refused {
+    /// Creates the value for one operation.
+    #[must_use]
+    pub fn new(operation: Operation, resource: Resource<'_>) -> Self {
+        let (kind, name) = resource.parts();
+        let name = name[..name.floor_char_boundary(NAME_BYTES_MAX)].to_owned();
+        Self { operation, kind, name, others: 0 }
+    }
+}
+
+/// What a client may do under an authorizer. Clones are cheap, and may go to other cores.
+#[derive(Clone)]
+pub struct ClientRights {
+    rules: Arc<AuthorizerRules>,
+    acls: Arc<Acls>,
+    principal: Arc<Principal>,
+    address: Option<IpAddr>,
+    is_super_user: bool,
+}
+
+impl fmt::Debug for ClientRights {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ClientRights").field("principal", &self.principal).finish_non_exhaustive()
+    }
+}
+
+impl ClientRights {
+    /// Returns true if the client may do something.
+    #[must_use]
+    pub fn allow(&self, operation: Operation, resource: Resource<'_>) -> bool {
+        self.is_super_user
+            || match self.acls.decide((&self.principal, self.address), operation, resource.parts()) {
+                Verdict::Allowed => true,
+                Verdict::Denied => false,
+                Verdict::NoAcl => self.rules.allows_without_acl,
+            }
+    }
+
+    /// Returns true if the client may do something with at least one resource of a kind.
+    #[must_use]
+    pub fn allow_on_any(&self, operation: Operation, kind: ResourceKind) -> bool {
+        let who = (&*self.principal, self.address);
+        self.is_super_user
+            || match self.acls.decide(who, operation, (kind, SOME_NAME)) {
+                Verdict::Allowed => true,
+                Verdict::NoAcl if self.rules.allows_without_acl => true,
+                _ => self.acls.allow_on_any(who, operation, kind),
+            }
+    }
+
+    /// Returns a number that is another one when the cluster's ACLs are others.
+    #[must_use]
+    pub fn version(&self) -> u64 {
+        self.acls.version()
+    }
+}
+
+#[derive(Debug)]
+struct Checked {
+    client: ClientRights,
+    refused: Rc<RefCell<Vec<Refused>>>,
+}
+
+/// See the [module](self). Clones share what was refused.
+#[derive(Clone, Debug)]
+pub struct Rights(Option<Rc<Checked>>);
+
+impl Rights {
+    /// Returns the rights of every client where there is no authorizer: they may do everything.
+    #[must_use]
+    pub const fn unlimited() -> Self {
+        Self(None)
+    }
+
+    /// Returns the rights of a client that connects from `host`: an IP address, as Java prints it.
+    #[must_use]
+    pub fn new(rules: &Arc<AuthorizerRules>, acls: &Arc<Acls>, identity: &Identity, host: &Arc<str>) -> Self {
+        let client = ClientRights {
+            rules: Arc::clone(rules),
+            acls: Arc::clone(acls),
+            principal: Arc::clone(&identity.principal),
+            address: address(host.strip_prefix('/').unwrap_or(host)),
+            is_super_user: rules.super_users.contains(&identity.principal),
+        };
+        Self(Some(Rc::new(Checked { client, refused: Rc::default() })))
+    }
+
+    /// Returns what the client may do by other ACLs. Both rights share what was refused.
+    #[must_use]
+    pub fn with_acls(&self, acls: &Arc<Acls>) -> Self {
+        Self(self.0.as_ref().map(|checked| {
+            let client = ClientRights { acls: Arc::clone(acls), ..checked.client.clone() };
+            Rc::new(Checked { client, refused: Rc::clone(&checked.refused) })
+        }))
+    }
+
+    /// Returns the rights of somebody else under the same authorizer: the client passes on what that one has sent.
+    #[must_use]
+    pub fn of_other(&self, identity: &Identity, host: &Arc<str>) -> Self {
+        match &self.0 {
+            None => Self::unlimited(),
+            Some(checked) => Self::new(&checked.client.rules, &checked.client.acls, identity, host),
+        }
+    }
+
+    /// Returns true if the node has an authorizer.
+    #[must_use]
+    pub const fn are_limited(&self) -> bool {
+        self.0.is_some()
+    }
+
+    /// Returns the rights in a form that may go to other cores; `None` without an authorizer.
+    #[must_use]
+    pub fn of_client(&self) -> Option<ClientRights> {
+        self.0.as_ref().map(|checked| checked.client.clone())
+    }
+
+    /// Returns true if the client may do something, and remembers for the log if it may not.
+    #[must_use]
+    pub fn may(&self, operation: Operation, resource: Resource<'_>) -> bool {
+        let may = self.sees(operation, resource);
+        if !may && let Some(checked) = &self.0 {
+            let mut refused = checked.refused.borrow_mut();
+            match refused.get_mut(REFUSALS_MAX - 1) {
+                Some(last) => last.others += 1,
+                None => refused.push(Refused::new(operation, resource)),
+            }
+        }
+        may
+    }
+
+    /// Checks that the client may do something.
+    ///
+    /// # Errors
+    /// The code of the protocol for this kind of resource.
+    pub fn check(&self, operation: Operation, resource: Resource<'_>) -> Result<(), ErrorCode> {
+        if self.may(operation, resource) { Ok(()) } else { Err(resource.refusal()) }
+    }
+
+    /// Returns true if the client may do something, without a line in the log if it may not: for lists that leave out
+    /// what the client may not see.
+    #[must_use]
+    pub fn sees(&self, operation: Operation, resource: Resource<'_>) -> bool {
+        self.0.as_ref().is_none_or(|checked| checked.client.allow(operation, resource))
+    }
+
+    /// Returns true if the client may do something with at least one resource of a kind, without a line in the log.
+    #[must_use]
+    pub fn may_on_any(&self, operation: Operation, kind: ResourceKind) -> bool {
+        self.0.as_ref().is_none_or(|checked| checked.client.allow_on_any(operation, kind))
+    }
+
+    /// Returns what the client may do with a resource, one bit for each operation, at the place of its number.
+    #[must_use]
+    pub fn operations(&self, resource: Resource<'_>) -> i32 {
+        let all = resource.parts().0.operations().iter();
+        all.filter(|operation| self.sees(**operation, resource))
+            .fold(0, |bits, operation| bits | (1 << operation.code()))
+    }
+
+    /// Takes what was refused.
+    #[must_use]
+    pub fn take_refused(&self) -> Vec<Refused> {
+        self.0.as_ref().map(|checked| checked.refused.take()).unwrap_or_default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::SecurityProtocol;
+    use crate::acl::{Acl, PatternKind, Permission};
+
+    fn rights(user: &str, allows_without_acl: bool) -> Rights {
+        with_acls(user, allows_without_acl, Acls::default())
+    }
+
+    fn with_acls(user: &str, allows_without_acl: bool, acls: Acls) -> Rights {
+        let rules = AuthorizerRules { super_users: vec![Principal::user("admin")], allows_without_acl };
+        let identity =
+            Identity { principal: Arc::new(Principal::user(user)), ..Identity::anonymous(SecurityProtocol::SaslSsl) };
+        Rights::new(&Arc::new(rules), &Arc::new(acls), &identity, &Arc::from("/10.0.0.1"))
+    }
+
+    #[test]
+    fn without_an_authorizer_everything_is_allowed() {
+        let rights = Rights::unlimited();
+        let operations = [Resource::Topic("t"), Resource::Cluster, Resource::Group("g")].map(|r| rights.operations(r));
+        assert_eq!(operations, [0b1101_1111_1000, 0b1_1111_1010_0000, 0b1101_0100_1000], "as Kafka says");
+        assert_eq!(rights.check(Operation::ClusterAction, Resource::Cluster), Ok(()));
+    }
+
+    #[test]
+    fn without_acls_only_super_users_may_do_anything() {
+        assert!(rights("admin", false).may(Operation::Alter, Resource::Cluster));
+        assert!(rights("alice", true).may(Operation::Alter, Resource::Cluster));
+        let alice = rights("alice", false);
+        assert!(!alice.sees(Operation::Describe, Resource::Topic("t")) && alice.take_refused().is_empty());
+        let refused = alice.check(Operation::Read, Resource::Topic("t"));
+        assert_eq!(refused, Err(ErrorCode::TopicAuthorizationFailed));
+        (0..20).for_each(|_| assert!(!alice.may(Operation::Read, Resource::Group("g"))));
+        let refused = alice.take_refused();
+        assert_eq!((refused.len(), refused[0].name.as_str()), (REFUSALS_MAX, "t"));
+        assert_eq!((refused[0].others, refused[REFUSALS_MAX - 1].others), (0, 21 - REFUSALS_MAX));
+        assert!(alice.take_refused().is_empty());
+        assert!(!alice.may(Operation::Read, Resource::Group(&"é".repeat(16_000))));
+        assert_eq!(alice.take_refused()[0].name, "é".repeat(124), "the log does not grow with the names");
+    }
+
+    #[test]
+    fn a_right_on_any_topic_may_come_from_the_settings_or_from_an_acl() {
+        let may = |rights: &Rights| rights.may_on_any(Operation::Write, ResourceKind::Topic);
+        let all = [rights("admin", false), rights("alice", true), rights("alice", false)];
+        assert_eq!(all.map(|rights| may(&rights)), [true, true, false]);
+        let acl = Acl {
+            resource: ResourceKind::Topic,
+            pattern: PatternKind::Literal,
+            name: "t".to_owned(),
+            principal: Principal::user("alice"),
+            host: "10.0.0.1".to_owned(),
+            operation: Operation::Write,
+            permission: Permission::Allow,
+        };
+        let mut acls = Acls::default();
+        acls.set(&acl, true);
+        let alice = with_acls("alice", false, acls);
+        assert!(may(&alice) && !alice.sees(Operation::Write, Resource::Topic("u")));
+        let elsewhere = alice.of_client().expect("there is an authorizer");
+        assert!(elsewhere.allow(Operation::Describe, Resource::Topic("t")));
+        assert!(!elsewhere.allow(Operation::Describe, Resource::Topic("u")) && elsewhere.version() != 0);
+    }
+
+    #[test]
+    fn other_acls_count_for_the_same_request() {
+        let deny = Acl {
+            resource: ResourceKind::Cluster,
+            pattern: PatternKind::Literal,
+            name: CLUSTER_NAME.to_owned(),
+            principal: Principal::user("*"),
+            host: "*".to_owned(),
+            operation: Operation::Alter,
+            permission: Permission::Deny,
+        };
+        let mut acls = Acls::default();
+        acls.set(&deny, true);
+        let acls = Arc::new(acls);
+        let may = |rights: &Rights| rights.may(Operation::Alter, Resource::Cluster);
+        let alice = rights("alice", true);
+        assert!(may(&alice) && !may(&alice.with_acls(&acls)));
+        assert_eq!(alice.take_refused().len(), 1, "the log has it");
+        assert!(may(&rights("admin", true).with_acls(&acls)) && may(&Rights::unlimited().with_acls(&acls)));
+    }
+}

@@ -1,0 +1,19 @@
+//! Share groups (KIP-932): the delivery state of records. Who is a member of a group is decided in `coreline_coordinators::groups::share`.
+//!
+//! | file | job |
+//! | --- | --- |
+//! | `partition` | the state machine of a share-partition: locks, acknowledgements and redelivery |
+//! | `delivery` | acquires the records of batches that were read |
+//! | `kafka_state` | reads Kafka's stored state, for an import |
+//! | `session` | share sessions |
+//! | `dead_letter` | the records of dead-letter topics |
+
+pub mod dead_letter;
+pub mod delivery;
+pub mod kafka_state;
+pub mod partition;
+pub mod session;
+#[cfg(test)]
+mod tests;
+
+pub use coreline_coordinators::share_state::{lineage, progress, snapshot};
