@@ -11,6 +11,7 @@ use coreline_connection::{Client, ClientResult};
 use coreline_formats::protocol::describe_latency::{DescribeLatencyRequest, DescribeLatencyResponse};
 use coreline_formats::protocol::describe_load::{DescribeLoadRequest, DescribeLoadResponse};
 use coreline_formats::protocol::describe_objective::{DescribeObjectiveRequest, DescribeObjectiveResponse};
+use coreline_pacing::backoff::Backoff;
 use futures_util::future::join;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -44,15 +45,14 @@ pub(super) async fn run(app: Arc<App>) {
 }
 
 async fn repeat(measure: impl AsyncFn() -> Result<(), Refusal>) {
-    let mut every = FIRST_INTERVAL;
+    let mut intervals = Backoff::new(FIRST_INTERVAL, EVERY);
     loop {
         let began = Instant::now();
         if let Err(refusal) = measure().await {
             // The charts have a gap there.
             tracing::debug!("the console failed to sample the cluster's metrics: {refusal}");
         }
-        sleep(pause_after(began.elapsed(), every)).await;
-        every = EVERY.min(every * 2);
+        sleep(pause_after(began.elapsed(), intervals.next_pause())).await;
     }
 }
 

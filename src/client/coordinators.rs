@@ -1,23 +1,13 @@
 //! Connections to the brokers of a cluster, and requests to the coordinators of groups or transactions.
 
-use super::{RETRY, Trouble, error_reason, str_bytes};
-use coreline_connection::{Client, ClientResult, Cluster, ConnectOptions, host_port};
-use coreline_formats::error_code::ErrorCode;
-use kafka_protocol::messages::FindCoordinatorRequest;
-use kafka_protocol::messages::find_coordinator_response::Coordinator;
+use super::{RETRY, Trouble, error_reason};
+use coreline_connection::{Cause, Client, ClientResult, Cluster, ConnectOptions, CoordinatorKind, host_port};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-/// The type of a coordinator. The numbers are the key types of FindCoordinator.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
-    Group = 0,
-    Transaction = 1,
-}
-
 /// Connections to brokers, and the coordinators found so far.
 pub struct CoordinatorClients {
-    kind: Kind,
+    kind: CoordinatorKind,
     servers: String,
     options: ConnectOptions,
     bootstrap: Client,
@@ -31,25 +21,12 @@ pub struct CoordinatorClients {
 }
 
 fn is_retriable(code: i16) -> bool {
-    use ErrorCode::{CoordinatorLoadInProgress, CoordinatorNotAvailable, NotCoordinator};
-    [CoordinatorLoadInProgress, CoordinatorNotAvailable, NotCoordinator].iter().any(|c| c.code() == code)
-}
-
-/// Asks a broker for a coordinator. Those of Kafka before 3.0 look for one key at a time, in another form.
-fn find_coordinator(client: &mut Client, kind: Kind, key: &str) -> ClientResult<Option<Coordinator>> {
-    let (request, key) = (FindCoordinatorRequest::default().with_key_type(kind as i8), str_bytes(key));
-    if client.version_of::<FindCoordinatorRequest>()? >= 4 {
-        let response = client.call(&request.with_coordinator_keys(vec![key]))?;
-        return Ok(response.coordinators.into_iter().next());
-    }
-    let found = client.call(&request.with_key(key))?;
-    let coordinator = Coordinator::default().with_node_id(found.node_id).with_host(found.host).with_port(found.port);
-    Ok(Some(coordinator.with_error_code(found.error_code).with_error_message(found.error_message)))
+    Cause::of(code) == Cause::Coordinator
 }
 
 impl CoordinatorClients {
     /// Connects to the cluster. Requests to coordinators are repeated for as long as one response may take.
-    pub fn connect(servers: &str, kind: Kind, options: impl Into<ConnectOptions>) -> Result<Self, String> {
+    pub fn connect(servers: &str, kind: CoordinatorKind, options: impl Into<ConnectOptions>) -> Result<Self, String> {
         let options = options.into();
         let bootstrap = Client::connect(servers, &options)?;
         let (servers, patience) = (servers.to_owned(), options.response_timeout);
@@ -116,9 +93,7 @@ impl CoordinatorClients {
             return Ok(found.clone());
         }
         let kind = self.kind;
-        let found = self.with_bootstrap(|client| find_coordinator(client, kind, key))?;
-        let found =
-            found.ok_or_else(|| Trouble::Lasting("the FindCoordinator response has no coordinator".to_owned()))?;
+        let found = self.with_bootstrap(|client| client.find_coordinator(kind, key))?;
         if found.error_code != 0 {
             let why = error_reason(found.error_code, found.error_message.as_deref());
             return Err(if is_retriable(found.error_code) { Trouble::Passing(why) } else { Trouble::Lasting(why) });

@@ -1,8 +1,8 @@
 //! Decodes the records that a broker has sent.
 
 use bytes::Bytes;
-use coreline_connection::{AbortedTransactions, FetchedBatches};
-use coreline_formats::log::batch::{BatchError, Compression, RecordBatchHeader, batches, check_crc, for_each_record};
+use coreline_connection::{FetchedBatch, FetchedBatches};
+use coreline_formats::log::batch::{BatchError, Compression, RecordBatchHeader, check_crc, for_each_record};
 use std::collections::BTreeMap;
 
 /// Limit on the uncompressed records of a batch: the largest array of Kafka's clients.
@@ -46,14 +46,12 @@ impl Fetched {
     /// # Errors
     /// The first batch is damaged.
     pub fn decode(fetched: FetchedBatches, from: i64) -> Result<Self, String> {
-        let FetchedBatches { topic, partition, error_code, batches: all, aborted, .. } = fetched;
+        let (topic, partition, error_code) = (fetched.topic.clone(), fetched.partition, fetched.error_code);
         let mut found = Self { topic, partition, error_code, ..Self::default() };
-        let mut aborted = AbortedTransactions::new(aborted);
-        for batch in batches(&all) {
-            let decoded = batch.and_then(|(header, range)| {
-                let is_aborted = aborted.contains(header.base_offset.0, header.producer_id.0, header.is_control());
-                let is_left_out = header.is_control() || header.is_transactional() && is_aborted;
-                let records = if is_left_out { Vec::new() } else { decode_batch(&header, &all.slice(range), from)? };
+        for batch in fetched.complete() {
+            let decoded = batch.and_then(|FetchedBatch { header, range, is_hidden }| {
+                let records =
+                    if is_hidden { Vec::new() } else { decode_batch(&header, &fetched.batches.slice(range), from)? };
                 Ok((records, header.next_offset().0))
             });
             match decoded {
@@ -61,7 +59,6 @@ impl Fetched {
                     found.records.extend(records);
                     found.next_offset = Some(next);
                 }
-                Err(BatchError::Truncated { .. }) => break,
                 Err(_) if found.next_offset.is_some() => break,
                 Err(why) => return Err(format!("{}-{partition}: the batch at offset {from}: {why}", found.topic)),
             }
@@ -99,7 +96,7 @@ fn decode_batch(header: &RecordBatchHeader, batch: &Bytes, from: i64) -> Result<
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coreline_connection::{Compression as Codec, NewRecord, encode_batch};
+    use coreline_connection::{NewRecord, encode_batch};
     use coreline_formats::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
     use coreline_formats::log::batch::BatchBuilder;
 
@@ -124,7 +121,7 @@ mod tests {
         let headers = ["1", "2"].map(|value| ("h".to_owned(), Some(Bytes::from(value)))).to_vec();
         let (key, value) = (Some(Bytes::from_static(b"k")), Some(Bytes::from("long ".repeat(99))));
         let sent = NewRecord { key: key.clone(), value: value.clone(), headers: headers.clone(), timestamp_ms: 9 };
-        for codec in [Codec::None, Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd] {
+        for codec in [Compression::None, Compression::Gzip, Compression::Snappy, Compression::Lz4, Compression::Zstd] {
             let batch = encode_batch(std::slice::from_ref(&sent), codec, None).expect("encodes");
             let found = Fetched::decode(fetched(batch.to_vec()), 0).expect("whole");
             let (key, value, headers) = (key.clone(), value.clone(), headers.clone());

@@ -2,12 +2,12 @@
 //! broker has restarted, it goes on as the same member.
 
 use super::fetched_records::Fetched;
-use super::group_member::{GroupMember, Membership};
-use super::groups::{Position, TopicPartition};
+use super::group_member::GroupMember;
+use super::groups::TopicPartition;
 use super::leaders::Topics;
 use super::record_reader::{LOOK_FOR_PARTITIONS, Reader};
 use super::{Outage, RETRY, Trouble};
-use coreline_connection::OffsetSpec;
+use coreline_connection::{Commit, Membership, OffsetSpec};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
@@ -33,7 +33,7 @@ pub struct GroupReader {
     /// The partitions of the topics when the member joined.
     known: Vec<TopicPartition>,
     /// Positions behind the processed records, since the member joined.
-    processed: BTreeMap<TopicPartition, Position>,
+    processed: BTreeMap<TopicPartition, Commit<'static>>,
     next_look: Instant,
     next_commit: Instant,
     has_partitions: bool,
@@ -69,7 +69,7 @@ impl GroupReader {
         let end = if count == part.records.len() { part.next_offset } else { None };
         let Some(next) = end.or(last.map(|last| last.offset + 1)) else { return };
         let leader_epoch = last.map_or(-1, |last| last.leader_epoch);
-        self.processed.insert((part.topic.clone(), part.partition), Position { next, leader_epoch });
+        self.processed.insert((part.topic.clone(), part.partition), Commit { leader_epoch, ..Commit::at(next) });
     }
 
     /// True if the member has joined, and has read all records that existed then.

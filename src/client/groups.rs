@@ -7,22 +7,24 @@ mod rows;
 pub mod share;
 pub mod share_reader;
 
+pub use coreline_connection::group_id;
 pub use many::Lags;
 pub use rows::{Row, rows};
 
-use super::coordinators::{CoordinatorClients, Kind};
+use super::coordinators::CoordinatorClients;
 use super::{Trouble, check_code, error_name, str_bytes, topic_name};
 use committed::committed_offsets;
-use coreline_connection::{Client, ClientResult, Cluster, ConnectOptions, OffsetSpec};
+use coreline_connection::{
+    Client, ClientResult, Cluster, Commit, ConnectOptions, CoordinatorKind, OffsetSpec, classic_assignment,
+    commit_errors, commit_request,
+};
 use coreline_formats::error_code::ErrorCode;
-use coreline_formats::protocol::wire::{DecodeError, Reader};
 use kafka_protocol::messages::list_groups_response::ListedGroup;
-use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use kafka_protocol::messages::offset_delete_request::{OffsetDeleteRequestPartition, OffsetDeleteRequestTopic};
 use kafka_protocol::messages::offset_fetch_response::OffsetFetchResponseGroup;
 use kafka_protocol::messages::{
-    ConsumerGroupDescribeRequest, DeleteGroupsRequest, DescribeGroupsRequest, GroupId, ListGroupsRequest,
-    OffsetCommitRequest, OffsetDeleteRequest, consumer_group_describe_response, describe_groups_response,
+    ConsumerGroupDescribeRequest, DeleteGroupsRequest, DescribeGroupsRequest, ListGroupsRequest, OffsetCommitResponse,
+    OffsetDeleteRequest, consumer_group_describe_response, describe_groups_response,
 };
 use kafka_protocol::protocol::Request;
 use std::collections::{BTreeMap, BTreeSet};
@@ -87,15 +89,6 @@ pub struct Committed {
     pub metadata: String,
 }
 
-/// Where a group goes on in a partition.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Position {
-    /// The offset after the last record.
-    pub next: i64,
-    /// The leader epoch of the last record; -1 if it is unknown.
-    pub leader_epoch: i32,
-}
-
 /// Requests about groups.
 pub struct Groups {
     cluster: CoordinatorClients,
@@ -106,30 +99,6 @@ pub struct Groups {
 pub fn capitalised(name: &str) -> String {
     let (first, rest) = name.split_at(name.chars().next().map_or(0, char::len_utf8));
     first.to_uppercase() + rest
-}
-
-pub fn group_id(group: &str) -> GroupId {
-    GroupId(str_bytes(group))
-}
-
-/// Creates the request that commits positions of a group without members. A member adds who it is.
-pub fn commit_request<'a>(
-    group: &str,
-    positions: impl Iterator<Item = (&'a TopicPartition, Position)>,
-) -> OffsetCommitRequest {
-    let mut topics: BTreeMap<&str, Vec<OffsetCommitRequestPartition>> = BTreeMap::new();
-    for ((topic, partition), Position { next, leader_epoch }) in positions {
-        let one = OffsetCommitRequestPartition::default().with_partition_index(*partition).with_committed_offset(next);
-        let one = one.with_committed_leader_epoch(leader_epoch).with_committed_metadata(Some(str_bytes("")));
-        topics.entry(topic).or_default().push(one);
-    }
-    let topic = |(name, partitions): (&str, Vec<OffsetCommitRequestPartition>)| {
-        OffsetCommitRequestTopic::default().with_name(topic_name(name)).with_partitions(partitions)
-    };
-    OffsetCommitRequest::default()
-        .with_group_id(group_id(group))
-        .with_generation_id_or_member_epoch(-1)
-        .with_topics(topics.into_iter().map(topic).collect())
 }
 
 fn listed(group: &ListedGroup) -> Listed {
@@ -144,7 +113,7 @@ fn listed(group: &ListedGroup) -> Listed {
 impl Groups {
     /// Connects to the cluster: see [`CoordinatorClients::connect`].
     pub fn connect(servers: &str, options: impl Into<ConnectOptions>) -> Result<Self, String> {
-        Ok(Self { cluster: CoordinatorClients::connect(servers, Kind::Group, options)? })
+        Ok(Self { cluster: CoordinatorClients::connect(servers, CoordinatorKind::Group, options)? })
     }
 
     /// Makes requests to coordinators return [`Trouble::Passing`] at once, instead of repeating them.
@@ -292,11 +261,8 @@ impl Groups {
     /// Commits offsets for a group that has no members.
     pub fn commit(&mut self, group: &str, offsets: &BTreeMap<TopicPartition, i64>) -> Result<(), String> {
         let request =
-            commit_request(group, offsets.iter().map(|(at, next)| (at, Position { next: *next, leader_epoch: -1 })));
-        let first = |a: &kafka_protocol::messages::OffsetCommitResponse| {
-            let mut codes = a.topics.iter().flat_map(|t| &t.partitions).map(|p| p.error_code);
-            codes.find(|code| *code != 0).unwrap_or(0)
-        };
+            commit_request(group, offsets.iter().map(|((topic, index), next)| (&**topic, *index, Commit::at(*next))));
+        let first = |response: &OffsetCommitResponse| commit_errors(response).next().map_or(0, |(_, _, code)| code);
         let response = self.cluster.call_coordinator(group, |client| client.call(&request), first)?;
         match first(&response) {
             0 => Ok(()),
@@ -403,18 +369,6 @@ impl Groups {
     }
 }
 
-/// Decodes the assignment of a member of a classic group; empty if the bytes, which any client may have written, are not a
-/// ConsumerProtocolAssignment.
-pub fn classic_assignment(bytes: &[u8]) -> BTreeMap<String, Vec<i32>> {
-    let read = || -> Result<_, DecodeError> {
-        let mut r = Reader::new(bytes);
-        r.i16("version")?;
-        let count = r.array(false, "topics")?;
-        (0..count).map(|_| Ok((r.string(false, "topic")?.to_owned(), r.i32s(false, "partitions")?))).collect()
-    };
-    read().unwrap_or_default()
-}
-
 /// Returns the only group of a response.
 fn the_group<T>(groups: Vec<T>, api: &str) -> Result<T, String> {
     groups.into_iter().next().ok_or_else(|| format!("the {api} response does not have the group"))
@@ -424,10 +378,6 @@ fn the_group<T>(groups: Vec<T>, api: &str) -> Result<T, String> {
 mod tests {
     use super::*;
     use crate::old_kafka::old_kafka;
-    use bytes::{BufMut, BytesMut};
-    use kafka_protocol::messages::ConsumerProtocolAssignment;
-    use kafka_protocol::messages::consumer_protocol_assignment::TopicPartition as Assigned;
-    use kafka_protocol::protocol::Encodable;
 
     #[test]
     fn groups_are_listed_when_their_coordinators_have_loaded() {
@@ -435,20 +385,5 @@ mod tests {
         let found = groups.list(&[], &[]).expect("the coordinators load");
         let found: Vec<(&str, bool)> = found.iter().map(|g| (g.group.as_str(), g.is_of_consumers())).collect();
         assert_eq!(found, [("g", true), ("without-members", true), ("workers", false)]);
-    }
-
-    #[test]
-    fn a_consumer_protocol_assignment_is_decoded() {
-        let topic = Assigned::default().with_topic(topic_name("a")).with_partitions(vec![0, 2]);
-        let mut bytes = BytesMut::new();
-        bytes.put_i16(1);
-        ConsumerProtocolAssignment::default()
-            .with_assigned_partitions(vec![topic])
-            .encode(&mut bytes, 1)
-            .expect("encodes");
-        assert_eq!(classic_assignment(&bytes), BTreeMap::from([("a".to_owned(), vec![0, 2])]));
-        for other in [&b""[..], b"\0", b"\0\x01\x7f\xff\xff\xff", b"connect"] {
-            assert_eq!(classic_assignment(other), BTreeMap::new());
-        }
     }
 }

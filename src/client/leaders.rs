@@ -3,7 +3,7 @@
 
 use super::groups::TopicPartition;
 use super::{RETRY, Trouble, error_reason};
-use coreline_connection::{Client, ClientError, ClientResult, Cluster, ConnectOptions};
+use coreline_connection::{Cause, Client, ClientError, ClientResult, Cluster, ConnectOptions};
 use coreline_formats::error_code::ErrorCode;
 use regex::Regex;
 use std::collections::BTreeMap;
@@ -47,16 +47,8 @@ pub struct Leaders {
 /// Returns the trouble that an error code in a response of a leader stands for. `what` is the partition.
 pub fn trouble(what: &str, code: i16) -> Trouble {
     let why = format!("{what}: {}", error_reason(code, None));
-    match ErrorCode::from_code(code) {
-        Some(
-            ErrorCode::FencedLeaderEpoch
-            | ErrorCode::LeaderNotAvailable
-            | ErrorCode::NotLeaderOrFollower
-            | ErrorCode::OffsetNotAvailable
-            | ErrorCode::ReplicaNotAvailable
-            | ErrorCode::UnknownLeaderEpoch
-            | ErrorCode::UnknownTopicOrPartition,
-        ) => Trouble::Passing(why),
+    match Cause::of(code) {
+        Cause::Leader | Cause::UnknownTopic => Trouble::Passing(why),
         _ => Trouble::Lasting(why),
     }
 }
@@ -185,6 +177,12 @@ impl Leaders {
             self.clients.insert(node, client);
         }
         Ok(self.clients.get_mut(&node).expect("inserted above"))
+    }
+
+    /// Sends a request to a broker. Closes the connection if there is no proper response.
+    pub fn call<T>(&mut self, node: i32, request: impl FnOnce(&mut Client) -> ClientResult<T>) -> Result<T, Trouble> {
+        let response = self.client(node).and_then(request);
+        Ok(response.inspect_err(|_| self.close(node))?)
     }
 
     /// Closes the connection to a broker: a request on it failed, so its state is unknown.

@@ -74,9 +74,10 @@ pub mod traffic;
 pub mod transactions;
 pub mod users;
 
+pub use coreline_connection::topic_name;
+
 use coreline_connection::{Client, ClientError, ConnectOptions};
 use coreline_formats::error_code::ErrorCode;
-use kafka_protocol::messages::TopicName;
 use kafka_protocol::protocol::{Request, StrBytes};
 use std::time::{Duration, Instant, SystemTime};
 
@@ -181,10 +182,6 @@ pub fn call_coreline<Q: Request>(client: &mut Client, request: &Q) -> Result<Q::
 
 pub fn str_bytes(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
-}
-
-pub fn topic_name(name: &str) -> TopicName {
-    TopicName(str_bytes(name))
 }
 
 /// Returns the current time in milliseconds since the epoch.

@@ -29,7 +29,7 @@ pub(crate) struct Batch {
 
 impl Batch {
     pub(crate) fn push(&mut self, line: u64, record: NewRecord) {
-        self.bytes += size_of_record(&record);
+        self.bytes += record.size();
         self.lines.push(line);
         Arc::make_mut(&mut self.records).push(record);
     }
@@ -37,7 +37,7 @@ impl Batch {
     /// Returns some of the records as a batch that was not sent yet.
     pub(crate) fn part(&self, range: Range<usize>) -> Self {
         let records = self.records[range.clone()].to_vec();
-        let bytes = records.iter().map(size_of_record).sum();
+        let bytes = records.iter().map(NewRecord::size).sum();
         let (records, lines) = (Arc::new(records), self.lines[range].to_vec());
         Self { records, lines, bytes, since: self.since, ..Self::default() }
     }
@@ -50,10 +50,6 @@ impl Batch {
         }
         count > 0
     }
-}
-
-fn size_of_record(record: &NewRecord) -> usize {
-    record.key.as_ref().map_or(0, bytes::Bytes::len) + record.value.as_ref().map_or(0, bytes::Bytes::len) + 32
 }
 
 /// A part of a refused batch.

@@ -307,16 +307,12 @@ impl Reader {
         (found, trouble)
     }
 
-    /// Sends a request to a broker. Closes the connection if there is no proper response.
+    /// Sends a request to a broker, with the reader's isolation level.
     fn call<T>(&mut self, node: i32, request: impl FnOnce(&mut Client) -> ClientResult<T>) -> Result<T, Trouble> {
         let committed = self.options.isolation_level == IsolationLevel::ReadCommitted;
-        let response = self.leaders.client(node).and_then(|client| {
+        self.leaders.call(node, |client| {
             client.read_committed(committed);
             request(client)
-        });
-        response.map_err(|error| {
-            self.leaders.close(node);
-            error.into()
         })
     }
 

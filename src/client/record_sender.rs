@@ -7,7 +7,8 @@ use super::leaders::Leaders;
 use super::record_batch::{Batch, Part, divide};
 use super::{Outage, error_reason};
 use coreline_connection::{
-    Cluster, Compression, ConnectOptions, NewRecord, ProduceOptions, ProduceRefusal, ProducerSequence, partition_of_key,
+    Cause, Cluster, Compression, ConnectOptions, NewRecord, ProduceOptions, ProduceRefusal, ProducerSequence,
+    partition_of_key,
 };
 use coreline_formats::error_code::ErrorCode;
 use std::collections::{BTreeMap, VecDeque};
@@ -86,10 +87,16 @@ struct Queue {
 /// The identity of an idempotent producer.
 #[derive(Clone, Debug)]
 struct Producer {
-    id: i64,
-    epoch: i16,
-    /// The sequence number of the next record, by partition.
-    sequences: BTreeMap<i32, i32>,
+    /// The place of the first batch in each partition.
+    start: ProducerSequence,
+    /// The place of the next batch, by partition.
+    sequences: BTreeMap<i32, ProducerSequence>,
+}
+
+impl Producer {
+    fn new(identity: (i64, i16)) -> Self {
+        Self { start: ProducerSequence::start(identity), sequences: BTreeMap::new() }
+    }
 }
 
 /// When batches are sent again whose last attempt has failed.
@@ -134,39 +141,15 @@ pub struct Sender {
     outage: Outage,
 }
 
-/// True if the refusal of a batch passes: the partition has another leader, or too few replicas are in sync.
-fn is_retriable(code: i16) -> bool {
-    matches!(
-        ErrorCode::from_code(code),
-        Some(
-            ErrorCode::CoordinatorLoadInProgress
-                | ErrorCode::CoordinatorNotAvailable
-                | ErrorCode::LeaderNotAvailable
-                | ErrorCode::NotCoordinator
-                | ErrorCode::NotEnoughReplicas
-                | ErrorCode::NotEnoughReplicasAfterAppend
-                | ErrorCode::NotLeaderOrFollower
-                | ErrorCode::RequestTimedOut
-                | ErrorCode::UnknownTopicOrPartition
-        )
-    )
-}
-
 /// True if nobody has refused the batch: the partition's broker is down, or no controller gives ids to producers.
 fn is_nobody_there(code: i16) -> bool {
     [ErrorCode::LeaderNotAvailable, ErrorCode::CoordinatorLoadInProgress].iter().any(|c| c.code() == code)
 }
 
-/// True if the broker does not know the producer's last batches any more.
-fn has_forgotten_producer(code: i16) -> bool {
-    use ErrorCode::{InvalidProducerEpoch, OutOfOrderSequenceNumber, UnknownProducerId};
-    [InvalidProducerEpoch, OutOfOrderSequenceNumber, UnknownProducerId].iter().any(|c| c.code() == code)
-}
-
 /// Gives up the identity under which a batch was sent, if it is still in use.
 fn forget(producer: &mut Option<Producer>, sequence: Option<ProducerSequence>) {
     let id = sequence.map(|sequence| sequence.producer_id);
-    if producer.as_ref().is_some_and(|known| Some(known.id) == id) {
+    if producer.as_ref().is_some_and(|known| Some(known.start.producer_id) == id) {
         *producer = None;
     }
 }
@@ -336,8 +319,8 @@ impl Sender {
             Answer::Producer(answer) => {
                 self.asks_for_producer = false;
                 match answer {
-                    Ok((id, epoch)) => {
-                        self.producer = Some(Producer { id, epoch, sequences: BTreeMap::new() });
+                    Ok(identity) => {
+                        self.producer = Some(Producer::new(identity));
                         self.resume(Waits::ForProducer);
                     }
                     Err(attempt) => {
@@ -401,8 +384,7 @@ impl Sender {
                 }
                 return Ok(());
             };
-            let first = producer.sequences.get(&partition).copied().unwrap_or(0);
-            batch.sequence = Some(ProducerSequence { producer_id: producer.id, producer_epoch: producer.epoch, first });
+            batch.sequence = Some(producer.sequences.get(&partition).copied().unwrap_or(producer.start));
         }
         (queue.waits, batch.was_sent) = (Waits::ForAnswer, true);
         let SendOptions { compression, acks, .. } = self.options;
@@ -422,11 +404,9 @@ impl Sender {
                 self.sent += batch.lines.len() as u64;
                 self.last_line = batch.lines.iter().copied().fold(self.last_line, u64::max);
                 if let (Some(producer), Some(sequence)) = (&mut self.producer, batch.sequence)
-                    && producer.id == sequence.producer_id
+                    && producer.start.producer_id == sequence.producer_id
                 {
-                    // After the largest number, the sequence begins at 0 again.
-                    let next = sequence.first.wrapping_add(batch.lines.len() as i32) & i32::MAX;
-                    producer.sequences.insert(partition, next);
+                    producer.sequences.insert(partition, sequence.after(batch.lines.len()));
                 }
                 queue.batches.pop_front();
                 self.note_answer(partition);
@@ -435,11 +415,14 @@ impl Sender {
                 self.unanswered(partition, &error_reason(refusal.code, None), false);
             }
             Attempt::Refused(refusal) => {
-                let is_new_start = has_forgotten_producer(refusal.code) && !batch.may_be_stored;
+                let cause = Cause::of(refusal.code);
+                // The user learns of a failed disk at once.
+                let is_retriable = cause.may_pass() && cause != Cause::Storage;
+                let is_new_start = cause == Cause::Producer && !batch.may_be_stored;
                 if is_new_start {
                     forget(&mut self.producer, batch.sequence.take());
                 }
-                if !(is_new_start || is_retriable(refusal.code)) || batch.refusals >= self.options.retries {
+                if !(is_new_start || is_retriable) || batch.refusals >= self.options.retries {
                     let parts = divide(&refusal, batch.lines.len());
                     self.refuse(partition, parts, false);
                 } else {
@@ -574,7 +557,7 @@ mod tests {
         change(&mut options);
         let (played, threads, answers) = PlayedBrokers::start(&[1, 2]);
         let mut sender = Sender::new(options, cluster(leaders), (threads, answers));
-        sender.producer = Some(Producer { id: 7, epoch: 0, sequences: BTreeMap::new() });
+        sender.producer = Some(Producer::new((7, 0)));
         (sender, played)
     }
 

@@ -1,9 +1,9 @@
 //! Lists, describes and aborts transactions, for `coreline transaction`, `kafka-transactions` and the console.
 
-use super::coordinators::{CoordinatorClients, Kind};
+use super::coordinators::CoordinatorClients;
 use super::groups::TopicPartition;
 use super::{check_code, error_name, str_bytes, topic_name};
-use coreline_connection::{Client, Cluster, ConnectOptions};
+use coreline_connection::{Client, Cluster, ConnectOptions, CoordinatorKind};
 use coreline_formats::error_code::ErrorCode;
 use kafka_protocol::messages::describe_producers_request::TopicRequest;
 use kafka_protocol::messages::describe_producers_response::ProducerState;
@@ -160,7 +160,7 @@ impl Transactions {
     pub fn connect(servers: &str, options: impl Into<ConnectOptions>) -> Result<Self, String> {
         let options = options.into();
         let timeout = options.response_timeout;
-        Ok(Self { cluster: CoordinatorClients::connect(servers, Kind::Transaction, options)?, timeout })
+        Ok(Self { cluster: CoordinatorClients::connect(servers, CoordinatorKind::Transaction, options)?, timeout })
     }
 
     /// Lists the transactional ids of all coordinators, in alphabetical order.

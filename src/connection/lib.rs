@@ -1,7 +1,8 @@
-//! A small blocking Kafka client: one connection, one request at a time, versions negotiated.
+//! The client side of Kafka's protocol, for the command line, the REST proxy, the schema registry and the load generator.
 //!
-//! It serves command line tools and tests, and depends on no other part of Coreline. The load generator uses
-//! this client for set-up; for the load itself it has pipelined connections, which share the code in `frames`.
+//! What a producer, a consumer or a group member sends, and what a response means, is written here once, without I/O.
+//! [`Client`] is the blocking driver: one connection, one request at a time, versions negotiated. The REST proxy drives the same
+//! code asynchronously, and the load generator over pipelined connections.
 //!
 //! | module | job |
 //! | --- | --- |
@@ -10,34 +11,48 @@
 //! | `socket`, `login` | an encrypted or plain connection; a login by SASL |
 //! | `route` | another way to brokers than the network |
 //! | `metadata` | brokers, topics and leaders |
-//! | `records` | produce, fetch and list offsets |
-//! | `batch` | encode records |
+//! | `produce` | records, batches and Produce requests |
+//! | `fetch` | Fetch and ListOffsets requests; the batches that a consumer sees |
+//! | `coordinator` | find a coordinator, and commit offsets |
+//! | `member`, `assignment` | a member of a group; subscriptions and the range assignor |
+//! | `cause` | tells outages from permanent refusals, by their error codes |
 //! | `frames` | encode requests and decode responses |
 //! | `error` | why a call failed |
 
-mod batch;
+mod assignment;
+mod cause;
 mod connection;
+mod coordinator;
 mod error;
+mod fetch;
 mod frames;
 mod login;
+mod member;
 mod metadata;
-mod records;
+mod produce;
 mod route;
 mod security;
 mod socket;
 
-pub use batch::encode_batch;
-pub use batch::put_varint;
+pub use assignment::{Assignment, classic_assignment, subscription};
+pub use cause::Cause;
 pub use connection::{Client, ConnectOptions};
-pub use error::{ClientError, ClientResult};
-pub use frames::{decode_response, encode_request, read_frame};
-pub use kafka_protocol::records::Compression;
-pub use metadata::{Cluster, Node, Topic, host_port};
-pub use records::{
-    AbortedTransactions, FetchLimits, FetchedBatches, NewRecord, OffsetSpec, Positions, ProduceOptions, ProduceRefusal,
-    ProducerSequence, partition_of_key,
+pub use coordinator::{
+    Commit, CoordinatorKind, commit_errors, commit_request, coordinator_of, coordinator_request, group_id,
 };
-pub use records::{FETCH_VERSION, fetch_request, topic_name};
+pub use coreline_formats::log::batch::Compression;
+pub use error::{ClientError, ClientResult};
+pub use fetch::{
+    FETCH_VERSION, FetchLimits, FetchedBatch, FetchedBatches, LIST_OFFSETS_VERSION, OffsetSpec, Positions,
+    fetch_request, fetched, list_offsets_request, listed_offsets,
+};
+pub use frames::{decode_response, encode_request, read_frame};
+pub use member::{Member, Membership};
+pub use metadata::{Cluster, Node, Topic, host_port, topic_name};
+pub use produce::{
+    NewRecord, PRODUCE_VERSION, ProduceOptions, ProduceRefusal, ProducerSequence, StoredBatch, encode_batch,
+    partition_of_key, produce_request, produced,
+};
 pub use route::{Route, RoutedSocket};
 pub use security::{Login, NextToken, Security, Tls};
 pub use socket::{Socket, TlsSocket};

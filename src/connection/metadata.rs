@@ -1,9 +1,10 @@
 //! Metadata of a cluster: its brokers, topics and partition leaders.
 
-use super::{Client, ClientResult, topic_name};
+use super::{Client, ClientResult};
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
-use kafka_protocol::messages::{BrokerId, MetadataRequest};
+use kafka_protocol::messages::{BrokerId, MetadataRequest, TopicName};
+use kafka_protocol::protocol::StrBytes;
 use std::collections::BTreeMap;
 use uuid::Uuid;
 
@@ -56,6 +57,11 @@ impl Cluster {
     pub fn leader_of(&self, topic: &str, partition: i32) -> Option<i32> {
         self.topics.get(topic)?.leaders.get(usize::try_from(partition).ok()?).copied()
     }
+}
+
+/// Returns the name of a topic as messages have it.
+pub fn topic_name(topic: &str) -> TopicName {
+    TopicName(StrBytes::from_string(topic.to_owned()))
 }
 
 /// Returns `host:port`, with brackets around an IPv6 address.

@@ -17,8 +17,6 @@ use std::collections::BTreeMap;
 /// The size of a Produce request, unless one record is larger. It fits the default `max.message.bytes`, and does not hold a
 /// core for long.
 const REQUEST_BYTES: usize = 1_000_000;
-/// An upper bound of what a record or header takes in a batch besides its data.
-const OVERHEAD_BYTES: usize = 32;
 
 /// Where a record is stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -74,12 +72,6 @@ pub struct Delivery {
     outcomes: Vec<Option<Outcome>>,
     /// The partitions that have records without an outcome.
     queues: BTreeMap<i32, Queue>,
-}
-
-fn size_of(record: &NewRecord) -> usize {
-    let len = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
-    let headers = record.headers.iter().map(|(name, value)| name.len() + len(value) + OVERHEAD_BYTES);
-    len(&record.key) + len(&record.value) + headers.sum::<usize>() + OVERHEAD_BYTES
 }
 
 /// Returns the highest partition that an entry names.
@@ -149,7 +141,7 @@ impl Delivery {
             let used = used.entry(leader).or_default();
             let waiting = &queue.records[queue.done..];
             queue.sent = 0;
-            for size in waiting.iter().take(queue.window.unwrap_or(usize::MAX)).map(size_of) {
+            for size in waiting.iter().take(queue.window.unwrap_or(usize::MAX)).map(NewRecord::size) {
                 if *used > 0 && *used + size > REQUEST_BYTES {
                     break;
                 }

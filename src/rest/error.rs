@@ -1,5 +1,6 @@
 //! The errors of the REST API. Their codes are those of Confluent REST Proxy: an HTTP status, optionally followed by 2 digits.
 
+use coreline_connection::Cause;
 use coreline_formats::error_code::ErrorCode;
 use std::time::Duration;
 
@@ -59,10 +60,9 @@ impl ApiError {
     #[must_use]
     pub fn of_kafka(error: ErrorCode, message: Option<&str>) -> Self {
         use ErrorCode as E;
+        let cause = Cause::of(error.code());
         let code = match error {
-            E::TopicAuthorizationFailed | E::GroupAuthorizationFailed | E::ClusterAuthorizationFailed => {
-                code::FORBIDDEN
-            }
+            _ if cause == Cause::Forbidden => code::FORBIDDEN,
             E::UnknownTopicOrPartition | E::UnknownTopicId => code::TOPIC_NOT_FOUND,
             E::MessageTooLarge | E::RecordListTooLarge | E::OffsetMetadataTooLarge => code::TOO_LARGE,
             E::InvalidRecord | E::InvalidTimestamp | E::CorruptMessage | E::InvalidRegularExpression => {
@@ -88,22 +88,8 @@ impl ApiError {
             | E::GroupMaxSizeReached
             | E::OffsetOutOfRange => code::ILLEGAL_STATE,
             E::ThrottlingQuotaExceeded => code::TOO_MANY_REQUESTS,
-            E::LeaderNotAvailable
-            | E::NotLeaderOrFollower
-            | E::ReplicaNotAvailable
-            | E::BrokerNotAvailable
-            | E::FencedLeaderEpoch
-            | E::UnknownLeaderEpoch
-            | E::OffsetNotAvailable
-            | E::KafkaStorageError
-            | E::NotEnoughReplicas
-            | E::NotEnoughReplicasAfterAppend
-            | E::RequestTimedOut
-            | E::NotController
-            | E::NotCoordinator
-            | E::CoordinatorNotAvailable
-            | E::CoordinatorLoadInProgress
-            | E::UnstableOffsetCommit => code::RETRIABLE,
+            E::BrokerNotAvailable | E::NotController | E::UnstableOffsetCommit => code::RETRIABLE,
+            _ if cause.may_pass() => code::RETRIABLE,
             _ => code::KAFKA,
         };
         let message = message.filter(|message| !message.is_empty()).unwrap_or(error.text());

@@ -3,10 +3,8 @@
 
 use crate::json::{compact, write_integer, write_string};
 use crate::record::{Format, write_base64};
-use coreline_connection::AbortedTransactions;
-use coreline_formats::log::batch::{
-    BatchError, Record, RecordBatchHeader, batches, check_crc, for_each_record, varint,
-};
+use coreline_connection::FetchedBatch;
+use coreline_formats::log::batch::{BatchError, Record, RecordBatchHeader, check_crc, for_each_record, varint};
 use coreline_formats::log::schema_ids::id_headers;
 use std::borrow::Cow;
 
@@ -107,18 +105,15 @@ impl Page {
 
     /// Adds the records from offset `from` on, except control records and those of aborted transactions.
     pub fn add(&mut self, fetched: &FetchedBatches, from: i64, decode: Decode<'_>) -> Progress {
-        let FetchedBatches { topic, partition, batches: all, aborted, .. } = fetched;
+        let FetchedBatches { topic, partition, batches: all, .. } = fetched;
         let mut place = b"{\"topic\":".to_vec();
         write_string(&mut place, topic);
         place.extend_from_slice(b",\"partition\":");
         write_integer(&mut place, *partition);
         self.text.reserve((all.len() + all.len() / 2).min(TEXT_BYTES.saturating_sub(self.text.len())));
-        let (mut aborted, mut progress) =
-            (AbortedTransactions::new(aborted.clone()), Progress { next: from, error: None });
-        for batch in batches(all) {
-            let added = batch.and_then(|(header, range)| {
-                let is_aborted = aborted.contains(header.base_offset.0, header.producer_id.0, header.is_control());
-                let is_hidden = header.is_control() || header.is_transactional() && is_aborted;
+        let mut progress = Progress { next: from, error: None };
+        for batch in fetched.complete() {
+            let added = batch.and_then(|FetchedBatch { header, range, is_hidden }| {
                 if !is_hidden && !self.is_full {
                     self.add_batch(&header, &all[range], &place, decode, &mut progress)?;
                 }
@@ -127,8 +122,6 @@ impl Page {
             match added {
                 Ok(_) if self.is_full || progress.error.is_some() => break,
                 Ok(next) => progress.next = progress.next.max(next),
-                // Brokers may cut off the last batch.
-                Err(BatchError::Truncated { .. }) => break,
                 Err(error) => {
                     progress.error.get_or_insert_with(|| Undecoded::Invalid(error.to_string()));
                     break;

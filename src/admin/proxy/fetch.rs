@@ -3,18 +3,18 @@
 use super::caller::{Caller, RETRY_BACKOFF, incomplete, leader_of};
 use super::schemas::Decoders;
 use coreline_client::groups::TopicPartition;
-use coreline_client::topic_name;
-use coreline_connection::{FETCH_VERSION, FetchLimits, FetchedBatches, OffsetSpec, Positions, fetch_request};
+use coreline_connection::{
+    FETCH_VERSION, FetchLimits, FetchedBatches, LIST_OFFSETS_VERSION, OffsetSpec, Positions, fetch_request, fetched,
+    list_offsets_request, listed_offsets,
+};
 use coreline_formats::error_code::ErrorCode;
 use coreline_rest::page::{Layout, Page, Progress, Size, Undecoded};
 use coreline_rest::{ApiError, Format, code};
-use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use kafka_protocol::messages::{BrokerId, FetchRequest, ListOffsetsRequest};
+use kafka_protocol::messages::FetchRequest;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 use tokio::time::{Instant, sleep, sleep_until};
 
-const LIST_OFFSETS_VERSION: i16 = 7;
 /// The size of a fetch, unless its first batch is larger.
 pub(super) const FETCH_BYTES: usize = 1 << 20;
 /// What a fetch adds to the size of a page, which does not count the headers of batches and records.
@@ -179,25 +179,15 @@ impl Fetcher {
         // One batch may wake all waiting fetches at once. Those that find no permit drop it, and fetch it again in their turn.
         let Some(_permit) = permit.or_else(|| fetches.try_acquire().ok()) else { return Ok(polled) };
         let mut parts = VecDeque::new();
-        for topic in response.responses {
-            for part in topic.partitions {
-                let at = (topic.topic.to_string(), part.partition_index);
-                let (from, batches) = (*positions.get(&at).ok_or_else(incomplete)?, part.records.unwrap_or_default());
-                match ApiError::check(part.error_code, None) {
-                    Ok(()) if batches.is_empty() => {}
-                    Ok(()) => {
-                        let aborted = part.aborted_transactions.unwrap_or_default();
-                        let aborted = aborted.iter().map(|txn| (txn.first_offset, txn.producer_id.0)).collect();
-                        let ((topic, partition), high_watermark) = (at, part.high_watermark);
-                        parts.push_back((
-                            FetchedBatches { topic, partition, error_code: 0, high_watermark, batches, aborted },
-                            from,
-                        ));
-                    }
-                    Err(_) if part.error_code == ErrorCode::OffsetOutOfRange.code() => polled.out_of_range.push(at),
-                    Err(error) if error.is_retriable() || error.code == code::TOPIC_NOT_FOUND => {}
-                    Err(error) => polled.error = Some(error.at(format_args!("{}-{}", at.0, at.1))),
-                }
+        for part in fetched(response) {
+            let at = (part.topic.clone(), part.partition);
+            let from = *positions.get(&at).ok_or_else(incomplete)?;
+            match ApiError::check(part.error_code, None) {
+                Ok(()) if part.batches.is_empty() => {}
+                Ok(()) => parts.push_back((part, from)),
+                Err(_) if part.error_code == ErrorCode::OffsetOutOfRange.code() => polled.out_of_range.push(at),
+                Err(error) if error.is_retriable() || error.code == code::TOPIC_NOT_FOUND => {}
+                Err(error) => polled.error = Some(error.at(format_args!("{}-{}", at.0, at.1))),
             }
         }
         let mut decoders = Decoders::new(self.format);
@@ -222,38 +212,22 @@ pub(super) async fn try_list_offsets(
     spec: OffsetSpec,
     is_read_committed: bool,
 ) -> Result<(Offsets, Option<ApiError>), ApiError> {
-    let timestamp = match spec {
-        OffsetSpec::Earliest => -2,
-        OffsetSpec::Latest => -1,
-        OffsetSpec::At(timestamp) => timestamp,
-    };
     let (image, mut found, mut failure) = (caller.newest_image().await?, Offsets::new(), None);
-    let mut leaders = BTreeMap::<i32, BTreeMap<&str, Vec<ListOffsetsPartition>>>::new();
+    let mut leaders = BTreeMap::<i32, BTreeMap<&str, Vec<i32>>>::new();
     for (topic, partition) in partitions {
-        let wanted = ListOffsetsPartition::default().with_partition_index(*partition).with_timestamp(timestamp);
         match leader_of(&image, topic, *partition) {
-            Ok(leader) => leaders.entry(leader).or_default().entry(topic).or_default().push(wanted),
+            Ok(leader) => leaders.entry(leader).or_default().entry(topic).or_default().push(*partition),
             Err(error) => failure = Some(error),
         }
     }
     for (leader, topics) in leaders {
-        let topic = |(name, wanted)| ListOffsetsTopic::default().with_name(topic_name(name)).with_partitions(wanted);
-        let request = ListOffsetsRequest::default().with_replica_id(BrokerId(-1));
-        let request = request.with_isolation_level(is_read_committed.into());
-        match caller
-            .call(leader, LIST_OFFSETS_VERSION, request.with_topics(topics.into_iter().map(topic).collect()))
-            .await
-        {
-            Err(error) => failure = Some(error),
-            Ok(response) => {
-                for (topic, part) in response.topics.iter().flat_map(|t| t.partitions.iter().map(move |part| (t, part)))
-                {
-                    match ApiError::check(part.error_code, None) {
-                        Ok(()) => drop(found.insert((topic.name.to_string(), part.partition_index), part.offset)),
-                        Err(error) => {
-                            failure = Some(error.at(format_args!("{}-{}", *topic.name, part.partition_index)))
-                        }
-                    }
+        let request = list_offsets_request(&topics, spec, is_read_committed);
+        let response = caller.call(leader, LIST_OFFSETS_VERSION, request).await.map_err(|error| failure = Some(error));
+        for (at, offset) in response.iter().flat_map(listed_offsets) {
+            match offset {
+                Ok(offset) => drop(found.insert(at, offset)),
+                Err(code) => {
+                    failure = Some(ApiError::of_kafka(code.into(), None).at(format_args!("{}-{}", at.0, at.1)))
                 }
             }
         }

@@ -9,6 +9,7 @@ use crate::answer::{Answer, AnswerBody};
 use bytes::Bytes;
 use coreline_client::{now_ms, topic_name};
 use coreline_cluster::controller::ClusterImage;
+use coreline_connection::{PRODUCE_VERSION, produce_request, produced};
 use coreline_formats::error_code::ErrorCode;
 use coreline_rest::delivery::{Delivery, Outcome, bookkeeping_bytes, has_schemas, highest_partition, status_of};
 use coreline_rest::splitter::Splitter;
@@ -19,7 +20,6 @@ use coreline_security::acl::Operation;
 use futures_util::future::join_all;
 use hyper::StatusCode;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
-use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{MetadataRequest, ProduceRequest, ProduceResponse};
 use std::cell::Cell;
 use std::rc::Rc;
@@ -28,8 +28,6 @@ use std::time::Duration;
 use tokio::sync::mpsc::{Sender, channel};
 use tokio::time::{Instant, sleep, timeout_at};
 
-/// The last version that names topics.
-const PRODUCE_VERSION: i16 = 12;
 const METADATA_VERSION: i16 = 12;
 const ACKS_ALL: i16 = -1;
 /// How long records are sent again while their partition has no leader, or too few replicas. It outlasts a failover.
@@ -285,11 +283,8 @@ async fn send_batches(
     batches: Vec<(i32, Bytes)>,
 ) -> (Vec<i32>, Result<ProduceResponse, ApiError>) {
     let partitions = batches.iter().map(|(partition, _)| *partition).collect();
-    let data = |(partition, batch)| PartitionProduceData::default().with_index(partition).with_records(Some(batch));
-    let topic = TopicProduceData::default().with_name(topic_name(topic));
-    let topics = vec![topic.with_partition_data(batches.into_iter().map(data).collect())];
-    let request = ProduceRequest::default().with_acks(ACKS_ALL).with_timeout_ms(BROKER_TIMEOUT_MS);
-    let response = caller.call(leader, PRODUCE_VERSION, request.with_topic_data(topics)).await;
+    let request = produce_request(ACKS_ALL, [(topic, batches)]).with_timeout_ms(BROKER_TIMEOUT_MS);
+    let response = caller.call(leader, PRODUCE_VERSION, request).await;
     if let Ok(response) = &response {
         // The leader's latency objective may ask for a pause, too.
         caller.throttle::<ProduceRequest>(Duration::from_millis(response.throttle_time_ms.try_into().unwrap_or(0)));
@@ -303,12 +298,13 @@ fn note_response(delivery: &mut Delivery, partitions: &[i32], response: Result<P
     match response {
         Err(error) => partitions.iter().for_each(|partition| must_wait |= delivery.failed(*partition, error.clone())),
         Ok(response) => {
-            for result in response.responses.iter().flat_map(|topic| &topic.partition_responses) {
-                let of_record =
-                    result.record_errors.first().and_then(|error| error.batch_index_error_message.as_deref());
-                match ApiError::check(result.error_code, of_record.or(result.error_message.as_deref())) {
-                    Ok(()) => delivery.stored(result.index, result.base_offset, result.log_append_time_ms),
-                    Err(error) => must_wait |= delivery.failed(result.index, error),
+            for (_, partition, fate) in produced(&response) {
+                match fate {
+                    Ok(stored) => delivery.stored(partition, stored.base_offset, stored.append_time_ms),
+                    Err(refusal) => {
+                        let error = ApiError::of_kafka(refusal.code.into(), Some(refusal.reason()));
+                        must_wait |= delivery.failed(partition, error);
+                    }
                 }
             }
         }

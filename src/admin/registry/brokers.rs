@@ -9,7 +9,7 @@ use coreline_client::transactions::Transactions;
 use coreline_client::{ClusterAccess, Trouble, error_reason, now_ms, settings, str_bytes, topic_name};
 use coreline_cluster::controller::features::REPLICATION_VERSION;
 use coreline_connection::{
-    Client, Compression, NewRecord, OffsetSpec, ProduceOptions, ProduceRefusal, ProducerSequence,
+    Cause, Client, Compression, NewRecord, OffsetSpec, ProduceOptions, ProduceRefusal, ProducerSequence,
 };
 use coreline_formats::error_code::ErrorCode;
 use coreline_registry::access::TOPIC;
@@ -162,21 +162,12 @@ impl Clients {
         // The leader may be another one than before.
         self.leaders.refresh(Some(&[TOPIC]))?;
         let leader = self.leaders.of(TOPIC, 0)?;
-        let produced = self.leaders.client(leader).and_then(|client| client.produce(TOPIC, 0, records, options));
-        produced.map_err(|error| {
-            self.leaders.close(leader);
-            error.into()
-        })
+        self.leaders.call(leader, |client| client.produce(TOPIC, 0, records, options))
     }
 }
 
 /// Reads what a broker has answered to a batch.
 fn appended(produced: Result<Result<i64, ProduceRefusal>, Trouble>) -> Appended {
-    use ErrorCode::{
-        DuplicateSequenceNumber, InvalidProducerEpoch, KafkaStorageError, LeaderNotAvailable, MessageTooLarge,
-        NotEnoughReplicas, NotEnoughReplicasAfterAppend, NotLeaderOrFollower, OutOfOrderSequenceNumber, ProducerFenced,
-        RequestTimedOut, UnknownProducerId, UnknownTopicOrPartition,
-    };
     let refusal = match produced {
         Ok(Ok(offset)) => return Appended::At(offset),
         Ok(Err(refusal)) => refusal,
@@ -184,25 +175,11 @@ fn appended(produced: Result<Result<i64, ProduceRefusal>, Trouble>) -> Appended 
         Err(Trouble::Lasting(why)) => return Appended::Refused(why),
     };
     let why = format!("{TOPIC}: {}", error_reason(refusal.code, Some(&refusal.message)));
-    match ErrorCode::from_code(refusal.code) {
+    match (ErrorCode::from(refusal.code), Cause::of(refusal.code)) {
         // A leader that has lost the first batch of the epoch does not know its place any more.
-        Some(
-            InvalidProducerEpoch
-            | ProducerFenced
-            | OutOfOrderSequenceNumber
-            | DuplicateSequenceNumber
-            | UnknownProducerId,
-        ) => Appended::ShutOut,
-        Some(
-            KafkaStorageError
-            | LeaderNotAvailable
-            | NotEnoughReplicas
-            | NotEnoughReplicasAfterAppend
-            | NotLeaderOrFollower
-            | RequestTimedOut
-            | UnknownTopicOrPartition,
-        ) => Appended::Unknown(why),
-        Some(MessageTooLarge) => Appended::Refused(format!("{why}; raise max.message.bytes of the topic")),
+        (ErrorCode::ProducerFenced | ErrorCode::DuplicateSequenceNumber, _) | (_, Cause::Producer) => Appended::ShutOut,
+        (_, cause) if cause.may_pass() => Appended::Unknown(why),
+        (ErrorCode::MessageTooLarge, _) => Appended::Refused(format!("{why}; raise max.message.bytes of the topic")),
         _ => Appended::Refused(why),
     }
 }

@@ -19,6 +19,7 @@
 //! So a writer uses its epoch for [`EPOCH_MAX`] only, and the first ones with a new id wait for [`HAND_OVER`].
 
 use super::progress::Writers;
+use coreline_pacing::backoff::Backoff;
 use coreline_registry::records::{is_noop, noop};
 use coreline_registry::rest::RestAnswer;
 use coreline_registry::{Decision, RestError, TopicRecord};
@@ -126,7 +127,7 @@ struct Change<'a, T> {
 /// The change cannot be stored, or others have been faster for too long.
 pub(super) async fn change(topic: &impl Topic) -> Result<RestAnswer, RestError> {
     let mut change = Change { topic, until: None, waited_for: None, unsure: None };
-    let mut pause = PAUSE;
+    let mut backoff = Backoff::new(PAUSE, PAUSE_MAX);
     loop {
         let why = match change.attempt().await {
             Ok(answer) => return Ok(answer),
@@ -138,8 +139,7 @@ pub(super) async fn change(topic: &impl Topic) -> Result<RestAnswer, RestError> 
             let why = format!("the change was not stored in time: {why}. {unsure}Try again");
             return Err(RestError::new(50002, why));
         }
-        topic.pause(pause).await;
-        pause = (pause * 2).min(PAUSE_MAX);
+        topic.pause(backoff.next_pause()).await;
     }
 }
 

@@ -54,12 +54,12 @@ impl Reader {
         let leader = self.leaders.of(TOPIC, 0)?;
         let positions = Positions::from([(TOPIC.to_owned(), BTreeMap::from([(0, from)]))]);
         let limits = FetchLimits { wait, partition_bytes: PARTITION_BYTES };
-        let fetched = self.leaders.client(leader).and_then(|client| {
+        let fetched = self.leaders.call(leader, |client| {
             client.read_committed(true);
             client.fetch_batches(&positions, limits)
         });
         // A client that has used up its quota gets an answer without the partition.
-        let found = fetched.inspect_err(|_| self.leaders.close(leader))?.into_iter().next();
+        let found = fetched?.into_iter().next();
         match found.as_ref().map_or(0, |found| found.error_code) {
             0 => Ok(found),
             code => Err(trouble(&format!("{TOPIC}-0"), code)),

@@ -9,8 +9,8 @@ use super::progress::{Position, Progress, Writers};
 use super::reader::Reader;
 use coreline_client::leaders::Leaders;
 use coreline_client::{ClusterAccess, Outage};
-use coreline_connection::{AbortedTransactions, FetchedBatches, OffsetSpec};
-use coreline_formats::log::batch::{RecordBatchHeader, batches, check_crc, for_each_record};
+use coreline_connection::{FetchedBatch, FetchedBatches, OffsetSpec};
+use coreline_formats::log::batch::{RecordBatchHeader, check_crc, for_each_record};
 use coreline_formats::log::compression::DECOMPRESSED_BYTES_MAX;
 use coreline_formats::log::schema_ids::{KnownSchemas, SchemaIds};
 use coreline_io::give_way;
@@ -57,12 +57,9 @@ impl Cursor {
 
     /// Applies whole batches, and moves behind them.
     fn apply(&mut self, fetched: &FetchedBatches, registry: &mut Registry) {
-        let mut aborted = AbortedTransactions::new(fetched.aborted.clone());
-        for (header, range) in batches(&fetched.batches).map_while(Result::ok) {
-            let is_aborted = aborted.contains(header.base_offset.0, header.producer_id.0, header.is_control());
-            let is_left_out = header.is_control() || header.is_transactional() && is_aborted;
-            if let Some(batch) = fetched.batches.get(range).filter(|_| !is_left_out) {
-                self.apply_batch(&header, batch, registry);
+        for FetchedBatch { header, range, is_hidden } in fetched.complete().map_while(Result::ok) {
+            if !is_hidden {
+                self.apply_batch(&header, &fetched.batches[range], registry);
             }
             self.at.next = self.at.next.max(header.next_offset().0);
         }

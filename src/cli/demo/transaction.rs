@@ -26,10 +26,9 @@ impl Transaction {
 
     /// Sends a record to the first partition of a topic: one for each topic.
     pub(super) fn send(&mut self, topic: &str, key: &str, value: &str) -> Result<(), String> {
-        let (producer_id, producer_epoch) = self.producer;
         let bytes = |text: &str| Some(Bytes::copy_from_slice(text.as_bytes()));
         let record = NewRecord { key: bytes(key), value: bytes(value), headers: Vec::new(), timestamp_ms: now_ms() };
-        let sequence = Some(ProducerSequence { producer_id, producer_epoch, first: 0 });
+        let sequence = Some(ProducerSequence::start(self.producer));
         let options = ProduceOptions { compression: Compression::None, acks: -1, sequence };
         let sent = self.client.produce(topic, 0, &[record], options)?;
         check(topic, sent.map_or_else(|refusal| refusal.code, |_| 0))

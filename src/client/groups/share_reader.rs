@@ -1,16 +1,15 @@
 //! A member of a share group that reads one topic, for `coreline consume --share` and the demo.
 
-use super::{Groups, group_id};
+use super::Groups;
 use crate::fetched_records::Fetched;
 use crate::leaders::{Leaders, Topics, trouble};
-use crate::{Outage, Trouble, error_message, str_bytes, topic_name};
-use coreline_connection::{FetchedBatches, OffsetSpec};
+use crate::{Outage, Trouble, error_message};
+use coreline_connection::{FetchedBatches, Member, Membership, OffsetSpec};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{PartitionId, PartitionIndex, TopicId, mix};
 use coreline_formats::protocol::share::client::FetchRequest;
 use coreline_formats::protocol::share::{AcknowledgeType, Acknowledgement, FetchLimits, ShareRequest};
 use coreline_formats::protocol::share::{CLOSE, OPEN};
-use kafka_protocol::messages::ShareGroupHeartbeatRequest;
 use kafka_protocol::messages::share_fetch_response::PartitionData;
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, RandomState};
@@ -36,10 +35,8 @@ struct Session {
 pub struct ShareReader {
     groups: Groups,
     leaders: Leaders,
-    group: String,
     topic: String,
-    member: String,
-    member_epoch: i32,
+    member: Member,
     next_heartbeat: Instant,
     assigned: Vec<PartitionId>,
     /// By the node id of the broker.
@@ -87,10 +84,8 @@ impl ShareReader {
         Self {
             groups,
             leaders,
-            group: group.to_owned(),
             topic: topic.to_owned(),
-            member: format!("{random:016x}{:016x}", mix(random)),
-            member_epoch: 0,
+            member: Member::new(group, format!("{random:016x}{:016x}", mix(random))),
             next_heartbeat: Instant::now(),
             assigned: Vec::new(),
             sessions: BTreeMap::new(),
@@ -152,22 +147,14 @@ impl ShareReader {
     }
 
     fn heartbeat(&mut self) -> Result<(), Trouble> {
-        let request = ShareGroupHeartbeatRequest::default()
-            .with_group_id(group_id(&self.group))
-            .with_member_id(str_bytes(&self.member))
-            .with_member_epoch(self.member_epoch)
-            .with_subscribed_topic_names(Some(vec![topic_name(&self.topic)]));
-        let response = self.groups.call_coordinator(&self.group, |client| client.call(&request), |a| a.error_code)?;
-        let why = format!("{}: {}", self.group, error_message(response.error_code, response.error_message.as_ref()));
-        match ErrorCode::from(response.error_code) {
-            ErrorCode::None => {}
-            ErrorCode::UnknownMemberId | ErrorCode::FencedMemberEpoch => {
-                self.member_epoch = 0;
-                return Err(Trouble::Passing(why));
-            }
-            _ => return Err(Trouble::Lasting(why)),
+        let (request, group) = (self.member.share_heartbeat(&self.topic), self.member.group());
+        let response = self.groups.call_coordinator(group, |client| client.call(&request), |a| a.error_code)?;
+        let why = format!("{group}: {}", error_message(response.error_code, response.error_message.as_ref()));
+        match self.member.advanced(response.error_code, response.member_epoch) {
+            Ok(Membership::Member) => {}
+            Ok(Membership::Rejoin) => return Err(Trouble::Passing(why)),
+            Err(_) => return Err(Trouble::Lasting(why)),
         }
-        self.member_epoch = response.member_epoch;
         self.next_heartbeat =
             Instant::now() + Duration::from_millis(response.heartbeat_interval_ms.unsigned_abs().into());
         if let Some(assignment) = response.assignment {
@@ -193,8 +180,8 @@ impl ShareReader {
         let Session { epoch, partitions: before, held } = self.sessions.remove(&node).unwrap_or_default();
         let partitions = partitions.filter(|partitions| !partitions.is_empty());
         let mut request = ShareRequest {
-            group: Some(self.group.clone()),
-            member: Some(self.member.clone()),
+            group: Some(self.member.group().to_owned()),
+            member: Some(self.member.id().to_owned()),
             epoch: if partitions.is_some() { epoch } else { CLOSE },
             fetch: Some(limits),
             partitions: partitions.iter().flatten().map(|id| (*id, Some(Vec::new()))).collect(),
@@ -205,13 +192,15 @@ impl ShareReader {
             let each = offsets.into_iter().map(|(offset, kind)| Acknowledgement { first: offset, last: offset, kind });
             request.partitions.insert(id, Some(each.collect()));
         }
-        let response = self.leaders.client(node).and_then(|client| client.call(&FetchRequest::new(&request)));
-        let response = response.inspect_err(|_| self.leaders.close(node))?;
+        let response = self.leaders.call(node, |client| client.call(&FetchRequest::new(&request)))?;
         let response = FetchRequest::read(response).map_err(|error| format!("invalid ShareFetch response: {error}"))?;
         if response.error_code != 0 {
             self.leaders.close(node);
-            let why =
-                format!("{}: {}", self.group, error_message(response.error_code, response.error_message.as_ref()));
+            let why = format!(
+                "{}: {}",
+                self.member.group(),
+                error_message(response.error_code, response.error_message.as_ref())
+            );
             let is_lost = matches!(
                 ErrorCode::from(response.error_code),
                 ErrorCode::ShareSessionNotFound
@@ -281,7 +270,9 @@ impl ShareReader {
                 .iter()
                 .all(|id| all.get(&(self.topic.clone(), id.index.0)).is_some_and(|each| each.lag == Some(0)))
         };
-        holds_nothing && !self.assigned.is_empty() && self.groups.share_offsets(&self.group).is_ok_and(is_drained)
+        holds_nothing
+            && !self.assigned.is_empty()
+            && self.groups.share_offsets(self.member.group()).is_ok_and(is_drained)
     }
 
     /// Returns for how long requests have been failing.
@@ -295,8 +286,8 @@ impl ShareReader {
         for node in self.sessions.keys().copied().collect::<Vec<_>>() {
             result = result.and(self.fetch(node, None, FetchLimits::default(), &mut Vec::new()));
         }
-        if self.member_epoch > 0 {
-            self.member_epoch = -1;
+        if self.member.epoch() > 0 {
+            self.member = self.member.leaving();
             // If this fails, the member is removed after its session timeout.
             let _ = self.heartbeat();
         }

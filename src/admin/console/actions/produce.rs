@@ -89,9 +89,7 @@ fn plan(input: &Input) -> Result<Plan, Refusal> {
         let sent = leaders.client(leader)?.produce(&name, partition, &[record], options);
         let offset =
             sent.map_err(|why| format!("{why}. The record may have been stored: check before you send it again"))?;
-        let offset = offset.map_err(|refusal| {
-            error_reason(refusal.code, Some(refusal.records.first().map_or(&refusal.message, |(_, why)| why)))
-        })?;
+        let offset = offset.map_err(|refusal| error_reason(refusal.code, Some(refusal.reason())))?;
         let record =
             address(&["console", "topics", &name, "records", &partition.to_string(), &offset.to_string()], &[]);
         Ok(if may_read { record } else { page_of(&name) })

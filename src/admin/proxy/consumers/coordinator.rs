@@ -1,19 +1,19 @@
-//! Requests to the coordinator of a group. Members use the consumer protocol (KIP-848), in which no request blocks during a
-//! rebalance, and the broker computes the assignment.
+//! Drives a [`Member`] asynchronously. It uses the consumer protocol (KIP-848), in which no request blocks during a rebalance, and
+//! the broker computes the assignment.
 
 use super::positions::Assignment;
 use crate::proxy::caller::{Caller, RETRY_BACKOFF};
 use coreline_client::groups::{TopicPartition, group_id};
 use coreline_client::{str_bytes, topic_name};
+use coreline_connection::{
+    Commit, CoordinatorKind, Member, Membership, commit_errors, commit_request, coordinator_of, coordinator_request,
+};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::TopicId;
 use coreline_rest::{ApiError, code};
-use kafka_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
-use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
 use kafka_protocol::messages::{
-    ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, FindCoordinatorRequest, OffsetCommitRequest,
-    OffsetCommitResponse, OffsetFetchRequest, OffsetFetchResponse,
+    ConsumerGroupHeartbeatResponse, OffsetCommitResponse, OffsetFetchRequest, OffsetFetchResponse,
 };
 use kafka_protocol::protocol::Request;
 use std::collections::BTreeMap;
@@ -25,9 +25,6 @@ const FIND_VERSION: i16 = 3;
 const COMMIT_VERSION: i16 = 9;
 const FETCH_VERSION: i16 = 7;
 const HEARTBEAT_VERSION: i16 = 1;
-/// The member epochs with which a member joins and leaves.
-const JOINING: i32 = 0;
-const LEAVING: i32 = -1;
 /// How long a request is repeated while the group has no coordinator.
 const RETRY_MAX: Duration = Duration::from_secs(15);
 
@@ -54,10 +51,9 @@ pub(super) enum Beat {
 /// One consumer's view of its group.
 #[derive(Debug)]
 pub(super) struct Coordinator {
-    group: String,
-    member_id: String,
-    /// `None` unless the consumer has tried to join.
-    epoch: Option<i32>,
+    member: Member,
+    /// True if the consumer has tried to join, and has not left since.
+    is_member: bool,
     /// How long the coordinator waits for the member to release a partition.
     rebalance_timeout_ms: i32,
     node_id: Option<i32>,
@@ -73,7 +69,7 @@ fn by_topic<K: Ord, V>(values: impl Iterator<Item = (K, V)>) -> impl Iterator<It
 impl Coordinator {
     pub(super) fn new(group: &str, member_id: String, rebalance_timeout: Duration) -> Self {
         let rebalance_timeout_ms = rebalance_timeout.as_millis().try_into().unwrap_or(i32::MAX);
-        Self { group: group.to_owned(), member_id, epoch: None, rebalance_timeout_ms, node_id: None }
+        Self { member: Member::new(group, member_id), is_member: false, rebalance_timeout_ms, node_id: None }
     }
 
     /// Sends a request until `check` accepts the response, or finds an error that is not retriable.
@@ -102,15 +98,10 @@ impl Coordinator {
         if let Some(node_id) = self.node_id {
             return Ok(node_id);
         }
-        let request = FindCoordinatorRequest::default().with_key(str_bytes(&self.group));
-        let found = caller.call_here(FIND_VERSION, request).await?;
+        let request = coordinator_request(CoordinatorKind::Group, self.member.group(), FIND_VERSION);
+        let found = coordinator_of(caller.call_here(FIND_VERSION, request).await?, FIND_VERSION);
         ApiError::check(found.error_code, found.error_message.as_deref())?;
         Ok(*self.node_id.insert(found.node_id.0))
-    }
-
-    fn heartbeat_request(&self, epoch: i32) -> ConsumerGroupHeartbeatRequest {
-        let request = ConsumerGroupHeartbeatRequest::default().with_group_id(group_id(&self.group));
-        request.with_member_id(str_bytes(&self.member_id)).with_member_epoch(epoch)
     }
 
     /// Joins the group or stays in it. Every heartbeat has all fields, so it does not matter whether the previous one arrived.
@@ -124,22 +115,19 @@ impl Coordinator {
             Topics::Named(names) => (&names[..], ""),
             Topics::Matching(pattern) => (&[][..], pattern.as_str()),
         };
-        let owned = by_topic(owned.map(|(at, topic_id)| (topic_id, at.1)));
-        let owned =
-            owned.map(|(id, partitions)| TopicPartitions::default().with_topic_id(id.0).with_partitions(partitions));
-        let epoch = *self.epoch.get_or_insert(JOINING);
-        let request = self
-            .heartbeat_request(epoch)
-            .with_rebalance_timeout_ms(self.rebalance_timeout_ms)
-            .with_subscribed_topic_names(Some(names.iter().map(|name| topic_name(name)).collect()))
-            .with_subscribed_topic_regex(Some(str_bytes(pattern)))
-            .with_topic_partitions(Some(owned.collect()));
-        let response = self.call(caller, HEARTBEAT_VERSION, request, check_heartbeat).await?;
-        if response.error_code != 0 {
-            self.epoch = Some(JOINING);
-            return Ok(Beat::Fenced);
+        let owned = by_topic(owned.map(|(at, topic_id)| (topic_id.0, at.1)));
+        let request = self.member.full_consumer_heartbeat(names, owned, self.rebalance_timeout_ms);
+        let request = request.with_subscribed_topic_regex(Some(str_bytes(pattern)));
+        self.is_member = true;
+        let response = self.call(caller, HEARTBEAT_VERSION, request, check_coordinator).await?;
+        match self.member.advanced(response.error_code, response.member_epoch) {
+            Ok(Membership::Member) => {}
+            Ok(Membership::Rejoin) => return Ok(Beat::Fenced),
+            Err(refusal) if refusal == ErrorCode::UnsupportedVersion.code() => {
+                return Err(ApiError::new(code::ILLEGAL_STATE, "a subscription requires the feature group.version=1"));
+            }
+            Err(refusal) => return Err(ApiError::of_kafka(refusal.into(), response.error_message.as_deref())),
         }
-        self.epoch = Some(response.member_epoch);
         let (image, mut assignment) = (caller.newest_image().await?, Assignment::new());
         for assigned in response.assignment.into_iter().flat_map(|assignment| assignment.topic_partitions) {
             // A topic that this node does not know yet is in the next response again.
@@ -151,8 +139,9 @@ impl Coordinator {
 
     /// Leaves the group. If that fails, the coordinator removes the member after its session timeout.
     pub(super) async fn leave(&mut self, caller: &Caller) {
-        if self.epoch.take().is_some() {
-            let _ = self.call(caller, HEARTBEAT_VERSION, self.heartbeat_request(LEAVING), check_heartbeat).await;
+        if std::mem::take(&mut self.is_member) {
+            let request = self.member.leaving().consumer_heartbeat();
+            let _ = self.call(caller, HEARTBEAT_VERSION, request, check_coordinator).await;
         }
     }
 
@@ -160,22 +149,13 @@ impl Coordinator {
         if commits.is_empty() {
             return Ok(());
         }
-        let partitions = commits.iter().map(|((topic, index), (offset, metadata))| {
-            let partition = OffsetCommitRequestPartition::default().with_partition_index(*index);
-            (topic, partition.with_committed_offset(*offset).with_committed_metadata(Some(str_bytes(metadata))))
-        });
-        let topics = by_topic(partitions)
-            .map(|(name, all)| OffsetCommitRequestTopic::default().with_name(topic_name(name)).with_partitions(all));
-        let mut request =
-            OffsetCommitRequest::default().with_group_id(group_id(&self.group)).with_topics(topics.collect());
-        if let Some(epoch) = self.epoch {
-            request = request.with_member_id(str_bytes(&self.member_id)).with_generation_id_or_member_epoch(epoch);
-        }
+        let commits = commits
+            .iter()
+            .map(|((topic, index), (next, metadata))| (&**topic, *index, Commit { metadata, ..Commit::at(*next) }));
+        let request =
+            if self.is_member { self.member.commit(commits) } else { commit_request(self.member.group(), commits) };
         let check = |response: &OffsetCommitResponse| {
-            response.topics.iter().try_for_each(|topic| {
-                let check = |index, error_code| check_partition(&topic.name, index, error_code);
-                topic.partitions.iter().try_for_each(|partition| check(partition.partition_index, partition.error_code))
-            })
+            commit_errors(response).try_for_each(|(topic, index, code)| check_partition(topic, index, code))
         };
         self.call(caller, COMMIT_VERSION, request, check).await.map(drop)
     }
@@ -189,7 +169,8 @@ impl Coordinator {
         let topics = by_topic(partitions.iter().map(|(topic, index)| (topic, *index))).map(|(name, all)| {
             OffsetFetchRequestTopic::default().with_name(topic_name(name)).with_partition_indexes(all)
         });
-        let request = OffsetFetchRequest::default().with_group_id(group_id(&self.group)).with_require_stable(true);
+        let request =
+            OffsetFetchRequest::default().with_group_id(group_id(self.member.group())).with_require_stable(true);
         let check = |response: &OffsetFetchResponse| {
             ApiError::check(response.error_code, None)?;
             response.topics.iter().try_for_each(|topic| {
@@ -213,13 +194,8 @@ fn check_partition(topic: &str, index: i32, error_code: i16) -> Result<(), ApiEr
     ApiError::check(error_code, None).map_err(|error| error.at(format_args!("{topic}-{index}")))
 }
 
-/// Accepts the errors after which a member joins again.
-fn check_heartbeat(response: &ConsumerGroupHeartbeatResponse) -> Result<(), ApiError> {
-    match ErrorCode::from(response.error_code) {
-        ErrorCode::UnknownMemberId | ErrorCode::FencedMemberEpoch => Ok(()),
-        ErrorCode::UnsupportedVersion => {
-            Err(ApiError::new(code::ILLEGAL_STATE, "a subscription requires the feature group.version=1"))
-        }
-        _ => ApiError::check(response.error_code, response.error_message.as_deref()),
-    }
+/// Fails if a heartbeat must be repeated. What any other error means is up to the member.
+fn check_coordinator(response: &ConsumerGroupHeartbeatResponse) -> Result<(), ApiError> {
+    let error = ApiError::check(response.error_code, response.error_message.as_deref()).err();
+    error.filter(ApiError::is_retriable).map_or(Ok(()), Err)
 }

@@ -1,0 +1,214 @@
+//! Consuming: Fetch and ListOffsets requests, their responses, and which fetched batches a consumer sees. Only the methods of
+//! [`Client`] perform I/O. The caller keeps its positions.
+
+use super::{Client, ClientResult, topic_name};
+use bytes::Bytes;
+use coreline_formats::log::batch::{BatchError, RecordBatchHeader, batches};
+use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use kafka_protocol::messages::{BrokerId, FetchRequest, FetchResponse, ListOffsetsRequest, ListOffsetsResponse};
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::time::Duration;
+
+/// The last version of Fetch that identifies topics by name, not by id. Older brokers get the highest version that they support.
+pub const FETCH_VERSION: i16 = 12;
+/// The highest version of ListOffsets that this client sends.
+pub const LIST_OFFSETS_VERSION: i16 = 7;
+
+/// The next offset to read in each partition, by topic.
+pub type Positions = BTreeMap<String, BTreeMap<i32, i64>>;
+
+/// Limits of a fetch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct FetchLimits {
+    /// The longest time that the broker waits for the first byte.
+    pub wait: Duration,
+    /// Bytes of each partition. The broker exceeds this limit if the first batch is larger.
+    pub partition_bytes: i32,
+}
+
+/// The result of a fetch for one partition.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FetchedBatches {
+    /// The topic.
+    pub topic: String,
+    /// The partition's index.
+    pub partition: i32,
+    /// Kafka's error code; 0 if there is none.
+    pub error_code: i16,
+    /// The high watermark.
+    pub high_watermark: i64,
+    /// Record batches. The first one may begin before the requested offset, and the last one may be cut off.
+    pub batches: Bytes,
+    /// First offset and producer id of the aborted transactions in them, for a client that reads committed records only.
+    pub aborted: Vec<(i64, i64)>,
+}
+
+/// One of the [`FetchedBatches`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FetchedBatch {
+    /// Its header.
+    pub header: RecordBatchHeader,
+    /// Its place in [`FetchedBatches::batches`].
+    pub range: Range<usize>,
+    /// True for a control batch, and for one of an aborted transaction. A consumer only moves its position past it.
+    pub is_hidden: bool,
+}
+
+impl FetchedBatches {
+    /// Returns the complete batches: brokers may cut off the last one. Ends after the first error.
+    pub fn complete(&self) -> impl Iterator<Item = Result<FetchedBatch, BatchError>> + '_ {
+        // The aborted transactions that begin later, and the producer ids of those that are open at the current batch.
+        let (mut upcoming, mut open) = (self.aborted.clone(), BTreeSet::new());
+        upcoming.sort_by_key(|(first_offset, _)| Reverse(*first_offset));
+        let complete = batches(&self.batches).take_while(|batch| !matches!(batch, Err(BatchError::Truncated { .. })));
+        complete.map(move |batch| {
+            let (header, range) = batch?;
+            while let Some((_, producer)) = upcoming.pop_if(|(first_offset, _)| *first_offset <= header.base_offset.0) {
+                open.insert(producer);
+            }
+            if header.is_control() {
+                open.remove(&header.producer_id.0);
+            }
+            let is_hidden = header.is_control() || header.is_transactional() && open.contains(&header.producer_id.0);
+            Ok(FetchedBatch { header, range, is_hidden })
+        })
+    }
+}
+
+/// The offset to look up with ListOffsets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OffsetSpec {
+    /// The log start offset.
+    Earliest,
+    /// The high watermark; the last stable offset if the client reads committed records only.
+    Latest,
+    /// The first record with this timestamp or a later one, in milliseconds since the epoch.
+    At(i64),
+}
+
+/// Creates a Fetch request without a session, from the given position in each partition.
+pub fn fetch_request<'a>(
+    positions: impl IntoIterator<Item = (&'a str, &'a BTreeMap<i32, i64>)>,
+    limits: FetchLimits,
+) -> FetchRequest {
+    let partition = |(p, offset): (&i32, &i64)| {
+        FetchPartition::default()
+            .with_partition(*p)
+            .with_current_leader_epoch(-1)
+            .with_fetch_offset(*offset)
+            .with_last_fetched_epoch(-1)
+            .with_log_start_offset(-1)
+            .with_partition_max_bytes(limits.partition_bytes)
+    };
+    let topic = |(topic, partitions): (&str, &BTreeMap<i32, i64>)| {
+        FetchTopic::default().with_topic(topic_name(topic)).with_partitions(partitions.iter().map(partition).collect())
+    };
+    FetchRequest::default()
+        .with_replica_id(BrokerId(-1))
+        .with_max_wait_ms(i32::try_from(limits.wait.as_millis()).unwrap_or(i32::MAX))
+        .with_min_bytes(1)
+        .with_max_bytes(50 << 20)
+        .with_session_epoch(-1)
+        .with_topics(positions.into_iter().map(topic).collect())
+}
+
+/// Returns what a Fetch response has for each partition.
+pub fn fetched(response: FetchResponse) -> impl Iterator<Item = FetchedBatches> {
+    response.responses.into_iter().flat_map(|topic| {
+        topic.partitions.into_iter().map(move |p| FetchedBatches {
+            topic: topic.topic.as_str().to_owned(),
+            partition: p.partition_index,
+            error_code: p.error_code,
+            high_watermark: p.high_watermark,
+            batches: p.records.unwrap_or_default(),
+            aborted: p.aborted_transactions.iter().flatten().map(|txn| (txn.first_offset, txn.producer_id.0)).collect(),
+        })
+    })
+}
+
+/// Creates a request for an offset of each of some partitions, which are given by topic.
+#[must_use]
+pub fn list_offsets_request(
+    wanted: &BTreeMap<&str, Vec<i32>>,
+    spec: OffsetSpec,
+    committed: bool,
+) -> ListOffsetsRequest {
+    let timestamp = match spec {
+        OffsetSpec::Earliest => -2,
+        OffsetSpec::Latest => -1,
+        OffsetSpec::At(ms) => ms,
+    };
+    let partition = |p: &i32| ListOffsetsPartition::default().with_partition_index(*p).with_timestamp(timestamp);
+    let topic = |(topic, partitions): (&&str, &Vec<i32>)| {
+        ListOffsetsTopic::default()
+            .with_name(topic_name(topic))
+            .with_partitions(partitions.iter().map(partition).collect())
+    };
+    ListOffsetsRequest::default()
+        .with_replica_id(BrokerId(-1))
+        .with_isolation_level(committed.into())
+        .with_topics(wanted.iter().map(topic).collect())
+}
+
+/// Returns the offset or Kafka's error code by topic and partition.
+#[must_use]
+pub fn listed_offsets(response: &ListOffsetsResponse) -> BTreeMap<(String, i32), Result<i64, i16>> {
+    let mut found = BTreeMap::new();
+    for topic in &response.topics {
+        for p in &topic.partitions {
+            let offset = if p.error_code == 0 { Ok(p.offset) } else { Err(p.error_code) };
+            found.insert((topic.name.0.to_string(), p.partition_index), offset);
+        }
+    }
+    found
+}
+
+impl Client {
+    /// Sets the isolation level of later fetches and offset look-ups: `read_committed` if true, else `read_uncommitted`, which
+    /// is the default.
+    pub fn read_committed(&mut self, committed: bool) {
+        self.committed = committed;
+    }
+
+    /// Fetches from the given position in each partition. The caller decodes the batches.
+    ///
+    /// # Errors
+    /// See [`ClientError`].
+    pub fn fetch_batches(&mut self, positions: &Positions, limits: FetchLimits) -> ClientResult<Vec<FetchedBatches>> {
+        let positions = positions.iter().map(|(topic, partitions)| (topic.as_str(), partitions));
+        let request = fetch_request(positions, limits).with_isolation_level(i8::from(self.committed));
+        let version = self.version_of::<FetchRequest>()?.min(FETCH_VERSION);
+        Ok(fetched(self.call_version(&request, version)?).collect())
+    }
+
+    /// Looks up an offset of each partition. Returns the offset or Kafka's error code by partition; the offset is -1 if no
+    /// record has the timestamp or a later one.
+    ///
+    /// # Errors
+    /// See [`ClientError`].
+    pub fn list_offsets(
+        &mut self,
+        topic: &str,
+        partitions: &[i32],
+        spec: OffsetSpec,
+    ) -> ClientResult<BTreeMap<i32, Result<i64, i16>>> {
+        let found = self.list_offsets_of(&BTreeMap::from([(topic, partitions.to_vec())]), spec)?;
+        Ok(found.into_iter().map(|((_, partition), offset)| (partition, offset)).collect())
+    }
+
+    /// Looks up offsets like [`list_offsets`](Self::list_offsets), in several topics with one request.
+    ///
+    /// # Errors
+    /// See [`ClientError`].
+    pub fn list_offsets_of(
+        &mut self,
+        wanted: &BTreeMap<&str, Vec<i32>>,
+        spec: OffsetSpec,
+    ) -> ClientResult<BTreeMap<(String, i32), Result<i64, i16>>> {
+        let version = self.version_of::<ListOffsetsRequest>()?.min(LIST_OFFSETS_VERSION);
+        Ok(listed_offsets(&self.call_version(&list_offsets_request(wanted, spec, self.committed), version)?))
+    }
+}
