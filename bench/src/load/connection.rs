@@ -1,16 +1,21 @@
 //! Connections of the load generator. They pipeline requests, and use fixed versions instead of negotiating them.
 
 use super::LoadError;
-use coreline_connection::{ConnectOptions, Socket, encode_request};
+use bytes::BytesMut;
+use coreline_connection::{ConnectOptions, Socket, decode_response, encode_request, read_frame};
 use kafka_protocol::protocol::{Decodable, HeaderVersion, Request};
 use std::io::{self, BufReader, Read, Write};
+use std::sync::atomic::{AtomicI32, Ordering};
 
-/// A connection that two threads may share: one sends, the other receives.
+/// A connection that two threads may share: one sends, the other receives. Responses come in the order of the requests.
 #[derive(Debug)]
 pub(super) struct Connection {
     socket: Socket,
     pub(super) address: String,
     client_id: String,
+    /// The correlation ids of the next request and of the next response.
+    sent: AtomicI32,
+    received: AtomicI32,
 }
 
 impl Connection {
@@ -18,25 +23,18 @@ impl Connection {
     pub(super) fn open(address: &str, options: &ConnectOptions) -> Result<Self, LoadError> {
         let socket = Socket::open(address, options)?;
         socket.log_in(address, options)?;
-        Ok(Self { socket, address: address.to_owned(), client_id: options.client_id.clone() })
+        let (address, client_id) = (address.to_owned(), options.client_id.clone());
+        Ok(Self { socket, address, client_id, sent: 1.into(), received: 1.into() })
     }
 
     fn failed(&self, cause: io::Error) -> LoadError {
         LoadError::Connection { address: self.address.clone(), cause }
     }
 
-    /// Appends a request to `frames`, which [`Connection::send_frames`] sends.
-    pub(super) fn frame<Q: Request>(
-        &self,
-        frames: &mut Vec<u8>,
-        request: &Q,
-        version: i16,
-        correlation_id: i32,
-    ) -> Result<(), LoadError> {
-        let invalid = |what: String| self.failed(io::Error::new(io::ErrorKind::InvalidInput, what));
-        let frame = encode_request(request, version, correlation_id, &self.client_id).map_err(invalid)?;
-        frames.extend_from_slice(&frame);
-        Ok(())
+    /// Encodes the next request, which [`Connection::send_frames`] must send.
+    pub(super) fn frame<Q: Request>(&self, request: &Q, version: i16) -> Result<BytesMut, LoadError> {
+        encode_request(request, version, self.sent.fetch_add(1, Ordering::Relaxed), &self.client_id)
+            .map_err(|what| self.failed(io::Error::new(io::ErrorKind::InvalidInput, what)))
     }
 
     /// Sends several requests with one system call.
@@ -45,62 +43,33 @@ impl Connection {
     }
 
     /// Returns a buffered reader of the responses. Nothing else may receive from this connection while the reader exists.
-    pub(super) fn responses(&self) -> Responses<'_> {
-        Responses { connection: self, reader: BufReader::with_capacity(64 << 10, &self.socket) }
+    pub(super) fn buffered(&self) -> BufReader<&Socket> {
+        BufReader::with_capacity(64 << 10, &self.socket)
     }
 
     /// Sends a request.
-    pub(super) fn send<Q: Request>(&self, request: &Q, version: i16, correlation_id: i32) -> Result<(), LoadError> {
-        let invalid = |what: String| self.failed(io::Error::new(io::ErrorKind::InvalidInput, what));
-        let frame = encode_request(request, version, correlation_id, &self.client_id).map_err(invalid)?;
-        (&self.socket).write_all(&frame).map_err(|e| self.failed(e))
+    pub(super) fn send<Q: Request>(&self, request: &Q, version: i16) -> Result<(), LoadError> {
+        self.send_frames(&self.frame(request, version)?)
     }
 
-    /// Receives the next response, which must have this correlation id.
-    pub(super) fn receive<P: Decodable + HeaderVersion>(
-        &self,
-        version: i16,
-        correlation_id: i32,
-    ) -> Result<P, LoadError> {
-        self.receive_from(&mut &self.socket, version, correlation_id)
+    /// Receives the next response.
+    pub(super) fn receive<P: Decodable + HeaderVersion>(&self, version: i16) -> Result<P, LoadError> {
+        self.receive_from(&mut &self.socket, version)
     }
 
-    fn receive_from<P: Decodable + HeaderVersion>(
+    /// Receives the next response from the [buffer](Connection::buffered).
+    pub(super) fn receive_from<P: Decodable + HeaderVersion>(
         &self,
         reader: &mut impl Read,
         version: i16,
-        correlation_id: i32,
     ) -> Result<P, LoadError> {
-        let frame = coreline_connection::read_frame(reader).map_err(|e| self.failed(e))?;
-        let invalid = |what: String| self.failed(io::Error::new(io::ErrorKind::InvalidData, what));
-        coreline_connection::decode_response(frame, version, correlation_id).map_err(invalid)
+        let frame = read_frame(reader).map_err(|e| self.failed(e))?;
+        decode_response(frame, version, self.received.fetch_add(1, Ordering::Relaxed))
+            .map_err(|what| self.failed(io::Error::new(io::ErrorKind::InvalidData, what)))
     }
 
     /// Closes both directions, so that a thread that receives gets an error.
     pub(super) fn shutdown(&self) {
         self.socket.shutdown();
-    }
-}
-
-/// Reads the responses of a connection with few system calls.
-#[derive(Debug)]
-pub(super) struct Responses<'a> {
-    connection: &'a Connection,
-    reader: BufReader<&'a Socket>,
-}
-
-impl Responses<'_> {
-    /// Receives the next response, which must have this correlation id.
-    pub(super) fn receive<P: Decodable + HeaderVersion>(
-        &mut self,
-        version: i16,
-        correlation_id: i32,
-    ) -> Result<P, LoadError> {
-        self.connection.receive_from(&mut self.reader, version, correlation_id)
-    }
-
-    /// True if at least a part of another response is buffered.
-    pub(super) fn has_more(&self) -> bool {
-        !self.reader.buffer().is_empty()
     }
 }

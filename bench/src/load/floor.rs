@@ -6,14 +6,15 @@
 //! latency depends on the core's distance from the device's interrupt and on its sleep states, which are properties of
 //! the machine and not of the broker. A second flush is measured on the core of the load generator.
 
-use super::batch::BatchBuilder;
+use super::batch::StampedBatches;
 use super::connection::Connection;
 use super::latency_histograms::LatencyHistograms;
 use super::partition_shares::Share;
-use super::produce::{PRODUCE_VERSION, Phases, check_produced, produce_request};
+use super::phases::Phases;
+use super::producer::{PRODUCE_VERSION, receive_acknowledgement};
 use super::results::{Floor, Measured, RunResult};
 use super::{LoadError, Workload, broker_process};
-use kafka_protocol::messages::ProduceResponse;
+use coreline_connection::produce_request;
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -46,7 +47,13 @@ pub(super) fn run(workload: &Workload, shares: &[Share]) -> Result<RunResult, Lo
     let write_failed = |cause: io::Error| LoadError::Workload(format!("{}: {cause}", dir.display()));
     let echo_failed = |cause| LoadError::Connection { address: "the local echo server".to_owned(), cause };
     let mut echo = Echo::start(workload.record_size, core).map_err(echo_failed)?;
-    let mut producer = Producer::open(workload, &shares[0])?;
+    let connection = Connection::open(&shares[0].address, &workload.connection())?;
+    let mut builder = StampedBatches::new(workload.record_size);
+    let mut produce = || {
+        let batches = [(shares[0].partitions[0], builder.build([0].into_iter()))];
+        connection.send(&produce_request(workload.acks, [(&*workload.topic, batches)]), PRODUCE_VERSION)?;
+        receive_acknowledgement(&connection)
+    };
     let phases = Phases::new(workload);
     let [mut acked, mut flushed, mut flushed_on_load_core, mut echoed] = [(); 4].map(|()| LatencyHistograms::new());
     let (mut records, mut before) = (0_u64, None);
@@ -66,7 +73,7 @@ pub(super) fn run(workload: &Workload, shares: &[Share]) -> Result<RunResult, Lo
             }
             Ok::<_, LoadError>(())
         };
-        timed(&mut acked, &mut || producer.produce())?;
+        timed(&mut acked, &mut produce)?;
         timed(&mut flushed_on_load_core, &mut || disk.flush().map_err(write_failed))?;
         timed(&mut echoed, &mut || echo.round_trip().map_err(echo_failed))?;
         let at = phases.now();
@@ -93,32 +100,6 @@ pub(super) fn run(workload: &Workload, shares: &[Share]) -> Result<RunResult, Lo
         flush_from_load: Some(flushed_on_load_core.report("one write + fdatasync, on the load generator's core")),
     };
     Ok(RunResult { floor: Some(floor), ..RunResult::new(workload, measured) })
-}
-
-/// Sends one record and waits for its acknowledgement.
-struct Producer<'a> {
-    workload: &'a Workload,
-    connection: Connection,
-    partition: i32,
-    builder: BatchBuilder,
-    correlation_id: i32,
-}
-
-impl<'a> Producer<'a> {
-    fn open(workload: &'a Workload, share: &Share) -> Result<Self, LoadError> {
-        let builder = BatchBuilder::new(workload.record_size);
-        let connection = Connection::open(&share.address, &workload.connection())?;
-        Ok(Self { workload, connection, partition: share.partitions[0], builder, correlation_id: 0 })
-    }
-
-    fn produce(&mut self) -> Result<(), LoadError> {
-        self.correlation_id += 1;
-        let records = self.builder.build([0].into_iter());
-        let request = produce_request(&self.workload.topic, self.workload.acks, [(self.partition, records)]);
-        self.connection.send(&request, PRODUCE_VERSION, self.correlation_id)?;
-        let acked: ProduceResponse = self.connection.receive(PRODUCE_VERSION, self.correlation_id)?;
-        check_produced(&self.workload.topic, &acked)
-    }
 }
 
 /// A preallocated file, opened for direct I/O, and deleted on drop.

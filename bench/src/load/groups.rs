@@ -9,21 +9,16 @@ use super::broker_process::{Sample, sample};
 use super::connection::Connection;
 use super::group_members::{Members, Protocol};
 use super::results::append_json;
+use super::topics::{create_if_missing, new_topic, wait_until_ready};
 use super::{LoadError, TIMEOUT};
-use coreline_connection::{Client, ConnectOptions, Security, topic_name};
+use coreline_connection::{Client, Commit, ConnectOptions, CoordinatorKind, Security, commit_errors, commit_request};
 use hdrhistogram::Histogram;
-use kafka_protocol::messages::create_topics_request::CreatableTopic;
-use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
-use kafka_protocol::messages::{
-    CreateTopicsRequest, FindCoordinatorRequest, GroupId, ListGroupsRequest, OffsetCommitRequest, OffsetCommitResponse,
-};
-use kafka_protocol::protocol::StrBytes;
+use kafka_protocol::messages::{ListGroupsRequest, OffsetCommitRequest};
 use serde_json::{Value, json};
 use std::fmt::Write as _;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-const TOPIC_ALREADY_EXISTS: i16 = 36;
 const COMMIT: i16 = 8;
 
 /// The kind of load.
@@ -128,27 +123,18 @@ pub fn run(workload: &GroupsWorkload) -> Result<String, LoadError> {
 /// Creates the topic, and waits until the coordinators are available.
 fn prepare(workload: &GroupsWorkload) -> Result<(), LoadError> {
     let mut client = Client::connect(&workload.bootstrap_server, workload.connection())?;
-    let topic =
-        CreatableTopic::default().with_name(topic_name(&workload.topic)).with_num_partitions(workload.partitions);
-    let request = CreateTopicsRequest::default().with_timeout_ms(60_000);
-    let made = client.call(&request.with_topics(vec![topic.with_replication_factor(1)]))?;
-    if let Some(topic) = made.topics.first().filter(|t| ![0, TOPIC_ALREADY_EXISTS].contains(&t.error_code)) {
-        return Err(LoadError::Refused { what: format!("CreateTopics {}", workload.topic), code: topic.error_code });
-    }
-    let deadline = Instant::now() + TIMEOUT;
-    let find = FindCoordinatorRequest::default().with_coordinator_keys(vec![StrBytes::from_static_str("bench")]);
-    let mut code = -1;
-    while Instant::now() < deadline {
-        code = client.call(&find)?.coordinators.first().map_or(-1, |c| c.error_code);
+    create_if_missing(&mut client, new_topic(&workload.topic, workload.partitions, 1))?;
+    wait_until_ready(|| {
+        let code = match client.find_coordinator(CoordinatorKind::Group, "bench")?.error_code {
+            0 => client.call(&ListGroupsRequest::default())?.error_code,
+            code => code,
+        };
         if code == 0 {
-            code = client.call(&ListGroupsRequest::default())?.error_code;
+            Ok(())
+        } else {
+            Err(LoadError::Refused { what: "no group coordinator is available".to_owned(), code })
         }
-        if code == 0 {
-            return Ok(());
-        }
-        std::thread::sleep(Duration::from_millis(20));
-    }
-    Err(LoadError::Refused { what: "no group coordinator is available after a minute".to_owned(), code })
+    })
 }
 
 fn cpu_sample(workload: &GroupsWorkload) -> Option<Sample> {
@@ -247,37 +233,30 @@ fn rebalance(workload: &GroupsWorkload) -> Result<Report, LoadError> {
 }
 
 fn commit_of(workload: &GroupsWorkload, group: usize, offset: i64) -> OffsetCommitRequest {
-    let partition = |index: i32| {
-        let partition = OffsetCommitRequestPartition::default().with_partition_index(index % workload.partitions);
-        partition.with_committed_offset(offset).with_committed_metadata(Some(StrBytes::default()))
-    };
-    let topic = OffsetCommitRequestTopic::default().with_name(topic_name(&workload.topic));
-    let group = GroupId(StrBytes::from_string(format!("bench-commits-{group}")));
-    let request = OffsetCommitRequest::default().with_group_id(group).with_generation_id_or_member_epoch(-1);
-    request.with_topics(vec![topic.with_partitions((0..workload.offsets).map(partition).collect())])
+    let commits =
+        (0..workload.offsets).map(|index| (&*workload.topic, index % workload.partitions, Commit::at(offset)));
+    commit_request(&format!("bench-commits-{group}"), commits)
 }
 
 /// Commits offsets on one connection until `end`. Returns the number of commits and their latencies.
 fn commit_until(workload: &GroupsWorkload, number: usize, end: Instant) -> Result<(u64, Histogram<u64>), LoadError> {
     let connection = Connection::open(&workload.bootstrap_server, &workload.connection())?;
-    let (mut histogram, mut responses, mut frames) = (histogram(), connection.responses(), Vec::new());
+    let (mut histogram, mut responses, mut frames) = (histogram(), connection.buffered(), Vec::new());
     let (mut count, mut sent, mut times) = (0u64, 0i32, std::collections::VecDeque::new());
     loop {
         // Reads all buffered responses first, so that the next commits share one system call.
-        while !responses.has_more() && times.len() < workload.in_flight && Instant::now() < end {
+        while responses.buffer().is_empty() && times.len() < workload.in_flight && Instant::now() < end {
             let group = (number + sent as usize * workload.connections) % workload.groups;
-            connection.frame(&mut frames, &commit_of(workload, group, i64::from(sent)), COMMIT, sent)?;
-            times.push_back((sent, Instant::now()));
+            frames.extend_from_slice(&connection.frame(&commit_of(workload, group, i64::from(sent)), COMMIT)?);
+            times.push_back(Instant::now());
             sent = sent.wrapping_add(1) & i32::MAX;
         }
         if !frames.is_empty() {
             connection.send_frames(&frames)?;
             frames.clear();
         }
-        let Some((id, at)) = times.pop_front() else { return Ok((count, histogram)) };
-        let response: OffsetCommitResponse = responses.receive(COMMIT, id)?;
-        let codes = response.topics.iter().flat_map(|t| &t.partitions).map(|p| p.error_code);
-        if let Some(code) = codes.into_iter().find(|code| *code != 0) {
+        let Some(at) = times.pop_front() else { return Ok((count, histogram)) };
+        if let Some((_, _, code)) = commit_errors(&connection.receive_from(&mut responses, COMMIT)?).next() {
             return Err(LoadError::Refused { what: "OffsetCommit".to_owned(), code });
         }
         count += 1;

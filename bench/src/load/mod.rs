@@ -14,12 +14,15 @@
 //!
 //! Three loads are separate: `groups` for group coordinators; `records`, which sends a number of records as a normal
 //! producer does; and [`suite`], which compares clusters over whole sets of workloads.
+//!
+//! All loads run on one `producer` and one `consumer`. They differ in when they send which records, and in what they measure.
 
 mod batch;
 mod broker_counters;
 mod broker_process;
 mod connection;
 mod consume;
+mod consumer;
 mod floor;
 mod group_members;
 mod groups;
@@ -29,15 +32,17 @@ mod markdown_table;
 mod one;
 mod partition_shares;
 mod pending_requests;
+mod phases;
 mod probe;
 mod produce;
+mod producer;
 mod records;
 mod results;
 pub mod suite;
 mod svg_charts;
 mod timeline;
+mod topics;
 
-pub use batch::BatchBuilder;
 pub use broker_counters::Costs;
 pub use group_members::Protocol;
 pub use groups::{GroupsMode, GroupsWorkload, run as run_groups};

@@ -4,11 +4,12 @@
 //! 2. *All answer*, for an existing topic: each of its (first `active`) partitions has a leader, responds to ListOffsets, and has
 //!    acknowledged one record.
 
-use super::batch::BatchBuilder;
-use super::produce::{PRODUCE_VERSION, produce_request};
+use super::batch::StampedBatches;
+use super::producer::PRODUCE_VERSION;
 use super::results::{Measured, RunResult};
+use super::topics::leaders;
 use super::{LoadError, Workload, broker_process};
-use coreline_connection::{Client, OffsetSpec};
+use coreline_connection::{Client, OffsetSpec, produce_request, produced};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
@@ -47,7 +48,8 @@ pub(super) fn run(workload: &Workload) -> Result<RunResult, LoadError> {
     let first_answer = since.seconds();
     let mut partitions = 0;
     if workload.active >= 0 {
-        let mut leaders = retry_until(deadline, || leaders(&mut client, workload))?;
+        let topic = workload.topic.as_str();
+        let mut leaders = retry_until(deadline, || leaders(&client.metadata(Some(&[topic]))?, topic))?;
         if workload.active > 0 {
             leaders.truncate(workload.active as usize);
         }
@@ -86,18 +88,6 @@ fn retry_until<T>(deadline: Instant, mut attempt: impl FnMut() -> Result<T, Load
     }
 }
 
-/// Returns the address of each partition's leader; an error if a partition has no leader.
-fn leaders(client: &mut Client, workload: &Workload) -> Result<Vec<String>, LoadError> {
-    let refused = |code| LoadError::Refused { what: format!("metadata of {}", workload.topic), code };
-    let cluster = client.metadata(Some(&[&workload.topic]))?;
-    let topic = cluster.topics.get(&workload.topic).ok_or_else(|| refused(-1))?;
-    if topic.error_code != 0 || topic.leaders.is_empty() {
-        return Err(refused(topic.error_code));
-    }
-    let address = |node: &i32| cluster.address_of(*node).map(str::to_owned).ok_or_else(|| refused(5));
-    topic.leaders.iter().map(address).collect()
-}
-
 /// Sends a request about all `partitions`, and repeats it for those that return an error. `request` returns partitions with their
 /// error codes.
 fn retry_failed_partitions(
@@ -127,11 +117,11 @@ fn list_offsets(client: &mut Client, workload: &Workload, partitions: &[i32]) ->
 }
 
 fn produce(client: &mut Client, workload: &Workload, partitions: &[i32]) -> Result<Vec<(i32, i16)>, LoadError> {
-    let batch = BatchBuilder::new(8).build([0].into_iter());
-    let request = produce_request(&workload.topic, -1, partitions.iter().map(|p| (*p, batch.clone())));
+    let batch = StampedBatches::new(8).build([0].into_iter());
+    let request = produce_request(-1, [(&*workload.topic, partitions.iter().map(|p| (*p, batch.clone())))]);
     let response = client.call_version(&request, PRODUCE_VERSION)?;
-    let returned: Vec<_> =
-        response.responses.iter().flat_map(|t| &t.partition_responses).map(|p| (p.index, p.error_code)).collect();
+    let returned =
+        produced(&response).map(|(_, index, fate)| (index, fate.err().map_or(0, |refusal| refusal.code))).collect();
     check_complete(returned, partitions)
 }
 

@@ -1,78 +1,18 @@
 //! Mode `produce`: producers, each with one connection, one thread that sends and one that receives.
 
-use super::batch::BatchBuilder;
-use super::connection::Connection;
+use super::batch::StampedBatches;
 use super::latency_histograms::LatencyHistograms;
 use super::partition_shares::Share;
-use super::pending_requests::PendingRequests;
+use super::phases::Phases;
+use super::producer::{Producer, Sent};
 use super::results::{Measured, RunResult};
 use super::{LoadError, Workload, broker_process};
-use bytes::Bytes;
-use coreline_connection::topic_name;
-use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use kafka_protocol::messages::{ProduceRequest, ProduceResponse};
+use coreline_connection::produce_request;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
 
-/// The version of Produce requests. It identifies topics by name, and every broker since Kafka 2.4 supports it.
-pub(super) const PRODUCE_VERSION: i16 = 9;
 const RECORDS_PER_REQUEST_MAX: usize = 20_000;
 /// Larger batches would be refused with the default of `max.message.bytes`.
 const BATCH_BYTES_MAX: usize = 1_000_000;
-
-/// The phases of a run, in nanoseconds since its start.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Phases {
-    pub(super) start: Instant,
-    pub(super) measure_from: u64,
-    pub(super) end: u64,
-}
-
-impl Phases {
-    pub(super) fn new(workload: &Workload) -> Self {
-        let nanos = |seconds: f64| (seconds * 1e9) as u64;
-        // A run that ends after a number of bytes has no warm-up and no time limit.
-        let (from, end) = match workload.bytes {
-            0 => (nanos(workload.warmup), nanos(workload.warmup + workload.seconds)),
-            _ => (0, u64::MAX),
-        };
-        Self { start: Instant::now(), measure_from: from, end }
-    }
-
-    pub(super) fn now(&self) -> u64 {
-        u64::try_from(self.start.elapsed().as_nanos()).unwrap_or(u64::MAX)
-    }
-
-    pub(super) fn sleep_until(&self, nanos: u64) {
-        let now = self.now();
-        if nanos > now {
-            std::thread::sleep(Duration::from_nanos(nanos - now));
-        }
-    }
-}
-
-/// Creates a request with a batch for each of some partitions of a topic.
-pub(super) fn produce_request(
-    topic: &str,
-    acks: i16,
-    batches: impl IntoIterator<Item = (i32, Bytes)>,
-) -> ProduceRequest {
-    let data = |(index, batch)| PartitionProduceData::default().with_index(index).with_records(Some(batch));
-    let data = batches.into_iter().map(data).collect();
-    let topic = TopicProduceData::default().with_name(topic_name(topic)).with_partition_data(data);
-    ProduceRequest::default().with_acks(acks).with_timeout_ms(30_000).with_topic_data(vec![topic])
-}
-
-/// A request whose response is pending.
-#[derive(Clone, Copy, Debug)]
-struct Sent {
-    correlation_id: i32,
-    /// The number of the request's first record, counted per connection.
-    first: u64,
-    count: u64,
-    /// The send time, in nanoseconds since the start.
-    at: u64,
-}
 
 /// The send time and partition of each record of one connection.
 struct Schedule<'a> {
@@ -96,6 +36,23 @@ struct Outcome {
     latencies: LatencyHistograms,
     records: u64,
     last_ack: u64,
+}
+
+impl Outcome {
+    fn acknowledge(&mut self, schedule: &Schedule<'_>, Sent { numbers, at }: Sent) {
+        let Phases { measure_from, end, .. } = schedule.phases;
+        let now = schedule.phases.now();
+        let measured = (measure_from..end).contains(&now);
+        self.last_ack = now;
+        self.records += if measured { numbers.end - numbers.start } else { 0 };
+        if schedule.workload.rate > 0 {
+            for intended in numbers.map(|number| schedule.intended(number)).filter(|time| *time >= measure_from) {
+                self.latencies.record(intended, now.saturating_sub(intended));
+            }
+        } else if measured {
+            self.latencies.record(at, now.saturating_sub(at));
+        }
+    }
 }
 
 /// Runs the producers. `consumers` holds the stop flag and the phases of consumers that run at the same time: the flag is set
@@ -151,50 +108,36 @@ pub(super) fn run(
 }
 
 fn connection(schedule: &Schedule<'_>) -> Result<Outcome, LoadError> {
-    let connection = Connection::open(&schedule.share.address, &schedule.workload.connection())?;
-    let pending = PendingRequests::default();
-    if schedule.workload.rate > 0 {
+    let workload = schedule.workload;
+    let producer = Producer::open(&schedule.share.address, &workload.connection(), workload.in_flight)?;
+    if workload.rate > 0 {
         // The receiver inherits it.
         coreline_io::be_punctual();
     }
-    std::thread::scope(|scope| {
-        let receiver = scope.spawn(|| receive_all(schedule, &connection, &pending));
-        let sent = if schedule.workload.rate > 0 {
-            send_at_rate(schedule, &connection, &pending)
-        } else {
-            send_at_full_speed(schedule, &connection, &pending)
-        };
-        pending.close();
-        if sent.is_err() {
-            connection.shutdown();
-        }
-        let received = receiver.join().expect("a receiver thread");
-        sent.and(received)
-    })
+    let send = if workload.rate > 0 { send_at_rate } else { send_at_full_speed };
+    let mut outcome = Outcome { latencies: LatencyHistograms::new(), records: 0, last_ack: 0 };
+    Producer::run([(&producer, |sent| outcome.acknowledge(schedule, sent))], || send(schedule, &producer))?;
+    Ok(outcome)
 }
 
 /// Returns how many records one request may have that a sender which is late sends at once.
-fn records_per_request(builder: &BatchBuilder, partitions: usize) -> u64 {
+fn records_per_request(builder: &StampedBatches, partitions: usize) -> u64 {
     (builder.count_for(BATCH_BYTES_MAX) * partitions).min(RECORDS_PER_REQUEST_MAX) as u64
 }
 
-fn send_at_rate(
-    schedule: &Schedule<'_>,
-    connection: &Connection,
-    pending: &PendingRequests<Sent>,
-) -> Result<(), LoadError> {
+fn send_at_rate(schedule: &Schedule<'_>, producer: &Producer) -> Result<(), LoadError> {
     let workload = schedule.workload;
-    let builder = BatchBuilder::new(workload.record_size);
+    let mut builder = StampedBatches::new(workload.record_size);
     let partitions = &schedule.share.partitions;
     let records_max = records_per_request(&builder, partitions.len());
-    let (mut next, mut correlation_id) = (0_u64, 0_i32);
+    let mut next = 0;
     loop {
         let due = schedule.intended(next);
         if due >= schedule.phases.end {
             return Ok(());
         }
         schedule.phases.sleep_until(due);
-        if !pending.wait_for_room(workload.in_flight) {
+        if !producer.wait_for_room() {
             return Ok(());
         }
         let now = schedule.phases.now();
@@ -205,23 +148,17 @@ fn send_at_rate(
             next += 1;
         }
         let parts = partitions.iter().zip(stamps).filter(|(_, s)| !s.is_empty());
-        let parts: Vec<_> = parts.map(|(p, s)| (*p, builder.build(s.into_iter()))).collect();
-        correlation_id += 1;
-        let sent = Sent { correlation_id, first, count: next - first, at: now };
-        if !pending.push(workload.in_flight, sent) {
+        let parts = parts.map(|(p, s)| (*p, builder.build(s.into_iter())));
+        let request = produce_request(workload.acks, [(&*workload.topic, parts)]);
+        if !producer.send(&request, Sent { numbers: first..next, at: now })? {
             return Ok(());
         }
-        connection.send(&produce_request(&workload.topic, workload.acks, parts), PRODUCE_VERSION, correlation_id)?;
     }
 }
 
-fn send_at_full_speed(
-    schedule: &Schedule<'_>,
-    connection: &Connection,
-    pending: &PendingRequests<Sent>,
-) -> Result<(), LoadError> {
+fn send_at_full_speed(schedule: &Schedule<'_>, producer: &Producer) -> Result<(), LoadError> {
     let workload = schedule.workload;
-    let builder = BatchBuilder::new(workload.record_size);
+    let mut builder = StampedBatches::new(workload.record_size);
     let per_batch = builder.count_for(workload.batch_bytes);
     // All requests send the same batch: the broker assigns the offsets, and the rest may repeat.
     let batch = builder.build(vec![0; per_batch].into_iter());
@@ -231,73 +168,14 @@ fn send_at_full_speed(
         0 => u64::MAX,
         bytes => bytes / workload.record_size as u64 / schedule.connections,
     };
-    let (mut next, mut correlation_id, mut turn) = (0_u64, 0_i32, 0_usize);
+    let (mut next, mut turn) = (0, 0);
     while next < records_max && schedule.phases.now() < schedule.phases.end {
-        let chosen = (0..per_request).map(|i| partitions[(turn + i) % partitions.len()]);
-        let parts: Vec<_> = chosen.map(|p| (p, batch.clone())).collect();
-        turn = (turn + per_request) % partitions.len();
-        let count = (per_batch * parts.len()) as u64;
-        correlation_id += 1;
-        if !pending.wait_for_room(workload.in_flight) {
-            return Ok(());
-        }
-        let sent = Sent { correlation_id, first: next, count, at: schedule.phases.now() };
-        if !pending.push(workload.in_flight, sent) {
-            return Ok(());
-        }
-        connection.send(&produce_request(&workload.topic, workload.acks, parts), PRODUCE_VERSION, correlation_id)?;
-        next += count;
-    }
-    Ok(())
-}
-
-fn receive_all(
-    schedule: &Schedule<'_>,
-    connection: &Connection,
-    pending: &PendingRequests<Sent>,
-) -> Result<Outcome, LoadError> {
-    let received = receive_until_done(schedule, connection, pending);
-    // The sender must not wait for a receiver that has ended.
-    pending.close();
-    received
-}
-
-fn receive_until_done(
-    schedule: &Schedule<'_>,
-    connection: &Connection,
-    pending: &PendingRequests<Sent>,
-) -> Result<Outcome, LoadError> {
-    let mut outcome = Outcome { latencies: LatencyHistograms::new(), records: 0, last_ack: 0 };
-    while let Some(sent) = pending.first() {
-        let response: ProduceResponse = connection.receive(PRODUCE_VERSION, sent.correlation_id)?;
-        let now = schedule.phases.now();
-        check_produced(&schedule.workload.topic, &response)?;
-        outcome.last_ack = now;
-        let measured = now >= schedule.phases.measure_from && now < schedule.phases.end;
-        if schedule.workload.rate > 0 {
-            for number in sent.first..sent.first + sent.count {
-                let intended = schedule.intended(number);
-                if intended >= schedule.phases.measure_from {
-                    outcome.latencies.record(intended, now.saturating_sub(intended));
-                }
-            }
-        } else if measured {
-            outcome.latencies.record(sent.at, now.saturating_sub(sent.at));
-        }
-        if measured {
-            outcome.records += sent.count;
-        }
-        pending.remove_first();
-    }
-    Ok(outcome)
-}
-
-/// Fails if a partition has not taken its batch.
-pub(super) fn check_produced(topic: &str, response: &ProduceResponse) -> Result<(), LoadError> {
-    for partition in response.responses.iter().flat_map(|t| &t.partition_responses) {
-        if partition.error_code != 0 {
-            let what = format!("produce to {topic}-{}", partition.index);
-            return Err(LoadError::Refused { what, code: partition.error_code });
+        let parts = (0..per_request).map(|i| (partitions[(turn + i) % partitions.len()], batch.clone()));
+        let request = produce_request(workload.acks, [(&*workload.topic, parts)]);
+        let numbers = next..next + (per_batch * per_request) as u64;
+        (next, turn) = (numbers.end, (turn + per_request) % partitions.len());
+        if !producer.wait_for_room() || !producer.send(&request, Sent { numbers, at: schedule.phases.now() })? {
+            break;
         }
     }
     Ok(())
@@ -310,7 +188,7 @@ mod tests {
     #[test]
     fn a_late_sender_keeps_to_the_largest_batch() {
         for record_size in [8, 100, 1_024, 100_000] {
-            let builder = BatchBuilder::new(record_size);
+            let mut builder = StampedBatches::new(record_size);
             for partitions in [1, 4, 100] {
                 let records = records_per_request(&builder, partitions) as usize;
                 let batch = builder.build(vec![0; records.div_ceil(partitions)].into_iter());

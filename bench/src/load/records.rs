@@ -3,23 +3,19 @@
 //!
 //! One thread fills the batches. Each leader has a connection, and a thread that receives its responses.
 
-use super::connection::Connection;
-use super::pending_requests::PendingRequests;
-use super::produce::{PRODUCE_VERSION, check_produced, produce_request};
-use super::{LoadError, TIMEOUT};
+use super::LoadError;
+use super::batch::now_ms;
+use super::producer::{PRODUCE_VERSION, Producer};
+use super::topics::{serving_leaders, wait_until_ready};
 use bytes::Bytes;
 use coreline_connection::{
-    Client, Cluster, Compression, ConnectOptions, NewRecord, OffsetSpec, ProducerSequence, encode_batch,
+    Client, Compression, ConnectOptions, NewRecord, ProducerSequence, encode_batch, produce_request,
 };
-use kafka_protocol::messages::ProduceResponse;
-use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 /// Bytes of a record besides its value, about.
 const RECORD_OVERHEAD: usize = 12;
-/// The pause before the leaders are looked up again.
-const RETRY: Duration = Duration::from_millis(100);
 
 /// What to send, and how.
 #[derive(Clone, Debug)]
@@ -61,24 +57,15 @@ pub struct Acknowledged {
     pub acknowledged: Instant,
 }
 
-/// The connection to a leader.
-struct Lane {
-    connection: Connection,
-    pending: PendingRequests<Arc<SentBatch>>,
-}
-
-struct SentBatch {
-    correlation_id: i32,
-    /// Number, size and time of each record.
-    records: Vec<(u64, usize, Instant)>,
-}
+/// Number, size and time of a record.
+type Mark = (u64, usize, Instant);
 
 struct Leaders {
-    lanes: Vec<Lane>,
-    /// The partitions, each with the index of its leader's lane.
+    producers: Vec<Producer<Arc<[Mark]>>>,
+    /// The partitions, each with the index of its leader's producer.
     partitions: Vec<(i32, usize)>,
-    /// Id and epoch of an idempotent producer.
-    producer: Option<(i64, i16)>,
+    /// The place of an idempotent producer's first batch in each partition.
+    start: Option<ProducerSequence>,
 }
 
 impl RecordLoad {
@@ -101,123 +88,41 @@ impl RecordLoad {
         value: impl FnMut(u64) -> Bytes,
         acknowledged: &(dyn Fn(&[Acknowledged]) + Sync),
     ) -> Result<(), LoadError> {
-        std::thread::scope(|scope| {
-            let receive = |lane| scope.spawn(move || self.receive_all(lane, acknowledged));
-            let receivers: Vec<_> = leaders.lanes.iter().map(receive).collect();
-            let sequences = vec![0; leaders.partitions.len()];
-            let mut sender = Sender {
-                load: self,
-                leaders,
-                sequences,
-                turn: 0,
-                correlation_id: 0,
-                open: OpenBatch::default(),
-                acknowledged,
-            };
-            let sent = sender.send_all(value);
-            for lane in &leaders.lanes {
-                lane.pending.close();
-                if sent.is_err() {
-                    lane.connection.shutdown();
-                }
-            }
-            let received: Result<Vec<()>, _> =
-                receivers.into_iter().map(|receiver| receiver.join().expect("a receiver thread")).collect();
-            sent.and(received.map(drop))
-        })
+        let sequences = vec![leaders.start; leaders.partitions.len()];
+        let mut sender = Sender { load: self, leaders, sequences, turn: 0, open: OpenBatch::default(), acknowledged };
+        let report = |marks: Arc<[Mark]>| acknowledged(&acknowledged_now(&marks));
+        Producer::run(leaders.producers.iter().map(|producer| (producer, report)), || sender.send_all(value))
     }
 
     /// Waits until all partitions have a leader that answers, and connects to the leaders.
     fn prepare(&self) -> Result<Leaders, LoadError> {
-        let mut client = Client::connect(&self.servers, &self.connection)?;
-        let deadline = Instant::now() + TIMEOUT;
-        let cluster = loop {
-            let cluster = client.metadata_or_create(&self.topic)?;
-            match self.check_leaders(&cluster) {
-                Ok(()) => break cluster,
-                Err(LoadError::Refused { .. }) if Instant::now() < deadline => std::thread::sleep(RETRY),
-                Err(other) => return Err(other),
-            }
-        };
+        let (mut client, topic) = (Client::connect(&self.servers, &self.connection)?, self.topic.as_str());
+        let leaders = wait_until_ready(|| {
+            serving_leaders(&client.metadata_or_create(topic)?, &self.connection, &[topic], usize::MAX)
+        })?;
         let refused = |code| LoadError::Refused { what: "get a producer id".to_owned(), code };
         let is_idempotent = self.is_idempotent && self.acks == -1;
-        let producer = if is_idempotent { Some(client.init_producer()?.map_err(refused)?) } else { None };
-        let (mut lanes, mut partitions, mut lane_of) = (Vec::new(), Vec::new(), BTreeMap::new());
-        for (partition, leader) in (0..).zip(&cluster.topics[&self.topic].leaders) {
-            if !lane_of.contains_key(leader) {
-                let address = cluster.address_of(*leader).unwrap_or_else(|| client.address());
-                let connection = Connection::open(address, &self.connection)?;
-                lane_of.insert(*leader, lanes.len());
-                lanes.push(Lane { connection, pending: PendingRequests::default() });
-            }
-            partitions.push((partition, lane_of[leader]));
+        let identity = if is_idempotent { Some(client.init_producer()?.map_err(refused)?) } else { None };
+        let (mut producers, mut partitions) = (Vec::new(), Vec::new());
+        for (address, led) in leaders {
+            partitions.extend(led.iter().map(|(_, index)| (*index, producers.len())));
+            producers.push(Producer::open(&address, &self.connection, self.in_flight)?);
         }
-        Ok(Leaders { lanes, partitions, producer })
-    }
-
-    /// Fails with `Refused` if a partition has no leader, or one that has not taken over yet.
-    fn check_leaders(&self, cluster: &Cluster) -> Result<(), LoadError> {
-        const LEADER_NOT_AVAILABLE: i16 = 5;
-        let refused = |code| Err(LoadError::Refused { what: format!("produce to {}", self.topic), code });
-        let topic = match cluster.topics.get(&self.topic) {
-            Some(topic) if topic.error_code != 0 => return refused(topic.error_code),
-            Some(topic) if !topic.leaders.is_empty() => topic,
-            _ => return refused(LEADER_NOT_AVAILABLE),
-        };
-        let mut by_leader: BTreeMap<i32, Vec<i32>> = BTreeMap::new();
-        for (partition, leader) in (0..).zip(&topic.leaders) {
-            by_leader.entry(*leader).or_default().push(partition);
-        }
-        for (leader, partitions) in by_leader {
-            let Some(address) = cluster.address_of(leader) else { return refused(LEADER_NOT_AVAILABLE) };
-            let mut client = Client::connect(address, &self.connection)?;
-            let offsets = client.list_offsets(&self.topic, &partitions, OffsetSpec::Latest)?;
-            if let Some(code) = offsets.into_values().find_map(Result::err) {
-                return refused(code);
-            }
-        }
-        Ok(())
-    }
-
-    fn receive_all(&self, lane: &Lane, acknowledged: &(dyn Fn(&[Acknowledged]) + Sync)) -> Result<(), LoadError> {
-        let received = self.receive_until_done(lane, acknowledged);
-        // The sender must not wait for a receiver that has ended.
-        lane.pending.close();
-        received
-    }
-
-    fn receive_until_done(
-        &self,
-        lane: &Lane,
-        acknowledged: &(dyn Fn(&[Acknowledged]) + Sync),
-    ) -> Result<(), LoadError> {
-        while let Some(sent) = lane.pending.first() {
-            let response: ProduceResponse = lane.connection.receive(PRODUCE_VERSION, sent.correlation_id)?;
-            check_produced(&self.topic, &response)?;
-            acknowledged(&sent.acknowledged(Instant::now()));
-            lane.pending.remove_first();
-        }
-        Ok(())
+        partitions.sort_unstable();
+        Ok(Leaders { producers, partitions, start: identity.map(ProducerSequence::start) })
     }
 }
 
-impl SentBatch {
-    fn acknowledged(&self, acknowledged: Instant) -> Vec<Acknowledged> {
-        let of = |(number, bytes, ready): &(u64, usize, Instant)| Acknowledged {
-            number: *number,
-            bytes: *bytes,
-            ready: *ready,
-            acknowledged,
-        };
-        self.records.iter().map(of).collect()
-    }
+fn acknowledged_now(marks: &[Mark]) -> Vec<Acknowledged> {
+    let acknowledged = Instant::now();
+    marks.iter().map(|&(number, bytes, ready)| Acknowledged { number, bytes, ready, acknowledged }).collect()
 }
 
 /// The batch that is filled.
 #[derive(Default)]
 struct OpenBatch {
     records: Vec<NewRecord>,
-    marks: Vec<(u64, usize, Instant)>,
+    marks: Vec<Mark>,
     bytes: usize,
 }
 
@@ -225,11 +130,10 @@ struct OpenBatch {
 struct Sender<'a> {
     load: &'a RecordLoad,
     leaders: &'a Leaders,
-    /// The sequence number of the next record, for each partition.
-    sequences: Vec<i32>,
+    /// The place of the next batch in each partition.
+    sequences: Vec<Option<ProducerSequence>>,
     /// The index of the next batch's partition.
     turn: usize,
-    correlation_id: i32,
     open: OpenBatch,
     acknowledged: &'a (dyn Fn(&[Acknowledged]) + Sync),
 }
@@ -247,11 +151,9 @@ impl Sender<'_> {
                 }
             }
             let value = value(number);
-            let timestamp = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
             self.open.bytes += value.len() + RECORD_OVERHEAD;
             self.open.marks.push((number, value.len(), Instant::now()));
-            let timestamp_ms = i64::try_from(timestamp.as_millis()).unwrap_or(i64::MAX);
-            self.open.records.push(NewRecord { value: Some(value), timestamp_ms, ..NewRecord::default() });
+            self.open.records.push(NewRecord { value: Some(value), timestamp_ms: now_ms(), ..NewRecord::default() });
             if self.open.bytes >= self.load.batch_bytes && !self.send_batch()? {
                 return Ok(());
             }
@@ -284,28 +186,16 @@ impl Sender<'_> {
         }
         let turn = self.turn;
         self.turn = (turn + 1) % self.leaders.partitions.len();
-        let (partition, lane) = self.leaders.partitions[turn];
-        let lane = &self.leaders.lanes[lane];
-        let first = self.sequences[turn];
-        let sequence = self.leaders.producer.map(|(producer_id, producer_epoch)| ProducerSequence {
-            producer_id,
-            producer_epoch,
-            first,
-        });
-        // After the largest number, the sequence begins at 0 again.
-        self.sequences[turn] = first.wrapping_add(records.len() as i32) & i32::MAX;
+        let (partition, leader) = self.leaders.partitions[turn];
+        let (producer, sequence) = (&self.leaders.producers[leader], self.sequences[turn]);
+        self.sequences[turn] = sequence.map(|sequence| sequence.after(records.len()));
         let batch = encode_batch(&records, self.load.compression, sequence).map_err(LoadError::Workload)?;
-        let request = produce_request(&self.load.topic, self.load.acks, [(partition, batch)]);
-        self.correlation_id = self.correlation_id.wrapping_add(1);
-        let sent = Arc::new(SentBatch { correlation_id: self.correlation_id, records: marks });
-        let has_response = self.load.acks != 0;
-        if has_response && !lane.pending.push(self.load.in_flight, Arc::clone(&sent)) {
-            return Ok(false);
+        let request = produce_request(self.load.acks, [(&*self.load.topic, [(partition, batch)])]);
+        if self.load.acks != 0 {
+            return producer.send(&request, marks.into());
         }
-        lane.connection.send(&request, PRODUCE_VERSION, self.correlation_id)?;
-        if !has_response {
-            (self.acknowledged)(&sent.acknowledged(Instant::now()));
-        }
+        producer.connection.send(&request, PRODUCE_VERSION)?;
+        (self.acknowledged)(&acknowledged_now(&marks));
         Ok(true)
     }
 }
@@ -314,7 +204,7 @@ impl Sender<'_> {
 mod tests {
     use super::*;
     use kafka_protocol::messages::produce_response::{PartitionProduceResponse, TopicProduceResponse};
-    use kafka_protocol::messages::{ProduceRequest, RequestHeader, ResponseHeader};
+    use kafka_protocol::messages::{ProduceRequest, ProduceResponse, RequestHeader, ResponseHeader};
     use kafka_protocol::protocol::{Decodable, Encodable};
     use kafka_protocol::records::RecordBatchDecoder;
     use std::io::Write;
@@ -356,7 +246,7 @@ mod tests {
         let broker = std::thread::spawn(move || answer(listener.accept().expect("a connection").0, fail));
         let load = RecordLoad {
             servers: address.clone(),
-            connection: TIMEOUT.into(),
+            connection: crate::load::TIMEOUT.into(),
             topic: "t".to_owned(),
             records: 10,
             rate: None,
@@ -367,9 +257,8 @@ mod tests {
             linger: Duration::ZERO,
             in_flight: 2,
         };
-        let connection = Connection::open(&address, &TIMEOUT.into()).expect("connects");
-        let lanes = vec![Lane { connection, pending: PendingRequests::default() }];
-        let leaders = Leaders { lanes, partitions: vec![(0, 0)], producer: Some((7, 0)) };
+        let producers = vec![Producer::open(&address, &load.connection, load.in_flight).expect("connects")];
+        let leaders = Leaders { producers, partitions: vec![(0, 0)], start: Some(ProducerSequence::start((7, 0))) };
         let numbers = Mutex::new(Vec::new());
         let acknowledged = |batch: &[Acknowledged]| {
             assert!(batch.iter().all(|record| record.bytes == 100 && record.ready <= record.acknowledged));

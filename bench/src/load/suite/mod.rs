@@ -5,17 +5,17 @@
 //! | `spec` | a workload, and the standard set |
 //! | `workload_file` | reads workloads of the OpenMessaging Benchmark |
 //! | `target` | a cluster: its settings, and the topics of a run |
-//! | `step` | one measurement at one rate, with its `producer` and `consumer` threads |
+//! | `step` | one measurement at one rate, with threads for `writing` and `reading` |
 //! | `report`, `page` | the results, and their HTML page |
 
-mod consumer;
 mod page;
-mod producer;
+mod reading;
 mod report;
 mod spec;
 mod step;
 mod target;
 mod workload_file;
+mod writing;
 
 pub use page::suite_page;
 pub use report::{ClusterFacts, Report, StepResult, WorkloadResult};

@@ -1,13 +1,15 @@
 //! One measurement: one workload at one rate on one cluster, with topics of its own.
 
 use super::Suite;
-use super::consumer::Consumer;
-use super::producer::Producer;
+use super::reading::Reading;
 use super::report::StepResult;
 use super::spec::Spec;
-use super::target::{Leaders, Target, Topics};
+use super::target::{Target, Topics};
+use super::writing::Writing;
 use crate::load::LoadError;
 use crate::load::latency_histograms::LatencyHistograms;
+use crate::load::phases::Phases;
+use crate::load::topics::Leaders;
 use coreline_connection::ConnectOptions;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
@@ -26,8 +28,7 @@ pub(super) struct Run<'a> {
     pub(super) options: ConnectOptions,
     pub(super) topics: &'a [String],
     pub(super) record_bytes: usize,
-    pub(super) measure_from: u64,
-    start: Instant,
+    pub(super) phases: Phases,
     acknowledged: AtomicU64,
     consumed: AtomicU64,
     consumers_wait: AtomicBool,
@@ -36,10 +37,6 @@ pub(super) struct Run<'a> {
 }
 
 impl Run<'_> {
-    pub(super) fn now(&self) -> u64 {
-        u64::try_from(self.start.elapsed().as_nanos()).unwrap_or(u64::MAX)
-    }
-
     /// Returns true if producers must end.
     pub(super) fn is_over(&self) -> bool {
         self.producers_end.load(Relaxed)
@@ -47,7 +44,7 @@ impl Run<'_> {
 
     /// Waits until a time. Returns false if producers must end.
     pub(super) fn sleep_until(&self, nanos: u64) -> bool {
-        while let Some(left) = nanos.checked_sub(self.now()).filter(|left| *left > 0 && !self.is_over()) {
+        while let Some(left) = nanos.checked_sub(self.phases.now()).filter(|left| *left > 0 && !self.is_over()) {
             std::thread::sleep(Duration::from_nanos(left).min(POLL));
         }
         !self.is_over()
@@ -85,7 +82,7 @@ impl Run<'_> {
 
     /// Lets the backlog grow to its size, and waits until consumers have read it. Returns the seconds of the reading.
     fn build_and_drain(&self, spec: &Spec, rate: u64) -> Result<f64, LoadError> {
-        let pause = || self.sleep_until(self.now() + POLL.as_nanos() as u64);
+        let pause = || self.sleep_until(self.phases.now() + POLL.as_nanos() as u64);
         self.consumers_wait.store(true, Relaxed);
         while self.backlog(spec) < spec.backlog_bytes / spec.record_bytes as u64 && pause() {}
         self.consumers_wait.store(false, Relaxed);
@@ -105,12 +102,12 @@ impl Run<'_> {
 
     /// Leads the run through its phases. Returns the seconds of the measurement, and those in which the backlog was read.
     fn conduct(&self, spec: &Spec, rate: Option<u64>) -> Result<(f64, Option<f64>), LoadError> {
-        self.sleep_until(self.measure_from);
+        self.sleep_until(self.phases.measure_from);
         let drained =
             rate.filter(|_| spec.backlog_bytes > 0).map(|rate| self.build_and_drain(spec, rate)).transpose()?;
-        self.sleep_until(self.measure_from + (spec.seconds * 1e9) as u64);
+        self.sleep_until(self.phases.measure_from + (spec.seconds * 1e9) as u64);
         self.producers_end.store(true, Relaxed);
-        Ok((self.now().saturating_sub(self.measure_from) as f64 / 1e9, drained))
+        Ok((self.phases.now().saturating_sub(self.phases.measure_from) as f64 / 1e9, drained))
     }
 
     fn end_consumers(&self, spec: &Spec) {
@@ -149,8 +146,7 @@ impl Step<'_> {
             options: self.target.options(),
             topics,
             record_bytes: spec.record_bytes,
-            measure_from: (spec.warmup_seconds * 1e9) as u64,
-            start: Instant::now(),
+            phases: Phases::open_ended(spec.warmup_seconds),
             acknowledged: AtomicU64::new(0),
             consumed: AtomicU64::new(0),
             consumers_wait: AtomicBool::new(false),
@@ -197,7 +193,7 @@ impl Step<'_> {
 
 /// Plans the producer connections. Each of at most `threads` has one to every broker, and stands in for several producers if the
 /// workload has more. Every partition gets the same rate.
-fn producers<'a>(spec: &Spec, leaders: &'a Leaders, threads: usize, rate: Option<u64>) -> Vec<Producer<'a>> {
+fn producers<'a>(spec: &Spec, leaders: &'a Leaders, threads: usize, rate: Option<u64>) -> Vec<Writing<'a>> {
     let count = (spec.topics * spec.producers_per_topic).min(threads);
     // With fewer threads than topics, a topic has one thread. Otherwise a thread has one topic.
     let groups = count.min(spec.topics);
@@ -208,19 +204,19 @@ fn producers<'a>(spec: &Spec, leaders: &'a Leaders, threads: usize, rate: Option
         let sharing = (count - thread % groups).div_ceil(groups) as f64;
         let interval = per_partition.map(|rate| 1e9 * sharing / (rate * partitions.len() as f64));
         if !partitions.is_empty() {
-            planned.push(Producer { address, partitions, interval, shift: thread as f64 / count as f64 });
+            planned.push(Writing { address, partitions, interval, shift: thread as f64 / count as f64 });
         }
     }
     planned
 }
 
 /// Plans the consumer connections: each subscription reads each partition once.
-fn consumers<'a>(spec: &Spec, leaders: &'a Leaders, threads: usize) -> Vec<Consumer<'a>> {
+fn consumers<'a>(spec: &Spec, leaders: &'a Leaders, threads: usize) -> Vec<Reading<'a>> {
     let count = (spec.topics * spec.consumers_per_subscription).min(threads);
     let mut planned = Vec::new();
     for (address, led) in (0..spec.subscriptions).flat_map(|_| leaders) {
         let shares = led.chunks(led.len().div_ceil(count));
-        planned.extend(shares.map(|partitions| Consumer { address, partitions: partitions.to_vec() }));
+        planned.extend(shares.map(|partitions| Reading { address, partitions: partitions.to_vec() }));
     }
     planned
 }
@@ -244,7 +240,7 @@ mod tests {
                 leaders.entry((n % brokers).to_string()).or_default().push((n / partitions_per_topic, (n % partitions_per_topic) as i32));
             }
             let mut rates = BTreeMap::<_, f64>::new();
-            for Producer { partitions, interval, .. } in producers(&spec, &leaders, threads, Some(1000 * all as u64)) {
+            for Writing { partitions, interval, .. } in producers(&spec, &leaders, threads, Some(1000 * all as u64)) {
                 let rate = 1e9 / interval.expect("a rate") / partitions.len() as f64;
                 partitions.into_iter().for_each(|partition| *rates.entry(partition).or_default() += rate);
             }

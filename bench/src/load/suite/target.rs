@@ -1,14 +1,14 @@
 //! A cluster under test: its settings, and the topics of one step.
 
 use super::report::ClusterFacts;
+use crate::load::topics::{Leaders, new_topic, serving_leaders, wait_until_ready};
 use crate::load::{LoadError, TIMEOUT};
-use coreline_connection::{Client, ConnectOptions, OffsetSpec, Security, topic_name};
-use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use coreline_connection::{Client, ConnectOptions, Security, topic_name};
+use kafka_protocol::messages::create_topics_request::CreatableTopicConfig;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::{CreateTopicsRequest, DeleteTopicsRequest, DescribeConfigsRequest};
 use kafka_protocol::protocol::StrBytes;
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
 
 const BROKER_RESOURCE: i8 = 4;
 /// The `config_source` of a setting that nobody has set.
@@ -19,10 +19,6 @@ const ALWAYS_SHOWN: [&str; 3] = ["coreline.durability", "log.flush.interval.mess
 const PARTITIONS_PER_REQUEST: usize = 4_000;
 /// Version 5 is the last one that names topics without a list of ids.
 const DELETE_TOPICS_VERSION: i16 = 5;
-const RETRY: Duration = Duration::from_millis(50);
-
-/// The partitions that each broker leads, by its address: the number of the topic, and the partition's index.
-pub(super) type Leaders = BTreeMap<String, Vec<(usize, i32)>>;
 
 /// A cluster.
 #[derive(Clone, Debug)]
@@ -89,11 +85,8 @@ impl<'a> Topics<'a> {
             CreatableTopicConfig::default().with_name(name.clone().into()).with_value(Some(value.clone().into()))
         };
         let topic = |number| {
-            CreatableTopic::default()
-                .with_name(topic_name(&format!("bench-suite-{run:x}-{number}")))
-                .with_num_partitions(partitions as i32)
-                .with_replication_factor(replication_factor)
-                .with_configs(configs.iter().map(config).collect())
+            let topic = new_topic(&format!("bench-suite-{run:x}-{number}"), partitions as i32, replication_factor);
+            topic.with_configs(configs.iter().map(config).collect())
         };
         let (mut client, mut topics) = (target.connect()?, Self { target, names: Vec::new() });
         let per_request = (PARTITIONS_PER_REQUEST / (partitions + 1 + configs.len())).max(1);
@@ -115,46 +108,10 @@ impl<'a> Topics<'a> {
 
     /// Waits until each partition has a leader that serves it.
     pub(super) fn leaders(&self) -> Result<Leaders, LoadError> {
-        let (mut client, deadline) = (self.target.connect()?, Instant::now() + TIMEOUT);
-        while Instant::now() < deadline {
-            if let Some(leaders) = self.named_leaders(&mut client)?
-                && self.are_served(&leaders)?
-            {
-                return Ok(leaders);
-            }
-            std::thread::sleep(RETRY);
-        }
-        Err(LoadError::Workload("some partitions still have no leader after a minute".to_owned()))
-    }
-
-    fn named_leaders(&self, client: &mut Client) -> Result<Option<Leaders>, LoadError> {
-        let cluster = client.metadata(Some(&self.names.iter().map(String::as_str).collect::<Vec<_>>()))?;
-        let mut leaders = Leaders::new();
-        for (number, name) in self.names.iter().enumerate() {
-            let Some(topic) = cluster.topics.get(name).filter(|topic| !topic.leaders.is_empty()) else {
-                return Ok(None);
-            };
-            for (index, leader) in (0..).zip(&topic.leaders) {
-                let Some(address) = cluster.address_of(*leader) else { return Ok(None) };
-                leaders.entry(address.to_owned()).or_default().push((number, index));
-            }
-        }
-        Ok(Some(leaders))
-    }
-
-    /// Metadata may name a leader that has not taken over yet.
-    fn are_served(&self, leaders: &Leaders) -> Result<bool, LoadError> {
-        for (address, led) in leaders {
-            let mut client = Client::connect(address, self.target.options())?;
-            for of_topic in led.chunk_by(|a, b| a.0 == b.0) {
-                let indexes: Vec<i32> = of_topic.iter().map(|(_, index)| *index).collect();
-                let found = client.list_offsets(&self.names[of_topic[0].0], &indexes, OffsetSpec::Latest)?;
-                if found.into_iter().any(|(_, offset)| offset.is_err()) {
-                    return Ok(false);
-                }
-            }
-        }
-        Ok(true)
+        let (mut client, names) = (self.target.connect()?, self.names.iter().map(String::as_str).collect::<Vec<_>>());
+        wait_until_ready(|| {
+            serving_leaders(&client.metadata(Some(&names))?, &self.target.options(), &names, usize::MAX)
+        })
     }
 
     /// Deletes the topics.

@@ -1,0 +1,111 @@
+//! Creates the topics of a load, and waits until their leaders serve them.
+
+use super::{LoadError, TIMEOUT};
+use coreline_connection::{Cause, Client, Cluster, ConnectOptions, OffsetSpec, topic_name};
+use coreline_formats::error_code::ErrorCode;
+use kafka_protocol::messages::CreateTopicsRequest;
+use kafka_protocol::messages::create_topics_request::CreatableTopic;
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+const RETRY: Duration = Duration::from_millis(20);
+
+/// Returns a topic to create; a replication factor of -1 is the broker's default.
+pub(super) fn new_topic(name: &str, partitions: i32, replication_factor: i16) -> CreatableTopic {
+    CreatableTopic::default()
+        .with_name(topic_name(name))
+        .with_num_partitions(partitions)
+        .with_replication_factor(replication_factor)
+}
+
+/// Creates a topic unless it exists.
+pub(super) fn create_if_missing(client: &mut Client, topic: CreatableTopic) -> Result<(), LoadError> {
+    let what = format!("create topic {}", *topic.name);
+    let response = client.call(&CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(60_000))?;
+    match response.topics.first().map_or(0, |topic| topic.error_code) {
+        code if code == 0 || code == ErrorCode::TopicAlreadyExists.code() => Ok(()),
+        code => Err(LoadError::Refused { what, code }),
+    }
+}
+
+/// Repeats `attempt` for up to a minute, while a broker refuses it for a reason that may pass.
+pub(super) fn wait_until_ready<T>(mut attempt: impl FnMut() -> Result<T, LoadError>) -> Result<T, LoadError> {
+    let deadline = Instant::now() + TIMEOUT;
+    loop {
+        match attempt() {
+            Err(LoadError::Refused { code, .. }) if Cause::of(code).may_pass() && Instant::now() < deadline => {
+                std::thread::sleep(RETRY);
+            }
+            other => return other,
+        }
+    }
+}
+
+/// Returns the address of each partition's leader. Fails if a partition has none.
+pub(super) fn leaders(cluster: &Cluster, topic: &str) -> Result<Vec<String>, LoadError> {
+    let refused = |code| LoadError::Refused { what: format!("metadata of {topic}"), code };
+    let no_leader = || refused(ErrorCode::LeaderNotAvailable.code());
+    match cluster.topics.get(topic) {
+        Some(topic) if topic.error_code != 0 => Err(refused(topic.error_code)),
+        Some(topic) if !topic.leaders.is_empty() => topic
+            .leaders
+            .iter()
+            .map(|node| cluster.address_of(*node).map(str::to_owned).ok_or_else(no_leader))
+            .collect(),
+        _ => Err(no_leader()),
+    }
+}
+
+/// The partitions that each broker leads, by its address: the number of the topic, and the partition's index.
+pub(super) type Leaders = BTreeMap<String, Vec<(usize, i32)>>;
+
+/// Returns the leaders of the first `active` partitions of each topic. Fails unless they respond to ListOffsets, because
+/// metadata may name a leader that has not taken over yet. The other partitions are not touched: a broker would load them.
+pub(super) fn serving_leaders(
+    cluster: &Cluster,
+    options: &ConnectOptions,
+    topics: &[&str],
+    active: usize,
+) -> Result<Leaders, LoadError> {
+    let mut found = Leaders::new();
+    for (number, topic) in topics.iter().enumerate() {
+        for (index, address) in (0..).zip(leaders(cluster, topic)?).take(active) {
+            found.entry(address).or_default().push((number, index));
+        }
+    }
+    for (address, led) in &found {
+        let mut client = Client::connect(address, options)?;
+        for of_topic in led.chunk_by(|a, b| a.0 == b.0) {
+            let indexes: Vec<i32> = of_topic.iter().map(|(_, index)| *index).collect();
+            offsets(&mut client, topics[of_topic[0].0], &indexes, OffsetSpec::Latest)?;
+        }
+    }
+    Ok(found)
+}
+
+/// Returns the first offset or the end offset of each partition.
+pub(super) fn offsets(
+    leader: &mut Client,
+    topic: &str,
+    partitions: &[i32],
+    which: OffsetSpec,
+) -> Result<BTreeMap<i32, i64>, LoadError> {
+    let accepted = |(partition, offset): (i32, Result<i64, i16>)| match offset {
+        Ok(offset) => Ok((partition, offset)),
+        Err(code) => Err(LoadError::Refused { what: format!("list offsets of {topic}-{partition}"), code }),
+    };
+    leader.list_offsets(topic, partitions, which)?.into_iter().map(accepted).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_outage_is_waited_for_and_a_refusal_is_not() {
+        let mut codes = [ErrorCode::UnknownTopicOrPartition, ErrorCode::TopicAuthorizationFailed].into_iter();
+        let refused = |code: ErrorCode| Err(LoadError::Refused { what: String::new(), code: code.code() });
+        let ended = wait_until_ready(|| codes.next().map_or(Ok(()), refused));
+        assert!(matches!(ended, Err(LoadError::Refused { code: 29, .. })), "{ended:?}");
+    }
+}
