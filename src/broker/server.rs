@@ -155,7 +155,7 @@ async fn run_first<R: Runtime>(
     if let Some(disks) = disks {
         open_disks::locate(&ctx, &node, (&controller, &handle.image()), disks).await?;
     }
-    let is_placed = apply_shard_count(&ctx, &node, &handle, controller.epoch()).await?;
+    let is_placed = apply_shard_count(&ctx, &node, &handle, controller.broker().epoch()).await?;
     if !(is_placed && knows_shard_count(&ctx, &node, &handle).await) {
         controller.shutdown().await;
         return Ok(());
@@ -180,17 +180,17 @@ async fn run_first<R: Runtime>(
     let usable = unless_stopped(&ctx, Box::pin(crate::tiering::check_at_startup(&shard))).await;
     usable.transpose().map_err(|message| ServerError::new(ExitReason::Configuration, message))?;
     let listeners = open_listeners(rt, config, &ports, (ctx.shard, shard.cores.as_ref())).await?;
-    drop(rt.spawn(TaskGroup::Cluster, "heartbeats", Rc::clone(&controller).send_heartbeats()));
+    drop(rt.spawn(TaskGroup::Cluster, "heartbeats", Rc::clone(controller.broker()).send_heartbeats()));
     let watched = Rc::clone(&shard);
     let is_full = async move || has_full_disk(&watched).await == Ok(true);
-    drop(rt.spawn(TaskGroup::Cluster, "disk watch", Rc::clone(&controller).watch_disk(is_full)));
+    drop(rt.spawn(TaskGroup::Cluster, "disk watch", Rc::clone(controller.broker()).watch_disk(is_full)));
     // A client that connects must find this broker in the metadata.
-    let is_known = !ctx.shutdown.is_requested() && unless_stopped(&ctx, controller.served()).await.is_some();
+    let is_known = !ctx.shutdown.is_requested() && unless_stopped(&ctx, controller.broker().served()).await.is_some();
     if is_known && serve_on_all(&ctx).await? {
         let arrivals = router.arrivals.clone();
         serve_clients(&ctx, &node, (&controller, &observed), handlers, listeners, arrivals).await;
     }
-    controller.stop_serving().await;
+    controller.broker().stop_serving().await;
     close(&shard).await?;
     controller.shutdown().await;
     Ok(())
@@ -256,7 +256,7 @@ async fn serve_clients<R: Runtime>(
     rt.spawn(TaskGroup::Requests, "ready", async move { on_ready(&ready) });
     let leaving = async {
         ctx.shutdown.requested().await;
-        controller.stop_serving().await;
+        controller.broker().stop_serving().await;
     };
     futures_util::future::join(accept(ctx, node, handlers, listeners, arrivals), leaving).await;
 }
@@ -274,7 +274,7 @@ async fn run_controller<R: Runtime>(
         read_quorum(controller),
         Arc::clone(&node.controller_security),
     );
-    let cluster_id = controller.cluster_id();
+    let cluster_id = controller.directory().cluster_id();
     let metrics = node.metrics_address.clone().unwrap_or_default();
     let ready = Ready { listeners: Vec::new(), shards: ctx.shards, cluster_id, metrics };
     let on_ready = node.on_ready.clone();
@@ -448,7 +448,7 @@ async fn register<R: Runtime>(
         NamedAddress { name: listener.name.clone(), host, port }
     };
     let listeners = config.listeners.iter().enumerate().map(named).collect();
-    let registered = controller.register(advertised(config.registered_listener.0), listeners).await;
+    let registered = controller.broker().register(advertised(config.registered_listener.0), listeners).await;
     registered.map_err(|e| ServerError::new(ExitReason::Damaged, format!("registering this node: {e}")))
 }
 

@@ -3,15 +3,13 @@
 use super::Controller;
 use super::command_queue::{Done, NotDone};
 use bytes::Bytes;
-use coreline_cluster::controller::node_messages::{self, NodeRequest, NodeResponse, QuorumView, Ticket};
-use coreline_cluster::controller::raft_node::{Input, RaftNode};
-use coreline_cluster::controller::raft_wire::decode_message;
+use coreline_cluster::controller::node_messages::{self, NodeRequest, NodeResponse, Ticket};
+use coreline_cluster::controller::raft_node::RaftNode;
 use coreline_cluster::controller::{Command, CommandError};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::BrokerId;
 use coreline_io::Runtime;
 use raft::eraftpb::Message;
-use std::rc::Rc;
 use std::time::Duration;
 
 impl<R: Runtime> Controller<R> {
@@ -19,23 +17,23 @@ impl<R: Runtime> Controller<R> {
     ///
     /// # Errors
     /// The message cannot be read. The connection should be closed.
-    pub async fn answer(self: &Rc<Self>, message: Bytes) -> Result<Bytes, String> {
+    pub async fn answer(&self, message: Bytes) -> Result<Bytes, String> {
         Ok(self.answer_in_parts(message).await?.concat().into())
     }
 
     /// Answers as [`Self::answer`] does, without a copy of a snapshot: see [`node_messages::encode_in_parts`].
-    pub(crate) async fn answer_in_parts(self: &Rc<Self>, message: Bytes) -> Result<[Bytes; 2], String> {
+    pub(crate) async fn answer_in_parts(&self, message: Bytes) -> Result<[Bytes; 2], String> {
         let (request, attachments) = match node_messages::decode::<NodeRequest>(message) {
             Ok(decoded) => decoded,
             Err(error) if error.newer => return Ok(node_messages::encode_in_parts(&self.refuse_unknown(), None)),
             Err(error) => return Err(error.to_string()),
         };
-        let (ours, theirs) = (self.cluster_id(), request.cluster_id());
+        let (ours, theirs) = (self.node.directory.cluster_id(), request.cluster_id());
         if ours != theirs && !matches!(request, NodeRequest::Join { .. }) {
             let message = format!(
                 "node {} belongs to cluster {ours}, but the request is for cluster {theirs}: if one of the two nodes \
                  is new, empty its data directory and format it with the cluster ID of the other",
-                self.config.node_id
+                self.node.config.node_id
             );
             let refused = NodeResponse::Refused(CommandError::new(ErrorCode::InconsistentClusterId, message));
             return Ok(node_messages::encode_in_parts(&refused, None));
@@ -48,82 +46,57 @@ impl<R: Runtime> Controller<R> {
     fn refuse_unknown(&self) -> NodeResponse {
         let message = format!(
             "node {} runs Coreline {}, which does not support this request: upgrade that node first",
-            self.config.node_id,
+            self.node.config.node_id,
             env!("CARGO_PKG_VERSION")
         );
         NodeResponse::Refused(CommandError::new(ErrorCode::UnsupportedVersion, message))
     }
 
-    async fn answer_request(
-        self: &Rc<Self>,
-        request: NodeRequest,
-        attachments: Vec<Bytes>,
-    ) -> (NodeResponse, Option<Message>) {
+    async fn answer_request(&self, request: NodeRequest, attachments: Vec<Bytes>) -> (NodeResponse, Option<Message>) {
         if let NodeRequest::Find { .. } = request {
-            return (NodeResponse::Found(self.view()), None);
+            return (NodeResponse::Found(self.node.view()), None);
         }
-        if self.replica.get().is_none() {
-            return (NodeResponse::NotLeader(self.view()), None);
+        if self.node.started_replica().is_none() {
+            return (NodeResponse::NotLeader(self.node.view()), None);
         }
         let response = match request {
             NodeRequest::Raft { sender, committed, .. } => {
-                sender.iter().for_each(|sender| self.learn_address(sender));
-                self.take_messages(attachments);
-                committed.iter().for_each(|committed| self.told_committed(*committed));
+                sender.iter().for_each(|sender| self.contacts.learn_address(sender));
+                self.quorum.take_messages(attachments);
+                committed.iter().for_each(|committed| self.lag.told_committed(*committed));
                 NodeResponse::Done
             }
             NodeRequest::Fetch { observer, next, stored, wait_ms, .. } => {
-                if let Some(refusal) = self.refuse_observer(&observer, next).await {
+                if let Some(refusal) = self.quorum.refuse_observer(&observer, next).await {
                     return (NodeResponse::Refused(refusal), None);
                 }
                 let wait = Duration::from_millis(wait_ms);
-                return match self.serve_observer(observer, (next, stored), wait).await {
+                return match self.quorum.serve_observer(observer, (next, stored), wait).await {
                     Some(message) => (NodeResponse::Fetched, message),
-                    None => (NodeResponse::NotLeader(self.view()), None),
+                    None => (NodeResponse::NotLeader(self.node.view()), None),
                 };
             }
             NodeRequest::Submit { command, ticket, .. } => self.answer_submit(command, ticket).await,
-            NodeRequest::ChangeVoters { add, remove, .. } => match self.change_voters(add, remove).await {
-                Ok(_) => NodeResponse::Described(self.quorum_state()),
+            NodeRequest::ChangeVoters { add, remove, .. } => match self.quorum.change_voters(add, remove).await {
+                Ok(_) => NodeResponse::Described(self.quorum.quorum_state()),
                 Err(why) => self.not_done(why),
             },
-            NodeRequest::Describe { .. } if self.replica().raft(RaftNode::leads) => {
-                NodeResponse::Described(self.quorum_state())
+            NodeRequest::Describe { .. } if self.node.replica().raft(RaftNode::leads) => {
+                NodeResponse::Described(self.quorum.quorum_state())
             }
-            NodeRequest::Describe { .. } => NodeResponse::NotLeader(self.view()),
+            NodeRequest::Describe { .. } => NodeResponse::NotLeader(self.node.view()),
             NodeRequest::Stalls { node, report, .. } => {
-                self.take_report(node, report);
+                self.brokers.take_report(node, report);
                 NodeResponse::Done
             }
-            NodeRequest::Join { node } => answer_join(self, node).await,
+            NodeRequest::Join { node } => self.answer_join(node).await,
             NodeRequest::Find { .. } => unreachable!("answered above"),
         };
         (response, None)
     }
 
-    /// Gives messages to Raft. It can do without one that only newer versions know: what matters is sent again.
-    fn take_messages(&self, messages: Vec<Bytes>) {
-        let replica = self.replica();
-        for message in messages {
-            let Ok(message) = decode_message(message) else {
-                self.warn_first("another controller sent messages that this version does not support".to_owned());
-                continue;
-            };
-            // Drop messages for a directory that this node no longer has. Drop also what would have to wait for a full
-            // disk: it is sent again once there is room.
-            let comes_too_early = replica.writer.is_behind() && (message.has_snapshot() || !message.entries.is_empty());
-            if message.to != self.id || comes_too_early {
-                continue;
-            }
-            if replica.raft(|node| node.leads() && node.voters().contains(&message.from)) {
-                self.followers.borrow_mut().heard(message.from, self.moment());
-            }
-            replica.step(Input::Receive(message));
-        }
-    }
-
     async fn answer_submit(&self, command: Command, ticket: Ticket) -> NodeResponse {
-        self.hear(&command);
+        self.brokers.hear(&command);
         let done: Done = self.commands.commit(command, Some(ticket)).await;
         match done {
             Ok((outcome, index)) => NodeResponse::Submitted { outcome, index },
@@ -134,34 +107,20 @@ impl<R: Runtime> Controller<R> {
     fn not_done(&self, why: NotDone) -> NodeResponse {
         match why {
             // Another node will lead.
-            NotDone::NotLeader => NodeResponse::NotLeader(self.view()),
-            NotDone::Stopping if self.commands.is_closed() => NodeResponse::NotLeader(self.view()),
+            NotDone::NotLeader => NodeResponse::NotLeader(self.node.view()),
+            NotDone::Stopping if self.commands.is_closed() => NodeResponse::NotLeader(self.node.view()),
             NotDone::Stopping => NodeResponse::Refused(CommandError::stopping()),
             NotDone::Refused(error) => NodeResponse::Refused(error),
         }
     }
 
-    /// Returns what this node knows of the quorum.
-    pub(super) fn view(&self) -> QuorumView {
-        // A node with metadata must not look like a new one: another node might begin a new cluster with it.
-        let Some(replica) = self.replica.get() else { return QuorumView::default() };
-        let (me, image) = (self.as_voter(), self.image());
-        let mut voters: Vec<_> = image.voters.values().cloned().collect();
-        // The only voter of a cluster that began as a single node may not have told its address yet.
-        if voters.is_empty() && replica.raft(RaftNode::is_voter) {
-            voters.extend(me.clone());
+    /// Only the active controller responds, because the metadata of any other node may lack a registration.
+    async fn answer_join(&self, node: BrokerId) -> NodeResponse {
+        let (replica, cluster_id) = (self.node.replica(), self.node.directory.cluster_id());
+        if cluster_id.is_empty() || !replica.raft(RaftNode::may_decide) || !replica.still_leads().await {
+            return NodeResponse::NotLeader(self.node.view());
         }
-        let (leader, committed) = replica.raft(|node| (node.leader(), Some(node.committed())));
-        QuorumView { me, voters, leader, has_room: replica.writer.has_room(), committed }
+        let is_voter = self.node.view().voters.iter().any(|voter| voter.node == node);
+        NodeResponse::Cluster { cluster_id, knows_node: is_voter || replica.image().last_epoch_of(node).is_some() }
     }
-}
-
-/// Only the active controller responds, because the metadata of any other node may lack a registration.
-async fn answer_join<R: Runtime>(controller: &Controller<R>, node: BrokerId) -> NodeResponse {
-    let (replica, cluster_id) = (controller.replica(), controller.cluster_id());
-    if cluster_id.is_empty() || !replica.raft(RaftNode::may_decide) || !replica.still_leads().await {
-        return NodeResponse::NotLeader(controller.view());
-    }
-    let is_voter = controller.view().voters.iter().any(|voter| voter.node == node);
-    NodeResponse::Cluster { cluster_id, knows_node: is_voter || replica.image().last_epoch_of(node).is_some() }
 }

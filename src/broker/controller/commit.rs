@@ -1,32 +1,38 @@
 //! Commits commands while this node leads. Commands that wait are evaluated and committed together: one entry, one
 //! write, one flush, one image.
 
-use super::Controller;
-use super::command_queue::{Done, NotDone, Waiting, Work};
+use super::brokers::Brokers;
+use super::command_queue::{CommandQueue, Done, NotDone, Waiting, Work};
+use super::first_users::FirstUsers;
+use super::log_comparison::LogComparison;
 use super::lost_records::LostRecords;
+use super::node::Node;
+use super::publisher::Publisher;
+use super::quorum::Quorum;
 use super::replica::Fate;
+use super::snapshots::Snapshots;
 use crate::fatal::ExitReason;
 use bytes::BytesMut;
 use coreline_cluster::controller::automatic_voters::VOTERS_MAX;
 use coreline_cluster::controller::broker_sessions::Sessions;
-use coreline_cluster::controller::commands::{
-    Command, CommandError, Context, Evaluation, Outcome, SecurityCommand, delete_acls,
-};
+use coreline_cluster::controller::commands::{Context, Evaluation, SecurityCommand, delete_acls};
 use coreline_cluster::controller::elections::ElectionSettings;
 use coreline_cluster::controller::log_comparison::Comparison;
 use coreline_cluster::controller::node_messages::encode_outcomes;
 use coreline_cluster::controller::raft_node::{RaftNode, VoterChange, VoterChangeError};
 use coreline_cluster::controller::records::encode_records;
-use coreline_cluster::controller::voters::{Voter, Voters};
-use coreline_cluster::controller::{ClusterImage, MetadataRecord};
+use coreline_cluster::controller::voters::Voter;
+use coreline_cluster::controller::{ClusterImage, Command, CommandError, MetadataRecord, Outcome};
 use coreline_config::DynamicValues;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{BrokerId, PartitionId};
 use coreline_io::sync::{OneshotReceiver, OneshotSender};
-use coreline_io::{IoErrorKind, Runtime, TaskGroup};
+use coreline_io::{Blocking, IoErrorKind, Runtime, TaskGroup};
 use futures_util::future::{Either, select};
+use std::cell::Cell;
 use std::pin::pin;
 use std::rc::Rc;
+use std::time::Duration;
 
 /// An entry takes no more commands once its records have this size: it has to fit into a message to other nodes.
 const ENTRY_BYTES: usize = 4 << 20;
@@ -63,9 +69,59 @@ struct Proposal {
     lost: LostRecords,
 }
 
-impl<R: Runtime> Controller<R> {
+/// Takes commands from the queue, and makes their records.
+pub(super) struct Committer<R: Runtime> {
+    node: Rc<Node<R>>,
+    commands: Rc<CommandQueue>,
+    publisher: Rc<Publisher>,
+    snapshots: Rc<Snapshots<R>>,
+    quorum: Rc<Quorum<R>>,
+    brokers: Rc<Brokers<R>>,
+    comparison: Rc<LogComparison<R>>,
+    /// Threads for commands that can take seconds.
+    long_helpers: Blocking,
+    first_users: FirstUsers,
+    /// How many leaders this node has made, as the active controller, that may lack records.
+    unclean_elections: Cell<u64>,
+}
+
+impl<R: Runtime> Committer<R> {
+    #[expect(clippy::too_many_arguments, reason = "one for each part that it uses")]
+    pub(super) fn new(
+        node: &Rc<Node<R>>,
+        commands: &Rc<CommandQueue>,
+        publisher: &Rc<Publisher>,
+        snapshots: &Rc<Snapshots<R>>,
+        quorum: &Rc<Quorum<R>>,
+        brokers: &Rc<Brokers<R>>,
+        comparison: &Rc<LogComparison<R>>,
+        long_helpers: Blocking,
+        first_users: FirstUsers,
+    ) -> Rc<Self> {
+        Rc::new(Self {
+            node: Rc::clone(node),
+            commands: Rc::clone(commands),
+            publisher: Rc::clone(publisher),
+            snapshots: Rc::clone(snapshots),
+            quorum: Rc::clone(quorum),
+            brokers: Rc::clone(brokers),
+            comparison: Rc::clone(comparison),
+            long_helpers,
+            first_users,
+            unclean_elections: Cell::new(0),
+        })
+    }
+
+    pub(super) fn first_users(&self) -> &FirstUsers {
+        &self.first_users
+    }
+
+    pub(super) fn unclean_elections(&self) -> u64 {
+        self.unclean_elections.get()
+    }
+
     /// Commits commands until the node stops.
-    pub(super) async fn commit_commands(self: Rc<Self>) {
+    pub(super) async fn commit_commands(self: &Rc<Self>) {
         while let Some(mut batch) = self.commands.next_batch().await {
             match batch.pop() {
                 Some(Waiting { work: Work::Voters(add, remove), answer, .. }) => {
@@ -82,12 +138,12 @@ impl<R: Runtime> Controller<R> {
     }
 
     async fn commit_batch(self: &Rc<Self>, mut batch: Vec<Waiting>) {
-        let replica = self.replica();
+        let replica = self.node.replica();
         loop {
             if !replica.raft(RaftNode::may_decide) {
                 return refuse(batch, &NotDone::NotLeader);
             }
-            self.begin_term();
+            self.brokers.begin_term();
             let base = replica.image();
             // The sender has seen another leader, and may have sent the command to that one, too.
             let is_current = |waiting: &Waiting| waiting.ticket.is_none_or(|ticket| ticket.term == base.term);
@@ -139,20 +195,20 @@ impl<R: Runtime> Controller<R> {
     /// Waits until a proposal is committed, and answers its commands. If this node stops leading meanwhile, the
     /// answers follow as soon as the outcome is known, and the next commands need not wait for it.
     async fn finish(self: &Rc<Self>, fate: OneshotReceiver<Fate>, proposal: Proposal) {
-        let has_lost = self.replica().until(|node| !node.leads());
+        let has_lost = self.node.replica().until(|node| !node.leads());
         match select(fate, pin!(has_lost)).await {
             Either::Left((fate, _)) => {
                 self.answer_commands(fate, proposal);
-                if self.config.quorum.is_alone() {
+                if self.node.config.quorum.is_alone() {
                     // Commands that come meanwhile share the next entry.
-                    self.publisher.published(self.image().index).await;
+                    self.publisher.published(self.node.image().index).await;
                 }
             }
             Either::Right(((), fate)) => {
                 let this = Rc::clone(self);
-                drop(self.runtime.spawn(TaskGroup::Cluster, "outcome of a command", async move {
+                drop(self.node.runtime.spawn(TaskGroup::Cluster, "outcome of a command", async move {
                     // A stop must not look as if nothing had happened: the command would be sent again.
-                    let fate = match select(fate, pin!(Rc::clone(&this).has_stopped())).await {
+                    let fate = match select(fate, pin!(this.node.has_stopped())).await {
                         Either::Left((fate, _)) => fate,
                         Either::Right(_) => None,
                     };
@@ -165,11 +221,9 @@ impl<R: Runtime> Controller<R> {
     fn answer_commands(&self, fate: Option<Fate>, Proposal { records, answers, lost }: Proposal) {
         let result = match fate {
             Some(Fate::Committed) => {
-                let replica = self.replica();
+                let replica = self.node.replica();
                 if replica.is_misread_by_older_versions(&records) {
-                    // The task that writes snapshots may have looked already, and has one to write now.
-                    self.settled.set(0);
-                    replica.ask_for_snapshot();
+                    self.snapshots.ask_for_one();
                 }
                 lost.log();
                 self.unclean_elections.set(self.unclean_elections.get() + lost.unclean_elections());
@@ -185,15 +239,15 @@ impl<R: Runtime> Controller<R> {
     async fn evaluate(&self, base: &ClusterImage, batch: &[Waiting]) -> Evaluated {
         let (outcomes, lost) = (Vec::with_capacity(batch.len()), LostRecords::default());
         let mut done = Evaluated { records: Vec::new(), encoded: BytesMut::new(), image: base.clone(), outcomes, lost };
-        done.add(self.first_users.missing_in(base), &self.runtime).await;
-        self.note_log_reports(base, batch);
+        done.add(self.first_users.missing_in(base), &self.node.runtime).await;
+        self.comparison.note_log_reports(base, batch);
         let elections = self.election_settings();
         for waiting in batch {
-            self.runtime.yield_if_due().await;
+            self.node.runtime.yield_if_due().await;
             let Work::Command(command) = &waiting.work else { unreachable!("voters change alone") };
             let (records, outcome) = self.evaluate_one((base, &done.image), command, elections).await;
-            self.note_session(command, &outcome);
-            done.add(records, &self.runtime).await;
+            self.brokers.note_session(command, &outcome);
+            done.add(records, &self.node.runtime).await;
             done.outcomes.push(outcome);
             if done.encoded.len() >= ENTRY_BYTES {
                 break;
@@ -209,23 +263,24 @@ impl<R: Runtime> Controller<R> {
         elections: ElectionSettings,
         evaluate: impl FnOnce(&mut Context<'_>) -> T,
     ) -> T {
-        let mut random = || self.runtime.next_u64();
-        let now = self.now();
-        let is_alive = |id: BrokerId| self.sessions.borrow().is_alive(id, now);
-        let is_running = |id: BrokerId| self.is_running(id);
-        let may_have_ended = |id: BrokerId| self.may_have_ended(id);
+        let mut random = || self.node.runtime.next_u64();
+        let now = self.node.now();
+        let is_alive = |id: BrokerId| self.brokers.sessions().is_alive(id, now);
+        let is_running = |id: BrokerId| self.brokers.is_running(id);
+        let may_have_ended = |id: BrokerId| self.brokers.may_have_ended(id);
         let may_serve_soon =
-            |id: BrokerId, partition: PartitionId| self.sessions.borrow().may_serve_soon(id, partition, now);
+            |id: BrokerId, partition: PartitionId| self.brokers.sessions().may_serve_soon(id, partition, now);
         let salvaged_end = |id: BrokerId, partition: PartitionId| {
             let epoch = base.brokers.get(&id)?.epoch;
-            self.sessions.borrow().salvaged_end((id, epoch), partition, now)
+            self.brokers.sessions().salvaged_end((id, epoch), partition, now)
         };
-        let disk_of = |id: BrokerId| self.disk_of(id);
-        let reports = self.log_reports.borrow();
+        let disk_of = |id: BrokerId| self.brokers.disk_of(id);
+        let reports = self.comparison.reports();
         let mut context = Context {
-            num_partitions: self.config.num_partitions,
-            replication_factor: i16::try_from(self.config.integer("default.replication.factor")).unwrap_or(i16::MAX),
-            delete_topics: self.config.delete_topics,
+            num_partitions: self.node.config.num_partitions,
+            replication_factor: i16::try_from(self.node.config.integer("default.replication.factor"))
+                .unwrap_or(i16::MAX),
+            delete_topics: self.node.config.delete_topics,
             elections,
             random: &mut random,
             is_alive: &is_alive,
@@ -234,8 +289,8 @@ impl<R: Runtime> Controller<R> {
             may_serve_soon: &may_serve_soon,
             salvaged_end: &salvaged_end,
             disk_of: &disk_of,
-            standing_of: &|id| self.standing_of(id),
-            comparison: self.config.compares_logs.then_some(Comparison { reports: &reports, now }),
+            standing_of: &|id| self.brokers.standing_of(id),
+            comparison: self.node.config.compares_logs.then_some(Comparison { reports: &reports, now }),
         };
         evaluate(&mut context)
     }
@@ -243,8 +298,8 @@ impl<R: Runtime> Controller<R> {
     /// Returns this node's own settings about leaders.
     fn election_settings(&self) -> ElectionSettings {
         ElectionSettings {
-            min_in_sync: usize::try_from(self.config.integer("min.insync.replicas")).unwrap_or(1),
-            unclean: self.config.flag(DynamicValues::default(), "unclean.leader.election.enable"),
+            min_in_sync: usize::try_from(self.node.config.integer("min.insync.replicas")).unwrap_or(1),
+            unclean: self.node.config.flag(DynamicValues::default(), "unclean.leader.election.enable"),
         }
     }
 
@@ -261,7 +316,9 @@ impl<R: Runtime> Controller<R> {
             {
                 (Vec::new(), Outcome::Broker(Ok(())))
             }
-            Command::UpdateVoter { voter, .. } if !self.replica().raft(|node| node.voters().contains(&voter.id)) => {
+            Command::UpdateVoter { voter, .. }
+                if !self.node.replica().raft(|node| node.voters().contains(&voter.id)) =>
+            {
                 (Vec::new(), Outcome::Done)
             }
             Command::Security(SecurityCommand::DeleteAcls(filters)) => {
@@ -273,51 +330,31 @@ impl<R: Runtime> Controller<R> {
                     self.with_context(base, elections, |context| Evaluation::begin(image, command, context));
                 // Meanwhile, this core must send the heartbeats of Raft and serve its clients.
                 while self.with_context(base, elections, |context| evaluation.step(context)) {
-                    self.runtime.yield_if_due().await;
+                    self.node.runtime.yield_if_due().await;
                 }
                 self.with_context(base, elections, |context| evaluation.finish(context))
             }
         }
     }
 
-    /// Notes what a command says of the broker that has sent it.
-    fn note_session(&self, command: &Command, outcome: &Outcome) {
-        if !matches!(outcome, Outcome::Broker(Ok(()))) {
-            return;
-        }
-        match command {
-            Command::RegisterBroker { id, .. } => {
-                self.sessions.borrow_mut().heard(*id, self.now());
-                self.verdicts.borrow_mut().restarted(*id);
-            }
-            Command::Heartbeat { id, serves: true, disk, .. } => {
-                let mut sessions = self.sessions.borrow_mut();
-                sessions.heard(*id, self.now());
-                sessions.heard_of_disk(*id, *disk);
-            }
-            Command::Heartbeat { id, serves: false, .. } => self.sessions.borrow_mut().stopped(*id),
-            _ => {}
-        }
-    }
-
     /// Makes room on the disk, so that a full one is noticed before anything is proposed.
-    async fn reserve(&self, bytes: usize, vital: bool) -> Result<(), NotDone> {
-        match self.replica().writer.reserve(bytes, vital).await {
+    pub(super) async fn reserve(&self, bytes: usize, vital: bool) -> Result<(), NotDone> {
+        match self.node.replica().writer.reserve(bytes, vital).await {
             Ok(()) => Ok(()),
             Err(error) if error.kind == IoErrorKind::StorageFull => {
                 tracing::warn!("failed to change the metadata: {error}");
                 // The next command may find a leader with more room.
-                self.offer_leadership_with_room().await;
+                self.quorum.offer_leadership_with_room().await;
                 let message = format!(
                     "The disk of node {}, the active controller, is full: free some space on it. Topics can still be \
                      deleted and settings changed, but nothing new can be created.",
-                    self.config.node_id
+                    self.node.config.node_id
                 );
                 Err(NotDone::Refused(CommandError::new(ErrorCode::KafkaStorageError, message)))
             }
             Err(error) => {
                 let message = format!("the metadata log cannot be written: {error}");
-                (self.fatal)(ExitReason::MetadataFailed, &message);
+                (self.node.fatal)(ExitReason::MetadataFailed, &message);
                 Err(NotDone::Stopping)
             }
         }
@@ -325,18 +362,19 @@ impl<R: Runtime> Controller<R> {
 
     /// Adds and removes voters in one step, and waits until the change is complete.
     async fn commit_voters(&self, add: Vec<Voter>, remove: &[u64]) -> Done {
-        let replica = self.replica();
+        let replica = self.node.replica();
         if !replica.raft(RaftNode::may_decide) {
             return Err(NotDone::NotLeader);
         }
         let mut voters = replica.image().voters.clone();
         // The first voter of a cluster that began as a single node may not be there yet.
-        if let Some(me) = self.as_voter() {
+        if let Some(me) = self.node.as_voter() {
             voters.entry(me.id).or_insert(me);
         }
         let before = voters.len();
         voters.retain(|id, _| !remove.contains(id));
-        self.check_majority(&voters, add.len())?;
+        self.brokers.begin_term();
+        self.quorum.check_majority(&voters, add.len())?;
         let change = VoterChange { add: add.iter().map(|voter| voter.id).collect(), remove: remove.to_vec() };
         voters.extend(add.into_iter().map(|voter| (voter.id, voter)));
         if voters.len() > VOTERS_MAX.max(before) {
@@ -372,24 +410,19 @@ impl<R: Runtime> Controller<R> {
         }
     }
 
-    /// Refuses a change of the voters after which too few would answer: the metadata could never change again. These
-    /// voters stay, and the `added` ones answer.
-    fn check_majority(&self, stay: &Voters, added: usize) -> Result<(), NotDone> {
-        self.begin_term();
-        let followers = self.followers.borrow();
-        // With a long election timeout, a voter is seldom heard.
-        let then = self.now().saturating_sub(self.config.quorum.election_timeout);
-        let is_silent = |voter: &&Voter| voter.id != self.id && !followers.is_active(voter.id, then);
-        let silent: Vec<String> = stay.values().filter(is_silent).map(|voter| voter.node.to_string()).collect();
-        if silent.is_empty() || 2 * silent.len() < stay.len() + added {
-            return Ok(());
+    /// Removes delegation tokens that have ended, while this node leads. Nobody can use them any more.
+    pub(super) async fn remove_ended_tokens(&self) {
+        let interval = self.node.config.integer("delegation.token.expiry.check.interval.ms").unsigned_abs();
+        loop {
+            self.node.runtime.sleep(Duration::from_millis(interval)).await;
+            let now_ms = self.node.runtime.wall_ms();
+            let ended = self.node.image().security.tokens.iter().filter(|(_, token)| token.has_ended(now_ms)).count();
+            if ended > 0 && self.node.replica().raft(RaftNode::may_decide) {
+                tracing::info!("removed {ended} expired delegation tokens");
+                let command = Command::Security(SecurityCommand::RemoveEndedTokens { now_ms });
+                drop(self.commands.commit(command, None).await);
+            }
         }
-        let message = format!(
-            "The voters were not changed: the quorum would lose its majority, because these controllers are not \
-             responding: {}. Start them, or remove them first",
-            silent.join(", ")
-        );
-        Err(NotDone::Refused(CommandError::new(ErrorCode::InvalidRequest, message)))
     }
 }
 

@@ -18,3 +18,9 @@ pub enum ControllerError {
     #[error("{0}")]
     NotOurs(String),
 }
+
+/// Adds to a problem what to do about it, if this version does not fit those of the other nodes.
+pub(super) fn with_advice(problem: &str) -> String {
+    let problem = problem.trim_end_matches('.');
+    format!("{problem}. Run the same version of Coreline as the other nodes")
+}

@@ -1,14 +1,16 @@
 //! Drives the [comparison of logs](coreline_cluster::controller::log_comparison) on the active controller: keeps the reports of
 //! candidates, and elects when the wait for absent ones is over.
 
-use super::Controller;
-use super::command_queue::{Waiting, Work};
-use coreline_cluster::controller::log_comparison::{Choice, Comparison};
+use super::brokers::Brokers;
+use super::command_queue::{CommandQueue, Waiting, Work};
+use super::node::Node;
+use coreline_cluster::controller::log_comparison::{Choice, Comparison, LogReports};
 use coreline_cluster::controller::partition_names::in_words;
 use coreline_cluster::controller::raft_node::RaftNode;
 use coreline_cluster::controller::{ClusterImage, Command};
 use coreline_formats::ids::PartitionId;
 use coreline_io::Runtime;
+use std::cell::{Ref, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -17,60 +19,86 @@ const STEP: usize = 5_000;
 /// The pause between two looks at all partitions that wait.
 const ROUND: Duration = Duration::from_millis(500);
 
-impl<R: Runtime> Controller<R> {
+/// The reports of the logs of partitions that wait for a leader.
+pub(super) struct LogComparison<R: Runtime> {
+    node: Rc<Node<R>>,
+    commands: Rc<CommandQueue>,
+    brokers: Rc<Brokers<R>>,
+    reports: RefCell<LogReports>,
+}
+
+impl<R: Runtime> LogComparison<R> {
+    pub(super) fn new(
+        node: &Rc<Node<R>>,
+        commands: &Rc<CommandQueue>,
+        brokers: &Rc<Brokers<R>>,
+        session: Duration,
+    ) -> Rc<Self> {
+        Rc::new(Self {
+            node: Rc::clone(node),
+            commands: Rc::clone(commands),
+            brokers: Rc::clone(brokers),
+            reports: RefCell::new(LogReports::new(session)),
+        })
+    }
+
+    pub(super) fn reports(&self) -> Ref<'_, LogReports> {
+        self.reports.borrow()
+    }
+
     /// Notes the reports among commands that are about to be evaluated on `image`.
     pub(super) fn note_log_reports(&self, image: &ClusterImage, batch: &[Waiting]) {
         for waiting in batch {
             if let Work::Command(Command::ReportLogs { broker, epoch, reports }) = &waiting.work {
-                self.log_reports.borrow_mut().note(image, (*broker, *epoch), reports, self.now());
+                self.reports.borrow_mut().note(image, (*broker, *epoch), reports, self.node.now());
             }
         }
     }
 
     fn due_choices(&self, image: &ClusterImage, partitions: &[PartitionId]) -> Vec<(PartitionId, Choice)> {
-        let (mut reports, now) = (self.log_reports.borrow_mut(), self.now());
+        let (mut reports, now) = (self.reports.borrow_mut(), self.node.now());
         reports.forget_decided(image, partitions);
         let comparison = Comparison { reports: &reports, now };
-        let is_alive = |id| self.sessions.borrow().is_alive(id, now);
+        let is_alive = |id| self.brokers.sessions().is_alive(id, now);
         partitions.iter().filter_map(|id| Some((*id, comparison.choose(image, *id, &is_alive)?))).collect()
     }
-}
 
-/// While this node is the active controller, elects leaders of the partitions that do not wait for absent candidates any
-/// more. A report that completes a comparison elects by itself.
-pub(super) async fn elect_without_absent_candidates<R: Runtime>(controller: Rc<Controller<R>>) {
-    let replica = Rc::clone(controller.replica());
-    loop {
-        replica.until(RaftNode::may_decide).await;
-        let mut after = None;
+    /// While this node is the active controller, elects leaders of the partitions that do not wait for absent candidates any
+    /// more. A report that completes a comparison elects by itself.
+    pub(super) async fn elect_without_absent_candidates(&self) {
+        let replica = Rc::clone(self.node.replica());
         loop {
-            let step: Vec<PartitionId> = controller.log_reports.borrow().partitions(after).take(STEP).collect();
-            if step.is_empty() {
-                break;
+            replica.until(RaftNode::may_decide).await;
+            let mut after = None;
+            loop {
+                let step: Vec<PartitionId> = self.reports.borrow().partitions(after).take(STEP).collect();
+                if step.is_empty() {
+                    break;
+                }
+                after = step.last().copied();
+                self.elect_if_due(&step).await;
+                self.node.runtime.yield_if_due().await;
             }
-            after = step.last().copied();
-            elect_if_due(&controller, &step).await;
-            controller.runtime.yield_if_due().await;
+            self.node.runtime.sleep(ROUND).await;
         }
-        controller.runtime.sleep(ROUND).await;
     }
-}
 
-async fn elect_if_due<R: Runtime>(controller: &Controller<R>, partitions: &[PartitionId]) {
-    let image = controller.image();
-    let due = controller.due_choices(&image, partitions);
-    let partitions = due.iter().map(|(id, _)| *id).collect();
-    // An error means that another node decides, or that the disk is full.
-    if due.is_empty() || controller.commands.commit(Command::ElectLongestLogs { partitions }, None).await.is_err() {
-        return;
-    }
-    let unverified = due.iter().filter(|(_, choice)| choice.is_unverified);
-    let names: Vec<String> = unverified.map(|(id, _)| image.partition_name(*id)).collect();
-    if !names.is_empty() {
-        tracing::warn!(
-            "failed to compare the logs of {}: no second candidate reported its log in time, so the new leader is \
-             unverified. Start the brokers of the other replicas",
-            in_words(&names)
-        );
+    async fn elect_if_due(&self, partitions: &[PartitionId]) {
+        let image = self.node.image();
+        let due = self.due_choices(&image, partitions);
+        let partitions = due.iter().map(|(id, _)| *id).collect();
+        // An error means that another node decides, or that the disk is full.
+        if due.is_empty() || self.commands.commit(Command::ElectLongestLogs { partitions }, None).await.is_err() {
+            return;
+        }
+        let unverified = due.iter().filter(|(_, choice)| choice.is_unverified);
+        let names: Vec<String> = unverified.map(|(id, _)| image.partition_name(*id)).collect();
+        if !names.is_empty() {
+            tracing::warn!(
+                "failed to compare the logs of {}: no second candidate reported its log in time, so the new leader is \
+                 unverified. Start the brokers of the other replicas",
+                in_words(&names)
+            );
+        }
     }
 }

@@ -91,17 +91,17 @@ impl<R: Runtime> Controller<R> {
     /// Writes the first snapshot once all other first voters have answered, and returns true. Returns false if there is
     /// a cluster already, or if another node begins it.
     pub(super) async fn form(&self, opened: &mut Opened<R>) -> Result<bool, ControllerError> {
-        let listed =
-            self.properties.borrow().as_ref().and_then(|found| ListedVoters::of_unused(&opened.durable, found));
+        let listed = self.node.directory.look(|found| ListedVoters::of_unused(&opened.durable, found)).flatten();
         if let Some(listed) = listed.filter(|listed| listed.voters.len() > 1) {
             return self.form_listed(opened, &listed).await;
         }
-        let named = &self.config.quorum.voters;
-        if !opened.is_new || named.iter().map(|named| named.node).min() != Some(self.config.node_id) {
+        let named = &self.node.config.quorum.voters;
+        if !opened.is_new || named.iter().map(|named| named.node).min() != Some(self.node.config.node_id) {
             return Ok(false);
         }
         let Some(voters) = self.find_new_voters(named, "controller.quorum.voters").await else { return Ok(false) };
-        let (snapshot, hard_state) = first_snapshot(&self.cluster_id(), &voters, &FeatureLevels::default());
+        let (snapshot, hard_state) =
+            first_snapshot(&self.node.directory.cluster_id(), &voters, &FeatureLevels::default());
         opened.log.replace(&Compacted::new(&snapshot, &[], &hard_state)).await?;
         let log = Replayed { hard_state: Some(hard_state), ..Replayed::default() };
         opened.durable = Durable { snapshot: Some(snapshot), log };
@@ -116,8 +116,9 @@ impl<R: Runtime> Controller<R> {
         };
         let named: Vec<NamedController> = listed.voters.values().map(named).collect();
         let voters = self.find_new_voters(&named, "--initial-controllers").await;
-        let snapshot = voters.map(|voters| first_snapshot(&self.cluster_id(), &voters, &listed.levels).0);
-        (opened.log, opened.durable) = replace_list(&self.runtime, &self.config, snapshot.as_ref()).await?;
+        let snapshot =
+            voters.map(|voters| first_snapshot(&self.node.directory.cluster_id(), &voters, &listed.levels).0);
+        (opened.log, opened.durable) = replace_list(&self.node.runtime, &self.node.config, snapshot.as_ref()).await?;
         opened.image = None;
         Ok(snapshot.is_some())
     }
@@ -125,15 +126,15 @@ impl<R: Runtime> Controller<R> {
     /// Waits until all `named` nodes have said that they are new, and returns them. `None` if one of them, or a bootstrap
     /// server, has metadata, or if this node cannot vote. `source` says where they are named.
     async fn find_new_voters(&self, named: &[NamedController], source: &str) -> Option<Voters> {
-        let me = self.as_voter()?;
+        let me = self.node.as_voter()?;
         let others: Vec<_> = named.iter().filter(|other| other.node != me.node.0).collect();
         let mut addresses: Vec<&Endpoint> = others.iter().map(|other| &other.address).collect();
         // The list may be years old, and the cluster on other machines by now.
-        let servers = self.config.quorum.servers.iter();
+        let servers = self.node.config.quorum.servers.iter();
         addresses.extend(servers.filter(|server| named.iter().all(|named| named.address != **server)));
-        let mut remind_at = self.now() + REMINDER / 5;
+        let mut remind_at = self.node.now() + REMINDER / 5;
         loop {
-            let views = join_all(addresses.iter().map(|address| self.find(address))).await;
+            let views = join_all(addresses.iter().map(|address| self.contacts.find(address))).await;
             if views.iter().flatten().any(|view| !view.voters.is_empty()) {
                 // There is a cluster, without this directory: its node had another one before.
                 return None;
@@ -149,17 +150,21 @@ impl<R: Runtime> Controller<R> {
                 }
             }
             if missing.is_empty() {
-                tracing::info!(cluster_id = self.cluster_id(), voters = voters.len(), "bootstrapping a new cluster");
+                tracing::info!(
+                    cluster_id = self.node.directory.cluster_id(),
+                    voters = voters.len(),
+                    "bootstrapping a new cluster"
+                );
                 return Some(voters);
             }
-            if self.now() >= remind_at {
-                remind_at = self.now() + REMINDER;
+            if self.node.now() >= remind_at {
+                remind_at = self.node.now() + REMINDER;
                 let missing = missing.join(", ");
                 tracing::info!(
                     "waiting for all nodes in {source} before bootstrapping a new cluster; missing: {missing}"
                 );
             }
-            self.runtime.sleep(ROUND).await;
+            self.node.runtime.sleep(ROUND).await;
         }
     }
 
@@ -171,10 +176,10 @@ impl<R: Runtime> Controller<R> {
     /// This does not wait for nodes that do not run yet.
     pub(super) async fn check_is_newest(&self, durable: &Durable) -> Result<(), ControllerError> {
         // Without this, a single node would ask itself at each start.
-        let names_others = self.config.quorum.names_others;
+        let names_others = self.node.config.quorum.names_others;
         let Some(last) = self.last_if_alone(durable).filter(|_| names_others) else { return Ok(()) };
-        let others = self.controllers();
-        let views = join_all(others.iter().map(|other| self.find(other))).await;
+        let others = self.contacts.controllers();
+        let views = join_all(others.iter().map(|other| self.contacts.find(other))).await;
         let has_more = |view: &QuorumView| view.has_more_than(last);
         let found = others.iter().zip(views).find(|(_, view)| view.as_ref().is_some_and(has_more));
         let Some((address, _)) = found else { return Ok(()) };
@@ -184,14 +189,14 @@ impl<R: Runtime> Controller<R> {
              __cluster_metadata-0 out of {directory}, and run `coreline storage format --no-initial-controllers` with \
              the same cluster ID. If all its voters are lost, first run `coreline quorum recover` on a node that has \
              the metadata",
-            directory = self.config.data_dir.display()
+            directory = self.node.config.data_dir.display()
         )))
     }
 
     /// Returns the index of the last entry if this node is the only voter, as far as its disk tells.
     fn last_if_alone(&self, Durable { snapshot, log }: &Durable) -> Option<u64> {
-        let has_joined = self.properties.borrow().as_ref().is_some_and(|properties| properties.voter_id.is_some());
-        let is_first = snapshot.as_ref().map_or(!has_joined, |snapshot| snapshot.voters == [self.id]);
+        let has_joined = self.node.directory.has_joined();
+        let is_first = snapshot.as_ref().map_or(!has_joined, |snapshot| snapshot.voters == [self.node.id]);
         // An entry of any other kind changes the voters.
         let is_only = is_first && log.entries.iter().all(|entry| entry.entry_type == EntryType::EntryNormal);
         let begun = snapshot.as_ref().map_or(0, |snapshot| snapshot.index);

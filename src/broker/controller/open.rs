@@ -1,39 +1,37 @@
 //! Opens the metadata of this node, and starts it: alone, or as a member of a cluster.
 
+use super::brokers::Brokers;
 use super::command_queue::CommandQueue;
+use super::commit::Committer;
+use super::contacts::Contacts;
 use super::error::ControllerError;
 use super::first_users::FirstUsers;
 use super::helper_threads::ControllerHelpers;
+use super::lag::Lag;
 use super::log::{self, MetadataLog, Opened};
+use super::log_comparison::LogComparison;
 use super::new_cluster::become_new_voter;
-use super::node_connections::Lines;
-use super::own_stalls::OwnStalls;
+use super::node::Node;
+use super::observe::MetadataFetcher;
 use super::publisher::Publisher;
+use super::quorum::Quorum;
+use super::registration::OwnBroker;
 use super::replica::Replica;
+use super::snapshots::Snapshots;
+use super::stall_watch::StallWatch;
+use super::submit::Submitter;
 use super::{Controller, ControllerHandle, LOG_BYTES_MAX, meta_properties};
-use super::{
-    broker_watch, deliver, demotions, full_disk_hands_over_leaders, leader_watch, log_comparison, observe,
-    periodic_tasks, preferred_leaders, publish, snapshots, stall_watch,
-};
 use crate::fatal::FatalHandler;
 use bytes::Bytes;
-use coreline_cluster::controller::broker_sessions::Sessions;
 use coreline_cluster::controller::features::FeatureLevels;
 use coreline_cluster::controller::format::ListedVoters;
-use coreline_cluster::controller::log_comparison::LogReports;
 use coreline_cluster::controller::meta_properties::{MetaProperties, new_id};
-use coreline_cluster::controller::metadata_lag::MetadataLag;
 use coreline_cluster::controller::raft_node::{Input, RaftNode, RaftOptions};
 use coreline_cluster::controller::records::encode_records;
-use coreline_cluster::controller::voters::{first_voter_id, parse_directory_id};
-use coreline_cluster::controller::{ClusterImage, Member, MetadataRecord};
-use coreline_cluster::stalls::verdicts::Verdicts;
-use coreline_cluster::stalls::{THRESHOLD_KEY, Thresholds};
+use coreline_cluster::controller::{ClusterImage, MetadataRecord};
 use coreline_config::BrokerConfig;
-use coreline_formats::ids::BrokerId;
-use coreline_io::sync::Notify;
 use coreline_io::{Runtime, TaskGroup};
-use std::cell::{Cell, OnceCell, RefCell};
+use std::cell::RefCell;
 use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -83,50 +81,51 @@ impl<R: Runtime> Controller<R> {
         }
         // A node that has voted belongs to a cluster, even if it has not got any metadata yet.
         let is_new = is_empty && durable.log.hard_state.as_ref().is_none_or(|state| state.term == 0);
-        let directory = properties.as_ref().and_then(|found| parse_directory_id(found.directory_id.as_deref()?));
         let first_users = FirstUsers::read(&runtime, log.directory(), image.as_ref()).await?;
         let session = Duration::from_millis(config.integer("broker.session.timeout.ms").unsigned_abs());
-        Ok(Rc::new(Self {
-            helpers: helpers.workers.clone(),
-            long_helpers: helpers.long_workers.clone(),
-            lines: Lines::new(&runtime, helpers, &config),
-            id: joined.unwrap_or_else(|| first_voter_id(BrokerId(config.node_id))),
-            directory: Cell::new(directory.unwrap_or_default()),
-            properties: RefCell::new(properties),
-            opened: RefCell::new(Some(Opened { log, durable, image, is_new })),
+
+        // A part gets handles only to parts that exist already, so calls between them cannot form a cycle.
+        let (workers, long_workers) = (helpers.workers.clone(), helpers.long_workers.clone());
+        let node = Node::new(runtime, config, fatal, properties);
+        let (commands, publisher) = (Rc::<CommandQueue>::default(), Rc::<Publisher>::default());
+        let contacts = Contacts::new(&node, helpers);
+        let lag = Lag::new(&node, &publisher);
+        let snapshots = Snapshots::new(&node, workers.clone(), log_bytes_max);
+        let fetcher = MetadataFetcher::new(&node, &contacts, &lag);
+        let quorum = Quorum::new(&node, &contacts, &commands, &lag, workers);
+        let brokers = Brokers::new(&node, &contacts, &commands, &quorum, session);
+        let comparison = LogComparison::new(&node, &commands, &brokers, session);
+        let committer = Committer::new(
+            &node,
+            &commands,
+            &publisher,
+            &snapshots,
+            &quorum,
+            &brokers,
+            &comparison,
+            long_workers,
             first_users,
-            replica: OnceCell::new(),
-            address: RefCell::default(),
-            learned: RefCell::default(),
-            moved: RefCell::default(),
-            refusals: RefCell::default(),
-            begun_term: Cell::new(0),
-            followers: RefCell::default(),
-            sessions: RefCell::new(Sessions::new(session)),
-            own_stalls: OwnStalls::default(),
-            verdicts: RefCell::new(Verdicts::new(
-                Thresholds::from_millis(config.integer(THRESHOLD_KEY)),
-                Duration::ZERO,
-            )),
-            demotions_due: Notify::default(),
-            log_reports: RefCell::new(LogReports::new(session)),
-            unclean_elections: Cell::new(0),
-            lag: RefCell::new(MetadataLag::new(runtime.now().since_start())),
-            commands: CommandQueue::default(),
-            publisher: Publisher::default(),
-            settled: Cell::new(0),
-            settled_changed: Notify::default(),
-            epoch: Cell::new(None),
-            log_dirs: RefCell::new(vec![config.data_dir.clone()]),
-            disk: Cell::default(),
-            leaves: Cell::new(false),
-            leaving: Notify::default(),
-            stopping: Notify::default(),
-            stopped: Cell::new(false),
-            runtime,
-            config,
-            fatal,
-            log_bytes_max,
+        );
+        let submitter = Submitter::new(&node, &contacts, &commands, &publisher, &quorum, &brokers);
+        let broker = OwnBroker::new(&node, &publisher, &snapshots, &submitter);
+        let stalls = StallWatch::new(&node, &contacts, &publisher, &brokers, &fetcher, &broker);
+        let opened = RefCell::new(Some(Opened { log, durable, image, is_new }));
+        Ok(Rc::new(Self {
+            opened,
+            node,
+            commands,
+            publisher,
+            contacts,
+            lag,
+            snapshots,
+            fetcher,
+            quorum,
+            brokers,
+            comparison,
+            committer,
+            submitter,
+            broker,
+            stalls,
         }))
     }
 
@@ -148,19 +147,18 @@ impl<R: Runtime> Controller<R> {
             Some(image) => image,
             None => log::image_of(&durable, &directory)?,
         };
-        let joined = self.properties.borrow().as_ref().is_some_and(|properties| properties.voter_id.is_some());
-        let first_voters = if joined { Vec::new() } else { vec![self.id] };
-        let options = RaftOptions { id: self.id, first_voters, seed: self.runtime.next_u64() };
+        let first_voters = if self.node.directory.has_joined() { Vec::new() } else { vec![self.node.id] };
+        let options = RaftOptions { id: self.node.id, first_voters, seed: self.node.runtime.next_u64() };
         let node = RaftNode::new(options, durable)
             .map_err(|e| ControllerError::Damaged(format!("{}: {e}", directory.display())))?;
         // An election needs room in the log, also on a full disk.
         log.reserve(0, true).await?;
-        let replica = Replica::new(node, image, self.fatal.clone(), self.config.data_dir.clone());
-        assert!(self.replica.set(Rc::clone(&replica)).is_ok(), "a controller starts once");
+        let replica = Replica::new(node, image, self.node.fatal.clone(), self.node.config.data_dir.clone());
+        self.node.start(Rc::clone(&replica));
         self.spawn_tasks(log);
         // Lets Raft return what it knows to be committed: only that tells who votes.
         replica.step(Input::Persisted(0));
-        self.recall_broker_epoch().await?;
+        self.node.directory.recall_broker_epoch(&replica.image(), self.node.node_id()).await?;
         let decides_alone = replica.raft(RaftNode::is_sole_voter);
         if decides_alone || begins {
             replica.step(Input::Campaign);
@@ -169,88 +167,63 @@ impl<R: Runtime> Controller<R> {
             replica.until(RaftNode::may_decide).await;
         }
         self.check_others_are_named(&directory)?;
-        if self.properties.borrow().is_none() {
+        if !self.node.directory.is_formatted() {
             self.format().await?;
         }
-        self.settled.set(replica.image().index);
+        self.snapshots.begin();
         Ok(self.new_handle())
     }
 
-    /// Takes the epoch of the last registration from this node's metadata if `meta.properties` lacks it, although a broker
-    /// has served from the directory: the disk was full, or somebody has removed the line. A broker that registers without
-    /// an epoch counts as one with an empty disk.
-    async fn recall_broker_epoch(&self) -> Result<(), ControllerError> {
-        let image = self.image();
-        let is_here = |member: &Member| member.directory == self.directory.get();
-        let last = image.brokers.get(&self.node_id()).filter(|last| last.member.as_ref().is_some_and(is_here));
-        let lacks_epoch = self.properties.borrow().as_ref().is_some_and(|found| found.broker_epoch.is_none());
-        let Some(last) = last.filter(|_| lacks_epoch) else { return Ok(()) };
-        // The metadata prove nothing by themselves: a node with an empty disk has got them from the others.
-        let is_one_of_several = self.properties.borrow().as_ref().is_some_and(|found| found.is_one_of_several);
-        let has_served =
-            is_one_of_several || meta_properties::has_journals(&self.runtime, &self.config.data_dir).await?;
-        if let Some(properties) = self.properties.borrow_mut().as_mut().filter(|_| has_served) {
-            properties.broker_epoch = Some(last.epoch);
-        }
-        Ok(())
+    /// Starts a task that ends with the node.
+    fn spawn(self: &Rc<Self>, group: TaskGroup, name: &'static str, task: impl AsyncFnOnce(&Self) + 'static) {
+        let this = Rc::clone(self);
+        self.node.spawn(group, name, async move { task(&this).await });
     }
 
     fn spawn_tasks(self: &Rc<Self>, log: MetadataLog<R>) {
         // The writer ends by itself: a stop waits for what it still has to write.
         let this = Rc::clone(self);
-        drop(self.runtime.spawn(TaskGroup::Cluster, "metadata log", async move {
-            let persisted = |number| this.step(Input::Persisted(number));
-            this.replica().writer.run(&this.runtime, log, &this.fatal, persisted).await;
+        drop(self.node.runtime.spawn(TaskGroup::Cluster, "metadata log", async move {
+            let persisted = |number| this.node.step(Input::Persisted(number));
+            this.node.replica().writer.run(&this.node.runtime, log, &this.node.fatal, persisted).await;
         }));
-        drop(self.runtime.spawn(TaskGroup::Cluster, "controller", Rc::clone(self).commit_commands()));
-        self.spawn(TaskGroup::Replication, "metadata images", publish::publish_images(Rc::clone(self)));
-        self.spawn(TaskGroup::Replication, "settings of the file", publish::follow_settings(Rc::clone(self)));
-        self.spawn(TaskGroup::Replication, "metadata snapshots", snapshots::write_snapshots(Rc::clone(self)));
-        if self.config.tokens().is_some() {
-            self.spawn(
-                TaskGroup::Background,
-                "delegation tokens",
-                periodic_tasks::remove_ended_tokens(Rc::clone(self)),
-            );
+        let this = Rc::clone(self);
+        let commit = async move { this.committer.commit_commands().await };
+        drop(self.node.runtime.spawn(TaskGroup::Cluster, "controller", commit));
+        self.spawn(TaskGroup::Replication, "metadata images", async |c| c.publish_images().await);
+        self.spawn(TaskGroup::Replication, "settings of the file", async |c| c.follow_settings().await);
+        self.spawn(TaskGroup::Replication, "metadata snapshots", async |c| c.snapshots.write_snapshots().await);
+        if self.node.config.tokens().is_some() {
+            self.spawn(TaskGroup::Background, "delegation tokens", async |c| c.committer.remove_ended_tokens().await);
         }
-        if !self.config.quorum.is_alone() {
-            self.spawn(TaskGroup::Cluster, "raft ticks", periodic_tasks::tick(Rc::clone(self)));
-            self.spawn(TaskGroup::Cluster, "raft outbox", deliver::deliver_messages(Rc::clone(self)));
-            self.spawn(TaskGroup::Cluster, "leader watch", leader_watch::watch_leader(Rc::clone(self)));
-            self.spawn(TaskGroup::Cluster, "metadata observer", observe::observe(Rc::clone(self)));
-            self.spawn(TaskGroup::Cluster, "voter address", periodic_tasks::keep_address(Rc::clone(self)));
-            self.spawn(TaskGroup::Cluster, "cluster upkeep", periodic_tasks::keep_cluster(Rc::clone(self)));
-            self.spawn(
-                TaskGroup::Cluster,
-                "log comparison",
-                log_comparison::elect_without_absent_candidates(Rc::clone(self)),
-            );
-            self.spawn(TaskGroup::Cluster, "brokers watch", broker_watch::watch_brokers(Rc::clone(self)));
-            self.spawn(TaskGroup::Cluster, "preferred leaders", preferred_leaders::return_leaders(Rc::clone(self)));
-            self.spawn(
-                TaskGroup::Cluster,
-                "leaders with room",
-                full_disk_hands_over_leaders::leave_full_disks(Rc::clone(self)),
-            );
-            self.spawn(TaskGroup::Cluster, "room for metadata", periodic_tasks::look_for_room(Rc::clone(self)));
-            self.spawn(TaskGroup::Cluster, "stall watch", stall_watch::watch_stalls(Rc::clone(self)));
-            self.spawn(TaskGroup::Cluster, "stall reports", stall_watch::report_stalls(Rc::clone(self)));
-            self.spawn(
-                TaskGroup::Cluster,
-                "metadata without the disk",
-                stall_watch::follow_without_disk(Rc::clone(self)),
-            );
-            self.spawn(TaskGroup::Cluster, "demotions", demotions::demote_brokers(Rc::clone(self)));
+        if !self.node.config.quorum.is_alone() {
+            self.spawn(TaskGroup::Cluster, "raft ticks", async |c| c.quorum.tick().await);
+            self.spawn(TaskGroup::Cluster, "raft outbox", async |c| c.contacts.deliver_messages().await);
+            self.spawn(TaskGroup::Cluster, "leader watch", async |c| c.contacts.watch_leader().await);
+            self.spawn(TaskGroup::Cluster, "metadata observer", async |c| c.fetcher.observe().await);
+            self.spawn(TaskGroup::Cluster, "voter address", async |c| c.submitter.keep_address().await);
+            self.spawn(TaskGroup::Cluster, "cluster upkeep", async |c| c.brokers.keep_cluster().await);
+            self.spawn(TaskGroup::Cluster, "log comparison", async |c| {
+                c.comparison.elect_without_absent_candidates().await
+            });
+            self.spawn(TaskGroup::Cluster, "brokers watch", async |c| c.brokers.watch_brokers().await);
+            self.spawn(TaskGroup::Cluster, "preferred leaders", async |c| c.brokers.return_leaders().await);
+            self.spawn(TaskGroup::Cluster, "leaders with room", async |c| c.brokers.leave_full_disks().await);
+            self.spawn(TaskGroup::Cluster, "room for metadata", async |c| c.quorum.look_for_room().await);
+            self.spawn(TaskGroup::Cluster, "stall watch", async |c| c.stalls.watch_stalls().await);
+            self.spawn(TaskGroup::Cluster, "stall reports", async |c| c.stalls.report_stalls().await);
+            self.spawn(TaskGroup::Cluster, "metadata without the disk", async |c| c.stalls.follow_without_disk().await);
+            self.spawn(TaskGroup::Cluster, "demotions", async |c| c.brokers.demote_brokers().await);
         }
     }
 
     /// Refuses to start as a single node if the metadata has other controllers: they could not reach this one. Only
     /// warns if there is a listener for them.
     fn check_others_are_named(&self, directory: &Path) -> Result<(), ControllerError> {
-        if self.config.quorum.needs_others() || self.replica().raft(RaftNode::is_sole_voter) {
+        if self.node.config.quorum.needs_others() || self.node.replica().raft(RaftNode::is_sole_voter) {
             return Ok(());
         }
-        if !self.config.quorum.is_alone() {
+        if !self.node.config.quorum.is_alone() {
             tracing::warn!(
                 "this node is one of several controllers, but its settings list no other controller: with an empty \
                  disk, it would bootstrap a separate cluster; set controller.quorum.voters or \
@@ -268,7 +241,7 @@ impl<R: Runtime> Controller<R> {
 
     /// Gives a new data directory its ids.
     async fn format(&self) -> Result<(), ControllerError> {
-        let replica = self.replica();
+        let replica = self.node.replica();
         // An earlier start may have been interrupted after the first record.
         if replica.image().cluster_id.is_empty() {
             let mut records = vec![MetadataRecord::ClusterFormatted { cluster_id: self.random_id() }];
@@ -280,21 +253,18 @@ impl<R: Runtime> Controller<R> {
             fate.expect("a quorum of one leads").await;
         }
         let properties = MetaProperties {
-            node_id: self.config.node_id,
+            node_id: self.node.config.node_id,
             cluster_id: replica.image().cluster_id.clone(),
             directory_id: Some(self.random_id()),
             broker_epoch: None,
             voter_id: None,
             is_one_of_several: false,
         };
-        meta_properties::write(&self.runtime, &self.config.data_dir, &properties).await?;
-        self.directory.set(properties.directory_id.as_deref().and_then(parse_directory_id).unwrap_or_default());
-        *self.properties.borrow_mut() = Some(properties);
-        Ok(())
+        Ok(self.node.directory.format(properties).await?)
     }
 
     fn random_id(&self) -> String {
-        new_id(|| Uuid::from_u64_pair(self.runtime.next_u64(), self.runtime.next_u64()).into_bytes())
+        new_id(|| Uuid::from_u64_pair(self.node.runtime.next_u64(), self.node.runtime.next_u64()).into_bytes())
     }
 }
 

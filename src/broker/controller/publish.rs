@@ -32,7 +32,7 @@ impl<R: Runtime> Controller<R> {
             let controller = submitter.upgrade();
             Box::pin(async move {
                 match controller {
-                    Some(controller) => controller.submit(command).await,
+                    Some(controller) => controller.submitter.submit(command).await,
                     None => Err(CommandError::stopping()),
                 }
             })
@@ -41,13 +41,13 @@ impl<R: Runtime> Controller<R> {
             let controller = asked.upgrade();
             Box::pin(async move {
                 match controller {
-                    Some(controller) => controller.call_quorum(call).await,
+                    Some(controller) => controller.submitter.call_quorum(call).await,
                     None => Err(CommandError::stopping()),
                 }
             })
         };
-        self.replica().keep_images();
-        let handle = ControllerHandle::new(self.image(), submit, ask);
+        self.node.replica().keep_images();
+        let handle = ControllerHandle::new(self.node.image(), submit, ask);
         self.publisher.begin(handle.clone());
         handle
     }
@@ -56,25 +56,25 @@ impl<R: Runtime> Controller<R> {
     pub fn handle(&self) -> Option<ControllerHandle> {
         self.publisher.handle()
     }
-}
 
-/// Tells the shards each time settings in the file of this node have changed.
-pub(super) async fn follow_settings<R: Runtime>(controller: Rc<Controller<R>>) {
-    loop {
-        controller.config.changed().await;
-        controller.publisher.settings_changed();
+    /// Tells the shards each time settings in the file of this node have changed.
+    pub(super) async fn follow_settings(&self) {
+        loop {
+            self.node.config.changed().await;
+            self.publisher.settings_changed();
+        }
     }
-}
 
-/// Publishes each new image.
-pub(super) async fn publish_images<R: Runtime>(controller: Rc<Controller<R>>) {
-    let replica = Rc::clone(controller.replica());
-    let next = || replica.next_image().or_else(|| controller.publisher.take_again());
-    loop {
-        match controller.publisher.is_active().then(next).flatten() {
-            Some(image) => controller.publisher.publish(image, controller.node_id()).await,
-            None => {
-                select(pin!(replica.changed()), pin!(controller.publisher.changed())).await;
+    /// Publishes each new image.
+    pub(super) async fn publish_images(&self) {
+        let replica = Rc::clone(self.node.replica());
+        let next = || replica.next_image().or_else(|| self.publisher.take_again());
+        loop {
+            match self.publisher.is_active().then(next).flatten() {
+                Some(image) => self.publisher.publish(image, self.node.node_id()).await,
+                None => {
+                    select(pin!(replica.changed()), pin!(self.publisher.changed())).await;
+                }
             }
         }
     }

@@ -1,10 +1,17 @@
 //! This node as a broker: it registers at its start, and tells the active controller that it is alive.
 
+mod controlled_shutdown;
+mod disk_watch;
+
+use super::error::with_advice;
+use super::node::Node;
+use super::publisher::Publisher;
 use super::settings::topic_config;
-use super::{Controller, meta_properties, with_advice};
+use super::snapshots::Snapshots;
+use super::submit::Submitter;
 use crate::fatal::ExitReason;
 use coreline_cluster::controller::balancing::Mode;
-use coreline_cluster::controller::broker_sessions::Sessions;
+use coreline_cluster::controller::broker_sessions::{DiskState, Sessions};
 use coreline_cluster::controller::features::SupportedLevels;
 use coreline_cluster::controller::meta_properties::MetaProperties;
 use coreline_cluster::controller::{
@@ -15,10 +22,12 @@ use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{BrokerId, PartitionId};
 use coreline_formats::log::journal::salvage::{LEFT_FILE, LogEnd, LogEnds};
 use coreline_formats::log::log_config::Durability;
-use coreline_io::{IoErrorKind, IoResult, Runtime};
+use coreline_io::sync::Notify;
+use coreline_io::{IoErrorKind, IoResult, Monotonic, Runtime};
 use coreline_store::{may_lack_unsynced, note_start_of_machine, remove_outdated_notes};
 use futures_util::future::{Either, select};
-use std::path::Path;
+use std::cell::{Cell, RefCell};
+use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
@@ -62,45 +71,96 @@ const fn is_passing(code: ErrorCode) -> bool {
     )
 }
 
-impl<R: Runtime> Controller<R> {
+/// This node as a broker, towards the active controller.
+pub(crate) struct OwnBroker<R: Runtime> {
+    node: Rc<Node<R>>,
+    publisher: Rc<Publisher>,
+    snapshots: Rc<Snapshots<R>>,
+    submitter: Rc<Submitter<R>>,
+    /// The directories that have journals, as far as they are online.
+    log_dirs: RefCell<Vec<PathBuf>>,
+    /// What the heartbeats tell about the disk.
+    disk: Cell<DiskState>,
+    /// When the last heartbeat was sent that the active controller has accepted.
+    heartbeat_accepted: Cell<Option<Monotonic>>,
+    /// True once clients are sent elsewhere, because this broker stops.
+    leaves: Cell<bool>,
+    leaving: Notify,
+}
+
+impl<R: Runtime> OwnBroker<R> {
+    pub(super) fn new(
+        node: &Rc<Node<R>>,
+        publisher: &Rc<Publisher>,
+        snapshots: &Rc<Snapshots<R>>,
+        submitter: &Rc<Submitter<R>>,
+    ) -> Rc<Self> {
+        Rc::new(Self {
+            node: Rc::clone(node),
+            publisher: Rc::clone(publisher),
+            snapshots: Rc::clone(snapshots),
+            submitter: Rc::clone(submitter),
+            log_dirs: RefCell::new(vec![node.config.data_dir.clone()]),
+            disk: Cell::default(),
+            heartbeat_accepted: Cell::new(None),
+            leaves: Cell::new(false),
+            leaving: Notify::default(),
+        })
+    }
+
+    /// Names the log directories that are online. The registration looks in them for signs of lost records.
+    pub(crate) fn use_log_dirs(&self, dirs: Vec<PathBuf>) {
+        self.log_dirs.replace(dirs);
+    }
+
+    /// Returns the epoch of this process's registration. `None` before it, and on a node that is a cluster of its own.
+    pub(crate) fn epoch(&self) -> Option<i64> {
+        self.node.epoch()
+    }
+
+    /// Returns when the last heartbeat was sent that the active controller has accepted.
+    pub(super) fn heartbeat_accepted(&self) -> Option<Monotonic> {
+        self.heartbeat_accepted.get()
+    }
+
     /// Registers this node as a broker, with the address for other brokers and those for clients. Returns once this
     /// node has metadata that contains the registration, and has written what follows from it.
     ///
     /// # Errors
     /// Another machine has the same node id, or the metadata cannot change.
-    pub async fn register(&self, address: Endpoint, listeners: Vec<NamedAddress>) -> Result<(), CommandError> {
+    pub(crate) async fn register(&self, address: Endpoint, listeners: Vec<NamedAddress>) -> Result<(), CommandError> {
         self.forget_outdated().await;
-        let served = self.properties.borrow().as_ref().and_then(|properties| properties.broker_epoch);
-        let incarnation = Uuid::from_u64_pair(self.runtime.next_u64(), self.runtime.next_u64());
+        let served = self.node.directory.look(|properties| properties.broker_epoch).flatten();
+        let incarnation = Uuid::from_u64_pair(self.node.runtime.next_u64(), self.node.runtime.next_u64());
         let levels = SupportedLevels::default();
-        let member = Member { directory: self.directory.get(), incarnation, listeners, levels };
+        let member = Member { directory: self.node.directory.id(), incarnation, listeners, levels };
         let command = Command::RegisterBroker {
-            id: self.node_id(),
+            id: self.node.node_id(),
             host: address.host,
             port: address.port,
-            rack: self.config.rack.clone().filter(|_| !self.config.quorum.is_alone()),
+            rack: self.node.config.rack.clone().filter(|_| !self.node.config.quorum.is_alone()),
             served,
-            member: (!self.config.quorum.is_alone()).then(|| member.clone()),
+            member: (!self.node.config.quorum.is_alone()).then(|| member.clone()),
         };
         let mut told = String::new();
         loop {
-            let registered = match self.submit(command.clone()).await {
+            let registered = match self.submitter.submit(command.clone()).await {
                 Ok(Outcome::Broker(registered)) => registered,
                 Ok(other) => unreachable!("expected the outcome of a registration, got {other:?}"),
                 Err(error) => Err(error),
             };
             let error = match registered {
-                Ok(()) if self.config.quorum.is_alone() => break,
+                Ok(()) if self.node.config.quorum.is_alone() => break,
                 // Older metadata may lack new partitions, whose records would be dropped.
-                Ok(()) if Sessions::has_registered(&self.image(), self.node_id(), &member) => break,
+                Ok(()) if Sessions::has_registered(&self.node.image(), self.node.node_id(), &member) => break,
                 Ok(()) => {
-                    self.runtime.sleep(PROVED_WITHIN).await;
+                    self.node.runtime.sleep(PROVED_WITHIN).await;
                     let message = "another process has since registered with the same node.id, or this node cannot \
                          reach the controllers";
                     CommandError::new(ErrorCode::DuplicateBrokerRegistration, message)
                 }
                 // A process that registers again keeps its epoch.
-                Err(error) if is_passing(error.code) && !self.config.quorum.is_alone() => error,
+                Err(error) if is_passing(error.code) && !self.node.config.quorum.is_alone() => error,
                 Err(CommandError { code: ErrorCode::UnsupportedVersion, message }) => {
                     return Err(CommandError::new(ErrorCode::UnsupportedVersion, with_advice(&message)));
                 }
@@ -110,13 +170,13 @@ impl<R: Runtime> Controller<R> {
                 tracing::warn!("failed to register this broker; will retry: {}", error.message);
                 told = error.message;
             }
-            self.runtime.sleep(RETRY).await;
+            self.node.runtime.sleep(RETRY).await;
         }
-        if !self.config.quorum.is_alone() {
+        if !self.node.config.quorum.is_alone() {
             // Read here, and not later: another process may register with the same node id.
-            self.epoch.set(self.broker_epoch(self.node_id()));
-            self.publisher.published(self.image().index).await;
-            if is_older_copy(served, self.epoch.get()) {
+            self.node.adopt_registration();
+            self.publisher.published(self.node.image().index).await;
+            if is_older_copy(served, self.node.epoch()) {
                 let why = "this data directory predates the last startup of the broker, and may lack records";
                 self.let_others_lead(Risk::OlderCopy, why).await;
             }
@@ -128,22 +188,22 @@ impl<R: Runtime> Controller<R> {
         }
         if let Err(error) = self.note_registration().await {
             let message = format!("failed to write the broker epoch: {error}");
-            (self.fatal)(ExitReason::MetadataFailed, &message);
+            (self.node.fatal)(ExitReason::MetadataFailed, &message);
         }
-        self.settled().await;
+        self.snapshots.settled().await;
         Ok(())
     }
 
     /// Removes what an older version has outdated, if one may have served from the data directory last. A process of this
     /// version that was killed during its start looks the same.
     async fn forget_outdated(&self) {
-        let image = self.image();
+        let image = self.node.image();
         let is_outdated = |properties: &MetaProperties| properties.may_follow_older_version(&image);
-        if !self.properties.borrow().as_ref().is_some_and(is_outdated) {
+        if self.node.directory.look(is_outdated) != Some(true) {
             return;
         }
         // Older versions know only this directory.
-        if let Err(error) = remove_outdated_notes(&self.runtime, &self.config.data_dir).await {
+        if let Err(error) = remove_outdated_notes(&self.node.runtime, &self.node.config.data_dir).await {
             tracing::warn!(
                 "failed to remove outdated segment lists and journal markers; files that an older version deleted may \
                  be reported as missing: {error}"
@@ -157,14 +217,8 @@ impl<R: Runtime> Controller<R> {
     ///
     /// It is the last step: a node that ends earlier counts again as one with an older copy of its disk, if it is one.
     async fn note_registration(&self) -> IoResult<()> {
-        let epoch = self.epoch.get().or_else(|| self.broker_epoch(self.node_id()));
-        let changed = {
-            let mut properties = self.properties.borrow_mut();
-            let Some(properties) = properties.as_mut() else { return Ok(()) };
-            properties.broker_epoch = epoch.max(properties.broker_epoch);
-            properties.clone()
-        };
-        match meta_properties::write(&self.runtime, &self.config.data_dir, &changed).await {
+        let epoch = self.node.epoch().or_else(|| self.node.broker_epoch(self.node.node_id()));
+        match self.node.directory.save_broker_epoch(epoch).await {
             Err(error) if error.kind == IoErrorKind::StorageFull => {
                 tracing::warn!("failed to save the broker epoch: {error}");
                 Ok(())
@@ -179,7 +233,7 @@ impl<R: Runtime> Controller<R> {
     async fn leave_unsynced(&self) {
         let (dirs, mut may_lack) = (self.log_dirs.borrow().clone(), false);
         for dir in &dirs {
-            may_lack |= may_lack_unsynced(&self.runtime, dir).await.unwrap_or_else(|error| {
+            may_lack |= may_lack_unsynced(&self.node.runtime, dir).await.unwrap_or_else(|error| {
                 tracing::warn!("failed to determine whether the machine lost power; assuming that it did: {error}");
                 true
             });
@@ -190,7 +244,7 @@ impl<R: Runtime> Controller<R> {
             return;
         }
         for dir in &dirs {
-            if let Err(error) = note_start_of_machine(&self.runtime, dir).await {
+            if let Err(error) = note_start_of_machine(&self.node.runtime, dir).await {
                 tracing::warn!("failed to record the boot ID; the next startup will assume a power loss: {error}");
             }
         }
@@ -202,7 +256,7 @@ impl<R: Runtime> Controller<R> {
     async fn leave_salvaged(&self, log_dir: &Path) {
         let mark = log_dir.join("journal").join(LEFT_FILE);
         let mut warned = false;
-        while let Ok(file) = self.runtime.read_file(&mark).await {
+        while let Ok(file) = self.node.runtime.read_file(&mark).await {
             // Without the ends of its logs, as an earlier version has left it, this broker waits for all others.
             let log_ends: LogEnds = serde_json::from_slice(&file).unwrap_or_default();
             match self.lose_records(Risk::SalvagedJournal, &log_ends).await {
@@ -213,7 +267,7 @@ impl<R: Runtime> Controller<R> {
                              them, so they are lost"
                         );
                     }
-                    if let Err(error) = self.runtime.remove_file(&mark).await {
+                    if let Err(error) = self.node.runtime.remove_file(&mark).await {
                         return tracing::warn!(
                             "failed to remove the salvage marker; the next startup will wait for other brokers again: \
                              {error}"
@@ -229,7 +283,7 @@ impl<R: Runtime> Controller<R> {
                             mark.display()
                         );
                     }
-                    self.runtime.sleep(RETRY).await;
+                    self.node.runtime.sleep(RETRY).await;
                 }
                 Err(error) => {
                     return tracing::warn!(
@@ -273,12 +327,12 @@ impl<R: Runtime> Controller<R> {
         risk: Risk,
         log_ends: &[(PartitionId, LogEnd)],
     ) -> Result<(usize, usize), CommandError> {
-        let (mut left, until) = (0, self.now() + OTHERS_WITHIN);
+        let (mut left, until) = (0, self.node.now() + OTHERS_WITHIN);
         loop {
-            let partitions = partitions_at_risk(&self.config, &self.image(), risk);
-            let Some(epoch) = self.epoch.get().filter(|_| !partitions.is_empty()) else { return Ok((left, 0)) };
-            let (broker, log_ends) = (self.node_id(), log_ends.to_vec());
-            match self.submit(Command::LoseRecords { broker, epoch, partitions, log_ends }).await {
+            let partitions = partitions_at_risk(&self.node.config, &self.node.image(), risk);
+            let Some(epoch) = self.node.epoch().filter(|_| !partitions.is_empty()) else { return Ok((left, 0)) };
+            let (broker, log_ends) = (self.node.node_id(), log_ends.to_vec());
+            match self.submitter.submit(Command::LoseRecords { broker, epoch, partitions, log_ends }).await {
                 Ok(Outcome::Partitions(results)) => {
                     if let Some(Err(error)) = results.first()
                         && error.code == ErrorCode::StaleBrokerEpoch
@@ -289,13 +343,13 @@ impl<R: Runtime> Controller<R> {
                     }
                     let refused: Vec<ErrorCode> = results.iter().filter_map(|r| Some(r.as_ref().err()?.code)).collect();
                     left += results.len() - refused.len();
-                    if !refused.iter().any(|code| is_passing(*code)) || self.now() >= until {
+                    if !refused.iter().any(|code| is_passing(*code)) || self.node.now() >= until {
                         return Ok((left, refused.len()));
                     }
-                    self.runtime.sleep(RETRY).await;
+                    self.node.runtime.sleep(RETRY).await;
                 }
                 Ok(other) => unreachable!("expected the outcome of partitions, got {other:?}"),
-                Err(error) if is_passing(error.code) => self.runtime.sleep(RETRY).await,
+                Err(error) if is_passing(error.code) => self.node.runtime.sleep(RETRY).await,
                 Err(error) => return Err(error),
             }
         }
@@ -303,23 +357,23 @@ impl<R: Runtime> Controller<R> {
 
     /// Waits until all shards send clients to this broker. A member of a cluster is fenced until its first heartbeat.
     /// One that is decommissioned before that never becomes active, and only tells clients where the others are.
-    pub async fn served(&self) {
-        let id = self.node_id();
-        while !self.image().is_active(id) && self.image().balancing.mode(id) != Some(Mode::Decommissioned) {
-            self.replica().changed().await;
+    pub(crate) async fn served(&self) {
+        let id = self.node.node_id();
+        while !self.node.image().is_active(id) && self.node.image().balancing.mode(id) != Some(Mode::Decommissioned) {
+            self.node.replica().changed().await;
         }
-        self.publisher.published(self.image().index).await;
+        self.publisher.published(self.node.image().index).await;
     }
 
     /// Tells the active controller that this broker serves clients, again and again until the node stops. The next active
     /// controller is told at once: until it has heard of the in-sync replicas, the high watermark may stand still. A node
     /// that is a cluster of its own has nobody to tell.
-    pub async fn send_heartbeats(self: Rc<Self>) {
-        if self.config.quorum.is_alone() {
+    pub(crate) async fn send_heartbeats(self: Rc<Self>) {
+        if self.node.config.quorum.is_alone() {
             return;
         }
-        let interval = Duration::from_millis(self.config.integer("broker.heartbeat.interval.ms").unsigned_abs());
-        let Some(epoch) = self.epoch.get() else { return };
+        let interval = Duration::from_millis(self.node.config.integer("broker.heartbeat.interval.ms").unsigned_abs());
+        let Some(epoch) = self.node.epoch() else { return };
         let leaves = async {
             while !self.leaves.get() {
                 self.leaving.notified().await;
@@ -327,20 +381,21 @@ impl<R: Runtime> Controller<R> {
         };
         let sending = async {
             loop {
-                let (term, sent) = (self.image().term, self.runtime.now());
-                let command = Command::Heartbeat { id: self.node_id(), epoch, serves: true, disk: self.disk.get() };
-                match self.within(HEARTBEAT_WITHIN, self.submit(command)).await {
+                let (term, sent) = (self.node.image().term, self.node.runtime.now());
+                let command =
+                    Command::Heartbeat { id: self.node.node_id(), epoch, serves: true, disk: self.disk.get() };
+                match self.node.within(HEARTBEAT_WITHIN, self.submitter.submit(command)).await {
                     Some(Ok(Outcome::Broker(Err(error)))) => return error,
                     Some(outcome) => {
                         if outcome.is_ok() {
-                            self.own_stalls.heartbeat_accepted.set(Some(sent));
+                            self.heartbeat_accepted.set(Some(sent));
                         }
                         let is_replaced = async {
-                            while self.image().term == term {
-                                self.replica().changed().await;
+                            while self.node.image().term == term {
+                                self.node.replica().changed().await;
                             }
                         };
-                        select(pin!(self.runtime.sleep(interval)), pin!(is_replaced)).await;
+                        select(pin!(self.node.runtime.sleep(interval)), pin!(is_replaced)).await;
                     }
                     None => {}
                 }
@@ -350,51 +405,8 @@ impl<R: Runtime> Controller<R> {
             // Another process has registered with this node id, or somebody has removed the broker: the partitions may
             // be served elsewhere.
             let message = format!("the cluster no longer accepts this broker: {}", error.message);
-            (self.fatal)(ExitReason::Fenced, &message);
+            (self.node.fatal)(ExitReason::Fenced, &message);
         }
-    }
-
-    /// Notes what a command says of its sender when it arrives: it may have to wait until others are committed.
-    pub(super) fn hear(&self, command: &Command) {
-        let is_registered = |id: &BrokerId, epoch: &i64| self.broker_epoch(*id) == Some(*epoch);
-        match command {
-            Command::Heartbeat { id, epoch, serves: true, .. } if is_registered(id, epoch) => {
-                self.sessions.borrow_mut().heartbeat(*id, self.now());
-            }
-            Command::LoseRecords { broker, epoch, partitions, log_ends } if is_registered(broker, epoch) => {
-                self.sessions.borrow_mut().lacks((*broker, *epoch), partitions, log_ends, self.now());
-            }
-            _ => {}
-        }
-    }
-
-    /// Returns true if the process that has registered a broker last has certainly not ended. It may be this one.
-    pub(super) fn is_running(&self, id: BrokerId) -> bool {
-        let is_this =
-            || id == self.node_id() && self.epoch.get().is_some() && self.epoch.get() == self.broker_epoch(id);
-        self.sessions.borrow().is_running(id) || is_this()
-    }
-
-    /// Returns true if a broker may have ended before this controller has started, although the metadata say that it
-    /// serves. That of this process has not, once it has registered.
-    pub(super) fn may_have_ended(&self, id: BrokerId) -> bool {
-        self.sessions.borrow().may_have_ended(id) && !self.is_running(id)
-    }
-
-    /// Returns the number of such brokers. Each is seen soon, or fenced after its session.
-    pub(super) fn brokers_in_doubt(&self) -> usize {
-        let image = self.image();
-        image.brokers.keys().filter(|id| image.is_active(**id) && self.may_have_ended(**id)).count()
-    }
-
-    /// Returns the epoch of this process's registration. `None` before it, and on a node that is a cluster of its own.
-    pub fn epoch(&self) -> Option<i64> {
-        self.epoch.get()
-    }
-
-    /// Returns the epoch of a broker's registration.
-    pub(super) fn broker_epoch(&self, id: BrokerId) -> Option<i64> {
-        self.image().brokers.get(&id).map(|broker| broker.epoch)
     }
 }
 

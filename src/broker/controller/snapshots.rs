@@ -1,8 +1,10 @@
 //! Decides when a snapshot takes the place of the metadata log: when the log is long or the disk full, or when older
 //! versions could not read it otherwise.
 
-use super::Controller;
-use coreline_io::Runtime;
+use super::node::Node;
+use coreline_io::sync::Notify;
+use coreline_io::{Blocking, Runtime};
+use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -11,37 +13,85 @@ const FOLLOWED_WITHIN: Duration = Duration::from_millis(50);
 /// A snapshot looks at most this often for a moment without changes.
 const QUIET_TRIES: u32 = 10;
 
-/// Writes a snapshot whenever one is due.
-pub(super) async fn write_snapshots<R: Runtime>(controller: Rc<Controller<R>>) {
-    let replica = Rc::clone(controller.replica());
-    loop {
-        let index = replica.image().index;
-        let is_long = replica.writer.bytes() >= controller.log_bytes_max;
-        if is_long {
-            wait_for_observers(&controller).await;
-        }
-        if is_long || replica.writer.is_short() || replica.needs_snapshot() {
-            replica.snapshot(&controller.helpers).await;
-        }
-        controller.settled.set(index);
-        controller.settled_changed.notify_all();
-        if replica.image().index == index {
-            replica.changed().await;
-        }
-    }
+/// Writes the snapshots, and knows up to where that is done.
+pub(super) struct Snapshots<R: Runtime> {
+    node: Rc<Node<R>>,
+    helpers: Blocking,
+    /// A log of this size is replaced by a snapshot.
+    log_bytes_max: u64,
+    /// Index up to which everything that follows from the metadata is on the disk.
+    settled: Cell<u64>,
+    settled_changed: Notify,
 }
 
-/// Waits for a moment without changes, but not for long, nor on a full disk. A snapshot takes the place of all
-/// entries: whoever lacks one of them gets the whole snapshot, and builds all metadata anew.
-async fn wait_for_observers<R: Runtime>(controller: &Controller<R>) {
-    if controller.config.quorum.is_alone() {
-        return;
+impl<R: Runtime> Snapshots<R> {
+    pub(super) fn new(node: &Rc<Node<R>>, helpers: Blocking, log_bytes_max: u64) -> Rc<Self> {
+        Rc::new(Self {
+            node: Rc::clone(node),
+            helpers,
+            log_bytes_max,
+            settled: Cell::new(0),
+            settled_changed: Notify::default(),
+        })
     }
-    for _ in 0..QUIET_TRIES {
-        let index = controller.image().index;
-        controller.runtime.sleep(FOLLOWED_WITHIN).await;
-        if controller.image().index == index || controller.replica().writer.is_short() {
+
+    /// Notes that what the start has read is on the disk.
+    pub(super) fn begin(&self) {
+        self.settled.set(self.node.image().index);
+    }
+
+    /// Ends the waits in [`Self::settled`], once the node has stopped.
+    pub(super) fn end(&self) {
+        self.settled_changed.notify_all();
+    }
+
+    /// Waits until everything that follows from the applied entries is on the disk.
+    pub(super) async fn settled(&self) {
+        let index = self.node.replica().image().index;
+        while self.settled.get() < index && !self.node.is_stopped() {
+            self.settled_changed.notified().await;
+        }
+    }
+
+    /// Has a snapshot written now, without which older versions would misread what was just applied.
+    pub(super) fn ask_for_one(&self) {
+        // The task that writes snapshots may have looked already.
+        self.settled.set(0);
+        self.node.replica().ask_for_snapshot();
+    }
+
+    /// Writes a snapshot whenever one is due.
+    pub(super) async fn write_snapshots(&self) {
+        let replica = Rc::clone(self.node.replica());
+        loop {
+            let index = replica.image().index;
+            let is_long = replica.writer.bytes() >= self.log_bytes_max;
+            if is_long {
+                self.wait_for_observers().await;
+            }
+            if is_long || replica.writer.is_short() || replica.needs_snapshot() {
+                replica.snapshot(&self.helpers).await;
+            }
+            self.settled.set(index);
+            self.settled_changed.notify_all();
+            if replica.image().index == index {
+                replica.changed().await;
+            }
+        }
+    }
+
+    /// Waits for a moment without changes, but not for long, nor on a full disk. A snapshot takes the place of all
+    /// entries: whoever lacks one of them gets the whole snapshot, and builds all metadata anew.
+    async fn wait_for_observers(&self) {
+        if self.node.config.quorum.is_alone() {
             return;
+        }
+        for _ in 0..QUIET_TRIES {
+            let index = self.node.image().index;
+            self.node.runtime.sleep(FOLLOWED_WITHIN).await;
+            if self.node.image().index == index || self.node.replica().writer.is_short() {
+                return;
+            }
         }
     }
 }

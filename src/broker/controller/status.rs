@@ -1,8 +1,6 @@
-//! How far this node is behind the active controller, and what else it knows of the metadata quorum, for its metrics.
-//! Sends no requests.
+//! What this node knows of the metadata quorum, for its metrics. Sends no requests.
 
-use super::{Controller, with_advice};
-use crate::fatal::ExitReason;
+use super::Controller;
 use coreline_cluster::controller::voters::Voter;
 use coreline_cluster::stalls::self_check::Symptom;
 use coreline_formats::ids::BrokerId;
@@ -40,17 +38,16 @@ pub struct QuorumStatus {
 impl<R: Runtime> Controller<R> {
     /// Returns what this node knows of the metadata quorum; nothing before the start.
     pub fn status(&self) -> QuorumStatus {
-        let Some(replica) = self.replica.get() else { return QuorumStatus::default() };
-        let (image, lag) = (self.image(), self.lag.borrow_mut().at(self.publisher.index(), self.now()));
-        let has_caught_up = self.lag.borrow().has_caught_up();
-        let is_old = |voter: &Voter| voter.node == self.node_id() && voter.id != self.id;
+        let Some(replica) = self.node.started_replica() else { return QuorumStatus::default() };
+        let (image, (lag, has_caught_up)) = (self.node.image(), self.lag.measure());
+        let is_old = |voter: &Voter| voter.node == self.node.node_id() && voter.id != self.node.id;
         let has_old_vote = image.voters.values().any(is_old);
         replica.raft(|node| {
             let is_active = node.may_decide();
             let known = |id| image.voters.get(&id).map(|voter| voter.node);
-            let leader = if node.leads() { Some(self.node_id()) } else { node.leader().and_then(known) };
+            let leader = if node.leads() { Some(self.node.node_id()) } else { node.leader().and_then(known) };
             let lag_ms = if is_active { 0 } else { lag.as_millis() as u64 };
-            let caught_up_ms = self.runtime.wall_ms().saturating_sub_unsigned(lag_ms);
+            let caught_up_ms = self.node.runtime.wall_ms().saturating_sub_unsigned(lag_ms);
             QuorumStatus {
                 is_active,
                 leader,
@@ -62,22 +59,9 @@ impl<R: Runtime> Controller<R> {
                 has_old_vote,
                 disk_is_full: !replica.writer.has_room(),
                 is_unreached: node.is_voter() && node.leader().is_some() && !node.is_led(),
-                unclean_elections: self.unclean_elections.get(),
-                symptom: self.own_stalls.symptom.get(),
+                unclean_elections: self.committer.unclean_elections(),
+                symptom: self.stalls.symptom(),
             }
         })
-    }
-
-    /// Notes the index of the last committed entry, as the active controller has just reported it. A node that has all
-    /// entries also finds out whether it supports the feature levels of the cluster: it may have been away, with
-    /// another version, when they were raised.
-    pub(super) fn told_committed(&self, committed: u64) {
-        self.lag.borrow_mut().told(committed, self.publisher.index(), self.now());
-        let image = self.image();
-        if image.index >= committed
-            && let Some(problem) = image.features.unsupported()
-        {
-            (self.fatal)(ExitReason::Damaged, &with_advice(&problem));
-        }
     }
 }

@@ -16,8 +16,9 @@ use crate::security::ServerSecurity;
 use coreline_cluster::controller::features::SupportedLevels;
 use coreline_cluster::controller::format::NewDirectory;
 use coreline_cluster::controller::node_messages::{Observer, QuorumView};
-use coreline_cluster::controller::raft_node::RaftNode;
+use coreline_cluster::controller::raft_node::{Input, RaftNode};
 use coreline_cluster::controller::records::encode_records;
+use coreline_cluster::controller::voters::Voter;
 use coreline_config::{Endpoint, Listener, NamedController, QuorumConfig};
 use coreline_io::{ListenOptions, Listener as _, Net, Stream as _};
 use coreline_shards::ShardId;
@@ -107,19 +108,19 @@ async fn run_process(rt: SimRuntime, config: Arc<BrokerConfig>, running: Running
     serve_nodes(&rt, ShardId(0), &config, &controller, security).await.expect("the port is free");
     let handle = controller.start().await.expect("the files are whole");
     let address = Endpoint { host: rt.ip().to_string(), port: BROKER_PORT };
-    controller.register(address, Vec::new()).await.expect("registers");
-    let (broker, epoch) = (Some(BrokerId(config.node_id)), controller.epoch());
+    controller.broker().register(address, Vec::new()).await.expect("registers");
+    let (broker, epoch) = (Some(BrokerId(config.node_id)), controller.broker().epoch());
     let shards = Command::ChangeShards { broker, epoch, shards: 2 };
     while handle.submit(shards.clone()).await.is_err() {
         rt.sleep(Duration::from_millis(100)).await;
     }
-    let (own, known) = (controller.epoch.get(), controller.broker_epoch(BrokerId(config.node_id)));
+    let (own, known) = (controller.node.epoch(), controller.node.broker_epoch(BrokerId(config.node_id)));
     assert!(own.is_some() && own == known, "seed {}: registered with epoch {own:?}, not {known:?}", work.seed);
     let login_within = config.quorum.listener.as_ref().and_then(|listener| listener.security.sasl.as_ref());
     let login_within = login_within.map(|_| Duration::from_secs(10));
     let accepting = accept_connections(rt.clone(), login_within, Rc::clone(&work));
     drop(rt.spawn(TaskGroup::Requests, "broker listener", accepting));
-    drop(rt.spawn(TaskGroup::Cluster, "heartbeats", Rc::clone(&controller).send_heartbeats()));
+    drop(rt.spawn(TaskGroup::Cluster, "heartbeats", Rc::clone(controller.broker()).send_heartbeats()));
     for _ in 0..work.clients {
         drop(rt.spawn(TaskGroup::Requests, "client", run_client(rt.clone(), handle.clone(), Rc::clone(&work))));
     }
@@ -276,7 +277,7 @@ impl Cluster {
 
     fn leads(&self, at: usize) -> bool {
         let running = self.machines[at].running.borrow();
-        running.as_ref().is_some_and(|(controller, _)| controller.replica().raft(RaftNode::may_decide))
+        running.as_ref().is_some_and(|(controller, _)| controller.node.replica().raft(RaftNode::may_decide))
     }
 
     /// Returns the controller of a node.
@@ -381,7 +382,7 @@ impl Cluster {
     fn stop(&self, at: usize) {
         if let Some((controller, _)) = self.machines[at].running.take() {
             on_node(&self.world, &self.machines[at].node, async move |_| {
-                controller.stop_serving().await;
+                controller.broker().stop_serving().await;
                 controller.shutdown().await;
             });
         }
@@ -537,7 +538,7 @@ fn a_leader_that_removes_itself_answers_once_the_last_voter_leads() {
     let leader = cluster.agreed();
     let (controller, node) = (cluster.controller(leader), &cluster.machines[leader].node);
     let removed = on_node(&cluster.world, node, async move |_| {
-        controller.change_voters(Vec::new(), vec![controller.id]).await.map(drop)
+        controller.quorum.change_voters(Vec::new(), vec![controller.node.id]).await.map(drop)
     });
     assert_eq!(removed, Ok(()));
     assert!(cluster.leads(1 - leader), "it does not know yet that it decides alone");
@@ -549,13 +550,13 @@ fn a_vote_is_not_taken_away_while_most_of_the_others_are_silent() {
     let cluster = Cluster::new(1, 3, 0, 0);
     let leader = cluster.agreed();
     let [gone, running] = [1, 2].map(|next| (leader + next) % 3);
-    let votes = [gone, running].map(|at| cluster.controller(at).id);
+    let votes = [gone, running].map(|at| cluster.controller(at).node.id);
     cluster.crash(gone, CrashKind::PowerLoss);
     cluster.world.run_for(Duration::from_secs(5));
     let remove = |id: u64| {
         let controller = cluster.controller(leader);
         on_node(&cluster.world, &cluster.machines[leader].node, async move |_| {
-            controller.change_voters(Vec::new(), vec![id]).await.map(drop)
+            controller.quorum.change_voters(Vec::new(), vec![id]).await.map(drop)
         })
     };
     let refused = remove(votes[1]).expect_err("the other one is silent");
@@ -630,9 +631,9 @@ fn a_node_that_has_not_read_its_metadata_yet_does_not_look_like_a_new_one() {
         serve_nodes(&rt, ShardId(0), &config, &controller, ServerSecurity::plaintext())
             .await
             .expect("the port is free");
-        let before = controller.view().me;
+        let before = controller.node.view().me;
         controller.start().await.expect("the files are whole");
-        [before, controller.view().me].map(|me| me.map(|me| me.node))
+        [before, controller.node.view().me].map(|me| me.map(|me| me.node))
     });
     assert_eq!(nodes, [None, Some(BrokerId(2))]);
 }
@@ -658,8 +659,8 @@ fn old_addresses_do_not_replace_what_a_voter_has_told_itself() {
             (Some("e"), "d", Some(1), "e"),
         ] {
             let voters = vec![voter(stored)];
-            controller.learn(&QuorumView { me: me.map(voter), voters, leader, ..QuorumView::default() });
-            let known = controller.address_of(9).map(|address| address.host);
+            controller.contacts.learn(&QuorumView { me: me.map(voter), voters, leader, ..QuorumView::default() });
+            let known = controller.contacts.address_of(9).map(|address| address.host);
             assert_eq!(known.as_deref(), Some(expected), "{me:?}, {stored}, {leader:?}");
         }
     });
@@ -763,9 +764,9 @@ fn a_voter_that_does_not_support_a_level_of_its_cluster_ends() {
     let (controller, node) = (cluster.controller(leader), &cluster.machines[leader].node);
     on_node(&cluster.world, node, async move |_| {
         let raised = MetadataRecord::FeatureLevelChanged { name: "of.tomorrow".into(), level: 1 };
-        let mut image = ClusterImage::clone(&controller.image());
+        let mut image = ClusterImage::clone(&controller.node.image());
         image.apply(&raised);
-        let fate = controller.replica().propose(encode_records(&[raised]), &Bytes::new(), image);
+        let fate = controller.node.replica().propose(encode_records(&[raised]), &Bytes::new(), image);
         assert!(fate.is_ok(), "it leads");
     });
     cluster.world.run_for(Duration::from_secs(1));

@@ -8,7 +8,7 @@ use coreline_config::Endpoint;
 use std::path::PathBuf;
 
 async fn register(controller: &Controller<SimRuntime>) {
-    controller.register(Endpoint { host: "h".into(), port: 9 }, Vec::new()).await.expect("registers");
+    controller.broker().register(Endpoint { host: "h".into(), port: 9 }, Vec::new()).await.expect("registers");
 }
 
 /// Opens the metadata and registers the node, as a start does before it serves anyone.
@@ -257,8 +257,8 @@ fn a_broker_registers_again_if_a_copy_has_registered_after_it() {
     let (rt, done) = (node.runtime(), has_registered.clone());
     rt.clone().spawn(TaskGroup::Requests, "node", async move {
         let (controller, handle) = start(rt, with_controller_listener(), LOG_BYTES_MAX).await.expect("opens");
-        let member = Some(Member { directory: controller.directory.get(), ..Member::default() });
-        let (id, host) = (controller.node_id(), "h".to_owned());
+        let member = Some(Member { directory: controller.directory().id(), ..Member::default() });
+        let (id, host) = (controller.node.node_id(), "h".to_owned());
         let copy = Command::RegisterBroker { id, host, port: 9, rack: None, served: None, member };
         let ((), copied) = join(register(&controller), handle.submit(copy)).await;
         assert!(matches!(copied, Ok(Outcome::Broker(Ok(())))), "{copied:?}");
@@ -282,8 +282,8 @@ fn a_broker_of_a_cluster_serves_clients_on_a_full_disk() {
         rt.clone().spawn(TaskGroup::Requests, "node", async move {
             let (controller, handle) = start(rt.clone(), config, LOG_BYTES_MAX).await.expect("opens");
             register(&controller).await;
-            drop(rt.spawn(TaskGroup::Cluster, "heartbeats", Rc::clone(&controller).send_heartbeats()));
-            controller.served().await;
+            drop(rt.spawn(TaskGroup::Cluster, "heartbeats", Rc::clone(controller.broker()).send_heartbeats()));
+            controller.broker().served().await;
             done.set(true);
             disk.set_disk_capacity(Some(0));
             // Uses all space that is not reserved for starts.

@@ -15,9 +15,9 @@ fn a_controller_leads_at_an_address_that_no_other_node_has_in_its_file() {
     cluster.machines[moved].config = Arc::new(config);
     cluster.restart(moved);
     let leader = cluster.agreed();
-    let (controller, successor) = (cluster.controller(leader), cluster.controller(moved).id);
+    let (controller, successor) = (cluster.controller(leader), cluster.controller(moved).node.id);
     on_node(&cluster.world, &cluster.machines[leader].node, async move |_| {
-        controller.step(Input::HandOver(successor));
+        controller.node.step(Input::HandOver(successor));
     });
     cluster.until("the controller that has moved leads", 10, || cluster.leads(moved));
     for through in 0..4 {

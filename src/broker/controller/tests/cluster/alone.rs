@@ -81,7 +81,7 @@ fn a_node_that_names_no_other_gives_no_votes() {
         let (controller, _) = open(rt, LOG_BYTES_MAX).await.expect("opens");
         let (node, directory, host) = (BrokerId(2), Uuid::nil(), "10.0.0.2".to_owned());
         let voter = Voter { id: 9, node, directory, host, port: PORT };
-        let refused = controller.change_voters(vec![voter], Vec::new()).await.expect_err("it votes alone");
+        let refused = controller.quorum.change_voters(vec![voter], Vec::new()).await.expect_err("it votes alone");
         let NotDone::Refused(error) = &refused else { panic!("{refused:?}") };
         assert!(error.message.contains("list no other controller"), "{error}");
     });
@@ -164,15 +164,15 @@ fn a_directory_that_began_as_a_single_node_gets_its_vote_back() {
     cluster.start(1);
     cluster.agreed();
     let named = |at: usize| {
-        let voter = cluster.controller(at).as_voter().expect("it has a listener");
+        let voter = cluster.controller(at).node.as_voter().expect("it has a listener");
         vec![Voter { id: voter_id(voter.directory), ..voter }]
     };
     for (leader, add, remove) in
-        [(0, named(1), Vec::new()), (0, Vec::new(), vec![cluster.controller(0).id]), (1, named(0), Vec::new())]
+        [(0, named(1), Vec::new()), (0, Vec::new(), vec![cluster.controller(0).node.id]), (1, named(0), Vec::new())]
     {
         let controller = cluster.controller(leader);
         let changed = on_node(&cluster.world, &cluster.machines[leader].node, async move |_| {
-            controller.change_voters(add, remove).await.map(drop)
+            controller.quorum.change_voters(add, remove).await.map(drop)
         });
         assert_eq!(changed, Ok(()), "node {leader} leads");
     }
@@ -202,7 +202,7 @@ fn a_command_for_an_earlier_leader_is_not_carried_out() {
     let cluster = Cluster::new(1, 3, 0, 0);
     let leader = cluster.agreed();
     let controller = cluster.controller(leader);
-    let term = controller.image().term;
+    let term = controller.node.image().term;
     for (id, term, is_carried_out) in [(1, term - 1, false), (2, term, true)] {
         let (cluster_id, command, ticket) = (CLUSTER.to_owned(), create("t"), Ticket { id, term });
         let submit = node_messages::encode(&NodeRequest::Submit { cluster_id, command, ticket }, &[]);
@@ -215,6 +215,6 @@ fn a_command_for_an_earlier_leader_is_not_carried_out() {
             false => assert!(matches!(answer, NodeResponse::NotLeader(_)), "{answer:?}"),
             true => assert!(matches!(answer, NodeResponse::Submitted { .. }), "{answer:?}"),
         }
-        assert_eq!(controller.image().topic("t").is_some(), is_carried_out);
+        assert_eq!(controller.node.image().topic("t").is_some(), is_carried_out);
     }
 }

@@ -2,6 +2,7 @@
 //! tests say who is in sync.
 
 use super::*;
+use coreline_cluster::controller::broker_sessions::DiskState;
 use coreline_cluster::controller::commands::{Election, IsrChange};
 use coreline_cluster::controller::elections::NO_LEADER;
 use coreline_cluster::controller::{Member, PartitionImage, Registration};
@@ -136,10 +137,10 @@ fn a_broker_that_lacks_records_waits_for_one_that_reads_its_journals() {
         let opened = Controller::open_with(rt.clone(), config, fatal(), helpers(), LOG_BYTES).await;
         let controller = opened.expect("the directory is formatted");
         controller.start().await.expect("the files are whole");
-        controller.register(address, Vec::new()).await.expect("registers");
+        controller.broker().register(address, Vec::new()).await.expect("registers");
         done.set(true);
         rt.sleep(Duration::from_secs(5)).await;
-        controller.send_heartbeats().await;
+        Rc::clone(controller.broker()).send_heartbeats().await;
     }));
     cluster.until("the broker has registered", 20, || has_registered.get());
     cluster.restart(3);
@@ -203,9 +204,9 @@ fn a_broker_that_stops_hands_its_partitions_over_first() {
         with_topic(&cluster, "t", SPREAD);
         let (controller, survivor) = (cluster.controller(stops), (stops + 1) % 3);
         let own = on_node(&cluster.world, &cluster.machines[stops].node, async move |_| {
-            controller.stop_serving().await;
+            controller.broker().stop_serving().await;
             // The broker still runs, and knows who leads.
-            controller.image()
+            controller.node.image()
         });
         let gone = BrokerId(stops as i32 + 1);
         let topic = own.topic("t").expect("created");
@@ -309,7 +310,7 @@ fn a_broker_that_was_replaced_does_not_wait_for_others() {
         let opened = Controller::open_with(rt, config, fatal(), helpers(), LOG_BYTES).await;
         let controller = opened.expect("the directory is formatted");
         controller.start().await.expect("the files are whole");
-        controller.register(address, Vec::new()).await.expect("registers");
+        controller.broker().register(address, Vec::new()).await.expect("registers");
         done.set(true);
     }));
     cluster.until("the broker has registered", 20, || epoch() > last);
@@ -353,8 +354,8 @@ fn end_before_registration(cluster: &Cluster, leader: usize, at: usize) {
         let opened = Controller::open_with(rt, config, fatal(), helpers(), LOG_BYTES).await;
         let controller = opened.expect("the directory is formatted");
         controller.start().await.expect("the files are whole");
-        while controller.broker_epoch(id) != Some(last) {
-            controller.replica().changed().await;
+        while controller.node.broker_epoch(id) != Some(last) {
+            controller.node.replica().changed().await;
         }
         controller.settled().await;
         controller.shutdown().await;
@@ -479,11 +480,11 @@ fn others_lead_until_a_disk_that_was_full_has_had_room_for_a_while() {
     let leader = with_topic(&cluster, "t", &[&[1, 2, 3]]);
     let is_full = Rc::new(Cell::new(true));
     let found = Rc::clone(&is_full);
-    let watching = cluster.controller(0).watch_disk(async move || found.get());
+    let watching = Rc::clone(cluster.controller(0).broker()).watch_disk(async move || found.get());
     drop(cluster.machines[0].node.runtime().spawn(TaskGroup::Cluster, "disk watch", watching));
     cluster.until("another one leads", 10, || leaders(&cluster, leader, "t") == [Some(2)]);
     is_full.set(false);
-    let disk = || cluster.controller(leader).disk_of(BrokerId(1));
+    let disk = || cluster.controller(leader).brokers.disk_of(BrokerId(1));
     cluster.world.run_for(Duration::from_secs(50));
     assert_eq!((disk(), leaders(&cluster, leader, "t")), (DiskState::InDoubt, vec![Some(2)]));
     cluster.until("the broker may lead", 20, || disk() == DiskState::HasRoom);

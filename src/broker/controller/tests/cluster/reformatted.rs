@@ -44,7 +44,7 @@ fn begun(seed: u64) -> Cluster {
 }
 
 fn votes(cluster: &Cluster, at: usize) -> bool {
-    cluster.image(at).is_some() && cluster.controller(at).replica().raft(RaftNode::is_voter)
+    cluster.image(at).is_some() && cluster.controller(at).node.replica().raft(RaftNode::is_voter)
 }
 
 /// Only the lost disk and a node that is down have the topic.
@@ -53,7 +53,7 @@ fn a_lost_disk_makes_no_majority_with_a_voter_that_is_behind() {
     for lost in 0..3 {
         let cluster = begun(lost as u64);
         let (behind, ahead) = ((lost + 1) % 3, (lost + 2) % 3);
-        let old_number = cluster.controller(lost).id;
+        let old_number = cluster.controller(lost).node.id;
         cluster.crash(behind, CrashKind::PowerLoss);
         cluster.create(ahead, "t");
         [lost, ahead].into_iter().for_each(|at| cluster.crash(at, CrashKind::PowerLoss));
@@ -144,7 +144,7 @@ fn the_only_listed_controller_is_another_voter_with_each_disk() {
         format(&cluster, 0, 1);
         cluster.restart(0);
         cluster.agreed();
-        cluster.controller(0).id
+        cluster.controller(0).node.id
     });
     assert_ne!(numbers[0], numbers[1]);
 }

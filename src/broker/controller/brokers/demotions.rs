@@ -1,6 +1,7 @@
 //! The active controller demotes stalled brokers, and resigns if it is stalled itself. [`coreline_cluster::stalls::verdicts`] decides.
 
-use super::Controller;
+use super::Brokers;
+use coreline_cluster::controller::broker_sessions::Sessions;
 use coreline_cluster::controller::raft_node::RaftNode;
 use coreline_cluster::controller::{ClusterImage, Command};
 use coreline_cluster::stalls::Standing;
@@ -8,17 +9,17 @@ use coreline_cluster::stalls::self_check::{LeaderCore, Report};
 use coreline_cluster::stalls::verdicts::Cluster;
 use coreline_formats::ids::BrokerId;
 use coreline_io::Runtime;
+use std::cell::RefCell;
 use std::collections::BTreeSet;
-use std::rc::Rc;
 use std::time::Duration;
 
 /// The cluster as the active controller sees it.
-struct View<'a, R: Runtime> {
-    controller: &'a Controller<R>,
+struct View<'a> {
+    sessions: &'a RefCell<Sessions>,
     image: &'a ClusterImage,
 }
 
-impl<R: Runtime> Cluster for View<'_, R> {
+impl Cluster for View<'_> {
     fn peers_of(&self, node: BrokerId) -> Vec<BrokerId> {
         // A controller without the broker role has other work, and often other hardware.
         let mut peers: Vec<BrokerId> = if self.image.brokers.contains_key(&node) {
@@ -41,33 +42,36 @@ impl<R: Runtime> Cluster for View<'_, R> {
     }
 
     fn last_heartbeat(&self, broker: BrokerId) -> Option<Duration> {
-        self.controller.sessions.borrow().last_heard(broker).filter(|_| self.image.is_active(broker))
+        self.sessions.borrow().last_heard(broker).filter(|_| self.image.is_active(broker))
     }
 }
 
-impl<R: Runtime> Controller<R> {
+impl<R: Runtime> Brokers<R> {
     /// Takes the report of a node, if this one is the active controller.
-    pub(super) fn take_report(&self, node: BrokerId, report: Report) {
-        let image = self.image();
+    pub(crate) fn take_report(&self, node: BrokerId, report: Report) {
+        let image = self.node.image();
         let is_known = image.brokers.contains_key(&node) || image.voters.values().any(|voter| voter.node == node);
-        if !is_known || !self.replica().raft(RaftNode::may_decide) {
+        if !is_known || !self.node.replica().raft(RaftNode::may_decide) {
             return;
         }
         self.begin_term();
         let is_urgent = report.symptom.is_some() && self.standing_of(node) < Standing::Stalled;
-        self.verdicts.borrow_mut().reported(node, report, self.now());
+        self.verdicts.borrow_mut().reported(node, report, self.node.now());
         if is_urgent {
             self.judge_stalls();
         }
     }
 
     /// Judges all nodes, if this one is the active controller.
-    pub(super) fn judge_stalls(&self) {
-        if !self.replica().raft(RaftNode::may_decide) {
+    pub(crate) fn judge_stalls(&self) {
+        if !self.node.replica().raft(RaftNode::may_decide) {
             return;
         }
         self.begin_term();
-        let new = self.verdicts.borrow_mut().judge(&View { controller: self, image: &self.image() }, self.now());
+        let new = self
+            .verdicts
+            .borrow_mut()
+            .judge(&View { sessions: &self.sessions, image: &self.node.image() }, self.node.now());
         for (node, cause) in new {
             tracing::warn!("demoting node {node}: {cause}");
         }
@@ -75,31 +79,28 @@ impl<R: Runtime> Controller<R> {
             self.demotions_due.notify_all();
         }
         // Every ISR change in the cluster would wait for this node.
-        if self.standing_of(self.node_id()) >= Standing::Slow {
-            self.offer_leadership();
+        if self.standing_of(self.node.node_id()) >= Standing::Slow {
+            self.quorum.offer_leadership();
         }
     }
 
     /// Returns what this node, as the active controller, holds against another one.
-    pub(super) fn standing_of(&self, node: BrokerId) -> Standing {
-        self.verdicts.borrow().standing_of(node, self.now())
+    pub(crate) fn standing_of(&self, node: BrokerId) -> Standing {
+        self.verdicts.borrow().standing_of(node, self.node.now())
     }
-}
 
-/// Commits the elections and ISR changes that follow from the verdicts, until the node stops. New topics and other
-/// elections may give partitions to a broker while it is demoted.
-pub(super) async fn demote_brokers<R: Runtime>(controller: Rc<Controller<R>>) {
-    let mut done = None;
-    loop {
-        controller.demotions_due.notified().await;
-        // The command visits all partitions, so it is repeated only if something has changed.
-        let due = Some((
-            controller.image().index,
-            controller.brokers_in_doubt(),
-            controller.verdicts.borrow().demoted().clone(),
-        ));
-        if done != due && controller.commands.commit(Command::DemoteBrokers, None).await.is_ok() {
-            done = due;
+    /// Commits the elections and ISR changes that follow from the verdicts, until the node stops. New topics and other
+    /// elections may give partitions to a broker while it is demoted.
+    pub(crate) async fn demote_brokers(&self) {
+        let mut done = None;
+        loop {
+            self.demotions_due.notified().await;
+            // The command visits all partitions, so it is repeated only if something has changed.
+            let due =
+                Some((self.node.image().index, self.brokers_in_doubt(), self.verdicts.borrow().demoted().clone()));
+            if done != due && self.commands.commit(Command::DemoteBrokers, None).await.is_ok() {
+                done = due;
+            }
         }
     }
 }

@@ -1,7 +1,8 @@
 //! Decides when a broker that is asked to stop may go (Kafka's controlled shutdown): its partitions get other leaders, and
 //! clients are sent there, before it closes its connections and logs.
 
-use super::{Controller, ControllerHandle};
+use super::OwnBroker;
+use crate::controller::ControllerHandle;
 use coreline_cluster::controller::Command;
 use coreline_config::BrokerConfig;
 use coreline_formats::ids::BrokerId;
@@ -15,17 +16,17 @@ use std::time::Duration;
 /// get none, and its logs are closed then.
 const LEAVES_WITHIN: Duration = Duration::from_millis(1500);
 
-impl<R: Runtime> Controller<R> {
+impl<R: Runtime> OwnBroker<R> {
     /// Has clients sent elsewhere, before this broker stops: its partitions get other leaders. Returns once all shards
     /// know them, or after `LEAVES_WITHIN`; they get no metadata after that. Another call does nothing.
-    pub async fn stop_serving(&self) {
-        if self.config.quorum.is_alone() || self.leaves.replace(true) {
+    pub(crate) async fn stop_serving(&self) {
+        if self.node.config.quorum.is_alone() || self.leaves.replace(true) {
             return;
         }
         self.leaving.notify_all();
-        if let Some(epoch) = self.epoch.get() {
-            let command = Command::Heartbeat { id: self.node_id(), epoch, serves: false, disk: self.disk.get() };
-            let _ = self.within(LEAVES_WITHIN, self.submit(command)).await;
+        if let Some(epoch) = self.node.epoch() {
+            let command = Command::Heartbeat { id: self.node.node_id(), epoch, serves: false, disk: self.disk.get() };
+            let _ = self.node.within(LEAVES_WITHIN, self.submitter.submit(command)).await;
         }
         self.publisher.end();
     }

@@ -1,8 +1,7 @@
 //! Notices at once that the process of the leader has ended: its machine then closes connections, and refuses new ones.
 //! Without this, voters wait for the election timeout, as they do when a machine has lost its power.
 
-use super::Controller;
-use super::submit::{FIND_WITHIN, Leader};
+use super::{Contacts, FIND_WITHIN, Leader};
 use crate::peers::PeerError;
 use coreline_cluster::controller::node_messages::{NodeRequest, NodeResponse};
 use coreline_cluster::controller::raft_node::{Input, RaftNode};
@@ -32,43 +31,45 @@ fn has_ended(answer: &Result<NodeResponse, PeerError>, leader: u64) -> bool {
     }
 }
 
-/// Watches the connection to the leader while this node votes and another one leads.
-pub(super) async fn watch_leader<R: Runtime>(controller: Rc<Controller<R>>) {
-    let replica = Rc::clone(controller.replica());
-    loop {
-        replica.until(|node| node.is_voter() && !node.leads() && node.leader().is_some()).await;
-        if let (Leader::At(address), Some(leader)) = (controller.leader(), replica.raft(RaftNode::leader)) {
-            let request = NodeRequest::Find { cluster_id: controller.cluster_id() };
-            let answer = controller.ask(&address, &request, &[], FIND_WITHIN).await.map(|(response, _)| response);
-            let is_elsewhere = matches!(answer, Err(PeerError::Unreachable(_))) && controller.look_for(leader).await;
-            if has_ended(&answer, leader) && !is_elsewhere {
-                replica.step(Input::LeaderGone(leader));
-                ask_for_votes(&controller, leader).await;
-            } else if let Ok(NodeResponse::Found(_)) = answer {
-                let is_closed = controller.lines.questions.closed(&address);
-                select(pin!(is_closed), pin!(replica.until(|node| node.leader() != Some(leader)))).await;
-                continue;
+impl<R: Runtime> Contacts<R> {
+    /// Watches the connection to the leader while this node votes and another one leads.
+    pub(crate) async fn watch_leader(&self) {
+        let replica = Rc::clone(self.node.replica());
+        loop {
+            replica.until(|node| node.is_voter() && !node.leads() && node.leader().is_some()).await;
+            if let (Leader::At(address), Some(leader)) = (self.leader(), replica.raft(RaftNode::leader)) {
+                let request = NodeRequest::Find { cluster_id: self.node.directory.cluster_id() };
+                let answer = self.ask(&address, &request, &[], FIND_WITHIN).await.map(|(response, _)| response);
+                let is_elsewhere = matches!(answer, Err(PeerError::Unreachable(_))) && self.look_for(leader).await;
+                if has_ended(&answer, leader) && !is_elsewhere {
+                    replica.step(Input::LeaderGone(leader));
+                    self.ask_for_votes(leader).await;
+                } else if let Ok(NodeResponse::Found(_)) = answer {
+                    let is_closed = self.lines.questions.closed(&address);
+                    select(pin!(is_closed), pin!(replica.until(|node| node.leader() != Some(leader)))).await;
+                    continue;
+                }
             }
+            self.node.runtime.sleep(RETRY).await;
         }
-        controller.runtime.sleep(RETRY).await;
     }
-}
 
-/// Asks for votes until there is another leader. Those who have not noticed yet that the old one is gone refuse
-/// theirs, and without this the next attempt would come after a whole election timeout.
-async fn ask_for_votes<R: Runtime>(controller: &Controller<R>, gone: u64) {
-    let replica = controller.replica();
-    let (earlier, others) = replica.raft(|node| {
-        let others = || node.voters().iter().filter(|id| **id != gone);
-        (others().filter(|id| **id < node.id()).count() as u32, others().count() as u32)
-    });
-    for turn in 0..TURNS_MAX {
-        let elected = pin!(replica.until(|node| node.leader().is_some()));
-        if let Either::Left(_) = select(elected, pin!(controller.runtime.sleep(TURN))).await {
-            return;
-        }
-        if turn % others.max(1) == earlier {
-            replica.step(Input::Campaign);
+    /// Asks for votes until there is another leader. Those who have not noticed yet that the old one is gone refuse
+    /// theirs, and without this the next attempt would come after a whole election timeout.
+    async fn ask_for_votes(&self, gone: u64) {
+        let replica = self.node.replica();
+        let (earlier, others) = replica.raft(|node| {
+            let others = || node.voters().iter().filter(|id| **id != gone);
+            (others().filter(|id| **id < node.id()).count() as u32, others().count() as u32)
+        });
+        for turn in 0..TURNS_MAX {
+            let elected = pin!(replica.until(|node| node.leader().is_some()));
+            if let Either::Left(_) = select(elected, pin!(self.node.runtime.sleep(TURN))).await {
+                return;
+            }
+            if turn % others.max(1) == earlier {
+                replica.step(Input::Campaign);
+            }
         }
     }
 }
