@@ -8,7 +8,8 @@
 //! A log of which only old records cannot be read stays in use until another broker leads. It is given up only if the other
 //! replicas can do without it. That is not so while a follower is stuck at the damage: then another broker leads first.
 
-use super::Replication;
+use super::common::{is_in_sync_again, min_in_sync_of};
+use crate::Shard;
 use coreline_cluster::controller::commands::Election;
 use coreline_cluster::controller::{ClusterImage, Command, CommandError, Outcome};
 use coreline_formats::ids::{BrokerId, PartitionId};
@@ -31,16 +32,25 @@ const NEXT_STEP: &str = "start the brokers of the other replicas, free disk spac
 /// Why partitions stay as they are.
 type Refusals = BTreeMap<PartitionId, String>;
 
-impl<R: Runtime> Replication<R> {
+/// Replaces the damaged partitions of a shard.
+pub(super) struct Repairs<R: Runtime> {
+    shard: Rc<Shard<R>>,
+}
+
+impl<R: Runtime> Repairs<R> {
+    pub(super) fn new(shard: &Rc<Shard<R>>) -> Self {
+        Self { shard: Rc::clone(shard) }
+    }
+
     /// Replaces damaged partitions until the node stops.
-    pub(super) async fn replace_damaged(self: Rc<Self>) {
+    pub(super) async fn replace_damaged(self) {
         let store = &self.shard.store;
         let mut told = Refusals::new();
         let mut jobs: BTreeMap<PartitionId, Job> = BTreeMap::new();
         loop {
             self.let_another_lead().await;
             let has_failed_reads =
-                store.look_into_failed_read(|id| self.can_be_spared(id), self.is_in_sync_again()).await;
+                store.look_into_failed_read(|id| self.can_be_spared(id), is_in_sync_again(&self.shard)).await;
             let found = store.damage_found();
             let damaged = store.damaged();
             let mut earlier = std::mem::take(&mut jobs);
@@ -107,12 +117,12 @@ impl<R: Runtime> Replication<R> {
     }
 
     /// Replaces what can be replaced now, and returns why the others cannot.
-    async fn replace(&self, damaged: Vec<PartitionId>) -> Refusals {
+    pub(super) async fn replace(&self, damaged: Vec<PartitionId>) -> Refusals {
         let store = &self.shard.store;
         let lost: Vec<PartitionId> = damaged.iter().copied().filter(|id| !self.may_replace(*id)).collect();
         let mut refusals = self.leave(lost).await;
         for id in damaged.into_iter().filter(|id| self.may_replace(*id)) {
-            if let Err(error) = store.set_damaged_aside(id, self.is_in_sync_again()).await {
+            if let Err(error) = store.set_damaged_aside(id, is_in_sync_again(&self.shard)).await {
                 refusals.insert(id, error.message);
             }
         }
@@ -131,17 +141,8 @@ impl<R: Runtime> Replication<R> {
         let image = self.shard.image();
         let Some(topic) = image.topic_by_id(id.topic) else { return false };
         let Some(partition) = topic.partition(id.index.0) else { return false };
-        let others_min = partition.min_in_sync(self.min_in_sync(&image, topic)).max(OTHERS_MIN);
+        let others_min = partition.min_in_sync(min_in_sync_of(&self.shard, &image, topic)).max(OTHERS_MIN);
         partition.all_in_sync() && partition.isr.len() > others_min
-    }
-
-    /// Returns a function that is true for a partition of which this broker has all records, or that does not exist any
-    /// more.
-    pub(super) fn is_in_sync_again(&self) -> impl Fn(&str, i32) -> bool + 'static {
-        let (image, me) = (self.shard.image(), self.shard.node_id());
-        move |topic: &str, index: i32| {
-            image.topic(topic).and_then(|topic| topic.partition(index)).is_none_or(|found| found.isr.contains(&me))
-        }
     }
 
     /// Leaves the replicas that may lead partitions. Those that this broker has to keep are loaded again when somebody

@@ -1,15 +1,23 @@
 //! Fetches the partitions that one core of a leader owns: joins them, sends requests, and handles what the leader responds.
 //! `keeping_up` drives the connection for new records, and `catching_up` that for partitions that are far behind.
 
-use super::setbacks::next_step_here;
-use super::{LeaderCore, Replication};
+mod catching_up;
+mod keeping_up;
+
+use super::common::{LeaderCore, is_in_sync_again, setting, spawn};
+use super::full_disk_leaves_isr::WithoutRoom;
+use super::guarded_truncation::TruncationGuard;
+use super::removed_tombstones::CheckedLogs;
+use super::setbacks::{self, Setbacks, next_step_here};
+use super::throttles::Throttles;
+use crate::Shard;
 use crate::peers::{Connection, PeerError};
 use bytes::Bytes;
 use coreline_cluster::replication::catching_up::{CatchingUp, lag_bytes_max};
 use coreline_cluster::replication::following::{Changes, Following, LogEnd};
 use coreline_cluster::replication::response_size;
 use coreline_formats::error_code::ErrorCode;
-use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId, PartitionIndex, TopicId};
+use coreline_formats::ids::{BrokerId, LeaderEpoch, Offset, PartitionId, PartitionIndex, TopicId};
 use coreline_formats::log::batch;
 use coreline_formats::protocol::replica_fetch::{
     LACKS_PRODUCERS, Position, ReplicaFetchRequest, ReplicaFetchResponse, ReplicaNews,
@@ -20,6 +28,7 @@ use coreline_jobs::{Job, Kind};
 use coreline_store::{AppendError, LeadingGap};
 use futures_util::future::{OptionFuture, join_all};
 use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -41,7 +50,7 @@ const PARTITION_BYTES: usize = 4 << 10;
 
 /// What a connection to a core of a leader is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Purpose {
+enum Purpose {
     /// Partitions near the end of the leader's log: producers wait for this broker.
     KeepUp,
     /// Partitions that are far behind.
@@ -49,30 +58,30 @@ pub(super) enum Purpose {
 }
 
 /// The partitions that one core of a leader owns, as far as they are fetched for this purpose.
-pub(super) struct Fetcher {
-    pub(super) leader: LeaderCore,
-    pub(super) purpose: Purpose,
+struct Fetcher {
+    leader: LeaderCore,
+    purpose: Purpose,
     /// The partitions that the leader is asked for.
-    pub(super) following: RefCell<Following>,
+    following: RefCell<Following>,
     /// All partitions that are far behind. Empty for [`Purpose::KeepUp`].
-    pub(super) behind: RefCell<CatchingUp>,
+    behind: RefCell<CatchingUp>,
     /// Notified when a partition joins.
-    pub(super) joined: Notify,
+    joined: Notify,
     /// Since when the leader is expected to respond; `None` while no response is awaited.
-    pub(super) waits_since: Cell<Option<Monotonic>>,
+    waits_since: Cell<Option<Monotonic>>,
     /// When bytes last arrived on the current connection: a large response may take long on a slow link.
-    pub(super) heard: RefCell<Rc<Cell<Monotonic>>>,
+    heard: RefCell<Rc<Cell<Monotonic>>>,
     /// Has work from a failed connection until the next response.
     connecting: Job,
 }
 
 impl Fetcher {
     /// Returns for how long the leader has sent nothing although it was expected to.
-    pub(super) fn silence(&self, now: Monotonic) -> Duration {
+    fn silence(&self, now: Monotonic) -> Duration {
         self.waits_since.get().map_or(Duration::ZERO, |since| now.since(since.max(self.heard.borrow().get())))
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    fn is_empty(&self) -> bool {
         self.following.borrow().is_empty() && self.behind.borrow().is_empty()
     }
 
@@ -88,7 +97,7 @@ impl Fetcher {
 }
 
 /// One partition of a response.
-pub(super) struct Received {
+struct Received {
     id: PartitionId,
     news: ReplicaNews,
     /// The end of its records and the leader epoch of the last one, or why they are not committed. `None` without records.
@@ -96,15 +105,15 @@ pub(super) struct Received {
 }
 
 /// What a request asks for besides the partitions. The fields are those of [`ReplicaFetchRequest`].
-pub(super) struct Terms {
-    pub(super) session: i32,
-    pub(super) max_wait_ms: i32,
-    pub(super) max_bytes: i32,
-    pub(super) lag_bytes_max: i64,
+struct Terms {
+    session: i32,
+    max_wait_ms: i32,
+    max_bytes: i32,
+    lag_bytes_max: i64,
 }
 
 /// Why a connection ends.
-pub(super) enum End {
+enum End {
     /// It has moved to the right core of the leader: the session begins there.
     Moved,
     /// The leader does not let this broker take part in the cluster.
@@ -132,17 +141,105 @@ fn pause_after(code: i16) -> Duration {
     }
 }
 
-impl<R: Runtime> Replication<R> {
+/// The partitions of this shard that other brokers lead, and the connections to these.
+pub(super) struct Follower<R: Runtime> {
+    shard: Rc<Shard<R>>,
+    throttles: Rc<RefCell<Throttles>>,
+    without_room: Rc<WithoutRoom<R>>,
+    /// Where the leader of each partition is, and in which epoch.
+    followed: RefCell<BTreeMap<PartitionId, (LeaderCore, LeaderEpoch)>>,
+    fetchers: RefCell<BTreeMap<(LeaderCore, Purpose), Rc<Fetcher>>>,
+    /// The number of open connections to leaders.
+    fetch_connections: Cell<usize>,
+    /// Partitions whose log start is being moved to that of their leader.
+    moving_starts: RefCell<BTreeSet<PartitionId>>,
+    truncations: Rc<TruncationGuard>,
+    checked_logs: CheckedLogs,
+    setbacks: Setbacks,
+    /// True from level 1 of `coreline.replication.version` on: leaders send while they write, followers receive while they do.
+    overlaps_fsyncs: Cell<bool>,
+    /// The longest time between a fetch and its response, if both brokers are healthy.
+    silence_max: Duration,
+}
+
+impl<R: Runtime> Follower<R> {
+    pub(super) fn new(
+        shard: &Rc<Shard<R>>,
+        throttles: &Rc<RefCell<Throttles>>,
+        without_room: &Rc<WithoutRoom<R>>,
+        truncations: Rc<TruncationGuard>,
+        silence_max: Duration,
+    ) -> Rc<Self> {
+        Rc::new(Self {
+            shard: Rc::clone(shard),
+            throttles: Rc::clone(throttles),
+            without_room: Rc::clone(without_room),
+            followed: RefCell::default(),
+            fetchers: RefCell::default(),
+            fetch_connections: Cell::default(),
+            moving_starts: RefCell::default(),
+            truncations,
+            checked_logs: CheckedLogs::default(),
+            setbacks: Setbacks::new(shard.jobs.clone()),
+            overlaps_fsyncs: Cell::new(false),
+            silence_max,
+        })
+    }
+
+    fn now(&self) -> Duration {
+        self.shard.runtime.now().since_start()
+    }
+
+    /// Returns the partitions, in order.
+    pub(super) fn partitions(&self) -> Vec<PartitionId> {
+        self.followed.borrow().keys().copied().collect()
+    }
+
+    /// Returns the leader that a partition follows, and in which epoch.
+    pub(super) fn leader_of(&self, id: PartitionId) -> Option<(LeaderCore, LeaderEpoch)> {
+        self.followed.borrow().get(&id).copied()
+    }
+
+    /// Receives records while earlier ones are being written, from now on. Returns false if that was so before.
+    pub(super) fn overlap_fsyncs(&self) -> bool {
+        !self.overlaps_fsyncs.replace(true)
+    }
+
+    /// Returns the cores of leaders that have not responded for too long.
+    pub(super) fn silent_leaders(&self, now: Monotonic) -> Vec<(BrokerId, u16)> {
+        let fetchers = self.fetchers.borrow();
+        let keeping_up = fetchers.values().filter(|fetcher| fetcher.purpose == Purpose::KeepUp && !fetcher.is_empty());
+        let silent = keeping_up.filter(|fetcher| fetcher.silence(now) > self.silence_max);
+        silent.map(|fetcher| (fetcher.leader.broker, fetcher.leader.core)).collect()
+    }
+
+    /// Notes that an attempt to fetch a partition has failed, unless it is not followed any more.
+    pub(super) fn failed(&self, id: PartitionId, cause: impl std::fmt::Display, next_step: &str) {
+        if self.followed.borrow().contains_key(&id) {
+            self.setbacks.failed((id, || self.shard.image().partition_name(id)), cause, next_step, self.now());
+        }
+    }
+
+    pub(super) async fn expire_setbacks(self: Rc<Self>) {
+        loop {
+            let added = self.setbacks.added.notified();
+            if !self.setbacks.expire(self.now()) {
+                added.await;
+            }
+            self.shard.runtime.sleep(setbacks::COMPARED_EVERY).await;
+        }
+    }
+
     /// Follows the leader of a partition, from now on in this epoch.
     pub(super) fn follow(self: &Rc<Self>, id: PartitionId, leader: LeaderCore, epoch: LeaderEpoch) {
         if self.followed.borrow().get(&id) == Some(&(leader, epoch)) {
             return;
         }
         assert_ne!(leader.broker, self.shard.node_id(), "{id}: a broker does not follow itself");
-        assert!(!self.led.borrow().contains_key(&id), "{id}: a leader does not follow another one");
+
         self.stop_following(id);
         self.followed.borrow_mut().insert(id, (leader, epoch));
-        self.spawn("join a leader", Rc::clone(self).join(id, leader, epoch, Purpose::KeepUp));
+        spawn(&self.shard, "join a leader", Rc::clone(self).join(id, leader, epoch, Purpose::KeepUp));
     }
 
     /// Stops fetching a partition.
@@ -183,13 +280,13 @@ impl<R: Runtime> Replication<R> {
 
     /// Fetches a partition from this position on, as one that is near the end of the leader's log. If it is not, the
     /// leader says so.
-    pub(super) fn keep_up(self: &Rc<Self>, id: PartitionId, leader: LeaderCore, end: LogEnd) {
+    fn keep_up(self: &Rc<Self>, id: PartitionId, leader: LeaderCore, end: LogEnd) {
         let fetcher = self.fetcher(leader, Purpose::KeepUp);
         fetcher.following.borrow_mut().put(id, end);
         fetcher.joined.notify_all();
     }
 
-    pub(super) fn fetcher(self: &Rc<Self>, leader: LeaderCore, purpose: Purpose) -> Rc<Fetcher> {
+    fn fetcher(self: &Rc<Self>, leader: LeaderCore, purpose: Purpose) -> Rc<Fetcher> {
         if let Some(known) = self.fetchers.borrow().get(&(leader, purpose)) {
             return Rc::clone(known);
         }
@@ -199,7 +296,7 @@ impl<R: Runtime> Replication<R> {
             self.shard.jobs.track(Kind::Replication, format!("the partitions of broker {}", leader.broker));
         let new = Rc::new(Fetcher { leader, purpose, following, behind, joined, waits_since, heard, connecting });
         self.fetchers.borrow_mut().insert((leader, purpose), Rc::clone(&new));
-        self.spawn("fetch from a leader", Rc::clone(self).fetch(Rc::clone(&new)));
+        spawn(&self.shard, "fetch from a leader", Rc::clone(self).fetch(Rc::clone(&new)));
         new
     }
 
@@ -262,29 +359,24 @@ impl<R: Runtime> Replication<R> {
     }
 
     /// Returns the most bytes of records that a response may have now.
-    pub(super) fn response_bytes_max(&self) -> i32 {
-        let wanted = self.setting("replica.fetch.response.max.bytes").unsigned_abs() as usize;
+    fn response_bytes_max(&self) -> i32 {
+        let wanted = setting(&self.shard, "replica.fetch.response.max.bytes").unsigned_abs() as usize;
         let (memory, connections) = (self.shard.config.replica_fetch_bytes, self.fetch_connections.get());
         i32::try_from(response_size::of_follower(memory, connections, wanted)).unwrap_or(i32::MAX)
     }
 
-    /// Returns a setting of replication.
-    pub(super) fn setting(&self, key: &str) -> i32 {
-        i32::try_from(self.shard.config.integer(key)).unwrap_or(i32::MAX)
-    }
-
-    pub(super) fn keep_up_terms(&self, max_bytes: i32) -> Terms {
-        let part = self.setting("replica.fetch.max.bytes").unsigned_abs();
+    fn keep_up_terms(&self, max_bytes: i32) -> Terms {
+        let part = setting(&self.shard, "replica.fetch.max.bytes").unsigned_abs();
         Terms {
             session: self.shard.id.0.into(),
-            max_wait_ms: self.setting("replica.fetch.wait.max.ms"),
+            max_wait_ms: setting(&self.shard, "replica.fetch.wait.max.ms"),
             max_bytes,
             lag_bytes_max: i64::try_from(lag_bytes_max(part.into())).unwrap_or(i64::MAX),
         }
     }
 
     /// Sends the next request now. The returned future is its answer.
-    pub(super) fn request<'a>(
+    fn request<'a>(
         &self,
         fetcher: &Fetcher,
         connection: &'a Connection<R>,
@@ -322,7 +414,7 @@ impl<R: Runtime> Replication<R> {
     }
 
     /// Adds what a leader has sent to the logs. Returns the future of its commit, whose result [`Self::finish`] takes.
-    pub(super) async fn receive(
+    async fn receive(
         self: &Rc<Self>,
         fetcher: &Fetcher,
         response: ReplicaFetchResponse,
@@ -357,14 +449,14 @@ impl<R: Runtime> Replication<R> {
                     self.failed(id, cause, "check the log and the disk of that broker");
                 }
                 fetcher.remove(id);
-                self.spawn("align with a leader", Rc::clone(self).align(id, fetcher.leader, news));
+                spawn(&self.shard, "align with a leader", Rc::clone(self).align(id, fetcher.leader, news));
                 continue;
             }
             if self.checked_logs.must_check(id, &news) {
                 fetcher.remove(id);
                 // The records would stay in memory during the check.
                 let news = ReplicaNews { records: Bytes::new(), ..news };
-                self.spawn("align with a leader", Rc::clone(self).align(id, fetcher.leader, news));
+                spawn(&self.shard, "align with a leader", Rc::clone(self).align(id, fetcher.leader, news));
                 continue;
             }
             let added = match news.records.is_empty() {
@@ -383,7 +475,7 @@ impl<R: Runtime> Replication<R> {
     }
 
     /// Takes over the offsets and positions of a response whose records are committed. A later one may have come first.
-    pub(super) fn finish(self: &Rc<Self>, fetcher: &Fetcher, received: Vec<Received>) {
+    fn finish(self: &Rc<Self>, fetcher: &Fetcher, received: Vec<Received>) {
         for Received { id, news, commit } in received {
             let leader_epoch = LeaderEpoch(news.leader_epoch);
             // It may have left meanwhile, and joined again at another position.
@@ -422,16 +514,20 @@ impl<R: Runtime> Replication<R> {
         }
         self.failed(id, format_args!("the leader's records cannot be appended: {error}"), next_step_here(error.code));
         if error.code == ErrorCode::KafkaStorageError && self.shard.store.disk_is_full_for(id) {
-            self.lacks_room(id);
+            self.without_room.lacks_room(id);
         }
         fetcher.remove(id);
         if error.code == ErrorCode::OffsetNotAvailable {
             // Streamed records begin after the log end. Only the other connection can tell whether compaction is the cause.
             let epoch = LeaderEpoch(news.leader_epoch);
-            return self.spawn("join a leader", Rc::clone(self).join(id, fetcher.leader, epoch, Purpose::CatchUp));
+            return spawn(
+                &self.shard,
+                "join a leader",
+                Rc::clone(self).join(id, fetcher.leader, epoch, Purpose::CatchUp),
+            );
         }
         let refused = self.refused(id, news, error.code);
-        self.spawn("align with a leader", Rc::clone(self).align(id, fetcher.leader, refused));
+        spawn(&self.shard, "align with a leader", Rc::clone(self).align(id, fetcher.leader, refused));
     }
 
     /// Returns what to do about records that could not be appended, as a leader tells it. The records are left out: they
@@ -443,7 +539,7 @@ impl<R: Runtime> Replication<R> {
     /// leader      [ 70 ‥ 89 ][ 90 ‥      begins at 80
     /// follower    ‥ 78 ][ 79 ]           without its last batch, it ends before 80, and begins anew there
     /// ```
-    fn refused(&self, id: PartitionId, news: &ReplicaNews, error: ErrorCode) -> ReplicaNews {
+    pub(super) fn refused(&self, id: PartitionId, news: &ReplicaNews, error: ErrorCode) -> ReplicaNews {
         let (error_code, leader_epoch, begin) = (error.code(), news.leader_epoch, news.log_start);
         let refused = ReplicaNews { error_code, leader_epoch, ..ReplicaNews::default() };
         let begins_within = batch::parse_header(&news.records).is_ok_and(|first| first.base_offset.0 < begin);
@@ -475,7 +571,7 @@ impl<R: Runtime> Replication<R> {
         // One task for each partition: while the disk is full, each answer may tell of the log start.
         if is_behind && self.moving_starts.borrow_mut().insert(id) {
             let (this, start) = (Rc::clone(self), Offset(news.log_start));
-            self.spawn("log start of a leader", async move {
+            spawn(&self.shard, "log start of a leader", async move {
                 if let Err(error) = this.shard.store.follow_log_start(id, epoch, start).await {
                     tracing::debug!(partition = %id, "the log start stays: {error}");
                     this.shard.runtime.sleep(DISK_AGAIN).await;
@@ -508,7 +604,7 @@ impl<R: Runtime> Replication<R> {
             };
             self.truncations.truncate_if_allowed(&self.shard, id, &news, refused).await
         } else if let Some(removed_end) = news.removed_end() {
-            self.checked_logs.check(&self.shard, (id, epoch), removed_end, self.is_in_sync_again()).await
+            self.checked_logs.check(&self.shard, (id, epoch), removed_end, is_in_sync_again(&self.shard)).await
         } else if news.error_code == ErrorCode::OffsetOutOfRange.code() && news.log_start >= 0 {
             store.follow_log_start(id, epoch, Offset(news.log_start)).await
         } else if news.error_code == ErrorCode::UnknownProducerId.code() {

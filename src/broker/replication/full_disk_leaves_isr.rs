@@ -4,19 +4,34 @@
 //! It asks for that in the name of the leader, which does not know why the follower is late. The leader may end before the
 //! controller gets the request. So another follower must stay in sync, and can lead then.
 
-use super::Replication;
-use super::leading::CHANGES_MAX;
+use super::common::{CHANGES_MAX, min_in_sync_of};
+use crate::Shard;
 use coreline_cluster::controller::commands::IsrChange;
 use coreline_cluster::controller::{ClusterImage, Command};
 use coreline_formats::ids::{BrokerId, PartitionId};
 use coreline_io::Runtime;
-use std::collections::BTreeMap;
+use coreline_io::sync::Notify;
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 
-impl<R: Runtime> Replication<R> {
+/// The partitions of other leaders for whose records there was no room here.
+pub(super) struct WithoutRoom<R: Runtime> {
+    shard: Rc<Shard<R>>,
+    /// Notified when a change of the in-sync replicas may be due.
+    isr_due: Rc<Notify>,
+    partitions: RefCell<BTreeSet<PartitionId>>,
+}
+
+impl<R: Runtime> WithoutRoom<R> {
+    pub(super) fn new(shard: &Rc<Shard<R>>, isr_due: &Rc<Notify>) -> Rc<Self> {
+        Rc::new(Self { shard: Rc::clone(shard), isr_due: Rc::clone(isr_due), partitions: RefCell::default() })
+    }
+
     /// Notes that there was no room for new records of a partition that another broker leads.
     pub(super) fn lacks_room(&self, id: PartitionId) {
-        if self.without_room.borrow_mut().insert(id) {
-            self.has_candidates.notify_all();
+        if self.partitions.borrow_mut().insert(id) {
+            self.isr_due.notify_all();
         }
     }
 
@@ -26,7 +41,7 @@ impl<R: Runtime> Replication<R> {
         let image = self.shard.image();
         let mut by_leader = BTreeMap::<BrokerId, Vec<IsrChange>>::new();
         // Any others are noted again in a second, when their records are refused again.
-        for id in self.without_room.take().into_iter().take(CHANGES_MAX) {
+        for id in self.partitions.take().into_iter().take(CHANGES_MAX) {
             if let Some((leader, change)) = self.without_this_broker(&image, id) {
                 by_leader.entry(leader).or_default().push(change);
             }
@@ -50,7 +65,7 @@ impl<R: Runtime> Replication<R> {
         // -1 stands for any process of a broker that stays.
         let others = partition.isr.iter().filter(|other| **other != me).map(|other| (*other, -1));
         let isr: Vec<(BrokerId, i64)> = others.collect();
-        if isr.len() < partition.min_after_eviction(self.min_in_sync(image, topic)) {
+        if isr.len() < partition.min_after_eviction(min_in_sync_of(&self.shard, image, topic)) {
             return None;
         }
         let (leader_epoch, partition_epoch) = (partition.leader_epoch, partition.partition_epoch);

@@ -1,33 +1,41 @@
 //! Partitions that this broker leads: their high watermarks, and the changes of their in-sync replicas.
 
-use super::Replication;
-use super::serving::Serving;
-use crate::controller::settings::topic_config;
+mod follower_watch;
+mod lag_report;
+mod proof_of_leadership;
+mod stalled_followers;
+
+use super::common::CHANGES_MAX;
+use super::full_disk_leaves_isr::WithoutRoom;
+use super::sessions::{Serving, Sessions};
+use crate::Shard;
 use coreline_cluster::controller::commands::IsrChange;
-use coreline_cluster::controller::{ClusterImage, Command, CommandError, Outcome, PartitionImage, TopicImage};
+use coreline_cluster::controller::{Command, CommandError, Outcome, PartitionImage};
 use coreline_cluster::replication::leading::{IsrRules, Leading};
 use coreline_cluster::replication::session::Position;
-use coreline_cluster::stalls::Standing;
+use coreline_cluster::stalls::{Standing, Thresholds};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{BrokerId, LeaderEpoch, Offset, PartitionId};
 use coreline_io::Runtime;
+use coreline_io::sync::Notify;
 use coreline_store::EndOffsets;
+use follower_watch::FollowerWatch;
 use futures_util::future::select;
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
 /// The pause between two looks for followers that are late.
 const LOOK: Duration = Duration::from_millis(500);
-/// The largest number of partitions whose in-sync replicas one command changes.
-pub(super) const CHANGES_MAX: usize = 10_000;
 
 /// A partition that this broker leads.
-pub(super) struct Led {
-    pub(super) leading: Leading,
+struct Led {
+    leading: Leading,
     min_in_sync: usize,
     /// The end of what this broker has committed.
-    pub(super) end: i64,
+    end: i64,
     /// The low watermark that the store knows.
     low_watermark: i64,
     /// Where the in-sync followers begin, as far as the store knows.
@@ -35,19 +43,98 @@ pub(super) struct Led {
     /// It is among the partitions that are watched.
     is_watched: bool,
     /// The followers that fetch it.
-    pub(super) sessions: Vec<Rc<Serving>>,
+    sessions: Vec<Rc<Serving>>,
 }
 
-impl<R: Runtime> Replication<R> {
-    /// Returns how many replicas of a topic's partitions must be in sync.
-    pub(super) fn min_in_sync(&self, image: &ClusterImage, topic: &TopicImage) -> usize {
-        usize::try_from(topic_config(&self.shard.config, image, topic).1).unwrap_or(1)
+/// The partitions that this shard leads, and that have other replicas.
+pub(super) struct Leader<R: Runtime> {
+    shard: Rc<Shard<R>>,
+    sessions: Rc<Sessions>,
+    without_room: Rc<WithoutRoom<R>>,
+    /// Notified when a change of the in-sync replicas may be due.
+    isr_due: Rc<Notify>,
+    led: RefCell<BTreeMap<PartitionId, Led>>,
+    /// Partitions in which a follower may be late, or get in sync. The others are at rest.
+    watched: RefCell<BTreeSet<PartitionId>>,
+    /// Partitions with a follower that may be in sync again, or is stalled.
+    candidates: RefCell<BTreeSet<PartitionId>>,
+    /// Consumers read from followers: these must know a new high watermark at once. Otherwise they get it with the next
+    /// records, or once they have waited for long enough, which costs nothing.
+    tells_offsets_at_once: bool,
+    thresholds: Thresholds,
+    /// For so long, a fetch proves that its follower has not replaced this leader.
+    followed_within: Duration,
+    follower_watch: FollowerWatch,
+}
+
+impl<R: Runtime> Leader<R> {
+    pub(super) fn new(
+        shard: &Rc<Shard<R>>,
+        sessions: &Rc<Sessions>,
+        without_room: &Rc<WithoutRoom<R>>,
+        isr_due: &Rc<Notify>,
+        thresholds: Thresholds,
+        fetch_wait: Duration,
+    ) -> Rc<Self> {
+        let session = Duration::from_millis(shard.config.integer("broker.session.timeout.ms").unsigned_abs());
+        Rc::new(Self {
+            shard: Rc::clone(shard),
+            sessions: Rc::clone(sessions),
+            without_room: Rc::clone(without_room),
+            isr_due: Rc::clone(isr_due),
+            led: RefCell::default(),
+            watched: RefCell::default(),
+            candidates: RefCell::default(),
+            tells_offsets_at_once: shard.config.selects_nearest_replica(),
+            thresholds,
+            // After a response, a follower may commit its records before it sends the next request. But a high stall threshold
+            // must not let a replaced leader go on for much longer than its lease.
+            followed_within: fetch_wait + (thresholds.silent() + thresholds.slow()).min(session / 2),
+            follower_watch: FollowerWatch::new(thresholds),
+        })
+    }
+
+    fn now(&self) -> Duration {
+        self.shard.runtime.now().since_start()
+    }
+
+    /// Returns the partitions, in order.
+    pub(super) fn partitions(&self) -> Vec<PartitionId> {
+        self.led.borrow().keys().copied().collect()
+    }
+
+    /// Returns true if this shard leads a partition, in any epoch.
+    pub(super) fn has(&self, id: PartitionId) -> bool {
+        self.led.borrow().contains_key(&id)
+    }
+
+    /// Returns true if this broker leads a partition in this epoch. Otherwise the high watermark here may be that of
+    /// the next leader. A follower that does not know that one yet may have other records below it, and must not show
+    /// them.
+    pub(super) fn leads(&self, id: PartitionId, epoch: LeaderEpoch) -> bool {
+        self.led.borrow().get(&id).is_some_and(|led| led.leading.epoch() == epoch)
+    }
+
+    /// Reads what is known of the followers of a partition. Returns `None` if it is not led here.
+    pub(super) fn look_at<T>(&self, id: PartitionId, read: impl FnOnce(&Leading) -> T) -> Option<T> {
+        self.led.borrow().get(&id).map(|led| read(&led.leading))
+    }
+
+    pub(super) const fn tells_offsets_at_once(&self) -> bool {
+        self.tells_offsets_at_once
+    }
+
+    /// Notes that a follower no longer fetches a partition on this connection.
+    pub(super) fn detach(&self, id: PartitionId, serving: &Serving) {
+        if let Some(led) = self.led.borrow_mut().get_mut(&id) {
+            led.sessions.retain(|session| !std::ptr::eq(&**session, serving));
+        }
     }
 
     /// Leads a partition, or takes over newer metadata of one that it leads.
     pub(super) fn lead(&self, id: PartitionId, partition: &PartitionImage, min_in_sync: usize) {
         assert_eq!(partition.leader, self.shard.node_id(), "{id}: only the elected broker leads");
-        assert!(!self.followed.borrow().contains_key(&id), "{id}: a follower does not lead");
+
         let now = self.now();
         let mut led = self.led.borrow_mut();
         if let Some(known) = led.get_mut(&id).filter(|known| known.leading.epoch() == partition.leader_epoch) {
@@ -126,7 +213,7 @@ impl<R: Runtime> Replication<R> {
 
     fn check_isr_now(&self, id: PartitionId) {
         if self.candidates.borrow_mut().insert(id) {
-            self.has_candidates.notify_all();
+            self.isr_due.notify_all();
         }
     }
 
@@ -218,8 +305,8 @@ impl<R: Runtime> Replication<R> {
         let pause = LOOK.min(lag_max / 2);
         let mut next_look = self.now() + pause;
         loop {
-            let found = self.has_candidates.notified();
-            self.leave_without_room().await;
+            let found = self.isr_due.notified();
+            self.without_room.leave_without_room().await;
             let mut of: Vec<PartitionId> = self.candidates.take().into_iter().collect();
             if next_look <= self.now() {
                 // One may be late, or an answer of the controller is lost. Ten thousand quiet partitions cost nothing.
@@ -277,7 +364,12 @@ impl<R: Runtime> Replication<R> {
 
     /// Looks for a change that is due in a partition. Also returns the offsets of its log; `None` if it is not led here, or
     /// not loaded.
-    fn look(&self, id: PartitionId, now: Duration, rules: IsrRules<'_>) -> Option<(EndOffsets, Option<IsrChange>)> {
+    pub(super) fn look(
+        &self,
+        id: PartitionId,
+        now: Duration,
+        rules: IsrRules<'_>,
+    ) -> Option<(EndOffsets, Option<IsrChange>)> {
         let mut all = self.led.borrow_mut();
         let Some(led) = all.get_mut(&id) else {
             self.watched.borrow_mut().remove(&id);

@@ -1,8 +1,8 @@
 //! Reports the logs of this shard to the active controller, where it [compares logs](coreline_cluster::controller::log_comparison):
 //! in partitions that have no leader, and of which this broker is an eligible replica. No other log is loaded for this.
 
-use super::Replication;
-use super::leading::CHANGES_MAX;
+use super::common::{CHANGES_MAX, own_partitions};
+use crate::Shard;
 use coreline_cluster::controller::elections::NO_LEADER;
 use coreline_cluster::controller::log_comparison::{LogReport, ReportedLog};
 use coreline_cluster::controller::{ClusterImage, Command, PartitionImage};
@@ -34,9 +34,18 @@ fn awaited_in(partition: &PartitionImage, me: BrokerId) -> Option<LeaderEpoch> {
     (partition.leader == NO_LEADER && partition.eligible.contains(&me)).then_some(partition.leader_epoch)
 }
 
-impl<R: Runtime> Replication<R> {
+/// Reports the logs of a shard.
+pub(super) struct LogReporter<R: Runtime> {
+    shard: Rc<Shard<R>>,
+}
+
+impl<R: Runtime> LogReporter<R> {
+    pub(super) fn new(shard: &Rc<Shard<R>>) -> Self {
+        Self { shard: Rc::clone(shard) }
+    }
+
     /// Reports logs until the node stops.
-    pub(super) async fn report_logs(self: Rc<Self>) {
+    pub(super) async fn report_logs(self) {
         if self.shard.config.quorum.is_alone() {
             return;
         }
@@ -69,7 +78,7 @@ impl<R: Runtime> Replication<R> {
         let me = self.shard.node_id();
         for topic in image.changed_topics(seen).into_iter().filter_map(|(_, after)| after) {
             let earlier = seen.topic_by_id(topic.id);
-            for (id, partition) in self.own_partitions(topic).filter(|(_, p)| p.eligible.contains(&me)) {
+            for (id, partition) in own_partitions(&self.shard, topic).filter(|(_, p)| p.eligible.contains(&me)) {
                 let before = earlier.and_then(|before| before.partition(id.index.0));
                 candidacies.eligible.insert(id);
                 if before.is_some_and(|before| before.isr.contains(&me)) {

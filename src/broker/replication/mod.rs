@@ -4,137 +4,92 @@
 //! while it is far behind in some of them. Usually that is one core of each other broker: a partition is on the same
 //! core everywhere, unless the numbers of cores differ, or a broker has moved its replica.
 //!
-//! | file | job |
-//! | --- | --- |
-//! | `leading` | partitions that this broker leads: high watermarks, changes of the in-sync replicas |
-//! | `serving` | answers followers |
-//! | `stalled_followers`, `follower_watch` | finds followers that stall producers |
-//! | `core_check` | measurements for the node's check for stalls; the followers' proof of leadership |
-//! | `following` | fetches from one core of a leader |
-//! | `keeping_up` | fetches new records, also while earlier ones are being committed |
-//! | `catching_up` | fetches partitions that are far behind, a few at a time |
-//! | `throttles` | limits what is sent and taken in for replicas that are not in sync |
-//! | `damaged` | partitions whose files are damaged here |
-//! | `full_disk_leaves_isr` | leaves the in-sync replicas while the disk has no room |
-//! | `sick_disks` | gives up the replicas of one of several disks that has failed, hangs, or is full |
-//! | `guarded_truncation`, `log_reports` | keep a leader that has lost records from deleting those of other replicas |
-//! | `removed_tombstones` | followers that have missed tombstones or markers begin again |
-//! | `epoch_renewals` | new leader epochs, after a full disk has rejected batches that followers may have |
-//! | `reassignments` | reports whether reassignments advance |
-//! | `setbacks` | reports followers that do not advance, as jobs |
-//! | `lag_report` | how far followers are behind, for metrics |
+//! [`Replication`] applies the metadata to parts that own their data. A part holds handles only to parts that come earlier in
+//! this table, so calls go one way.
+//!
+//! | module | main type | purpose |
+//! | --- | --- | --- |
+//! | `common` | | what several parts ask of the shard and the metadata |
+//! | `throttles` | `Throttles` | limits what is sent and taken in for replicas that are not in sync |
+//! | `sessions` | `Sessions` | the connections of followers |
+//! | `full_disk_leaves_isr` | `WithoutRoom` | leaves the in-sync replicas while the disk has no room |
+//! | `epoch_renewals` | `EpochRenewals` | new leader epochs, after a full disk has rejected batches that followers may have |
+//! | `guarded_truncation`, `log_reports` | `TruncationGuard`, `LogReporter` | keep a leader that has lost records from deleting those of other replicas |
+//! | `removed_tombstones` | `CheckedLogs` | followers that have missed tombstones or markers begin again |
+//! | `setbacks` | `Setbacks` | reports followers that do not advance, as jobs |
+//! | `damaged` | `Repairs` | partitions whose files are damaged here |
+//! | `leading` | `Leader` | partitions that this broker leads: high watermarks, in-sync replicas, stalled followers |
+//! | `serving` | `Server` | answers followers |
+//! | `following` | `Follower` | fetches from leaders: new records, and partitions that are far behind |
+//! | `reassignments` | `Reassignments` | reports whether reassignments advance |
+//! | `sick_disks` | `SickDisks` | gives up the replicas of one of several disks that has failed, hangs, or is full |
 
-mod catching_up;
-mod core_check;
+mod common;
 mod damaged;
 mod epoch_renewals;
-mod follower_watch;
 mod following;
 mod full_disk_leaves_isr;
 mod guarded_truncation;
-mod keeping_up;
-mod lag_report;
 mod leading;
 mod log_reports;
 mod reassignments;
 mod removed_tombstones;
 mod serving;
+mod sessions;
 mod setbacks;
 mod sick_disks;
-mod stalled_followers;
 mod throttles;
 
+pub use serving::{News, Served};
+
 use crate::Shard;
+use common::{LeaderCore, min_in_sync_of, own_partitions, spawn};
 use coreline_cluster::controller::features::REPLICATION_VERSION;
 use coreline_cluster::controller::{ClusterImage, PartitionImage, TopicImage};
+use coreline_cluster::replication::leading::lag_metrics::Lags;
+use coreline_cluster::stalls::self_check::CoreSample;
 use coreline_cluster::stalls::{THRESHOLD_KEY, Thresholds};
-use coreline_formats::ids::{BrokerId, LeaderEpoch, PartitionId};
-use coreline_io::sync::Notify;
-use coreline_io::{Runtime, TaskGroup};
+use coreline_formats::ids::PartitionId;
+use coreline_formats::protocol::replica_fetch::ReplicaFetchRequest;
+use coreline_io::{Monotonic, Runtime};
 use coreline_store::Offer;
-use follower_watch::FollowerWatch;
-use following::{Fetcher, Purpose};
-use futures_util::future::{LocalBoxFuture, select};
-use leading::Led;
-use serving::Serving;
-pub use serving::{News, Served};
-use setbacks::Setbacks;
+use damaged::Repairs;
+use epoch_renewals::EpochRenewals;
+use following::Follower;
+use full_disk_leaves_isr::WithoutRoom;
+use guarded_truncation::TruncationGuard;
+use leading::Leader;
+use log_reports::LogReporter;
+use reassignments::Reassignments;
+use serving::Server;
+use sick_disks::SickDisks;
 use std::cell::{Cell, OnceCell, RefCell};
-use std::collections::{BTreeMap, BTreeSet};
-use std::pin::pin;
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 use throttles::Throttles;
 
-/// A core of a leader, as one disk of this broker follows it. Each disk has connections of its own, because responses are
-/// committed in their order: a slow disk would hold up the others.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct LeaderCore {
-    broker: BrokerId,
-    core: u16,
-    disk: u16,
-}
-
-impl LeaderCore {
-    /// In the number of a session, the follower's disk stands above its core and the purpose.
-    const DISK_SHIFT: u32 = 17;
-
-    fn session(self, of_core: i32) -> i32 {
-        i32::from(self.disk) << Self::DISK_SHIFT | of_core
-    }
-}
-
 /// The replication of one shard. Lives as long as the shard.
 pub struct Replication<R: Runtime> {
     shard: Rc<Shard<R>>,
-    led: RefCell<BTreeMap<PartitionId, Led>>,
-    /// The connections of followers, by the follower and its own number.
-    sessions: RefCell<BTreeMap<(BrokerId, i32), Rc<Serving>>>,
-    /// How many of them were in use when they were last counted, and when that was.
-    live_sessions: Cell<Option<(usize, Duration)>>,
-    /// The number of open connections to leaders.
-    fetch_connections: Cell<usize>,
-    fetchers: RefCell<BTreeMap<(LeaderCore, Purpose), Rc<Fetcher>>>,
-    /// Partitions with another leader: where it is, and in which epoch.
-    followed: RefCell<BTreeMap<PartitionId, (LeaderCore, LeaderEpoch)>>,
-    /// The other replicated partitions of this shard: they have no leader, or that one is fenced.
+    throttles: Rc<RefCell<Throttles>>,
+    renewals: Rc<EpochRenewals>,
+    leader: Rc<Leader<R>>,
+    server: Rc<Server<R>>,
+    follower: Rc<Follower<R>>,
+    /// The replicated partitions that this shard neither leads nor follows: they have no leader, or that one is fenced.
     leaderless: RefCell<BTreeSet<PartitionId>>,
-    /// Partitions whose log start is being moved to that of their leader.
-    moving_starts: RefCell<BTreeSet<PartitionId>>,
-    truncations: Rc<guarded_truncation::TruncationGuard>,
-    checked_logs: removed_tombstones::CheckedLogs,
-    setbacks: Setbacks,
-    renewals: Rc<epoch_renewals::EpochRenewals>,
-    throttles: RefCell<Throttles>,
-    /// Partitions led here in which a follower may be late, or get in sync. The others are at rest.
-    watched: RefCell<BTreeSet<PartitionId>>,
-    /// Partitions with a follower that may be in sync again, or is stalled.
-    candidates: RefCell<BTreeSet<PartitionId>>,
-    /// Partitions of other leaders for whose records there was no room here.
-    without_room: RefCell<BTreeSet<PartitionId>>,
-    /// Notified when there is a new one in one of these two sets.
-    has_candidates: Notify,
     /// The metadata that was applied last.
     seen: RefCell<Arc<ClusterImage>>,
     /// How often settings in the file of this node had changed then.
     seen_changes: Cell<usize>,
-    /// Consumers read from followers: these must know a new high watermark at once. Otherwise they get it with the next
-    /// records, or once they have waited for long enough, which costs nothing.
-    tells_offsets_at_once: bool,
-    /// True from level 1 of `coreline.replication.version` on: leaders send while they write, followers receive while they do.
-    overlaps_fsyncs: Cell<bool>,
-    thresholds: Thresholds,
-    /// The longest time between a fetch and its response, if both brokers are healthy.
-    silence_max: Duration,
-    /// For so long, a fetch proves that its follower has not replaced this leader.
-    followed_within: Duration,
-    follower_watch: FollowerWatch,
 }
 
 impl<R: Runtime> std::fmt::Debug for Replication<R> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let (led, followed) = (self.led.borrow().len(), self.followed.borrow().len());
+        let (led, followed) = (self.leader.partitions().len(), self.follower.partitions().len());
         f.debug_struct("Replication").field("led", &led).field("followed", &followed).finish_non_exhaustive()
     }
 }
@@ -145,64 +100,88 @@ impl<R: Runtime> Replication<R> {
     pub fn start(shard: &Rc<Shard<R>>) -> Rc<Self> {
         let thresholds = Thresholds::from_millis(shard.config.integer(THRESHOLD_KEY));
         let fetch_wait = Duration::from_millis(shard.config.integer("replica.fetch.wait.max.ms").unsigned_abs());
-        let session = Duration::from_millis(shard.config.integer("broker.session.timeout.ms").unsigned_abs());
+        // A part gets handles only to parts that exist already, so calls between them cannot form a cycle.
+        let (throttles, sessions, isr_due) = (Rc::default(), Rc::default(), Rc::default());
+        let truncations = Rc::<TruncationGuard>::default();
+        let without_room = WithoutRoom::new(shard, &isr_due);
+        let leader = Leader::new(shard, &sessions, &without_room, &isr_due, thresholds, fetch_wait);
+        let silence_max = fetch_wait + thresholds.silent();
+        let follower = Follower::new(shard, &throttles, &without_room, Rc::clone(&truncations), silence_max);
         let this = Rc::new(Self {
-            thresholds,
-            silence_max: fetch_wait + thresholds.silent(),
-            // After a response, a follower may commit its records before it sends the next request. But a high stall threshold
-            // must not let a replaced leader go on for much longer than its lease.
-            followed_within: fetch_wait + (thresholds.silent() + thresholds.slow()).min(session / 2),
-            follower_watch: FollowerWatch::new(thresholds),
             shard: Rc::clone(shard),
-            led: RefCell::default(),
-            sessions: RefCell::default(),
-            live_sessions: Cell::default(),
-            fetch_connections: Cell::default(),
-            fetchers: RefCell::default(),
-            followed: RefCell::default(),
-            leaderless: RefCell::default(),
-            moving_starts: RefCell::default(),
-            truncations: Rc::default(),
-            checked_logs: removed_tombstones::CheckedLogs::default(),
-            setbacks: Setbacks::new(shard.jobs.clone()),
+            server: Server::new(shard, &sessions, &leader, &throttles),
+            leader: Rc::clone(&leader),
+            follower: Rc::clone(&follower),
+            throttles,
             renewals: Rc::default(),
-            throttles: RefCell::default(),
-            watched: RefCell::default(),
-            candidates: RefCell::default(),
-            without_room: RefCell::default(),
-            has_candidates: Notify::default(),
+            leaderless: RefCell::default(),
             seen: RefCell::default(),
             seen_changes: Cell::default(),
-            overlaps_fsyncs: Cell::new(false),
-            tells_offsets_at_once: shard.config.selects_nearest_replica(),
         });
-        let (committed, moved) = (Rc::downgrade(&this), Rc::downgrade(&this));
+        let (committed, moved) = (Rc::downgrade(&leader), Rc::downgrade(&leader));
         shard.store.on_commit(Rc::new(move |id, end| {
-            if let Some(this) = committed.upgrade() {
-                this.committed(id, end.0);
+            if let Some(leader) = committed.upgrade() {
+                leader.committed(id, end.0);
             }
         }));
         shard.store.on_high_watermark(Rc::new(move |id, _| {
-            if let Some(this) = moved.upgrade() {
-                this.offsets_moved(id);
+            if let Some(leader) = moved.upgrade() {
+                leader.offsets_moved(id);
             }
         }));
-        let consulted = Rc::downgrade(&this);
-        shard.lease.consult_followers(Box::new(move |id| consulted.upgrade().is_none_or(|this| this.is_followed(id))));
-        this.spawn("stalled followers", Rc::clone(&this).watch_followers());
-        this.spawn("replicas", Rc::clone(&this).follow_images());
-        this.spawn("in-sync replicas", Rc::clone(&this).keep_isr());
-        this.spawn("damaged replicas", Rc::clone(&this).replace_damaged());
+        let consulted = Rc::downgrade(&leader);
+        shard
+            .lease
+            .consult_followers(Box::new(move |id| consulted.upgrade().is_none_or(|leader| leader.is_followed(id))));
+        spawn(shard, "stalled followers", Rc::clone(&leader).watch_followers());
+        spawn(shard, "replicas", Rc::clone(&this).follow_images());
+        spawn(shard, "in-sync replicas", Rc::clone(&leader).keep_isr());
+        spawn(shard, "damaged replicas", Repairs::new(shard).replace_damaged());
         if let Some(disks) = shard.store.several() {
-            this.spawn("routes to disks", Rc::clone(&this).follow_routes(Rc::clone(disks)));
-            this.spawn("sick disks", Rc::clone(&this).leave_sick_disks(Rc::clone(disks)));
+            let sick_disks = || SickDisks::new(shard, &leader, &follower);
+            spawn(shard, "routes to disks", sick_disks().follow_routes(Rc::clone(disks)));
+            spawn(shard, "sick disks", sick_disks().leave_sick_disks(Rc::clone(disks)));
         }
-        this.spawn("reassignments", Rc::clone(&this).watch_reassignments());
-        this.spawn("setbacks of followers", Rc::clone(&this).expire_setbacks());
-        this.spawn("log reports", Rc::clone(&this).report_logs());
-        this.spawn("refused truncations", Rc::clone(&this.truncations).report_refusals(Rc::clone(shard)));
-        this.spawn("new leader epochs", Rc::clone(&this.renewals).run(Rc::clone(shard)));
+        spawn(shard, "reassignments", Reassignments::new(shard, &leader).watch_reassignments());
+        spawn(shard, "setbacks of followers", follower.expire_setbacks());
+        spawn(shard, "log reports", LogReporter::new(shard).report_logs());
+        spawn(shard, "refused truncations", truncations.report_refusals(Rc::clone(shard)));
+        spawn(shard, "new leader epochs", Rc::clone(&this.renewals).run(Rc::clone(shard)));
         this
+    }
+
+    /// Notes that a request of `peer` has arrived, and ends the wait of the one before. The returned future answers it;
+    /// the caller completes the futures of a connection in order. `streams` applies to a new session.
+    pub fn serve(
+        &self,
+        request: ReplicaFetchRequest,
+        streams: bool,
+        peer: SocketAddr,
+    ) -> impl Future<Output = Served> + 'static {
+        self.server.serve(request, streams, peer)
+    }
+
+    /// Takes over the node's lease, if it has one yet, and returns what this shard has measured since the last check for stalls.
+    pub fn check(&self, lease: Option<Monotonic>) -> CoreSample {
+        let (shard, now) = (&self.shard, self.shard.runtime.now());
+        lease.into_iter().for_each(|until| shard.lease.renew(until));
+        if !shard.lease.holds(now) {
+            self.leader.refuse_in_doubt();
+        }
+        let writes = shard.store.write_times().map(|times| times.sample(now.since_start())).unwrap_or_default();
+        self.leader.writes_took(writes.finished, now.since_start());
+        CoreSample { writes, silent_leaders: self.follower.silent_leaders(now) }
+    }
+
+    /// Returns true if the leadership of some partition of this shard is [in doubt](crate::lease).
+    #[must_use]
+    pub fn may_be_replaced(&self) -> bool {
+        self.leader.may_be_replaced()
+    }
+
+    /// Returns how far the followers of this shard's partitions are behind. Calls `pause` after each short step.
+    pub async fn report(&self, pause: &impl AsyncFn()) -> Lags {
+        self.leader.report(pause).await
     }
 
     /// Lets leaders send batches while they write them. Older controllers could not renew a leader epoch, so this waits for
@@ -210,7 +189,7 @@ impl<R: Runtime> Replication<R> {
     fn offer_uncommitted(self: &Rc<Self>) {
         let this = Rc::downgrade(self);
         self.shard.store.offer_uncommitted(Rc::new(move |id, offer| match (this.upgrade(), offer) {
-            (Some(this), Offer::Extended { is_light }) => this.wake_followers(id, is_light),
+            (Some(this), Offer::Extended { is_light }) => this.leader.wake_followers(id, is_light),
             (Some(this), Offer::Retracted(epoch)) => this.renewals.request(id, epoch),
             (None, _) => {}
         }));
@@ -220,36 +199,6 @@ impl<R: Runtime> Replication<R> {
     #[must_use]
     pub fn shard(&self) -> &Rc<Shard<R>> {
         &self.shard
-    }
-
-    /// Runs a task until the node stops.
-    fn spawn(&self, name: &'static str, task: impl Future<Output = ()> + 'static) {
-        let shard = Rc::clone(&self.shard);
-        let until_stopped: LocalBoxFuture<'static, ()> = Box::pin(async move {
-            select(pin!(task), pin!(shard.has_left())).await;
-        });
-        drop(self.shard.runtime.spawn(TaskGroup::Replication, name, until_stopped));
-    }
-
-    fn now(&self) -> Duration {
-        self.shard.runtime.now().since_start()
-    }
-
-    /// Notes that an attempt to fetch a partition has failed, unless it is not followed any more.
-    fn failed(&self, id: PartitionId, cause: impl std::fmt::Display, next_step: &str) {
-        if self.followed.borrow().contains_key(&id) {
-            self.setbacks.failed((id, || self.shard.image().partition_name(id)), cause, next_step, self.now());
-        }
-    }
-
-    async fn expire_setbacks(self: Rc<Self>) {
-        loop {
-            let added = self.setbacks.added.notified();
-            if !self.setbacks.expire(self.now()) {
-                added.await;
-            }
-            self.shard.runtime.sleep(setbacks::COMPARED_EVERY).await;
-        }
     }
 
     async fn follow_images(self: Rc<Self>) {
@@ -276,7 +225,7 @@ impl<R: Runtime> Replication<R> {
         if image.index == seen.index && seen.index > 0 && has_same_settings {
             return;
         }
-        if image.features.level(REPLICATION_VERSION) >= 1 && !self.overlaps_fsyncs.replace(true) {
+        if image.features.level(REPLICATION_VERSION) >= 1 && self.follower.overlap_fsyncs() {
             self.offer_uncommitted();
         }
         self.throttles.borrow_mut().update(&seen, &image, self.shard.node_id());
@@ -287,7 +236,7 @@ impl<R: Runtime> Replication<R> {
             && image.broker_configs == seen.broker_configs;
         for (before, after) in image.changed_topics(&seen) {
             if let Some(after) = after {
-                self.follow_partitions(&image, after, self.own_partitions(after)).await;
+                self.follow_partitions(&image, after, own_partitions(&self.shard, after)).await;
             }
             if let Some(before) = before {
                 self.forget_partitions(before, after.filter(|after| after.id == before.id));
@@ -304,19 +253,10 @@ impl<R: Runtime> Replication<R> {
         *self.seen.borrow_mut() = image;
     }
 
-    /// Returns the partitions of a topic that this shard owns.
-    fn own_partitions<'a>(
-        &self,
-        topic: &'a TopicImage,
-    ) -> impl Iterator<Item = (PartitionId, &'a PartitionImage)> + use<'a, R> {
-        let cores = u16::try_from(self.shard.shards).expect("shards are counted in 16 bits");
-        topic.partitions_on(self.shard.node_id(), self.shard.id.0, cores)
-    }
-
     /// Returns the partitions of this shard that have other replicas, in order.
     fn replicated(&self) -> Vec<PartitionId> {
-        let (led, followed, leaderless) = (self.led.borrow(), self.followed.borrow(), self.leaderless.borrow());
-        let mut ids: Vec<PartitionId> = led.keys().chain(followed.keys()).chain(&*leaderless).copied().collect();
+        let mut ids = [self.leader.partitions(), self.follower.partitions()].concat();
+        ids.extend(&*self.leaderless.borrow());
         // This sort merges the three sorted parts.
         ids.sort();
         ids
@@ -330,7 +270,7 @@ impl<R: Runtime> Replication<R> {
     ) {
         // To find out the settings of a topic takes some microseconds, and it may have ten thousand partitions.
         let found = OnceCell::new();
-        let min_in_sync = || *found.get_or_init(|| self.min_in_sync(image, topic));
+        let min_in_sync = || *found.get_or_init(|| min_in_sync_of(&self.shard, image, topic));
         for (id, partition) in partitions {
             self.follow_partition(image, id, partition, &min_in_sync);
             self.shard.runtime.yield_if_due().await;
@@ -350,38 +290,35 @@ impl<R: Runtime> Replication<R> {
         let leader = image.leader_of(partition).filter(|_| is_replicated);
         let me = self.shard.node_id();
         if is_replicated && partition.leader == me {
-            self.stop_following(id);
-            self.lead(id, partition, min_in_sync());
+            self.follower.stop_following(id);
+            assert!(self.follower.leader_of(id).is_none(), "{id}: a follower does not lead");
+            self.leader.lead(id, partition, min_in_sync());
             return;
         }
-        self.stop_leading(id);
+        self.leader.stop_leading(id);
         match leader.filter(|_| image.shards_of(partition.leader) > 0) {
             Some(broker) => {
+                assert!(!self.leader.has(id), "{id}: a leader does not follow another one");
                 let core = partition.core_on(broker, image.shards_of(broker));
-                self.follow(
+                self.follower.follow(
                     id,
                     LeaderCore { broker, core, disk: self.shard.store.disk_of(id) },
                     partition.leader_epoch,
                 );
             }
             None => {
-                self.stop_following(id);
+                self.follower.stop_following(id);
                 self.leaderless.borrow_mut().extend(is_replicated.then_some(id));
             }
         }
     }
 
-    /// Returns true if a broker's replica is in sync.
-    fn is_in_sync(&self, id: PartitionId, broker: BrokerId) -> bool {
-        self.shard.image().partition(id).is_some_and(|partition| partition.isr.contains(&broker))
-    }
-
     /// Forgets the partitions of a topic that have left this shard. `after` is `None` if the topic was deleted.
     fn forget_partitions(&self, before: &TopicImage, after: Option<&TopicImage>) {
         let stays = |id: PartitionId| after.and_then(|t| t.partition(id.index.0)).is_some_and(|p| self.shard.owns(p));
-        for (id, _) in self.own_partitions(before).filter(|(id, _)| !stays(*id)) {
-            self.stop_leading(id);
-            self.stop_following(id);
+        for (id, _) in own_partitions(&self.shard, before).filter(|(id, _)| !stays(*id)) {
+            self.leader.stop_leading(id);
+            self.follower.stop_following(id);
             self.leaderless.borrow_mut().remove(&id);
         }
         if after.is_none() {

@@ -4,9 +4,11 @@
 //! All reassignments that wait for the same broker are one job, because that broker copies only a few partitions at a time.
 //! The job advances when one of them ends, or when the broker lacks fewer records of one than at the last look.
 
-use super::Replication;
+use super::leading::Leader;
+use crate::Shard;
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::balancing::Reason;
+use coreline_cluster::replication::leading::Leading;
 use coreline_formats::ids::{BrokerId, PartitionId};
 use coreline_io::Runtime;
 use coreline_jobs::{Job, Jobs, Kind};
@@ -62,9 +64,19 @@ fn explain(image: &ClusterImage, broker: BrokerId, lacking: &Lacking) -> (String
     (cause, format!("{step}, or cancel the move with `kafka-reassign-partitions --cancel`"))
 }
 
-impl<R: Runtime> Replication<R> {
+/// Watches the reassignments that a shard leads.
+pub(super) struct Reassignments<R: Runtime> {
+    shard: Rc<Shard<R>>,
+    leader: Rc<Leader<R>>,
+}
+
+impl<R: Runtime> Reassignments<R> {
+    pub(super) fn new(shard: &Rc<Shard<R>>, leader: &Rc<Leader<R>>) -> Self {
+        Self { shard: Rc::clone(shard), leader: Rc::clone(leader) }
+    }
+
     /// Watches reassignments until the node stops. While there is none, it looks only at topics that have changed.
-    pub(super) async fn watch_reassignments(self: Rc<Self>) {
+    pub(super) async fn watch_reassignments(self) {
         let (shard, me) = (&self.shard, self.shard.node_id());
         let (mut watch, mut led, mut seen) = (Watch::default(), BTreeSet::new(), Arc::<ClusterImage>::default());
         loop {
@@ -100,10 +112,15 @@ impl<R: Runtime> Replication<R> {
             return false;
         };
         let is_repair = image.balancing.moves.get(&id).is_some_and(|own| matches!(own.reason, Reason::Repair(_)));
-        let (led, ends) = (self.led.borrow(), self.shard.store.end_offsets(id));
+        let ends = self.shard.store.end_offsets(id);
         for broker in partition.target().filter(|id| !(partition.isr.contains(id) && image.is_active(*id))) {
-            let lag = led.get(&id).zip(ends.as_ref()).and_then(|(led, ends)| {
-                led.leading.lags(ends.committed.0, self.now()).find(|(follower, _)| *follower == broker)
+            let lag = ends.and_then(|ends| {
+                let of_broker = |leading: &Leading| {
+                    leading
+                        .lags(ends.committed.0, self.shard.runtime.now().since_start())
+                        .find(|(follower, _)| *follower == broker)
+                };
+                self.leader.look_at(id, of_broker)?
             });
             let kind = if is_repair { Kind::Repair } else { Kind::Move };
             waiting.entry((kind, broker)).or_default().insert(id, lag.map_or(0, |(_, lag)| lag.records));

@@ -1,24 +1,26 @@
 //! Answers the followers of partitions that this shard owns and leads.
 
-use super::Replication;
+use super::common::{is_in_sync, setting};
+use super::leading::Leader;
 use super::removed_tombstones::tell_removed_end;
+use super::sessions::{Serving, Sessions};
+use super::throttles::Throttles;
+use crate::Shard;
 use crate::controller::settings::dynamic_values;
 use bytes::Bytes;
 use coreline_cluster::replication::response_size;
-use coreline_cluster::replication::session::{FetchSession, Position, SentOffsets};
-use coreline_cluster::stalls::followers::Acknowledgements;
+use coreline_cluster::replication::session::{Position, SentOffsets};
 use coreline_config::tiering::SKIP_UPLOADED;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{BrokerId, LeaderEpoch, Offset, PartitionId, PartitionIndex, TopicId};
 use coreline_formats::protocol::replica_fetch::{
     LACKS_PRODUCERS, LIGHT, ONLY_LIGHT, Position as ToldPosition, ReplicaFetchRequest, ReplicaNews,
 };
-use coreline_io::sync::Notify;
 use coreline_io::{Monotonic, Runtime};
 use coreline_pacing::fair_share::load_meter::LIGHT_REQUEST_BYTES;
 use coreline_store::{Isolation, ReadRequest, ReadResult};
 use futures_util::future::{Either, select};
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::rc::Rc;
@@ -26,8 +28,6 @@ use std::time::Duration;
 
 /// How long the partitions of a request wait for those whose logs are not loaded.
 const LOADED_WITHIN: Duration = Duration::from_millis(20);
-/// A session counts as in use for this long after a request. Sessions are counted again after a tenth of this time.
-const LIVE_FOR: Duration = Duration::from_secs(10);
 /// The most bytes of light clients in an answer. Very many of them together are a heavy client, too.
 const LIGHT_BYTES_MAX: usize = 2 * LIGHT_REQUEST_BYTES;
 
@@ -49,96 +49,41 @@ struct Limits {
     lag_bytes_max: Option<u64>,
 }
 
-/// A connection of a follower.
-pub(super) struct Serving {
-    /// The follower, and the epoch of its registration.
-    pub(super) follower: (BrokerId, i64),
-    /// The follower's disk that this connection is for.
-    pub(super) disk: i32,
-    /// The follower's end of the connection.
-    peer: SocketAddr,
-    session: RefCell<FetchSession>,
-    /// Partitions that wait until this leader's throttle has room.
-    throttled: RefCell<Vec<PartitionId>>,
-    woken: Notify,
-    /// The number of the newest request. An older one does not wait any more.
-    newest: Cell<i32>,
-    over: Cell<bool>,
-    /// True for the connection that fetches new records; false for the one that catches up.
-    pub(super) keeps_up: bool,
-    /// When the newest request arrived.
-    pub(super) heard: Cell<Duration>,
-    pub(super) acknowledgements: RefCell<Acknowledgements>,
-    /// A partition that waited for this connection when it was last overdue.
-    pub(super) awaited_in: Cell<Option<PartitionId>>,
+/// Answers the requests of followers.
+pub(super) struct Server<R: Runtime> {
+    shard: Rc<Shard<R>>,
+    sessions: Rc<Sessions>,
+    leader: Rc<Leader<R>>,
+    throttles: Rc<RefCell<Throttles>>,
 }
 
-impl Serving {
-    pub(super) fn is_over(&self) -> bool {
-        self.over.get()
+impl<R: Runtime> Server<R> {
+    pub(super) fn new(
+        shard: &Rc<Shard<R>>,
+        sessions: &Rc<Sessions>,
+        leader: &Rc<Leader<R>>,
+        throttles: &Rc<RefCell<Throttles>>,
+    ) -> Rc<Self> {
+        Rc::new(Self {
+            shard: Rc::clone(shard),
+            sessions: Rc::clone(sessions),
+            leader: Rc::clone(leader),
+            throttles: Rc::clone(throttles),
+        })
     }
 
-    /// Returns true if the follower fetches a partition on this connection.
-    pub(super) fn fetches(&self, id: PartitionId) -> bool {
-        !self.is_over() && self.session.borrow().contains(id)
+    fn now(&self) -> Duration {
+        self.shard.runtime.now().since_start()
     }
 
-    /// Notes that a partition has records. Returns true if the follower may be waiting for them.
-    pub(super) fn has_records(&self, id: PartitionId, is_light: bool) -> bool {
-        let mut session = self.session.borrow_mut();
-        if is_light { session.has_light_records(id) } else { session.has_records(id) }
-    }
-
-    pub(super) fn has_offsets(&self, id: PartitionId) {
-        self.session.borrow_mut().has_offsets(id);
-    }
-
-    pub(super) fn wake(&self) {
-        self.woken.notify_all();
-    }
-}
-
-impl<R: Runtime> Replication<R> {
-    /// Notes that a request of `peer` has arrived, and ends the wait of the one before. The returned future answers it;
-    /// the caller completes the futures of a connection in order. `streams` applies to a new session.
-    pub fn serve(
+    /// See [`Replication::serve`](super::Replication::serve).
+    pub(super) fn serve(
         self: &Rc<Self>,
         request: ReplicaFetchRequest,
         streams: bool,
         peer: SocketAddr,
     ) -> impl Future<Output = Served> + 'static {
-        let key = (BrokerId(request.replica), request.session);
-        let is_known = self.shard.image().brokers.contains_key(&key.0);
-        let mut sessions = self.sessions.borrow_mut();
-        if request.number == 0 && is_known {
-            let serving = Rc::new(Serving {
-                follower: (key.0, request.replica_epoch),
-                disk: request.session >> super::LeaderCore::DISK_SHIFT,
-                peer,
-                session: RefCell::new(FetchSession::new(streams)),
-                throttled: RefCell::default(),
-                woken: Notify::default(),
-                newest: Cell::new(0),
-                over: Cell::new(false),
-                keeps_up: request.lag_bytes_max >= 0,
-                heard: Cell::default(),
-                acknowledgements: RefCell::default(),
-                awaited_in: Cell::default(),
-            });
-            self.live_sessions.set(None);
-            if let Some(before) = sessions.insert(key, serving) {
-                before.over.set(true);
-                before.wake();
-            }
-        }
-        // A late request of an earlier connection must not take part: the follower would not see what it is answered.
-        let serving = sessions.get(&key).filter(|serving| serving.peer == peer).cloned();
-        drop(sessions);
-        if let Some(serving) = &serving {
-            serving.heard.set(self.now());
-            serving.newest.set(request.number);
-            serving.wake();
-        }
+        let serving = self.sessions.arrived(&self.shard, &request, streams, peer);
         let this = Rc::clone(self);
         async move {
             let serving = serving.ok_or(ErrorCode::FetchSessionIdNotFound)?;
@@ -149,24 +94,18 @@ impl<R: Runtime> Replication<R> {
         }
     }
 
-    /// Returns the number of connections on which followers fetch from this shard.
-    fn live_sessions(&self) -> usize {
-        let now = self.now();
-        let recent = self.live_sessions.get().filter(|(_, counted)| now < *counted + LIVE_FOR / 10);
-        let count = || self.sessions.borrow().values().filter(|serving| now < serving.heard.get() + LIVE_FOR).count();
-        let live = recent.unwrap_or_else(|| (count(), now));
-        self.live_sessions.set(Some(live));
-        live.0
-    }
-
     async fn answer(&self, serving: &Rc<Serving>, request: ReplicaFetchRequest) -> Served {
         let runtime = &self.shard.runtime;
         let until = runtime.now().plus(Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0)));
         let wants_all = request.max_bytes != ONLY_LIGHT;
         let wanted = if wants_all { usize::try_from(request.max_bytes).unwrap_or(0) } else { LIGHT_BYTES_MAX };
         let limits = Limits {
-            max_bytes: response_size::of_leader(self.shard.config.replica_fetch_bytes, self.live_sessions(), wanted),
-            partition_max: self.setting("replica.fetch.max.bytes").unsigned_abs() as usize,
+            max_bytes: response_size::of_leader(
+                self.shard.config.replica_fetch_bytes,
+                self.sessions.live(self.now()),
+                wanted,
+            ),
+            partition_max: setting(&self.shard, "replica.fetch.max.bytes").unsigned_abs() as usize,
             lag_bytes_max: u64::try_from(request.lag_bytes_max).ok(),
         };
         // A follower whose disk hangs may still ask for more records.
@@ -196,9 +135,9 @@ impl<R: Runtime> Replication<R> {
                 self.read_due(serving, Limits { max_bytes, ..limits }, &mut news).await;
             }
             if serving.session.borrow().awaits_acknowledgement() {
-                self.expect_acknowledgement(serving, self.now());
+                self.leader.expect_acknowledgement(serving, self.now());
             }
-            if self.tells_offsets_at_once && wants_all {
+            if self.leader.tells_offsets_at_once() && wants_all {
                 self.add_offsets(serving, &mut news);
             }
             let left = until.since(runtime.now());
@@ -236,13 +175,10 @@ impl<R: Runtime> Replication<R> {
         let store = &self.shard.store;
         let mut news = news_of(id, position);
         // Whether the follower may lead next, if this broker leads in that epoch.
-        let may_lead = self
-            .led
-            .borrow()
-            .get(&id)
-            .filter(|led| led.leading.epoch() == position.leader_epoch)
-            .map(|led| led.leading.may_lead(serving.follower.0));
-        let found = if let Some(may_lead) = may_lead {
+        let may_lead = self.leader.look_at(id, |leading| {
+            (leading.epoch() == position.leader_epoch).then(|| leading.may_lead(serving.follower.0))
+        });
+        let found = if let Some(Some(may_lead)) = may_lead {
             serving.session.borrow_mut().put(id, position);
             let (epoch, end) = (position.leader_epoch, (Offset(told.end), LeaderEpoch(told.last_epoch.max(-1))));
             match self.loaded(id, loaded_until).await {
@@ -284,7 +220,7 @@ impl<R: Runtime> Replication<R> {
                     // The follower may know where this log begins, but its disk was full.
                     serving.session.borrow_mut().lacks_log_start(id);
                 }
-                if self.followed(id, serving, position, told.log_start, own.committed) {
+                if self.leader.followed(id, serving, position, told.log_start, own.committed) {
                     return None;
                 }
                 // The follower may have heard of its new replica earlier than this broker. It must tell its position
@@ -369,7 +305,7 @@ impl<R: Runtime> Replication<R> {
                 return serving.session.borrow_mut().put_back(id);
             }
             let lag_bytes = self.shard.store.bytes_from(id, Offset(position.end));
-            if lag_bytes_max.is_some_and(|most| lag_bytes > most) && self.leads(id, position.leader_epoch) {
+            if lag_bytes_max.is_some_and(|most| lag_bytes > most) && self.leader.leads(id, position.leader_epoch) {
                 // Others would wait for its old records.
                 news.push(self.far_behind(serving, id, position, lag_bytes));
                 continue;
@@ -429,33 +365,24 @@ impl<R: Runtime> Replication<R> {
         }
     }
 
-    /// Returns true if this broker leads a partition in this epoch. Otherwise the high watermark here may be that of
-    /// the next leader. A follower that does not know that one yet may have other records below it, and must not show
-    /// them.
-    fn leads(&self, id: PartitionId, epoch: LeaderEpoch) -> bool {
-        self.led.borrow().get(&id).is_some_and(|led| led.leading.epoch() == epoch)
-    }
-
     /// Returns false for a follower that has all committed records: it has received the tombstones and markers that have expired.
     fn may_miss_tombstones(&self, serving: &Serving, id: PartitionId, position: Position, read: &ReadResult) -> bool {
         // After a restart, the high watermark alone may be too low to tell.
-        let may_lead = || self.led.borrow().get(&id).is_some_and(|led| led.leading.may_lead(serving.follower.0));
+        let may_lead = || self.leader.look_at(id, |leading| leading.may_lead(serving.follower.0)) == Some(true);
         !read.records.is_empty() && (position.end < read.high_watermark.0 || !may_lead())
     }
 
     /// Returns true if this leader limits what it sends to a follower for a partition.
     fn is_throttled(&self, id: PartitionId, follower: BrokerId) -> bool {
-        self.throttles.borrow().hold_for_leader(id, self.shard.node_id()) && !self.is_in_sync(id, follower)
+        self.throttles.borrow().hold_for_leader(id, self.shard.node_id()) && !is_in_sync(&self.shard, id, follower)
     }
 
     /// Returns the news of a partition that the follower must fetch in another session.
     fn far_behind(&self, serving: &Serving, id: PartitionId, position: Position, lag_bytes: u64) -> News {
         let mut news = news_of(id, position);
         news.lag_bytes = i64::try_from(lag_bytes).unwrap_or(i64::MAX);
-        if let Some(led) = self.led.borrow_mut().get_mut(&id) {
-            // The follower may close this connection, which must not look like a stall.
-            led.sessions.retain(|session| !std::ptr::eq(&**session, serving));
-        }
+        // The follower may close this connection, which must not look like a stall.
+        self.leader.detach(id, serving);
         if let Some(ends) = self.shard.store.local_end_offsets(id) {
             (news.high_watermark, news.log_start) = (ends.high_watermark.0, ends.log_start.0);
         }
@@ -468,7 +395,7 @@ impl<R: Runtime> Replication<R> {
     fn add_offsets(&self, serving: &Serving, news: &mut Vec<News>) {
         let quiet = serving.session.borrow_mut().take_quiet();
         for (id, position) in quiet {
-            let ends = self.shard.store.local_end_offsets(id).filter(|_| self.leads(id, position.leader_epoch));
+            let ends = self.shard.store.local_end_offsets(id).filter(|_| self.leader.leads(id, position.leader_epoch));
             let Some(ends) = ends else { continue };
             let offsets = SentOffsets { high_watermark: ends.high_watermark.0, log_start: ends.log_start.0 };
             if serving.session.borrow_mut().tell(id, offsets) {

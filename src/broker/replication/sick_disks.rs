@@ -7,13 +7,16 @@
 //! | offline | its replicas also leave the ISR and the ELR, unless no other replica has all records |
 //! | removed, replaced | the same; then they begin empty on other disks |
 
-use super::Replication;
-use super::leading::CHANGES_MAX;
+use super::common::{CHANGES_MAX, LeaderCore};
+use super::following::Follower;
+use super::leading::Leader;
+use crate::Shard;
 use crate::disks::{Absence, ShardDisks, Trouble};
 use coreline_cluster::controller::commands::Election;
 use coreline_cluster::controller::{Command, Outcome};
 use coreline_formats::ids::PartitionId;
 use coreline_io::Runtime;
+use coreline_pacing::backoff::Backoff;
 use futures_util::future::select;
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -26,24 +29,35 @@ const AGAIN: Duration = Duration::from_secs(1);
 /// other replicas are no better, leadership must not go round among them.
 const PAUSE_MAX: Duration = Duration::from_secs(64);
 
-/// When the leaderships of a disk were last given away, and the pause after that.
-type HandOvers = BTreeMap<u16, (Duration, Duration)>;
+/// When the leaderships of a disk were last given away, the pause after that, and the pauses that follow.
+type HandOvers = BTreeMap<u16, (Duration, Duration, Backoff)>;
 
-impl<R: Runtime> Replication<R> {
+/// Moves the replication of a shard away from troubled disks.
+pub(super) struct SickDisks<R: Runtime> {
+    shard: Rc<Shard<R>>,
+    leader: Rc<Leader<R>>,
+    follower: Rc<Follower<R>>,
+}
+
+impl<R: Runtime> SickDisks<R> {
+    pub(super) fn new(shard: &Rc<Shard<R>>, leader: &Rc<Leader<R>>, follower: &Rc<Follower<R>>) -> Self {
+        Self { shard: Rc::clone(shard), leader: Rc::clone(leader), follower: Rc::clone(follower) }
+    }
+
     /// Follows a partition into another store, until the node stops.
-    pub(super) async fn follow_routes(self: Rc<Self>, disks: Rc<ShardDisks<R>>) {
+    pub(super) async fn follow_routes(self, disks: Rc<ShardDisks<R>>) {
         loop {
             let changed = disks.changed.notified();
             for id in disks.take_rerouted() {
-                let followed = self.followed.borrow().get(&id).copied();
-                if let Some((leader, epoch)) = followed {
-                    self.stop_following(id);
-                    self.follow(id, super::LeaderCore { disk: self.shard.store.disk_of(id), ..leader }, epoch);
+                if let Some((leader, epoch)) = self.follower.leader_of(id) {
+                    assert!(!self.leader.has(id), "{id}: a leader does not follow another one");
+                    self.follower.stop_following(id);
+                    self.follower.follow(id, LeaderCore { disk: self.shard.store.disk_of(id), ..leader }, epoch);
                 }
-                if self.led.borrow().contains_key(&id) {
+                if self.leader.has(id) {
                     // The new store knows nothing of the other replicas, and takes it only for a loaded log.
                     drop(self.shard.store.load_end_offsets(id).await);
-                    self.tell_store_again(id);
+                    self.leader.tell_store_again(id);
                 }
                 self.shard.runtime.yield_if_due().await;
             }
@@ -52,7 +66,7 @@ impl<R: Runtime> Replication<R> {
     }
 
     /// Reacts to troubled disks until the node stops.
-    pub(super) async fn leave_sick_disks(self: Rc<Self>, disks: Rc<ShardDisks<R>>) {
+    pub(super) async fn leave_sick_disks(self, disks: Rc<ShardDisks<R>>) {
         let (mut hand_overs, mut settled_at) = (HandOvers::new(), None);
         loop {
             let changed = disks.changed.notified();
@@ -72,23 +86,24 @@ impl<R: Runtime> Replication<R> {
     }
 
     async fn hand_over_leaderships(&self, disks: &ShardDisks<R>, hand_overs: &mut HandOvers) {
-        let now = self.now();
+        let now = self.shard.runtime.now().since_start();
         let is_alive = |trouble: &Trouble| *trouble > Trouble::Hung;
         let troubled: Vec<_> =
             disks.troubles().filter_map(|(disk, trouble)| Some((disk, trouble.filter(is_alive)?))).collect();
         for (disk, trouble) in troubled {
-            let last = hand_overs.get(&disk).copied().filter(|(at, pause)| now < *at + *pause + PAUSE_MAX);
-            let pause = last.map_or(Duration::ZERO, |(_, pause)| pause);
-            if last.is_some_and(|(at, _)| now < at + pause) {
+            let last = hand_overs.get(&disk).copied().filter(|(at, pause, _)| now < *at + *pause + PAUSE_MAX);
+            if last.is_some_and(|(at, pause, _)| now < at + pause) {
                 continue;
             }
             let image = self.shard.image();
             let can_leave = |id: &PartitionId| {
                 disks.route(*id) == Some(disk) && image.partition(*id).is_some_and(|partition| partition.isr.len() > 1)
             };
-            let led: Vec<PartitionId> = self.led.borrow().keys().copied().filter(can_leave).collect();
+            let led: Vec<PartitionId> = self.leader.partitions().into_iter().filter(can_leave).collect();
             if !led.is_empty() {
-                hand_overs.insert(disk, (now, (pause * 2).clamp(AGAIN, PAUSE_MAX)));
+                let mut backoff = last.map_or(Backoff::new(AGAIN, PAUSE_MAX), |(_, _, backoff)| backoff);
+                let pause = backoff.next_pause();
+                hand_overs.insert(disk, (now, pause, backoff));
                 let why = disks.disks.dir(disk).describe(trouble);
                 tracing::warn!(partitions = led.len(), "moving leadership to other brokers: {why}");
             }

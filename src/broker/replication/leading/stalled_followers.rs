@@ -2,8 +2,9 @@
 //!
 //! The check visits connections, not partitions, and runs only while records are being replicated.
 
-use super::Replication;
-use super::serving::Serving;
+use super::Leader;
+use crate::replication::common::is_in_sync;
+use crate::replication::sessions::Serving;
 use coreline_cluster::controller::commands::IsrChange;
 use coreline_cluster::stalls::Standing;
 use coreline_cluster::stalls::followers::Process;
@@ -15,9 +16,9 @@ use std::time::Duration;
 /// The number of checks within the stall threshold. A stall is noticed at most one check late.
 const CHECKS: u32 = 5;
 
-impl<R: Runtime> Replication<R> {
+impl<R: Runtime> Leader<R> {
     /// Notes that there are records for a connection of a follower.
-    pub(super) fn expect_acknowledgement(&self, session: &Serving, now: Duration) {
+    pub(crate) fn expect_acknowledgement(&self, session: &Serving, now: Duration) {
         // A follower that catches up rests between its requests.
         if session.keeps_up {
             session.acknowledgements.borrow_mut().owe(now);
@@ -27,8 +28,13 @@ impl<R: Runtime> Replication<R> {
         }
     }
 
+    /// Notes how long the writes of this shard take: a slow leader must not blame its followers.
+    pub(crate) fn writes_took(&self, took: Duration, now: Duration) {
+        self.follower_watch.standings.borrow_mut().leader_took(took, now);
+    }
+
     /// Checks the followers until the node stops.
-    pub(super) async fn watch_followers(self: Rc<Self>) {
+    pub(crate) async fn watch_followers(self: Rc<Self>) {
         let (watch, interval) = (&self.follower_watch, self.thresholds.slow() / CHECKS);
         loop {
             while !watch.is_due.replace(false) {
@@ -43,7 +49,7 @@ impl<R: Runtime> Replication<R> {
     }
 
     fn check_followers(&self, now: Duration) {
-        let (watch, sessions) = (&self.follower_watch, self.sessions.borrow());
+        let (watch, sessions) = (&self.follower_watch, self.sessions.all());
         let timed = |session: &Rc<Serving>| (session.follower.0, *session.acknowledgements.borrow());
         let mut stalled: Vec<Process> = Vec::new();
         for session in sessions.values() {
@@ -96,14 +102,14 @@ impl<R: Runtime> Replication<R> {
             led.get(id).is_some_and(|led| followers.iter().any(|follower| led.leading.is_in_sync(*follower)))
         };
         candidates.extend(self.watched.borrow().iter().copied().filter(has_one));
-        self.has_candidates.notify_all();
+        self.isr_due.notify_all();
     }
 
     /// Logs the stalled followers that these changes remove from an ISR.
     pub(super) fn log_evictions(&self, changes: &[IsrChange]) {
         for follower in self.follower_watch.standings.borrow().stalled() {
             let removes = |change: &&IsrChange| {
-                self.is_in_sync(change.partition, follower) && change.isr.iter().all(|(id, _)| *id != follower)
+                is_in_sync(&self.shard, change.partition, follower) && change.isr.iter().all(|(id, _)| *id != follower)
             };
             let partitions = changes.iter().filter(removes).count();
             if partitions > 0 {

@@ -1,18 +1,17 @@
 //! Reports how far the followers of this shard's partitions are behind, for metrics.
 
-use super::Replication;
+use super::Leader;
 use coreline_cluster::replication::leading::lag_metrics::Lags;
-use coreline_formats::ids::PartitionId;
 use coreline_io::Runtime;
 
 /// Number of partitions in one step.
 const STEP: usize = 32;
 
-impl<R: Runtime> Replication<R> {
+impl<R: Runtime> Leader<R> {
     /// Returns how far the followers of the partitions that this shard leads are behind. Calls `pause` after each short
     /// step, so that other tasks may run.
-    pub async fn report(&self, pause: &impl AsyncFn()) -> Lags {
-        let ids: Vec<PartitionId> = self.led.borrow().keys().copied().collect();
+    pub(crate) async fn report(&self, pause: &impl AsyncFn()) -> Lags {
+        let ids = self.partitions();
         let mut lags = Lags::default();
         for step in ids.chunks(STEP) {
             let now = self.now();

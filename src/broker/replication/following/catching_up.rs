@@ -1,9 +1,9 @@
 //! Fetches the partitions in which this broker is far behind, on a connection of their own. What it takes, and when it
 //! rests, is decided by [`coreline_cluster::replication::catching_up`].
 
-use super::following::{End, Fetcher, Purpose, Terms};
-use super::{LeaderCore, Replication};
+use super::{End, Fetcher, Follower, Purpose, Terms};
 use crate::peers::Connection;
+use crate::replication::common::{LeaderCore, is_in_sync, setting};
 use coreline_balancer::pace;
 use coreline_cluster::controller::PartitionImage;
 use coreline_cluster::replication::catching_up::{Behind, Urgency, is_behind};
@@ -37,7 +37,7 @@ impl Throttled {
     }
 }
 
-impl<R: Runtime> Replication<R> {
+impl<R: Runtime> Follower<R> {
     /// Fetches a few partitions at a time on one connection, until none is far behind any more.
     pub(super) async fn catch_up_on(self: &Rc<Self>, fetcher: &Fetcher, connection: &Connection<R>) -> Result<(), End> {
         fetcher.following.borrow_mut().begin();
@@ -105,12 +105,12 @@ impl<R: Runtime> Replication<R> {
     }
 
     fn catch_up_terms(&self, fetcher: &Fetcher) -> Terms {
-        let (all, part) = (self.response_bytes_max(), self.setting("replica.fetch.max.bytes"));
+        let (all, part) = (self.response_bytes_max(), setting(&self.shard, "replica.fetch.max.bytes"));
         let paced = self.paced_rate(fetcher).and_then(|rate| i32::try_from(pace::response_bytes(rate)).ok());
         let part = part.min(paced.unwrap_or(part));
         Terms {
             session: SESSIONS_FROM + i32::from(self.shard.id.0),
-            max_wait_ms: self.setting("replica.fetch.wait.max.ms").min(WAIT_MS_MAX),
+            max_wait_ms: setting(&self.shard, "replica.fetch.wait.max.ms").min(WAIT_MS_MAX),
             // Clients of both brokers wait while a large answer is read, sent and written.
             max_bytes: if fetcher.behind.borrow().is_in_sync() { all } else { all.min(part) },
             lag_bytes_max: -1,
@@ -144,7 +144,7 @@ impl<R: Runtime> Replication<R> {
         // The next position may be told on the other connection.
         fetcher.following.borrow_mut().remove(id);
         fetcher.behind.borrow_mut().answered(id, taken, lag_bytes);
-        let part = self.setting("replica.fetch.max.bytes").unsigned_abs();
+        let part = setting(&self.shard, "replica.fetch.max.bytes").unsigned_abs();
         if is_behind(lag_bytes, part.into(), throttled.is_limited()) {
             if taken > 0 {
                 self.setbacks.lags((id, || self.shard.image().partition_name(id)), lag_bytes, self.now());
@@ -174,7 +174,7 @@ impl<R: Runtime> Replication<R> {
     }
 
     fn urgency(&self, id: PartitionId) -> Urgency {
-        if self.is_in_sync(id, self.shard.node_id()) {
+        if is_in_sync(&self.shard, id, self.shard.node_id()) {
             return Urgency::InSync;
         }
         let image = self.shard.image();
@@ -191,7 +191,7 @@ impl<R: Runtime> Replication<R> {
         // The rate is looked at first: without one, this costs a follower next to nothing.
         let by_balancer = self.shard.move_pace.is_valid(|| self.shard.runtime.now()) && self.is_paced_move(id);
         let throttled = Throttled { by_leader, by_follower, by_balancer };
-        if throttled.is_limited() && !self.is_in_sync(id, me) { throttled } else { Throttled::default() }
+        if throttled.is_limited() && !is_in_sync(&self.shard, id, me) { throttled } else { Throttled::default() }
     }
 
     /// Returns true if the balancer adds a replica on this broker, and the partition does not lack one meanwhile.

@@ -2,8 +2,7 @@
 //!
 //! [`FetchPace`] decides about requests. The records of light clients are committed and acknowledged first.
 
-use super::Replication;
-use super::following::{End, Fetcher, Received};
+use super::{End, Fetcher, Follower, Received};
 use crate::peers::Connection;
 use coreline_cluster::replication::fetch_pace::{FetchPace, InProgress, Response, SHORT_COMMIT_BYTES, Wanted};
 use coreline_formats::ids::{PartitionId, PartitionIndex, TopicId};
@@ -71,7 +70,7 @@ impl InFlight<'_> {
     }
 }
 
-impl<R: Runtime> Replication<R> {
+impl<R: Runtime> Follower<R> {
     /// Fetches on one connection until it ends, or nothing is left to fetch.
     pub(super) async fn keep_up_on(self: &Rc<Self>, fetcher: &Fetcher, connection: &Connection<R>) -> Result<(), End> {
         fetcher.following.borrow_mut().begin();

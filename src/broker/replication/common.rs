@@ -1,0 +1,73 @@
+//! What several parts of replication ask of their shard and its metadata.
+
+use crate::Shard;
+use crate::controller::settings::topic_config;
+use coreline_cluster::controller::{ClusterImage, PartitionImage, TopicImage};
+use coreline_formats::ids::{BrokerId, PartitionId};
+use coreline_io::{Runtime, TaskGroup};
+use futures_util::future::{LocalBoxFuture, select};
+use std::pin::pin;
+use std::rc::Rc;
+
+/// The largest number of partitions whose in-sync replicas one command changes.
+pub(super) const CHANGES_MAX: usize = 10_000;
+
+/// A core of a leader, as one disk of this broker follows it. Each disk has connections of its own, because responses are
+/// committed in their order: a slow disk would hold up the others.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct LeaderCore {
+    pub(super) broker: BrokerId,
+    pub(super) core: u16,
+    pub(super) disk: u16,
+}
+
+impl LeaderCore {
+    /// In the number of a session, the follower's disk stands above its core and the purpose.
+    pub(super) const DISK_SHIFT: u32 = 17;
+
+    pub(super) fn session(self, of_core: i32) -> i32 {
+        i32::from(self.disk) << Self::DISK_SHIFT | of_core
+    }
+}
+
+/// Runs a task until the node stops.
+pub(super) fn spawn<R: Runtime>(shard: &Rc<Shard<R>>, name: &'static str, task: impl Future<Output = ()> + 'static) {
+    let own = Rc::clone(shard);
+    let until_stopped: LocalBoxFuture<'static, ()> = Box::pin(async move {
+        select(pin!(task), pin!(own.has_left())).await;
+    });
+    drop(shard.runtime.spawn(TaskGroup::Replication, name, until_stopped));
+}
+
+/// Returns a setting of replication.
+pub(super) fn setting<R: Runtime>(shard: &Shard<R>, key: &str) -> i32 {
+    i32::try_from(shard.config.integer(key)).unwrap_or(i32::MAX)
+}
+
+/// Returns the partitions of a topic that this shard owns.
+pub(super) fn own_partitions<'a, R: Runtime>(
+    shard: &Shard<R>,
+    topic: &'a TopicImage,
+) -> impl Iterator<Item = (PartitionId, &'a PartitionImage)> + use<'a, R> {
+    let cores = u16::try_from(shard.shards).expect("shards are counted in 16 bits");
+    topic.partitions_on(shard.node_id(), shard.id.0, cores)
+}
+
+/// Returns true if a broker's replica is in sync.
+pub(super) fn is_in_sync<R: Runtime>(shard: &Shard<R>, id: PartitionId, broker: BrokerId) -> bool {
+    shard.image().partition(id).is_some_and(|partition| partition.isr.contains(&broker))
+}
+
+/// Returns a function that is true for a partition of which this broker has all records, or that does not exist any
+/// more.
+pub(super) fn is_in_sync_again<R: Runtime>(shard: &Shard<R>) -> impl Fn(&str, i32) -> bool + 'static {
+    let (image, me) = (shard.image(), shard.node_id());
+    move |topic: &str, index: i32| {
+        image.topic(topic).and_then(|topic| topic.partition(index)).is_none_or(|found| found.isr.contains(&me))
+    }
+}
+
+/// Returns how many replicas of a topic's partitions must be in sync.
+pub(super) fn min_in_sync_of<R: Runtime>(shard: &Shard<R>, image: &ClusterImage, topic: &TopicImage) -> usize {
+    usize::try_from(topic_config(&shard.config, image, topic).1).unwrap_or(1)
+}
