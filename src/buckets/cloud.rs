@@ -1,7 +1,6 @@
 //! S3, Google Cloud Storage and Azure Blob Storage. HTTP, TLS and signing run on one thread of their own.
 
 use crate::http::Connector;
-use crate::proxy::Proxy;
 use crate::rejection::Rejection;
 use crate::s3::{self, EntityTags};
 use bytes::Bytes;
@@ -52,8 +51,7 @@ fn client(config: &BrokerConfig, scheme: &str, bucket: &str) -> Result<Client, S
         return Err(format!("{ENDPOINT} must be an http:// or https:// address, but is {other}"));
     }
     let is_plain = endpoint.is_some_and(|endpoint| endpoint.starts_with("http://"));
-    let proxy = setting(PROXY).map(|url| Proxy::new(url, endpoint)).transpose()?;
-    let connector = Connector::new(setting(CA_FILE), is_plain, proxy)?;
+    let connector = Connector::new(setting(CA_FILE), endpoint, setting(PROXY))?;
     // Few retries: the callers back off, and read the manifest again.
     let backoff = BackoffConfig { max_backoff: Duration::from_secs(2), ..BackoffConfig::default() };
     let retry = RetryConfig { backoff, max_retries: 3, retry_timeout: Duration::from_secs(30) };

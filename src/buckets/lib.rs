@@ -5,13 +5,12 @@
 //! | `directory` | a directory, local or on NFS |
 //! | `cloud` | S3, Google Cloud Storage and Azure Blob Storage, through the `object_store` crate |
 //! | `s3` | the settings of S3, credentials that rotate, and servers that differ in their conditional writes |
-//! | `http`, `proxy` | the HTTP client of `cloud` |
+//! | `http` | connects `cloud` to the HTTP client, and decides what goes through the proxy |
 //! | `rejection` | tells lasting error responses from passing ones |
 
 mod cloud;
 mod directory;
 mod http;
-mod proxy;
 mod rejection;
 mod s3;
 #[cfg(test)]

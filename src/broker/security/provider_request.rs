@@ -1,27 +1,16 @@
 //! A request to an identity provider or a collector of metrics, over HTTPS. It blocks: whoever calls this has a thread for it.
 
 use super::tls::read_files;
+use bytes::Bytes;
+use coreline_http::{BlockingClient, Client, HttpError, Limits, Proxy, Request, RequestBuilder, StatusCode, Via};
 use coreline_security::Secret;
 use coreline_security::certificates::client_config;
 use coreline_security::settings::{HttpProxy, TlsSettings};
 use coreline_security::tls_errors::cause_in_words;
-use rustls::pki_types::ServerName;
-use rustls::{ClientConfig, ClientConnection, StreamOwned};
-use std::fmt;
-use std::io::{self, Read, Write};
-use std::sync::Arc;
 use std::time::Duration;
-use ureq::unversioned::resolver::DefaultResolver;
-use ureq::unversioned::transport::{
-    Buffers, ConnectProxyConnector, ConnectionDetails, Connector, Either, LazyBuffers, NextTimeout, TcpConnector,
-    Transport, TransportAdapter,
-};
-use ureq::{Agent, Error, Proxy};
 
 /// The largest answer that is read. Key sets have some KiB.
-const ANSWER_BYTES_MAX: u64 = 1 << 20;
-/// The size of the buffers for each direction.
-const BUFFER_BYTES: usize = 16 << 10;
+const ANSWER_BYTES_MAX: usize = 1 << 20;
 
 /// What to ask for.
 #[derive(Debug)]
@@ -47,130 +36,58 @@ impl ProviderRequest<'_> {
     /// # Errors
     /// Says why there is no answer.
     pub(super) fn send(&self) -> Result<(u16, Vec<u8>), String> {
-        self.exchange(&self.agent()?).map_err(|error| match self.proxy {
-            Some(proxy) => format!("the request through the proxy {} failed: {}", proxy.address, in_words(error)),
-            None => in_words(error),
-        })
-    }
-
-    /// Returns an HTTP client with the trust, the proxy and the timeouts of this request.
-    pub(crate) fn agent(&self) -> Result<Agent, String> {
-        let proxy = self.proxy.map(|proxy| Proxy::new(&String::from_utf8_lossy(proxy.url.expose()))).transpose();
-        let proxy = proxy.map_err(|_| "coreline.oauthbearer.proxy.url is not a valid URL")?;
-        let is_encrypted = self.url.get(..6).is_some_and(|scheme| scheme.eq_ignore_ascii_case("https:"));
-        let tls = if is_encrypted {
-            Some(client_config(self.tls, &read_files(self.tls)?).map_err(|error| error.to_string())?)
-        } else {
-            None
-        };
-        let config = Agent::config_builder()
-            .http_status_as_error(false)
-            .max_redirects(0)
-            .proxy(proxy)
-            .user_agent("coreline")
-            .accept("application/json")
-            .input_buffer_size(BUFFER_BYTES)
-            .output_buffer_size(BUFFER_BYTES)
-            .timeout_connect(Some(self.connect_within))
-            .timeout_global(Some(self.connect_within.saturating_add(self.answer_within)))
-            .build();
-        let connector = ().chain(ConnectProxyConnector::default()).chain(TcpConnector::default()).chain(Encrypt(tls));
-        Ok(Agent::with_parts(config, connector, DefaultResolver::default()))
-    }
-
-    fn exchange(&self, agent: &Agent) -> Result<(u16, Vec<u8>), Error> {
-        let mut answer = match &self.form {
-            None => agent.get(self.url).call()?,
+        let parse = |proxy: &HttpProxy| Proxy::parse(&String::from_utf8_lossy(proxy.url.expose()));
+        let proxy = self.proxy.map(|proxy| parse(proxy).ok_or("coreline.oauthbearer.proxy.url is not a valid URL"));
+        let (proxy, request) = (proxy.transpose()?, request_to(self.url));
+        let (request, body) = match &self.form {
+            None => (request, Bytes::new()),
             Some((sender, form)) => {
-                let request = agent.post(self.url).header("Authorization", sender.expose());
-                request.content_type("application/x-www-form-urlencoded").send(form.as_str())?
+                let request = request.method("POST").header("authorization", sender.expose());
+                (request.header("content-type", "application/x-www-form-urlencoded"), form.clone().into())
             }
         };
-        let body = answer.body_mut().with_config().limit(ANSWER_BYTES_MAX).read_to_vec()?;
-        Ok((answer.status().as_u16(), body))
+        let client = client_for(self.url, self.tls, self.connect_within, self.answer_within)?;
+        match (client.send(request, body, proxy.as_ref().map_or(Via::Direct, Via::Tunnel)), self.proxy) {
+            (Ok(answer), _) => Ok((answer.status().as_u16(), answer.into_body().into())),
+            (Err(error), Some(proxy)) => {
+                Err(format!("the request through the proxy {} failed: {}", proxy.address, in_words(&error)))
+            }
+            (Err(error), None) => Err(in_words(&error)),
+        }
     }
+}
+
+/// Returns an HTTP client for `url` that encrypts its connections as all others of the program are.
+pub(crate) fn client_for(
+    url: &str,
+    tls: &TlsSettings,
+    connect_within: Duration,
+    response_within: Duration,
+) -> Result<BlockingClient, String> {
+    let is_encrypted = url.get(..6).is_some_and(|scheme| scheme.eq_ignore_ascii_case("https:"));
+    let tls = if is_encrypted {
+        Some(client_config(tls, &read_files(tls)?).map_err(|error| error.to_string())?)
+    } else {
+        None
+    };
+    let client = Client::new(tls, Limits { connect_within, response_within, response_bytes: ANSWER_BYTES_MAX });
+    BlockingClient::new(client).map_err(|cause| format!("cannot start the HTTP client: {cause}"))
+}
+
+/// Returns a GET request with the headers that all requests have.
+pub(crate) fn request_to(url: &str) -> RequestBuilder {
+    Request::get(url).header("user-agent", "coreline").header("accept", "application/json")
 }
 
 /// Describes why a request has failed.
-pub(crate) fn in_words(error: Error) -> String {
-    match error {
-        Error::Io(cause) => cause_in_words(&cause).unwrap_or_else(|| cause.to_string()),
-        Error::Timeout(_) => "the request timed out".to_owned(),
-        Error::BodyExceedsLimit(limit) => format!("the response exceeds {limit} bytes"),
-        // The library's text ends with the status.
-        Error::ConnectProxyFailed(why) if why.ends_with("407") => {
-            "the proxy requires authentication (status 407): check the user and password in \
-             coreline.oauthbearer.proxy.url"
-                .to_owned()
-        }
-        Error::ConnectProxyFailed(why) => match why.rsplit_once('/') {
-            Some((_, status)) => format!("the proxy responded to CONNECT with status {status}"),
-            None => "the proxy did not respond to CONNECT".to_owned(),
-        },
-        other => other.to_string(),
+pub(crate) fn in_words(error: &HttpError) -> String {
+    if matches!(error, HttpError::Tunnel(StatusCode::PROXY_AUTHENTICATION_REQUIRED)) {
+        return "the proxy requires authentication (status 407): check the user and password in \
+                coreline.oauthbearer.proxy.url"
+            .to_owned();
     }
-}
-
-/// Encrypts connections as all others of the program are; `None` if the address does not want it.
-#[derive(Debug)]
-struct Encrypt(Option<Arc<ClientConfig>>);
-
-impl<In: Transport> Connector<In> for Encrypt {
-    type Out = Either<In, Encrypted>;
-
-    fn connect(&self, details: &ConnectionDetails<'_>, chained: Option<In>) -> Result<Option<Self::Out>, Error> {
-        let Some(socket) = chained else { return Ok(None) };
-        // The connection to a proxy comes through here, too. TLS runs inside its tunnel, up to the provider.
-        let Some(config) = self.0.as_ref().filter(|_| details.needs_tls()) else { return Ok(Some(Either::A(socket))) };
-        // An address of IPv6 stands in brackets.
-        let host = details.uri.host().unwrap_or_default().trim_matches(['[', ']']);
-        let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
-        let mut session = ClientConnection::new(Arc::clone(config), name).map_err(io::Error::other)?;
-        let socket: Box<dyn Transport> = Box::new(socket);
-        let mut socket = TransportAdapter::new(socket, Arc::clone(&details.current_time));
-        socket.set_timeout(details.timeout);
-        session.complete_io(&mut socket)?;
-        let buffers = LazyBuffers::new(BUFFER_BYTES, BUFFER_BYTES);
-        Ok(Some(Either::B(Encrypted { buffers, stream: StreamOwned::new(session, socket) })))
-    }
-}
-
-/// An encrypted connection.
-struct Encrypted {
-    buffers: LazyBuffers,
-    stream: StreamOwned<ClientConnection, TransportAdapter>,
-}
-
-impl fmt::Debug for Encrypted {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Encrypted")
-    }
-}
-
-impl Transport for Encrypted {
-    fn buffers(&mut self) -> &mut dyn Buffers {
-        &mut self.buffers
-    }
-
-    fn transmit_output(&mut self, amount: usize, timeout: NextTimeout) -> Result<(), Error> {
-        self.stream.sock.set_timeout(timeout);
-        Ok(self.stream.write_all(&self.buffers.output()[..amount])?)
-    }
-
-    fn await_input(&mut self, timeout: NextTimeout) -> Result<bool, Error> {
-        self.stream.sock.set_timeout(timeout);
-        let read = self.stream.read(self.buffers.input_append_buf())?;
-        self.buffers.input_appended(read);
-        Ok(read > 0)
-    }
-
-    fn is_open(&mut self) -> bool {
-        self.stream.sock.get_mut().is_open()
-    }
-
-    fn is_tls(&self) -> bool {
-        true
-    }
+    let of_io = |cause| cause_in_words(cause).unwrap_or_else(|| cause.to_string());
+    error.io_cause().map_or_else(|| error.to_string(), of_io)
 }
 
 #[cfg(test)]
@@ -179,9 +96,10 @@ pub(super) mod tests {
     use coreline_security::certificate_authority::Authority;
     use coreline_security::certificates::{StoreFiles, server_config};
     use flume::Receiver;
-    use rustls::{ServerConfig, ServerConnection};
-    use std::io::{BufRead, BufReader};
+    use rustls::{ServerConfig, ServerConnection, StreamOwned};
+    use std::io::{self, BufRead, BufReader, Read, Write};
     use std::net::{Shutdown, TcpListener, TcpStream};
+    use std::sync::Arc;
     use std::time::SystemTime;
 
     /// Returns an answer with this content.
@@ -255,7 +173,7 @@ pub(super) mod tests {
 
     #[test]
     fn answers_are_read_to_their_end_and_lead_nowhere_else() {
-        let most = "x".repeat(ANSWER_BYTES_MAX as usize);
+        let most = "x".repeat(ANSWER_BYTES_MAX);
         let table = [
             (answer(200, "{}"), Ok((200, "{}"))),
             (
@@ -296,7 +214,9 @@ pub(super) mod tests {
         let own = authority.issue("provider", vec!["127.0.0.1".to_owned()], now - hour..now + hour);
         let files = StoreFiles { key_store: None, trust_store: None };
         let config = server_config(&tls(Some(&own.expect("a certificate")), None), &files).expect("a server");
-        let (address, requests) = provider_with(Some(config), vec![answer(200, "{}"), answer(200, "{}")]);
+        // The second one ends with the connection, which the server closes without the last message of TLS.
+        let answers = vec![answer(200, "{}"), "HTTP/1.0 200 OK\r\n\r\n{}".to_owned()];
+        let (address, requests) = provider_with(Some(config), answers);
         let url = format!("https://{address}");
         let (other, _) = Authority::create("other", now - hour..now + hour).expect("an authority");
         let why = get(&url, &tls(None, Some(other.certificate()))).expect_err("it is not trusted");

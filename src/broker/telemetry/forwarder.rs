@@ -2,9 +2,10 @@
 //! a client's time: the queue is bounded, and what does not fit is dropped and counted.
 
 use crate::line_limit::LineLimit;
-use crate::security::provider_request::{ProviderRequest, in_words};
+use crate::security::provider_request::{client_for, in_words, request_to};
 use crate::shard::Shard;
 use coreline_config::BrokerConfig;
+use coreline_http::{BlockingClient, Via};
 use coreline_io::{Runtime, TaskGroup};
 use coreline_monitoring::telemetry::{PUSH_BYTES_MAX, Sender, decompressed, otlp};
 use coreline_security::settings::TlsSettings;
@@ -14,7 +15,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicU64, AtomicUsize};
 use std::time::{Duration, Instant};
-use ureq::Agent;
 
 /// The most pushes, and bytes of them, that wait for the thread.
 const QUEUED_MAX: usize = 1024;
@@ -48,7 +48,7 @@ impl Forwarder {
         let (queue, pushes) = flume::bounded(QUEUED_MAX);
         let counters = Arc::<Counters>::default();
         let exporter =
-            Exporter { url: url.to_owned(), config: shard.config.clone(), counters: counters.clone(), agent: None };
+            Exporter { url: url.to_owned(), config: shard.config.clone(), counters: counters.clone(), client: None };
         // A thread inherits the cores of the one that starts it. Helpers are not bound to one core, as shards are.
         let start =
             move || std::thread::Builder::new().name("coreline-otlp".to_owned()).spawn(move || exporter.run(&pushes));
@@ -83,7 +83,7 @@ struct Exporter {
     config: Arc<BrokerConfig>,
     counters: Arc<Counters>,
     /// Created anew after a failure, so that a renewed CA file is read.
-    agent: Option<Agent>,
+    client: Option<BlockingClient>,
 }
 
 impl Exporter {
@@ -91,7 +91,7 @@ impl Exporter {
         let (began, mut lines) = (Instant::now(), LineLimit::new(1, Duration::from_secs(60)));
         while let Ok(first) = pushes.recv() {
             let (body, count) = self.gather(std::iter::once(first).chain(pushes.try_iter()));
-            let result = if body.is_empty() { Ok(()) } else { self.export(&body) };
+            let result = if body.is_empty() { Ok(()) } else { self.export(body) };
             if result.is_ok() { &self.counters.sent } else { &self.counters.dropped }.fetch_add(count, Relaxed);
             if let Err(why) = result
                 && lines.count(began.elapsed(), 1).0
@@ -125,23 +125,21 @@ impl Exporter {
         (body, count)
     }
 
-    fn export(&mut self, body: &[u8]) -> Result<(), String> {
-        let agent = self.agent.take().map_or_else(|| self.new_agent(), Ok)?;
-        let mut request = agent.post(&self.url).content_type("application/x-protobuf");
+    fn export(&mut self, body: Vec<u8>) -> Result<(), String> {
+        let client = self.client.take().map_or_else(|| self.new_client(), Ok)?;
+        let mut request = request_to(&self.url).method("POST").header("content-type", "application/x-protobuf");
         if let Some(secret) = self.config.explicit("coreline.telemetry.otlp.authorization") {
-            request = request.header("Authorization", secret);
+            request = request.header("authorization", secret);
         }
-        let mut response = request.send(body).map_err(in_words)?;
+        let response = client.send(request, body.into(), Via::Direct).map_err(|error| in_words(&error))?;
         if !response.status().is_success() {
             return Err(format!("the response has status {}", response.status()));
         }
-        // Only a connection whose response was read can be reused.
-        drop(response.body_mut().with_config().limit(64 << 10).read_to_vec());
-        self.agent = Some(agent);
+        self.client = Some(client);
         Ok(())
     }
 
-    fn new_agent(&self) -> Result<Agent, String> {
+    fn new_client(&self) -> Result<BlockingClient, String> {
         let ca_file = self.config.explicit("coreline.telemetry.otlp.ca.file");
         let setting = |key: &str| match key {
             "ssl.truststore.location" => ca_file.map(str::to_owned),
@@ -149,14 +147,6 @@ impl Exporter {
             _ => None,
         };
         let tls = &TlsSettings::read(&setting).map_err(|error| error.to_string())?;
-        ProviderRequest {
-            url: &self.url,
-            tls,
-            proxy: None,
-            connect_within: TIMEOUT,
-            answer_within: TIMEOUT,
-            form: None,
-        }
-        .agent()
+        client_for(&self.url, tls, TIMEOUT, TIMEOUT)
     }
 }
