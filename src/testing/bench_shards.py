@@ -5,14 +5,14 @@ import os
 import socket
 import statistics
 import struct
-import subprocess
 import sys
 import tempfile
 import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
-from dataclasses import dataclass
 from pathlib import Path
+
+from nodes import Node
 
 TOPIC = b"t"
 # The same load for any number of shards: one connection for each partition, and one request at a time.
@@ -24,49 +24,32 @@ WARM_REQUESTS = 30
 SAMPLES = 11
 SAMPLE_SECONDS = 0.5
 IDLE_SECONDS = 2.0
-TIMEOUT_SECONDS = 60
 
 
-@dataclass
-class Node:
-    pid: int
-    host: str
-    port: int
-    startup_seconds: float
+class Measured(Node):
+    startup_seconds = 0.0
 
     def cpu_seconds(self) -> float:
         """The CPU time of all threads. /proc counts it only in ticks of 10 ms."""
         return time.clock_gettime((~self.pid << 3) | 2)
-
-    def status(self, name: str) -> int:
-        lines = Path(f"/proc/{self.pid}/status").read_text().splitlines()
-        return next(int(line.split()[1]) for line in lines if line.startswith(f"{name}:"))
 
     def descriptors(self) -> list[str]:
         return [os.path.realpath(path) for path in Path(f"/proc/{self.pid}/fd").iterdir()]
 
 
 @contextmanager
-def running(binary: str, directory: Path, shards: int, *more: str, port: int = 0) -> Iterator[Node]:
-    settings = [f"listeners=PLAINTEXT://127.0.0.1:{port}", f"log.dirs={directory / 'data'}", f"coreline.test.shards={shards}", *more]
-    # Otherwise the node would write zeros during the measurement.
-    settings += [f"coreline.journal.bytes={16 << 20}", "coreline.journal.preallocate=off"]
-    log = directory / "stderr"
+def running(directory: Path, shards: int, *more: str) -> Iterator[Measured]:
+    # Without preallocation, because the node would write zeros during the measurement.
+    node = Measured(directory, "node", f"coreline.test.shards={shards}", f"coreline.journal.bytes={16 << 20}", "coreline.journal.preallocate=off", *more)
     begun = time.monotonic()
-    with log.open("w") as stderr:
-        process = subprocess.Popen([binary, "start", *(f"--override={one}" for one in settings)], stdout=subprocess.PIPE, stderr=stderr, text=True)
     try:
-        assert process.stdout is not None
-        _, found, rest = process.stdout.readline().partition(" ready on ")
-        if not found:
-            sys.exit(f"the node with {shards} shards did not start:\n{log.read_text()}")
-        host, bound = rest.split()[0].split(":")
-        yield Node(process.pid, host, int(bound), time.monotonic() - begun)
-        process.terminate()
-        process.wait(TIMEOUT_SECONDS)
+        node.spawn()
+        node.await_ready(pause=0.001)
+        node.startup_seconds = time.monotonic() - begun
+        yield node
+        node.stop()
     finally:
-        process.kill()
-        process.wait()
+        node.end()
 
 
 def crc32c(data: bytes) -> int:
@@ -113,7 +96,7 @@ class Client:
             sys.exit(f"Fetch did not return the last record: {response!r}")
 
 
-def microseconds_per_request(node: Node, clients: list[Client], request: Callable[[Client], None], in_a_row: int) -> float:
+def microseconds_per_request(node: Measured, clients: list[Client], request: Callable[[Client], None], in_a_row: int) -> float:
     """One sample, in which the connections take turns, each with `in_a_row` requests."""
     cpu, count, until = node.cpu_seconds(), 0, time.monotonic() + SAMPLE_SECONDS
     while time.monotonic() < until:
@@ -124,11 +107,11 @@ def microseconds_per_request(node: Node, clients: list[Client], request: Callabl
     return (node.cpu_seconds() - cpu) / count * 1e6
 
 
-def connect(binary: str, node: Node, stack: ExitStack) -> list[Client]:
+def connect(node: Measured, stack: ExitStack) -> list[Client]:
     """Returns a connection for each partition, on that partition's shard."""
-    create = ["topic", "create", TOPIC.decode(), "--partitions", str(PARTITIONS), "--bootstrap-server", f"{node.host}:{node.port}"]
-    subprocess.run([binary, *create], check=True, stdout=subprocess.DEVNULL, timeout=TIMEOUT_SECONDS)
-    clients = [Client(stack.enter_context(socket.create_connection((node.host, node.port))), partition) for partition in range(PARTITIONS)]
+    node.run("topic", "create", TOPIC.decode(), "--partitions", PARTITIONS)
+    host, port = node.address.split(":")
+    clients = [Client(stack.enter_context(socket.create_connection((host, int(port)))), partition) for partition in range(PARTITIONS)]
     for client in clients:
         client.produce()
     for _ in range(WARM_UP_ROUNDS):
@@ -137,11 +120,11 @@ def connect(binary: str, node: Node, stack: ExitStack) -> list[Client]:
     return clients
 
 
-def measure(binary: str, directories: dict[int, Path]) -> dict[str, list[str]]:
+def measure(directories: dict[int, Path]) -> dict[str, list[str]]:
     """Returns the rows of the table. The nodes run side by side and are sampled in turn, because the speed of a machine drifts."""
     with ExitStack() as stack:
-        nodes = [stack.enter_context(running(binary, directory, shards)) for shards, directory in directories.items()]
-        loads = [(node, connect(binary, node, stack)) for node in nodes]
+        nodes = [stack.enter_context(running(directory, shards)) for shards, directory in directories.items()]
+        loads = [(node, connect(node, stack)) for node in nodes]
         time.sleep(IDLE_SECONDS)
         before = [node.cpu_seconds() for node in nodes]
         time.sleep(IDLE_SECONDS)
@@ -154,9 +137,9 @@ def measure(binary: str, directories: dict[int, Path]) -> dict[str, list[str]]:
         fetch, warm_fetch, produce, warm_produce = (costs(request, in_a_row) for request in (Client.fetch, Client.produce) for in_a_row in (1, WARM_REQUESTS))
         rows = {
             "I/O backend": ["io_uring" if any("io_uring" in target for target in node.descriptors()) else "epoll" for node in nodes],
-            "Resident memory": [f"{node.status('VmRSS') / 1024:.0f} MiB" for node in nodes],
+            "Resident memory": [f"{node.process_status('VmRSS') / 1024:.0f} MiB" for node in nodes],
             "File descriptors": [str(len(node.descriptors())) for node in nodes],
-            "Threads": [str(node.status("Threads")) for node in nodes],
+            "Threads": [str(node.process_status("Threads")) for node in nodes],
             "Idle CPU, of one core": [f"{part * 100:.2f} %" for part in idle],
             "CPU per Produce request": produce,
             "CPU per Fetch request": fetch,
@@ -165,19 +148,18 @@ def measure(binary: str, directories: dict[int, Path]) -> dict[str, list[str]]:
             "First startup": [f"{node.startup_seconds * 1000:.0f} ms" for node in nodes],
         }
     for shards, directory in directories.items():
-        with running(binary, directory, shards) as node:
+        with running(directory, shards) as node:
             rows.setdefault("Startup after a clean shutdown", []).append(f"{node.startup_seconds * 1000:.0f} ms")
     return rows
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("binary")
     parser.add_argument("directory")
     parser.add_argument("shards", type=int, nargs="*", default=[2, 16, 64])
     arguments = parser.parse_args()
     with tempfile.TemporaryDirectory(prefix="bench-shards-", dir=arguments.directory) as home:
-        figures = measure(arguments.binary, {shards: Path(tempfile.mkdtemp(dir=home)) for shards in arguments.shards})
+        figures = measure({shards: Path(tempfile.mkdtemp(dir=home)) for shards in arguments.shards})
     rows = [[f"on {len(os.sched_getaffinity(0))} cores", *(f"{shards} shards" for shards in arguments.shards)], ["---"] * (len(arguments.shards) + 1)]
     rows += [[name, *row] for name, row in figures.items()]
     print("\n".join(f"| {' | '.join(row)} |" for row in rows))

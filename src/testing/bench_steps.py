@@ -12,12 +12,12 @@ import statistics
 import struct
 import tempfile
 import time
-import urllib.request
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
 from bench_shards import running
+from nodes import http_get, reserve_ports
 
 PARTITIONS = 12
 TOPICS = [f"tenant-{number}" for number in range(6000)] + [f"other-{number}" for number in range(2334)]
@@ -210,7 +210,7 @@ def work(client: Client, metrics_port: int) -> Iterator[str]:
     yield "CreateTopics, 6,000 partitions at a time"
     yield from groups(client)
     yield from all_partitions(client)
-    urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"http://127.0.0.1:{metrics_port}/metrics", timeout=60).read()
+    http_get(f"127.0.0.1:{metrics_port}", "/metrics")
     time.sleep(IDLE_SECONDS)
     yield f"A scrape of the metrics, and {IDLE_SECONDS} s of background work"
     yield from security(client)
@@ -237,12 +237,12 @@ def favour(pid: int) -> None:
             os.setpriority(os.PRIO_PROCESS, thread, -20)
 
 
-def measure(binary: str, directory: Path, port: int) -> dict[str, Result]:
-    results = {}
-    with running(binary, directory, 1, *SETTINGS, f"coreline.metrics.listener=127.0.0.1:{port + 1}", port=port) as node:
+def measure(directory: Path) -> dict[str, Result]:
+    results, port = {}, reserve_ports(2)
+    with running(directory, 1, *SETTINGS, f"listeners=PLAINTEXT://127.0.0.1:{port}", f"coreline.metrics.listener=127.0.0.1:{port + 1}") as node:
         favour(node.pid)
         client = Client(port)
-        with (directory / "stderr").open() as log:
+        with node.log.open() as log:
             for name in work(client, port + 1):
                 # What the work has left to do, and the log's own thread.
                 time.sleep(0.2)
@@ -254,16 +254,14 @@ def measure(binary: str, directory: Path, port: int) -> dict[str, Result]:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("binary")
     parser.add_argument("directory", type=Path)
     parser.add_argument("--rounds", type=int, default=5)
-    parser.add_argument("--port", type=int, default=21000)
     arguments = parser.parse_args()
     os.environ["CORELINE_LOG"] = "warn,coreline_io::linux::stalls=debug,coreline_shards::activity=debug"
     rounds = []
     for _ in range(arguments.rounds):
         with tempfile.TemporaryDirectory(prefix="bench-steps-", dir=arguments.directory) as home:
-            rounds.append(measure(arguments.binary, Path(home), arguments.port))
+            rounds.append(measure(Path(home)))
     print("| work | longest step: best round | median | worst round | task, in the median | slowest response, median |\n" + "| --- " * 6 + "|")
     for name in rounds[0]:
         results = sorted(of_round[name] for of_round in rounds)

@@ -12,7 +12,8 @@ from applications import is_poison
 from checker import History, Read, Write, check
 from clients import PLAIN, Reader, finish
 from deployment import RACKS, Deployment
-from progress import eventually
+from nodes import must, wait_for
+from progress import SETTLE_S
 from topics import DEAD_LETTERS, JOBS, LEDGERS, MIRROR, MIRRORED, MIRRORED_LEDGERS, TRIMMED, UNCLEAN, WORKERS
 from verdicts import queue_violations, unclean_violations
 from workload import Workload
@@ -85,22 +86,22 @@ class Audit:
                     wrong += [f"group {group.name} has committed {group.committed}, and the {name} cluster has {found}"] * (found != group.committed)
             return wrong
 
-        return [] if eventually(lambda: not differences(), pause=1) else differences()
+        return [] if wait_for(lambda: not differences(), SETTLE_S, pause=1) else differences()
 
     def mirror(self) -> list[str]:
         verify = ["mirror", "verify", MIRROR, "--source-config", self._deployment.credentials(MIRROR)]
-        done, topics = self._deployment.on_standby(*verify), self._deployment.must(self._deployment.on_standby("topic", "list")).split()
+        done, topics = self._deployment.on_standby(*verify), must(self._deployment.on_standby("topic", "list")).split()
         return [f"the mirror lacks {topic}" for topic in MIRRORED if topic not in topics] + [done.stdout + done.stderr] * (done.returncode != 0)
 
     def tiering(self) -> list[str]:
         """The store is intact, and the readers have had to use it."""
-        config = self._deployment.main.config(1)
+        config = self._deployment.main[1].config
         done, status = self._deployment.run("tier", "verify", config), self._tier_status()
         unused = not any(partition["local_start_offset"] > partition["log_start_offset"] for partition in status["partitions"])
         return [done.stdout + done.stderr] * (done.returncode != 0) + ["no record is only in the object store"] * unused
 
     def _tier_status(self) -> Any:
-        return json.loads(self._deployment.await_success(lambda: self._deployment.run("tier", "status", self._deployment.main.config(1), "--json")))
+        return json.loads(self._deployment.await_success(lambda: self._deployment.run("tier", "status", self._deployment.main[1].config, "--json")))
 
     def metadata(self) -> list[object]:
         """Returns what a restore must bring back besides records."""
@@ -114,9 +115,9 @@ class Audit:
     def files(self) -> list[str]:
         """Shuts all nodes down."""
         deployment = self._deployment
-        deployment.standby.shut_down(1)
-        deployment.main.shut_down(*RACKS)
-        results = [deployment.run("log", "verify", path) for path in (deployment.standby.data(1), *(deployment.disks(node)[0] for node in RACKS))]
+        deployment.standby.stop(1)
+        deployment.main.stop(*RACKS)
+        results = [deployment.run("log", "verify", path) for path in (deployment.standby[1].data, *(deployment.disks(node)[0] for node in RACKS))]
         return [f"{done.args[-1]}: {done.stdout}{done.stderr}" for done in results if done.returncode != 0]
 
     def restore(self) -> None:
@@ -125,11 +126,11 @@ class Audit:
         # Moved and copied instead of deleted, as evidence for a failed run.
         shutil.copytree(deployment.store.path, deployment.home / "store-before-restore")
         for node in RACKS:
-            deployment.main.data(node).rename(deployment.main.data(node).with_name("data-before-restore"))
-        plan = ["restore", deployment.main.config(1), "--brokers", brokers, "--json"]
-        deployment.wait("the old cluster counts as dead", lambda: not json.loads(deployment.must(deployment.run(*plan)))["warning"])
+            deployment.main[node].data.rename(deployment.main.home / f"node{node}-before-restore")
+        plan = ["restore", deployment.main[1].config, "--brokers", brokers, "--json"]
+        deployment.wait("the old cluster counts as dead", lambda: not json.loads(must(deployment.run(*plan)))["warning"])
         for node in RACKS:
-            deployment.must(deployment.run("restore", deployment.main.config(node), "--brokers", brokers, "--execute"))
-        deployment.main.start(*RACKS)
-        deployment.standby.start(1)
+            must(deployment.run("restore", deployment.main[node].config, "--brokers", brokers, "--execute"))
+        deployment.standby.spawn(1)
+        deployment.main.start(*RACKS, seconds=SETTLE_S)
         deployment.await_health()

@@ -3,27 +3,22 @@
 from __future__ import annotations
 
 import json
-import re
 import subprocess
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any, TypeVar
 
-from progress import SETTLE_S, eventually
+from nodes import BINARY, Failure, attempt, must, wait_for
+from progress import SETTLE_S
 from stores import Directory
-from three_nodes import BINARY, Cluster
+from three_nodes import ONE, Cluster
 from two_clusters import AUTH
-from with_store import ONE
 
 RACKS = {1: "east", 2: "west", 3: "east", 4: "west"}
 # The only node that is not a voter.
 BROKER_ONLY = 4
 DISKS = 2
 PASSWORD = "example-password"
-FIRST_PORT = 28100
-# From a node's plaintext port to its SASL port, and from the first port of the main cluster to that of the standby.
-SASL_PORT_DISTANCE, STANDBY_PORT_DISTANCE = 20, 15
-END_S = 60
 # Some commands wait until replicas have moved.
 COMMAND_S = 2 * SETTLE_S
 
@@ -57,74 +52,36 @@ FEATURES = [
 Answer = TypeVar("Answer")
 
 
-class Failure(Exception):
-    """The run cannot go on."""
-
-
-class Nodes(Cluster):
-    """A cluster whose nodes must not end by themselves, and whose files outlast the run."""
-
-    def address(self, node: int) -> str:
-        return f"127.0.0.1:{self.port(node)}"
-
-    def config(self, node: int) -> Path:
-        return self.home / f"{node}.properties"
-
-    def log(self, node: int) -> str:
-        return (self.home / f"node{node}.log").read_text(errors="replace")
-
-    def look(self) -> None:
-        for node, process in self.processes.items():
-            if (code := process.poll()) is not None:
-                raise Failure(f"node {node} in {self.home} ended by itself with exit code {code}: {self.log(node).splitlines()[-1:]}")
-
-    def crash(self, *nodes: int) -> None:
-        self.look()
-        self.kill(*nodes)
-
-    def shut_down(self, *nodes: int) -> None:
-        self.look()
-        for node in nodes:
-            self.processes[node].terminate()
-        for node in nodes:
-            code = self.processes[node].wait(END_S)
-            del self.processes[node]
-            if code != 0:
-                raise Failure(f"node {node} in {self.home} shut down with exit code {code}")
-
-    def panics(self) -> list[str]:
-        return [f"node {node} in {self.home} logged: {line}" for node in self.ids for line in self.log(node).splitlines() if "panicked" in line]
-
-    def peak_rss_mib(self) -> dict[int, int]:
-        """Returns the peak resident memory of each running process."""
-        statuses = {node: Path(f"/proc/{process.pid}/status").read_text() for node, process in sorted(self.processes.items())}
-        return {node: int(found[1]) >> 10 for node, status in statuses.items() if (found := re.search(r"VmHWM:\s*(\d+)", status))}
-
-
 class Deployment:
-    """`main` has 4 nodes and all features. `standby` is a single node that mirrors it."""
+    """`main` has 4 nodes and all features. `standby` is a single node that mirrors it. Their files outlast the run."""
 
     def __init__(self, home: Path) -> None:
         self.home, self.store = home, Directory(home)
-        store = [f"{key}={value}" for key, value in self.store.settings.items()]
-        self.main = Nodes(FIRST_PORT, *SMALL, *QUICK, *FEATURES, *store, count=len(RACKS))
-        self.standby = Nodes(self.main.first_port + STANDBY_PORT_DISTANCE, *SMALL, *ONE, *AUTH, count=1)
+        for name in "main", "standby":
+            (home / name).mkdir()
+        self.main = Cluster(*SMALL, *QUICK, *FEATURES, self.store.settings, count=len(RACKS), home=home / "main")
+        self.standby = Cluster(*SMALL, *ONE, *AUTH, count=1, home=home / "standby")
         self.standby.cluster_id = "bmV3LWNsdXN0ZXItMDAwMQ"
-        for name, cluster in ("main", self.main), ("standby", self.standby):
-            cluster.home = cluster.home.rename(home / name)
         for node, rack in RACKS.items():
             listeners = f"PLAINTEXT://{self.main.address(node)},SASL_PLAINTEXT://{self.sasl_servers(node)}"
             if node != BROKER_ONLY:
-                listeners += f",CONTROLLER://127.0.0.1:{self.main.port(node) + 1}"
-            disks = ",".join(map(str, self.disks(node)))
-            self.main.settings[node] += [f"broker.rack={rack}", f"log.dirs={disks}", f"listeners={listeners}", f"advertised.listeners={listeners}"]
+                listeners += f",CONTROLLER://{self.main.address(node, 1)}"
+            self.main[node].configure({"broker.rack": rack, "log.dirs": ",".join(map(str, self.disks(node))), "listeners": listeners})
+
+    def panics(self) -> list[str]:
+        logs = [node.log for cluster in (self.main, self.standby) for node in cluster.nodes.values()]
+        return [f"{log} has: {line}" for log in logs for line in log.read_text(errors="replace").splitlines() if "panicked" in line]
+
+    def peak_rss_mib(self) -> dict[int, int]:
+        """Returns the peak resident memory of each running node of the main cluster."""
+        return {number: node.process_status("VmHWM") >> 10 for number, node in self.main.nodes.items() if node.is_running()}
 
     def disks(self, node: int) -> list[Path]:
         """The first one has the metadata."""
-        return [self.main.data(node) / str(disk) for disk in range(DISKS)]
+        return [self.main[node].data / str(disk) for disk in range(DISKS)]
 
     def sasl_servers(self, *nodes: int) -> str:
-        return ",".join(f"127.0.0.1:{self.main.port(node) + SASL_PORT_DISTANCE}" for node in nodes or RACKS)
+        return ",".join(self.main.address(node, 3) for node in nodes or RACKS)
 
     def client(self, user: str) -> dict[str, Any]:
         """Returns the settings of librdkafka for a user."""
@@ -137,45 +94,35 @@ class Deployment:
 
     def begin(self, users: list[str]) -> None:
         for cluster in self.main, self.standby:
-            for node in cluster.ids:
-                cluster.format(node)
-            cluster.start(*cluster.ids)
-        self.wait("all nodes are ready", lambda: all(each.health(node, "ready") == 200 for each in (self.main, self.standby) for node in each.ids))
+            cluster.begin(SETTLE_S)
         (self.home / "password").write_text(PASSWORD)
         for user in "operator", *users:
-            self.must(self.run("user", "create", user, "--password-file", self.home / "password", "--bootstrap-server", self.main.address(1)))
+            must(self.run("user", "create", user, "--password-file", self.home / "password", "--bootstrap-server", self.main.address(1)))
             jaas = f'org.apache.kafka.common.security.scram.ScramLoginModule required username="{user}" password="{PASSWORD}";'
             self.credentials(user).write_text(f"security.protocol=SASL_PLAINTEXT\nsasl.mechanism=SCRAM-SHA-256\nsasl.jaas.config={jaas}\n")
         self.await_health()
 
     def end(self) -> None:
         for cluster in self.main, self.standby:
-            cluster.kill(*cluster.processes)
+            cluster.close()
 
     def run(self, *words: object) -> subprocess.CompletedProcess[str]:
         """Runs a command of the binary, or one of its Kafka tools."""
-        command = [self.home / "tools" / str(words[0]), *words[1:]] if str(words[0]).startswith("kafka-") else [BINARY, *words]
-        done = subprocess.run(list(map(str, command)), stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=COMMAND_S)
+        done = attempt(*([] if str(words[0]).startswith("kafka-") else [BINARY]), *words, seconds=COMMAND_S)
         with open(self.home / "commands.log", "a") as log:
             if done.returncode != 0 or "--json" not in words:
                 print(f"$ {' '.join(map(str, words))}\n{done.stdout}{done.stderr}exit code {done.returncode}", file=log)
         return done
 
     def on_main(self, *words: object) -> subprocess.CompletedProcess[str]:
-        return self.run(*words, "--bootstrap-server", self.sasl_servers(*sorted(self.main.processes)), "--command-config", self.credentials("operator"))
+        return self.run(*words, "--bootstrap-server", self.sasl_servers(*self.main.running), "--command-config", self.credentials("operator"))
 
     def on_standby(self, *words: object) -> subprocess.CompletedProcess[str]:
         return self.run(*words, "--bootstrap-server", self.standby.address(1))
 
-    @staticmethod
-    def must(done: subprocess.CompletedProcess[str]) -> str:
-        if done.returncode != 0:
-            raise Failure(f"{' '.join(done.args)}: exit code {done.returncode}: {done.stdout}{done.stderr}")
-        return done.stdout
-
     def do(self, *words: object) -> str:
         """Runs a command on the main cluster, which must succeed at the first attempt."""
-        return self.must(self.on_main(*words))
+        return must(self.on_main(*words))
 
     def ask(self, *words: object) -> Any:
         """Returns the JSON of a command that only reads. It is repeated, because a node may just have failed."""
@@ -185,11 +132,11 @@ class Deployment:
         """Returns the first true result of `ask`."""
 
         def look_and_ask() -> Answer | None:
-            self.main.look()
-            self.standby.look()
+            self.main.check_running()
+            self.standby.check_running()
             return ask()
 
-        if found := eventually(look_and_ask, SETTLE_S, pause=1):
+        if found := wait_for(look_and_ask, SETTLE_S, pause=1):
             return found
         raise Failure(f"not within {SETTLE_S} s: {what}. {explain()}")
 
@@ -200,7 +147,7 @@ class Deployment:
             attempts.append(command())
             return attempts[-1].returncode == 0
 
-        self.wait("a command succeeds", succeeds, lambda: self.must(attempts[-1]))
+        self.wait("a command succeeds", succeeds, lambda: must(attempts[-1]))
         return attempts[-1].stdout
 
     def await_health(self) -> None:

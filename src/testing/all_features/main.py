@@ -1,6 +1,6 @@
 """Runs clients of all features against real nodes, while faults and an operator's tasks take turns. See scripts/tests/cluster.
 
-The environment variable CORELINE names the binary, and CORELINE_TEST_DIR the directory of the run.
+The environment variable CORELINE_BIN names the binary, and CORELINE_TEST_DIR the directory of the run.
 """
 
 from __future__ import annotations
@@ -18,7 +18,8 @@ from pathlib import Path
 import topics
 from audit import Audit
 from checker import Outcome
-from deployment import RACKS, Deployment, Failure
+from deployment import RACKS, Deployment
+from nodes import Failure
 from progress import Output, run_and_exit
 from replica_checks import ReplicaChecks
 from tasks import Tasks
@@ -60,11 +61,11 @@ class Run:
         replicated = len(writes) - 1
         self._replicas.run(is_whole_log=False)
         self._deployment.await_health()
-        lines = [line for node in RACKS for line in self._deployment.main.log(node).splitlines() if UNCLEAN_ELECTION in line]
+        lines = [line for node in RACKS for line in self._deployment.main[node].log.read_text(errors="replace").splitlines() if UNCLEAN_ELECTION in line]
         if len(lines) > self._unclean_elections:
             self._audit.at_risk.update(write.value for write in writes[self._safe_writes :])
         self._unclean_elections, self._safe_writes = len(lines), replicated
-        self._peak_rss_mib.append(self._deployment.main.peak_rss_mib())
+        self._peak_rss_mib.append(self._deployment.peak_rss_mib())
 
     def load(self, minutes: float, names: list[str]) -> None:
         tasks = self._tasks.by_name
@@ -109,7 +110,7 @@ class Run:
         self._audit.await_empty_queue()
         self._workload.stop_workers()
         self._check_contents("after the load")
-        self._peak_rss_mib.append(self._deployment.main.peak_rss_mib())
+        self._peak_rss_mib.append(self._deployment.peak_rss_mib())
         metadata = self._audit.metadata()
         self._audit.await_backup()
         self._check("after the load", self._audit.files)
@@ -154,7 +155,7 @@ def run(deployment: Deployment, options: argparse.Namespace) -> list[str]:
         with open(HOME / "threads", "w") as threads:
             faulthandler.dump_traceback(threads)
     finally:
-        problems = [*this.problems, *this.problems_under_load(), *deployment.main.panics(), *deployment.standby.panics()]
+        problems = [*this.problems, *this.problems_under_load(), *deployment.panics()]
         workload.streams.process.kill()
     this.summarize()
     return problems

@@ -13,7 +13,8 @@ from typing import Any
 
 from checker import Outcome
 from deployment import BROKER_ONLY, RACKS, Deployment
-from progress import Output, eventually
+from nodes import wait_for
+from progress import Output
 from replica_checks import read_compacted
 from topics import COMPACTED_TRANSACTIONS, JOBS, PARTITIONS, TABLE, TRIMMED, UNCLEAN
 from workload import Workload
@@ -48,7 +49,7 @@ class Tasks:
 
     def _last(self, seconds_max: float) -> None:
         """Lets a fault last. Short ones end before the cluster reacts, long ones after it."""
-        eventually(self._nodes.look, self._chance.uniform(0, seconds_max))
+        wait_for(self._nodes.check_running, self._chance.uniform(0, seconds_max))
 
     def _partitions(self, *topics: str) -> dict[str, dict[str, Any]]:
         described = self._deployment.ask("topic", "describe", *topics)
@@ -69,9 +70,9 @@ class Tasks:
         return next((broker for broker in self._deployment.ask("broker", "list")["brokers"] if broker["id"] == node), {})
 
     def _crash(self, *nodes: int) -> None:
-        self._nodes.crash(*nodes)
+        self._nodes.kill(*nodes)
         self._last(20)
-        self._nodes.start(*nodes)
+        self._nodes.spawn(*nodes)
 
     def kill(self) -> None:
         self._crash(self._node())
@@ -86,20 +87,20 @@ class Tasks:
         self._crash(*RACKS)
 
     def kill_standby(self) -> None:
-        self._deployment.standby.crash(1)
+        self._deployment.standby.kill(1)
         self._last(60)
-        self._deployment.standby.start(1)
+        self._deployment.standby.spawn(1)
 
     def restart(self) -> None:
-        self._nodes.shut_down(node := self._node())
+        self._nodes.stop(node := self._node())
         self._last(10)
-        self._nodes.start(node)
+        self._nodes.spawn(node)
 
     def pause(self) -> None:
-        process = self._nodes.processes[self._node()]
-        process.send_signal(SIGSTOP)
+        node = self._nodes[self._node()]
+        node.signal(SIGSTOP)
         self._last(25)
-        process.send_signal(SIGCONT)
+        node.signal(SIGCONT)
 
     def store_outage(self) -> None:
         """Lasts until `coreline status` reports it. Meanwhile all clients must be served."""
@@ -119,7 +120,7 @@ class Tasks:
         node, acknowledged = self._node(), self._workload.table.acknowledged
         old = {key for key, _, _ in acknowledged[:]}
         outdated = [name for name, each in self._partitions(TABLE, COMPACTED_TRANSACTIONS).items() if node in each["replicas"]]
-        self._nodes.crash(node)
+        self._nodes.kill(node)
         since = len(acknowledged)
         self._deployment.wait(f"the replicas of node {node} are replaced", lambda: self._broker(node)["replicas"] == 0)
         deleted = {key for key, value, _ in acknowledged[since:] if value is None and key in old}
@@ -143,10 +144,10 @@ class Tasks:
             counts = {broker["id"]: broker["replicas"] for broker in self._deployment.ask("broker", "list")["brokers"]}
             return bool(counts[node] >= sum(counts.values()) / len(counts) / 2)
 
-        self._nodes.start(node)
+        self._nodes.spawn(node)
         self._deployment.wait(f"node {node} is active", lambda: self._broker(node).get("state") == "active")
         self._deployment.await_health()
-        if not eventually(has_share, SHARE_S, pause=2):
+        if not wait_for(has_share, SHARE_S, pause=2):
             self.problems.append(f"{SHARE_S} s after its return, the balancer has given node {node} only {self._broker(node)['replicas']} replicas")
         # The command joins an automatic run that is in progress, and then asks to be repeated.
         self._deployment.wait(f"node {node} has its share", lambda: self._deployment.on_main("cluster", "balance").returncode == 0 and has_share())
@@ -166,12 +167,12 @@ class Tasks:
             goal = writer.acknowledged(index) + 3
             self._deployment.wait(f"{UNCLEAN}-{index} takes records", lambda: writer.acknowledged(index) >= goal)
 
-        self._nodes.crash(BROKER_ONLY)
+        self._nodes.kill(BROKER_ONLY)
         await_records()
-        self._nodes.crash(other)
-        self._nodes.start(BROKER_ONLY)
+        self._nodes.kill(other)
+        self._nodes.spawn(BROKER_ONLY)
         await_records()
-        self._nodes.start(other)
+        self._nodes.spawn(other)
 
     def _reassign(self, plan: list[dict[str, Any]]) -> None:
         file, began_ms = self._deployment.home / "reassignment.json", time.time() * 1000
@@ -221,14 +222,14 @@ class Tasks:
         node = self._node()
         # It is refused while a slow disk has left another replica out of sync.
         self._deployment.await_success(lambda: self._deployment.on_main("broker", "maintenance", node, "on"))
-        self._nodes.shut_down(node)
+        self._nodes.stop(node)
         self._last(60)
-        self._nodes.start(node)
+        self._nodes.spawn(node)
         self._deployment.do("broker", "maintenance", node, "off")
 
     def decommission(self) -> None:
         self._deployment.do("broker", "decommission", BROKER_ONLY)
-        self._nodes.shut_down(BROKER_ONLY)
+        self._nodes.stop(BROKER_ONLY)
         self._workload.await_progress()
         self._bring_back(BROKER_ONLY)
 

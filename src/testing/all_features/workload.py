@@ -7,7 +7,8 @@ import time
 from applications import RATE, Group, GroupMember, Intruder, JobWriter, Queue, ShareWorker, TableWriter, UncleanWriter
 from checker import Outcome, Write
 from clients import PLAIN, TRANSACTIONAL, Client, LastWriter, PlainWriter, Reader, TransactionalWriter, Writer, finish
-from deployment import Deployment, Failure
+from deployment import Deployment
+from nodes import Failure
 from progress import Output
 from streams_load import StreamsLoad
 from topics import APPLICATION, COMPACTED_TRANSACTIONS, GROUPS, INTRUDER, LEDGERS, PARTITIONS, TIERED, TRIMMED

@@ -53,7 +53,7 @@ class Workload:
 
     def __init__(self, fleet: Fleet) -> None:
         for topic in TOPICS:
-            fleet.ok("topic", "create", topic, "--partitions", str(len(LEADERS)), "--replication-factor", "3")
+            fleet.run("topic", "create", topic, "--partitions", str(len(LEADERS)), "--replication-factor", "3")
         self._plain, self._group = PlainWriter("plain", PLAIN, RATE), GroupReader()
         self._transactional = [StrictWriter(f"transactional-{number}", RATE) for number in range(2)]
         for client in (self._plain, *self._transactional, self._group):

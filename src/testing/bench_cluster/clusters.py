@@ -2,21 +2,20 @@
 from __future__ import annotations
 
 import os
-import random
 import signal
-import socket
 import subprocess
-import time
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
+from functools import partial
 from itertools import count
 from pathlib import Path
-from typing import ClassVar, TypeVar
+from typing import ClassVar
 
 from confluent_kafka import KafkaException
 from confluent_kafka.admin import AdminClient, ClusterMetadata, NewTopic
 
 from interrupts import INTERRUPTS
+from nodes import reserve_ports, until
 
 NODES = (1, 2, 3)
 TOP = Path(__file__).parents[3]
@@ -29,17 +28,7 @@ RETENTION = (
     "log.retention.check.interval.ms=5000", "log.segment.delete.delay.ms=1000",
 )
 
-Answer = TypeVar("Answer")
-
-
-def eventually(what: str, ask: Callable[[], Answer], seconds: float = PATIENCE_S) -> Answer:
-    """Repeats a question until the answer is true, and returns it. `what` is what is waited for, for the error message."""
-    end = time.monotonic() + seconds
-    while not (answer := ask()):
-        if time.monotonic() > end:
-            raise TimeoutError(f"waited {seconds:.0f} s in vain: {what}")
-        time.sleep(0.1)
-    return answer
+eventually = partial(until, seconds=PATIENCE_S)
 
 
 def process_of(pid_file: Path) -> int | None:
@@ -68,21 +57,6 @@ def run_script(*command: str, **environment: str) -> None:
     )
 
 
-def free_port(distances: tuple[int, ...]) -> int:
-    """Returns a port that is free, as are those at these distances from it."""
-    def is_free(port: int) -> bool:
-        with socket.socket() as listener:
-            try:
-                listener.bind(("127.0.0.1", port))
-            except OSError:
-                return False
-        return True
-
-    # Below the ports that the kernel gives to clients.
-    candidates = random.sample(range(10_000, 30_000, 10), 100)
-    return next(port for port in candidates if all(is_free(port + distance) for distance in distances))
-
-
 class Cluster(ABC):
     """Three nodes that are controllers and brokers, with new directories."""
 
@@ -91,14 +65,13 @@ class Cluster(ABC):
     # Each cluster of the system has a directory in this one. The patterns find the pid files of all nodes.
     home: ClassVar[Path]
     pid_files: ClassVar[tuple[str, ...]]
-    # The ports of a cluster, as distances from the first one.
-    ports: ClassVar[tuple[int, ...]]
     _numbers: ClassVar[Iterator[int]] = count(1)
 
     def __init__(self, retention: tuple[str, ...] = RETENTION) -> None:
         self._retention = retention
         self.directory = self.home / str(next(self._numbers))
-        self.port = free_port(self.ports)
+        # Kafka needs 6 in a row, and the controllers of scripts/cluster listen 1000 higher.
+        self.port = reserve_ports(6, 1000)
         # Kinds of loads that this cluster has had until their cost stood still.
         self.warm_for: set[str] = set()
         self.servers = ",".join(f"127.0.0.1:{self.port_of(node)}" for node in NODES)
@@ -210,7 +183,6 @@ class Coreline(Cluster):
     system, title = "coreline", "Coreline"
     home = Path(os.environ["CORELINE_DATA"])
     pid_files = ("*/coreline-cluster/node-*/pid",)
-    ports = (0, 1, 2, 1000, 1001, 1002)
     # What a node plans that has one core of this size of machine to itself; scripts/cluster sets less.
     settings = (
         "coreline.journal.bytes=268435456", "coreline.unflushed.bytes=134217728", "queued.max.request.bytes=134217728",
@@ -238,7 +210,6 @@ class Kafka(Cluster):
     system, title = "kafka", f"Kafka {os.environ.get('KAFKA_VERSION', '')}"
     home = Path(os.environ["KAFKA_HOME_DIR"]) / "bench-cluster"
     pid_files = ("*/broker.pid", "*/node-*/broker.pid")
-    ports = (0, 1, 2, 3, 4, 5)
 
     def port_of(self, node: int) -> int:
         return self.port + 2 * (node - 1)
@@ -254,7 +225,7 @@ class Kafka(Cluster):
     def _start_again(self, node: int) -> None:
         self._script("run", str(node))
         # The script does not wait until its shell has become the node.
-        eventually(f"the process of node {node} of Kafka", lambda: process_of(self.pid_file(node)), 30)
+        eventually(f"the process of node {node} of Kafka", lambda: process_of(self.pid_file(node)), seconds=30)
 
     def _script(self, *arguments: str) -> None:
         name = str(self.directory.relative_to(self.home.parent))

@@ -293,6 +293,7 @@ exports.perform = async (browser, { binary, directory, screenshots }, problems) 
     const kafka = new Kafka({ clientId: '<b>checker</b>', brokers: [nodes[0].clients], sasl, logLevel: logLevel.NOTHING })
     const client = kafka.admin()
     await client.connect()
+    await eventually(async () => assert.equal((await client.describeCluster()).brokers.length, nodes.length))
     await prepare(client)
     // Not the controller, so that every change is forwarded.
     const { site, log } = nodes[2]

@@ -1,7 +1,6 @@
 // Brokers for one run, on free ports of this machine. Their directories are removed at the end.
 const { execFileSync, spawn } = require('node:child_process')
 const { mkdirSync, mkdtempSync, openSync, rmSync, writeFileSync } = require('node:fs')
-const { createServer } = require('node:net')
 const { join } = require('node:path')
 const { createInterface } = require('node:readline')
 
@@ -43,24 +42,19 @@ const start = async (binary, directory, member = {}) => {
   return { clients, site: `http://${http}`, log, stop }
 }
 
-const freePort = () => new Promise((resolve) => {
-  const server = createServer().listen(0, '127.0.0.1', () => {
-    const { port } = server.address()
-    server.close(() => resolve(port))
-  })
-})
+const freePort = () => Number(execFileSync('python3', ['-I', '-B', join(__dirname, '../nodes/ports.py'), `${process.pid}`, '1']))
 
 // Starts 3 brokers with an authorizer, and adds each to `nodes` once it runs. Their users are `admin` and `reader`, whose passwords are
 // their names with `-secret`.
 exports.startCluster = async (binary, directory, nodes) => {
-  const controller = `127.0.0.1:${await freePort()}`
+  const controller = `127.0.0.1:${freePort()}`
   const login = 'org.apache.kafka.common.security.plain.PlainLoginModule required username="admin" password="admin-secret" '
     + 'user_admin="admin-secret" user_reader="reader-secret";'
   for (const id of [1, 2, 3]) {
     nodes.push(await start(binary, directory, {
       'node.id': id,
       'process.roles': id === 1 ? 'broker,controller' : 'broker',
-      listeners: `SASL_PLAINTEXT://127.0.0.1:${await freePort()}${id === 1 ? `,CONTROLLER://${controller}` : ''}`,
+      listeners: `SASL_PLAINTEXT://127.0.0.1:${freePort()}${id === 1 ? `,CONTROLLER://${controller}` : ''}`,
       'controller.quorum.voters': `1@${controller}`,
       'controller.listener.names': 'CONTROLLER',
       'listener.security.protocol.map': 'SASL_PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:SASL_PLAINTEXT',

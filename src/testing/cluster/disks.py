@@ -9,7 +9,7 @@ import errno
 import os
 from pathlib import Path
 
-from network import run
+from nodes import run
 
 # Enough for a round of faults, and few enough to use them up quickly: other faults cannot end in the meantime.
 FREE_INODES = 3000

@@ -1,8 +1,8 @@
 """Runs clients against three nodes while links and nodes fail, and has `checker` judge what they saw. See scripts/tests/cluster.
 
-    main.py SECONDS DIRECTORY BINARY
+    main.py SECONDS DIRECTORY
 
-Must run as root, in a network namespace and a mount namespace of its own. Environment: SEED, NETEM, SHARDS, RATE.
+Must run as root, in a network namespace and a mount namespace of its own. Environment: CORELINE_BIN, SEED, NETEM, SHARDS, RATE.
 """
 from __future__ import annotations
 
@@ -25,12 +25,13 @@ from clients import (
     TopicMaker, TransactionalWriter, finish,
 )
 from faults import NODES, Fault, LinkFault, intact_node, rounds
+from faulty_nodes import FaultyNodes
 from network import Network
-from nodes import Nodes
-from progress import SETTLE_S, Output, eventually, run_and_exit, why_not_whole
+from nodes import wait_for
+from progress import SETTLE_S, Output, run_and_exit, why_not_whole
 from repair import NotRepaired, Repairs
 
-SECONDS, HOME, BINARY = int(sys.argv[1]), Path(sys.argv[2]), sys.argv[3]
+SECONDS, HOME = int(sys.argv[1]), Path(sys.argv[2])
 SEED = os.environ["SEED"]
 NETEM = os.environ["NETEM"] != "0"
 RATE = int(os.environ["RATE"])
@@ -41,12 +42,12 @@ PRINTED_MAX = 40
 say = Output(HOME / "output")
 
 
-def is_whole(nodes: Nodes) -> bool:
+def is_whole(nodes: FaultyNodes) -> bool:
     nodes.look()
     return why_not_whole() is None
 
 
-def inject(faults: list[Fault], network: Network, nodes: Nodes) -> None:
+def inject(faults: list[Fault], network: Network, nodes: FaultyNodes) -> None:
     """Lets the faults begin and end at their times."""
     events = [(fault.begins, True, fault) for fault in faults] + [(fault.ends, False, fault) for fault in faults]
     start = time.monotonic()
@@ -61,7 +62,7 @@ def inject(faults: list[Fault], network: Network, nodes: Nodes) -> None:
             (nodes.begin if begins else nodes.end)(fault.what)
 
 
-def run_rounds(network: Network, nodes: Nodes, repairs: Repairs) -> list[str]:
+def run_rounds(network: Network, nodes: FaultyNodes, repairs: Repairs) -> list[str]:
     """Runs all faults and prints how many there were. Returns why it had to stop early, if it did."""
     began, kinds, problems = time.monotonic(), Counter[str](), []
     try:
@@ -74,8 +75,8 @@ def run_rounds(network: Network, nodes: Nodes, repairs: Repairs) -> list[str]:
             repairs.prepare(each.files)
             inject(each.faults, network, nodes)
             kinds.update(fault.kind for fault in each.faults)
-            nodes.start(NODES)
-            if not eventually(lambda: is_whole(nodes)):
+            nodes.spawn(*NODES)
+            if not wait_for(lambda: is_whole(nodes), SETTLE_S):
                 raise NotRepaired(f"the cluster is not whole {SETTLE_S} s after the last fault: {why_not_whole()}")
             nodes.reset_inodes(for_repairs=True)
             for fault in each.files:
@@ -90,14 +91,14 @@ def run_rounds(network: Network, nodes: Nodes, repairs: Repairs) -> list[str]:
     return problems
 
 
-def let_all_lead(nodes: Nodes, led: set[int]) -> None:
+def let_all_lead(nodes: FaultyNodes, led: set[int]) -> None:
     """Ends the controller that leads, again and again, until each node has led.
 
     Who comes after one that was killed is not who comes after one that was stopped, so chance decides which it is.
     """
     chance, end = Random(SEED), time.monotonic() + SETTLE_S
     while time.monotonic() < end:
-        leader = eventually(lambda: quorum_leader(NODES))
+        leader = wait_for(lambda: quorum_leader(NODES), SETTLE_S)
         if leader is None:
             return
         led.add(leader)
@@ -106,13 +107,13 @@ def let_all_lead(nodes: Nodes, led: set[int]) -> None:
         others = [node for node in NODES if node != leader]
         how = chance.choice((signal.SIGKILL, signal.SIGTERM))
         say(f"{how.name} for node {leader}, until each node has led the quorum")
-        nodes.stop([leader], how)
-        eventually(lambda: quorum_leader(others) in others, 30)
-        nodes.start(NODES)
-        eventually(lambda: is_whole(nodes))
+        nodes.interrupt([leader], how)
+        wait_for(lambda: quorum_leader(others) in others, 30)
+        nodes.spawn(*NODES)
+        wait_for(lambda: is_whole(nodes), SETTLE_S)
 
 
-def time_failovers(nodes: Nodes, writers: list[PlainWriter]) -> None:
+def time_failovers(nodes: FaultyNodes, writers: list[PlainWriter]) -> None:
     """Kills one node after the other, and prints how long clients could not write to the replicated partitions that it led."""
     for node in NODES:
         others = [other for other in NODES if other != node]
@@ -120,19 +121,19 @@ def time_failovers(nodes: Nodes, writers: list[PlainWriter]) -> None:
         if not led:
             continue
         was_controller = quorum_leader(NODES) == node
-        nodes.stop([node], signal.SIGKILL)
+        nodes.interrupt([node], signal.SIGKILL)
         killed = time.monotonic()
         is_written = lambda partition: any(writer.reached.get(partition, 0) > killed for writer in writers)
-        written = eventually(lambda: all(map(is_written, led)), pause=0.02)
+        written = wait_for(lambda: all(map(is_written, led)), SETTLE_S, pause=0.02)
         after = f"after {time.monotonic() - killed:.1f} s" if written else f"not within {SETTLE_S} s"
         say(f"SIGKILL for node {node}{', the active controller' if was_controller else ''}: clients wrote again to its {len(led)} partitions {after}")
         if not written:
             nodes.problems.append(f"nobody can write to {led} without node {node}: {[told(other) for other in others]}")
-        nodes.start(NODES)
-        eventually(lambda: is_whole(nodes))
+        nodes.spawn(*NODES)
+        wait_for(lambda: is_whole(nodes), SETTLE_S)
 
 
-def explain(readers: list[Reader], nodes: Nodes) -> None:
+def explain(readers: list[Reader], nodes: FaultyNodes) -> None:
     """Prints which consumers stood still. If a partition could not be read, also the transactions: open ones hold up readers."""
     for reader in readers:
         for note in reader.notes:
@@ -141,21 +142,21 @@ def explain(readers: list[Reader], nodes: Nodes) -> None:
         say(f"a reader failed; what the nodes tell of transactions:\n{nodes.transactions(TRANSACTIONAL)}")
 
 
-def begin(nodes: Nodes) -> None:
+def begin(nodes: FaultyNodes) -> None:
     """Starts the cluster, and makes the topics of records."""
-    nodes.start(NODES)
-    if not eventually(lambda: is_whole(nodes) or nodes.problems) or nodes.problems:
+    nodes.spawn(*NODES)
+    if not wait_for(lambda: is_whole(nodes) or nodes.problems, SETTLE_S) or nodes.problems:
         why = nodes.problems or f"all of them run, but do not know each other after {SETTLE_S} s"
         raise RuntimeError(f"the nodes do not become a cluster: {why}")
     for topic, replicas in TOPICS.items():
         leaders = LEADERS if replicas > 1 else [intact_node(SEED)] * len(LEADERS)
-        if not eventually(lambda: create_topic(1, topic, leaders, replicas) in (0, EXISTS)):
+        if not wait_for(lambda: create_topic(1, topic, leaders, replicas) in (0, EXISTS), SETTLE_S):
             raise RuntimeError(f"the topic {topic} cannot be made")
-    if not eventually(lambda: is_whole(nodes)):
+    if not wait_for(lambda: is_whole(nodes), SETTLE_S):
         raise RuntimeError(f"the new topics have no leaders within {SETTLE_S} s")
 
 
-def run(network: Network, nodes: Nodes) -> tuple[History, list[str]]:
+def run(network: Network, nodes: FaultyNodes) -> tuple[History, list[str]]:
     """Returns what the clients saw, and what went wrong besides."""
     begin(nodes)
     plain = [PlainWriter(f"plain-{number}", topic, RATE) for number, topic in enumerate((PLAIN, PLAIN, SINGLE))]
@@ -177,7 +178,7 @@ def run(network: Network, nodes: Nodes) -> tuple[History, list[str]]:
     finish([*first_readers, *last_readers])
     explain([*first_readers, *last_readers], nodes)
     if not problems:
-        eventually(lambda: is_whole(nodes))
+        wait_for(lambda: is_whole(nodes), SETTLE_S)
         problems += repairs.compare_all()
     history = History(
         writes=[write for writer in (*plain, *transactional, last) for write in writer.writes],
@@ -187,7 +188,7 @@ def run(network: Network, nodes: Nodes) -> tuple[History, list[str]]:
         told={node: told(node) for node in NODES},
         led=watcher.led,
     )
-    nodes.stop(NODES, signal.SIGTERM)
+    nodes.interrupt(NODES, signal.SIGTERM)
     clients: list[Client] = [*plain, *transactional, maker, watcher, last, *first_readers, *last_readers]
     return history, [*problems, *nodes.problems, *(problem for client in clients for problem in client.problems)]
 
@@ -208,7 +209,7 @@ def report(history: History, problems: list[str]) -> bool:
     for line in wrong[:PRINTED_MAX]:
         say(line)
     say(f"FAILED: {len(wrong)} violations, all of them in {HOME}/violations. What the clients saw is in history.json there, "
-        "the log of each node in node-N/log, and its file system in node-N/disk.image")
+        "the log of each node in nodeN.log, and its file system in diskN.image")
     return False
 
 
@@ -217,13 +218,10 @@ def main() -> int:
     again = f"{'' if NETEM else 'NETEM=0 '}SEED={SEED} scripts/tests/cluster {SECONDS}"
     say(f"{SECONDS} s of faults; the same ones again: {again}")
     network = Network(HOME / "network")
-    nodes = Nodes(HOME, BINARY, os.environ["SHARDS"], network, SECONDS)
-    try:
+    with FaultyNodes(HOME, os.environ["SHARDS"], network, SECONDS) as nodes:
         return 0 if report(*run(network, nodes)) else 1
-    finally:
-        nodes.kill()
 
 
 if __name__ == "__main__":
     faulthandler.dump_traceback_later(STEP_S, exit=True)
-    run_and_exit(main, say, f"{HOME}/node-*/log")
+    run_and_exit(main, say, f"{HOME}/node*.log")

@@ -5,14 +5,13 @@ of this process, which must be one that nothing else uses: scripts/tests/cluster
 """
 from __future__ import annotations
 
-import subprocess
 from itertools import combinations, permutations
 from pathlib import Path
 
 from faults import CLIENTS, CUT, MACHINES, NODES, LinkFault
+from nodes import run
 
 PORT = 9092
-COMMAND_S = 60
 # No machine has this hardware address.
 NOBODY = "02:00:00:00:00:00"
 
@@ -24,14 +23,6 @@ def host(machine: int) -> str:
 def address(node: int) -> str:
     """Returns where a node serves clients."""
     return f"{host(node)}:{PORT}"
-
-
-def run(*words: str) -> str:
-    """Runs a command and returns its output. An error names the command."""
-    done = subprocess.run(words, capture_output=True, text=True, timeout=COMMAND_S)
-    if done.returncode != 0:
-        raise RuntimeError(f"{' '.join(words)}: exit code {done.returncode}: {(done.stderr or done.stdout).strip()}")
-    return done.stdout
 
 
 def _hardware_address(machine: int, other: int) -> str:

@@ -5,12 +5,11 @@ from __future__ import annotations
 import os
 import signal
 import sys
-import time
 import traceback
 from collections.abc import Callable
 from datetime import datetime, timezone
 from pathlib import Path
-from typing import NoReturn, TypeVar
+from typing import NoReturn
 
 from admin import told
 from checker import BEHIND, NO_LEADER
@@ -18,8 +17,6 @@ from faults import NODES
 
 # How long the cluster may take to become whole after a fault. A node that stalled several times may be on probation for 320 s.
 SETTLE_S = 360
-
-Answer = TypeVar("Answer")
 
 
 class Output:
@@ -53,14 +50,6 @@ def run_and_exit(main: Callable[[], int], say: Output, logs: str) -> NoReturn:
     sys.stderr.flush()
     # At once: a client that waits for a node would keep the process.
     os._exit(code)
-
-
-def eventually(ask: Callable[[], Answer], seconds: float = SETTLE_S, pause: float = 0.2) -> Answer:
-    """Repeats a question until the answer is true, or for a while. Returns the last answer."""
-    end = time.monotonic() + seconds
-    while not (answer := ask()) and time.monotonic() < end:
-        time.sleep(pause)
-    return answer
 
 
 def why_not_whole() -> str | None:

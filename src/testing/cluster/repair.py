@@ -15,9 +15,10 @@ from admin import told
 from advice import Action, Advice, after_exit, without_salvage
 from damage import damage, keep_copies, kind_of, partition_of
 from faults import NODES, FileFault, FileKind, Harm
+from faulty_nodes import FaultyNodes
 from network import address
-from nodes import Nodes
-from progress import SETTLE_S, Output, eventually, why_not_whole
+from nodes import BINARY, attempt, wait_for
+from progress import SETTLE_S, Output, why_not_whole
 
 # One damaged file explains a failed write, a salvage and a new format, but no more exits than that.
 EXITS_MAX = 3
@@ -34,7 +35,7 @@ class NotRepaired(Exception):
 class Repairs:
     """Runs the faults of files, one at a time. `intact` is the node whose files are never damaged."""
 
-    def __init__(self, nodes: Nodes, intact: int, topics: tuple[str, ...], copies: Path, say: Output) -> None:
+    def __init__(self, nodes: FaultyNodes, intact: int, topics: tuple[str, ...], copies: Path, say: Output) -> None:
         self.done: Counter[str] = Counter()
         self.actions: Counter[str] = Counter()
         self._nodes, self._intact, self._topics, self._copies, self._say = nodes, intact, topics, copies, say
@@ -53,7 +54,7 @@ class Repairs:
         nodes, node = self._nodes, fault.node
         if self._keep_copies(fault, "recent"):
             time.sleep(COPY_AGE_S)  # The duration of the fault: the files change meanwhile.
-        nodes.stop(fault.stopped, fault.how)
+        nodes.interrupt(fault.stopped, fault.how)
         copies = [self._copies / f"{age}-{node}" for age in ("old", "recent")]
         name, what = damage(nodes.data(node), fault.kind, fault.harm, Random(fault.seed), copies) or ("", "")
         stopped = f"{fault.how.name} for {'all nodes' if fault.stopped == NODES else f'node {node}'}"
@@ -62,18 +63,18 @@ class Repairs:
             self.done[f"{fault.kind.value} {fault.harm.value}"] += 1
         self._exits, nodes.damaged = 0, node
         # The damaged node starts first, so that it is the first candidate in each election.
-        nodes.start([node])
+        nodes.spawn(node)
         for other in fault.stopped:
             if other != node:
                 time.sleep(fault.head_start_s / 2)
-                nodes.start([other])
+                nodes.spawn(other)
         self._await_whole()
         if partition := partition_of(name):
             self._compared.pop(partition, None)
         wrong = self._compare()
         if wrong and kind_of(name) is FileKind.SEGMENT and list(wrong) == [partition]:
             self._say(f"  {wrong[str(partition)]}")
-            if f"{name} is damaged at byte" in nodes.output(node):
+            if f"{name} is damaged at byte" in nodes[node].output():
                 self._await_refetch(str(partition))
             else:
                 self._copy_again(node, name)
@@ -103,7 +104,7 @@ class Repairs:
                 self._follow_advice(damaged, *ended)
             return why_not_whole() is None
 
-        if not eventually(is_whole):
+        if not wait_for(is_whole, SETTLE_S):
             raise NotRepaired(f"the cluster is not whole after {SETTLE_S} s: {why_not_whole()}")
 
     def _follow_advice(self, node: int, code: int, message: str) -> None:
@@ -113,7 +114,7 @@ class Repairs:
         if advice is None or self._exits > EXITS_MAX:
             raise NotRepaired(f"node {node} exits with code {code}, and {'the advice does not help' if advice else 'without advice'}: {message}")
         self._apply(node, advice)
-        self._nodes.start([node])
+        self._nodes.spawn(node)
 
     def _apply(self, node: int, advice: Advice) -> None:
         self._note(advice.action.value)
@@ -125,7 +126,8 @@ class Repairs:
             shutil.rmtree(data / "__cluster_metadata-0")
         elif advice.action is Action.REPLACE:
             shutil.rmtree(data)
-        done = self._nodes.command("log", "salvage", advice.path) if advice.action is Action.SALVAGE else self._nodes.format(node)
+        formatting = ["storage", "format", "--cluster-id", self._nodes.cluster_id, "--config", self._nodes[node].config]
+        done = attempt(BINARY, *(["log", "salvage", advice.path] if advice.action is Action.SALVAGE else formatting))
         self._say(f"  {_output(done)}")
         if done.returncode != 0:
             instead = without_salvage(f"{advice.path}: {done.stderr}")
@@ -136,7 +138,7 @@ class Repairs:
     def _await_refetch(self, partition: str) -> None:
         """A node that has found a damaged segment checks it again after a minute, and then fetches the partition by itself."""
         self._note("wait until the node fetches the partition again")
-        eventually(lambda: self._compare_partition(partition) is None, pause=5)
+        wait_for(lambda: self._compare_partition(partition) is None, SETTLE_S, pause=5)
 
     def _note(self, action: str) -> None:
         self._say(f"  operator: {action}")
@@ -146,12 +148,12 @@ class Repairs:
         """Repairs a segment whose damage the node has not noticed, because startup does not read old records."""
         self._note("verify and remove the partition's directory")
         directory = (self._nodes.data(node) / segment).parent
-        self._nodes.stop([node], SIGTERM)
-        done = self._nodes.command("log", "verify", str(directory))
+        self._nodes.interrupt([node], SIGTERM)
+        done = attempt(BINARY, "log", "verify", directory)
         if done.returncode != 1:
             self._nodes.problems.append(f"coreline log verify does not find the damage of {segment} on node {node}: {_output(done)}")
         shutil.rmtree(directory)
-        self._nodes.start([node])
+        self._nodes.spawn(node)
         self._await_whole()
 
     def _compare(self) -> dict[str, str]:

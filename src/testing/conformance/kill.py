@@ -1,8 +1,8 @@
 """Kills a broker with SIGKILL under load, again and again. Checks that no acknowledged record is lost or duplicated.
 
-    kill.py ROUNDS DATA_DIR PORT COMMAND…
+    kill.py ROUNDS DIRECTORY CORES
 
-COMMAND starts the broker and prints one line when it serves requests. Two producers (librdkafka) write numbered records
+Two producers (librdkafka) write numbered records
 to several partitions all the time and never give up. One is idempotent; the other one may duplicate records, but not
 lose them. At the end, each partition of the idempotent producer must hold exactly 0, 1, 2, … in order, and each partition
 of the other one every acknowledged number. In every third round a third one, idempotent too, is alone with records of
@@ -11,28 +11,20 @@ about 100 KB, one at a time: only so are they written past the journal.
 import json
 import os
 import random
-import signal
-import subprocess
 import sys
 import time
+from pathlib import Path
+from signal import SIGTERM
 
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
+from nodes import Node, reserve_ports
 
-ROUNDS, DATA, PORT, COMMAND = int(sys.argv[1]), sys.argv[2], sys.argv[3], sys.argv[4:]
-BOOTSTRAP = f"127.0.0.1:{PORT}"
+ROUNDS, HOME, CORES = int(sys.argv[1]), Path(sys.argv[2]), sys.argv[3]
+BOOTSTRAP = f"127.0.0.1:{reserve_ports()}"
 PARTITIONS = 6
 SEED = int(os.environ.get("KILL_SEED", time.time_ns() % 1_000_000))
 chance = random.Random(SEED)
-
-
-def start():
-    began = time.monotonic()
-    process = subprocess.Popen(COMMAND, stdout=subprocess.PIPE, stderr=open(f"{DATA}.stderr", "a"))
-    line = process.stdout.readline()
-    if not line:
-        sys.exit(f"the broker did not start: exit code {process.wait()}; see {DATA}.stderr")
-    return process, time.monotonic() - began
 
 
 class Writer:
@@ -107,7 +99,7 @@ def read(topic, partition):
 
 
 def main():
-    broker, _ = start()
+    broker = Node(HOME, "node", f"listeners=PLAINTEXT://{BOOTSTRAP}", f"coreline.cores={CORES}").start()
     admin = AdminClient({"bootstrap.servers": BOOTSTRAP})
     for future in admin.create_topics([NewTopic(f"kill-{name}", PARTITIONS, 1) for name in ("idempotent", "plain", "alone")]).values():
         future.result()
@@ -117,10 +109,10 @@ def main():
     writers, starts = (idempotent, plain, alone), []
     for round_ in range(ROUNDS):
         load({alone: 1} if round_ % 3 == 1 else {idempotent: 50, plain: 20})
-        os.kill(broker.pid, signal.SIGKILL)
-        broker.wait()
-        broker, seconds = start()
-        starts.append(seconds)
+        broker.kill()
+        began = time.monotonic()
+        broker.start()
+        starts.append(time.monotonic() - began)
         if (round_ + 1) % 10 == 0:
             print(f"{round_ + 1} kills, {[writer.acknowledged() for writer in writers]} acknowledged", flush=True)
     for writer in writers:
@@ -137,8 +129,7 @@ def main():
         numbers, offsets = read("kill-plain", p)
         lost += len(plain.acked[p] - set(numbers))
         disordered += offsets != list(range(len(offsets)))
-    broker.terminate()
-    code = broker.wait()
+    code = broker.end(SIGTERM)
     starts.sort()
     failed = [failure for writer in writers for failure in writer.failed]
     print(json.dumps({
@@ -148,7 +139,7 @@ def main():
         "clean stop": code == 0,
     }))
     if lost or doubled or disordered or code or failed:
-        sys.exit(f"FAILED; the data is kept in {DATA}: {failed[:5]}")
+        sys.exit(f"FAILED; the data is kept in {HOME}: {failed[:5]}")
 
 
 main()

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import errno
+import json
 import os
 import shutil
-import signal
 import time
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager
@@ -13,7 +13,8 @@ from pathlib import Path
 
 from confluent_kafka.admin import AdminClient, PartitionMetadata
 from load import Writer, quantile_ms
-from machine import Disk, Node, eventually, new_image, run
+from machine import Disk, Nodes, eventually, new_image
+from nodes import BINARY, attempt, run
 
 REPLICAS = [3, 1, 2]
 TOPICS = ("sick", "healthy")
@@ -56,31 +57,26 @@ def shut_down(disk: Disk) -> Iterator[None]:
 
 
 class Scene:
-    def __init__(self, stack: ExitStack, binary: Path, home: Path, file_system: str) -> None:
+    def __init__(self, stack: ExitStack, home: Path, file_system: str) -> None:
         self._file_system = file_system
         self._sick, healthy = (Disk(stack, home / name, new_image(home / f"{name}.image", file_system)) for name in TOPICS)
-        directories = [[home / "data-1"], [home / "data-2"], [self._sick.path, healthy.path]]
-        self._nodes = [Node(stack, binary, home, number, 3, log_dirs) for number, log_dirs in enumerate(directories, 1)]
-        self._first, self._node = self._nodes[0], self._nodes[2]
-        for node in self._nodes:
-            node.start()
-        for node in self._nodes:
-            node.wait_until_ready()
+        self._nodes = Nodes(stack, home, [home / "data-1"], [home / "data-2"], [self._sick.path, healthy.path])
+        self._first, self._node = self._nodes[1], self._nodes[3]
         self._admin = AdminClient({"bootstrap.servers": self._first.address, "log_level": 0})
         for topic in TOPICS:
-            self._first.tool("topics", "--create", "--topic", topic, "--replica-assignment", "3:1:2", "--config", "min.insync.replicas=2")
+            self._nodes.tool("topics", "--create", "--topic", topic, "--replica-assignment", "3:1:2", "--config", "min.insync.replicas=2")
         self._writers = [Writer(self._first.address, topic, 200) for topic in TOPICS]
         # Both directions, so that each replica moves under load at least once.
         for disks in ((healthy, self._sick), (self._sick, healthy)):
             for topic, disk in zip(TOPICS, disks):
-                self._first.place(topic, REPLICAS, disk.path)
+                self._nodes.place(topic, REPLICAS, disk.path)
 
     def _partition(self, topic: str) -> PartitionMetadata:
         return self._admin.list_topics(topic, timeout=10).topics[topic].partitions[0]
 
     def _heal(self) -> None:
         def leads_all() -> bool:
-            self._first.tool("leader-election", "--election-type", "preferred", "--all-topic-partitions", check=False)
+            attempt("kafka-leader-election", "--bootstrap-server", self._first.address, "--election-type", "preferred", "--all-topic-partitions")
             return all(partition.leader == 3 and len(partition.isrs) == 3 for partition in map(self._partition, TOPICS))
 
         eventually("node 3 is in sync, and leads", leads_all)
@@ -106,46 +102,42 @@ class Scene:
         ended = time.monotonic()
         if needs_restart:
             self._expect_offline()
-            self._node.end(signal.SIGTERM)
+            self._node.stop()
             run("umount", self._sick.path)
             self._sick.mount()
-            self._start()
+            self._node.start()
         self._report(name, (began, ended), handed_over_s)
 
-    def _start(self) -> None:
-        self._node.start()
-        self._node.wait_until_ready()
-
     def _expect_offline(self) -> None:
-        directories = next(broker for broker in self._first.status()["brokers"] if broker["id"] == 3)["directories"]
+        status = json.loads(attempt(BINARY, "status", "--json", "--bootstrap-server", self._first.address).stdout)
+        directories = next(broker for broker in status["brokers"] if broker["id"] == 3)["directories"]
         if [directory["offline"] for directory in directories] != [True, False]:
             raise RuntimeError(f"expected one offline directory: {directories}")
 
     def _remove_and_replace(self) -> None:
-        self._node.end(signal.SIGKILL)
+        self._node.kill()
         run("umount", self._sick.path)
         # As a startup script does.
-        run(self._node.binary, "storage", "format", "--config", self._node.config, "--cluster-id", "disk-test", "--ignore-formatted")
-        self._start()
+        run(BINARY, "storage", "format", "--config", self._node.config, "--cluster-id", self._nodes.cluster_id, "--ignore-formatted")
+        self._node.start()
         eventually("the other disk is in sync", lambda: 3 in self._partition("healthy").isrs)
         self._expect_offline()
         if 3 in self._partition("sick").isrs or any(self._sick.path.iterdir()):
             raise RuntimeError("the mount point was taken for an empty disk")
         new_image(self._sick.image, self._file_system)
         self._sick.mount()
-        run(self._node.binary, "storage", "add-disk", "--config", self._node.config, self._sick.path)
-        self._node.end(signal.SIGTERM)
-        self._start()
+        run(BINARY, "storage", "add-disk", "--config", self._node.config, self._sick.path)
+        self._node.stop()
+        self._node.start()
         self._heal()
         if not (self._sick.path / "sick-0").is_dir():
             raise RuntimeError("the new disk was not filled")
 
     def _replace_metadata(self) -> None:
-        metadata = self._node.config.with_name("metadata-3")
-        self._node.end(signal.SIGKILL)
-        shutil.rmtree(metadata)
-        run(self._node.binary, "storage", "add-disk", "--config", self._node.config, metadata)
-        self._start()
+        self._node.kill()
+        shutil.rmtree(self._node.data)
+        run(BINARY, "storage", "add-disk", "--config", self._node.config, self._node.data)
+        self._node.start()
         self._heal()
 
     def play(self) -> None:
@@ -163,11 +155,11 @@ class Scene:
         # Node 3 leads, so these are its replicas.
         self._heal()
         records = sum(writer.check() for writer in self._writers)
-        self._node.end(signal.SIGTERM)
-        run(self._node.binary, "log", "verify", self._node.config.with_name("metadata-3"))
+        self._node.stop()
+        run(BINARY, "log", "verify", self._node.data)
         print(f"{self._file_system}: this disk and that of the metadata were also replaced; {records} records, none lost or duplicated", flush=True)
 
 
-def play(stack: ExitStack, binary: Path, home: Path, file_system: str) -> None:
+def play(stack: ExitStack, home: Path, file_system: str) -> None:
     print("| File system | Fault | New leader after | Sick disk: maximum | Other disk: p99 | Other disk: maximum |", flush=True)
-    Scene(stack, binary, home, file_system).play()
+    Scene(stack, home, file_system).play()

@@ -1,4 +1,4 @@
-"""main.py HOME BINARY PART…: see scripts/tests/disks, which runs this in network and mount namespaces of its own."""
+"""main.py HOME PART…: see scripts/tests/disks, which runs this in network and mount namespaces of its own."""
 
 from __future__ import annotations
 
@@ -10,10 +10,10 @@ from pathlib import Path
 import faults
 import slow
 import tools
-from machine import run
+from nodes import run
 
 
-def main(home: Path, binary: Path, parts: list[str]) -> None:
+def main(home: Path, parts: list[str]) -> None:
     # A frozen file system must be thawed, however the test ends.
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     run("ip", "link", "set", "lo", "up")
@@ -21,12 +21,12 @@ def main(home: Path, binary: Path, parts: list[str]) -> None:
         (home / part).mkdir()
         with ExitStack() as stack:
             if part == "slow":
-                slow.measure(stack, binary, home / part)
+                slow.measure(stack, home / part)
             elif part == "tools":
-                tools.compare(stack, binary, home / part)
+                tools.compare(stack, home / part)
             else:
-                faults.play(stack, binary, home / part, part)
+                faults.play(stack, home / part, part)
 
 
 if __name__ == "__main__":
-    main(Path(sys.argv[1]), Path(sys.argv[2]), sys.argv[3:])
+    main(Path(sys.argv[1]), sys.argv[2:])

@@ -9,7 +9,8 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from load import Writer, quantile_ms
-from machine import Disk, Node, eventually, new_image, run
+from machine import Disk, Nodes, eventually, new_image
+from nodes import attempt, run
 
 ROUNDS, PERIOD_S, RATE = 6, 3, 500
 RATIO_MAX = 1.2
@@ -24,28 +25,26 @@ def _write(servers: str, topic: str) -> list[tuple[float, float]]:
     return writer.times
 
 
-def measure(stack: ExitStack, binary: Path, home: Path) -> None:
+def measure(stack: ExitStack, home: Path) -> None:
     flag, served = home / "is-slow", home / "fuse"
     served.mkdir()
     # In memory: on one real disk, a flush of either image would wait for the writes to the other.
     images = home / "images"
     images.mkdir()
     run("mount", "-t", "tmpfs", "-o", "size=2g", "images", images)
-    stack.callback(run, "umount", "--lazy", images, check=False)
+    stack.callback(attempt, "umount", "--lazy", images)
     server = subprocess.Popen([home.with_name("slow-file"), new_image(images / "slow.image", "ext4"), flag, served])
     stack.callback(server.wait)
-    stack.callback(run, "umount", "--lazy", served, check=False)
+    stack.callback(attempt, "umount", "--lazy", served)
     eventually("the file is served", (served / "disk").exists)
     disks = [Disk(stack, home / "slow", served / "disk"), Disk(stack, home / "healthy", new_image(images / "healthy.image", "ext4"))]
-    node = Node(stack, binary, home, 1, 1, [disk.path for disk in disks])
-    node.start()
-    node.wait_until_ready()
+    nodes = Nodes(stack, home, [disk.path for disk in disks])
     for disk in disks:
-        node.tool("topics", "--create", "--topic", disk.path.name, "--config", "segment.bytes=1073741824")
-        node.place(disk.path.name, [1], disk.path)
+        nodes.tool("topics", "--create", "--topic", disk.path.name, "--config", "segment.bytes=1073741824")
+        nodes.place(disk.path.name, [1], disk.path)
     # A process for each, so that a burst of acknowledgements for one does not hold up the other.
     pool = stack.enter_context(ProcessPoolExecutor(len(disks)))
-    writing = [pool.submit(_write, node.address, disk.path.name) for disk in disks]
+    writing = [pool.submit(_write, nodes.servers, disk.path.name) for disk in disks]
     time.sleep(PERIOD_S)
     spans: dict[bool, list[tuple[float, float]]] = {False: [], True: []}
     for is_slow in (True, False) * ROUNDS:

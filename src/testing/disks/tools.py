@@ -6,11 +6,11 @@ import difflib
 import json
 import os
 import re
-import subprocess
 from contextlib import ExitStack
 from pathlib import Path
 
-from machine import PATIENCE_S, Node, eventually, run
+from machine import PATIENCE_S, Nodes, eventually
+from nodes import attempt, reserve_ports, run
 
 KAFKA = Path(__file__).resolve().parents[3] / "scripts" / "kafka"
 REASSIGN = "org.apache.kafka.tools.reassign.ReassignPartitionsCommand"
@@ -22,8 +22,7 @@ class Observer:
         self.lines: list[str] = []
 
     def _tool(self, name: str, *arguments: str | Path) -> str:
-        command = [KAFKA, "tool", name, "--bootstrap-server", self._address, *arguments]
-        done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=PATIENCE_S)
+        done = attempt(KAFKA, "tool", name, "--bootstrap-server", self._address, *arguments, seconds=PATIENCE_S)
         # Only the class of an exception: the sentence beside an error code is each broker's own.
         errors = sorted(set(re.findall(r"errors\.(\w+Exception)", done.stdout + done.stderr)))
         return (f"exit code {done.returncode}: {errors}" if done.returncode else done.stdout).replace(str(self._root), "")
@@ -75,17 +74,15 @@ class Observer:
         return self.lines
 
 
-def compare(stack: ExitStack, binary: Path, home: Path) -> None:
+def compare(stack: ExitStack, home: Path) -> None:
     ours, theirs = home / "coreline", home / "kafka"
-    node = Node(stack, binary, home, 1, 1, [ours / "a", ours / "b"])
-    node.start()
-    node.wait_until_ready()
+    nodes, port = Nodes(stack, home, [ours / "a", ours / "b"]), reserve_ports(2)
     os.environ.update(KAFKA_NODE="disk-test", KAFKA_QUICK="1")
-    stack.callback(run, KAFKA, "stop", check=False)
-    run(KAFKA, "start", "9292", f"log.dirs={theirs / 'a'},{theirs / 'b'}")
+    stack.callback(attempt, KAFKA, "stop")
+    run(KAFKA, "start", port, f"log.dirs={theirs / 'a'},{theirs / 'b'}")
     version = run(KAFKA, "version").strip()
     can_cordon = [int(part) for part in version.split(".")[:2]] >= [4, 3]
-    expected, found = Observer("127.0.0.1:9292", theirs).observe(can_cordon), Observer(node.address, ours).observe(can_cordon)
+    expected, found = Observer(f"127.0.0.1:{port}", theirs).observe(can_cordon), Observer(nodes.servers, ours).observe(can_cordon)
     if expected != found:
         raise RuntimeError("\n".join(difflib.unified_diff(expected, found, "Kafka", "Coreline", lineterm="", n=20)))
     print(f"Kafka's tools print the same {len(found)} lines for Kafka {version} and for Coreline", flush=True)

@@ -1,6 +1,6 @@
 """Runs the tutorial in one shell, as a reader would. `scripts/tests/getting-started` prepares the arguments.
 
-Only the two ports differ from the page. The block that builds Coreline is replaced by the given binary.
+Only the two ports differ from the page. The block that builds Coreline is replaced by CORELINE_BIN.
 """
 
 import argparse
@@ -10,22 +10,16 @@ import re
 import shlex
 import shutil
 import signal
-import socket
 import subprocess
 import sys
 from pathlib import Path
 
+from nodes import BINARY, reserve_ports
 from page import Command, difference, parse
 
 TOP = Path(__file__).resolve().parents[3]
 PAGE = TOP / "src/docs/getting-started.md"
 TIMEOUT_S = 600
-
-
-def free_ports(first: int | None) -> list[int]:
-    """Returns two ports that are free now: `first` and the next one, or any two."""
-    with socket.create_server(("127.0.0.1", first or 0)) as one, socket.create_server(("127.0.0.1", first + 1 if first else 0)) as two:
-        return [one.getsockname()[1], two.getsockname()[1]]
 
 
 def reuse_installation(command: Command, work: Path, jars: Path, venv: Path) -> None:
@@ -88,18 +82,16 @@ def problems(commands: list[Command], work: Path, failure: str | None) -> list[s
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("binary", type=Path)
     parser.add_argument("work", type=Path, help="a directory that does not exist yet")
     parser.add_argument("--reuse", nargs=2, type=Path, metavar=("JARS", "VENV"), help="use these instead of running the install blocks")
-    parser.add_argument("--port", type=int, help="the first of two ports; by default any that are free")
     arguments = parser.parse_args()
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("terminated"))
 
-    ports = dict(zip(("9092", "8081"), free_ports(arguments.port)))
+    ports = {"9092": reserve_ports(), "8081": reserve_ports()}
     tutorial = parse(re.sub(r"(?<=127\.0\.0\.1:)\d+", lambda port: str(ports[port[0]]), PAGE.read_text()))
     work = arguments.work.resolve()
     (work / "bin").mkdir(parents=True)
-    (work / "bin/coreline").symlink_to(arguments.binary.resolve(strict=True))
+    (work / "bin/coreline").symlink_to(Path(BINARY).resolve(strict=True))
     for name, text in tutorial.files.items():
         (work / name).write_text(text)
 

@@ -14,7 +14,7 @@ class Off(unittest.TestCase):
     def test_the_proxy_is_off_by_default(self):
         node = Node()
         self.addCleanup(node.close)
-        node.config.write_text(node.config.read_text().replace("coreline.http.proxy=true\n", ""))
+        node.configure({"coreline.http.proxy": None})
         http = node.start().http
         self.assertEqual([http.send("POST", "/topics/t", ONE, JSON).status, http.send("GET", "/openapi.json").status], [404, 404])
         self.assertEqual(node.run("topic", "list"), "")

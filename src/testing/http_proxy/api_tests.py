@@ -8,7 +8,7 @@ import unittest
 from pathlib import Path
 
 from confluent_kafka import Consumer, Producer
-from node import PATIENCE_S, Node, eventually, media_type
+from node import PATIENCE_S, Node, eventually, media_type, stored
 
 JSON = media_type("json")
 node = http = v3 = None
@@ -53,8 +53,8 @@ class Produce(unittest.TestCase):
         http.create_topic("digits")
         body = '{"records": [{"key": "k", "value": {"b": 1.10, "a": 12345678901234567890123}}, {"value": null}]}'
         self.assertEqual([result["offset"] for result in http.ok("POST", "/topics/digits", body, JSON)["offsets"]], [0, 1])
-        stored = [(record["key"], record["value"]) for record in node.records("digits")]
-        self.assertEqual(stored, [('"k"', '{"b":1.10,"a":12345678901234567890123}'), (None, None)])
+        found = [(record["key"], record["value"]) for record in stored(node, "digits")]
+        self.assertEqual(found, [('"k"', '{"b":1.10,"a":12345678901234567890123}'), (None, None)])
 
     def test_keys_select_the_same_partitions_as_in_java(self):
         http.create_topic("keys", 7)
@@ -72,7 +72,7 @@ class Produce(unittest.TestCase):
         response = http.send("POST", "/topics/results", {"records": records}, JSON)
         self.assertEqual((response.status, [result["offset"] for result in response.json["offsets"]]), (207, [0, None, 1, None, None, 2]))
         self.assertIn("MESSAGE_TOO_LARGE", response.json["offsets"][3]["error"])
-        self.assertEqual([record["key"] for record in node.records("results")], ["0", "2", "5"])
+        self.assertEqual([record["key"] for record in stored(node, "results")], ["0", "2", "5"])
 
     def test_errors_have_the_codes_of_confluent(self):
         http.create_topic("errors")
@@ -84,7 +84,7 @@ class Produce(unittest.TestCase):
         self.assertEqual(http.send("POST", f"{v3}/topics/missing/records", {}).error, (404, 40403))
         self.assertEqual(http.send("POST", "/v3/clusters/other/topics/errors/records", {}).error, (404, 404))
         self.assertEqual(http.send("POST", "/topics/errors", one, JSON, {"Origin": "http://example.org"}).error, (403, 40301))
-        self.assertEqual(node.records("errors"), [])
+        self.assertEqual(stored(node, "errors"), [])
 
     def test_version_3_has_headers_timestamps_and_batches(self):
         http.create_topic("three")
@@ -95,7 +95,7 @@ class Produce(unittest.TestCase):
         entries = [{"id": "bad", "value": {"type": "BINARY", "data": "*"}}, {"id": "good", "value": {"type": "JSON", "data": [1]}}]
         batch = http.send("POST", f"{v3}/topics/three/records:batch", {"entries": entries}).json
         self.assertEqual([[entry["id"] for entry in batch[kind]] for kind in ("successes", "failures")], [["good"], ["bad"]])
-        first, second = node.records("three")
+        first, second = stored(node, "three")
         self.assertEqual((first["headers"], first["timestamp"], first["value"], second["value"]), ({"h": "1"}, 1577836800000, "é", "[1]"))
 
     def test_a_stream_reports_each_record_before_the_next_is_sent(self):
@@ -296,4 +296,4 @@ class Clients(unittest.TestCase):
     def test_node_with_fetch_and_eventsource(self):
         http.create_topic("javascript", 2)
         subprocess.run(["node", Path(__file__).with_name("client.js"), f"http://{http.address}", "javascript"], check=True, timeout=PATIENCE_S)
-        self.assertEqual(len(node.records("javascript")), 3)
+        self.assertEqual(len(stored(node, "javascript")), 3)

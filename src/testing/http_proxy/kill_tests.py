@@ -9,7 +9,7 @@ import unittest
 from concurrent.futures import ThreadPoolExecutor
 from http.client import HTTPException
 
-from node import Node, eventually, media_type
+from node import Node, eventually, media_type, stored
 
 TOPIC = "load"
 PARTITIONS = 3
@@ -58,8 +58,8 @@ class Load:
             producer.result()
 
     def lost(self, node):
-        stored = {(record["partition"], record["offset"], record["value"]) for record in node.records(TOPIC)}
-        return [(partition, offset) for partition, offset, value in self.acknowledged if (partition, offset, value) not in stored]
+        found = {(record["partition"], record["offset"], record["value"]) for record in stored(node, TOPIC)}
+        return [(partition, offset) for partition, offset, value in self.acknowledged if (partition, offset, value) not in found]
 
 
 class Kills(unittest.TestCase):

@@ -2,6 +2,7 @@
 
 import json
 import os
+import shutil
 import subprocess
 import sys
 import unittest
@@ -10,7 +11,8 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from kill_tests import PARTITIONS, TOPIC, Load
-from node import Node, cluster, eventually, media_type
+from node import DEFAULTS, Http, Node, eventually, media_type, new_home, stored
+from nodes import Cluster
 
 # The kernel's limit counts thread stacks and buffers that are never touched, so the resident memory has a lower one.
 DATA_LIMIT = 1536 << 20
@@ -27,8 +29,9 @@ class Capped(unittest.TestCase):
 
     def tearDown(self):
         self.http.produce("afterwards", [1])
-        print(f"\npeak resident memory: {self.node.peak_mib()} MiB")
-        self.assertLess(self.node.peak_mib(), RESIDENT_MIB_MAX)
+        peak_mib = self.node.process_status("VmHWM") >> 10
+        print(f"\npeak resident memory: {peak_mib} MiB")
+        self.assertLess(peak_mib, RESIDENT_MIB_MAX)
 
     def test_requests_generated_from_the_description(self):
         self.http.produce("t", [1, 2], 0)
@@ -103,19 +106,19 @@ class Go(unittest.TestCase):
         self.addCleanup(node.close)
         http = node.start().http
         subprocess.run(["go", "run", Path(__file__).with_name("client.go"), f"http://{http.address}{http.v3()}/topics/go/records", str(count)], check=True)
-        self.assertEqual([record["value"] for record in node.records("go")], [str(n) for n in range(count)])
+        self.assertEqual([record["value"] for record in stored(node, "go")], [str(n) for n in range(count)])
 
 
-class Cluster(unittest.TestCase):
+class ThreeNodes(unittest.TestCase):
     def test_producers_and_a_consumer_outlast_a_broker(self):
-        nodes, load = cluster(), Load()
-        for node in nodes:
-            self.addCleanup(node.close)
-            node.spawn()
-        for node in nodes:
-            node.wait_until_ready()
-        http = nodes[0].http
-        eventually("3 brokers", lambda: len(http.ok("GET", "/brokers")["brokers"]) == 3)
+        cluster, load = Cluster(new_home(), DEFAULTS, "default.replication.factor=3", "min.insync.replicas=2"), Load()
+        self.addCleanup(shutil.rmtree, cluster.home)
+        self.addCleanup(cluster.close)
+        self.addCleanup(cluster.check_running)
+        cluster.format(1, 2, 3)
+        cluster.start(1, 2, 3)
+        http, *_ = clients = [Http(node.http_address) for node in cluster.nodes.values()]
+        self.assertEqual(len(http.ok("GET", "/brokers")["brokers"]), 3)
         http.create_topic(TOPIC, PARTITIONS)
         # Each of the 3 partitions of __consumer_offsets has one of these groups, so one coordinator fails.
         consumers = [http.consumer(group, [TOPIC]) for group in "abc"]
@@ -130,12 +133,12 @@ class Cluster(unittest.TestCase):
 
         def fail_over():
             read()
-            nodes[2].kill()
+            cluster.kill(3)
             eventually("new leaders", lambda: all(partition["leader"] in (1, 2) for partition in http.ok("GET", f"/topics/{TOPIC}/partitions")))
             load.progress()
 
-        load.during([node.http for node in nodes], fail_over)
-        self.assertEqual(load.lost(nodes[1]), [])
+        load.during(clients, fail_over)
+        self.assertEqual(load.lost(cluster[2]), [])
         eventually("all records", lambda: read() or all(set(found) >= set(load.acknowledged) for found in records.values()))
         for consumer in consumers:
             self.assertEqual(len(records[consumer]), len(set(records[consumer])))

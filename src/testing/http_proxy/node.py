@@ -4,22 +4,20 @@ import base64
 import http.client
 import json
 import os
-import re
 import shutil
-import socket
-import subprocess
 import tempfile
-import time
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
+
+import nodes
 
 V2 = "application/vnd.kafka.v2+json"
 # Anything that takes longer hangs.
 PATIENCE_S = 60
 DEFAULTS = {
-    "listeners": "PLAINTEXT://127.0.0.1:0",
     "coreline.http.listener": "127.0.0.1:0",
     "coreline.http.proxy": "true",
     "coreline.cores": "1",
@@ -30,20 +28,11 @@ DEFAULTS = {
     "group.consumer.heartbeat.interval.ms": "100",
 }
 
-T = TypeVar("T")
+eventually = partial(nodes.until, seconds=PATIENCE_S, pause=0.02)
 
 
 def media_type(format: str) -> str:
     return f"application/vnd.kafka.{format}.v2+json"
-
-
-def eventually(what: str, attempt: Callable[[], T | None]) -> T:
-    """Returns the first result that is not empty."""
-    deadline = time.monotonic() + PATIENCE_S
-    while not (result := attempt()):
-        assert time.monotonic() < deadline, f"timed out waiting for {what}"
-        time.sleep(0.02)
-    return result
 
 
 @dataclass
@@ -121,73 +110,29 @@ class Http:
         return records
 
 
-class Node:
-    """A node in a temporary directory. `launcher` is a command that runs the binary, such as taskset."""
+def new_home() -> Path:
+    return Path(tempfile.mkdtemp(prefix="http-proxy-", dir=os.environ["CORELINE_TEST_DIR"]))
+
+
+def stored(node: nodes.Node, topic: str) -> list[Any]:
+    """Reads a topic with the native protocol."""
+    return [json.loads(line) for line in node.run("consume", topic, "--exit", "--json").split("\n") if line]
+
+
+class Node(nodes.Node):
+    """A single node in a temporary directory."""
 
     def __init__(self, settings: dict[str, str] | None = None, launcher: Sequence[str] = ()) -> None:
-        self.binary, self.launcher = os.environ["CORELINE_BIN"], launcher
-        self.home = Path(tempfile.mkdtemp(prefix="http-proxy-", dir=os.environ["CORELINE_TEST_DIR"]))
-        self.config = self.home / "server.properties"
-        lines = {**DEFAULTS, "log.dirs": str(self.home / "data"), **(settings or {})}
-        self.config.write_text("".join(f"{name}={value}\n" for name, value in lines.items()))
-        self.process: subprocess.Popen[str] | None = None
+        self.home = new_home()
+        super().__init__(self.home, "node", DEFAULTS, settings or {})
+        self.launcher = launcher
 
-    def spawn(self) -> None:
-        with (self.home / "log").open("a") as log:
-            self.process = subprocess.Popen([*self.launcher, self.binary, "start", "--config", str(self.config)], stdout=subprocess.PIPE, stderr=log, text=True)
-        self.pid = self.process.pid
-
-    def wait_until_ready(self) -> None:
-        assert self.process and self.process.stdout
-        ready = re.search(r" ready on (\S+) .* http=(\S+)", self.process.stdout.readline())
-        assert ready, (self.home / "log").read_text()
-        self.address, self.http = ready[1], Http(ready[2])
-
-    def start(self) -> "Node":
-        self.spawn()
-        self.wait_until_ready()
-        return self
-
-    def kill(self) -> None:
-        """Sends SIGKILL. Fails if the node has ended by itself."""
-        process, self.process = self.process, None
-        if process:
-            code = process.poll()
-            process.kill()
-            process.communicate()
-            assert code is None, f"the node has exited with {code}:\n{(self.home / 'log').read_text()[-3000:]}"
+    @property
+    def http(self) -> Http:
+        return Http(self.http_address)
 
     def close(self) -> None:
-        self.kill()
+        """Fails if the node has ended by itself."""
+        if self.process:
+            self.kill()
         shutil.rmtree(self.home)
-
-    def run(self, *arguments: str) -> str:
-        """Runs a `coreline` command against the node."""
-        return subprocess.check_output([self.binary, *arguments, "--bootstrap-server", self.address], text=True, timeout=PATIENCE_S)
-
-    def records(self, topic: str) -> list[Any]:
-        """Reads a topic with the native protocol."""
-        return [json.loads(line) for line in self.run("consume", topic, "--exit", "--json").split("\n") if line]
-
-    def peak_mib(self) -> int:
-        return int(Path(f"/proc/{self.pid}/status").read_text().split("VmHWM:")[1].split()[0]) >> 10
-
-
-def cluster() -> list[Node]:
-    """Returns 3 formatted nodes that replicate every topic, and have not started."""
-    sockets = [socket.create_server(("127.0.0.1", 0)) for _ in range(6)]
-    ports = [one.getsockname()[1] for one in sockets]
-    for one in sockets:
-        one.close()
-    common = {
-        "process.roles": "broker,controller",
-        "controller.quorum.voters": ",".join(f"{n + 1}@127.0.0.1:{ports[n]}" for n in range(3)),
-        "controller.listener.names": "CONTROLLER",
-        "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT",
-        "default.replication.factor": "3",
-        "min.insync.replicas": "2",
-    }
-    nodes = [Node({**common, "node.id": str(n + 1), "listeners": f"PLAINTEXT://127.0.0.1:{ports[n + 3]},CONTROLLER://127.0.0.1:{ports[n]}"}) for n in range(3)]
-    for node in nodes:
-        subprocess.check_output([node.binary, "storage", "format", "-t", "ZMsaPwx1Q-eccSqev02kRA", "-c", str(node.config)], stderr=subprocess.STDOUT)
-    return nodes

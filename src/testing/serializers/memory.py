@@ -3,7 +3,6 @@
 Usage: memory.py BINARY
 """
 
-import re
 import sys
 import time
 from collections.abc import Callable, Iterator
@@ -42,10 +41,6 @@ def schema(around: str, declaration: Callable[[int], str]) -> str:
     return 'syntax = "proto3";' + around % "".join(parts)
 
 
-def kilobytes(broker: Broker, name: str) -> int:
-    return int(re.findall(rf"{name}:\s*(\d+)", Path(f"/proc/{broker.pid}/status").read_text())[0])
-
-
 def register(broker: Broker, subject: str, text: str) -> None:
     status, answer = broker.call("POST", f"/subjects/{subject}/versions", {"schemaType": "PROTOBUF", "schema": text})
     if status != 200:
@@ -59,9 +54,9 @@ def main(binary: str) -> int:
         with started(binary) as broker:
             register(broker, "small", 'syntax = "proto3"; option java_package = "a"; message M {}')
             Path(f"/proc/{broker.pid}/clear_refs").write_text("5")  # resets the peak
-            before, began = kilobytes(broker, "VmRSS"), time.monotonic()
+            before, began = broker.process_status("VmRSS"), time.monotonic()
             register(broker, "large", text)
-            growth, seconds = (kilobytes(broker, "VmHWM") - before) * 1024 / 1e6, time.monotonic() - began
+            growth, seconds = (broker.process_status("VmHWM") - before) * 1024 / 1e6, time.monotonic() - began
         is_too_much = growth > (MAPS_GROWTH_MB_MAX if name == "maps" else GROWTH_MB_MAX)
         failed += is_too_much
         print(f"{'FAIL' if is_too_much else 'ok'} {name}: {len(text) // 1000} KB take {growth:.0f} MB and {seconds:.2f} s")

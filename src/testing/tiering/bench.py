@@ -1,4 +1,4 @@
-"""Measures tiered storage: bench.py BINARY DIRECTORY PART…. See scripts/bench/tier.
+"""Measures tiered storage: bench.py DIRECTORY PART…. See scripts/bench/tier.
 
 The shard of the measured broker has the first CPU. The store and the clients share the others, where those that only make load have the lowest priority.
 """
@@ -12,7 +12,6 @@ import subprocess
 import sys
 import threading
 import time
-import urllib.request
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -22,9 +21,10 @@ from confluent_kafka import Consumer, TopicPartition
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewTopic
 from crc32c import crc32c
 from mock import Mock
-from stores import KEY, PREFIX, SECRET, free_port, serve, until
+from nodes import BINARY, Cluster, http_get, run, until
+from stores import KEY, PREFIX, SECRET, serve
 
-BINARY, HOME = sys.argv[1], Path(sys.argv[2])
+HOME = Path(sys.argv[1])
 MIB = 1 << 20
 SIZE = int(os.environ.get("MIB", 4096)) * MIB
 RECORD = 16 << 10
@@ -46,62 +46,38 @@ def in_background(work: Callable[[], Any]) -> Any:
     return ThreadPoolExecutor(1).submit(lowered)
 
 
-class Cluster:
+class Measured(Cluster):
     """Node 1 is the controller and the measured broker. Node 2 is started on demand."""
 
     def __init__(self) -> None:
         shutil.rmtree(HOME, ignore_errors=True)
         HOME.mkdir(parents=True)
         self.store = Mock()
-        self.store_port, self.controller = in_background(lambda: serve(self.store.respond, None)).result(), free_port()
-        self.ports = {n: (free_port(), free_port()) for n in (1, 2)}
-        self.server = f"127.0.0.1:{self.ports[1][0]}"
-        self.client = {"bootstrap.servers": self.server, "log_level": 0, "reconnect.backoff.max.ms": 100}
-        self.processes: dict[int, subprocess.Popen[bytes]] = {}
-        self.start(1)
-        self.admin = AdminClient(self.client)
-
-    def start(self, n: int, quota: int | None = None) -> None:
         settings = {
-            "node.id": n,
-            "process.roles": "broker,controller" if n == 1 else "broker",
-            "listeners": f"PLAINTEXT://127.0.0.1:{self.ports[n][0]}" + (f",CONTROLLER://127.0.0.1:{self.controller}" if n == 1 else ""),
-            "controller.listener.names": "CONTROLLER",
-            "controller.quorum.voters": f"1@127.0.0.1:{self.controller}",
-            "log.dirs": f"node{n}",
-            "coreline.cores": f"{CPUS[(n - 1) % len(CPUS)]},",
-            "coreline.http.listener": f"127.0.0.1:{self.ports[n][1]}",
             **{f"coreline.{name}.bytes": 64 * MIB for name in ("journal", "unflushed", "cache")},
             "log.segment.bytes": 32 * MIB,
             "log.segment.delete.delay.ms": 0,
             "log.retention.ms": -1,
             "remote.log.manager.task.interval.ms": 100,
             PREFIX + "url": "s3://tiers",
-            PREFIX + "endpoint": f"http://127.0.0.1:{self.store_port}",
+            PREFIX + "endpoint": f"http://127.0.0.1:{in_background(lambda: serve(self.store.respond, None)).result()}",
             PREFIX + "access.key.id": KEY,
             PREFIX + "secret.access.key": SECRET,
-            **{f"remote.log.manager.{kind}.max.bytes.per.second": quota for kind in ("copy", "fetch") if quota},
         }
-        (HOME / f"{n}.properties").write_text("".join(f"{key}={value}\n" for key, value in settings.items()))
-        run("storage", "format", "--config", f"{n}.properties", "--cluster-id", "dGllcmVkLXN0b3JhZ2UtMQ", "--ignore-formatted")
-        command = ["taskset", "-c", ",".join(map(str, CPUS)), BINARY, "start", "--config", f"{n}.properties"]
-        process = self.processes[n] = subprocess.Popen(command, cwd=HOME, stdout=subprocess.PIPE, stderr=(HOME / f"{n}.log").open("a"))
-        assert process.stdout and process.stdout.readline(), (HOME / f"{n}.log").read_text()[-2000:]
-
-    def stop(self, n: int) -> None:
-        self.processes[n].terminate()
-        self.processes.pop(n).wait()
-
-    def close(self) -> None:
-        for process in self.processes.values():
-            process.kill()
-            process.wait()
-        self.store.objects.clear()
+        super().__init__(HOME, settings, brokers=[1, 2], controllers=[1])
+        for n, node in self.nodes.items():
+            node.configure({"coreline.cores": f"{CPUS[(n - 1) % len(CPUS)]},", "coreline.http.listener": self.address(n, 2)})
+            node.launcher = ["taskset", "-c", ",".join(map(str, CPUS))]
+        self.server = self.address(1)
+        self.client = {"bootstrap.servers": self.server, "log_level": 0, "reconnect.backoff.max.ms": 100}
+        self.format(1, 2)
+        self.start(1)
+        self.admin = AdminClient(self.client)
 
     def bench(self, mode: str, topic: str, *options: object) -> Any:
         result = HOME / f"{threading.get_ident()}.json"
         result.unlink(missing_ok=True)
-        run("bench", mode, "--bootstrap-server", self.server, "--topic", topic, "--json", result, *options)
+        run(BINARY, "bench", mode, "--bootstrap-server", self.server, "--topic", topic, "--json", result, *options, seconds=240)
         return json.loads(result.read_text())
 
     def create(self, topic: str, settings: dict[str, str], partitions: int = 1) -> None:
@@ -116,7 +92,7 @@ class Cluster:
         future.result(60)
 
     def offsets(self, topic: str, which: str) -> list[int]:
-        lines = run("--bootstrap-server", self.server, "--topic", topic, "--time", which, name="kafka-get-offsets").split()
+        lines = run("kafka-get-offsets", "--bootstrap-server", self.server, "--topic", topic, "--time", which).split()
         return [int(line.split(":")[2]) for line in lines]
 
     def cold_topic(self, topic: str, size: int, record: int = RECORD, partitions: int = 1) -> int:
@@ -128,22 +104,16 @@ class Cluster:
         return self.metric("remotelogsizebytes", topic)
 
     def metric(self, name: str, topic: str) -> int:
-        page = urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"http://127.0.0.1:{self.ports[1][1]}/metrics", timeout=60).read().decode()
+        page = http_get(self.address(1, 2), "/metrics")
         lines = (line for line in page.splitlines() if line.startswith(f"kafka_server_brokertopicmetrics_{name}") and f'topic="{topic}"' in line)
         return sum(int(float(line.split()[-1])) for line in lines)
-
-
-def run(*words: object, name: str = "coreline") -> str:
-    done = subprocess.run([name, *map(str, words)], executable=BINARY, capture_output=True, text=True, errors="replace", timeout=240, cwd=HOME)
-    assert done.returncode == 0, done.stderr
-    return done.stdout
 
 
 def show(what: str, figure: str, goal: str) -> None:
     print(f"{what}: {figure} (goal: {goal})", flush=True)
 
 
-def reads(cluster: Cluster) -> None:
+def reads(cluster: Measured) -> None:
     store, size = cluster.store, cluster.cold_topic("long", 2 * SIZE)
     rates = []
     for store.delay in (0, DELAY):
@@ -155,7 +125,7 @@ def reads(cluster: Cluster) -> None:
         "at least 80%",
     )
     whole, store.read_bytes, before = store.read_bytes / size, 0, cluster.metric("bytesout", "long")
-    run("consume", "long", "--bootstrap-server", cluster.server, "--offset", "beginning", "--max-messages", 50 * MIB // RECORD)
+    cluster[1].run("consume", "long", "--offset", "beginning", "--max-messages", 50 * MIB // RECORD)
     time.sleep(1)
     part = store.read_bytes / (cluster.metric("bytesout", "long") - before)
     show("bytes downloaded per byte served", f"{whole:.2f} for the whole log, {part:.2f} for its first 50 MiB", "at most 1.2")
@@ -167,7 +137,7 @@ def reads(cluster: Cluster) -> None:
     show("downloads for 10 consumers of one range", f"{store.read_bytes / size:.2f}", "1")
 
 
-def partitions(cluster: Cluster) -> None:
+def partitions(cluster: Measured) -> None:
     size = cluster.cold_topic("wide", SIZE // 2, partitions=100)
     ends, positions, slowest = cluster.offsets("wide", "latest"), [0] * 100, None
     cluster.store.delay, began = DELAY, time.monotonic()
@@ -186,7 +156,7 @@ def partitions(cluster: Cluster) -> None:
     show("100 cold partitions, 50 ms per request", figure, "they advance together")
 
 
-def latency(cluster: Cluster) -> None:
+def latency(cluster: Measured) -> None:
     store, seconds = cluster.store, 3
     cluster.cold_topic("old", SIZE // 8)
     cluster.create("live", {"remote.storage.enable": "true"})
@@ -222,7 +192,8 @@ def latency(cluster: Cluster) -> None:
     store.discards_data = True
     for quota in (None, QUOTA):
         cluster.stop(1)
-        cluster.start(1, quota)
+        cluster[1].configure({f"remote.log.manager.{kind}.max.bytes.per.second": quota for kind in ("copy", "fetch")})
+        cluster.start(1)
         p99()
         rounds = [(p99(), *beside_tiering()) for _ in range(5)]
         alone, loaded, uploads, downloads = map(statistics.median, zip(*rounds, strict=True))
@@ -260,7 +231,7 @@ def write_history(store: Mock, key: str, count: int) -> None:
     store.put(key, sealed(head + struct.pack(">I", len(entries)) + b"".join(entries) + struct.pack(">I", 0)))
 
 
-def history(cluster: Cluster) -> None:
+def history(cluster: Measured) -> None:
     store = cluster.store
     cluster.cold_topic("history", 16 * 1_100_000, record=16)
     [key] = [key for key in store.objects if key.endswith("/manifest")]
@@ -272,25 +243,24 @@ def history(cluster: Cluster) -> None:
         store.deletions, times = 0, []
         for is_last in (False, False, True):
             began = time.monotonic()
-            cluster.start(1)
+            cluster[1].start()
             assert cluster.offsets("history", "earliest") == [0]
             times.append(time.monotonic() - began)
             if is_last:
                 until("the broker has searched all objects for orphans", lambda orphan=orphan: orphan not in store.objects)
                 assert (store.deletions, cluster.metric("remotelogsizebytes", "history")) == (1, count * 8 * MIB)
-                status = Path(f"/proc/{cluster.processes[1].pid}/status").read_text()
+                peak = cluster[1].process_status("VmHWM") / 1024
             cluster.stop(1)
-        peak = int(status.split("VmHWM:")[1].split()[0]) / 1024
         figure = f"startup {statistics.median(times):.2f} s, peak memory {peak:.0f} MiB, manifest {len(store.objects[key][0]) / 1024:.0f} KiB"
         show(f"{count:,} remote objects", figure, "no growth")
 
 
-def replica(cluster: Cluster) -> None:
+def replica(cluster: Measured) -> None:
     def assign(replicas: list[int]) -> None:
         (HOME / "plan.json").write_text(json.dumps({"version": 1, "partitions": [{"topic": "big", "partition": 0, "replicas": replicas}]}))
-        run("--bootstrap-server", cluster.server, "--execute", "--reassignment-json-file", "plan.json", name="kafka-reassign-partitions")
+        run("kafka-reassign-partitions", "--bootstrap-server", cluster.server, "--execute", "--reassignment-json-file", HOME / "plan.json")
 
-    def until_in_sync(replicas: list[int], action: Callable[[], None]) -> float:
+    def until_in_sync(replicas: list[int], action: Callable[[], object]) -> float:
         began = time.monotonic()
         action()
         while sorted(cluster.admin.list_topics("big", 30).topics["big"].partitions[0].isrs) != replicas:
@@ -301,9 +271,10 @@ def replica(cluster: Cluster) -> None:
     def measure() -> tuple[float, float]:
         added = until_in_sync([1, 2], lambda: assign([1, 2]))
         until_in_sync([1], lambda: cluster.stop(2))
-        shutil.rmtree(HOME / "node2")
+        shutil.rmtree(cluster[2].data)
+        cluster.format(2)
         os.sync()
-        return added, until_in_sync([1, 2], lambda: cluster.start(2))
+        return added, until_in_sync([1, 2], cluster[2].start)
 
     size = 2 * SIZE
     cluster.create("big", {})
@@ -322,9 +293,7 @@ def replica(cluster: Cluster) -> None:
 
 
 os.sched_setaffinity(0, OTHER_CPUS)
-for part in sys.argv[3:]:
-    measured = Cluster()
-    try:
+for part in sys.argv[2:]:
+    with Measured() as measured:
         {"reads": reads, "partitions": partitions, "latency": latency, "history": history, "replica": replica}[part](measured)
-    finally:
-        measured.close()
+    measured.store.objects.clear()

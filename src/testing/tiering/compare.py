@@ -13,8 +13,8 @@ from typing import Any
 
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewTopic
+from nodes import until
 from raw import list_offset, log_start_in_produce
-from stores import until
 
 PORT = int(sys.argv[1])
 CLIENT = {"bootstrap.servers": f"127.0.0.1:{PORT}", "log_level": 0}

@@ -1,30 +1,39 @@
-"""Tiered storage with three nodes and librdkafka: main.py BINARY DIRECTORY directory|s3|gcs|azure. See scripts/tests/tier."""
+"""Tiered storage with three nodes and librdkafka: main.py DIRECTORY directory|s3|gcs|azure. See scripts/tests/tier."""
 
 import json
 import os
 import shutil
-import subprocess
 import sys
 import time
-import urllib.request
 import warnings
+from contextlib import closing
 from pathlib import Path
 
 from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewTopic
+from nodes import BINARY, Cluster, attempt, http_get, must, until
 from raw import list_offset
-from stores import PREFIX, S3, Azure, Directory, Gcs, Proxied, free_port, until
+from stores import PREFIX, S3, Azure, Directory, Gcs, Proxied
 
-BINARY, HOME, KIND = sys.argv[1], Path(sys.argv[2]), sys.argv[3]
-NODES = (1, 2, 3)
-PORTS = {n: (free_port(), free_port(), free_port()) for n in NODES}
-BOOTSTRAP = ",".join(f"127.0.0.1:{PORTS[n][0]}" for n in NODES)
-CLIENT = {"bootstrap.servers": BOOTSTRAP, "log_level": 0, "reconnect.backoff.max.ms": 500}
+HOME, KIND = Path(sys.argv[1]), sys.argv[2]
+SETTINGS = {
+    # The nodes derive their roles from the voters.
+    "process.roles": None,
+    "coreline.journal.bytes": 16 << 20,
+    "offsets.topic.num.partitions": 1,
+    "transaction.state.log.num.partitions": 1,
+    "min.insync.replicas": 2,
+    "log.segment.bytes": 1 << 20,
+    "log.segment.delete.delay.ms": 100,
+    "remote.log.manager.task.interval.ms": 100,
+}
+cluster = Cluster(HOME, SETTINGS)
+CONFIG = cluster[1].config
+CLIENT = {"bootstrap.servers": cluster.servers, "log_level": 0, "reconnect.backoff.max.ms": 500}
 TIERED = {"remote.storage.enable": "true", "local.retention.bytes": "1"}
 # Later than the transaction markers, which searches by time find, too.
 FIRST_TIME = int(time.time() * 1000) + 3_000_000
 BEGAN = time.monotonic()
-processes = {}
 warnings.filterwarnings("ignore", "alter_configs has been deprecated")
 
 
@@ -32,65 +41,25 @@ def step(text):
     print(f"{time.monotonic() - BEGAN:5.1f} s  {KIND}: {text}", flush=True)
 
 
-def run(*words, name="coreline", env=None):
-    return subprocess.run([name, *map(str, words)], executable=BINARY, capture_output=True, text=True, timeout=180, cwd=HOME, env=env)
-
-
-def configure(store):
-    for n in NODES:
-        settings = {
-            "node.id": n,
-            "listeners": f"PLAINTEXT://127.0.0.1:{PORTS[n][0]},CONTROLLER://127.0.0.1:{PORTS[n][1]}",
-            "controller.listener.names": "CONTROLLER",
-            "controller.quorum.voters": ",".join(f"{v}@127.0.0.1:{PORTS[v][1]}" for v in NODES),
-            "log.dirs": f"node{n}",
-            "coreline.cores": min(1 + n % 2, len(os.sched_getaffinity(0))),
-            "coreline.http.listener": f"127.0.0.1:{PORTS[n][2]}",
-            "coreline.journal.bytes": 16 << 20,
-            "offsets.topic.num.partitions": 1,
-            "transaction.state.log.num.partitions": 1,
-            "min.insync.replicas": 2,
-            "log.segment.bytes": 1 << 20,
-            "log.segment.delete.delay.ms": 100,
-            "remote.log.manager.task.interval.ms": 100,
-            **store.settings,
-        }
-        (HOME / f"{n}.properties").write_text("".join(f"{key}={value}\n" for key, value in settings.items()))
-
-
-def start(n):
-    formatted = run("storage", "format", "--config", f"{n}.properties", "--cluster-id", "dGllcmVkLXN0b3JhZ2UtMQ", "--ignore-formatted")
-    assert formatted.returncode == 0, formatted.stderr
-    log = (HOME / f"{n}.log").open("a")
-    processes[n] = subprocess.Popen([BINARY, "start", "--config", f"{n}.properties"], cwd=HOME, stdout=log, stderr=subprocess.STDOUT)
-
-
-def kill(n):
-    processes[n].kill()
-    processes.pop(n).wait()
-
-
-def healthy():
-    for n, process in processes.items():
-        assert process.poll() is None, (HOME / f"{n}.log").read_text()[-2000:]
-    return run("status", "--bootstrap-server", BOOTSTRAP).returncode == 0
+def tool(name, *words):
+    return attempt(f"kafka-{name}", "--bootstrap-server", cluster.servers, *words)
 
 
 def retried(what, action):
     """Repeats an idempotent request until it succeeds: leaders change, and the store has faults."""
 
-    def attempt():
+    def once():
         try:
             return [action()]
         except KafkaException as error:
             print(f"  {what}: {error.args[0].name()}; retrying", flush=True)
 
-    return until(what, attempt)[0]
+    return until(what, once)[0]
 
 
 def special_offset(topic, which):
     def ask():
-        lines = run("--bootstrap-server", BOOTSTRAP, "--topic", topic, "--time", which, name="kafka-get-offsets").stdout.split()
+        lines = tool("get-offsets", "--topic", topic, "--time", which).stdout.split()
         return lines and [int(lines[0].split(":")[2])]
 
     return until(f"{topic} has the offset {which}", ask)[0]
@@ -98,7 +67,7 @@ def special_offset(topic, which):
 
 def tier(action):
     def ask():
-        output = run("tier", action, "1.properties", "--json").stdout
+        output = attempt(BINARY, "tier", action, CONFIG, "--json").stdout
         return output and json.loads(output)
 
     return until(f"tier {action} works", ask)
@@ -109,8 +78,7 @@ def manifest(topic):
 
 
 def metric(name):
-    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-    pages = (opener.open(f"http://127.0.0.1:{PORTS[n][2]}/metrics", timeout=60).read().decode() for n in processes)
+    pages = (http_get(cluster.address(n, 2), "/metrics") for n in cluster.running)
     return sum(float(line.split()[-1]) for page in pages for line in page.splitlines() if line.startswith(name))
 
 
@@ -178,14 +146,14 @@ class Log:
 
     def local_bytes(self, n):
         try:
-            return sum(file.stat().st_size for file in (HOME / f"node{n}" / f"{self.name}-0").glob("*.log"))
+            return sum(file.stat().st_size for file in (cluster[n].data / f"{self.name}-0").glob("*.log"))
         except FileNotFoundError:
             return self.local_bytes(n)
 
     def wait_until_tiered(self):
         """At most two segments stay local."""
         until("old records have left the leader's disk", lambda: special_offset(self.name, "earliest-local") > max(self.records) - 230)
-        until("old records have left all disks", lambda: all(self.local_bytes(n) < 3 << 20 for n in processes))
+        until("old records have left all disks", lambda: all(self.local_bytes(n) < 3 << 20 for n in cluster.running))
 
 
 def settings_are_checked(admin):
@@ -201,7 +169,7 @@ def cold_reads(log):
     log.wait_until_tiered()
     assert special_offset(log.name, "earliest") == 0
     assert special_offset(log.name, "latest-tiered") + 1 >= special_offset(log.name, "earliest-local")
-    until("the tiered offsets agree", lambda: special_offset(log.name, "latest-tiered") + 1 == list_offset(PORTS[log.state().leader][0], log.name, -6))
+    until("the tiered offsets agree", lambda: special_offset(log.name, "latest-tiered") + 1 == list_offset(cluster.port(log.state().leader), log.name, -6))
     log.check(0)
     log.check(0, "read_uncommitted")
     # Small fetches begin in the middle of blocks, also right after abort markers.
@@ -220,9 +188,8 @@ def cold_reads(log):
 def share_group(log):
     """A share group skips ahead to the log start offset, which must not be the start of the local part."""
     words = ("--share", "queue", "--offset", "beginning", "--max-messages", len(log.records), "--exit")
-    consumed = run("consume", log.name, "--bootstrap-server", BOOTSTRAP, *words)
-    assert consumed.returncode == 0, consumed.stderr
-    assert sorted(line[:10] for line in consumed.stdout.split()) == sorted(value[:10].decode() for _, value in log.records.values())
+    consumed = cluster.run("consume", log.name, *words)
+    assert sorted(line[:10] for line in consumed.split()) == sorted(value[:10].decode() for _, value in log.records.values())
 
 
 def outage(log, store):
@@ -238,16 +205,17 @@ def outage(log, store):
 
 def replaced_disk(log):
     leader = until("there is a leader", lambda: (n := log.state().leader) > 0 and n)
-    kill(leader)
+    cluster.kill(leader)
     until("another node leads", lambda: log.state().leader not in (leader, -1))
     log.check(0)
-    shutil.rmtree(HOME / f"node{leader}")
-    start(leader)
-    until("the new replica is in sync", lambda: healthy() and leader in log.state().isrs)
+    shutil.rmtree(cluster[leader].data)
+    cluster.format(leader)
+    cluster.start(leader)
+    until("the new replica is in sync", lambda: cluster.is_healthy() and leader in log.state().isrs)
     assert log.local_bytes(leader) < 3 << 20
 
     def leads():
-        run("--bootstrap-server", BOOTSTRAP, "--election-type", "preferred", "--all-topic-partitions", name="kafka-leader-election")
+        tool("leader-election", "--election-type", "preferred", "--all-topic-partitions")
         return log.state().leader == log.state().replicas[0]
 
     until("the preferred replica leads", leads)
@@ -266,8 +234,7 @@ def skipping_uploaded_records(admin: AdminClient) -> None:
     until("the closed segments are uploaded", lambda: special_offset(log.name, "latest-tiered") > max(log.records) - 120)
     assert special_offset(log.name, "earliest-local") == 0
     (HOME / "plan.json").write_text(json.dumps({"version": 1, "partitions": [{"topic": log.name, "partition": 0, "replicas": [2]}]}))
-    moved = run("--bootstrap-server", BOOTSTRAP, "--execute", "--reassignment-json-file", "plan.json", name="kafka-reassign-partitions")
-    assert moved.returncode == 0, moved
+    must(tool("reassign-partitions", "--execute", "--reassignment-json-file", HOME / "plan.json"))
     until("the new replica leads", lambda: log.state().leader == 2)
     assert special_offset(log.name, "earliest-local") > max(log.records) - 120
     log.check(0)
@@ -284,16 +251,17 @@ def restart(admin):
         producer.produce("single", value, partition=partition)
     assert producer.flush(180) == 0
     until("idle partitions are uploaded", lambda: [p["local_start_offset"] for p in tier("status")["partitions"] if p["topic"] == "single"] == [100] * 6)
-    for n in NODES:
-        kill(n)
+    cluster.kill(*cluster.ids)
     (HOME / "empty").mkdir()
-    for n in (2, 3):
-        start(n)
+    # As a startup script does.
+    cluster.format_flags = ["--ignore-formatted"]
+    cluster.format(*cluster.ids)
+    cluster.spawn(2, 3)
     for url, problem in (("", "is tiered"), (f"file://{HOME}/empty", "has never used this location")):
-        refused = run("start", "--config", "1.properties", f"--override={PREFIX}url={url}")
+        refused = attempt(BINARY, "start", "--config", CONFIG, f"--override={PREFIX}url={url}")
         assert refused.returncode == 2 and problem in refused.stdout + refused.stderr, refused
-    start(1)
-    until("the cluster is healthy", healthy)
+    cluster.start(1)
+    until("the cluster is healthy", cluster.is_healthy)
     consumer, found = Consumer({**CLIENT, "group.id": "check", "auto.offset.reset": "error", "enable.auto.commit": False}), set()
     consumer.assign([TopicPartition("single", partition, 0) for partition in range(6)])
     while found != expected:
@@ -330,21 +298,21 @@ def corruption(store):
     file = max(store.path.rglob("*.data"))
     intact = file.read_bytes()
     file.write_bytes(intact[:5000] + bytes([intact[5000] ^ 1]) + intact[5001:])
-    verified = run("tier", "verify", "1.properties")
+    verified = attempt(BINARY, "tier", "verify", CONFIG)
     assert verified.returncode == 1 and file.name in verified.stderr, verified
     file.write_bytes(intact)
     stray = file.parents[2] / "00000000-0000-0000-0000-000000000007_0" / file.parent.name / file.name
     stray.parent.mkdir(parents=True)
     assert tier("verify")["problems"] == [], "an empty folder is what the cleanup of a deleted topic leaves"
     stray.write_bytes(intact)
-    assert "has no manifest" in run("tier", "verify", "1.properties").stderr
+    assert "has no manifest" in attempt(BINARY, "tier", "verify", CONFIG).stderr
     stray.unlink()
 
 
 def refused_start(settings, expected):
-    overrides = {"log.dirs": "other", "listeners": f"PLAINTEXT://127.0.0.1:{free_port()}", "coreline.cores": 1, "coreline.journal.bytes": 16 << 20}
-    overrides["coreline.http.listener"] = f"127.0.0.1:{free_port()}"
-    started = run("start", *(f"--override={key}={value}" for key, value in {**overrides, **settings}.items()))
+    overrides = {"log.dirs": HOME / "other", "coreline.cores": 1, "coreline.journal.bytes": 16 << 20}
+    overrides |= {"listeners": "PLAINTEXT://127.0.0.1:0", "coreline.http.listener": "127.0.0.1:0"}
+    started = attempt(BINARY, "start", *(f"--override={key}={value}" for key, value in {**overrides, **settings}.items()))
     assert started.returncode == 2 and expected in started.stdout + started.stderr, started
 
 
@@ -360,8 +328,8 @@ def instance_credentials(store):
     # The only source of credentials in this environment is the mock.
     environment = {"AWS_METADATA_ENDPOINT": store.metadata}
     without_keys = [f"--override={key}={value}" for key, value in store.settings.items() if "access.key" not in key]
-    assert "no credentials" in run("tier", "status", *without_keys, env=environment).stderr and store.metadata_requests == 0
-    allowed = run("tier", "status", *without_keys, f"--override={PREFIX}instance.credentials=true", env=environment)
+    assert "no credentials" in attempt(BINARY, "tier", "status", *without_keys, env=environment).stderr and store.metadata_requests == 0
+    allowed = attempt(BINARY, "tier", "status", *without_keys, f"--override={PREFIX}instance.credentials=true", env=environment)
     assert allowed.returncode == 0 and store.metadata_requests > 0, allowed
 
 
@@ -389,15 +357,16 @@ def switching_off(admin, log, store):
 
 
 def main(store):
-    configure(store)
-    for n in NODES:
-        start(n)
-    until("the cluster is healthy", healthy)
+    for n, node in cluster.nodes.items():
+        node.configure(store.settings, {"coreline.cores": min(1 + n % 2, len(os.sched_getaffinity(0))), "coreline.http.listener": cluster.address(n, 2)})
+    cluster.format(*cluster.ids)
+    cluster.start(*cluster.ids)
+    until("the cluster is healthy", cluster.is_healthy)
     admin = AdminClient(CLIENT)
     step("settings, and a second cluster")
     settings_are_checked(admin)
     until("the cluster owns the store", lambda: tier("status"))
-    refused_start(store.settings, "belongs to cluster dGllcmVkLXN0b3JhZ2UtMQ")
+    refused_start(store.settings, f"belongs to cluster {cluster.cluster_id}")
     if KIND == "s3":
         instance_credentials(store)
     if KIND != "directory":
@@ -426,14 +395,5 @@ def main(store):
 
 
 store = {"directory": Directory, "s3": S3, "gcs": Gcs, "azure": Azure}[KIND](HOME)
-try:
+with closing(store), cluster:
     main(store)
-except BaseException:
-    for log_file in sorted(HOME.glob("?.log")):
-        lines = [line for line in log_file.read_text().splitlines() if "linux::stalls" not in line]
-        print(f"--- {log_file}", *lines[-8:], sep="\n", file=sys.stderr)
-    raise
-finally:
-    for node in list(processes):
-        kill(node)
-    store.close()

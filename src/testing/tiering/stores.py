@@ -6,7 +6,6 @@ import http.client
 import json
 import os
 import random
-import socket
 import ssl
 import subprocess
 import threading
@@ -18,32 +17,10 @@ from pathlib import Path
 from typing import Any
 
 from mock import Mock, Response
+from nodes import reserve_ports, until
 
 PREFIX = "coreline.remote.storage."
 KEY, SECRET = "example-key", "example-secret"
-_ports: set[int] = set()
-
-
-def free_port() -> int:
-    """Returns a port below the ephemeral range, so that no outgoing connection takes it while a node restarts."""
-    while True:
-        port = random.randrange(20000, 28000)
-        with socket.socket() as probe:
-            try:
-                probe.bind(("127.0.0.1", port))
-            except OSError:
-                continue
-        if port not in _ports:
-            _ports.add(port)
-            return port
-
-
-def until(what: str, condition: Callable[[], Any], seconds: float = 180) -> Any:
-    deadline = time.monotonic() + seconds
-    while not (result := condition()):
-        assert time.monotonic() < deadline, f"timed out waiting until {what}"
-        time.sleep(0.1)
-    return result
 
 
 class Directory:
@@ -63,7 +40,7 @@ class Proxied:
     """A server on `port`, behind an HTTPS proxy that delays, drops and answers SlowDown."""
 
     def __init__(self, home: Path) -> None:
-        self.port, self.fault_share, self.is_down, self.ignores_conditions = free_port(), 0.0, False, False
+        self.port, self.fault_share, self.is_down, self.ignores_conditions = reserve_ports(), 0.0, False, False
         self.server: subprocess.Popen[bytes] | None = None
         certificate, key = home / "proxy.crt", home / "proxy.key"
         extensions = ["-addext", "subjectAltName=IP:127.0.0.1", "-addext", "basicConstraints=critical,CA:FALSE"]
@@ -116,9 +93,9 @@ class S3(Proxied):
         users = {"identities": [{"name": "test", "credentials": [{"accessKey": KEY, "secretKey": SECRET}], "actions": ["Admin", "Read", "Write", "List"]}]}
         (home / "users.json").write_text(json.dumps(users))
         (home / "weed").mkdir()
-        ports = [f"-{part}.port{kind}={free_port()}" for part in ("master", "volume", "filer") for kind in ("", ".grpc")]
+        ports = [f"-{part}.port{kind}={reserve_ports()}" for part in ("master", "volume", "filer") for kind in ("", ".grpc")]
         command = [os.environ["WEED"], "server", f"-dir={home}/weed", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-master.telemetry=false", *ports]
-        command += ["-master.volumeSizeLimitMB=64", "-volume.max=32", "-s3", f"-s3.port={self.port}", f"-s3.port.grpc={free_port()}", "-s3.port.iceberg=0"]
+        command += ["-master.volumeSizeLimitMB=64", "-volume.max=32", "-s3", f"-s3.port={self.port}", f"-s3.port.grpc={reserve_ports()}", "-s3.port.iceberg=0"]
         self.launch([*command, f"-s3.config={home}/users.json"], home, self.create_bucket)
         self.metadata = f"http://127.0.0.1:{serve(self.credentials, None)}"
         self.settings |= {PREFIX + "url": "s3://tiers/some/prefix", PREFIX + "access.key.id": KEY, PREFIX + "secret.access.key": SECRET}

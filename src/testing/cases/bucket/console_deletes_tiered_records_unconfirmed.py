@@ -7,22 +7,13 @@ confirmation, must leave the records as they are. With --control the form shorte
 import time
 import requests
 from confluent_kafka import Consumer, TopicPartition
-from three_nodes import CONTROL, Cluster, finish, wait_for
+from nodes import wait_for
+from three_nodes import CONTROL, ONE, Cluster, finish
 
-with Cluster(
-    25100,
-    "default.replication.factor=1",
-    "min.insync.replicas=1",
-    "coreline.cores=1",
-    "coreline.journal.preallocate=off",
-    "coreline.http.console.actions=on",
-    "remote.log.manager.task.interval.ms=500",
-    "log.retention.check.interval.ms=500",
-    count=1,
-) as cluster:
-    url, store = f"http://127.0.0.1:{cluster.port(1) + 3}", cluster.home / "store"
+with Cluster(*ONE, "coreline.http.console.actions=on", "remote.log.manager.task.interval.ms=500", "log.retention.check.interval.ms=500", count=1) as cluster:
+    url, store = f"http://{cluster.address(1, 3)}", cluster.home / "store"
     store.mkdir()
-    cluster.settings[1] += [f"coreline.http.listener={url}", f"coreline.remote.storage.url=file://{store}"]
+    cluster[1].configure(f"coreline.http.listener={url}", f"coreline.remote.storage.url=file://{store}")
     cluster.begin()
     cluster.create("orders", [[1]], remote_storage_enable="true", local_retention_ms=1000, segment_ms=1000)
     for _ in range(10):

@@ -5,24 +5,24 @@ import shutil
 import time
 
 from three_nodes import CONTROL, finish
-from with_store import cli, single, stop, up
+from with_store import cli, single, up
 
 with single("coreline.backup.interval.ms=1000") as c:
     c.begin()
     c.create("t", [[1]], remote_storage_enable="true", local_retention_ms=500, retention_ms=-1)
-    P = c.home / "1.properties"
+    P = c[1].config
     name = lambda: json.JSONDecoder().raw_decode(cli("restore", P, "--json")[1])[0]["backup"]
     assert c.produce("t", [0] * 50, 100) == 50
     time.sleep(3)
     early = name()
     assert c.produce("t", [0] * 50, 100) == 50
     time.sleep(3)
-    stop(c)
+    c.stop(1)
     late = name()
-    shutil.rmtree(c.data(1))
+    shutil.rmtree(c[1].data)
     if not CONTROL:
         print(cli("restore", P, "--execute", "--force", "--backup", early)[1])
-        shutil.rmtree(c.data(1))
+        shutil.rmtree(c[1].data)
     rc, out = cli("restore", P, "--execute", "--force", "--backup", late)
     print(out)
     if rc:

@@ -9,23 +9,14 @@ With --control, the empty node is never started.
 """
 
 import shutil
-import subprocess
 import time
-from three_nodes import BINARY, CONTROL, Cluster, finish, wait_for
+from nodes import BINARY, attempt, wait_for
+from three_nodes import CONTROL, ONE, Cluster, finish
 
-with Cluster(
-    28500,
-    "default.replication.factor=1",
-    "min.insync.replicas=1",
-    "coreline.cores=1",
-    "coreline.journal.preallocate=off",
-    "remote.log.manager.task.interval.ms=500",
-    "coreline.backup.interval.ms=1000",
-    count=1,
-) as cluster:
-    store, file = cluster.home / "store", cluster.home / "1.properties"
+with Cluster(*ONE, "remote.log.manager.task.interval.ms=500", "coreline.backup.interval.ms=1000", count=1) as cluster:
+    store, file = cluster.home / "store", cluster[1].config
     store.mkdir()
-    cluster.settings[1].append(f"coreline.remote.storage.url=file://{store}")
+    cluster[1].configure(f"coreline.remote.storage.url=file://{store}")
     size = lambda: sum(path.stat().st_size for path in store.rglob("*") if path.is_file())
     cluster.begin()
     cluster.create("orders", [[1]])
@@ -33,22 +24,22 @@ with Cluster(
     assert cluster.produce("orders", [0] * 200, 1000) + cluster.produce("history", [0] * 200, 1000) == 400
     time.sleep(5)
     cluster.kill(1)
-    shutil.rmtree(cluster.data(1))
+    shutil.rmtree(cluster[1].data)
     print("bytes in the store after the disk is lost:", size())
     if not CONTROL:
         cluster.format(1)
-        cluster.start(1)
+        cluster.spawn(1)
         if wait_for(lambda: cluster.health(1, "ready") == 200, 15):
             for name in "orders", "history", "payments", "invoices":
                 cluster.create(name, [[1]])
                 cluster.produce(name, [0], 10)
             time.sleep(6)
-        cluster.kill(1)
-        shutil.rmtree(cluster.data(1))
+        cluster[1].end()
+        shutil.rmtree(cluster[1].data)
         print("bytes in the store after the empty node has run:", size())
-    done = subprocess.run([BINARY, "restore", file, "--execute", "--force"], capture_output=True, text=True)
+    done = attempt(BINARY, "restore", file, "--execute", "--force")
     print(done.stdout, done.stderr[-200:])
-    cluster.start(1)
+    cluster.spawn(1)
     wait_for(lambda: cluster.health(1, "ready") == 200, 30)
     counts = [cluster.readable(topic) for topic in ("orders", "history")]
 finish(counts == [200, 200], f"{counts[0]} of 200 plain and {counts[1]} of 200 tiered records are restored")

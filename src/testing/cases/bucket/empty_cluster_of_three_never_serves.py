@@ -10,42 +10,41 @@ import shutil
 import signal
 import time
 
-from three_nodes import BINARY, CONTROL, Cluster, finish, run, wait_for
+from nodes import BINARY, run, wait_for
+from three_nodes import CONTROL, Cluster, finish
 
 # Longer than a node waits for its object store at startup.
 BACKOFF_SECONDS = 13
 
-with Cluster(25170, "coreline.cores=1", "coreline.journal.preallocate=off", "coreline.backup.interval.ms=500") as cluster:
+with Cluster("coreline.cores=1", "coreline.journal.preallocate=off", "coreline.backup.interval.ms=500") as cluster:
 
     def exited():
-        return [node for node in cluster.ids if cluster.processes[node].poll() is not None]
+        return [node for node in cluster.ids if cluster[node].exit_code() is not None]
 
     url = f"coreline.remote.storage.url=file://{cluster.home}/store"
     (cluster.home / "store").mkdir()
-    for node in cluster.ids:
-        cluster.settings[node].append(url)
+    cluster.configure(url)
     cluster.begin()
     cluster.create("orders", [[1, 2, 3]])
     listing = [BINARY, "backup", "list", "--override", url, "--json"]
     assert wait_for(lambda: any(backup["partitions"] for backup in json.loads(run(*listing))["backups"]), 30), "there is no backup"
     cluster.kill(*cluster.ids)
     for node in cluster.ids:
-        shutil.rmtree(cluster.data(node))
-        (cluster.home / f"node{node}.log").unlink()
+        shutil.rmtree(cluster[node].data)
+        cluster[node].log.unlink()
         cluster.format(node)
     # Node 3 reads a copy of the store, in which a lease holds its first request back until the others have exited.
     shutil.copytree(cluster.home / "store", cluster.home / "copy")
-    file = cluster.home / "3.properties"
-    file.write_text(file.read_text().replace("/store", "/copy"))
+    cluster[3].configure(f"coreline.remote.storage.url=file://{cluster.home}/copy")
     signal.signal(signal.SIGIO, signal.SIG_IGN)
     with open(cluster.home / "copy/owner", "rb+") as owner:
         if not CONTROL:
             fcntl.fcntl(owner, fcntl.F_SETLEASE, fcntl.F_WRLCK)
-        cluster.start(*cluster.ids)
+        cluster.spawn(*cluster.ids)
         wait_for(lambda: len(exited()) >= 2, 8)
     for _ in range(2):
         time.sleep(BACKOFF_SECONDS)
-        cluster.start(*exited())
-    logs = {node: (cluster.home / f"node{node}.log").read_text() for node in cluster.ids}
+        cluster.spawn(*exited())
+    logs = {node: cluster[node].log.read_text() for node in cluster.ids}
     served = [node for node, log in logs.items() if "ready on" in log]
     finish(not served and any("coreline restore" in log for log in logs.values()), f"the nodes that have served clients are {served}")

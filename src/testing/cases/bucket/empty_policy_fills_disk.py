@@ -7,19 +7,12 @@ With --control, the policy is `delete`.
 """
 
 import time
-from three_nodes import CONTROL, Cluster, finish, wait_for
+from nodes import wait_for
+from three_nodes import CONTROL, ONE, Cluster, finish
 
-with Cluster(
-    28590,
-    "default.replication.factor=1",
-    "min.insync.replicas=1",
-    "coreline.cores=1",
-    "coreline.journal.preallocate=off",
-    "remote.log.manager.task.interval.ms=500",
-    count=1,
-) as cluster:
+with Cluster(*ONE, "remote.log.manager.task.interval.ms=500", count=1) as cluster:
     (cluster.home / "store").mkdir()
-    cluster.settings[1].append(f"coreline.remote.storage.url=file://{cluster.home / 'store'}")
+    cluster[1].configure(f"coreline.remote.storage.url=file://{cluster.home / 'store'}")
     cluster.begin()
     cluster.create(
         "history",
@@ -32,7 +25,7 @@ with Cluster(
         file_delete_delay_ms=0,
     )
     assert cluster.produce("history", [0] * 60, 100_000) == 60
-    size = lambda: sum(path.stat().st_size for path in cluster.data(1).glob("history-0/*.log"))
+    size = lambda: sum(path.stat().st_size for path in cluster[1].data.glob("history-0/*.log"))
     time.sleep(10)
     wait_for(lambda: size() < 2e6, 15)
     left, count = size(), cluster.readable("history")

@@ -12,27 +12,27 @@ import shutil
 import time
 from confluent_kafka import ElectionType
 from confluent_kafka.admin import AdminClient
-from three_nodes import BINARY, CONTROL, Cluster, finish, run, wait_for
+from nodes import BINARY, run, wait_for
+from three_nodes import CONTROL, Cluster, finish
 
-with Cluster(28620, "coreline.cores=1", "coreline.journal.preallocate=off", "coreline.backup.interval.ms=1000") as cluster:
+with Cluster("coreline.cores=1", "coreline.journal.preallocate=off", "coreline.backup.interval.ms=1000") as cluster:
     shared, empty = cluster.home / "shared", cluster.home / "empty"
     shared.mkdir(), empty.mkdir()
-    for i in cluster.ids:
-        cluster.settings[i].append(f"coreline.remote.storage.url=file://{shared}")
+    cluster.configure(f"coreline.remote.storage.url=file://{shared}")
     cluster.begin()
     cluster.create("orders", [[3, 1, 2]])
     assert cluster.produce("orders", [0] * 20, 100) == 20
     time.sleep(4)
     cluster.kill(3)
-    shutil.rmtree(cluster.data(3))
-    cluster.settings[3].append(f"coreline.remote.storage.url=file://{shared if CONTROL else empty}")
-    cluster.format(3), cluster.start(3)
+    shutil.rmtree(cluster[3].data)
+    cluster[3].configure(f"coreline.remote.storage.url=file://{shared if CONTROL else empty}")
+    cluster.format(3), cluster.spawn(3)
     if wait_for(lambda: cluster.health(3, "ready") == 200 and [isr for _, isr in cluster.partitions("orders", 1)] == [[1, 2, 3]], 30):
         admin = AdminClient(cluster.client(1))
         admin.elect_leaders(ElectionType.PREFERRED).result()
     assert cluster.produce("orders", [0] * 20, 100) == 20
     time.sleep(15)
     age = cluster.metric(1, "coreline_backup_age_seconds")
-    cluster.kill(*cluster.processes)
-    lost = json.loads(run(BINARY, "restore", cluster.home / "1.properties", "--json"))["lost"]
+    cluster.kill(*(i for i in cluster.ids if cluster[i].is_running()))
+    lost = json.loads(run(BINARY, "restore", cluster[1].config, "--json"))["lost"]
 finish(age > 10 or not lost, f"the backup is {age:.0f} s old, and has lost {lost}")

@@ -8,31 +8,23 @@ With --control, the store has 64 MiB.
 
 import time
 from confluent_kafka.admin import AdminClient
-from three_nodes import CONTROL, Cluster, finish, run, wait_for
+from nodes import run, wait_for
+from three_nodes import CONTROL, ONE, Cluster, finish
 
-with Cluster(
-    28550,
-    "default.replication.factor=1",
-    "min.insync.replicas=1",
-    "coreline.cores=1",
-    "coreline.journal.preallocate=off",
-    "remote.log.manager.task.interval.ms=500",
-    count=1,
-) as cluster:
+with Cluster(*ONE, "remote.log.manager.task.interval.ms=500", count=1) as cluster:
     store = cluster.home / "store"
     store.mkdir()
     run("mount", "-t", "tmpfs", "-o", f"size={64 if CONTROL else 12}m", "tmpfs", store)
     cluster.mounts.append(store)
-    cluster.settings[1].append(f"coreline.remote.storage.url=file://{store}")
+    cluster[1].configure(f"coreline.remote.storage.url=file://{store}")
     cluster.begin()
     for topic, records in ("old", 60), ("new", 100):
         cluster.create(topic, [[1]], remote_storage_enable="true", local_retention_ms=1000, retention_ms=-1, file_delete_delay_ms=0)
         assert cluster.produce(topic, [0] * records, 100_000) == records
         time.sleep(6)
     print("before the restart, records of `old`:", cluster.readable("old"))
-    cluster.processes[1].terminate()
-    cluster.processes.pop(1).wait()
-    cluster.start(1)
+    cluster.stop(1)
+    cluster.spawn(1)
     assert wait_for(lambda: cluster.health(1, "ready") == 200, 30)
     count = cluster.readable("old")
     admin = AdminClient(cluster.client())

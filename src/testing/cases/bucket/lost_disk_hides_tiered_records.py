@@ -8,28 +8,25 @@ With --control, node 3 keeps its disk.
 """
 
 import shutil
-import subprocess
 import time
 from confluent_kafka import ElectionType, TopicPartition
 from confluent_kafka.admin import AdminClient
-from three_nodes import BINARY, CONTROL, Cluster, finish, wait_for
+from nodes import BINARY, attempt, wait_for
+from three_nodes import CONTROL, Cluster, finish
 
-with Cluster(
-    28540, "coreline.cores=1", "coreline.journal.preallocate=off", "remote.log.manager.task.interval.ms=500", "coreline.backup.interval.ms=1000"
-) as cluster:
+with Cluster("coreline.cores=1", "coreline.journal.preallocate=off", "remote.log.manager.task.interval.ms=500", "coreline.backup.interval.ms=1000") as cluster:
     store = cluster.home / "store"
     store.mkdir()
-    for i in cluster.ids:
-        cluster.settings[i].append(f"coreline.remote.storage.url=file://{store}")
+    cluster.configure(f"coreline.remote.storage.url=file://{store}")
     cluster.begin()
     cluster.create("history", [[3]], remote_storage_enable="true", local_retention_ms=1000, retention_ms=-1, min_insync_replicas=1)
     assert cluster.produce("history", [0] * 300, 1000) == 300
     time.sleep(6)
     cluster.kill(3)
     if not CONTROL:
-        shutil.rmtree(cluster.data(3))
+        shutil.rmtree(cluster[3].data)
         cluster.format(3)
-    cluster.start(3)
+    cluster.spawn(3)
     has_leader = lambda: [leader for leader, _ in cluster.partitions("history", 1)] == [3]
     wait_for(lambda: cluster.health(3, "ready") == 200, 20)
     time.sleep(5)
@@ -39,5 +36,5 @@ with Cluster(
     assert wait_for(has_leader, 20)
     time.sleep(3)
     count = cluster.readable("history")
-    print(subprocess.run([BINARY, "tier", "status", cluster.home / "1.properties"], capture_output=True, text=True).stdout)
+    print(attempt(BINARY, "tier", "status", cluster[1].config).stdout)
 finish(count == 300, f"{count} of 300 uploaded records can be read")

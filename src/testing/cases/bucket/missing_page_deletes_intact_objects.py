@@ -5,7 +5,7 @@ import time
 
 from confluent_kafka import Producer
 from three_nodes import finish
-from with_store import cli, data, single, stop, up
+from with_store import cli, data, single, up
 
 with single("coreline.backup.interval.ms=1000", "remote.log.manager.task.interval.ms=100", "coreline.backup.delete.delay.ms=0") as c:
     c.begin()
@@ -17,12 +17,12 @@ with single("coreline.backup.interval.ms=1000", "remote.log.manager.task.interva
         sent += 1
         time.sleep(0.05)
     time.sleep(4)
-    stop(c)
+    c.stop(1)
     before = len(data(c))
     print(sent, before)
     next(c.store.rglob("*.page")).unlink()
-    shutil.rmtree(c.data(1))
-    print(cli("restore", c.home / "1.properties", "--execute", "--force", "--accept-loss")[1])
+    shutil.rmtree(c[1].data)
+    print(cli("restore", c[1].config, "--execute", "--force", "--accept-loss")[1])
     up(c)
     time.sleep(8)
     after = len(data(c))

@@ -12,21 +12,12 @@ import os
 import time
 from confluent_kafka import Producer, TopicPartition
 from confluent_kafka.admin import AdminClient
-from three_nodes import CONTROL, Cluster, finish
+from three_nodes import CONTROL, ONE, Cluster, finish
 
-with Cluster(
-    28570,
-    "default.replication.factor=1",
-    "min.insync.replicas=1",
-    "coreline.cores=1",
-    "coreline.journal.preallocate=off",
-    "coreline.backup.interval.ms=5000",
-    "remote.log.manager.copy.max.bytes.per.second=500000",
-    count=1,
-) as cluster:
+with Cluster(*ONE, "coreline.backup.interval.ms=5000", "remote.log.manager.copy.max.bytes.per.second=500000", count=1) as cluster:
     store = cluster.home / "store"
     store.mkdir()
-    cluster.settings[1].append(f"coreline.remote.storage.url=file://{store}")
+    cluster[1].configure(f"coreline.remote.storage.url=file://{store}")
     cluster.begin()
     cluster.create("orders", [[1]] * 32)
     cluster.create("app-repartition", [[1]] * 32)

@@ -7,11 +7,11 @@ import time
 from confluent_kafka import Consumer, Producer, TopicPartition
 
 from three_nodes import CONTROL, finish
-from with_store import cli, single, stop, up
+from with_store import cli, single, up
 
 with single("coreline.backup.interval.ms=700") as c:
     c.begin()
-    P = c.home / "1.properties"
+    P = c[1].config
     c.create("t", [[1]], remote_storage_enable="true", local_retention_ms=500, retention_ms=-1)
 
     def put(v):
@@ -29,7 +29,7 @@ with single("coreline.backup.interval.ms=700") as c:
         return "".join(r)
 
     put("a")
-    stop(c)
+    c.stop(1)
 
     def nobackup(off):
         P.write_text(re.sub("#?coreline.backup.int", "#" * off + "coreline.backup.int", P.read_text()))
@@ -38,23 +38,23 @@ with single("coreline.backup.interval.ms=700") as c:
     up(c)
     put("b")
     time.sleep(1)
-    stop(c)
+    c.stop(1)
     nobackup(False)  # b is tiered, and newer than the backup
     if not CONTROL:
-        shutil.move(c.data(1), c.home / "prod")
+        shutil.move(c[1].data, c.home / "prod")
         out = cli("restore", P, "--execute", "--force")[1]
         up(c)
         put("X")
-        stop(c)
-        shutil.rmtree(c.data(1))
-        shutil.move(c.home / "prod", c.data(1))
+        c.stop(1)
+        shutil.rmtree(c[1].data)
+        shutil.move(c.home / "prod", c[1].data)
         cli("tier", "take-over", P, "--incarnation", re.search(r"--incarnation ([^`]+)", out)[1])
     up(c)
     put("c")
     time.sleep(1)
     before = read()
     c.kill(1)
-    shutil.rmtree(c.data(1))
+    shutil.rmtree(c[1].data)
     next(c.store.rglob("manifest")).unlink()
     print(cli("restore", P, "--execute", "--force", "--accept-loss")[0])
     up(c)

@@ -11,38 +11,29 @@ With --control, only the plan is printed.
 import re
 import subprocess
 import time
-from three_nodes import BINARY, CONTROL, Cluster, finish, wait_for
+from nodes import BINARY, attempt, wait_for
+from three_nodes import CONTROL, ONE, Cluster, finish
 
-with Cluster(
-    28510,
-    "default.replication.factor=1",
-    "min.insync.replicas=1",
-    "coreline.cores=1",
-    "coreline.journal.preallocate=off",
-    "remote.log.manager.task.interval.ms=500",
-    "coreline.backup.interval.ms=1000",
-    count=1,
-) as cluster:
+with Cluster(*ONE, "remote.log.manager.task.interval.ms=500", "coreline.backup.interval.ms=1000", count=1) as cluster:
     store = cluster.home / "store"
     store.mkdir()
-    cluster.settings[1].append(f"coreline.remote.storage.url=file://{store}")
+    cluster[1].configure(f"coreline.remote.storage.url=file://{store}")
     cluster.begin()
     cluster.create("history", [[1]], remote_storage_enable="true", local_retention_ms=1000, retention_ms=-1)
     assert cluster.produce("history", [0] * 200, 1000) == 200
     time.sleep(5)
-    cluster.processes[1].terminate()
-    cluster.processes.pop(1).wait()
+    cluster.stop(1)
     time.sleep(4)  # 3 intervals, so --force is not needed
-    rehearsal = [BINARY, "restore", cluster.home / "1.properties", "--override", f"log.dirs={cluster.home / 'rehearsal'}"]
+    rehearsal = [BINARY, "restore", cluster[1].config, "--override", f"log.dirs={cluster.home / 'rehearsal'}"]
     print("exit code of the rehearsal:", subprocess.run(rehearsal + ([] if CONTROL else ["--execute"]), capture_output=True).returncode)
-    cluster.start(1)
+    cluster.spawn(1)
     assert wait_for(lambda: cluster.health(1, "ready") == 200, 30)
-    status = lambda: subprocess.run([BINARY, "status", "--bootstrap-server", f"127.0.0.1:{cluster.port(1)}"], capture_output=True, text=True)
+    status = lambda: attempt(BINARY, "status", "--bootstrap-server", cluster.address(1))
     counts, is_reported = [cluster.readable("history")], CONTROL
     if not CONTROL:
         is_reported = wait_for(lambda: (found := status()).returncode != 0 and "coreline tier take-over" in found.stdout, 15)
-        incarnation = re.search(r"--incarnation ([0-9a-f]{16}-\d+)", (cluster.home / "node1.log").read_text())[1]
-        subprocess.run([BINARY, "tier", "take-over", cluster.home / "1.properties", "--incarnation", incarnation], check=True)
+        incarnation = re.search(r"--incarnation ([0-9a-f]{16}-\d+)", cluster[1].log.read_text())[1]
+        subprocess.run([BINARY, "tier", "take-over", cluster[1].config, "--incarnation", incarnation], check=True)
     assert cluster.produce("history", [0] * 10, 1000) == 10
     time.sleep(8)
     has_backups = wait_for(lambda: cluster.metric(1, "coreline_backup_age_seconds") < 5, 15)

@@ -10,26 +10,26 @@ With --control, the cluster is restarted instead of restored.
 import shutil
 import subprocess
 import time
-from three_nodes import BINARY, CONTROL, Cluster, finish, run, wait_for
+from nodes import BINARY, run, wait_for
+from three_nodes import CONTROL, Cluster, finish
 
-with Cluster(28630, "coreline.cores=1", "coreline.journal.preallocate=off", "coreline.backup.interval.ms=1000", initial_controllers=True) as cluster:
+with Cluster("coreline.cores=1", "coreline.journal.preallocate=off", "coreline.backup.interval.ms=1000", initial_controllers=True) as cluster:
     (cluster.home / "store").mkdir()
-    for i in cluster.ids:
-        cluster.settings[i].append(f"coreline.remote.storage.url=file://{cluster.home / 'store'}")
+    cluster.configure(f"coreline.remote.storage.url=file://{cluster.home / 'store'}")
     cluster.begin()
     cluster.create("orders", [[1, 2, 3]])
     time.sleep(4)
     cluster.kill(1, 2, 3)
-    controllers = ",".join(f"{i}@127.0.0.1:{cluster.port(i) + 1}" for i in cluster.ids)
+    controllers = ",".join(f"{i}@{cluster.address(i, 1)}" for i in cluster.ids)
     for i in [] if CONTROL else cluster.ids:
-        shutil.rmtree(cluster.data(i))
-        run(BINARY, "restore", cluster.home / f"{i}.properties", "--execute", "--force", "--controllers", controllers)
-    cluster.start(1, 2, 3)
+        shutil.rmtree(cluster[i].data)
+        run(BINARY, "restore", cluster[i].config, "--execute", "--force", "--controllers", controllers)
+    cluster.spawn(1, 2, 3)
     assert wait_for(lambda: all(cluster.health(i, "ready") == 200 for i in cluster.ids), 30)
     cluster.kill(3)
-    shutil.rmtree(cluster.data(3))
-    cluster.format(3), cluster.start(3)
+    shutil.rmtree(cluster[3].data)
+    cluster.format(3), cluster.spawn(3)
     is_ready = wait_for(lambda: cluster.health(3, "ready") == 200, 60)
-    describe = [BINARY, "quorum", "describe", "--bootstrap-server", f"127.0.0.1:{cluster.port(1)}"]
+    describe = [BINARY, "quorum", "describe", "--bootstrap-server", cluster.address(1)]
     print(subprocess.run(describe, capture_output=True, text=True).stdout)
 finish(bool(is_ready), f"node 3 is {'ready' if is_ready else 'not ready after 60 s'}")

@@ -11,25 +11,15 @@ With --control, both topics are in the backup, and the new file has the old rete
 import json
 import re
 import shutil
-import subprocess
 import time
 from confluent_kafka import Producer
-from three_nodes import BINARY, CONTROL, Cluster, finish, run, wait_for
+from nodes import BINARY, attempt, run, wait_for
+from three_nodes import CONTROL, ONE, Cluster, finish
 
-with Cluster(
-    28600,
-    "default.replication.factor=1",
-    "min.insync.replicas=1",
-    "coreline.cores=1",
-    "coreline.journal.preallocate=off",
-    "remote.log.manager.task.interval.ms=500",
-    "coreline.backup.interval.ms=3600000",
-    "log.retention.ms=-1",
-    count=1,
-) as cluster:
-    store, file = cluster.home / "store", cluster.home / "1.properties"
+with Cluster(*ONE, "remote.log.manager.task.interval.ms=500", "coreline.backup.interval.ms=3600000", "log.retention.ms=-1", count=1) as cluster:
+    store, file = cluster.home / "store", cluster[1].config
     store.mkdir()
-    cluster.settings[1].append(f"coreline.remote.storage.url=file://{store}")
+    cluster[1].configure(f"coreline.remote.storage.url=file://{store}")
     cluster.begin()
 
     def fill(topic, days):
@@ -41,7 +31,7 @@ with Cluster(
         time.sleep(4)
 
     def start():  # a node takes a backup when it starts
-        cluster.start(1)
+        cluster.spawn(1)
         assert wait_for(lambda: cluster.health(1, "ready") == 200, 30)
         time.sleep(5)
 
@@ -51,13 +41,13 @@ with Cluster(
     if CONTROL:
         cluster.kill(1), start()
     cluster.kill(1)
-    shutil.rmtree(cluster.data(1))
+    shutil.rmtree(cluster[1].data)
     ids = {row["topic"]: row["topic_id"] for row in json.loads(run(BINARY, "tier", "status", file, "--json"))["partitions"]}
     has_objects = lambda topic: any(store.glob(f"*/{ids[topic]}_0/*/*.data"))
     assert has_objects("archive") and has_objects("new")
     if not CONTROL:
-        file.write_text(file.read_text().replace("log.retention.ms=-1\n", ""))
-    done = subprocess.run([BINARY, "restore", file, "--execute", "--force"], capture_output=True, text=True)
+        cluster[1].configure({"log.retention.ms": None})
+    done = attempt(BINARY, "restore", file, "--execute", "--force")
     if done.returncode == 0:
         start(), time.sleep(5)
     is_named = lambda topic: re.search(rf"^(LOST|Warning|Not restored).*\b{topic}\b", done.stdout, re.M)

@@ -10,21 +10,13 @@ With --control, nothing is deleted.
 import json
 import shutil
 import time
-from three_nodes import BINARY, CONTROL, Cluster, finish, run, wait_for
+from nodes import BINARY, run, wait_for
+from three_nodes import CONTROL, ONE, Cluster, finish
 
-with Cluster(
-    28640,
-    "default.replication.factor=1",
-    "min.insync.replicas=1",
-    "coreline.cores=1",
-    "coreline.journal.preallocate=off",
-    "remote.log.manager.task.interval.ms=500",
-    "coreline.backup.interval.ms=500",
-    count=1,
-) as cluster:
-    store, copy, file = cluster.home / "store", cluster.home / "copy", cluster.home / "1.properties"
+with Cluster(*ONE, "remote.log.manager.task.interval.ms=500", "coreline.backup.interval.ms=500", count=1) as cluster:
+    store, copy, file = cluster.home / "store", cluster.home / "copy", cluster[1].config
     store.mkdir()
-    cluster.settings[1].append(f"coreline.remote.storage.url=file://{store}")
+    cluster[1].configure(f"coreline.remote.storage.url=file://{store}")
     cluster.begin()
     cluster.create("orders", [[1]])
     cluster.create("history", [[1]], remote_storage_enable="true", local_retention_ms=1000, retention_ms=-1)
@@ -40,13 +32,13 @@ with Cluster(
     wait_for_backup()
     cluster.kill(1)
     shutil.copy(store / "backup/head", copy / "backup/head")
-    shutil.rmtree(store), shutil.rmtree(cluster.data(1)), copy.rename(store)
+    shutil.rmtree(store), shutil.rmtree(cluster[1].data), copy.rename(store)
     chunks = sorted(path for path in store.glob("backup/0*") if "-ffff" not in path.name)
     for path in [] if CONTROL else [chunks[1], *sorted(store.rglob("*.data"))[1::2]]:
         path.unlink()
     plan = run(BINARY, "restore", file, "--execute", "--force", "--accept-loss")
     print(plan)
-    cluster.start(1)
+    cluster.spawn(1)
     assert wait_for(lambda: cluster.health(1, "ready") == 200, 30)
     assert cluster.produce("orders", [0], 100) + cluster.produce("history", [0], 100) == 2
     found = [cluster.readable("orders"), cluster.readable("history"), plan.count("LOST: orders-0"), plan.count("LOST: history-0")]

@@ -19,19 +19,14 @@ with single("coreline.backup.interval.ms=700") as c:
         time.sleep(1.2)
     time.sleep(1.5)
     c.kill(1)
-    shutil.rmtree(c.data(1))
+    shutil.rmtree(c[1].data)
     n = len(data(c))
     m.unlink() if CONTROL else m.write_bytes(old)
     print(
-        *[
-            line
-            for line in cli("restore", c.home / "1.properties", "--execute", "--force", "--accept-loss")[1].splitlines()
-            if re.match("LOST|Warn|error", line)
-        ],
-        sep="\n",
+        *[line for line in cli("restore", c[1].config, "--execute", "--force", "--accept-loss")[1].splitlines() if re.match("LOST|Warn|error", line)], sep="\n"
     )
     up(c)
     time.sleep(4)
     got = c.readable("t")
-    print("objects", n, len(data(c)), "status", status(c)[0], cli("tier", "set-aside", c.home / "1.properties"))
+    print("objects", n, len(data(c)), "status", status(c)[0], cli("tier", "set-aside", c[1].config))
 finish(got == 40, f"{got} of 40 records are readable")

@@ -3,8 +3,9 @@
 import shutil
 import time
 
-from three_nodes import finish, wait_for
-from with_store import data, single, status, stop, up
+from nodes import wait_for
+from three_nodes import finish
+from with_store import data, single, status, up
 
 with single() as c:
     c.begin()
@@ -20,7 +21,7 @@ with single() as c:
     shutil.copytree(c.store, c.home / "early")
     early = set(data(c))
     add()
-    stop(c)
+    c.stop(1)
     later = set(data(c)) - early
     c.store.rename(c.home / "late")
     (c.home / "early").rename(c.store)

@@ -15,7 +15,8 @@ import threading
 import time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from urllib.parse import parse_qs, urlparse
-from three_nodes import CONTROL, Cluster, finish, wait_for
+from nodes import wait_for
+from three_nodes import CONTROL, ONE, Cluster, finish
 
 HABIT, objects, written = None if CONTROL else next((word for word in sys.argv[1:] if word[0] != "-"), "rate"), {}, {}
 tag = lambda body: f'"{hashlib.md5(body).hexdigest()}"'
@@ -63,23 +64,14 @@ class Server(BaseHTTPRequestHandler):
     do_PUT, do_DELETE, protocol_version = do_GET, do_GET, "HTTP/1.1"
 
 
-with Cluster(
-    28580,
-    "default.replication.factor=1",
-    "min.insync.replicas=1",
-    "coreline.cores=1",
-    "coreline.journal.preallocate=off",
-    "remote.log.manager.task.interval.ms=3000",
-    "coreline.backup.interval.ms=5000",
-    count=1,
-) as cluster:
+with Cluster(*ONE, "remote.log.manager.task.interval.ms=3000", "coreline.backup.interval.ms=5000", count=1) as cluster:
     threading.Thread(target=ThreadingHTTPServer(("127.0.0.1", cluster.port(2)), Server).serve_forever, daemon=True).start()
-    store = {"url": "s3://b/p", "endpoint": f"http://127.0.0.1:{cluster.port(2)}", "access.key.id": "id", "secret.access.key": "secret"}
-    cluster.settings[1] += [f"coreline.remote.storage.{name}={value}" for name, value in store.items()]
-    cluster.format(1), cluster.start(1)
-    wait_for(lambda: cluster.health(1, "ready") == 200 or cluster.processes[1].poll(), 30)
-    if cluster.processes[1].poll():
-        finish(cluster.processes.pop(1).returncode == 2 and HABIT in ("quotes", "region"), "the node refuses to start")
+    store = {"url": "s3://b/p", "endpoint": f"http://{cluster.address(2)}", "access.key.id": "id", "secret.access.key": "secret"}
+    cluster[1].configure(*(f"coreline.remote.storage.{name}={value}" for name, value in store.items()))
+    cluster.format(1), cluster.spawn(1)
+    wait_for(lambda: cluster.health(1, "ready") == 200 or cluster[1].exit_code(), 30)
+    if cluster[1].exit_code():
+        finish(cluster[1].exit_code() == 2 and HABIT in ("quotes", "region"), "the node refuses to start")
     cluster.create("history", [[1]], remote_storage_enable="true", local_retention_ms=1000, retention_ms=-1)
     assert cluster.produce("history", [0] * 50, 1000) == 50
     time.sleep(25)

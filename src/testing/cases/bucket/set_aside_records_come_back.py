@@ -11,26 +11,18 @@ import json
 import shutil
 import subprocess
 import time
-from three_nodes import BINARY, Cluster, finish, run, wait_for
+from nodes import BINARY, run, wait_for
+from three_nodes import ONE, Cluster, finish
 
-with Cluster(
-    28600,
-    "default.replication.factor=1",
-    "min.insync.replicas=1",
-    "coreline.cores=1",
-    "coreline.journal.preallocate=off",
-    "remote.log.manager.task.interval.ms=500",
-    "coreline.backup.interval.ms=1000",
-    count=1,
-) as cluster:
-    store, file = cluster.home / "store", cluster.home / "1.properties"
+with Cluster(*ONE, "remote.log.manager.task.interval.ms=500", "coreline.backup.interval.ms=1000", count=1) as cluster:
+    store, file = cluster.home / "store", cluster[1].config
     store.mkdir()
-    cluster.settings[1].append(f"coreline.remote.storage.url=file://{store}")
+    cluster[1].configure(f"coreline.remote.storage.url=file://{store}")
     tier = lambda *words: json.loads(run(BINARY, "tier", words[0], file, *words[1:], "--json"))
     ends = lambda: {each["topic"]: each["tiered_end_offset"] for each in tier("status")["partitions"] if each["state"] == "tiered"}
 
     def start():
-        cluster.start(1)
+        cluster.spawn(1)
         assert wait_for(lambda: cluster.health(1, "ready") == 200, 30)
 
     cluster.begin()
@@ -39,21 +31,19 @@ with Cluster(
     written_ms = time.time() * 1000
     assert wait_for(lambda: ((tier("status")["backup"] or {}).get("time_ms") or 0) > written_ms, 30)
     cluster.kill(1)
-    file.write_text(file.read_text().replace("coreline.backup.interval.ms=1000\n", ""))
+    cluster[1].configure({"coreline.backup.interval.ms": None})
     start()
     cluster.create("later", [[1]], remote_storage_enable="true", local_retention_ms=1000, retention_ms=-1)
     assert cluster.produce("history", [0] * 50, 100) + cluster.produce("later", [0] * 5, 100) == 55
     assert wait_for(lambda: ends() == {"history": 150, "later": 5}, 30)
     cluster.kill(1)
-    shutil.rmtree(cluster.data(1))
+    shutil.rmtree(cluster[1].data)
     run(BINARY, "restore", file, "--execute", "--force")
     start()
     listed = sum(each["last_offset"] + 1 - each["first_offset"] for each in tier("set-aside")["set_aside"])
     print(run(BINARY, "tier", "set-aside", file))
     records = run(BINARY, "tier", "set-aside", file, "--topic", "history", "--records")
-    subprocess.run(
-        [BINARY, "produce", "history", "--format", "json", "--bootstrap-server", f"127.0.0.1:{cluster.port(1)}"], input=records + "\n", text=True, check=True
-    )
+    subprocess.run([BINARY, "produce", "history", "--format", "json", "--bootstrap-server", cluster.address(1)], input=records, text=True, check=True)
     count = cluster.readable("history")
     time.sleep(3)
     is_kept = "later" in ends()

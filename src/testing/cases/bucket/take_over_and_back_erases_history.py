@@ -3,7 +3,8 @@
 import re
 import time
 
-from three_nodes import CONTROL, finish, wait_for
+from nodes import wait_for
+from three_nodes import CONTROL, finish
 from with_store import cli, data, single, status
 
 with single() as c:
@@ -16,16 +17,16 @@ with single() as c:
     c.store.rename(c.home / "real")
     c.store.mkdir()
     inc = wait_for(lambda: re.search(r"--incarnation ([0-9a-f]{16}-\d+)", status(c)[1]), 15)[1]
-    print(cli("tier", "take-over", c.home / "1.properties", "--incarnation", inc, f"--cluster-id={c.cluster_id}"))
+    print(cli("tier", "take-over", c[1].config, "--incarnation", inc, f"--cluster-id={c.cluster_id}"))
     assert wait_for(lambda: list(c.store.rglob("manifest")), 15)
     time.sleep(13 if CONTROL else 2)
     c.store.rename(c.home / "empty")
     (c.home / "real").rename(c.store)
     time.sleep(1.5)
-    print(cli("tier", "take-over", c.home / "1.properties", "--incarnation", inc))
+    print(cli("tier", "take-over", c[1].config, "--incarnation", inc))
     time.sleep(2)
     first = c.readable("t", 3)
     time.sleep(10)
     left = [p for p in old if p.exists()]
-    print(cli("tier", "verify", c.home / "1.properties")[1], status(c)[0])
+    print(cli("tier", "verify", c[1].config)[1], status(c)[0])
 finish(left == old, f"{first} of 50 readable after the return; {len(left)} of {len(old)} objects are left 10 s later")

@@ -7,10 +7,10 @@ then starts without its mount exits, and writes nothing there.
 import subprocess
 import time
 from confluent_kafka.admin import AdminClient
-from three_nodes import BINARY, Cluster, finish, wait_for
+from nodes import BINARY, attempt, wait_for
+from three_nodes import Cluster, finish
 
 with Cluster(
-    28610,
     "default.replication.factor=1",
     "min.insync.replicas=1",
     "coreline.cores=2",
@@ -19,9 +19,9 @@ with Cluster(
     "coreline.backup.interval.ms=1000",
     count=1,
 ) as cluster:
-    store, server = cluster.home / "store", f"127.0.0.1:{cluster.port(1)}"
+    store, server = cluster.home / "store", cluster.address(1)
     store.mkdir()
-    cluster.settings[1].append(f"coreline.remote.storage.url=file://{store}")
+    cluster[1].configure(f"coreline.remote.storage.url=file://{store}")
     cluster.format_flags = ["--feature", "coreline.format.version=0"]
     topics = lambda: len({path.parents[1] for path in store.rglob("*.data")})
     cluster.begin()
@@ -35,12 +35,12 @@ with Cluster(
     subprocess.run(["kafka-features", "--bootstrap-server", server, "upgrade", "--feature", "coreline.format.version=1"], executable=BINARY, check=True)
     has_owner = wait_for((store / "owner").exists, 30)
     time.sleep(3)
-    count, status = cluster.readable("kept"), subprocess.run([BINARY, "status", "--bootstrap-server", server], capture_output=True).returncode
+    count, status = cluster.readable("kept"), attempt(BINARY, "status", "--bootstrap-server", server).returncode
     cluster.kill(1)
     store.rename(cluster.home / "mounted")
     store.mkdir()
-    cluster.start(1)
-    refuses = cluster.processes.pop(1).wait(60) == 2 and not list(store.iterdir())
+    cluster.spawn(1)
+    refuses = cluster[1].wait() == 2 and not list(store.iterdir())
 finish(
     is_deleted and not had_owner and has_owner and (count, status) == (50, 0) and refuses,
     f"deleted: {is_deleted}, owner before and after: {had_owner}, {has_owner}; {count} of 50 records; status {status}; refuses without the mount: {refuses}",

@@ -7,13 +7,12 @@ and becomes the coordinator again. With --control it keeps its disk.
 import os
 import shutil
 import signal
-import subprocess
 from confluent_kafka import Consumer, TopicPartition
 from confluent_kafka.admin import AdminClient
-from three_nodes import BINARY, CONTROL, Cluster, finish, run, wait_for
+from nodes import BINARY, attempt, run, wait_for
+from three_nodes import CONTROL, Cluster, finish
 
 with Cluster(
-    24400,
     "coreline.journal.preallocate=off",
     "coreline.cores=1",
     "coreline.stall.threshold.ms=10000",
@@ -31,15 +30,15 @@ with Cluster(
     deleted.commit(offsets=[TopicPartition("orders", 0, 7)], asynchronous=False)
     leader = lambda: cluster.partitions("__consumer_offsets", 1)[0][0]
     node = leader()
-    cluster.processes[node].send_signal(signal.SIGSTOP)
-    run("cp", "-a", cluster.data(node), cluster.home / "copy")
-    cluster.processes[node].send_signal(signal.SIGCONT)
+    cluster[node].signal(signal.SIGSTOP)
+    run("cp", "-a", cluster[node].data, cluster.home / "copy")
+    cluster[node].signal(signal.SIGCONT)
     admin = AdminClient(cluster.client())
     admin.delete_consumer_groups(["deleted"])["deleted"].result()
 
     def tombstones_are_gone():
         other.commit(offsets=[TopicPartition("orders", 0, 1)], asynchronous=False)
-        segments = [list(cluster.data(i).glob("__consumer_offsets-0/*.log")) for i in cluster.ids]
+        segments = [list(cluster[i].data.glob("__consumer_offsets-0/*.log")) for i in cluster.ids]
         try:
             return all(len(files) > 1 and not any(b"deleted" in file.read_bytes() for file in files) for files in segments)
         except FileNotFoundError:
@@ -48,22 +47,16 @@ with Cluster(
     assert wait_for(tombstones_are_gone, 70), "the tombstones were not removed"
     cluster.kill(node)
     if not CONTROL:
-        shutil.rmtree(cluster.data(node))
-        os.rename(cluster.home / "copy", cluster.data(node))
-        shutil.rmtree(cluster.data(node) / "__cluster_metadata-0")
-        os.remove(cluster.data(node) / "meta.properties")
+        shutil.rmtree(cluster[node].data)
+        os.rename(cluster.home / "copy", cluster[node].data)
+        shutil.rmtree(cluster[node].data / "__cluster_metadata-0")
+        os.remove(cluster[node].data / "meta.properties")
         cluster.format(node)
-    cluster.start(node)
+    cluster.spawn(node)
     assert wait_for(lambda: cluster.health(node, "ready") == 200, 60), "the node did not return"
     assert wait_for(lambda: sum(map(len, (isr for _, isr in cluster.partitions("__consumer_offsets", node)))) == 3, 30)
     assert wait_for(
-        lambda: (
-            leader() == node
-            or subprocess.run(
-                [BINARY, "broker", "maintenance", str(leader()), "on", "--bootstrap-server", f"127.0.0.1:{cluster.port(node)}"], capture_output=True
-            ).returncode
-            == 0
-        ),
+        lambda: leader() == node or attempt(BINARY, "broker", "maintenance", str(leader()), "on", "--bootstrap-server", cluster.address(node)).returncode == 0,
         40,
     )
     assert wait_for(lambda: leader() == node, 30)

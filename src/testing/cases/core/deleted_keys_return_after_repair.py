@@ -10,7 +10,8 @@ Expected: no deleted key can be read. With --control, the tombstones are written
 
 import time
 from confluent_kafka import Consumer, Producer, TopicPartition
-from three_nodes import CONTROL, Cluster, finish, wait_for
+from nodes import wait_for
+from three_nodes import CONTROL, Cluster, finish
 
 PARTITIONS = range(32)
 SETTINGS = [
@@ -44,18 +45,17 @@ def records_of(key):
     return found
 
 
-with Cluster(23000, *SETTINGS, count=4) as cluster:
+with Cluster(*SETTINGS, count=4) as cluster:
     cluster.begin()
     options = ["cleanup.policy=compact", "segment.ms=1000", "delete.retention.ms=1000", "min.cleanable.dirty.ratio=0.01", "min.insync.replicas=1"]
     cluster.command(1, "topic", "create", "accounts", "--partitions", len(PARTITIONS), "--replication-factor", 2, *(f"--config={o}" for o in options))
     producer = Producer(cluster.client(1, 2, 3, enable_idempotence=True))
     write(b"closed", b"old value")
     write(b"closed" if CONTROL else b"other", None)
-    cluster.processes[4].terminate()
-    cluster.processes.pop(4).wait()
+    cluster.stop(4)
     write(b"closed", None)
     assert wait_for(lambda: write(b"tick", b"x") or not records_of(b"closed"), 70), "the tombstones were not removed"
-    cluster.start(4)
+    cluster.spawn(4)
     assert wait_for(lambda: cluster.health(4, "ready") == 200, 30)
     cluster.command(1, "cluster", "balance", timeout=70)
     back = set()

@@ -5,16 +5,16 @@ decommissioned, but the only directory of broker 4 is cordoned. With --control i
 """
 
 import json
-import subprocess
 import time
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource
-from three_nodes import BINARY, CONTROL, Cluster, finish, wait_for
+from nodes import BINARY, attempt, wait_for
+from three_nodes import CONTROL, Cluster, finish
 
 COMMON = ["coreline.cores=1", "coreline.journal.preallocate=off", "coreline.stall.threshold.ms=10000"]
 
 
 def status(*flags):
-    return subprocess.run([BINARY, "status", *flags, "--bootstrap-server", f"127.0.0.1:{cluster.port(1)}"], capture_output=True, text=True)
+    return attempt(BINARY, "status", *flags, "--bootstrap-server", cluster.address(1))
 
 
 def set_on_4(key, value):
@@ -23,18 +23,10 @@ def set_on_4(key, value):
     next(iter(admin.incremental_alter_configs([ConfigResource("broker", "4", incremental_configs=[entry])]).values())).result()
 
 
-with Cluster(23000, "log.retention.hours=-1", *COMMON) as cluster:
+with Cluster("log.retention.hours=-1", *COMMON) as cluster:
     cluster.begin()
     cluster.create("orders", [[1, 2, 3]] * 2)
-    own = [
-        "node.id=4",
-        f"listeners=PLAINTEXT://127.0.0.1:{cluster.port(4)}",
-        f"log.dirs={cluster.data(4)}",
-        f"coreline.metrics.listener=127.0.0.1:{cluster.port(4) + 2}",
-        *COMMON,
-    ]
-    command = [BINARY, "start", "--join", f"127.0.0.1:{cluster.port(1) + 1}", *(f"--override={line}" for line in own)]
-    cluster.processes[4] = subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+    cluster.join(4, *COMMON)
     assert wait_for(lambda: cluster.health(4, "ready") == 200, 30)
     assert json.loads(status("--json").stdout)["settings"] == {"differences": [], "not_compared": []}
     set_on_4("log.retention.ms", "3600000")

@@ -6,34 +6,25 @@ with --join, and `coreline cluster balance` gives it its share.
 Expected: all records remain. The join or the balancing may also be refused. With --control, it is given the setting.
 """
 
-import subprocess
 import time
 from confluent_kafka import Consumer, Producer, TopicPartition
-from three_nodes import BINARY, CONTROL, Cluster, finish, wait_for
+from nodes import BINARY, attempt, wait_for
+from three_nodes import CONTROL, Cluster, finish
 
 COMMON = ["log.retention.check.interval.ms=2000", "coreline.cores=1", "coreline.journal.preallocate=off", "coreline.stall.threshold.ms=10000"]
 
-with Cluster(23000, "log.retention.hours=-1", *COMMON) as cluster:
+with Cluster("log.retention.hours=-1", *COMMON) as cluster:
     cluster.begin()
     cluster.command(1, "topic", "create", "ledger", "--partitions", 8)
     producer = Producer(cluster.client())
     for n in range(800):
         producer.produce("ledger", b"entry", partition=n % 8, timestamp=int((time.time() - 30 * 86400) * 1000))
     assert producer.flush(30) == 0
-    own = [
-        "node.id=4",
-        f"listeners=PLAINTEXT://127.0.0.1:{cluster.port(4)}",
-        f"log.dirs={cluster.data(4)}",
-        f"coreline.metrics.listener=127.0.0.1:{cluster.port(4) + 2}",
-        *COMMON,
-        *["log.retention.hours=-1"] * CONTROL,
-    ]
-    command = [BINARY, "start", "--join", f"127.0.0.1:{cluster.port(1) + 1}", *(f"--override={line}" for line in own)]
-    cluster.processes[4] = subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+    cluster.join(4, *COMMON, *["log.retention.hours=-1"] * CONTROL)
     wait_for(lambda: cluster.health(4, "ready") == 200, 30)
-    subprocess.run([BINARY, "cluster", "balance", "--bootstrap-server", f"127.0.0.1:{cluster.port(1)}"], capture_output=True, timeout=90)
+    attempt(BINARY, "cluster", "balance", "--bootstrap-server", cluster.address(1), seconds=90)
     time.sleep(10)
-    cluster.kill(4)  # the records are gone from the other replicas, too
+    cluster[4].end()  # the records are gone from the other replicas, too
     assert wait_for(lambda: (now := cluster.partitions("ledger", 1)) and all(leader in (1, 2, 3) for leader, _ in now), 30)
     consumer = Consumer(cluster.client(group_id="unused"))
     ranges = [consumer.get_watermark_offsets(TopicPartition("ledger", p), timeout=20) for p in range(8)]

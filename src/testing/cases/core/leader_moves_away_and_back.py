@@ -2,16 +2,15 @@
 
 import os
 import shutil
-import subprocess
 import time
 
 from confluent_kafka import Consumer, ElectionType, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource
 
-from three_nodes import BINARY, CONTROL, Cluster, finish, wait_for
+from nodes import BINARY, attempt, wait_for
+from three_nodes import CONTROL, Cluster, finish
 
 with Cluster(
-    26000,
     "coreline.cores=1",
     "coreline.journal.preallocate=off",
     "coreline.stall.threshold.ms=10000",
@@ -19,7 +18,7 @@ with Cluster(
     "replica.fetch.max.bytes=65536",
     "min.insync.replicas=1",
 ) as c:
-    c.settings[2].append("log.cleaner.backoff.ms=3600000")  # stands for a cleaner that has not come to this partition
+    c[2].configure("log.cleaner.backoff.ms=3600000")  # stands for a cleaner that has not come to this partition
     c.begin()
     c.create(
         "t",
@@ -66,12 +65,11 @@ with Cluster(
             list(a.incremental_alter_configs([r], request_timeout=10).values())[0].result()
 
     rate(100000)
-    c.processes[3].terminate()
-    c.processes.pop(3).wait()
-    shutil.rmtree(c.data(3))
+    c.stop(3)
+    shutil.rmtree(c[3].data)
     c.format(3)
-    c.start(3)
-    assert wait_for(lambda: (c.data(3) / "t-0/cleaner-offset-checkpoint").exists(), 60)
+    c.spawn(3)
+    assert wait_for(lambda: (c[3].data / "t-0/cleaner-offset-checkpoint").exists(), 60)
     if not CONTROL:
         c.command(1, "broker", "maintenance", 1, "on", "--no-wait")
         assert wait_for(lambda: c.partitions("t", 2)[0][0] == 2, 20)
@@ -88,11 +86,10 @@ with Cluster(
     rate(10**9)
     assert wait_for(lambda: c.partitions("t", 1) == [(1, [1, 2, 3])], 60)
     c.command(3, "broker", "maintenance", 2, "on", "--no-wait")
-    c.processes[1].terminate()
-    c.processes.pop(1).wait()
+    c.stop(1)
     assert wait_for(lambda: c.partitions("t", 3)[0][0] == 3, 20)
     f = closed()
     c.kill(2, 3)
     for i in 1, 3:
-        print(subprocess.run([BINARY, "log", "verify", c.data(i)], capture_output=True, text=True).stdout[-300:])
+        print(attempt(BINARY, "log", "verify", c[i].data).stdout[-300:])
     finish(b"old value" not in f or f[-1] is None, f"records of the deleted key on broker 3: {f}")

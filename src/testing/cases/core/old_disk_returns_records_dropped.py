@@ -11,11 +11,12 @@ import shutil
 import time
 from confluent_kafka import Consumer, ElectionType, TopicPartition
 from confluent_kafka.admin import AdminClient
-from three_nodes import BINARY, CONTROL, Cluster, finish, run, wait_for
+from nodes import BINARY, run, wait_for
+from three_nodes import CONTROL, Cluster, finish
 
 
 def restart(between):
-    cluster.kill(3), between(), cluster.start(3)
+    cluster.kill(3), between(), cluster.spawn(3)
     assert wait_for(lambda: cluster.health(3, "serving") == 200, 40)
     time.sleep(4)
 
@@ -23,16 +24,16 @@ def restart(between):
 def take_out():
     second.rename(shelf), second.mkdir()
     if not CONTROL:
-        run(BINARY, "storage", "add-disk", "--config", cluster.home / "3.properties", second)
+        run(BINARY, "storage", "add-disk", "--config", cluster[3].config, second)
 
 
-with Cluster(23000, "coreline.cores=1", "coreline.journal.preallocate=off", "coreline.stall.threshold.ms=10000") as cluster:
+with Cluster("coreline.cores=1", "coreline.journal.preallocate=off", "coreline.stall.threshold.ms=10000") as cluster:
     second, shelf = cluster.home / "second", cluster.home / "shelf"
-    cluster.settings[3].append(f"log.dirs={cluster.data(3)},{second}")
+    cluster[3].configure(f"log.dirs={cluster[3].data},{second}")
     cluster.begin()
     cluster.create("orders", [[3]] * 8, min_insync_replicas=1)
     assert cluster.produce("orders", list(range(8)) * 50, 100) == 400
-    cluster.processes[3].terminate(), cluster.processes.pop(3).wait(), cluster.start(3)  # these records are in segments now
+    cluster.stop(3), cluster.spawn(3)  # these records are in segments now
     assert cluster.produce("orders", list(range(8)) * 50, 100) == 400
     restart(take_out)
     restart(lambda: (shutil.rmtree(second), shelf.rename(second)))

@@ -8,24 +8,23 @@ With --control, the old directory stays in log.dirs.
 """
 
 from confluent_kafka import Producer
-from three_nodes import BINARY, CONTROL, Cluster, finish, run, wait_for
+from nodes import BINARY, run, wait_for
+from three_nodes import CONTROL, ONE, Cluster, finish
 
-SETTINGS = ["default.replication.factor=1", "min.insync.replicas=1", "coreline.cores=1", "coreline.journal.preallocate=off"]
 
-with Cluster(23000, *SETTINGS, count=1) as cluster:
+with Cluster(*ONE, count=1) as cluster:
     cluster.begin()
     cluster.create("orders", [[1]])
     assert cluster.produce("orders", [0] * 200, 100) == 200
-    cluster.processes[1].terminate()
-    cluster.processes.pop(1).wait()
-    old, new, file = cluster.data(1), [cluster.home / "nvme0", cluster.home / "nvme1"], cluster.home / "1.properties"
+    cluster.stop(1)
+    old, new, file = cluster[1].data, [cluster.home / "nvme0", cluster.home / "nvme1"], cluster[1].config
     log_dirs = ",".join(map(str, new + [old] * CONTROL))
-    file.write_text(file.read_text().replace(f"log.dirs={old}", f"log.dirs={log_dirs}\nmetadata.log.dir={old}"))
+    cluster[1].configure({"log.dirs": log_dirs, "metadata.log.dir": old})
     for disk in new:
         run(BINARY, "storage", "add-disk", "--config", file, disk)
-    cluster.start(1)
-    wait_for(lambda: cluster.processes[1].poll() is not None or cluster.health(1, "serving") == 200, 30)
-    if cluster.processes[1].poll() is not None:
+    cluster.spawn(1)
+    wait_for(lambda: cluster[1].exit_code() is not None or cluster.health(1, "serving") == 200, 30)
+    if cluster[1].exit_code() is not None:
         finish(not CONTROL, "the node refuses to start")
     count, offsets = cluster.readable("orders"), []
     producer = Producer(cluster.client(message_timeout_ms=10000))

@@ -11,15 +11,16 @@ import re
 import shutil
 import signal
 import time
-from three_nodes import BINARY, CONTROL, Cluster, finish, run, wait_for
+from nodes import BINARY, run, wait_for
+from three_nodes import CONTROL, Cluster, finish
 
-with Cluster(24350, "coreline.journal.preallocate=off", "coreline.cores=1", "coreline.stall.threshold.ms=1000", "auto.create.topics.enable=false") as cluster:
+with Cluster("coreline.journal.preallocate=off", "coreline.cores=1", "coreline.stall.threshold.ms=1000", "auto.create.topics.enable=false") as cluster:
     cluster.begin()
     cluster.create("orders", [[1, 2, 3]])
     assert cluster.produce("orders", [0] * 50, 100) == 50
-    cluster.processes[2].send_signal(signal.SIGSTOP)
-    run("cp", "-a", cluster.data(2), cluster.home / "snapshot")
-    cluster.processes[2].send_signal(signal.SIGCONT)
+    cluster[2].signal(signal.SIGSTOP)
+    run("cp", "-a", cluster[2].data, cluster.home / "snapshot")
+    cluster[2].signal(signal.SIGCONT)
     time.sleep(2)
     cluster.kill(3)
     assert wait_for(lambda: cluster.partitions("orders", 1) == [(1, [1, 2])], 30)
@@ -29,23 +30,23 @@ with Cluster(24350, "coreline.journal.preallocate=off", "coreline.cores=1", "cor
     time.sleep(7)  # the high watermarks are in their checkpoints
     cluster.kill(1, 2)
     if not CONTROL:
-        shutil.rmtree(cluster.data(2))
-        os.rename(cluster.home / "snapshot", cluster.data(2))
-    cluster.start(2, 3)
+        shutil.rmtree(cluster[2].data)
+        os.rename(cluster.home / "snapshot", cluster[2].data)
+    cluster.spawn(2, 3)
     wait_for(lambda: [isr for _, isr in cluster.partitions("orders", 2)] == [[2, 3]], 30)
-    cluster.start(1)
-    refused = wait_for(lambda: cluster.processes[1].poll(), 10)
+    cluster.spawn(1)
+    refused = wait_for(lambda: cluster[1].exit_code(), 10)
     if refused:
-        advice = re.search(r"`coreline (quorum recover \S+ --yes)`", (cluster.home / "node1.log").read_text())
+        advice = re.search(r"`coreline (quorum recover \S+ --yes)`", cluster[1].log.read_text())
         if advice:
             cluster.kill(2, 3)
             run(BINARY, *advice[1].split())
         formatted = [2, 3] if advice else [1]
         for i in formatted:
             for name in "meta.properties", "__cluster_metadata-0":
-                os.rename(cluster.data(i) / name, cluster.home / f"{i}-{name}")
+                os.rename(cluster[i].data / name, cluster.home / f"{i}-{name}")
             cluster.format(i)
-        cluster.start(*{1, *formatted})
+        cluster.spawn(*{1, *formatted})
     wait_for(lambda: [isr for _, isr in cluster.partitions("orders", 2)] == [[1, 2, 3]], 40)
     counts = cluster.readable("orders"), cluster.readable("later", seconds=8)
     finish(counts == (150, 30), f"readable: {counts[0]} of 150 records of the old topic, {counts[1]} of 30 of the new one; node 1 first exited with {refused}")

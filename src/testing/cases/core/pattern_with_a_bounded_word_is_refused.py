@@ -9,7 +9,7 @@ from three_nodes import CONTROL, Cluster, finish
 
 PATTERN = "^orders-" + ("[0-9A-Za-z_]" if CONTROL else r"\w") + "{1,32}"
 
-with Cluster(24320, "coreline.journal.preallocate=off", "min.insync.replicas=1", "offsets.topic.replication.factor=1", count=1) as cluster:
+with Cluster("coreline.journal.preallocate=off", "min.insync.replicas=1", "offsets.topic.replication.factor=1", count=1) as cluster:
     cluster.begin()
     cluster.create("orders-europe", [[1]])
     assert cluster.produce("orders-europe", [0], 100) == 1

@@ -7,15 +7,14 @@ must still serve afterwards. With --control the request has one reference.
 import resource
 
 import requests
-from three_nodes import CONTROL, Cluster, finish
+from three_nodes import CONTROL, ONE, Cluster, finish
 
-SETTINGS = ["default.replication.factor=1", "min.insync.replicas=1", "coreline.cores=1", "coreline.journal.preallocate=off"]
 
-with Cluster(25150, *SETTINGS, count=1) as cluster:
-    url = f"http://127.0.0.1:{cluster.port(1) + 3}"
-    cluster.settings[1].append(f"coreline.http.listener={url}")
+with Cluster(*ONE, count=1) as cluster:
+    url = f"http://{cluster.address(1, 3)}"
+    cluster[1].configure(f"coreline.http.listener={url}")
     cluster.begin()
-    node = cluster.processes[1]
+    node = cluster[1]
 
     def register(subject, schema, references=()):
         try:
@@ -25,7 +24,7 @@ with Cluster(25150, *SETTINGS, count=1) as cluster:
             return None
 
     assert register("large", '{"examples":[' + '{"a":0},' * 90_000 + "0]}") == 200
-    size = next(int(line.split()[1]) << 10 for line in open(f"/proc/{node.pid}/status") if line.startswith("VmData"))
+    size = node.process_status("VmData") << 10
     resource.prlimit(node.pid, resource.RLIMIT_DATA, (size + (2 << 30),) * 2)
     resource.prlimit(node.pid, resource.RLIMIT_CORE, (0, 0))
     status = register("short", "{}", ({"name": f"{n}.json", "subject": "large", "version": 1} for n in range(1 if CONTROL else 500)))

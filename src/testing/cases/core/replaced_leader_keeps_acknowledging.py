@@ -10,7 +10,8 @@ import subprocess
 import sys
 import time
 from confluent_kafka import Consumer, Producer, TopicPartition
-from three_nodes import BINARY, CONTROL, Cluster, finish, wait_for
+from nodes import wait_for
+from three_nodes import CONTROL, Cluster, finish
 
 if "IN_OWN_NETWORK" not in os.environ:
     inner = ["sh", "-c", 'ip link set lo up && exec "$@"', "-", sys.executable, *sys.argv]
@@ -18,18 +19,15 @@ if "IN_OWN_NETWORK" not in os.environ:
 
 
 class MarkedCluster(Cluster):
-    def start(self, *ids):  # each node has a group id of its own, by which the firewall knows its connections
-        for i in ids:
-            with open(self.home / f"node{i}.log", "ab") as log:
-                self.processes[i] = subprocess.Popen([BINARY, "start", "--config", self.home / f"{i}.properties"], stdout=log, stderr=log, group=61000 + i)
-
     def cut(self, links):
         rules = "".join(f"meta skgid {61000 + a} tcp dport {self.port(b)}-{self.port(b) + 1} drop\n" for a, b in links)
         table = f"flush ruleset\ntable ip cut {{\nchain out {{\ntype filter hook output priority 0\n{rules}}}\n}}\n"
         subprocess.run(["nft", "-f", "-"], input=table, text=True, check=True)
 
 
-with MarkedCluster(24300, "coreline.journal.preallocate=off", "coreline.cores=1", "coreline.stall.threshold.ms=1000") as cluster:
+with MarkedCluster("coreline.journal.preallocate=off", "coreline.cores=1", "coreline.stall.threshold.ms=1000") as cluster:
+    for i, node in cluster.nodes.items():  # each node has a group id of its own, by which the firewall knows its connections
+        node.launcher = ["setpriv", f"--regid={61000 + i}", "--keep-groups"]
     cluster.begin()
     cluster.create("orders", [[1, 2]])
     assert cluster.produce("orders", [0] * 10, 100) == 10
@@ -43,7 +41,7 @@ with MarkedCluster(24300, "coreline.journal.preallocate=off", "coreline.cores=1"
     cluster.cut([(1, 2), (1, 3), (2, 1), (3, 1)])
     cut_at = time.time()
     if not CONTROL:
-        cluster.start(2)
+        cluster.spawn(2)
     assert wait_for(lambda: [leader for leader, _ in cluster.partitions("orders", 3)] == [2], 60), "no successor was elected"
     time.sleep(12)
     acknowledged = []

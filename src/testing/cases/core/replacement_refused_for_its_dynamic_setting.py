@@ -3,9 +3,10 @@
 import shutil
 
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource
-from three_nodes import CONTROL, Cluster, finish, wait_for
+from nodes import wait_for
+from three_nodes import CONTROL, Cluster, finish
 
-with Cluster(26000, "coreline.cores=1", "coreline.journal.preallocate=off", "coreline.stall.threshold.ms=10000") as c:
+with Cluster("coreline.cores=1", "coreline.journal.preallocate=off", "coreline.stall.threshold.ms=10000") as c:
     c.begin()
     c.create("orders", [[1, 2, 3]])
     a = AdminClient(c.client())
@@ -20,13 +21,12 @@ with Cluster(26000, "coreline.cores=1", "coreline.journal.preallocate=off", "cor
     if not CONTROL:
         print("set:", alter(AlterConfigOpType.SET, "86400000"))
     c.kill(3)
-    shutil.rmtree(c.data(3))
+    shutil.rmtree(c[3].data)
     c.format(3)
-    c.start(3)
-    wait_for(lambda: c.processes[3].poll() is not None or c.health(3, "ready") == 200, 40)
-    code = c.processes[3].poll()
+    c.spawn(3)
+    wait_for(lambda: c[3].exit_code() is not None or c.health(3, "ready") == 200, 40)
+    code = c[3].exit_code()
     if code is not None:
-        c.processes.pop(3)
-        print((c.home / "node3.log").read_text().splitlines()[-1])
+        print(c[3].log.read_text().splitlines()[-1])
         print("remove:", alter(AlterConfigOpType.DELETE, None))
     finish(code is None, f"the replacement exited with {code}")

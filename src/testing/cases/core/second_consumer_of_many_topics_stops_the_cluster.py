@@ -11,9 +11,10 @@ import sys
 import time
 from confluent_kafka import Consumer
 from confluent_kafka.admin import AdminClient, NewTopic
-from three_nodes import CONTROL, Cluster, finish, wait_for
+from nodes import wait_for
+from three_nodes import CONTROL, Cluster, finish
 
-with Cluster(24360, "coreline.journal.preallocate=off") as cluster:
+with Cluster("coreline.journal.preallocate=off") as cluster:
     cluster.begin()
     cluster.create("orders", [[1, 2, 3], [2, 3, 1], [3, 1, 2]])
     group, admin = cluster.group_of(1), AdminClient(cluster.client(topic_metadata_refresh_interval_ms=-1))
@@ -38,7 +39,7 @@ with Cluster(24360, "coreline.journal.preallocate=off") as cluster:
         failed += cluster.produce("orders", [0, 1, 2], 100, seconds=10) < 3
         silent |= {i for i in cluster.ids if cluster.health(i, "live") != 200}
         time.sleep(1)
-    ended = {i: process.returncode for i, process in cluster.processes.items() if process.poll() is not None}
+    ended = {i: node.exit_code() for i, node in cluster.nodes.items() if not node.is_running()}
     is_right = not ended and not failed and not silent
     atexit.register(lambda: sys.stdout.flush() or os._exit(0 if is_right else 1))  # consumers would wait for their coordinator
     finish(is_right, f"nodes that exited, with their codes: {ended}; that failed a liveness check: {sorted(silent)}; {failed} writes failed after 10 s")

@@ -5,11 +5,10 @@ import time
 
 from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource
-from three_nodes import CONTROL, Cluster, finish, wait_for
+from nodes import wait_for
+from three_nodes import CONTROL, Cluster, finish
 
-with Cluster(
-    26000, "coreline.cores=1", "coreline.journal.preallocate=off", "coreline.stall.threshold.ms=10000", "log.retention.check.interval.ms=1000", count=4
-) as c:
+with Cluster("coreline.cores=1", "coreline.journal.preallocate=off", "coreline.stall.threshold.ms=10000", "log.retention.check.interval.ms=1000", count=4) as c:
     c.ids = [1, 2, 3]
     c.begin()
     c.create("any", [[1, 2, 3]])
@@ -23,7 +22,7 @@ with Cluster(
     if not CONTROL:
         alter(AlterConfigOpType.SET, "3600000")
     c.format(4)
-    c.start(4)
+    c.spawn(4)
     assert wait_for(lambda: c.health(4, "ready") == 200, 40)
     alter(AlterConfigOpType.DELETE, None)
     c.create("orders", [[4, 1, 2]])
@@ -33,4 +32,4 @@ with Cluster(
     assert p.flush(30) == 0
     time.sleep(35 if "--long" in sys.argv else 8)
     n = c.readable("orders", 6)
-    finish(n == 100, f"{n} of 100 records remain; {[f.read_text() for f in c.data(4).glob('cluster-defaults*')]}")
+    finish(n == 100, f"{n} of 100 records remain; {[f.read_text() for f in c[4].data.glob('cluster-defaults*')]}")

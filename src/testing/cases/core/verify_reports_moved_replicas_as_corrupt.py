@@ -6,25 +6,18 @@ its directories. With --control it keeps its number of cores.
 
 import socket
 import struct
-import subprocess
 import time
-from three_nodes import BINARY, CONTROL, Cluster, finish, wait_for
+from nodes import BINARY, attempt, wait_for
+from three_nodes import CONTROL, Cluster, finish
 
-with Cluster(24370, "coreline.journal.preallocate=off", "coreline.stall.threshold.ms=1000") as cluster:
-
-    def stop():
-        process = cluster.processes.pop(1)
-        process.terminate()
-        process.wait()
-
+with Cluster("coreline.journal.preallocate=off", "coreline.stall.threshold.ms=1000") as cluster:
     cluster.begin()
     cluster.create("orders", [[1, 2]] * 4)
     assert cluster.produce("orders", [0, 1, 2, 3] * 5, 100) == 20
-    stop()
+    cluster.stop(1)
     if not CONTROL:
-        settings = cluster.home / "1.properties"
-        settings.write_text(settings.read_text().replace("coreline.cores=2", "coreline.cores=1"))
-    cluster.start(1)
+        cluster[1].configure("coreline.cores=1")
+    cluster.spawn(1)
     assert wait_for(lambda: cluster.health(1, "ready") == 200, 30)
     # AlterPartitionReassignments version 0: each partition goes to brokers 3 and 2.
     partitions = b"".join(struct.pack(">ibiib", index, 3, 3, 2, 0) for index in range(4))
@@ -34,6 +27,6 @@ with Cluster(24370, "coreline.journal.preallocate=off", "coreline.stall.threshol
         connection.recv(1000)
     assert wait_for(lambda: [isr for _, isr in cluster.partitions("orders", 1)] == [[2, 3]] * 4, 30)
     time.sleep(3)
-    stop()
-    verified = subprocess.run([BINARY, "log", "verify", cluster.data(1)], capture_output=True, text=True)
+    cluster.stop(1)
+    verified = attempt(BINARY, "log", "verify", cluster[1].data)
     finish(verified.returncode == 0, verified.stdout.strip().splitlines()[-1])

@@ -5,37 +5,33 @@ Either an outsider cannot read the copy, or `plan`, `create` or `describe` says 
 With --control, the new cluster has an authorizer.
 """
 
-import os
 import re
 import subprocess
 import time
 from confluent_kafka import Consumer, TopicPartition
-from three_nodes import BINARY, CONTROL, Cluster, finish, run
+from nodes import BINARY, run
+from three_nodes import CONTROL, finish
+from two_clusters import AUTH, pair
 
-PORT = int(os.environ.pop("PORT", 22300))
-ONE = ["default.replication.factor=1", "min.insync.replicas=1", "coreline.cores=1", "coreline.journal.preallocate=off"]
-old, new = Cluster(PORT, *ONE, count=1), Cluster(PORT + 5, *ONE, count=1)
-new.cluster_id = "bmV3LWNsdXN0ZXItMDAwMQ"
-GUARDED = ["authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS"]
-listeners = f"PLAINTEXT://127.0.0.1:{PORT + 5},CONTROLLER://127.0.0.1:{PORT + 6},APPS://127.0.0.1:{PORT + 8}"
-old.settings[1] += GUARDED
-new.settings[1] += [
+old, new = pair()
+listeners = f"PLAINTEXT://{new.address(1)},CONTROLLER://{new.address(1, 1)},APPS://{new.address(1, 3)}"
+old.configure(*AUTH)
+new[1].configure(
     f"listeners={listeners}",
-    f"advertised.listeners={listeners}",
     "sasl.enabled.mechanisms=PLAIN",
     "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,APPS:SASL_PLAINTEXT",
     'listener.name.apps.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required user_outsider="secret";',
-    *(GUARDED if CONTROL else []),
-]
+    *(AUTH if CONTROL else []),
+)
 
 with old, new:
     old.begin(), new.begin()
     old.create("salaries", [[1]]), old.produce("salaries", [0] * 5, 10)
-    run(BINARY, "acl", "add", "--allow-principal", "User:payroll", "--operation", "Read", "--topic", "salaries", "--bootstrap-server", f"127.0.0.1:{PORT}")
+    run(BINARY, "acl", "add", "--allow-principal", "User:payroll", "--operation", "Read", "--topic", "salaries", "--bootstrap-server", old.address(1))
     said = ""
-    for words in ["plan", "--from", f"127.0.0.1:{PORT}"], ["create", "move", "--from", f"127.0.0.1:{PORT}"], ["describe", "move"]:
+    for words in ["plan", "--from", old.address(1)], ["create", "move", "--from", old.address(1)], ["describe", "move"]:
         said += subprocess.run(
-            [BINARY, "mirror", *words, "--bootstrap-server", f"127.0.0.1:{PORT + 5}"], text=True, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=60
+            [BINARY, "mirror", *words, "--bootstrap-server", new.address(1)], text=True, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=60
         ).stdout
         time.sleep(2)
     outsider = Consumer(
@@ -48,7 +44,7 @@ with old, new:
                 sasl_username="outsider",
                 sasl_password="secret",
             ),
-            "bootstrap.servers": f"127.0.0.1:{PORT + 8}",
+            "bootstrap.servers": new.address(1, 3),
         }
     )
     outsider.assign([TopicPartition("salaries", 0, 0)])

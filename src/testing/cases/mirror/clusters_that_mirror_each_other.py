@@ -4,27 +4,17 @@ An ACL is created in the east, copied to the west, and revoked in the east while
 mirror sees it there first. Then the west is killed, and `coreline status` in the east must fail.
 """
 
-import os
-import subprocess
 import time
-from three_nodes import BINARY, Cluster, finish, wait_for
+from nodes import BINARY, attempt, wait_for
+from three_nodes import finish
+from two_clusters import AUTH, pair
 
-PORT = int(os.environ.pop("PORT", 22300))
-ONE = [
-    "default.replication.factor=1",
-    "min.insync.replicas=1",
-    "coreline.cores=1",
-    "coreline.journal.preallocate=off",
-    "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-    "super.users=User:ANONYMOUS",
-]
-east, west = Cluster(PORT, *ONE, count=1), Cluster(PORT + 5, *ONE, count=1)
-west.cluster_id = "bmV3LWNsdXN0ZXItMDAwMQ"
+east, west = pair(*AUTH)
 ACL = ["--allow-principal", "User:shop", "--operation", "Write", "--topic", "east"]
 
 
 def command(cluster, *words):
-    return subprocess.run([BINARY, *words, "--bootstrap-server", f"127.0.0.1:{cluster.port(1)}"], capture_output=True, text=True, timeout=90)
+    return attempt(BINARY, *words, "--bootstrap-server", cluster.address(1), seconds=90)
 
 
 def has_acl(cluster):
@@ -34,8 +24,8 @@ def has_acl(cluster):
 with east, west:
     east.begin(), west.begin()
     east.create("east", [[1]]), west.create("west", [[1]]), command(east, "acl", "add", *ACL)
-    west.command(1, "mirror", "create", "m", "--from", f"127.0.0.1:{PORT}", "--topics", "east")
-    east.command(1, "mirror", "create", "m", "--from", f"127.0.0.1:{PORT + 5}", "--topics", "west")
+    west.command(1, "mirror", "create", "m", "--from", east.servers, "--topics", "east")
+    east.command(1, "mirror", "create", "m", "--from", west.servers, "--topics", "west")
     assert has_acl(west), "the ACL was not copied"
     west.command(1, "mirror", "pause", "m"), command(east, "acl", "remove", *ACL)
     time.sleep(20)

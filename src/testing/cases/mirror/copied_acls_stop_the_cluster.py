@@ -5,21 +5,18 @@ cluster that the manual asks for: Describe, for the mirror's user. After `mirror
 stay ready, and the operator must be able to delete the mirror. With --control, that ACL is on a topic.
 """
 
-import os
-import subprocess
 import time
-from three_nodes import BINARY, CONTROL, Cluster, finish, run
+from nodes import BINARY, attempt, run
+from three_nodes import CONTROL, ONE, Cluster, finish
 
-PORT = int(os.environ.pop("PORT", 22300))
-ONE = ["default.replication.factor=1", "min.insync.replicas=1", "coreline.cores=1", "coreline.journal.preallocate=off"]
 AUTHORIZER = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer"
-old = Cluster(PORT, *ONE, AUTHORIZER, "super.users=User:ANONYMOUS", count=1)
-new = Cluster(PORT + 5, *ONE[2:], AUTHORIZER, "allow.everyone.if.no.acl.found=true")
+old = Cluster(*ONE, AUTHORIZER, "super.users=User:ANONYMOUS", count=1)
+new = Cluster(*ONE[2:], AUTHORIZER, "allow.everyone.if.no.acl.found=true")
 new.cluster_id = "bmV3LWNsdXN0ZXItMDAwMQ"
 
 
 def error_of(*words):
-    done = subprocess.run([BINARY, *words, "--bootstrap-server", f"127.0.0.1:{PORT + 5}"], capture_output=True, text=True, timeout=90)
+    done = attempt(BINARY, *words, "--bootstrap-server", new.address(1), seconds=90)
     return done.stderr.strip() if done.returncode else ""
 
 
@@ -27,8 +24,8 @@ with old, new:
     old.begin(), new.begin()
     old.create("orders", [[1]]), new.create("mine", [[1, 2, 3]])
     resource = ["--topic", "orders"] if CONTROL else ["--cluster"]
-    run(BINARY, "acl", "add", "--allow-principal", "User:mirror", "--operation", "Describe", *resource, "--bootstrap-server", f"127.0.0.1:{PORT}")
-    is_refused = error_of("mirror", "create", "trial", "--from", f"127.0.0.1:{PORT}")
+    run(BINARY, "acl", "add", "--allow-principal", "User:mirror", "--operation", "Describe", *resource, "--bootstrap-server", old.address(1))
+    is_refused = error_of("mirror", "create", "trial", "--from", old.address(1))
     time.sleep(20)
     ready, written = sum(new.health(i, "ready") == 200 for i in new.ids), new.produce("mine", [0], 10, seconds=15)
     error = "" if is_refused else error_of("mirror", "delete", "trial", "--delete-topics")

@@ -4,16 +4,14 @@ A group is at offset 80. Its owner deletes it at the source, to process the topi
 time, and is then promoted. The consumer must get offset 0, as it does at the source. With --control, the group is reset to 0.
 """
 
-import os
 import time
 from confluent_kafka import Consumer, TopicPartition
 from confluent_kafka.admin import AdminClient
-from three_nodes import CONTROL, Cluster, finish, wait_for
+from nodes import wait_for
+from three_nodes import CONTROL, finish
+from two_clusters import pair
 
-PORT = int(os.environ.pop("PORT", 22300))
-ONE = ["default.replication.factor=1", "min.insync.replicas=1", "coreline.cores=1", "coreline.journal.preallocate=off"]
-old, new = Cluster(PORT, *ONE, count=1), Cluster(PORT + 5, *ONE, count=1)
-new.cluster_id = "bmV3LWNsdXN0ZXItMDAwMQ"
+old, new = pair()
 
 
 def consumer(cluster):
@@ -42,7 +40,7 @@ def first_offset(cluster):
 with old, new:
     old.begin(), new.begin()
     old.create("orders", [[1]]), old.produce("orders", [0] * 100, 10), committed(old, 80)
-    new.command(1, "mirror", "create", "move", "--from", f"127.0.0.1:{PORT}")
+    new.command(1, "mirror", "create", "move", "--from", old.address(1))
     assert wait_for(lambda: committed(new) == 80, 40), "the offset was not copied"
     time.sleep(4)
     admin = AdminClient(old.client())

@@ -5,15 +5,13 @@ Kafka Streams deletes the records of its repartition topics once it has processe
 and purges. The mirror must then follow the source again. With --control, the topic's name ends in `-repartition`.
 """
 
-import os
 from confluent_kafka import TopicPartition
 from confluent_kafka.admin import AdminClient
-from three_nodes import CONTROL, Cluster, finish, wait_for
+from nodes import wait_for
+from three_nodes import CONTROL, finish
+from two_clusters import pair
 
-PORT = int(os.environ.pop("PORT", 22300))
-ONE = ["default.replication.factor=1", "min.insync.replicas=1", "coreline.cores=1", "coreline.journal.preallocate=off"]
-old, new = Cluster(PORT, *ONE, count=1), Cluster(PORT + 5, *ONE, count=1)
-new.cluster_id = "bmV3LWNsdXN0ZXItMDAwMQ"
+old, new = pair()
 TOPIC = "shop-counts-repartition" if CONTROL else "shop-KTABLE-FK-JOIN-SUBSCRIPTION-REGISTRATION-0000000006-topic"
 
 
@@ -24,13 +22,13 @@ def row():
 with old, new:
     old.begin(), new.begin()
     old.create(TOPIC, [[1]], retention_ms=-1, segment_bytes=52428800), old.produce(TOPIC, [0] * 10, 10)
-    new.command(1, "mirror", "create", "standby", "--from", f"127.0.0.1:{PORT}")
+    new.command(1, "mirror", "create", "standby", "--from", old.address(1))
     assert wait_for(lambda: row()["state"] == "mirroring", 40), "the mirror did not catch up"
     new.kill(1)
     old.produce(TOPIC, [0] * 10, 10)
     admin = AdminClient(old.client())
     [future.result() for future in admin.delete_records([TopicPartition(TOPIC, 0, 17)]).values()]
-    new.start(1)
+    new.spawn(1)
     assert wait_for(lambda: new.health(1, "ready") == 200, 40), "the node did not start"
     follows, last = wait_for(lambda: new.readable(TOPIC, 5) == 3, 25), row()
 finish(bool(follows), f"the topic is {last['state']}: {last['note']}")

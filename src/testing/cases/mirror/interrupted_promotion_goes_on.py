@@ -5,17 +5,15 @@ mirrored. Ten seconds later the producer pauses for a few seconds, and goes on. 
 promotion cannot be undone. With --control, the command ends by its own --timeout.
 """
 
-import os
 import signal
 import subprocess
 import time
 from confluent_kafka import Producer
-from three_nodes import BINARY, CONTROL, Cluster, finish
+from nodes import BINARY
+from three_nodes import CONTROL, finish
+from two_clusters import pair
 
-PORT = int(os.environ.pop("PORT", 22300))
-ONE = ["default.replication.factor=1", "min.insync.replicas=1", "coreline.cores=1", "coreline.journal.preallocate=off"]
-old, new = Cluster(PORT, *ONE, count=1), Cluster(PORT + 5, *ONE, count=1)
-new.cluster_id = "bmV3LWNsdXN0ZXItMDAwMQ"
+old, new = pair()
 
 
 def write(seconds):
@@ -31,11 +29,11 @@ def state():
 with old, new:
     old.begin(), new.begin()
     old.create("orders", [[1]])
-    new.command(1, "mirror", "create", "move", "--from", f"127.0.0.1:{PORT}")
+    new.command(1, "mirror", "create", "move", "--from", old.address(1))
     producer = Producer(old.client(linger_ms=0))
     write(4)
     command = subprocess.Popen(
-        [BINARY, "mirror", "promote", "move", "--timeout", "2" if CONTROL else "60", "--bootstrap-server", f"127.0.0.1:{PORT + 5}"],
+        [BINARY, "mirror", "promote", "move", "--timeout", "2" if CONTROL else "60", "--bootstrap-server", new.address(1)],
         stderr=subprocess.DEVNULL,
         preexec_fn=lambda: signal.signal(signal.SIGINT, signal.SIG_DFL),
     )

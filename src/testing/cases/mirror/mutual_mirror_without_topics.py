@@ -3,16 +3,17 @@
 The pause only makes the race of the two rounds certain.
 """
 
-from three_nodes import CONTROL, finish, wait_for
-from two_clusters import AUTH, acl, at, has, pair
+from nodes import wait_for
+from three_nodes import CONTROL, finish
+from two_clusters import AUTH, acl, has, pair
 
 a, b = pair(*AUTH)
 with a, b:
     a.begin(), b.begin(), a.create("east.orders", [[1]]), acl(a, "add")
     if CONTROL:
         b.create("west.orders", [[1]])
-    b.command(1, "mirror", "create", "east", "--from", at(a), "--topics", "east.*")
-    a.command(1, "mirror", "create", "west", "--from", at(b), "--topics", "west.*")
+    b.command(1, "mirror", "create", "east", "--from", a.address(1), "--topics", "east.*")
+    a.command(1, "mirror", "create", "west", "--from", b.address(1), "--topics", "west.*")
     b.command(1, "mirror", "pause", "east")
     acl(a, "remove")
     wait_for(lambda: has(a), 20)

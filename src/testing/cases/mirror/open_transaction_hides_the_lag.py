@@ -5,20 +5,17 @@ later the standby must either have their records, or show its delay in `coreline
 warned partitions: the shipped alerts look at nothing else. With --control, the transaction is committed.
 """
 
-import os
 import time
 from confluent_kafka import Producer
-from three_nodes import CONTROL, Cluster, finish
+from three_nodes import CONTROL, finish
+from two_clusters import pair
 
-PORT = int(os.environ.pop("PORT", 22300))
-ONE = ["default.replication.factor=1", "min.insync.replicas=1", "coreline.cores=1", "coreline.journal.preallocate=off"]
-old, new = Cluster(PORT, *ONE, count=1), Cluster(PORT + 5, *ONE, count=1)
-new.cluster_id = "bmV3LWNsdXN0ZXItMDAwMQ"
+old, new = pair()
 
 with old, new:
     old.begin(), new.begin()
     old.create("orders", [[1]])
-    new.command(1, "mirror", "create", "standby", "--from", f"127.0.0.1:{PORT}")
+    new.command(1, "mirror", "create", "standby", "--from", old.address(1))
     producer = Producer(old.client(transactional_id="stuck", transaction_timeout_ms=600000))
     producer.init_transactions(40), producer.begin_transaction(), producer.produce("orders", b"first"), producer.flush(20)
     if CONTROL:

@@ -5,7 +5,7 @@ import time
 from confluent_kafka import ShareConsumer
 from confluent_kafka.admin import AdminClient, NewPartitions
 from three_nodes import finish
-from two_clusters import at, pair
+from two_clusters import pair
 
 
 def work(c, seconds, during=lambda: None, until=10**9):
@@ -27,7 +27,7 @@ with a, b:
     admin.create_partitions([NewPartitions("jobs", 2)])["jobs"].result()
     time.sleep(1)
     assert a.produce("jobs", [1] * 50 + [0] * 7, 10) == 57
-    b.command(1, "mirror", "create", "move", "--from", at(a))
+    b.command(1, "mirror", "create", "move", "--from", a.address(1))
     said = b.command(1, "mirror", "promote", "move", timeout=90)["messages"]
     here, there = work(b, 12, until=57), work(a, 12, until=57)
 finish(here >= there, f"the workers get {here} jobs after the move, and {there} at the source; promote said {said}")

@@ -5,23 +5,21 @@ Mbit/s. After 80 s, at least a quarter of the bytes that crossed the link must b
 2.5 MB/s.
 """
 
-import os
 import socket
 import threading
 import time
-from three_nodes import CONTROL, Cluster, finish, wait_for
+from nodes import wait_for
+from three_nodes import CONTROL, finish
+from two_clusters import pair
 
-PORT = int(os.environ.pop("PORT", 22300))
-ONE = ["default.replication.factor=1", "min.insync.replicas=1", "coreline.cores=1", "coreline.journal.preallocate=off"]
-old, new = Cluster(PORT, *ONE, count=1), Cluster(PORT + 5, *ONE, count=1)
-new.cluster_id = "bmV3LWNsdXN0ZXItMDAwMQ"
+old, new = pair()
 RATE, crossed = 2_500_000 if CONTROL else 250_000, [0]
-listeners = f"PLAINTEXT://127.0.0.1:{PORT},CONTROLLER://127.0.0.1:{PORT + 1},FAR://127.0.0.1:"
-old.settings[1] += [
-    f"listeners={listeners}{PORT + 3}",
-    f"advertised.listeners={listeners}{PORT + 4}",
+listeners = f"PLAINTEXT://{old.address(1)},CONTROLLER://{old.address(1, 1)},FAR://"
+old[1].configure(
+    f"listeners={listeners}{old.address(1, 3)}",
+    f"advertised.listeners={listeners}{old.address(1, 4)}",
     "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,FAR:PLAINTEXT",
-]
+)
 
 
 def forward(source, target):
@@ -38,16 +36,16 @@ def forward(source, target):
 
 def link(server):
     while True:
-        near, far = server.accept()[0], socket.create_connection(("127.0.0.1", PORT + 3))
-        for pair in (near, far), (far, near):
-            threading.Thread(target=forward, args=pair, daemon=True).start()
+        near, far = server.accept()[0], socket.create_connection(("127.0.0.1", old.port(1) + 3))
+        for ends in (near, far), (far, near):
+            threading.Thread(target=forward, args=ends, daemon=True).start()
 
 
 with old, new:
     old.begin(), new.begin()
     old.create("orders", [[1]] * 16), old.produce("orders", list(range(16)) * 20, 50_000)
-    threading.Thread(target=link, args=(socket.create_server(("127.0.0.1", PORT + 4)),), daemon=True).start()
-    new.command(1, "mirror", "create", "far", "--from", f"127.0.0.1:{PORT + 4}")
+    threading.Thread(target=link, args=(socket.create_server(("127.0.0.1", old.port(1) + 4)),), daemon=True).start()
+    new.command(1, "mirror", "create", "far", "--from", old.address(1, 4))
     wait_for(lambda: new.metric(1, "coreline_mirror_copied_bytes_total") >= 16e6, 80)
     copied, problems = new.metric(1, "coreline_mirror_copied_bytes_total"), new.command(1, "mirror", "describe", "far")["problems"]
 finish(copied >= crossed[0] / 4, f"{crossed[0] / 1e6:.1f} MB crossed the link, and {copied / 1e6:.1f} MB were mirrored; problems: {problems}")

@@ -5,8 +5,9 @@ import time
 from confluent_kafka import AcknowledgeType, Consumer, Producer, ShareConsumer, TopicPartition
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource
 
-from three_nodes import CONTROL, Cluster, finish, wait_for
-from with_store import ONE, status
+from nodes import wait_for
+from three_nodes import CONTROL, ONE, Cluster, finish
+from with_store import status
 
 
 def group_config(cluster, name, **settings):
@@ -16,7 +17,7 @@ def group_config(cluster, name, **settings):
         done.result()
 
 
-with Cluster(27000, *ONE, "log.cleaner.backoff.ms=500", count=1) as c:
+with Cluster(*ONE, "log.cleaner.backoff.ms=500", count=1) as c:
     c.begin(), c.create("jobs", [[1]])
     c.create(
         "dlq.jobs",

@@ -11,7 +11,8 @@ import subprocess
 import sys
 import time
 from confluent_kafka import Producer, ShareConsumer
-from three_nodes import CONTROL, Cluster, finish, wait_for
+from nodes import wait_for
+from three_nodes import CONTROL, Cluster, finish
 
 POOL = """
 import sys, threading
@@ -25,7 +26,7 @@ for _ in range(12):
     threading.Thread(target=work).start()
 """
 lost = []
-with Cluster(26120, "coreline.journal.preallocate=off", "default.replication.factor=1", "min.insync.replicas=1", count=1) as cluster:
+with Cluster("coreline.journal.preallocate=off", "default.replication.factor=1", "min.insync.replicas=1", count=1) as cluster:
     cluster.begin()
     cluster.create("jobs", [[1]])
     producer = Producer(cluster.client(linger_ms=0))

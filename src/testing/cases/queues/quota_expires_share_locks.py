@@ -12,7 +12,8 @@ import threading
 import time
 from confluent_kafka import Producer, ShareConsumer
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource
-from three_nodes import BINARY, CONTROL, Cluster, run
+from nodes import BINARY, run
+from three_nodes import CONTROL, Cluster
 
 
 def work():
@@ -25,7 +26,7 @@ def work():
 
 
 consumers, delivered, failed = [], [], []
-with Cluster(26180, "coreline.journal.preallocate=off", "default.replication.factor=1", "min.insync.replicas=1", count=1) as cluster:
+with Cluster("coreline.journal.preallocate=off", "default.replication.factor=1", "min.insync.replicas=1", count=1) as cluster:
     cluster.begin()
     cluster.create("jobs", [[1]] * 4)
     producer = Producer(cluster.client(batch_size=16000))
@@ -36,7 +37,7 @@ with Cluster(26180, "coreline.journal.preallocate=off", "default.replication.fac
     for done in admin.incremental_alter_configs([ConfigResource("group", "workers", incremental_configs=[reset])]).values():
         done.result()
     rate = f"consumer_byte_rate={10_000_000 if CONTROL else 100_000}"
-    run(BINARY, "quota", "set", "--client-id", "worker", rate, "--bootstrap-server", f"127.0.0.1:{cluster.port(1)}")
+    run(BINARY, "quota", "set", "--client-id", "worker", rate, "--bootstrap-server", cluster.address(1))
     for _ in range(16):
         threading.Thread(target=work, daemon=True).start()
     time.sleep(20 if CONTROL else 100)

@@ -13,7 +13,8 @@ import time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from confluent_kafka import ShareConsumer
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource
-from three_nodes import CONTROL, Cluster, finish, wait_for
+from nodes import wait_for
+from three_nodes import CONTROL, Cluster, finish
 
 objects, answers, DATE = {}, threading.Event(), "Thu, 01 Jan 2026 00:00:00 GMT"
 tag = lambda data: '"' + hashlib.md5(data).hexdigest() + '"'
@@ -52,7 +53,6 @@ def work(seconds):
 
 jobs, REMOTE = set(), ("url=s3://bucket/a", "access.key.id=a", "secret.access.key=b")
 with Cluster(
-    26110,
     "coreline.journal.preallocate=off",
     "coreline.cores=1",
     "remote.log.manager.task.interval.ms=500",
@@ -65,7 +65,7 @@ with Cluster(
     store = ThreadingHTTPServer(("127.0.0.1", cluster.port(2)), Store)
     store.handle_error = lambda *_: None
     threading.Thread(target=store.serve_forever, daemon=True).start(), answers.set()
-    cluster.settings[1].append(f"coreline.remote.storage.endpoint=http://127.0.0.1:{cluster.port(2)}")
+    cluster[1].configure(f"coreline.remote.storage.endpoint=http://{cluster.address(2)}")
     cluster.begin()
     cluster.create("jobs", [[1]]), cluster.create("archive", [[1]] * 8, remote_storage_enable="true", local_retention_ms=1000)
     assert cluster.produce("archive", list(range(8)) * 5, 1000) == 40 and cluster.produce("jobs", [0] * 20, 100) == 20

@@ -37,7 +37,7 @@ def grow_and_write(count):
 
 jobs, probes = collections.defaultdict(set), collections.defaultdict(set)
 delivered = lambda: sum(map(len, jobs.values()))
-with Cluster(26100, "coreline.journal.preallocate=off", "default.replication.factor=1", "min.insync.replicas=1", count=1) as cluster:
+with Cluster("coreline.journal.preallocate=off", "default.replication.factor=1", "min.insync.replicas=1", count=1) as cluster:
     cluster.begin()
     admin, at_first = AdminClient(cluster.client()), 3 if CONTROL else 1
     cluster.create("jobs", [[1]] * at_first)

@@ -1,0 +1,15 @@
+# shellcheck shell=bash disable=SC2154
+# For the scripts that run real nodes. They set `top` to the root of the repository, and source this file.
+export PYTHONPATH=$top/src/testing
+
+find_binary() { # exports CORELINE_BIN; by default it is a release build
+  if [ -z "${CORELINE_BIN:-}" ]; then
+    (cd "$top" && cargo build --release --bin coreline)
+    CORELINE_BIN=${CARGO_TARGET_DIR:-$top/target}/release/coreline
+  fi
+  export CORELINE_BIN
+}
+
+# reserve_ports COUNT [DISTANCE]: prints the first of so many ports in a row, which no other test takes until this script has ended.
+# For scripts/cluster, whose controllers listen 1000 higher, that is the distance.
+reserve_ports() { python3 -I -B "$top/src/testing/nodes/ports.py" $$ "$@"; }
