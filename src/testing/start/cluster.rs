@@ -13,6 +13,8 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -21,17 +23,26 @@ use tempfile::TempDir;
 
 pub(super) const NODES: [i32; 3] = [1, 2, 3];
 
-/// Returns a port that nobody uses. The nodes must know each other's ports before any is open, so the system cannot choose
-/// them. It gives ports of this range to nobody else.
+/// Returns a port that no other test gets while this process runs.
 pub(super) fn free_port() -> u16 {
+    free_ports(&[0])
+}
+
+/// Reserves the ports at these offsets from the one that it returns, as `src/testing/nodes/ports.py` does and explains.
+pub(super) fn free_ports(offsets: &[u16]) -> u16 {
     const FIRST: u32 = 12_000;
     const COUNT: u32 = 8_000;
     static NEXT: AtomicU32 = AtomicU32::new(0);
+    let reserve = |port: u16| {
+        let name = SocketAddr::from_abstract_name(format!("coreline-test-port-{port}")).ok()?;
+        UnixDatagram::bind_addr(&name).ok().filter(|_| TcpListener::bind(("127.0.0.1", port)).is_ok())
+    };
     // Test runs that begin one after the other try different ports.
     let begin = std::process::id() % COUNT * 101;
     let tried = (0..COUNT).map(|_| FIRST + (begin + NEXT.fetch_add(1, Ordering::Relaxed)) % COUNT);
     let mut ports = tried.map(|port| u16::try_from(port).expect("the range is below 65536"));
-    ports.find(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok()).expect("a free port")
+    let names = |first: &u16| offsets.iter().map(|offset| reserve(first + offset)).collect::<Option<Vec<_>>>();
+    ports.find(|first| names(first).map(Vec::leak).is_some()).expect("free ports")
 }
 
 /// The files of three nodes whose settings name all three as controllers. The nodes themselves end with their [`Node`].

@@ -1,8 +1,7 @@
 //! `scripts/cluster`, with which users try a cluster on one machine.
 
-use super::cluster::eventually;
+use super::cluster::{eventually, free_ports};
 use super::{directory, text};
-use std::net::TcpListener;
 use std::path::Path;
 use std::process::Command;
 use tempfile::TempDir;
@@ -16,15 +15,8 @@ struct Nodes {
 
 impl Nodes {
     fn new() -> Self {
-        const FIRST: u16 = 20_000;
-        const COUNT: u16 = 3000;
-        let is_free = |port: u16| TcpListener::bind(("127.0.0.1", port)).is_ok();
         // The ports of controllers are 1000 higher.
-        let are_free = |first: &u16| (*first..first + 3).all(|port| is_free(port) && is_free(port + 1000));
-        // The system gives ports of this range to nobody. Test runs that begin one after the other try different ones.
-        let begin = u16::try_from(std::process::id() % u32::from(COUNT)).expect("a small number");
-        let port = (0..COUNT).map(|n| FIRST + (begin + n) % COUNT * 3).find(are_free);
-        Self { dir: directory(), port: port.expect("free ports") }
+        Self { dir: directory(), port: free_ports(&[0, 1, 2, 1000, 1001, 1002]) }
     }
 
     /// Runs the script. Returns what it prints, or its error.
