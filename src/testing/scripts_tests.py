@@ -1,8 +1,7 @@
-"""Checks that the scripts which the project names exist, and that `scripts/apt-install` asks before it uses sudo."""
+"""Checks that `scripts/apt-install` asks before it uses sudo."""
 
 import os
 import pty
-import re
 import subprocess
 import tempfile
 import unittest
@@ -49,15 +48,6 @@ class AptInstall(unittest.TestCase):
 
     def test_root_needs_no_sudo(self):
         self.assertEqual(install("one", user=0, answer="n"), (0, "Packages to install with apt-get: one\n", ""))
-
-
-class Names(unittest.TestCase):
-    def test_every_script_that_is_named_exists(self):
-        # Many of them run only in `scripts/test --long`.
-        found = subprocess.run(["git", "grep", "-IhoE", r"\bscripts/[a-z][a-z./-]*"], cwd=TOP, capture_output=True, text=True)
-        names = {re.sub(r"\.$", "", name) for name in found.stdout.split()}
-        self.assertIn("scripts/test", names)
-        self.assertEqual([name for name in sorted(names) if not (TOP / name).exists()], [])
 
 
 if __name__ == "__main__":

@@ -300,7 +300,7 @@ fn walk(dir: &Path, found: &mut Vec<PathBuf>) {
         }
         if path.is_dir() {
             walk(&path, found);
-        } else if path.extension().is_some_and(|e| e == "rs") {
+        } else {
             found.push(path);
         }
     }
@@ -312,6 +312,7 @@ fn sources() -> Vec<Source> {
     for dir in ["src", "io", "shards", "bench"] {
         walk(&root.join(dir), &mut paths);
     }
+    paths.retain(|path| path.extension().is_some_and(|e| e == "rs"));
     paths.sort();
     assert!(paths.len() >= 10, "only {} source files were found", paths.len());
     paths

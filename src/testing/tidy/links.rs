@@ -1,8 +1,9 @@
-//! Checks the links of README, changelog and manual: to files, to headings, and source paths in code style.
+//! Checks the links of README, changelog and manual: to files, to headings, and source paths in code style. In all
+//! other files, checks the names of scripts.
 //!
 //! rustdoc checks the same pages as documentation of the crate (`src/docs/mod.rs`). This test is for people who read the files.
 
-use super::{report, root};
+use super::{TOP_LEVEL, report, root, walk};
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -131,6 +132,37 @@ fn problems_of(page: &Page) -> Vec<String> {
 #[test]
 fn no_link_of_a_page_is_dead() {
     report(&pages().iter().flat_map(problems_of).collect::<Vec<_>>());
+}
+
+/// Returns the paths of scripts in a text, also in code blocks and comments.
+fn named_scripts(text: &str) -> impl Iterator<Item = &str> {
+    let begins_word = |at: &usize| !text[..*at].ends_with(|c: char| c.is_alphanumeric() || c == '_');
+    text.match_indices("scripts/").map(|(at, _)| at).filter(begins_word).map(|at| {
+        let mut words = text[at..].split(|c: char| !c.is_ascii_lowercase() && !"./-".contains(c));
+        words.next().unwrap_or_default().trim_end_matches('.')
+    })
+}
+
+/// Many scripts run only in `scripts/test --long`, where a wrong name would show late.
+#[test]
+fn every_script_that_is_named_exists() {
+    let mut files = Vec::new();
+    for path in TOP_LEVEL.iter().chain(&[".cargo", ".ci"]).map(|name| root().join(name)) {
+        if path.is_dir() { walk(&path, &mut files) } else { files.push(path) }
+    }
+    let (mut named, mut problems) = (0, Vec::new());
+    for file in files {
+        // Binary files name no scripts.
+        let text = fs::read_to_string(&file).unwrap_or_default();
+        for script in named_scripts(&text) {
+            named += 1;
+            if !root().join(script).exists() {
+                problems.push(format!("{}: names {script}, which does not exist", file.display()));
+            }
+        }
+    }
+    assert!(named > 100, "only {named} names of scripts were found");
+    report(&problems);
 }
 
 #[test]
