@@ -9,6 +9,7 @@ use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::records::decode_records;
 use coreline_formats::ids::{LeaderEpoch, PartitionId, TopicId};
 use coreline_formats::protocol::topic_name::STATE_TOPIC;
+use coreline_formats::sealed::{self, Malformed};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer, Serialize};
 use std::collections::BTreeMap;
@@ -18,18 +19,11 @@ pub(crate) const HEAD: &[u8; 4] = b"CBH1";
 pub(crate) const INDEX: &[u8; 4] = b"CBI1";
 
 pub(crate) fn seal(magic: &[u8; 4], value: &impl Serialize) -> Bytes {
-    let mut out = postcard::to_extend(value, magic.to_vec()).expect("a vector grows");
-    out.extend(crc32c::crc32c(&out).to_be_bytes());
-    out.into()
+    sealed::seal(magic, |out| *out = postcard::to_extend(value, std::mem::take(out)).expect("a vector grows"))
 }
 
-pub(crate) fn unseal<T: DeserializeOwned>(magic: &[u8; 4], bytes: &[u8]) -> Result<T, &'static str> {
-    let (framed, checksum) = bytes.split_last_chunk::<4>().ok_or("it is truncated")?;
-    if crc32c::crc32c(framed) != u32::from_be_bytes(*checksum) {
-        return Err("its checksum does not match");
-    }
-    let body = framed.strip_prefix(magic).ok_or("its format is unknown; a later release may have written it")?;
-    postcard::from_bytes(body).map_err(|_| "its fields are invalid")
+pub(crate) fn unseal<T: DeserializeOwned>(magic: &[u8; 4], bytes: &[u8]) -> Result<T, Malformed> {
+    postcard::from_bytes(sealed::unseal(magic, bytes)?).map_err(|_| "its fields are invalid")
 }
 
 /// Reads a field at the end of a format, which earlier releases do not write. `postcard` does not tell the end of the input from

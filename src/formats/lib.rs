@@ -8,3 +8,4 @@ pub mod ids;
 pub mod log;
 pub mod pattern;
 pub mod protocol;
+pub mod sealed;

@@ -34,6 +34,11 @@ impl Backoff {
         self.next = self.first;
     }
 
+    /// Takes back one failure, after a success of one of several tasks that share the backoff.
+    pub fn relax(&mut self) {
+        self.next = (self.next / 2).max(self.first);
+    }
+
     /// Returns true if the failures have lasted so long that the pauses no longer grow.
     #[must_use]
     pub fn is_at_longest(&self) -> bool {
@@ -50,6 +55,8 @@ mod tests {
         let mut backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(50));
         let steps = [(); 5].map(|()| (backoff.is_at_longest(), backoff.next_pause().as_millis()));
         assert_eq!(steps, [(false, 10), (false, 20), (false, 40), (true, 50), (true, 50)]);
+        backoff.relax();
+        assert_eq!(backoff.next_pause().as_millis(), 25);
         backoff.reset();
         assert_eq!(backoff.next_pause().as_millis(), 10);
         assert_eq!(Backoff::new(Duration::MAX, Duration::from_secs(1)).next_pause().as_secs(), 1);

@@ -2,3 +2,4 @@
 
 pub mod backoff;
 pub mod fair_share;
+pub mod rate_limiter;

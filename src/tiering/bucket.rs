@@ -219,10 +219,9 @@ impl Bucket {
             return Err(self.corrupt(part.id, part.name, "it is truncated"));
         }
         // An index ends with its checksum. Checking it here keeps a corrupt download out of the cache.
-        let is_intact = match (part.checksum, bytes.split_last_chunk::<4>()) {
-            (Some(checksum), _) => crc32c::crc32c(&bytes) == checksum,
-            (None, Some((body, checksum))) => crc32c::crc32c(body) == u32::from_be_bytes(*checksum),
-            (None, None) => false,
+        let is_intact = match part.checksum {
+            Some(checksum) => crc32c::crc32c(&bytes) == checksum,
+            None => coreline_formats::sealed::checked(&bytes).is_ok(),
         };
         if is_intact { Ok(bytes) } else { Err(self.corrupt(part.id, part.name, "a checksum does not match")) }
     }

@@ -5,11 +5,12 @@
 
 use crate::TierError;
 use crate::bucket::{Bucket, Part};
-use crate::metered::{Pace, within};
+use crate::metered::{admit, within};
 use crate::shard::RETRY_AFTER;
 use bytes::Bytes;
 use coreline_io::sync::Notify;
 use coreline_io::{Monotonic, Runtime, TaskGroup};
+use coreline_pacing::rate_limiter::RateLimiter;
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
@@ -61,7 +62,7 @@ pub(crate) struct Cache<R> {
     slots: RefCell<BTreeMap<Part, Slot>>,
     waiting: RefCell<Waiting>,
     changed: Notify,
-    pace: Pace,
+    pace: RateLimiter,
     next_warning: Cell<Monotonic>,
 }
 
@@ -77,7 +78,7 @@ impl<R: Runtime> Cache<R> {
             waiting,
             changed,
             next_warning,
-            pace: Pace::new(bytes_per_second),
+            pace: RateLimiter::new(bytes_per_second),
         })
     }
 
@@ -175,7 +176,7 @@ impl<R: Runtime> Cache<R> {
         drop(slots);
         let this = Rc::clone(self);
         drop(self.rt.spawn(TaskGroup::Background, "download", async move {
-            this.pace.admit(&this.rt, part.len.into()).await;
+            admit(&this.pace, &this.rt, part.len.into()).await;
             let result = this.bucket.read(part).await;
             if let Err(error) = &result
                 && this.rt.now() >= this.next_warning.get()

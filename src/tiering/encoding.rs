@@ -1,27 +1,12 @@
 //! What the formats share: big-endian numbers, counted lists, and a frame with a magic number and a checksum.
 
-use bytes::{Buf, BufMut, Bytes};
-
-/// Why bytes could not be decoded.
-pub(crate) type Malformed = &'static str;
-
-const TRUNCATED: Malformed = "it is truncated";
-
-/// Returns `magic`, what `body` writes, and the CRC-32C of both.
-pub(crate) fn seal(magic: &[u8; 4], body: impl FnOnce(&mut Vec<u8>)) -> Bytes {
-    let mut out = magic.to_vec();
-    body(&mut out);
-    out.put_u32(crc32c::crc32c(&out));
-    out.into()
-}
+use bytes::{Buf, BufMut};
+use coreline_formats::sealed::{self, TRUNCATED};
+pub(crate) use coreline_formats::sealed::{Malformed, seal};
 
 /// Checks a frame, and returns a reader of its body.
 pub(crate) fn unseal<'a>(magic: &[u8; 4], bytes: &'a [u8]) -> Result<Fields<'a>, Malformed> {
-    let (framed, checksum) = bytes.split_last_chunk::<4>().ok_or(TRUNCATED)?;
-    if crc32c::crc32c(framed) != u32::from_be_bytes(*checksum) {
-        return Err("its checksum does not match");
-    }
-    framed.strip_prefix(magic).map(Fields).ok_or("its format is unknown; a later release may have written it")
+    sealed::unseal(magic, bytes).map(Fields)
 }
 
 pub(crate) fn put_list<T>(out: &mut Vec<u8>, items: &[T], put: impl Fn(&T, &mut Vec<u8>)) {

@@ -4,10 +4,11 @@ use crate::bucket::topic_of;
 use crate::shard::Stats;
 use bytes::Bytes;
 use coreline_formats::ids::TopicId;
+use coreline_io::Clock;
 use coreline_io::objects::{Condition, ObjectError, ObjectStore, Response, Version};
-use coreline_io::{Clock, Monotonic};
+use coreline_pacing::rate_limiter::RateLimiter;
 use futures_util::future::{Either, select};
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::pin::pin;
@@ -93,25 +94,10 @@ impl<C: Clock + Clone + 'static> ObjectStore for Metered<C> {
     }
 }
 
-/// Spaces transfers so that they do not exceed a rate.
-#[derive(Debug)]
-pub(crate) struct Pace {
-    bytes_per_second: u64,
-    next: Cell<Monotonic>,
-}
-
-impl Pace {
-    pub(crate) fn new(bytes_per_second: u64) -> Self {
-        Self { bytes_per_second: bytes_per_second.max(1), next: Cell::default() }
-    }
-
-    /// Waits until a transfer of this size may begin.
-    pub(crate) async fn admit(&self, clock: &impl Clock, bytes: u64) {
-        let now = clock.now();
-        let begins = self.next.get().max(now);
-        self.next.set(begins.plus(Duration::from_nanos(bytes.saturating_mul(1_000_000_000) / self.bytes_per_second)));
-        if begins > now {
-            clock.sleep(begins.since(now)).await;
-        }
+/// Waits until a quota lets a transfer of this size begin.
+pub(crate) async fn admit(quota: &RateLimiter, clock: &impl Clock, bytes: u64) {
+    let wait = quota.book(clock.now().since_start(), bytes).begins_in;
+    if !wait.is_zero() {
+        clock.sleep(wait).await;
     }
 }

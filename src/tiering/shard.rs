@@ -5,7 +5,7 @@ use crate::bucket::{Bucket, Part};
 use crate::cache::Cache;
 use crate::logs::{LocalLogs, Term};
 use crate::manifest::{Manifest, Name};
-use crate::metered::{Metered, Pace, Requests};
+use crate::metered::{Metered, Requests, admit};
 use crate::proof::Proof;
 use crate::reader::Readers;
 use crate::rebuild::Summary;
@@ -17,6 +17,8 @@ use coreline_io::objects::{ObjectError, ObjectStore, Version};
 use coreline_io::sync::{Notify, Semaphore};
 use coreline_io::{Monotonic, Runtime, TaskGroup};
 use coreline_jobs::{Job, Jobs, Kind};
+use coreline_pacing::backoff::Backoff;
+use coreline_pacing::rate_limiter::RateLimiter;
 use futures_util::{StreamExt, stream};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -201,7 +203,7 @@ pub struct Tiers<R: Runtime> {
     pub(crate) blocks: Rc<Cache<R>>,
     /// Indexes and pages have memory of their own, so that blocks cannot displace them.
     pub(crate) indexes: Rc<Cache<R>>,
-    pub(crate) copy_pace: Pace,
+    pub(crate) copy_pace: RateLimiter,
     /// Partitions that are not tiered, and of which only a closed manifest is left.
     pub(crate) cleaned: RefCell<BTreeSet<PartitionId>>,
     /// Partitions of which the last cleanup has found records that the cluster knows nothing about.
@@ -213,7 +215,7 @@ pub struct Tiers<R: Runtime> {
     metered: Rc<Metered<R>>,
     led: RefCell<BTreeMap<PartitionId, Rc<Led>>>,
     loads: Rc<Semaphore>,
-    backoff: Cell<Duration>,
+    backoff: RefCell<Backoff>,
 }
 
 impl<R: Runtime> std::fmt::Debug for Tiers<R> {
@@ -239,7 +241,7 @@ impl<R: Runtime> Tiers<R> {
         Rc::new(Self {
             blocks: Cache::new(rt.clone(), bucket.clone(), for_blocks, options.fetch_bytes_per_second),
             indexes: Cache::new(rt.clone(), bucket.clone(), for_indexes, u64::MAX),
-            copy_pace: Pace::new(options.copy_bytes_per_second),
+            copy_pace: RateLimiter::new(options.copy_bytes_per_second),
             cleaned: RefCell::default(),
             unknown: RefCell::default(),
             cleanup_fails: Cell::new(false),
@@ -247,7 +249,7 @@ impl<R: Runtime> Tiers<R> {
             proof: Proof::default(),
             led: RefCell::default(),
             loads: Semaphore::new(LOADS_MAX),
-            backoff: Cell::default(),
+            backoff: RefCell::new(Backoff::new(RETRY_AFTER, BACKOFF_MAX)),
             rt,
             options,
             bucket,
@@ -310,10 +312,10 @@ impl<R: Runtime> Tiers<R> {
             let result = self.work_on(&led).await;
             self.note(&led, result.as_ref().err());
             if let Err(TierError::Store(ObjectError::Unavailable(_))) = result {
-                self.backoff.set((self.backoff.get() * 2).clamp(RETRY_AFTER, BACKOFF_MAX));
-                self.rt.sleep(self.backoff.get() * (50 + self.rt.next_u64() % 50) as u32 / 100).await;
+                let pause = self.backoff.borrow_mut().next_pause();
+                self.rt.sleep(pause * (50 + self.rt.next_u64() % 50) as u32 / 100).await;
             } else {
-                self.backoff.set(self.backoff.get() / 2);
+                self.backoff.borrow_mut().relax();
             }
             matches!(result, Ok(true) | Err(TierError::Rebuilding))
         };
@@ -437,7 +439,7 @@ impl<R: Runtime> Tiers<R> {
 
     /// Waits until the quota for uploads allows another `bytes`.
     pub async fn admit_upload(&self, bytes: u64) {
-        self.copy_pace.admit(&self.rt, bytes).await;
+        admit(&self.copy_pace, &self.rt, bytes).await;
     }
 
     pub(crate) fn forget_deleted_topics(&self) {

@@ -9,6 +9,7 @@
 use crate::TierError;
 use crate::logs::Leadership;
 use crate::manifest::{Entry, Manifest, Name, Walk, bytes_of};
+use crate::metered::admit;
 use crate::object::{BLOCKS_MAX, ObjectBuilder};
 use crate::owner::restore_of;
 use crate::proof::Standing;
@@ -279,7 +280,7 @@ impl<R: Runtime> Tiers<R> {
         }
         self.delete_local(led, local_start).await?;
         drop(lock);
-        self.copy_pace.admit(&self.rt, entry.bytes).await;
+        admit(&self.copy_pace, &self.rt, entry.bytes).await;
         Ok(true)
     }
 

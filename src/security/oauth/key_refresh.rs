@@ -5,6 +5,7 @@
 //!      └─ a token has an unknown key: at once, but not within hurry_after of the last time
 //! ```
 
+use coreline_pacing::backoff::Backoff;
 use std::time::Duration;
 
 /// No settings make the pauses shorter than this.
@@ -43,15 +44,19 @@ pub struct RefreshPlan {
     last: Option<Duration>,
     /// When to fetch them next.
     next: Duration,
-    /// The number of failures since the last success.
-    failures: u32,
+    backoff: Backoff,
 }
 
 impl RefreshPlan {
     /// Begins with a fetch that is due.
     #[must_use]
     pub fn new(times: RefreshTimes) -> Self {
-        Self { times, last: None, next: Duration::ZERO, failures: 0 }
+        Self {
+            times,
+            last: None,
+            next: Duration::ZERO,
+            backoff: Backoff::new(times.retry_after, times.retry_after_max),
+        }
     }
 
     /// Returns how long to wait for the next fetch.
@@ -68,14 +73,11 @@ impl RefreshPlan {
 
     /// Notes that the keys were fetched, or that this has failed.
     pub fn fetched(&mut self, now: Duration, is_good: bool) {
-        let RefreshTimes { every, retry_after, retry_after_max, .. } = self.times;
         let pause = if is_good {
-            self.failures = 0;
-            every
+            self.backoff.reset();
+            self.times.every
         } else {
-            let doubled = retry_after.saturating_mul(1 << self.failures.min(20));
-            self.failures += 1;
-            doubled.min(retry_after_max)
+            self.backoff.next_pause()
         };
         (self.last, self.next) = (Some(now), now + pause.clamp(PAUSE_MIN, PAUSE_MAX));
     }
