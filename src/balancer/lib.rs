@@ -1,5 +1,6 @@
-//! The balancer: decides which replicas move to other brokers or disks, and which replicas should lead. `broker/balancer`
-//! drives it. [`core_balancing`](coreline_cluster::controller::core_balancing) does the same for the cores of one broker.
+//! The balancer: decides which replicas move to other brokers or disks, and which replicas should lead. [`driver`]
+//! runs it on a shard, which it reaches through [`host`], and [`handlers`] has its APIs.
+//! [`core_balancing`](coreline_cluster::controller::core_balancing) does the same for the cores of one broker.
 //!
 //! [`plan`] is a function of the metadata, the loads that brokers report, and a [`Goal`]. It works on a model in which every
 //! reassignment in progress is complete, so a plan that is computed halfway continues the earlier one.
@@ -17,17 +18,22 @@
 //! | `disks` | moves between the disks of a broker |
 //! | `schedule` | which planned moves start now |
 //! | `pace` | how fast they are copied |
+//! | `move_pace` | keeps the copies of one broker to that rate |
 //! | `memory` | what the balancer remembers between plans |
 //! | `rates` | the loads of a broker's replicas, from two samples |
 //! | `report` | the response to DescribeBalance |
 
 mod disks;
+pub mod driver;
 mod evacuation;
 mod evenness;
+pub mod handlers;
 mod health;
+pub mod host;
 mod leaders;
 mod memory;
 mod model;
+pub mod move_pace;
 pub mod pace;
 mod placement;
 pub mod rates;
@@ -38,7 +44,8 @@ mod tally;
 #[cfg(test)]
 mod tests;
 
-pub use memory::{Memory, Situation, runner};
+pub use coreline_cluster::singleton_tasks::runner;
+pub use memory::{Memory, Situation};
 pub use report::report;
 pub use schedule::Schedule;
 

@@ -18,14 +18,6 @@ const ABANDONED_AFTER: Duration = Duration::from_secs(60);
 /// The number of consecutive measurements that must find an imbalance before an automatic run starts.
 const CONFIRMATIONS: u32 = 2;
 
-/// Returns the broker that runs the balancer: the active one with the lowest id, among those without a mode if there are any.
-/// Two brokers may both believe for a moment that they are meant. That is harmless, because the controller checks every move.
-#[must_use]
-pub fn runner(image: &ClusterImage) -> Option<BrokerId> {
-    let active = image.brokers.keys().copied().filter(|id| image.is_active(*id));
-    active.min_by_key(|id| image.balancing.mode(*id).is_some())
-}
-
 /// What a plan depends on, apart from partitions and loads. When it changes, the plan is outdated.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Situation {

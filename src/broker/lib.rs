@@ -11,7 +11,6 @@
 //! | `disks` | the stores of a shard; several log directories |
 //! | `fatal` | exit codes |
 //! | `lease` | whether this broker can be sure that it still leads a partition |
-//! | `move_pace` | keeps the copies of the balancer to the rate that the latency of producers allows |
 //! | `objective` | throttles heavy producers, so that light ones meet the latency objective |
 //! | `http_link` | requests of the HTTP side of the node, which has threads of its own |
 //! | `net` | listener, connections, frames, request memory, the timeline of a request |
@@ -21,23 +20,18 @@
 //! | `controller` | the driver of the metadata |
 //! | `peers` | requests to other nodes |
 //! | `replication` | the driver of replication: answers followers, and fetches from leaders |
-//! | `balancer` | the driver of the balancer: moves replicas between brokers and disks |
 //! | `security` | TLS, SASL, rights and quotas of connections |
 //! | `metrics` | counters and the metrics endpoint |
 //! | `diagnostics` | log levels, and the files of a debug bundle |
 //! | `self_test` | measures disks, and the network to other brokers |
-//! | `mirror` | copies topics from other clusters |
+//! | `features` | plugs in mirrors, share groups, the balancer, tiered storage, backups and client metrics |
 //! | `telemetry` | collects and forwards client metrics |
-//! | `tiering` | runs tiered storage on a shard |
-//! | `backups` | runs backups on a shard |
 //! | `long_work` | runs long computations on helper threads |
 //! | `line_limit` | rate limit for log messages |
 //!
 //! `src/testing/tidy.rs` holds the table of imports that are allowed between them.
 
 pub mod advertised_brokers;
-mod backups;
-mod balancer;
 pub mod controller;
 mod controller_service;
 pub mod coordinator;
@@ -45,14 +39,13 @@ pub mod cores;
 pub mod diagnostics;
 pub mod disks;
 pub mod fatal;
+mod features;
 pub mod handlers;
 pub mod http_link;
 pub mod lease;
 mod line_limit;
 pub mod long_work;
 pub mod metrics;
-mod mirror;
-mod move_pace;
 pub mod net;
 pub mod objective;
 mod open_controller;
@@ -63,9 +56,7 @@ pub mod security;
 pub mod self_test;
 pub mod server;
 pub mod shard;
-mod share;
 mod telemetry;
-mod tiering;
 
 /// The storage engine, under the path that it was released with.
 pub use coreline_store as store;

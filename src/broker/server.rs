@@ -177,7 +177,7 @@ async fn run_first<R: Runtime>(
             })
         }),
     );
-    let usable = unless_stopped(&ctx, Box::pin(crate::tiering::check_at_startup(&shard))).await;
+    let usable = unless_stopped(&ctx, Box::pin(crate::features::tiering::check_at_startup(&shard))).await;
     usable.transpose().map_err(|message| ServerError::new(ExitReason::Configuration, message))?;
     let listeners = open_listeners(rt, config, &ports, (ctx.shard, shard.cores.as_ref())).await?;
     drop(rt.spawn(TaskGroup::Cluster, "heartbeats", Rc::clone(controller.broker()).send_heartbeats()));
@@ -337,7 +337,6 @@ async fn accept<R: Runtime>(
 ) {
     let config = &node.config;
     let memory = RequestMemory::sharing(config.request_bytes_of_shard(ctx.shards), node.over_limit.clone());
-    handlers.mirrors().borrow_from(memory.clone());
     let latencies = Rc::clone(&handlers.shard().latencies);
     let meters = Rc::clone(&handlers.shard().meters);
     let (request_bytes_max, security) = (config.request_bytes_max, Arc::clone(&node.security));
@@ -346,7 +345,7 @@ async fn accept<R: Runtime>(
     let mover = connection_mover(ctx, node, arrivals);
     mover.iter().for_each(|mover| handlers.shard().meters.share_routing(mover.counts()));
     let options = ListenerOptions { limits, idle, slots: node.slots.clone(), mover: mover.clone() };
-    handlers.begin_serving();
+    handlers.begin_serving(&options.limits.memory);
     handlers.shard().store.several().into_iter().for_each(|disks| disks.begin_serving(&handlers.shard().jobs));
     let shard = Rc::clone(handlers.shard());
     // Dropping `_end` ends the task.

@@ -2,22 +2,23 @@
 
 use super::controller::ControllerHandle;
 use super::cores::core_brokers::CoreBrokers;
-use super::cores::messages::BrokerMesh;
+use super::cores::messages::{BrokerMesh, FeatureMessage, Reply, Request};
 use super::cores::partition_gate::PartitionGate;
 use super::disks::Stores;
 use super::lease::Lease;
 use super::long_work::LongWork;
 use super::metrics::{Latencies, Meters};
-use super::move_pace::MovePace;
 use super::net::timeline::CurrentRequest;
 use super::objective::ShardObjective;
 use super::peers::Peers;
 use super::security::ServerSecurity;
+use coreline_balancer::move_pace::MovePace;
 use coreline_cluster::controller::{ClusterImage, PartitionImage};
 use coreline_cluster::stalls::self_check::Symptom;
 use coreline_config::{BrokerConfig, Endpoint};
 use coreline_formats::ids::{BrokerId, PartitionId};
 use coreline_formats::protocol::describe_objective::DescribeObjectiveResponse;
+use coreline_host::ShardCall;
 use coreline_io::Runtime;
 use coreline_io::sync::Semaphore;
 use coreline_jobs::Jobs;
@@ -110,6 +111,15 @@ impl<R: Runtime> Shard<R> {
         work: impl FnOnce() -> T + Send + 'static,
     ) -> T {
         if count < MANY { work() } else { self.off_core(work).await }
+    }
+
+    /// Sends the request of a feature to another shard. Returns `None` if the node stops.
+    pub(crate) async fn call_feature<C: ShardCall>(&self, to: ShardId, call: C) -> Option<C::Reply> {
+        let (is_long, request) = (call.is_long(), Request::Feature(FeatureMessage::new(call)));
+        match if is_long { self.mesh.call_long(to, request).await } else { self.mesh.call(to, request).await }.ok()? {
+            Reply::Feature(reply) => Some(reply.open()),
+            other => unreachable!("expected the reply of a feature, got {other:?}"),
+        }
     }
 
     /// Waits until the node is asked to stop, and then until clients are sent to other brokers.

@@ -4,4 +4,6 @@
 pub mod controller;
 pub mod disks;
 pub mod replication;
+pub mod settings;
+pub mod singleton_tasks;
 pub mod stalls;

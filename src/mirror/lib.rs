@@ -1,5 +1,8 @@
-//! The logic of mirrors, which copy topics from another cluster with the same offsets. Their metadata is in
-//! [`controller::mirrors`](coreline_cluster::controller::mirrors).
+//! Mirrors, which copy topics from another cluster with the same offsets. Their metadata is in
+//! [`coreline_cluster::controller::mirrors`].
+//!
+//! [`driver`] runs them on a shard, which it reaches through [`host`]. [`handlers`] has their APIs, and [`metrics`] their metrics.
+//! The other files are decisions without I/O:
 //!
 //! | file | job |
 //! | --- | --- |
@@ -22,11 +25,15 @@
 pub mod access;
 pub mod copies;
 pub mod cursor;
+pub mod driver;
 pub mod fetch_session;
 pub mod fuzz;
 pub mod group_offsets;
+pub mod handlers;
+pub mod host;
 pub mod lag;
 pub mod lockout;
+pub mod metrics;
 pub mod pace;
 pub mod promotion;
 pub mod report;

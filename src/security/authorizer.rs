@@ -12,7 +12,7 @@ use super::acl::{CLUSTER_NAME, Operation, ResourceKind};
 use super::acls::{Acls, Verdict, address};
 use super::principal::{Identity, Principal};
 use core::net::IpAddr;
-use coreline_formats::error_code::ErrorCode;
+use coreline_formats::error_code::{CommandError, ErrorCode};
 use std::cell::RefCell;
 use std::fmt;
 use std::rc::Rc;
@@ -242,6 +242,17 @@ impl Rights {
     /// The code of the protocol for this kind of resource.
     pub fn check(&self, operation: Operation, resource: Resource<'_>) -> Result<(), ErrorCode> {
         if self.may(operation, resource) { Ok(()) } else { Err(resource.refusal()) }
+    }
+
+    /// Checks that the client may do something with the cluster, for APIs whose whole request fails otherwise.
+    ///
+    /// # Errors
+    /// `CLUSTER_AUTHORIZATION_FAILED`, with a message that names the operation.
+    pub fn check_cluster(&self, operation: Operation) -> Result<(), CommandError> {
+        let refused = |code| {
+            CommandError::new(code, format!("The request needs {} permission on the cluster.", operation.name()))
+        };
+        self.check(operation, Resource::Cluster).map_err(refused)
     }
 
     /// Returns true if the client may do something, without a line in the log if it may not: for lists that leave out

@@ -1,5 +1,8 @@
 //! Share groups (KIP-932): the delivery state of records. Who is a member of a group is decided in `coreline_coordinators::groups::share`.
 //!
+//! [`driver`] serves share-partitions on a shard, which it reaches through [`host`]. [`handlers`] has the APIs, and [`metrics`]
+//! the metrics. The other files are decisions without I/O:
+//!
 //! | file | job |
 //! | --- | --- |
 //! | `partition` | the state machine of a share-partition: locks, acknowledgements and redelivery |
@@ -10,7 +13,11 @@
 
 pub mod dead_letter;
 pub mod delivery;
+pub mod driver;
+pub mod handlers;
+pub mod host;
 pub mod kafka_state;
+pub mod metrics;
 pub mod partition;
 pub mod session;
 #[cfg(test)]

@@ -30,7 +30,7 @@ const WITHOUT_IO: &[&str] =
     &["cluster", "config", "coordinators", "formats", "monitoring", "pacing", "registry", "rest", "security"];
 
 /// The crates below `src` that run in the simulation, and so have I/O, clock and randomness only through their runtime.
-const FEATURES: &[&str] = &["backup", "balancer", "mirror", "share-groups", "tiering"];
+const FEATURES: &[&str] = &["backup", "balancer", "host", "mirror", "share-groups", "tiering"];
 
 /// Which modules of a crate each module there may import, besides itself.
 type Edges = &'static [(&'static str, &'static [&'static str])];
@@ -45,13 +45,21 @@ const EDGES_WITHOUT_IO: &[(&str, Edges)] = &[
             ("error_code", &[]),
             ("cow_map", &[]),
             ("pattern", &[]),
+            ("sealed", &[]),
             ("protocol", &["ids", "error_code"]),
             ("log", &["ids", "error_code", "cow_map"]),
         ],
     ),
     (
         "cluster/",
-        &[("disks", &[]), ("stalls", &[]), ("controller", &["stalls"]), ("replication", &["controller", "stalls"])],
+        &[
+            ("disks", &[]),
+            ("settings", &["controller"]),
+            ("singleton_tasks", &["controller"]),
+            ("stalls", &[]),
+            ("controller", &["stalls"]),
+            ("replication", &["controller", "stalls"]),
+        ],
     ),
     (
         "coordinators/",
@@ -72,7 +80,6 @@ const BROKER_EDGES: Edges = &[
     ("fatal", &[]),
     ("lease", &[]),
     ("line_limit", &[]),
-    ("move_pace", &[]),
     ("objective", &[]),
     ("disks", &["fatal"]),
     (
@@ -87,7 +94,6 @@ const BROKER_EDGES: Edges = &[
             "long_work",
             "metrics",
             "net/timeline",
-            "move_pace",
             "objective",
             "peers",
             "security",
@@ -115,34 +121,32 @@ const BROKER_EDGES: Edges = &[
         &["cores/connection_hand_over", "cores/connection_steering", "line_limit", "metrics", "objective", "security"],
     ),
     ("replication", &["controller/settings", "disks", "lease", "peers", "shard"]),
-    ("balancer", &["controller/handle", "controller/settings", "cores/messages", "disks", "metrics", "shard"]),
     ("telemetry", &["cores/messages", "line_limit", "net", "security", "shard"]),
-    ("tiering", &["disks", "shard"]),
     ("self_test", &["disks", "metrics", "shard"]),
     ("coordinator", &["controller/settings", "cores", "line_limit", "net/timeline", "shard"]),
-    ("backups", &["coordinator", "cores/messages", "disks", "lease", "shard"]),
-    ("share", &["controller/settings", "coordinator", "cores", "lease", "metrics", "shard"]),
     (
-        "mirror",
+        "features",
         &[
-            "controller/handle",
             "controller/settings",
+            "controller/handle",
             "coordinator",
             "cores",
+            "disks",
+            "handlers/support/current_leaders",
+            "handlers/support/request_codec",
+            "lease",
             "metrics",
-            "net/request_memory",
+            "net",
             "peers",
-            "replication",
-            "security",
             "shard",
+            "telemetry",
         ],
     ),
     (
         "handlers",
         &[
+            "features",
             "advertised_brokers",
-            "backups",
-            "balancer",
             "controller/handle",
             "controller/meta_properties",
             "controller/settings",
@@ -152,14 +156,11 @@ const BROKER_EDGES: Edges = &[
             "disks",
             "long_work",
             "metrics",
-            "mirror",
             "net",
             "replication",
             "security",
             "self_test",
             "shard",
-            "share",
-            "telemetry",
         ],
     ),
     ("controller_service", &["controller", "handlers", "metrics", "net"]),
@@ -169,7 +170,6 @@ const BROKER_EDGES: Edges = &[
     (
         "server",
         &[
-            "balancer",
             "controller",
             "cores",
             "disks",
@@ -180,7 +180,6 @@ const BROKER_EDGES: Edges = &[
             "long_work",
             "metrics",
             "net",
-            "move_pace",
             "objective",
             "open_controller",
             "open_listeners",
@@ -188,7 +187,7 @@ const BROKER_EDGES: Edges = &[
             "security",
             "self_test",
             "shard",
-            "tiering",
+            "features",
         ],
     ),
 ];

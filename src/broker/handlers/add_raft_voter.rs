@@ -1,6 +1,5 @@
 //! AddRaftVoter: gives a controller that has caught up a vote on the metadata (KIP-853).
 
-use super::support::cluster_rights::check_cluster;
 use super::support::metadata_access::MetadataAccess;
 use super::support::quorum_voters::{NamedVoter, address, change_within, check_quorum, new_voter, warning};
 use coreline_cluster::controller::CommandError;
@@ -24,7 +23,7 @@ pub(super) async fn handle<R: Runtime>(node: &MetadataAccess<'_, R>, voter: NewV
 
 /// Adds the voter. Returns what the operator should know of the new quorum.
 async fn add<R: Runtime>(node: &MetadataAccess<'_, R>, voter: &NewVoter) -> Result<Option<String>, CommandError> {
-    check_cluster(&node.rights, Operation::Alter)?;
+    node.rights.check_cluster(Operation::Alter)?;
     let (cluster_id, directory_id) = (voter.cluster_id.as_deref(), voter.directory_id);
     NamedVoter { cluster_id, id: voter.id, directory_id }.check(&node.image(), "Add")?;
     let listener = node.config.quorum.listener.as_ref().map(|listener| listener.name.as_str());

@@ -1,7 +1,6 @@
 //! AlterPartitionReassignments: gives partitions other replicas, or cancels that (KIP-455). The active controller
 //! checks each partition independently.
 
-use super::support::cluster_rights::check_cluster;
 use super::support::metadata_access::MetadataAccess;
 use crate::Shard;
 use crate::controller::settings::dynamic_values;
@@ -66,7 +65,7 @@ async fn alter<R: Runtime>(
     refuse: impl Fn(&str, &ReassignablePartition) -> Option<CommandError>,
     request: AlterPartitionReassignmentsRequest,
 ) -> AlterPartitionReassignmentsResponse {
-    if let Err(error) = check_cluster(&node.rights, Operation::Alter) {
+    if let Err(error) = node.rights.check_cluster(Operation::Alter) {
         return refuse_all(request, &error);
     }
     let (mut reassignments, mut refused) = (Vec::new(), Vec::new());

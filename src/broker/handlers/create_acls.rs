@@ -1,7 +1,6 @@
 //! CreateAcls: creates ACLs. One that exists already stays.
 
 use super::support::acl_filters::UNKNOWN;
-use super::support::cluster_rights::check_cluster;
 use super::support::metadata_access::MetadataAccess;
 use crate::net::Close;
 use coreline_cluster::controller::commands::SecurityCommand;
@@ -43,7 +42,7 @@ async fn create<R: Runtime>(
     if !node.rights.are_limited() {
         return Err(CommandError::new(ErrorCode::SecurityDisabled, "No Authorizer is configured."));
     }
-    check_cluster(&node.rights, Operation::Alter)?;
+    node.rights.check_cluster(Operation::Alter)?;
     if asked.len() > CREATIONS_MAX {
         let message = "Unable to perform excessively large batch operation.";
         return Err(CommandError::new(ErrorCode::PolicyViolation, message));

@@ -1,7 +1,6 @@
 //! DeleteAcls: deletes the ACLs that filters find.
 
 use super::support::acl_filters::{UNKNOWN, filter};
-use super::support::cluster_rights::check_cluster;
 use super::support::metadata_access::MetadataAccess;
 use crate::net::Close;
 use coreline_cluster::controller::commands::SecurityCommand;
@@ -38,7 +37,7 @@ async fn delete<R: Runtime>(
     if !node.rights.are_limited() {
         return Err(CommandError::new(ErrorCode::SecurityDisabled, "No Authorizer is configured."));
     }
-    check_cluster(&node.rights, Operation::Alter)?;
+    node.rights.check_cluster(Operation::Alter)?;
     let filters: Vec<Result<AclFilter, &str>> = asked.iter().map(filter).collect();
     let valid = filters.iter().filter_map(|filter| filter.as_ref().ok().cloned()).collect();
     let command = Command::Security(SecurityCommand::DeleteAcls(valid));

@@ -2,7 +2,6 @@
 //! "nothing to copy".
 
 use super::support::acl_filters::{UNKNOWN, filter};
-use super::support::cluster_rights::check_cluster;
 use super::support::metadata_access::MetadataAccess;
 use crate::net::Close;
 use coreline_formats::error_code::ErrorCode;
@@ -29,7 +28,7 @@ pub(super) async fn handle<R: Runtime>(
     if !node.rights.are_limited() {
         return refuse(ErrorCode::SecurityDisabled, "No Authorizer is configured on the broker");
     }
-    if let Err(error) = check_cluster(&node.rights, Operation::Describe) {
+    if let Err(error) = node.rights.check_cluster(Operation::Describe) {
         return refuse(error.code, &error.message);
     }
     let asked = DeleteAclsFilter::default()

@@ -2,7 +2,6 @@
 
 use super::metadata::{NO_OPERATIONS, cluster_operations};
 use super::support::client_view::ClientView;
-use super::support::cluster_rights::check_cluster;
 use super::support::metadata_access::MetadataAccess;
 use crate::Shard;
 use crate::advertised_brokers::AdvertisedBroker;
@@ -73,7 +72,7 @@ pub(super) async fn handle_by_controller<R: Runtime>(
     version: i16,
     request: &DescribeClusterRequest,
 ) -> DescribeClusterResponse {
-    if let Err(error) = check_cluster(&node.rights, Operation::Alter) {
+    if let Err(error) = node.rights.check_cluster(Operation::Alter) {
         let response = DescribeClusterResponse::default().with_error_code(error.code.code());
         return response.with_error_message(Some(text(&error.message)));
     }

@@ -1,7 +1,6 @@
 //! DescribeQuorum: the state of the metadata quorum, as its leader sees it (KIP-595, KIP-836, KIP-853). A node that is
 //! a cluster of its own describes itself.
 
-use super::support::cluster_rights::check_cluster;
 use super::support::metadata_access::MetadataAccess;
 use crate::controller::meta_properties;
 use coreline_cluster::controller::CommandError;
@@ -29,7 +28,7 @@ pub(super) async fn handle<R: Runtime>(
     version: i16,
     request: DescribeQuorumRequest,
 ) -> DescribeQuorumResponse {
-    if let Err(error) = check_cluster(&node.rights, Operation::Describe) {
+    if let Err(error) = node.rights.check_cluster(Operation::Describe) {
         return refuse(version, &error);
     }
     if !names_the_log(&request) {

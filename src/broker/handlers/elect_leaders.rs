@@ -1,7 +1,6 @@
 //! ElectLeaders: makes the first replica of partitions their leader, or any replica where nobody leads (KIP-183,
 //! KIP-460).
 
-use super::support::cluster_rights::check_cluster;
 use super::support::metadata_access::MetadataAccess;
 use coreline_cluster::controller::commands::{Election, check_election};
 use coreline_cluster::controller::{ClusterImage, Command, CommandError, Outcome, TopicImage};
@@ -28,7 +27,7 @@ pub(super) async fn handle<R: Runtime>(
     version: i16,
     request: ElectLeadersRequest,
 ) -> ElectLeadersResponse {
-    if let Err(error) = check_cluster(&node.rights, Operation::Alter) {
+    if let Err(error) = node.rights.check_cluster(Operation::Alter) {
         return refuse(version, request, &error);
     }
     let until = node.runtime.now().plus(Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0)));

@@ -1,6 +1,5 @@
 //! ListPartitionReassignments: the partitions that are getting other replicas (KIP-455).
 
-use super::support::cluster_rights::check_cluster;
 use super::support::metadata_access::MetadataAccess;
 use coreline_cluster::controller::commands::is_reassigning;
 use coreline_cluster::controller::{PartitionImage, TopicImage};
@@ -20,7 +19,7 @@ pub(super) async fn handle<R: Runtime>(
     request: ListPartitionReassignmentsRequest,
 ) -> ListPartitionReassignmentsResponse {
     let response = ListPartitionReassignmentsResponse::default().with_error_message(None);
-    let found = match check_cluster(&node.rights, Operation::Describe) {
+    let found = match node.rights.check_cluster(Operation::Describe) {
         Ok(()) => node.newest_image(request.timeout_ms).await,
         Err(error) => Err(error),
     };

@@ -11,6 +11,8 @@
 //! Each handler asks for the client's rights before it looks anything up: clients must not learn whether something
 //! exists that they may not describe. `security/required_rights.rs` has the table.
 //!
+//! The handlers of features, such as mirrors and share groups, are in their crates: see `features`.
+//!
 //! To add an API: a row in that table, a file here, an arm in `Handlers::handle_decoded`, its key, name and versions in
 //! `protocol/api_versions.rs`, the shape of its requests in `protocol/schema.rs` or a file of `protocol/schema`, and an
 //! arm in `protocol/fuzz.rs`.
@@ -18,16 +20,12 @@
 mod add_offsets_to_txn;
 mod add_partitions_to_txn;
 mod add_raft_voter;
-mod alter_balance;
 mod alter_client_quotas;
 mod alter_configs;
-mod alter_mirror;
 mod alter_partition_reassignments;
 mod alter_replica_log_dirs;
-mod alter_share_group_offsets;
 mod alter_user_scram_credentials;
 pub(crate) mod api_versions;
-mod backup_call;
 mod compact_topic;
 mod consumer_group_describe;
 mod consumer_group_heartbeat;
@@ -38,11 +36,8 @@ mod create_topics;
 mod delete_acls;
 mod delete_groups;
 mod delete_records;
-mod delete_share_group_offsets;
 mod delete_topics;
 mod describe_acls;
-mod describe_balance;
-mod describe_client_metrics;
 mod describe_client_quotas;
 mod describe_cluster;
 mod describe_configs;
@@ -54,12 +49,10 @@ mod describe_health;
 mod describe_latency;
 mod describe_load;
 mod describe_log_dirs;
-mod describe_mirror;
 mod describe_node;
 mod describe_objective;
 mod describe_producers;
 mod describe_quorum;
-mod describe_share_group_offsets;
 mod describe_topic_partitions;
 mod describe_traffic;
 mod describe_transactions;
@@ -69,7 +62,6 @@ mod end_txn;
 mod expire_delegation_token;
 mod fetch;
 mod find_coordinator;
-mod get_telemetry_subscriptions;
 mod heartbeat;
 mod incremental_alter_configs;
 mod init_producer_id;
@@ -86,18 +78,13 @@ mod offset_commit;
 mod offset_delete;
 mod offset_fetch;
 mod offset_for_leader_epoch;
-mod pace_moves;
 mod produce;
-mod push_telemetry;
 mod remove_raft_voter;
 mod renew_delegation_token;
 mod replica_fetch;
-mod replica_loads;
 mod sasl_authenticate;
 mod sasl_handshake;
 mod self_test;
-mod share_call;
-mod share_fetch;
 mod share_group_describe;
 mod share_group_heartbeat;
 mod streams_group_describe;
@@ -112,41 +99,33 @@ mod update_features;
 mod write_txn_markers;
 
 use crate::Shard;
-use crate::backups::Backups;
-use crate::balancer::{self, Planner};
 use crate::coordinator::groups::{self, Groups};
 use crate::coordinator::transactions::{self, Transactions};
 use crate::cores::messages::Event;
 use crate::cores::remote_appends;
+use crate::features::{Call, Features, Waits};
 use crate::metrics::{PageSource, ShardReport, Steps, gather};
-use crate::mirror::Mirrors;
-use crate::net::request_memory::Reservation;
+use crate::net::request_memory::{RequestMemory, Reservation};
 use crate::net::timeline::RequestTimeline;
 use crate::net::{Close, Handled, RequestContext, Responded, Service, Session, TimedResponse};
 use crate::replication::Replication;
 use crate::self_test::SelfTests;
-use crate::share::Shares;
-use crate::telemetry::{self, Telemetry};
 use bytes::{Bytes, BytesMut};
 use coreline_cluster::controller::ClusterImage;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::PartitionId;
 use coreline_formats::protocol::ApiKey;
 use coreline_formats::protocol::fetch_session::MovedSession;
-use coreline_formats::protocol::{
-    Request, ResponseFrame, new_voter, newest_versions, share, txn_markers, unsupported_groups,
-};
-use coreline_io::{Runtime, TaskGroup};
+use coreline_formats::protocol::{Request, ResponseFrame, new_voter, newest_versions, txn_markers, unsupported_groups};
+use coreline_io::Runtime;
 use coreline_monitoring::latency::Stage;
 use coreline_security::Resource;
 use coreline_security::acl::Operation;
 use coreline_shards::ShardId;
 use fetch::FetchHandler;
-use futures_util::future::select;
 use init_producer_id::ProducerIds;
 use produce::ProduceHandler;
 use std::cell::RefCell;
-use std::pin::pin;
 use std::rc::Rc;
 use support::metadata_access::MetadataAccess;
 use support::missing_topics::MissingTopics;
@@ -165,13 +144,9 @@ pub struct Handlers<R: Runtime> {
     transactions: Rc<Transactions<R>>,
     heavy: HeavyRequests,
     replication: Rc<Replication<R>>,
-    mirrors: Rc<Mirrors<R>>,
-    backups: Backups<R>,
-    shares: Rc<Shares<R>>,
+    features: Features<R>,
     self_tests: SelfTests,
-    planner: Rc<Planner>,
     metrics_page: PageSource,
-    telemetry: Telemetry<R>,
 }
 
 impl<R: Runtime> Handlers<R> {
@@ -183,9 +158,7 @@ impl<R: Runtime> Handlers<R> {
         let transactions = transactions::start(&shard);
         let replication = Replication::start(&shard);
         Rc::new(Self {
-            mirrors: Mirrors::new(&shard, &replication, &groups),
-            backups: Backups::new(&shard, &transactions),
-            shares: Shares::start(&shard, &groups),
+            features: Features::start(&shard, &groups, &transactions),
             fetch,
             produce: ProduceHandler::new(Rc::clone(&shard), Rc::clone(&transactions)),
             producer_ids: Rc::default(),
@@ -195,9 +168,7 @@ impl<R: Runtime> Handlers<R> {
             heavy: HeavyRequests::default(),
             replication,
             self_tests: SelfTests::default(),
-            planner: Rc::default(),
             metrics_page: PageSource::default(),
-            telemetry: Telemetry::new(&shard),
             shard,
         })
     }
@@ -214,14 +185,9 @@ impl<R: Runtime> Handlers<R> {
         &self.replication
     }
 
-    /// Returns the mirrors of the shard.
-    pub(crate) fn mirrors(&self) -> &Rc<Mirrors<R>> {
-        &self.mirrors
-    }
-
-    /// Returns the backups of the shard.
-    pub(crate) fn backups(&self) -> &Backups<R> {
-        &self.backups
+    /// Returns the features of the shard.
+    pub(crate) fn features(&self) -> &Features<R> {
+        &self.features
     }
 
     /// Returns the self-tests of the node. Only the last shard runs them.
@@ -229,40 +195,20 @@ impl<R: Runtime> Handlers<R> {
         &self.self_tests
     }
 
-    /// Returns the planner of the balancer. Only that of the last shard is used.
-    pub(crate) fn planner(&self) -> &Planner {
-        &self.planner
-    }
-
     /// Returns the source of the node's metrics. Only that of shard 0 has a page.
     pub(crate) fn metrics_page(&self) -> &PageSource {
         &self.metrics_page
     }
 
-    /// Returns the collector of client metrics. Only that of the last shard holds any.
-    pub(crate) fn telemetry(&self) -> &Telemetry<R> {
-        &self.telemetry
-    }
-
-    /// Gets ready for clients. Call this before the first connection is accepted.
-    pub fn begin_serving(&self) {
+    /// Gets ready for clients, whose requests take their memory from `requests`. Call this before the first connection is accepted.
+    pub fn begin_serving(&self, requests: &RequestMemory) {
         self.producer_ids.allocate_ahead(&self.shard);
-        self.mirrors.begin_serving();
-        self.backups.begin_serving();
-        if balancer::planning_shard(&self.shard) == self.shard.id {
-            let (balancing, stop) =
-                (balancer::run(self.shard.clone(), self.planner.clone()), self.shard.shutdown.clone());
-            self.shard.runtime.spawn(TaskGroup::Background, "balancer", async move {
-                select(pin!(balancing), pin!(stop.requested())).await;
-            });
-        }
+        self.features.all().for_each(|feature| Rc::clone(feature).begin_serving(requests));
     }
 
-    /// Wakes the fetches that wait for records of a partition which has moved to another shard, and forgets its manifest.
+    /// Wakes the fetches that wait for records of a partition which has moved to another shard, and tells the features.
     pub fn partition_left(&self, id: PartitionId) {
-        if let Some(tiers) = self.shard.store.tiers() {
-            tiers.forget(id);
-        }
+        self.features.all().for_each(|feature| feature.partition_left(id));
         self.fetch.partition_left(id);
     }
 
@@ -272,11 +218,10 @@ impl<R: Runtime> Handlers<R> {
         let pause = async || steps.pause().await;
         let mut stats = support::report::handler_stats(&self.fetch, &self.groups, &self.transactions, &pause).await;
         stats.lags = self.replication.report(&pause).await;
-        let mirrors = self.mirrors.report(&pause).await;
-        let shares = self.shares.report(&pause).await;
-        let mut report = ShardReport { mirrors, shares, ..gather(&self.shard, stats, &pause).await };
-        self.telemetry.report(&mut report.samples);
-        self.backups.report(&mut report.samples);
+        let mut report = gather(&self.shard, stats, &pause).await;
+        for feature in self.features.all() {
+            feature.report(&mut report, &steps).await;
+        }
         report
     }
 
@@ -293,7 +238,7 @@ impl<R: Runtime> Handlers<R> {
             }
             Event::Group(message) => self.groups.on_message(from, message),
             Event::Transaction(message) => self.transactions.on_message(from, message),
-            Event::Share(message) => self.shares.on_message(from, *message),
+            Event::Feature(event) => self.features.taking(&event).on_event(from, event),
             Event::Connection(_) => unreachable!("the listener takes over connections"),
         }
     }
@@ -313,7 +258,9 @@ impl<R: Runtime> Handlers<R> {
         let response = match request.api.key {
             ApiKey::ApiVersions => {
                 let (image, is_this_node) = (shard.image(), |id| node.node_of(id) == node.node_id());
-                let is_listed = |key: ApiKey| key.is_kafkas() && telemetry::is_listed(key, &image);
+                let is_listed = |key: ApiKey| {
+                    key.is_kafkas() && self.features.serving(key).is_none_or(|(feature, _)| feature.lists(key, &image))
+                };
                 Ok(call.handled(api_versions::handle(context, &image, is_this_node, is_listed, call.take_body())?))
             }
             ApiKey::Metadata => {
@@ -364,7 +311,9 @@ impl<R: Runtime> Handlers<R> {
             ApiKey::AddOffsetsToTxn => call
                 .respond(add_offsets_to_txn::handle(&self.groups, transactions, context, call.decode().await?).await),
             ApiKey::EndTxn => {
-                self.backups.admit_commit().await;
+                for admitted in self.features.all().filter_map(|feature| feature.before_end_txn()) {
+                    admitted.await;
+                }
                 call.respond(end_txn::handle(ids, transactions, context, call.decode().await?).await)
             }
             ApiKey::TxnOffsetCommit => {
@@ -446,15 +395,6 @@ impl<R: Runtime> Handlers<R> {
             ApiKey::UnregisterController => call.respond(
                 unregister_controller::handle(node, call.parse(newest_versions::parse_unregister_controller)?).await,
             ),
-            ApiKey::GetTelemetrySubscriptions => {
-                call.respond(get_telemetry_subscriptions::handle(&self.telemetry, context, call.decode().await?).await)
-            }
-            ApiKey::PushTelemetry => {
-                call.respond(push_telemetry::handle(&self.telemetry, context, call.decode().await?).await)
-            }
-            ApiKey::DescribeClientMetrics => {
-                call.respond(describe_client_metrics::handle(&self.telemetry, context, call.decode().await?).await)
-            }
             ApiKey::AddRaftVoter => call.respond(add_raft_voter::handle(node, call.parse(new_voter::parse)?).await),
             ApiKey::RemoveRaftVoter => call.respond(remove_raft_voter::handle(node, call.decode().await?).await),
             ApiKey::ShareGroupHeartbeat => {
@@ -469,28 +409,6 @@ impl<R: Runtime> Handlers<R> {
             ApiKey::StreamsGroupDescribe => {
                 Ok(call.handled(streams_group_describe::handle(&self.groups, context, call.take_body()).await?))
             }
-            ApiKey::BackupCall => call.respond(backup_call::handle(&self.backups, context, call.decode().await?).await),
-            ApiKey::DescribeMirror => {
-                call.respond(describe_mirror::handle(shard, &self.mirrors, context, call.decode().await?).await)
-            }
-            ApiKey::AlterMirror => {
-                call.respond(alter_mirror::handle(shard, &self.mirrors, context, call.decode().await?).await)
-            }
-            ApiKey::ShareFetch | ApiKey::ShareAcknowledge => {
-                let (parsed, must_be_small) = (call.parse(share::parse)?, memory.must_respond_small());
-                Ok(call.handled(share_fetch::handle(&self.shares, context, parsed, must_be_small).await))
-            }
-            ApiKey::DescribeShareGroupOffsets => {
-                let groups = call.parse(share::offsets::parse)?;
-                Ok(call.handled(describe_share_group_offsets::handle(&self.shares, context, groups).await))
-            }
-            ApiKey::AlterShareGroupOffsets => {
-                call.respond(alter_share_group_offsets::handle(&self.shares, context, call.decode().await?).await)
-            }
-            ApiKey::DeleteShareGroupOffsets => {
-                call.respond(delete_share_group_offsets::handle(&self.shares, context, call.decode().await?).await)
-            }
-            ApiKey::ShareCall => call.respond(share_call::handle(&self.shares, context, call.decode().await?).await),
             ApiKey::InitializeShareGroupState
             | ApiKey::ReadShareGroupState
             | ApiKey::WriteShareGroupState
@@ -519,12 +437,6 @@ impl<R: Runtime> Handlers<R> {
             ApiKey::DescribeTraffic => {
                 call.respond(describe_traffic::handle(shard, context, call.decode().await?).await)
             }
-            ApiKey::DescribeBalance => {
-                call.respond(describe_balance::handle(shard, &self.planner, context, call.decode().await?).await)
-            }
-            ApiKey::AlterBalance => call.respond(alter_balance::handle(node, call.decode().await?).await),
-            ApiKey::PaceMoves => call.respond(pace_moves::handle(shard, context, call.decode().await?)),
-            ApiKey::ReplicaLoads => call.respond(replica_loads::handle(shard, context, call.decode().await?).await),
             ApiKey::SelfTest => {
                 call.respond(self_test::handle(shard, &self.self_tests, context, call.decode().await?).await)
             }
@@ -537,6 +449,11 @@ impl<R: Runtime> Handlers<R> {
             }
             ApiKey::Produce | ApiKey::OffsetCommit | ApiKey::ReplicaFetch | ApiKey::Forward => {
                 unreachable!("handled before the codec")
+            }
+            api => {
+                let (feature, _) =
+                    self.features.serving(api).ok_or_else(|| Close::because("the API has no handler"))?;
+                Rc::clone(feature).handle(Call { codec: &call, context, memory }).await
             }
         };
         Ok(call.finish(response?).await)
@@ -560,15 +477,20 @@ impl<R: Runtime> Service for Handlers<R> {
 
     fn end_waits(&self) {
         self.fetch.watches().end_waits();
-        self.shares.end_waits();
+        self.features.all().for_each(|feature| feature.end_waits());
     }
 
     fn end_session(&self, session: &Session) {
-        session.share_sessions.iter().for_each(|share| self.shares.end_session(&share.key));
+        self.features.all().for_each(|feature| feature.end_session(session));
     }
 
-    fn responded(&self, session: &RefCell<Session>, responded: Responded) -> impl Future<Output = ()> {
-        share_fetch::responded(&self.shares, session, responded)
+    async fn responded(&self, session: &RefCell<Session>, responded: Responded) {
+        for feature in self.features.all() {
+            let told = feature.responded(&mut session.borrow_mut(), responded);
+            if let Some(told) = told {
+                told.await;
+            }
+        }
     }
 
     async fn handle(
@@ -589,23 +511,16 @@ impl<R: Runtime> Service for Handlers<R> {
             }
             _ => {}
         }
-        let stage = match context.request.api.key {
-            // These requests wait for the other members of the group.
-            ApiKey::JoinGroup | ApiKey::SyncGroup => Stage::Wait,
-            // A share consumer waits for records.
-            ApiKey::ShareFetch => Stage::Wait,
-            // A measurement lasts seconds on purpose, and must not displace the slowest requests.
-            ApiKey::SelfTest
-            | ApiKey::DescribeBalance
-            | ApiKey::BackupCall
-            | ApiKey::ReplicaLoads
-            | ApiKey::DescribeMirror
-            | ApiKey::AlterMirror => Stage::Wait,
-            _ => Stage::Handle,
+        let api = context.request.api.key;
+        let waits = match api {
+            // The first waits for records, and the others for the other members of the group.
+            ApiKey::Fetch | ApiKey::JoinGroup | ApiKey::SyncGroup => Waits::Minutes,
+            ApiKey::SelfTest => Waits::Seconds,
+            _ => self.features.serving(api).map_or(Waits::No, |(_, waits)| waits),
         };
-        if matches!(context.request.api.key, ApiKey::Fetch | ApiKey::ShareFetch | ApiKey::JoinGroup | ApiKey::SyncGroup)
-        {
-            // These requests may wait for minutes, and their handlers keep nothing of the body.
+        // A fetch records its stages itself.
+        let stage = if waits == Waits::No || api == ApiKey::Fetch { Stage::Handle } else { Stage::Wait };
+        if waits == Waits::Minutes {
             memory.release();
         }
         let timeline = RequestTimeline::new(context.timeline, stage, context.client());
@@ -613,13 +528,10 @@ impl<R: Runtime> Service for Handlers<R> {
         let bytes = body.len();
         let handler = Box::pin(self.handle_decoded(&context, body.freeze(), memory, &timeline));
         let handling = self.shard.current_request.run(&timeline, handler);
-        let handling = timeline.named(&self.shard.runtime, context.request.api.key, handling);
+        let handling = timeline.named(&self.shard.runtime, api, handling);
         let frame = match HeavyRequests::is_heavy(bytes) {
             false => handling.await?,
-            true => {
-                let waits = stage == Stage::Wait || context.request.api.key == ApiKey::Fetch;
-                Box::pin(self.heavy.run_sized(&self.shard.runtime, bytes, waits, handling)).await?
-            }
+            true => Box::pin(self.heavy.run_sized(&self.shard.runtime, bytes, waits != Waits::No, handling)).await?,
         };
         Ok(Handled::Ready(TimedResponse { frame, timeline: timeline.get() }))
     }

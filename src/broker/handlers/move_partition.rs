@@ -1,6 +1,5 @@
 //! MovePartition, an API of Coreline: lists the cores of this node's partitions, and moves a partition to another core.
 
-use super::support::cluster_rights::check_cluster;
 use crate::Shard;
 use crate::cores::partition_moves::move_partition;
 use crate::net::RequestContext;
@@ -21,7 +20,7 @@ pub(super) async fn handle<R: Runtime>(
     request: MovePartitionRequest,
 ) -> MovePartitionResponse {
     let needed = if request.to_core == ONLY_LIST { Operation::Describe } else { Operation::Alter };
-    match check_cluster(&context.rights, needed) {
+    match context.rights.check_cluster(needed) {
         Ok(()) => move_or_list(shard, request).await,
         Err(CommandError { code, message }) => {
             MovePartitionResponse { error_code: code.code(), error_message: Some(message), ..Default::default() }

@@ -1,6 +1,5 @@
 //! RemoveRaftVoter: takes the vote on the metadata from a controller (KIP-853).
 
-use super::support::cluster_rights::check_cluster;
 use super::support::metadata_access::MetadataAccess;
 use super::support::quorum_voters::{NamedVoter, check_quorum, warning};
 use coreline_cluster::controller::CommandError;
@@ -32,7 +31,7 @@ async fn remove<R: Runtime>(
     node: &MetadataAccess<'_, R>,
     request: &RemoveRaftVoterRequest,
 ) -> Result<Option<String>, CommandError> {
-    check_cluster(&node.rights, Operation::Alter)?;
+    node.rights.check_cluster(Operation::Alter)?;
     let voter = NamedVoter {
         cluster_id: request.cluster_id.as_deref(),
         id: request.voter_id,

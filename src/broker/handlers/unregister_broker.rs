@@ -1,6 +1,5 @@
 //! UnregisterBroker: removes a broker that is gone for good. The controller refuses one that is alive.
 
-use super::support::cluster_rights::check_cluster;
 use super::support::metadata_access::MetadataAccess;
 use coreline_cluster::controller::{Command, CommandError, Outcome};
 use coreline_formats::error_code::ErrorCode;
@@ -25,7 +24,7 @@ pub(super) async fn handle<R: Runtime>(
 
 /// Removes the broker. Returns a warning if it still has replicas.
 async fn unregister<R: Runtime>(node: &MetadataAccess<'_, R>, id: BrokerId) -> Result<Option<String>, CommandError> {
-    check_cluster(&node.rights, Operation::Alter)?;
+    node.rights.check_cluster(Operation::Alter)?;
     if node.node_of(id) == node.node_id() && node.config.quorum.is_broker {
         let message = format!("Broker ID {id} is this broker, which is running: stop it instead");
         return Err(CommandError::new(ErrorCode::InvalidRequest, message));

@@ -1,7 +1,6 @@
 //! UnregisterController: in Kafka, removes the registration that a controller leaves behind. In Coreline only voters are
 //! registered, and a registration ends with the removal of its voter, so this API only confirms that.
 
-use super::support::cluster_rights::check_cluster;
 use super::support::metadata_access::MetadataAccess;
 use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_formats::ids::BrokerId;
@@ -23,7 +22,7 @@ pub(super) async fn handle<R: Runtime>(node: &MetadataAccess<'_, R>, id: i32) ->
 }
 
 async fn check_removed<R: Runtime>(node: &MetadataAccess<'_, R>, id: BrokerId) -> Result<(), CommandError> {
-    check_cluster(&node.rights, Operation::Alter)?;
+    node.rights.check_cluster(Operation::Alter)?;
     let image = node.newest_image(CATCH_UP_MS).await?;
     if image.voters.values().any(|voter| voter.node == id) || (image.voters.is_empty() && id == node.node_id()) {
         let message =

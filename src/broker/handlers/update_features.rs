@@ -1,6 +1,5 @@
 //! UpdateFeatures: changes the levels of the cluster's features, all of them or none (KIP-584, KIP-778).
 
-use super::support::cluster_rights::check_cluster;
 use super::support::metadata_access::MetadataAccess;
 use coreline_cluster::controller::feature_updates::{FeatureUpdate, UpgradeType};
 use coreline_cluster::controller::{Command, Outcome};
@@ -19,7 +18,7 @@ pub(super) async fn handle<R: Runtime>(
     version: i16,
     request: UpdateFeaturesRequest,
 ) -> UpdateFeaturesResponse {
-    if let Err(error) = check_cluster(&node.rights, Operation::Alter) {
+    if let Err(error) = node.rights.check_cluster(Operation::Alter) {
         let response = UpdateFeaturesResponse::default().with_error_code(error.code.code());
         return response.with_error_message(Some(text(&error.message)));
     }

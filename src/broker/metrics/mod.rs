@@ -14,6 +14,7 @@
 //! | `node_report`, `write_page` | the page: samples of all shards, and those of the node |
 //! | `request_times`, `client_metrics`, `topic_metrics`, `group_lag`, `replica_lag` | parts of the page about several shards |
 //! | `fair_share` | the part of the page about the disk's model and the latency objective |
+//! | `feature_report` | the parts of the page that features write |
 //! | `history` | what happened to partitions and brokers since the start |
 //! | `endpoint`, `health` | responses to scrapes and health checks; whether the node is ready |
 //! | `problems` | what is wrong with this node: a stopped core, a hung or full disk, fencing |
@@ -28,14 +29,13 @@ mod core_load;
 mod core_traffic;
 pub mod endpoint;
 mod fair_share;
+mod feature_report;
 mod gather;
 mod group_lag;
 mod health;
 mod history;
 mod latencies;
 mod meters;
-mod mirror_metrics;
-mod mirror_report;
 mod node_report;
 mod page_source;
 #[cfg(test)]
@@ -45,7 +45,6 @@ mod questions;
 mod replica_lag;
 mod request_times;
 mod shard_report;
-mod share_metrics;
 mod steps;
 mod stuck_jobs;
 mod topic_metrics;
@@ -55,15 +54,18 @@ pub use core_connections::core_connections;
 pub use core_load::core_load;
 pub(crate) use core_load::signed;
 pub use core_traffic::{LISTED_CLIENTS_MAX, core_traffic};
+pub use feature_report::FeatureReport;
 pub use gather::gather;
 pub use latencies::{Latencies, RequestInfo};
 pub use meters::{Meters, OpenConnections, RoutingCounts, TopicFetches};
-pub use mirror_report::{MirrorReport, MirrorTotals};
 pub use node_report::ProcessUsage;
 pub use page_source::PageSource;
 pub use problems::{Problem, has_full_disk, problems_of_broker};
 pub use questions::{EndpointPage, Question};
 pub use shard_report::{CoreLoad, CoreTraffic, HandlerStats, ShardReport};
-pub use share_metrics::{SharePartitionReport, ShareReport};
 pub use steps::Steps;
 pub use stuck_jobs::stuck_jobs;
+
+// The reports of features, under the paths that they were released with.
+pub use coreline_mirror::metrics::{MirrorReport, MirrorTotals};
+pub use coreline_share_groups::metrics::{SharePartitionReport, ShareReport};

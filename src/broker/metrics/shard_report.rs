@@ -60,10 +60,8 @@ pub struct ShardReport {
     pub idle: Option<f64>,
     /// Groups, with their committed offsets.
     pub groups: GroupSurvey,
-    /// The share-partitions that this shard serves.
-    pub shares: super::share_metrics::ShareReport,
-    /// The mirrored partitions that this shard leads.
-    pub mirrors: super::mirror_report::MirrorReport,
+    /// The metrics of features.
+    pub features: Vec<super::feature_report::FeatureReport>,
     /// The background work that does not advance.
     pub stuck: coreline_jobs::Report,
     /// Partitions that cannot be compacted.

@@ -3,14 +3,13 @@
 
 use super::client_metrics::put_clients;
 use super::fair_share::put_fair_share;
+use super::feature_report::put_features;
 use super::group_lag::put_lags;
-use super::mirror_metrics::put_mirrors;
 use super::node_report::NodeReport;
 use super::problems::Problem;
 use super::replica_lag::put_replica_lags;
 use super::request_times::put_request_times;
 use super::shard_report::ShardReport;
-use super::share_metrics::put_shares;
 use super::topic_metrics::{OtherTopics, put_topics};
 use crate::disks::{LogDir, Trouble};
 use coreline_monitoring::metrics::{Family, Page};
@@ -35,8 +34,7 @@ pub(super) async fn write_page(
     put_lags(page, &mut node, pause).await;
     if node.config.quorum.is_broker {
         put_replica_lags(page, &node.shards);
-        put_mirrors(page, &node);
-        put_shares(page, &node.shards.iter().map(|shard| &shard.shares).collect::<Vec<_>>());
+        put_features(page, &node.shards);
     }
     put_topics(page, &mut node, others, pause).await;
 }

@@ -1,6 +1,5 @@
 //! Takes the messages of other shards, and applies the metadata that come with them.
 
-use crate::balancer;
 use crate::controller::{apply_image, apply_settings, is_for_same_process};
 use crate::cores::connection_hand_over::Arrivals;
 use crate::cores::messages::{BrokerMesh, Event, Reply, Request};
@@ -148,36 +147,10 @@ impl<R: Runtime> MeshHandler<BrokerMesh> for MeshRouter<R> {
                     reply.send(Reply::SelfTest(measured));
                 });
             }
-            (Request::ReplicaSample, Some(handlers)) => {
-                let shard = handlers.shard().clone();
-                self.runtime.spawn(TaskGroup::Background, "replica sample", async move {
-                    reply.send(Reply::ReplicaSample(balancer::sample(&shard).await));
-                });
-            }
-            (Request::Telemetry(call), Some(handlers)) => {
-                let handlers = handlers.clone();
-                self.runtime.spawn(TaskGroup::Background, "client metrics", async move {
-                    reply.send(Reply::Telemetry(Box::new(handlers.telemetry().call(*call).await)));
-                });
-            }
-            (Request::DescribeBalance { scope, window }, Some(handlers)) => {
-                let handlers = handlers.clone();
-                self.runtime.spawn(TaskGroup::Background, "describe balance", async move {
-                    reply.send(Reply::Balance(Box::new(
-                        handlers.planner().describe(handlers.shard(), scope, window).await,
-                    )));
-                });
-            }
-            (Request::Mirror(call), Some(handlers)) => {
-                let mirrors = handlers.mirrors().clone();
-                self.runtime.spawn(TaskGroup::Background, "mirror call", async move {
-                    reply.send(Reply::Mirror(Box::new(mirrors.serve(*call).await)));
-                });
-            }
-            (Request::Backup(call), Some(handlers)) => {
-                let handlers = handlers.clone();
-                self.runtime.spawn(TaskGroup::Background, "backup call", async move {
-                    reply.send(Reply::Backup(Box::new(handlers.backups().serve(&call).await)));
+            (Request::Feature(call), Some(handlers)) => {
+                let feature = handlers.features().taking(&call);
+                self.runtime.spawn(TaskGroup::Background, "call of a feature", async move {
+                    reply.send(Reply::Feature(feature.on_call(call).await));
                 });
             }
             (Request::MetricsPage, Some(handlers)) => {

@@ -159,6 +159,6 @@ pub(super) async fn open<R: Runtime>(
             }
         }));
     }
-    let started = crate::tiering::start(&shard, node.object_store.clone());
+    let started = crate::features::tiering::start(&shard, node.object_store.clone());
     started.map(|()| shard).map_err(|message| ServerError::new(ExitReason::Configuration, message))
 }

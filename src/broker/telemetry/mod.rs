@@ -1,14 +1,15 @@
 //! Runs the [collector of client metrics](coreline_monitoring::telemetry). It lives on the last shard, so that its limits hold for the
 //! whole node and a client keeps its state when its connection moves to another core.
 
+pub(crate) mod describe_client_metrics;
 mod forwarder;
+pub(crate) mod get_telemetry_subscriptions;
+pub(crate) mod push_telemetry;
 
-use crate::cores::messages::{Reply, Request, TelemetryCall, TelemetryReply};
+use crate::cores::messages::{TelemetryCall, TelemetryReply};
 use crate::net::RequestContext;
 use crate::shard::Shard;
-use coreline_cluster::controller::ClusterImage;
 use coreline_formats::error_code::ErrorCode;
-use coreline_formats::protocol::ApiKey;
 use coreline_io::Runtime;
 use coreline_monitoring::metrics::{Family, Samples, Value};
 use coreline_monitoring::telemetry::{Collector, Sender};
@@ -16,12 +17,6 @@ use coreline_shards::ShardId;
 use forwarder::Forwarder;
 use std::cell::RefCell;
 use std::rc::Rc;
-
-/// Returns false for the APIs of client metrics while there is no subscription. Clients then send no requests for them.
-pub(crate) fn is_listed(key: ApiKey, image: &ClusterImage) -> bool {
-    !matches!(key, ApiKey::GetTelemetrySubscriptions | ApiKey::PushTelemetry)
-        || !image.client_metrics_configs.is_empty()
-}
 
 /// Describes the client of a request.
 pub(crate) fn sender(context: &RequestContext) -> Sender {
@@ -53,12 +48,11 @@ impl<R: Runtime> Telemetry<R> {
         if self.shard.id == self.owner {
             return self.serve(call);
         }
-        match self.shard.mesh.call(self.owner, Request::Telemetry(Box::new(call))).await {
-            Ok(Reply::Telemetry(reply)) => *reply,
-            Ok(other) => unreachable!("expected a reply about client metrics, got {other:?}"),
-            // The node is stopping. After this error, clients try again; after most others, they disable their metrics.
-            Err(_) => TelemetryReply::Code(ErrorCode::ThrottlingQuotaExceeded),
-        }
+        // The node is stopping. After this error, clients try again; after most others, they disable their metrics.
+        self.shard
+            .call_feature(self.owner, call)
+            .await
+            .unwrap_or(TelemetryReply::Code(ErrorCode::ThrottlingQuotaExceeded))
     }
 
     fn serve(&self, call: TelemetryCall) -> TelemetryReply {

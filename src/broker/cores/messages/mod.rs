@@ -2,29 +2,28 @@
 //! Their parts about partitions and coordinators are in the files `partitions` and `coordinators`.
 
 mod coordinators;
-mod mirror;
+mod feature;
 mod partitions;
-mod share;
 mod telemetry;
 
 pub use coordinators::{CoordinatorMessage, CoordinatorReply, GroupMessage, TransactionMessage};
-pub use mirror::*;
+pub use feature::FeatureMessage;
 pub use partitions::{
     AppendReply, AppendRequest, EpochEndLookup, OffsetLookup, PartitionRead, PartitionReply, PartitionRequest,
 };
-pub use share::{Acquire, Settlement, ShareMessage, ShareReply, ShareTask};
+// The messages of features, under the paths that they were released with.
+pub use coreline_mirror::driver::{MirrorCall, MirrorReply};
+pub use coreline_share_groups::driver::{Acquire, ShareMessage, ShareReply, ShareTask};
 pub use telemetry::{TelemetryCall, TelemetryReply};
 
 use crate::fatal::ExitReason;
 use crate::metrics::{CoreLoad, CoreTraffic, ShardReport};
 use bytes::Bytes;
-use coreline_balancer::rates::TopicSample;
 use coreline_cluster::controller::core_balancing::LoadSummary;
 use coreline_cluster::controller::node_messages::{QuorumAnswer, QuorumCall};
 use coreline_cluster::controller::{ClusterImage, Command, CommandError, Outcome};
 use coreline_cluster::stalls::self_check::{CoreSample, Symptom};
-use coreline_formats::ids::{BrokerId, Offset, PartitionId, TopicId};
-use coreline_formats::protocol::balance::{DescribeBalanceResponse, Scope};
+use coreline_formats::ids::{Offset, PartitionId};
 use coreline_formats::protocol::describe_connections::DescribeConnectionsResponse;
 use coreline_formats::protocol::self_test::{Measurement, Step};
 use coreline_io::Monotonic;
@@ -33,7 +32,6 @@ use coreline_security::time_quota::TimeQuota;
 use coreline_shards::activity::Activity;
 use coreline_shards::{HandOff, MeshProtocol, ShardId};
 use coreline_store::{Handed, Isolation};
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -110,21 +108,8 @@ pub enum Request {
         /// How long to measure.
         duration: Duration,
     },
-    /// To the last shard: about client metrics.
-    Telemetry(Box<TelemetryCall>),
-    /// The sizes and counters of the receiver's replicas.
-    ReplicaSample,
-    /// To the last shard: the state of the balancer.
-    DescribeBalance {
-        /// Which plan to compute, and for which broker.
-        scope: (Scope, BrokerId),
-        /// How long to measure rates.
-        window: Duration,
-    },
-    /// One step of a backup.
-    Backup(std::sync::Arc<coreline_backup::Call>),
-    /// About mirrors.
-    Mirror(Box<MirrorCall>),
+    /// From a feature.
+    Feature(FeatureMessage),
     /// To shard 0: the metrics of the whole node, as text.
     MetricsPage,
     /// The receiver's part of the metrics.
@@ -176,16 +161,8 @@ pub enum Reply {
     Connections(DescribeConnectionsResponse),
     /// To `SelfTest`.
     SelfTest(Result<Measurement, CommandError>),
-    /// To `Telemetry`.
-    Telemetry(Box<TelemetryReply>),
-    /// To `ReplicaSample`.
-    ReplicaSample(BTreeMap<TopicId, TopicSample>),
-    /// To `DescribeBalance`.
-    Balance(Box<Result<DescribeBalanceResponse, CommandError>>),
-    /// To `Backup`.
-    Backup(Box<coreline_backup::Report>),
-    /// To `Mirror`.
-    Mirror(Box<MirrorReply>),
+    /// To `Feature`.
+    Feature(FeatureMessage),
     /// To `MetricsPage`; `None` while the node starts or stops.
     MetricsPage(Option<Bytes>),
     /// To `Report`.
@@ -264,8 +241,8 @@ pub enum Event {
     Group(GroupMessage),
     /// About transactions.
     Transaction(TransactionMessage),
-    /// About share groups.
-    Share(Box<ShareMessage>),
+    /// From a feature.
+    Feature(FeatureMessage),
 }
 
 /// A step in the move of a partition from one shard to another. The order of the steps is in

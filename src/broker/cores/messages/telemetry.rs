@@ -4,6 +4,7 @@ use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::describe_client_metrics::{
     DescribeClientMetricsRequest, DescribeClientMetricsResponse,
 };
+use coreline_host::ShardCall;
 use coreline_monitoring::telemetry::Sender;
 use kafka_protocol::messages::{GetTelemetrySubscriptionsResponse, PushTelemetryRequest};
 use uuid::Uuid;
@@ -17,6 +18,14 @@ pub enum TelemetryCall {
     Push(PushTelemetryRequest, Sender),
     /// DescribeClientMetrics.
     Describe(DescribeClientMetricsRequest),
+}
+
+impl ShardCall for TelemetryCall {
+    type Reply = TelemetryReply;
+
+    fn is_long(&self) -> bool {
+        false
+    }
 }
 
 /// The response to a [`TelemetryCall`].

@@ -58,7 +58,7 @@ pub(in crate::handlers) fn tell_consumer<R: Runtime>(
 }
 
 /// Adds the current leaders to the partitions of a share consumer that this broker does not lead. Returns their addresses.
-pub(in crate::handlers) fn tell_share_consumer<R: Runtime>(
+pub(crate) fn tell_share_consumer<R: Runtime>(
     shard: &Shard<R>,
     listener: ListenerId,
     partitions: &mut [(PartitionId, PartitionResponse)],

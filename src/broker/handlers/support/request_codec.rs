@@ -14,14 +14,14 @@ use kafka_protocol::protocol::{Encodable, Request as CodecRequest};
 use std::cell::Cell;
 
 /// What a handler has made.
-pub(in crate::handlers) enum Response {
+pub(crate) enum Response {
     Encoded(ResponseFrame),
     /// Encodes a large response, and frees it.
     Large(Box<dyn FnOnce() -> ResponseFrame + Send>),
 }
 
 /// The codec of one request.
-pub(in crate::handlers) struct Codec<'a, R: Runtime> {
+pub(crate) struct Codec<'a, R: Runtime> {
     shard: &'a Shard<R>,
     request: &'a Request,
     /// The body of the request. Decoding empties it, because the handler may then wait for a long time.
@@ -31,12 +31,7 @@ pub(in crate::handlers) struct Codec<'a, R: Runtime> {
 }
 
 impl<'a, R: Runtime> Codec<'a, R> {
-    pub(in crate::handlers) fn new(
-        shard: &'a Shard<R>,
-        request: &'a Request,
-        body: Bytes,
-        timeline: &'a RequestTimeline,
-    ) -> Self {
+    pub(crate) fn new(shard: &'a Shard<R>, request: &'a Request, body: Bytes, timeline: &'a RequestTimeline) -> Self {
         Self { shard, request, is_huge: body.len() >= HUGE_BYTES, body: Cell::new(body), timeline }
     }
 
@@ -45,18 +40,18 @@ impl<'a, R: Runtime> Codec<'a, R> {
     }
 
     /// Takes the body, for a handler that decodes it itself.
-    pub(in crate::handlers) fn take_body(&self) -> Bytes {
+    pub(crate) fn take_body(&self) -> Bytes {
         self.body.take()
     }
 
-    pub(in crate::handlers) async fn decode<T: CodecRequest + Send + 'static>(&self) -> Result<T, Close> {
+    pub(crate) async fn decode<T: CodecRequest + Send + 'static>(&self) -> Result<T, Close> {
         let decoded = self.decode_untimed().await?;
         self.mark(Stage::Parse);
         Ok(decoded)
     }
 
     /// Decodes a request for a handler that records its stages itself.
-    pub(in crate::handlers) async fn decode_untimed<T: CodecRequest + Send + 'static>(&self) -> Result<T, Close> {
+    pub(crate) async fn decode_untimed<T: CodecRequest + Send + 'static>(&self) -> Result<T, Close> {
         let decoded = if self.is_huge {
             let (request, body) = (self.request.clone(), self.body.take());
             Box::pin(self.shard.off_core(move || codec::decode(&request, body))).await
@@ -67,22 +62,19 @@ impl<'a, R: Runtime> Codec<'a, R> {
     }
 
     /// Reads a request that the codec does not know.
-    pub(in crate::handlers) fn parse<T>(
-        &self,
-        parser: impl FnOnce(&Request, &[u8]) -> Result<T, DecodeError>,
-    ) -> Result<T, Close> {
+    pub(crate) fn parse<T>(&self, parser: impl FnOnce(&Request, &[u8]) -> Result<T, DecodeError>) -> Result<T, Close> {
         let parsed = parser(self.request, &self.body.take()).map_err(Close::because)?;
         self.mark(Stage::Parse);
         Ok(parsed)
     }
 
     /// Records the end of the work on a response that is encoded already.
-    pub(in crate::handlers) fn handled(&self, response: ResponseFrame) -> Response {
+    pub(crate) fn handled(&self, response: ResponseFrame) -> Response {
         self.mark(self.timeline.work);
         Response::Encoded(response)
     }
 
-    pub(in crate::handlers) fn respond<T: Encodable + Send + 'static>(&self, response: T) -> Result<Response, Close> {
+    pub(crate) fn respond<T: Encodable + Send + 'static>(&self, response: T) -> Result<Response, Close> {
         if self.timeline.work == Stage::Wait {
             self.mark(Stage::Wait);
         }
@@ -96,7 +88,7 @@ impl<'a, R: Runtime> Codec<'a, R> {
     }
 
     /// Returns the frame of a response.
-    pub(in crate::handlers) async fn finish(&self, response: Response) -> ResponseFrame {
+    pub(crate) async fn finish(&self, response: Response) -> ResponseFrame {
         match response {
             Response::Encoded(frame) => frame,
             Response::Large(encode) => self.encoded(self.shard.off_core(encode).await),

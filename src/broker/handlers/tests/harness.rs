@@ -122,9 +122,9 @@ impl MeshHandler<BrokerMesh> for MeshRouter {
                     reply.send(Reply::LogSizes(handlers.shard().log_sizes(ids).await));
                 }));
             }
-            Request::Telemetry(call) => {
-                drop(self.runtime.spawn(TaskGroup::Requests, "client metrics", async move {
-                    reply.send(Reply::Telemetry(Box::new(handlers.telemetry().call(*call).await)));
+            Request::Feature(call) => {
+                drop(self.runtime.spawn(TaskGroup::Requests, "call of a feature", async move {
+                    reply.send(Reply::Feature(handlers.features().taking(&call).on_call(call).await));
                 }));
             }
             other => unreachable!("{other:?} is handled by the server, which these tests do not run"),
@@ -361,7 +361,7 @@ impl Node {
                     latencies: Rc::clone(&latencies),
                     meters: Rc::clone(&meters),
                     objective: None,
-                    move_pace: crate::move_pace::MovePace::default(),
+                    move_pace: coreline_balancer::move_pace::MovePace::default(),
                     current_request: CurrentRequest::default(),
                     gate: PartitionGate::default(),
                     helpers: coreline_shards::Blocking::inline(),

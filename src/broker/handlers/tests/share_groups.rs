@@ -3,6 +3,7 @@
 use super::harness::*;
 use super::producing::{produce, topic_data};
 use super::replicas::{NODES, partitions, start_with_group, to_first, write};
+use crate::metrics::{FeatureReport, ShareReport};
 use bytes::Bytes;
 use coreline_cluster::controller::MetadataRecord;
 use coreline_cluster::controller::features::{METADATA_VERSION, RELEASE_4_4, SHARE_VERSION};
@@ -157,7 +158,8 @@ async fn observe(node: &Node) -> ([u64; 3], Vec<Stuck>) {
     node.runtime().sleep(Duration::from_secs(5)).await;
     let (mut sums, mut stuck, all) = ([0; 3], Vec::new(), node.handlers.borrow().clone());
     for handlers in all {
-        let report = handlers.shares.report(&async || ()).await;
+        let features = handlers.report().await.features;
+        let report: &ShareReport = features.iter().find_map(FeatureReport::get).expect("share groups report");
         let unfinished = report.partitions.iter().map(|each| each.unfinished as u64).sum::<u64>();
         sums = [sums[0] + unfinished, sums[1] + report.dead_letters, sums[2] + report.outcomes.dropped];
         stuck.extend(handlers.shard().jobs.stuck());
@@ -312,7 +314,7 @@ fn local_records_do_not_wait_for_an_object_store_that_hangs() {
             (start_queue(&node, 3, &[("share.auto.offset.reset", "earliest")]).await, node.runtime());
         let all = node.handlers.borrow().clone();
         for handlers in &all {
-            crate::tiering::start(handlers.shard(), Some(Arc::new(ThreadObjects))).expect("it starts");
+            crate::features::tiering::start(handlers.shard(), Some(Arc::new(ThreadObjects))).expect("it starts");
         }
         let tiered = [("remote.storage.enable", "true"), ("local.retention.ms", "1000"), ("retention.ms", "-1")];
         node.create("archive", ARCHIVES, &tiered).await;

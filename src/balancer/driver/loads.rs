@@ -1,0 +1,71 @@
+//! Measures the replicas of this broker, and collects the loads of all brokers.
+
+use super::messages::{BalancerCall, BalancerReply};
+use crate::Loads;
+use crate::host::BalancerHost;
+use crate::rates::{TopicSample, rows};
+use coreline_formats::ids::{BrokerId, TopicId};
+use coreline_formats::protocol::replica_loads::{ReplicaLoadsRequest, ReplicaLoadsResponse};
+use coreline_io::{Clock, Tasks};
+use coreline_shards::ShardId;
+use futures_util::future::{Either, join_all, select};
+use std::collections::BTreeMap;
+use std::pin::pin;
+use std::time::Duration;
+
+/// How long a broker may take for its loads, besides the measurement. Plans are made without a broker that takes longer.
+const RESPONSE_WITHIN: Duration = Duration::from_secs(15);
+
+/// Returns a sample of each shard. One that does not respond is stopping, as the whole node is.
+async fn sample_all<H: BalancerHost>(host: &H) -> Vec<BTreeMap<TopicId, TopicSample>> {
+    let of_shard = async |id| match host.call_shard(id, BalancerCall::Sample).await {
+        Some(BalancerReply::Sample(topics)) => topics,
+        Some(other) => unreachable!("expected a sample of replicas, got {other:?}"),
+        None => BTreeMap::new(),
+    };
+    let any = async |id| if id == host.id() { host.sample().await } else { of_shard(id).await };
+    join_all(ShardId::all(host.shards()).map(any)).await
+}
+
+/// Returns the loads of this broker, with rates over a window.
+pub(crate) async fn measure<H: BalancerHost>(host: &H, window: Duration) -> ReplicaLoadsResponse {
+    let before = if window.is_zero() { Vec::new() } else { sample_all(host).await };
+    let begun = host.runtime().now();
+    host.runtime().sleep(window).await;
+    let (after, mut replicas) = (sample_all(host).await, Vec::new());
+    let time = host.runtime().now().since(begun);
+    for (core, topics) in after.into_iter().enumerate() {
+        for (topic, now) in topics {
+            replicas.extend(rows(topic, before.get(core).and_then(|topics| topics.get(&topic)), &now, time));
+            host.runtime().yield_if_due().await;
+        }
+    }
+    ReplicaLoadsResponse { error_code: 0, disks: host.disks().await, replicas }
+}
+
+/// Sends a request to another broker. Returns `None` if that fails or refuses it.
+pub(super) async fn call<H: BalancerHost>(
+    host: &H,
+    broker: BrokerId,
+    request: &ReplicaLoadsRequest,
+    within: Duration,
+) -> Option<ReplicaLoadsResponse> {
+    let response = host.call_broker(broker, 0, request, within + RESPONSE_WITHIN).await;
+    let response = response.inspect_err(|error| tracing::debug!(target: "coreline_broker::balancer::loads", "broker {broker} did not report its load: {error}"));
+    response.ok().filter(|response| response.error_code == 0)
+}
+
+/// Returns the loads of all active brokers that respond in time.
+pub(super) async fn collect<H: BalancerHost>(host: &H, window: Duration) -> Loads {
+    let request = ReplicaLoadsRequest { window_ms: window.as_millis() as i32, disk_moves: Vec::new() };
+    let of_broker = async |broker: BrokerId| {
+        if broker != host.node_id() {
+            return Some((broker, call(host, broker, &request, window).await?));
+        }
+        match select(pin!(measure(host, window)), pin!(host.runtime().sleep(window + RESPONSE_WITHIN))).await {
+            Either::Left((load, _)) => Some((broker, load)),
+            Either::Right(_) => None,
+        }
+    };
+    join_all(host.active_brokers().into_iter().map(of_broker)).await.into_iter().flatten().collect()
+}

@@ -1,0 +1,69 @@
+//! Computes plans: for the runner, and for clients that ask what the balancer is doing or would do.
+
+use super::loads::collect;
+use crate::host::BalancerHost;
+use crate::{Loads, Memory, Plan, plan, report};
+use coreline_cluster::controller::{ClusterImage, CommandError};
+use coreline_cluster::settings::dynamic_values;
+use coreline_config::BalanceSettings;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::BrokerId;
+use coreline_formats::protocol::balance::{DescribeBalanceResponse, Scope};
+use coreline_io::Clock;
+use coreline_io::sync::Semaphore;
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The most clients for which loads are collected at a time. Others wait.
+const DESCRIPTIONS_MAX: usize = 4;
+
+/// The state of the balancer on one broker.
+#[derive(Debug)]
+pub(super) struct Planner {
+    pub(super) memory: RefCell<Memory>,
+    descriptions: Rc<Semaphore>,
+    /// Plans take one helper thread at most: TLS handshakes need the others.
+    planning: Rc<Semaphore>,
+}
+
+impl Default for Planner {
+    fn default() -> Self {
+        Self { memory: RefCell::default(), descriptions: Semaphore::new(DESCRIPTIONS_MAX), planning: Semaphore::new(1) }
+    }
+}
+
+pub(super) fn settings<H: BalancerHost>(host: &H, image: &ClusterImage) -> BalanceSettings {
+    host.config().balance_settings(dynamic_values(image, host.node_id()))
+}
+
+impl Planner {
+    /// Plans with the newest metadata on a helper thread, and passes the plan to `finish` there.
+    pub(super) async fn plan<H: BalancerHost, T: Send + 'static>(
+        &self,
+        host: &H,
+        (scope, broker): (Scope, BrokerId),
+        loads: Arc<Loads>,
+        finish: impl FnOnce(&ClusterImage, &Loads, Plan) -> T + Send + 'static,
+    ) -> Result<T, CommandError> {
+        let _turn = self.planning.acquire(1).await;
+        let (image, now) = (host.image(), host.runtime().now().since_start());
+        let goal = self.memory.borrow_mut().goal(&image, settings(host, &image), (scope, broker), now);
+        let planned = host.helpers().run(move || finish(&image, &loads, plan(&image, &loads, &goal))).await;
+        planned.map_err(|error| CommandError::new(ErrorCode::UnknownServerError, format!("planning failed: {error}")))
+    }
+
+    /// Measures all brokers for a while, and describes them with a plan.
+    pub(super) async fn describe<H: BalancerHost>(
+        &self,
+        host: &H,
+        scope: (Scope, BrokerId),
+        window: Duration,
+    ) -> Result<DescribeBalanceResponse, CommandError> {
+        let _turn = self.descriptions.acquire(1).await;
+        let (loads, is_automatic) = (collect(host, window).await, settings(host, &host.image()).is_automatic);
+        self.plan(host, scope, Arc::new(loads), move |image, loads, plan| report(image, loads, plan, is_automatic))
+            .await
+    }
+}

@@ -1,0 +1,42 @@
+//! DescribeBalance, an API of Coreline: the brokers with their loads, the moves in progress, and a plan.
+
+use super::replica_loads::window;
+use crate::driver::{Balancer, BalancerCall, BalancerReply};
+use crate::host::BalancerHost;
+use coreline_formats::error_code::{CommandError, ErrorCode};
+use coreline_formats::ids::BrokerId;
+use coreline_formats::protocol::balance::{DescribeBalanceRequest, DescribeBalanceResponse, Scope};
+use coreline_security::Rights;
+use coreline_security::acl::Operation;
+
+/// Handles the request.
+pub async fn handle<H: BalancerHost>(
+    balancer: &Balancer<H>,
+    rights: &Rights,
+    request: DescribeBalanceRequest,
+) -> DescribeBalanceResponse {
+    describe(balancer, rights, request).await.unwrap_or_else(|CommandError { code, message }| DescribeBalanceResponse {
+        error_code: code.code(),
+        error_message: Some(message),
+        ..Default::default()
+    })
+}
+
+async fn describe<H: BalancerHost>(
+    balancer: &Balancer<H>,
+    rights: &Rights,
+    DescribeBalanceRequest { scope, broker, window_ms }: DescribeBalanceRequest,
+) -> Result<DescribeBalanceResponse, CommandError> {
+    rights.check_cluster(Operation::Describe)?;
+    let unknown = || CommandError::new(ErrorCode::InvalidRequest, format!("scope {scope} is unknown"));
+    let (scope, window) = ((Scope::from_wire(scope).ok_or_else(unknown)?, BrokerId(broker)), window(window_ms)?);
+    let (host, call) = (balancer.host(), BalancerCall::Describe(scope, window));
+    let reply = match host.last_shard() {
+        here if here == host.id() => balancer.serve(call).await,
+        other => host.call_shard(other, call).await.ok_or_else(CommandError::stopping)?,
+    };
+    match reply {
+        BalancerReply::Describe(described) => *described,
+        other => unreachable!("expected the state of the balancer, got {other:?}"),
+    }
+}

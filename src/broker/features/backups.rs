@@ -1,0 +1,308 @@
+//! Runs backups on a shard: connects [`coreline_backup`] to the shard's logs and coordinators, and to the other brokers.
+
+use super::host::ShardHost;
+use super::plug::{self, Feature, Waits};
+use crate::coordinator::transactions::Transactions;
+use crate::cores::messages::FeatureMessage;
+use crate::handlers::support::request_codec::Response;
+use crate::lease::IN_DOUBT;
+use crate::metrics::{ShardReport, Steps};
+use crate::net::Close;
+use crate::net::request_memory::RequestMemory;
+use crate::shard::Shard;
+use bytes::Bytes;
+use coreline_backup::{
+    Archive, Call, Cluster, Driver, Ends, Local, LogFacts, Quiet, Report, Schedule, Worker, decode, defaults, encode,
+};
+use coreline_cluster::controller::ClusterImage;
+use coreline_cluster::singleton_tasks::runner;
+use coreline_config::backup::INTERVAL;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::{BrokerId, LeaderEpoch, Offset, PartitionId};
+use coreline_formats::protocol::ApiKey;
+use coreline_formats::protocol::backup::{BackupCallRequest, BackupCallResponse};
+use coreline_host::ShardCall;
+use coreline_io::{Runtime, TaskGroup};
+use coreline_jobs::Kind;
+use coreline_monitoring::metrics::Family;
+use coreline_security::Resource;
+use coreline_security::acl::Operation;
+use coreline_shards::ShardId;
+use coreline_store::{Isolation, OffsetQuery, ReadRequest};
+use coreline_tiering::Tiers;
+use futures_util::future::{Either, LocalBoxFuture, join, join_all, select};
+use std::pin::pin;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+const READ_BYTES: usize = 1 << 20;
+/// How long the records of a transaction coordinator may take to be committed.
+const COMMIT_POLLS: u32 = 1000;
+const COMMIT_POLL: Duration = Duration::from_millis(1);
+
+/// The backups of one shard. Lives as long as the shard.
+struct Backups<R: Runtime>(Option<Enabled<R>>);
+
+type Enabled<R> = (Rc<Brokers<R>>, Rc<Driver<R>>);
+
+/// One step of a backup, for all shards of a node.
+struct Step(Arc<Call>);
+
+impl ShardCall for Step {
+    type Reply = Report;
+
+    fn is_long(&self) -> bool {
+        true
+    }
+}
+
+pub(super) fn plug<R: Runtime>(host: &ShardHost<R>, transactions: &Rc<Transactions<R>>) -> Rc<dyn Feature<R>> {
+    let shard = &host.shard;
+    Rc::new(Backups(shard.config.backup_interval().zip(shard.store.tiers()).map(|(interval, tiers)| {
+        let (runtime, archive) = (&shard.runtime, Archive::new(tiers.store()));
+        let logs = Logs { shard: Rc::clone(shard), transactions: Rc::clone(transactions), tiers: Rc::clone(&tiers) };
+        let worker = Worker::new(runtime.clone(), archive.clone(), Rc::new(logs));
+        let brokers = Rc::new(Brokers { shard: Rc::clone(shard), tiers, worker });
+        let schedule = Schedule { interval, delete_delay: shard.config.backup_delete_delay() };
+        let job = shard.jobs.track(Kind::Backup, "");
+        (Rc::clone(&brokers), Rc::new(Driver::new(runtime.clone(), archive, brokers, schedule, job)))
+    })))
+}
+
+impl<R: Runtime> Feature<R> for Backups<R> {
+    fn begin_serving(self: Rc<Self>, _: &RequestMemory) {
+        let Some((brokers, driver)) = self.0.clone() else { return };
+        drop(brokers.shard.runtime.clone().spawn(TaskGroup::Background, "backups", async move {
+            let running = Box::pin(join(driver.run(), brokers.worker.expire_sessions()));
+            select(running, pin!(brokers.shard.shutdown.requested())).await;
+        }));
+    }
+
+    fn apis(&self) -> &'static [(ApiKey, Waits)] {
+        &[(ApiKey::BackupCall, Waits::Seconds)]
+    }
+
+    fn handle<'a>(
+        self: Rc<Self>,
+        plug::Call { codec, context, .. }: plug::Call<'a, R>,
+    ) -> LocalBoxFuture<'a, Result<Response, Close>> {
+        Box::pin(async move {
+            let BackupCallRequest { payload } = codec.decode().await?;
+            if let Err(code) = context.rights.check(Operation::ClusterAction, Resource::Cluster) {
+                return codec.respond(BackupCallResponse { error_code: code.code(), payload: Bytes::new() });
+            }
+            let report = match (&self.0, decode(&payload)) {
+                (Some((brokers, _)), Ok(call)) => brokers.call_shards(call).await,
+                (None, _) => disabled(),
+                (_, Err(why)) => Report::failed(why),
+            };
+            codec.respond(BackupCallResponse { error_code: 0, payload: encode(&report) })
+        })
+    }
+
+    fn takes(&self, message: &FeatureMessage) -> bool {
+        message.is::<Step>()
+    }
+
+    fn on_call(self: Rc<Self>, call: FeatureMessage) -> LocalBoxFuture<'static, FeatureMessage> {
+        call.answer(async move |Step(call): Step| match &self.0 {
+            Some((brokers, _)) => Box::pin(brokers.worker.serve(&call)).await,
+            None => disabled(),
+        })
+    }
+
+    fn report<'a>(&'a self, report: &'a mut ShardReport, _: &'a Steps<'a, R>) -> LocalBoxFuture<'a, ()> {
+        if let Some(age) = self.0.as_ref().and_then(|(_, driver)| driver.age()) {
+            report.samples.real(Family::BackupAge, age.as_secs_f64());
+        }
+        Box::pin(std::future::ready(()))
+    }
+
+    /// A backup holds commits back while it makes its cut.
+    fn before_end_txn(&self) -> Option<LocalBoxFuture<'_, ()>> {
+        Some(Box::pin(self.0.as_ref()?.0.worker.admit_commit()))
+    }
+}
+
+fn disabled() -> Report {
+    Report::failed(format!("{INTERVAL} is not set on all brokers"))
+}
+
+struct Brokers<R: Runtime> {
+    shard: Rc<Shard<R>>,
+    tiers: Rc<Tiers<R>>,
+    worker: Worker<R>,
+}
+
+impl<R: Runtime> Brokers<R> {
+    async fn call_shards(&self, call: Call) -> Report {
+        let call = Arc::new(call);
+        let of_shard = async |to: ShardId| {
+            if to == self.shard.id {
+                return Box::pin(self.worker.serve(&call)).await;
+            }
+            let report = self.shard.call_feature(to, Step(Arc::clone(&call))).await;
+            report.unwrap_or_else(|| Report::failed(format!("broker {} is starting or stopping", self.shard.node_id())))
+        };
+        Report::merged(join_all((0..self.shard.shards as u16).map(ShardId).map(of_shard)).await)
+    }
+
+    async fn call_broker(&self, broker: BrokerId, call: &Call, timeout: Duration) -> Result<Report, String> {
+        if broker == self.shard.node_id() {
+            return match select(Box::pin(self.call_shards(call.clone())), pin!(self.shard.runtime.sleep(timeout))).await
+            {
+                Either::Left((report, _)) => Ok(report),
+                Either::Right(_) => Err(format!("no response within {} s", timeout.as_secs())),
+            };
+        }
+        let to = self.shard.address_of(broker).ok_or("it is not registered")?;
+        let request = BackupCallRequest { payload: encode(call) };
+        let response =
+            self.shard.peers.call_alone(&to, 0, &request, timeout).await.map_err(|error| error.to_string())?;
+        if response.error_code != ErrorCode::None.code() {
+            return Err("this broker lacks the permission ClusterAction".to_owned());
+        }
+        decode(&response.payload)
+    }
+}
+
+impl<R: Runtime> Cluster for Brokers<R> {
+    fn image(&self) -> Arc<ClusterImage> {
+        self.shard.image()
+    }
+
+    /// The last shard of one broker does, because shard 0 has the controller.
+    fn drives(&self) -> bool {
+        usize::from(self.shard.id.0) + 1 == self.shard.shards && runner(&self.image()) == Some(self.shard.node_id())
+    }
+
+    fn defaults(&self, image: &ClusterImage) -> defaults::Defaults {
+        defaults::effective(&self.shard.config, image)
+    }
+
+    fn check_store(&self) -> LocalBoxFuture<'_, Result<(), String>> {
+        Box::pin(async { self.tiers.check().await.map_err(|error| error.to_string()) })
+    }
+
+    fn supersedes(&self, metadata_index: u64) -> bool {
+        self.tiers.supersedes(metadata_index)
+    }
+
+    fn call<'a>(&'a self, broker: BrokerId, call: &'a Call, timeout: Duration) -> LocalBoxFuture<'a, Report> {
+        Box::pin(async move {
+            let report = self.call_broker(broker, call, timeout).await;
+            report.unwrap_or_else(|why| Report::failed(format!("broker {broker}: {why}")))
+        })
+    }
+}
+
+struct Logs<R: Runtime> {
+    shard: Rc<Shard<R>>,
+    transactions: Rc<Transactions<R>>,
+    tiers: Rc<Tiers<R>>,
+}
+
+impl<R: Runtime> Logs<R> {
+    fn check_lease(&self, id: PartitionId) -> Result<(), String> {
+        if self.shard.lease.is_in_doubt(id, self.shard.runtime.now()) { Err(IN_DOUBT.to_owned()) } else { Ok(()) }
+    }
+}
+
+impl<R: Runtime> Local for Logs<R> {
+    fn image(&self) -> Arc<ClusterImage> {
+        self.shard.image()
+    }
+
+    fn check_store(&self) -> LocalBoxFuture<'_, Result<(), String>> {
+        let failed = |error| format!("broker {}: {error}", self.shard.node_id());
+        Box::pin(async move { self.tiers.check().await.map_err(failed) })
+    }
+
+    fn led(&self, image: &ClusterImage) -> Vec<(PartitionId, LeaderEpoch)> {
+        let (shard, me) = (&self.shard, self.shard.node_id());
+        let here = image.topics().flat_map(|topic| topic.partitions_on(me, shard.id.0, shard.shards as u16));
+        here.filter(|(_, partition)| partition.leader == me)
+            .map(|(id, partition)| (id, partition.leader_epoch))
+            .collect()
+    }
+
+    fn coordinators(&self) -> LocalBoxFuture<'_, Result<Option<Vec<Quiet>>, String>> {
+        Box::pin(async {
+            let (store, commits) = (&self.shard.store, self.transactions.commits());
+            let (mut all, mut written) = (Vec::new(), Vec::new());
+            for id in self.transactions.hosted() {
+                self.check_lease(id)?;
+                let Some(epoch) = self.transactions.look_at(id, |machine| machine.quiet_epoch()).flatten() else {
+                    return Ok(None);
+                };
+                all.push(Quiet { id, epoch: LeaderEpoch(epoch), commits });
+                written.extend(store.appended_end(id).map(|end| (id, end)));
+            }
+            // A transaction counts as complete early if its markers share the group commit of its decision.
+            for _ in 0..COMMIT_POLLS {
+                written
+                    .retain(|(id, end)| store.local_end_offsets(*id).is_none_or(|ends| ends.high_watermark.0 < *end));
+                if written.is_empty() {
+                    return Ok(Some(all));
+                }
+                self.shard.runtime.sleep(COMMIT_POLL).await;
+            }
+            Ok(None)
+        })
+    }
+
+    fn ends(&self, id: PartitionId, epoch: LeaderEpoch) -> LocalBoxFuture<'_, Result<Ends, String>> {
+        Box::pin(async move {
+            // This fails while a new leader's high watermark is behind that of its predecessor.
+            let latest = OffsetQuery::Latest(Isolation::ReadUncommitted);
+            self.shard.store.list_offset(id, latest, Some(epoch)).await.map_err(|error| error.message)?;
+            let ends = self.shard.store.local_end_offsets(id).ok_or("it has moved")?;
+            self.check_lease(id)?;
+            Ok(Ends { epoch, start: ends.log_start.0, stable: ends.last_stable.0, end: ends.high_watermark.0 })
+        })
+    }
+
+    fn pause_compaction(&self, id: PartitionId) -> Option<Rc<()>> {
+        self.shard.store.hold_for_backup(id).0
+    }
+
+    fn facts(&self, id: PartitionId, epoch: LeaderEpoch) -> LocalBoxFuture<'_, Result<LogFacts, String>> {
+        Box::pin(async move {
+            let store = &self.shard.store;
+            let bytes = store.log_size(id).await.map_err(|error| error.message)?;
+            let ends = self.ends(id, epoch).await?;
+            let epochs = store.hold_for_backup(id).1.ok_or("it has moved")?;
+            Ok(LogFacts { start: ends.start, end: ends.end, bytes, epochs })
+        })
+    }
+
+    fn read(&self, id: PartitionId, epoch: LeaderEpoch, offset: i64) -> LocalBoxFuture<'_, Result<Bytes, String>> {
+        let (offset, isolation, current_leader_epoch) = (Offset(offset), Isolation::ReadUncommitted, Some(epoch));
+        let request =
+            ReadRequest { offset, max_bytes: READ_BYTES, at_least_one: true, isolation, current_leader_epoch };
+        Box::pin(async move {
+            let read = self.shard.store.read(id, request).await.map_err(|error| error.message)?;
+            if read.records.is_empty() && read.behind {
+                return Err(format!("the records at offset {offset} cannot be read now"));
+            }
+            Ok(read.records.concat().into())
+        })
+    }
+
+    fn upload_tiered(&self, id: PartitionId, offset: i64) -> LocalBoxFuture<'_, Result<LogFacts, String>> {
+        Box::pin(async move {
+            let manifest = self.tiers.upload_to(id, offset).await.map_err(|error| error.to_string())?;
+            Ok(LogFacts {
+                start: manifest.start,
+                end: manifest.end,
+                bytes: manifest.bytes(),
+                epochs: manifest.epochs.clone(),
+            })
+        })
+    }
+
+    fn admit_upload(&self, bytes: u64) -> LocalBoxFuture<'_, ()> {
+        Box::pin(self.tiers.admit_upload(bytes))
+    }
+}

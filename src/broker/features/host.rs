@@ -1,0 +1,127 @@
+//! What the broker offers to all features.
+
+use crate::Shard;
+use crate::coordinator::groups::Groups;
+use crate::cores::messages::{Event, FeatureMessage};
+use coreline_cluster::controller::{ClusterImage, Command, CommandError, Outcome};
+use coreline_config::BrokerConfig;
+use coreline_coordinators::groups::{Client, Request, Response};
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::{BrokerId, PartitionId};
+use coreline_host::{Host, LogHost, NoResponse, ShardCall};
+use coreline_io::Runtime;
+use coreline_jobs::Jobs;
+use coreline_shards::{Blocking, ShardId, Shutdown};
+use coreline_store::{EndOffsets, ReadError, ReadRequest, ReadResult};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// A shard, as its features see it.
+pub(super) struct ShardHost<R: Runtime> {
+    pub(super) shard: Rc<Shard<R>>,
+    pub(super) groups: Rc<Groups<R>>,
+}
+
+impl<R: Runtime> Host for ShardHost<R> {
+    type Runtime = R;
+
+    fn runtime(&self) -> &R {
+        &self.shard.runtime
+    }
+
+    fn id(&self) -> ShardId {
+        self.shard.id
+    }
+
+    fn shards(&self) -> usize {
+        self.shard.shards
+    }
+
+    fn config(&self) -> &BrokerConfig {
+        &self.shard.config
+    }
+
+    fn jobs(&self) -> &Jobs {
+        &self.shard.jobs
+    }
+
+    fn helpers(&self) -> &Blocking {
+        &self.shard.helpers
+    }
+
+    fn shutdown(&self) -> &Shutdown {
+        &self.shard.shutdown
+    }
+
+    fn image(&self) -> Arc<ClusterImage> {
+        self.shard.image()
+    }
+
+    fn look<T>(&self, read: impl FnOnce(&ClusterImage) -> T) -> T {
+        self.shard.controller.look(read)
+    }
+
+    fn image_changed(&self) -> impl Future<Output = ()> {
+        self.shard.controller.changed()
+    }
+
+    async fn catch_up(&self, timeout_ms: i32) -> Result<(), CommandError> {
+        if self.config().quorum.is_alone() {
+            Ok(())
+        } else {
+            self.shard.controller.catch_up(self.runtime(), timeout_ms).await
+        }
+    }
+
+    async fn submit(&self, command: Command, timeout_ms: Option<i32>) -> Result<Outcome, CommandError> {
+        match timeout_ms {
+            Some(timeout_ms) => self.shard.controller.submit_within(self.runtime(), command, timeout_ms).await,
+            None => self.shard.controller.submit(command).await,
+        }
+    }
+
+    fn call_shard<C: ShardCall>(&self, to: ShardId, call: C) -> impl Future<Output = Option<C::Reply>> {
+        self.shard.call_feature(to, call)
+    }
+
+    async fn post<E: Send + 'static>(&self, to: ShardId, event: E) -> bool {
+        self.shard.mesh.post(to, Event::Feature(FeatureMessage::new(event))).await.is_ok()
+    }
+
+    async fn call_broker<Q: kafka_protocol::protocol::Request>(
+        &self,
+        broker: BrokerId,
+        version: i16,
+        request: &Q,
+        timeout: Duration,
+    ) -> Result<Q::Response, NoResponse> {
+        let to =
+            self.shard.address_of(broker).ok_or_else(|| NoResponse(format!("broker {broker} is not registered")))?;
+        Ok(self.shard.peers.call_alone(&to, version, request, timeout).await?)
+    }
+}
+
+impl From<crate::peers::PeerError> for NoResponse {
+    fn from(error: crate::peers::PeerError) -> Self {
+        Self(error.to_string())
+    }
+}
+
+impl<R: Runtime> LogHost for ShardHost<R> {
+    fn end_offsets(&self, id: PartitionId) -> Option<EndOffsets> {
+        self.shard.store.end_offsets(id)
+    }
+
+    fn load_end_offsets(&self, id: PartitionId) -> impl Future<Output = Result<EndOffsets, ReadError>> {
+        self.shard.store.load_end_offsets(id)
+    }
+
+    fn read(&self, id: PartitionId, request: ReadRequest) -> impl Future<Output = Result<ReadResult, ReadError>> {
+        self.shard.store.read(id, request)
+    }
+
+    async fn call_group(&self, group: &str, client: &Client, request: Request) -> Result<Response, ErrorCode> {
+        self.groups.call(group, client, request).await
+    }
+}

@@ -1,0 +1,176 @@
+//! Plugs in [mirrors](coreline_mirror).
+
+use super::host::ShardHost;
+use super::plug::{Call, Feature, Waits};
+use crate::coordinator::groups::offsets_topic::OFFSETS;
+use crate::cores::messages::FeatureMessage;
+use crate::handlers::support::request_codec::Response;
+use crate::metrics::{FeatureReport, ShardReport, Steps};
+use crate::net::Close;
+use crate::net::request_memory::RequestMemory;
+use crate::peers::{self, Peers};
+use coreline_config::Endpoint;
+use coreline_coordinators::groups::{self, Client};
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
+use coreline_formats::protocol::ApiKey;
+use coreline_host::NoResponse;
+use coreline_io::Runtime;
+use coreline_mirror::driver::{Caller, MirrorCall, Mirrors};
+use coreline_mirror::handlers::{alter_mirror, describe_mirror};
+use coreline_mirror::host::{Connection, Connections, FetchFailure, MirrorHost};
+use coreline_security::settings::ClientSecurity;
+use coreline_store::{Acks, AppendError, AppendOrigin, Appended, MirroredBatches, ProducerInfo, ReadError};
+use futures_util::future::LocalBoxFuture;
+use kafka_protocol::protocol::Request;
+use std::ops::Range;
+use std::path::PathBuf;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+pub(super) fn plug<R: Runtime>(host: &Rc<ShardHost<R>>) -> Rc<dyn Feature<R>> {
+    Mirrors::new(Rc::clone(host))
+}
+
+impl<R: Runtime> Feature<R> for Mirrors<ShardHost<R>> {
+    fn begin_serving(self: Rc<Self>, requests: &RequestMemory) {
+        let requests = requests.clone();
+        Self::begin_serving(&self, Box::new(move |bytes| Box::new(requests.reserve_small(bytes))));
+    }
+
+    fn apis(&self) -> &'static [(ApiKey, Waits)] {
+        &[(ApiKey::DescribeMirror, Waits::Seconds), (ApiKey::AlterMirror, Waits::Seconds)]
+    }
+
+    fn handle<'a>(
+        self: Rc<Self>,
+        Call { codec, context, .. }: Call<'a, R>,
+    ) -> LocalBoxFuture<'a, Result<Response, Close>> {
+        Box::pin(async move {
+            let rights = &context.rights;
+            if context.request.api.key == ApiKey::DescribeMirror {
+                return codec.respond(describe_mirror::handle(&self, rights, codec.decode().await?).await);
+            }
+            let (request, client) = (codec.decode().await?, context.watch_client());
+            codec.respond(alter_mirror::handle(&self, Caller { rights, is_gone: &|| client.is_gone() }, request).await)
+        })
+    }
+
+    fn takes(&self, message: &FeatureMessage) -> bool {
+        message.is::<MirrorCall>()
+    }
+
+    fn on_call(self: Rc<Self>, call: FeatureMessage) -> LocalBoxFuture<'static, FeatureMessage> {
+        call.answer(async move |call: MirrorCall| self.serve(call).await)
+    }
+
+    fn report<'a>(&'a self, report: &'a mut ShardReport, steps: &'a Steps<'a, R>) -> LocalBoxFuture<'a, ()> {
+        Box::pin(async { report.features.push(FeatureReport::new(self.report(&async || steps.pause().await).await)) })
+    }
+}
+
+impl<R: Runtime> MirrorHost for ShardHost<R> {
+    type Connections = Source<R>;
+
+    fn connections(&self, security: ClientSecurity, client_id: String) -> Source<R> {
+        Source(Peers::foreign(self.shard.runtime.clone(), self.shard.helpers.clone(), security, client_id))
+    }
+
+    fn is_moving(&self, id: PartitionId) -> bool {
+        self.shard.gate.is_closed(id)
+    }
+
+    fn start_load(&self, id: PartitionId) {
+        self.shard.store.start_load(id);
+    }
+
+    async fn producers(&self, id: PartitionId) -> Result<Vec<ProducerInfo>, ReadError> {
+        self.shard.store.producers(id).await
+    }
+
+    fn append(
+        &self,
+        id: PartitionId,
+        batches: MirroredBatches,
+        now_ms: i64,
+    ) -> impl Future<Output = Result<Appended, AppendError>> + use<R> {
+        self.shard.store.append_mirrored(id, batches, AppendOrigin { acks: Acks::Local, now_ms })
+    }
+
+    async fn delete_records(&self, id: PartitionId, to: Offset) -> Result<Offset, ReadError> {
+        self.shard.store.delete_records(id, to).await
+    }
+
+    async fn set_aside(
+        &self,
+        id: PartitionId,
+        epoch: LeaderEpoch,
+        from: Offset,
+    ) -> Result<(PathBuf, Range<Offset>), ReadError> {
+        self.shard.store.with_rewinder(id, async |logs| logs.set_aside(id, epoch, from).await).await
+    }
+
+    async fn rewind(&self, id: PartitionId, epoch: LeaderEpoch, to: Offset) -> Result<(), ReadError> {
+        self.shard.store.with_rewinder(id, async |logs| logs.rewind(id, epoch, to).await).await
+    }
+
+    async fn create_offsets_topic(&self) -> Result<(), ErrorCode> {
+        OFFSETS.ensure(&self.shard).await
+    }
+
+    fn coordinates(&self, group: &str) -> bool {
+        self.groups.find(group).is_ok()
+    }
+
+    async fn list_groups(
+        &self,
+        client: &Client,
+        step: impl Fn(Option<Arc<str>>) -> groups::Request,
+        take: impl FnMut(groups::Response) -> Option<Arc<str>>,
+    ) -> Result<(), ErrorCode> {
+        self.groups.list(|_| true, client, step, take).await
+    }
+}
+
+/// The connections to the source of a mirror.
+pub(super) struct Source<R: Runtime>(Rc<Peers<R>>);
+
+impl<R: Runtime> Connections for Source<R> {
+    type Own = peers::Connection<R>;
+
+    async fn call<Q: Request>(
+        &self,
+        to: &Endpoint,
+        version: i16,
+        request: &Q,
+        timeout: Duration,
+    ) -> Result<Q::Response, NoResponse> {
+        Ok(self.0.call(to, version, request, timeout).await?)
+    }
+
+    async fn open(&self, to: &Endpoint, timeout: Duration) -> Result<Self::Own, NoResponse> {
+        Ok(self.0.open(to, timeout).await?)
+    }
+}
+
+impl<R: Runtime> Connection for peers::Connection<R> {
+    async fn fetch<Q: Request>(
+        &self,
+        version: i16,
+        request: &Q,
+        timeout: Duration,
+        bytes_max: usize,
+    ) -> Result<Q::Response, FetchFailure> {
+        self.limit_responses(bytes_max);
+        self.call(version, request, timeout).await.map_err(|error| FetchFailure {
+            error: error.into(),
+            last_heard: self.heard().get(),
+            is_oversize: self.had_oversize_response(),
+        })
+    }
+
+    fn is_used_up(&self) -> bool {
+        self.is_used_up()
+    }
+}

@@ -1,0 +1,65 @@
+//! The one place where features plug into the broker.
+//!
+//! A feature is a crate with its logic, its handlers and its tests. It reaches the broker only through [`coreline_host::Host`]
+//! and a trait of its own. Its file here implements that trait, and [`Feature`], through which the broker starts it, and passes
+//! it requests, messages of other shards and scrapes. To add one, write such a file and add it to [`Features::start`].
+
+mod backups;
+mod balancer;
+mod host;
+mod mirror;
+mod plug;
+mod share_groups;
+mod telemetry;
+pub(crate) mod tiering;
+
+pub(crate) use plug::{Call, Waits};
+
+use crate::Shard;
+use crate::coordinator::groups::Groups;
+use crate::coordinator::transactions::Transactions;
+use crate::cores::messages::FeatureMessage;
+use coreline_formats::protocol::ApiKey;
+use coreline_io::Runtime;
+use host::ShardHost;
+use plug::Feature;
+use std::rc::Rc;
+
+/// The features of one shard. Lives as long as the shard.
+pub(crate) struct Features<R: Runtime>(Vec<Rc<dyn Feature<R>>>);
+
+impl<R: Runtime> std::fmt::Debug for Features<R> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("Features").field(&self.0.len()).finish()
+    }
+}
+
+impl<R: Runtime> Features<R> {
+    /// Creates them. Call this once per shard: some subscribe to events of the store.
+    pub(crate) fn start(shard: &Rc<Shard<R>>, groups: &Rc<Groups<R>>, transactions: &Rc<Transactions<R>>) -> Self {
+        let host = Rc::new(ShardHost { shard: Rc::clone(shard), groups: Rc::clone(groups) });
+        Self(vec![
+            mirror::plug(&host),
+            backups::plug(&host, transactions),
+            share_groups::plug(&host),
+            balancer::plug(&host),
+            telemetry::plug(&host),
+            tiering::plug(&host),
+        ])
+    }
+
+    /// Returns all of them.
+    pub(crate) fn all(&self) -> impl Iterator<Item = &Rc<dyn Feature<R>>> {
+        self.0.iter()
+    }
+
+    /// Returns the feature that serves an API.
+    pub(crate) fn serving(&self, api: ApiKey) -> Option<(&Rc<dyn Feature<R>>, Waits)> {
+        self.all().find_map(|feature| Some((feature, feature.apis().iter().find(|(key, _)| *key == api)?.1)))
+    }
+
+    /// Returns the feature to which a message of another shard belongs.
+    pub(crate) fn taking(&self, message: &FeatureMessage) -> Rc<dyn Feature<R>> {
+        Rc::clone(self.all().find(|feature| feature.takes(message)).expect("all shards have the same features"))
+    }
+}

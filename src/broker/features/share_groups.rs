@@ -1,0 +1,283 @@
+//! Plugs in [share groups](coreline_share_groups).
+
+use super::host::ShardHost;
+use super::plug::{Call, Feature, Waits};
+use crate::Shard;
+use crate::cores::messages::FeatureMessage;
+use crate::cores::messages::{AppendRequest, OffsetLookup, PartitionReply, PartitionRequest};
+use crate::cores::partition_requests::{refused, scatter, scatter_resolved, stopping};
+use crate::cores::resolve::led_partition;
+use crate::handlers::support::current_leaders::tell_share_consumer;
+use crate::handlers::support::request_codec::Response;
+use crate::lease::IN_DOUBT;
+use crate::metrics::{FeatureReport, ShardReport, Steps, TopicFetches};
+use crate::net::{Close, RequestContext, Responded, Session};
+use bytes::{Bytes, BytesMut};
+use coreline_cluster::controller::{ClusterImage, CommandError};
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::{BrokerId, LeaderEpoch, Offset, PartitionId, TopicId};
+use coreline_formats::protocol::ApiKey;
+use coreline_formats::protocol::current_leader::NodeEndpoint;
+use coreline_formats::protocol::{Request, share};
+use coreline_io::Monotonic;
+use coreline_io::Runtime;
+use coreline_security::Rights;
+use coreline_shards::ShardId;
+use coreline_share_groups::driver::{ShareMessage, Shares};
+use coreline_share_groups::handlers::{
+    alter_share_group_offsets, delete_share_group_offsets, describe_share_group_offsets, share_call, share_fetch,
+};
+use coreline_share_groups::host::{Consumer, ShareHost};
+use coreline_share_groups::session::ShareSession;
+use coreline_store::{
+    Acks, AppendError, EpochEnd, HighWatermarkHook, Isolation, OffsetQuery, ReadError, ReadRequest, ReadResult,
+};
+use futures_util::future::LocalBoxFuture;
+use std::cell::RefMut;
+use std::rc::Rc;
+use std::time::Duration;
+
+pub(super) fn plug<R: Runtime>(host: &Rc<ShardHost<R>>) -> Rc<dyn Feature<R>> {
+    Rc::new(Plugged { shares: Shares::start(host), shard: Rc::clone(&host.shard) })
+}
+
+struct Plugged<R: Runtime> {
+    shares: Rc<Shares<ShardHost<R>>>,
+    shard: Rc<Shard<R>>,
+}
+
+impl<R: Runtime> Feature<R> for Plugged<R> {
+    fn apis(&self) -> &'static [(ApiKey, Waits)] {
+        &[
+            (ApiKey::ShareFetch, Waits::Minutes),
+            (ApiKey::ShareAcknowledge, Waits::No),
+            (ApiKey::DescribeShareGroupOffsets, Waits::No),
+            (ApiKey::AlterShareGroupOffsets, Waits::No),
+            (ApiKey::DeleteShareGroupOffsets, Waits::No),
+            (ApiKey::ShareCall, Waits::No),
+        ]
+    }
+
+    fn handle<'a>(
+        self: Rc<Self>,
+        Call { codec, context, memory }: Call<'a, R>,
+    ) -> LocalBoxFuture<'a, Result<Response, Close>> {
+        let (request, rights) = (&context.request, &context.rights);
+        // A future of its own, because those of the rare APIs are larger.
+        if matches!(request.api.key, ApiKey::ShareFetch | ApiKey::ShareAcknowledge) {
+            return Box::pin(async move {
+                let (parsed, consumer) = (codec.parse(share::parse)?, Client { shard: &self.shard, context });
+                Ok(codec
+                    .handled(share_fetch::handle(&self.shares, &consumer, parsed, memory.must_respond_small()).await))
+            });
+        }
+        Box::pin(async move {
+            let shares = &self.shares;
+            match request.api.key {
+                ApiKey::DescribeShareGroupOffsets => {
+                    let groups = codec.parse(share::offsets::parse)?;
+                    Ok(codec.handled(describe_share_group_offsets::handle(shares, rights, request, groups).await))
+                }
+                ApiKey::AlterShareGroupOffsets => {
+                    codec.respond(alter_share_group_offsets::handle(shares, rights, codec.decode().await?).await)
+                }
+                ApiKey::DeleteShareGroupOffsets => {
+                    codec.respond(delete_share_group_offsets::handle(shares, rights, codec.decode().await?).await)
+                }
+                _ => codec.respond(share_call::handle(shares, rights, codec.decode().await?).await),
+            }
+        })
+    }
+
+    fn takes(&self, message: &FeatureMessage) -> bool {
+        message.is::<ShareMessage>()
+    }
+
+    fn on_event(self: Rc<Self>, from: ShardId, event: FeatureMessage) {
+        self.shares.on_message(from, event.open());
+    }
+
+    fn report<'a>(&'a self, report: &'a mut ShardReport, steps: &'a Steps<'a, R>) -> LocalBoxFuture<'a, ()> {
+        Box::pin(async {
+            report.features.push(FeatureReport::new(self.shares.report(&async || steps.pause().await).await))
+        })
+    }
+
+    fn responded(
+        &self,
+        session: &mut Session,
+        Responded { is_sent, muted_for }: Responded,
+    ) -> Option<LocalBoxFuture<'_, ()>> {
+        if session.share_sessions.is_empty() {
+            return None;
+        }
+        Some(Box::pin(share_fetch::responded(&self.shares, &mut session.share_sessions, is_sent, muted_for)))
+    }
+
+    fn end_session(&self, session: &Session) {
+        session.share_sessions.iter().for_each(|share| self.shares.end_session(&share.key));
+    }
+
+    fn end_waits(&self) {
+        self.shares.end_waits();
+    }
+}
+
+impl<R: Runtime> ShareHost for ShardHost<R> {
+    fn locate(&self, image: &ClusterImage, id: PartitionId) -> Result<(ShardId, i32), ErrorCode> {
+        let topic = image.topic_by_id(id.topic).ok_or(ErrorCode::UnknownTopicId)?;
+        let (resolved, partition) = led_partition(&self.shard, topic, id.index.0)?;
+        Ok((resolved.shard, partition.leader_epoch.0))
+    }
+
+    fn check_lease(&self, id: PartitionId) -> Result<(), CommandError> {
+        if self.shard.lease.is_in_doubt(id, self.shard.runtime.now()) {
+            return Err(CommandError::new(ErrorCode::NotLeaderOrFollower, IN_DOUBT));
+        }
+        Ok(())
+    }
+
+    fn coordinator_of(&self, group: &str) -> Option<BrokerId> {
+        let (topic, index) = self.groups.partition_of(group)?;
+        Some(topic.partition(index).map_or(BrokerId(-1), |partition| partition.leader))
+    }
+
+    fn on_high_watermark(&self, hook: HighWatermarkHook) {
+        self.shard.store.on_high_watermark(hook);
+    }
+
+    fn bytes_from(&self, id: PartitionId, offset: Offset) -> u64 {
+        self.shard.store.bytes_from(id, offset)
+    }
+
+    fn is_tiered(&self, id: PartitionId) -> bool {
+        self.shard.store.tiered_spec(id).is_some()
+    }
+
+    fn fetch_deadline(&self) -> Monotonic {
+        self.shard.store.fetch_deadline()
+    }
+
+    fn read_until(
+        &self,
+        id: PartitionId,
+        request: ReadRequest,
+        until: Monotonic,
+    ) -> impl Future<Output = Result<ReadResult, ReadError>> {
+        self.shard.store.read_until(id, request, Some(until))
+    }
+
+    async fn find_offset(
+        &self,
+        id: PartitionId,
+        query: OffsetQuery,
+        current: LeaderEpoch,
+    ) -> Result<Option<Offset>, ReadError> {
+        Ok(self.shard.store.list_offset(id, query, Some(current)).await?.map(|found| found.offset))
+    }
+
+    async fn epoch_end(
+        &self,
+        id: PartitionId,
+        epoch: LeaderEpoch,
+        current: LeaderEpoch,
+    ) -> Result<EpochEnd, ReadError> {
+        self.shard.store.offset_for_leader_epoch(id, epoch, Some(current)).await
+    }
+
+    async fn high_watermarks(&self, ids: &[PartitionId]) -> Vec<i64> {
+        let _permit = self.shard.gate.enter_unless_closed(|moving| ids.contains(&moving)).await;
+        let (image, isolation) = (self.shard.image(), Isolation::ReadUncommitted);
+        let lookup = |id: &PartitionId| {
+            let (shard, _) = self.locate(&image, *id).map_err(refused)?;
+            let query = OffsetQuery::Latest(isolation);
+            Ok((shard, OffsetLookup { id: *id, query, current_leader_epoch: None, isolation }))
+        };
+        let wrap = |lookups| PartitionRequest::FindOffsets { lookups, gives_way: false };
+        let unwrap = |reply| match reply {
+            PartitionReply::Offsets(offsets) => offsets,
+            other => unreachable!("expected offsets, got {other:?}"),
+        };
+        let found = scatter_resolved(&self.shard, ids.iter().map(lookup), wrap, unwrap, stopping).await;
+        found.into_iter().map(|found| found.ok().flatten().map_or(-1, |found| found.offset.0)).collect()
+    }
+
+    async fn append(
+        &self,
+        id: PartitionId,
+        batch: Bytes,
+        within: Duration,
+        check: impl FnOnce(&ClusterImage) -> Result<(), CommandError>,
+    ) -> Result<(), CommandError> {
+        let permit = self.shard.gate.enter_unless_closed(|moving| moving == id).await;
+        let image = self.shard.image();
+        let (shard, _) = self.locate(&image, id).map_err(|code| CommandError::new(code, code.text()))?;
+        check(&image)?;
+        let (now_ms, within) = (self.shard.runtime.wall_ms(), Some(within));
+        let wrap = |batches| {
+            PartitionRequest::Append(AppendRequest { acks: Acks::All, now_ms, batches, within, is_light: false })
+        };
+        let unwrap = |reply| match reply {
+            PartitionReply::Appended(reply) => reply.results,
+            other => unreachable!("expected the result of an append, got {other:?}"),
+        };
+        let stopping = || Err(AppendError::new(ErrorCode::NotLeaderOrFollower, "the node is shutting down"));
+        let mut results =
+            scatter(&self.shard, vec![(shard, (id, BytesMut::from(batch), None))], wrap, unwrap, stopping).await;
+        drop(permit);
+        results.remove(0).map(drop).map_err(|error| CommandError::new(error.code, error.message))
+    }
+}
+
+/// The client of a request.
+struct Client<'a, R: Runtime> {
+    shard: &'a Shard<R>,
+    context: &'a RequestContext,
+}
+
+impl<R: Runtime> Consumer for Client<'_, R> {
+    fn request(&self) -> &Request {
+        &self.context.request
+    }
+
+    fn rights(&self) -> &Rights {
+        &self.context.rights
+    }
+
+    fn sessions(&self) -> RefMut<'_, Vec<ShareSession>> {
+        RefMut::map(self.context.session.borrow_mut(), |session| &mut session.share_sessions)
+    }
+
+    fn core(&self) -> Option<ShardId> {
+        self.context.session.borrow().core
+    }
+
+    fn touch(&self, shard: ShardId) {
+        self.context.session.borrow_mut().touched.add(shard, 1);
+    }
+
+    fn fetch_bytes_max(&self) -> usize {
+        self.context.usage.fetch_bytes_max()
+    }
+
+    fn may_deliver(&self, bytes: usize) -> bool {
+        self.context.usage.may_deliver(bytes, self.shard.runtime.now())
+    }
+
+    fn gone(&self) -> impl Future<Output = ()> {
+        let client = self.context.watch_client();
+        async move { client.gone().await }
+    }
+
+    fn name_leaders(&self, partitions: &mut [(PartitionId, share::PartitionResponse)]) -> Vec<NodeEndpoint> {
+        tell_share_consumer(self.shard, self.context.listener(), partitions)
+    }
+
+    fn count_error(&self, code: ErrorCode) {
+        self.shard.meters.count_error(self.context.request.api.key, code);
+    }
+
+    fn count_fetch(&self, topic: TopicId, bytes: usize) {
+        self.shard.meters.count_fetches(topic, TopicFetches { reads: 1, bytes: bytes as u64, failed: 0 });
+    }
+}

@@ -1,0 +1,313 @@
+//! Runs tiered storage on a shard: connects [`coreline_tiering`] to the shard's logs and to the cluster metadata.
+
+use super::host::ShardHost;
+use super::plug::Feature;
+use crate::shard::Shard;
+use coreline_backup::Archive;
+use coreline_cluster::controller::object_store::may_have_objects;
+use coreline_cluster::controller::{Command, TopicImage};
+use coreline_cluster::singleton_tasks::runner;
+use coreline_config::tiering::{CACHE_BYTES, COPY_RATE, FETCH_RATE, INTERVAL, URL, generation, is_enabled};
+use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId, TopicId};
+use coreline_formats::log::retention::{LocalFacts, Policy};
+use coreline_io::objects::{ObjectError, SharedObjectStore};
+use coreline_io::{Runtime, TaskGroup};
+use coreline_shards::ShardId;
+use coreline_store::{Isolation, ReadError, ReadRequest, Role};
+use coreline_tiering::{
+    BackupFacts, Batches, Fate, Identity, Incarnation, Leadership, LocalLogs, Options, TierError, Tiers,
+};
+use futures_util::future::{Either, LocalBoxFuture, join, select};
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+use std::ops::Range;
+use std::pin::pin;
+use std::rc::{Rc, Weak};
+use std::time::Duration;
+
+/// The name that its messages were released with.
+const LOGGER: &str = "coreline_broker::tiering";
+/// How long startup waits for the object store. A node must be able to start during an outage of the store.
+const CHECK_WITHIN: Duration = Duration::from_secs(10);
+const CHECK_AGAIN_AFTER: Duration = Duration::from_secs(2);
+const IDENTIFY_WITHIN_MS: i32 = 10_000;
+/// How long the store may take to apply an election that the shard knows of.
+const ELECTION_POLLS: u32 = 200;
+const ELECTION_POLL: Duration = Duration::from_millis(5);
+
+pub(super) fn plug<R: Runtime>(host: &Rc<ShardHost<R>>) -> Rc<dyn Feature<R>> {
+    Rc::new(Tiering(host.shard.store.tiers()))
+}
+
+struct Tiering<R: Runtime>(Option<Rc<Tiers<R>>>);
+
+impl<R: Runtime> Feature<R> for Tiering<R> {
+    fn partition_left(&self, id: PartitionId) {
+        self.0.iter().for_each(|tiers| tiers.forget(id));
+    }
+}
+
+/// Starts tiered storage on a shard, if the node has an object store. It starts before other features, which read through it.
+///
+/// # Errors
+/// Why the node must not start.
+pub(crate) fn start<R: Runtime>(shard: &Rc<Shard<R>>, store: Option<SharedObjectStore>) -> Result<(), String> {
+    let (runtime, image) = (&shard.runtime, shard.image());
+    let tiered = image.topics().find(|topic| is_enabled(&topic.configs));
+    let Some(store) = store else {
+        shard.store.use_tiers(None, runtime);
+        return tiered
+            .map_or(Ok(()), |topic| Err(format!("topic {} is tiered: set {URL} as on the other brokers", topic.name)));
+    };
+    let setting = |key| shard.config.integer(key).unsigned_abs();
+    // A share of 0 would stop all transfers.
+    let share_of = |rate| (setting(rate) / shard.shards as u64).max(1);
+    let options = Options {
+        has_tiered_topics: tiered.is_some(),
+        watches_store: shard.id == ShardId(0),
+        interval: Duration::from_millis(setting(INTERVAL)),
+        cache_bytes: usize::try_from(setting(CACHE_BYTES)).unwrap_or(usize::MAX),
+        copy_bytes_per_second: share_of(COPY_RATE),
+        fetch_bytes_per_second: share_of(FETCH_RATE),
+        ..Options::default()
+    };
+    let logs = Rc::new(ShardLogs { shard: Rc::downgrade(shard), deleted: RefCell::default() });
+    let tiers =
+        Tiers::new(runtime.clone(), Rc::new(store), &image.cluster_id, logs.clone(), shard.jobs.clone(), options);
+    shard.store.use_tiers(Some(Rc::clone(&tiers)), runtime);
+    let shutdown = shard.shutdown.clone();
+    drop(runtime.spawn(TaskGroup::Background, "tiered storage", async move {
+        let running = join(Box::pin(Rc::clone(&tiers).run()), Box::pin(logs.watch_metadata(&tiers)));
+        select(pin!(running), pin!(shutdown.requested())).await;
+    }));
+    Ok(())
+}
+
+/// Checks the object store before the node serves clients. Call this on shard 0, once it gets new metadata.
+///
+/// # Errors
+/// Why the node must not start.
+pub(crate) async fn check_at_startup<R: Runtime>(shard: &Shard<R>) -> Result<(), String> {
+    let (runtime, Some(tiers)) = (&shard.runtime, shard.store.tiers()) else { return Ok(()) };
+    let obstacle = async || {
+        let checking = Box::pin(tiers.obstacle_to_start(shard.image().topic_count() > 0));
+        match select(checking, pin!(runtime.sleep(CHECK_WITHIN))).await {
+            Either::Left((checked, _)) => checked,
+            Either::Right(_) => Err(ObjectError::Unavailable("no response".to_owned()).into()),
+        }
+    };
+    let mut checked = obstacle().await;
+    // Other brokers of a new cluster may have begun to use the store since this one got its metadata. Only a second check with
+    // newer metadata can tell, so an outage must not end the wait: the others may have refused to start.
+    if matches!(checked, Ok(Some(_))) {
+        checked = loop {
+            let why = match shard.controller.catch_up(runtime, IDENTIFY_WITHIN_MS).await {
+                Err(error) => error.message,
+                Ok(()) => match obstacle().await {
+                    Err(TierError::Store(ObjectError::Unavailable(why))) => why,
+                    checked => break checked,
+                },
+            };
+            tracing::warn!(target: LOGGER,
+                "startup waits, because the object store may not be this cluster's; will check again: {why}"
+            );
+            runtime.sleep(CHECK_AGAIN_AFTER).await;
+        };
+    }
+    match checked {
+        Ok(None) => tracing::info!(target: LOGGER, "tiered storage is available"),
+        Ok(Some(why)) => return Err(format!("{URL}: the object store cannot be used: {why}")),
+        Err(error) => tracing::warn!(target: LOGGER, "tiered storage is not available yet; will retry: {error}"),
+    }
+    Ok(())
+}
+
+struct ShardLogs<R: Runtime> {
+    /// Weak, because the shard's stores hold the [`Tiers`].
+    shard: Weak<Shard<R>>,
+    /// The tiered topics whose deletion this process has seen, while the metadata could not record it.
+    deleted: RefCell<BTreeSet<TopicId>>,
+}
+
+impl<R: Runtime> ShardLogs<R> {
+    fn shard(&self) -> Result<Rc<Shard<R>>, TierError> {
+        self.shard.upgrade().ok_or(TierError::NotLeader)
+    }
+
+    /// Notes deletions and unclean elections, until the future is dropped.
+    async fn watch_metadata(&self, tiers: &Rc<Tiers<R>>) {
+        let Ok(controller) = self.shard().map(|shard| shard.controller.clone()) else { return };
+        let mut old = controller.image();
+        loop {
+            controller.changed().await;
+            let new = controller.image();
+            for (before, after) in new.changed_topics(&old) {
+                let Some(before) = before.filter(|before| may_have_objects(before)) else { continue };
+                match after.filter(|after| after.id == before.id) {
+                    Some(after) => self.load_after_unclean_elections(tiers, before, after),
+                    None if old.features.has_recorded_decisions() => {}
+                    None => drop(self.deleted.borrow_mut().insert(before.id)),
+                }
+            }
+            old = new;
+        }
+    }
+
+    /// A leader that has lost uploaded records can continue after them only until it takes an append. Producers do not wait for
+    /// the store, so the manifest is read at once.
+    fn load_after_unclean_elections(&self, tiers: &Rc<Tiers<R>>, before: &TopicImage, after: &TopicImage) {
+        let Ok(shard) = self.shard() else { return };
+        for (index, (old, new)) in before.partitions.iter().zip(&after.partitions).enumerate() {
+            let may_lack_records = new.unclean_epoch > old.unclean_epoch || !old.is_candidate(new.leader);
+            let is_elected = new.leader == shard.node_id() && new.leader_epoch > old.leader_epoch;
+            if !(is_elected && may_lack_records && is_enabled(&after.configs) && shard.owns(new)) {
+                continue;
+            }
+            let (tiers, runtime, id) = (Rc::clone(tiers), shard.runtime.clone(), after.partition_id(index));
+            drop(shard.runtime.spawn(TaskGroup::Replication, "read a manifest after an election", async move {
+                for _ in 0..ELECTION_POLLS {
+                    if tiers.manifest(id, 0).await.err() != Some(TierError::NotLeader) {
+                        break;
+                    }
+                    runtime.sleep(ELECTION_POLL).await;
+                }
+            }));
+        }
+    }
+}
+
+fn local_error(error: ReadError) -> TierError {
+    use coreline_formats::error_code::ErrorCode::{FencedLeaderEpoch, NotLeaderOrFollower, UnknownTopicOrPartition};
+    match error.code {
+        NotLeaderOrFollower | FencedLeaderEpoch | UnknownTopicOrPartition => TierError::NotLeader,
+        _ => TierError::Local(error.to_string()),
+    }
+}
+
+impl<R: Runtime> LocalLogs for ShardLogs<R> {
+    fn led(&self) -> Vec<PartitionId> {
+        let Ok(shard) = self.shard() else { return Vec::new() };
+        let (image, me) = (shard.image(), shard.node_id());
+        let tiered = image.topics().filter(|topic| is_enabled(&topic.configs));
+        let here = tiered.flat_map(|topic| topic.partitions_on(me, shard.id.0, shard.shards as u16));
+        here.filter(|(_, partition)| partition.leader == me).map(|(id, _)| id).collect()
+    }
+
+    fn leadership(&self, id: PartitionId) -> Option<Leadership> {
+        let shard = self.shard.upgrade()?;
+        // The store gets a new image a little later than the shard, so both must agree.
+        let (spec, image) = (shard.store.tiered_spec(id)?, shard.image());
+        let topic = image.topic_by_id(id.topic).filter(|topic| is_enabled(&topic.configs))?;
+        spec.config.tiering.filter(|tiering| tiering.generation == generation(&topic.configs))?;
+        let partition = topic.partition(id.index.0)?;
+        let leads = spec.role != Role::Follower && partition.leader_epoch == spec.leader_epoch && shard.owns(partition);
+        leads.then_some(Leadership {
+            epoch: spec.leader_epoch,
+            metadata_index: image.index,
+            topic: spec.topic,
+            config: spec.config,
+        })
+    }
+
+    fn metadata_index(&self) -> u64 {
+        self.shard.upgrade().map_or(0, |shard| shard.image().index)
+    }
+
+    fn identity(&self) -> Identity {
+        let Some(image) = self.shard.upgrade().map(|shard| shard.image()) else { return Identity::default() };
+        let (location, is_recorded) = (image.object_store.location, image.features.has_recorded_decisions());
+        Identity { incarnation: Incarnation::of(&image), location, is_recorded }
+    }
+
+    fn identify(&self, location: Option<u64>) -> LocalBoxFuture<'_, Result<(), TierError>> {
+        Box::pin(async move {
+            let (shard, command) = (self.shard()?, Command::IdentifyObjectStore { location });
+            let submitted = shard.controller.submit_within(&shard.runtime, command, IDENTIFY_WITHIN_MS).await;
+            let failed = |why| TierError::Local(format!("the metadata cannot record the object store: {why}"));
+            submitted.map(drop).map_err(|error| failed(error.message))
+        })
+    }
+
+    fn backup(&self) -> LocalBoxFuture<'_, Result<BackupFacts, TierError>> {
+        Box::pin(async move {
+            let archive = Archive::new(self.shard()?.store.tiers().ok_or(TierError::NotLeader)?.store());
+            let failed = |why| TierError::Store(ObjectError::Unavailable(why));
+            let Some((head, _)) = archive.head().await.map_err(failed)? else { return Ok(BackupFacts::default()) };
+            let mut topics = BTreeSet::new();
+            // A backup without a readable index proves nothing, and cannot be restored either.
+            if let Some(latest) = head.latest
+                && let Ok(backup) = archive.backup(latest.index).await.map_err(failed)?
+            {
+                topics.extend(backup.chains.keys().map(|id| id.topic));
+            }
+            head.deleted.iter().for_each(|topic| _ = topics.remove(topic));
+            Ok(BackupFacts { metadata_index: head.metadata_index, topics })
+        })
+    }
+
+    fn fate(&self, topic: TopicId) -> Fate {
+        let Some(image) = self.shard.upgrade().map(|shard| shard.image()) else { return Fate::Unknown };
+        match image.topic_by_id(topic) {
+            Some(found) if is_enabled(&found.configs) => Fate::Tiered,
+            Some(found) => Fate::Untiered(generation(&found.configs)),
+            None if image.object_store.is_discarded(topic) || self.deleted.borrow().contains(&topic) => Fate::Deleted,
+            None => Fate::Unknown,
+        }
+    }
+
+    fn exists(&self, topic: TopicId) -> bool {
+        self.shard.upgrade().is_none_or(|shard| shard.image().topic_by_id(topic).is_some())
+    }
+
+    fn cleans_up(&self) -> bool {
+        self.shard
+            .upgrade()
+            .is_some_and(|shard| shard.id == ShardId(0) && runner(&shard.image()) == Some(shard.node_id()))
+    }
+
+    fn facts(
+        &self,
+        id: PartitionId,
+        epoch: LeaderEpoch,
+        policy: Policy,
+    ) -> LocalBoxFuture<'_, Result<LocalFacts, TierError>> {
+        Box::pin(async move { self.shard()?.store.local_facts(id, epoch, policy).await.map_err(local_error) })
+    }
+
+    fn read(
+        &self,
+        id: PartitionId,
+        epoch: LeaderEpoch,
+        offset: i64,
+        max_bytes: usize,
+    ) -> LocalBoxFuture<'_, Result<Batches, TierError>> {
+        let (offset, isolation, current_leader_epoch) = (Offset(offset), Isolation::ReadCommitted, Some(epoch));
+        let request = ReadRequest { offset, max_bytes, at_least_one: true, isolation, current_leader_epoch };
+        Box::pin(async move {
+            let read = self.shard()?.store.read_local(id, request).await.map_err(local_error)?;
+            let aborted = read.aborted.iter().map(|aborted| (aborted.producer_id, aborted.first_offset)).collect();
+            Ok(Batches { records: read.records.concat().into(), end: read.end.0, aborted })
+        })
+    }
+
+    fn advance_start(
+        &self,
+        id: PartitionId,
+        epoch: LeaderEpoch,
+        start: i64,
+    ) -> LocalBoxFuture<'_, Result<(), TierError>> {
+        Box::pin(
+            async move { self.shard()?.store.advance_local_start(id, epoch, Offset(start)).await.map_err(local_error) },
+        )
+    }
+
+    fn skip(
+        &self,
+        id: PartitionId,
+        epoch: LeaderEpoch,
+        offsets: Range<i64>,
+    ) -> LocalBoxFuture<'_, Result<bool, TierError>> {
+        let offsets = Offset(offsets.start)..Offset(offsets.end);
+        Box::pin(async move { self.shard()?.store.skip_uploaded(id, epoch, offsets).await.map_err(local_error) })
+    }
+}

@@ -1,0 +1,18 @@
+//! GetTelemetrySubscriptions: which of its metrics a client is to push, and how often (KIP-714).
+
+use super::{Telemetry, sender};
+use crate::cores::messages::{TelemetryCall, TelemetryReply};
+use crate::net::RequestContext;
+use coreline_io::Runtime;
+use kafka_protocol::messages::{GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse};
+
+pub(crate) async fn handle<R: Runtime>(
+    telemetry: &Telemetry<R>,
+    context: &RequestContext,
+    request: GetTelemetrySubscriptionsRequest,
+) -> GetTelemetrySubscriptionsResponse {
+    match telemetry.call(TelemetryCall::Subscribe(request.client_instance_id, sender(context))).await {
+        TelemetryReply::Subscribed(response) => response,
+        failed => GetTelemetrySubscriptionsResponse::default().with_error_code(failed.code()),
+    }
+}

@@ -1,0 +1,23 @@
+//! PushTelemetry: the metrics of a client (KIP-714).
+
+use super::{Telemetry, sender};
+use crate::cores::messages::TelemetryCall;
+use crate::net::RequestContext;
+use bytes::Bytes;
+use coreline_io::Runtime;
+use coreline_monitoring::telemetry::PUSH_BYTES_MAX;
+use kafka_protocol::messages::{PushTelemetryRequest, PushTelemetryResponse};
+
+pub(crate) async fn handle<R: Runtime>(
+    telemetry: &Telemetry<R>,
+    context: &RequestContext,
+    mut request: PushTelemetryRequest,
+) -> PushTelemetryResponse {
+    // What is kept must not keep the buffer of the connection allocated. A larger push is refused.
+    if request.metrics.len() <= PUSH_BYTES_MAX {
+        request.metrics = Bytes::copy_from_slice(&request.metrics);
+    }
+    request.unknown_tagged_fields.clear();
+    PushTelemetryResponse::default()
+        .with_error_code(telemetry.call(TelemetryCall::Push(request, sender(context))).await.code())
+}

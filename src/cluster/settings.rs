@@ -1,0 +1,40 @@
+//! The settings that hold for this node and its topics: static configuration combined with the cluster's metadata.
+
+use crate::controller::{ClusterImage, TopicImage};
+use coreline_config::{BrokerConfig, DynamicValues, resolve_topic};
+use coreline_formats::ids::BrokerId;
+use coreline_formats::log::log_config::{Durability, LogConfig};
+use coreline_formats::log::schema_ids;
+use coreline_formats::protocol::topic_name::STATE_TOPIC;
+
+/// Returns the broker settings made at run time that hold for `node`.
+#[must_use]
+pub fn dynamic_values(image: &ClusterImage, node: BrokerId) -> DynamicValues<'_> {
+    DynamicValues { broker: image.broker_configs.get(&Some(node)), default: image.broker_configs.get(&None) }
+}
+
+/// Returns the log settings of a topic on this node, and the topic's `min.insync.replicas`.
+#[must_use]
+pub fn topic_config(config: &BrokerConfig, image: &ClusterImage, topic: &TopicImage) -> (LogConfig, i32) {
+    let (mut log, min_in_sync) = resolve_topic(config, dynamic_values(image, BrokerId(config.node_id)), &topic.configs);
+    // Retention must not delete a coordinator's records, whatever the broker's default `cleanup.policy` is.
+    log.deletes &= !topic.internal || topic.configs.contains_key("cleanup.policy");
+    if topic.internal {
+        // Coordinators decide themselves whether their records are compressed.
+        log.compression = None;
+    }
+    if &*topic.name == STATE_TOPIC && !topic.configs.contains_key("coreline.durability") {
+        // Markers are synced, too. A power loss must not leave some whose transaction the coordinator then aborts
+        // elsewhere, nor records of a transaction that it does not know, and never ends.
+        log.durability = Durability::Durable;
+    }
+    if topic.internal || &*topic.name == schema_ids::TOPIC {
+        // Their records have formats of their own, whatever the broker's defaults are.
+        (log.validate_key_schemas, log.validate_value_schemas) = (false, false);
+    }
+    if image.mirrors.read_only(topic.id).is_some() {
+        // Only the source decides what expires: the mirror moves the log start when the source does.
+        (log.is_mirrored, log.deletes, log.retention_ms, log.retention_bytes) = (true, true, -1, -1);
+    }
+    (log, min_in_sync)
+}

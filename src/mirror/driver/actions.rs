@@ -1,0 +1,201 @@
+//! Carries out AlterMirror requests.
+
+use super::Mirrors;
+use super::commands::{SUBMIT_TIMEOUT_MS, submit};
+use super::source::{Listing, Source};
+use crate::host::MirrorHost;
+use crate::source::Cluster;
+use crate::topics::{Selection, Surveyor, missing_permissions};
+use coreline_cluster::controller::commands::{MirrorCommand, TopicRef, check_new_link, find_link};
+use coreline_cluster::controller::mirrors::{Extras, Link, LinkState, SourceAccess};
+use coreline_cluster::controller::{Command, CommandError, Outcome};
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::pattern::Pattern;
+use coreline_formats::protocol::mirror::{Action, AlterMirrorRequest, flag};
+use coreline_security::Secret;
+use coreline_security::authorizer::Rights;
+use std::rc::Rc;
+
+/// The client that asks for an action.
+#[derive(Clone, Copy)]
+pub struct Caller<'a> {
+    /// What it may do.
+    pub rights: &'a Rights,
+    /// Returns true once it has closed its connection.
+    pub is_gone: &'a dyn Fn() -> bool,
+}
+
+impl Caller<'_> {
+    /// Fails if the client has gone. An action that has waited calls this before its first change: an operator who has
+    /// interrupted the command counts on nothing happening later.
+    pub(super) fn check_waits(self) -> Result<(), CommandError> {
+        if (self.is_gone)() {
+            return Err(CommandError::new(
+                ErrorCode::RequestTimedOut,
+                "The client has disconnected. Nothing was changed.",
+            ));
+        }
+        Ok(())
+    }
+}
+
+pub(super) fn invalid(message: impl Into<String>) -> CommandError {
+    CommandError::new(ErrorCode::InvalidRequest, message)
+}
+
+fn access_of(request: &AlterMirrorRequest) -> SourceAccess {
+    let security = request.security.entries.iter().map(|(key, value)| (key.clone(), Secret::new(value.to_vec())));
+    SourceAccess { bootstrap: request.source.clone(), security: security.collect() }
+}
+
+pub(super) fn link_of(request: &AlterMirrorRequest) -> Link {
+    let lacks = |bit: i32| request.flags & bit == 0;
+    Link {
+        access: access_of(request),
+        topics: request.pattern.clone(),
+        extras: Extras {
+            groups: lacks(flag::NO_GROUPS),
+            acls: lacks(flag::NO_ACLS),
+            quotas: lacks(flag::NO_QUOTAS),
+            schemas: lacks(flag::NO_SCHEMAS),
+        },
+        replication_factor: request.replication_factor,
+        throttle: u64::try_from(request.throttle).unwrap_or(0),
+        ..Link::default()
+    }
+}
+
+impl<H: MirrorHost> Mirrors<H> {
+    /// Returns what was done or found, for the operator.
+    pub(crate) async fn alter(
+        self: &Rc<Self>,
+        request: AlterMirrorRequest,
+        caller: Caller<'_>,
+    ) -> Result<Vec<String>, CommandError> {
+        let action = Action::from_wire(request.action)
+            .ok_or_else(|| invalid(format!("action {} is unknown", request.action)))?;
+        let (host, name) = (&*self.host, request.name.as_str());
+        if action != Action::ReportDemand {
+            self.host.catch_up(SUBMIT_TIMEOUT_MS).await?;
+            caller.check_waits()?;
+        }
+        if !matches!(action, Action::Create | Action::Plan | Action::Reverse) {
+            // Also here, because a controller of an older version could not say what is wrong.
+            find_link(&host.image(), name)?;
+        }
+        match action {
+            Action::Create => self.create(name, link_of(&request), caller).await,
+            Action::Plan => {
+                let link = link_of(&request);
+                let (source, cluster, selection) = self.look_at_source("plan", &link).await?;
+                let mut lines = self.plan(&link, &source, &cluster, &selection).await.map_err(invalid)?;
+                // Otherwise the plan names the permissions, without which the ACLs may be unreadable.
+                if missing_permissions(&link, &selection, &cluster).is_empty() {
+                    lines.extend(self.check_rights(&link, (&source, &cluster), caller.rights).await?);
+                }
+                Ok(lines)
+            }
+            Action::Alter => self.change(&request, caller).await,
+            Action::Pause => submit(host, name, MirrorCommand::Pause).await.map(|_| Vec::new()),
+            Action::Resume => {
+                let accepts_gaps = request.flags & flag::ACCEPT_GAPS != 0;
+                submit(host, name, MirrorCommand::Resume { accepts_gaps }).await.map(|_| Vec::new())
+            }
+            Action::Promote => self.promote(&request, caller).await,
+            Action::Delete => self.delete(name, request.flags & flag::DELETE_TOPICS != 0).await,
+            Action::Reverse => self.reverse(&request, caller).await,
+            Action::ReportDemand => Ok(self.demands(name).await.iter().map(u64::to_string).collect()),
+            Action::CopyOffsets | Action::RewindOffsets => self.commit_on_node(&request).await.map_err(invalid),
+        }
+    }
+
+    async fn look_at_source(&self, name: &str, link: &Link) -> Result<(Source<H>, Cluster, Selection), CommandError> {
+        let (selection, source) =
+            (Selection::of(link).map_err(invalid)?, Source::new(&*self.host, name, link).map_err(invalid)?);
+        let cluster = source.metadata(Listing::WithPermissions).await.map_err(|why| {
+            invalid(format!(
+                "{why}. Check the address and the security settings; the source must be Kafka 2.8 or later."
+            ))
+        })?;
+        if cluster.id == self.host.image().cluster_id {
+            return Err(invalid(format!(
+                "The source has the id of this cluster, {}. A cluster cannot mirror itself.",
+                cluster.id
+            )));
+        }
+        Ok((source, cluster, selection))
+    }
+
+    async fn look_with_permissions(&self, name: &str, link: &Link) -> Result<(Source<H>, Cluster), CommandError> {
+        let (source, cluster, selection) = self.look_at_source(name, link).await?;
+        let missing = missing_permissions(link, &selection, &cluster);
+        if !missing.is_empty() {
+            return Err(invalid(format!("The mirror lacks these permissions at the source: {}.", missing.join("; "))));
+        }
+        Ok((source, cluster))
+    }
+
+    /// Checks the settings of a new link, and gives it the id of its source.
+    pub(super) async fn connect(&self, name: &str, link: &mut Link) -> Result<(Source<H>, Cluster), CommandError> {
+        let image = self.host.image();
+        if !usize::try_from(link.replication_factor).is_ok_and(|factor| factor <= image.brokers.len()) {
+            let message = format!(
+                "Expected a replication factor of 1 to {}, found {}.",
+                image.brokers.len(),
+                link.replication_factor
+            );
+            return Err(CommandError::new(ErrorCode::InvalidReplicationFactor, message));
+        }
+        let (source, cluster) = self.look_with_permissions(name, link).await?;
+        link.source_cluster_id.clone_from(&cluster.id);
+        Ok((source, cluster))
+    }
+
+    async fn create(&self, name: &str, mut link: Link, caller: Caller<'_>) -> Result<Vec<String>, CommandError> {
+        check_new_link(&self.host.image(), name)?;
+        // Only links of earlier versions may have a syntax whose cost has no limit.
+        Pattern::new(&link.topics)
+            .map_err(|error| invalid(format!("expected a regular expression for the topics: {error}")))?;
+        let (source, cluster) = self.connect(name, &mut link).await?;
+        let warnings = self.check_rights(&link, (&source, &cluster), caller.rights).await?;
+        caller.check_waits()?;
+        submit(&*self.host, name, MirrorCommand::Create(Box::new(link.clone()))).await?;
+        // The link exists now, and tries again by itself.
+        Ok(match self.follow((name, &link), (&source, &cluster), &mut Surveyor::default(), true).await {
+            Ok(left) => [warnings, left.notes, left.failures].concat(),
+            Err(why) => [warnings, vec![why]].concat(),
+        })
+    }
+
+    /// A new address always comes with its own security settings, so the stored secrets cannot be sent elsewhere.
+    async fn change(&self, request: &AlterMirrorRequest, caller: Caller<'_>) -> Result<Vec<String>, CommandError> {
+        let access = (!request.source.is_empty()).then(|| access_of(request));
+        if let Some(access) = &access {
+            let link = Link { access: access.clone(), ..find_link(&self.host.image(), &request.name)?.clone() };
+            self.look_with_permissions(&request.name, &link).await?;
+        }
+        caller.check_waits()?;
+        let throttle = u64::try_from(request.throttle).ok();
+        submit(&*self.host, &request.name, MirrorCommand::Alter { access, throttle }).await.map(|_| Vec::new())
+    }
+
+    async fn delete(&self, name: &str, deletes_topics: bool) -> Result<Vec<String>, CommandError> {
+        let mut messages = Vec::new();
+        if deletes_topics && find_link(&self.host.image(), name)?.state != LinkState::Promoted {
+            // Otherwise the link would create them again.
+            submit(&*self.host, name, MirrorCommand::Pause).await?;
+            let image = self.host.image();
+            let ids =
+                image.mirrors.topics_of(name).map(|(id, _)| id).filter(|id| image.mirrors.read_only(*id).is_some());
+            let command = Command::DeleteTopics { topics: ids.map(TopicRef::Id).collect() };
+            match self.host.submit(command, Some(SUBMIT_TIMEOUT_MS)).await? {
+                Outcome::Topics(deleted) => {
+                    messages.push(format!("Deleted topics: {}", deleted.len()));
+                    deleted.into_iter().try_for_each(|topic| topic.result.map(drop))?;
+                }
+                other => unreachable!("expected an outcome for each topic, got {other:?}"),
+            }
+        }
+        submit(&*self.host, name, MirrorCommand::Delete).await.map(|_| messages)
+    }
+}

@@ -1,0 +1,455 @@
+//! Copies the records of the partitions that one broker of the source leads. One fetch is in flight at a time, and the next
+//! one is sent when this broker has committed the last response, so a slow disk slows the mirror instead of filling memory.
+
+use super::fetch_memory::Share;
+use super::partition::{Partition, SourceOffsets, Step};
+use super::running::Running;
+use super::source::{EARLIEST, LATEST, check, version};
+use crate::cursor::{Cursor, Fault, LocalEnd};
+use crate::fetch_session::{FetchSession, Key, Position};
+use crate::host::MirrorHost;
+use crate::host::{Connection, Connections, FetchFailure};
+use crate::pace::FETCH_BYTES_MIN;
+use crate::topics::is_purged_by_streams;
+use coreline_cluster::controller::commands::MirrorCommand;
+use coreline_cluster::settings::topic_config;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::Offset;
+use coreline_formats::log::batch::{self, HEADER_LEN, RecordBatchHeader};
+use coreline_io::{Clock, Monotonic, Tasks};
+use coreline_store::{AppendError, Isolation, MirroredBatches, ReadRequest};
+use futures_util::future::{LocalBoxFuture, join_all};
+use futures_util::stream::{self, StreamExt};
+use kafka_protocol::messages::fetch_response::PartitionData;
+use kafka_protocol::messages::{FetchRequest, FetchResponse};
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The longest pause for a quota of the source, which would not read the next request earlier.
+const QUOTA_PAUSE_MAX: Duration = Duration::from_secs(300);
+/// How long the source may end before the log here. Longer than it takes to fence a broker there.
+const SHORT_MAX: Duration = Duration::from_secs(30);
+/// What a response needs for a partition, besides its records and the name of its topic.
+const PARTITION_HEADER_BYTES: usize = 64;
+/// How many logs are read at the same time to find their last batch.
+const READS_AT_ONCE: usize = 16;
+/// The longest sleep for the throttle, so that a new limit applies soon.
+const THROTTLE_STEP: Duration = Duration::from_millis(500);
+/// The least time of a round without records, in case the source does not wait for any.
+const IDLE_ROUND_MIN: Duration = Duration::from_millis(20);
+
+/// A partition, and the attempt for which a request was sent.
+type Asked = (Rc<Partition>, u64);
+/// Resolves when an append is committed or has failed.
+type Append = LocalBoxFuture<'static, ()>;
+
+pub(super) struct Fetcher<H: MirrorHost> {
+    mirror: Rc<Running<H>>,
+    broker: i32,
+    connection: Option<<H::Connections as Connections>::Own>,
+    session: FetchSession,
+    memory: Share,
+    /// The largest batch that a mirrored topic allows, and the index of the metadata that says so.
+    largest_batch: Option<(u64, usize)>,
+}
+
+/// Returns true for errors that are expected whenever a leader changes. They are reported only if they last.
+pub(super) fn is_routine(code: ErrorCode) -> bool {
+    use ErrorCode as E;
+    matches!(
+        code,
+        E::NotLeaderOrFollower
+            | E::FencedLeaderEpoch
+            | E::UnknownLeaderEpoch
+            | E::OffsetNotAvailable
+            | E::OffsetOutOfRange
+            | E::UnknownTopicOrPartition
+    )
+}
+
+impl<H: MirrorHost> Fetcher<H> {
+    pub(super) fn new(mirror: Rc<Running<H>>, broker: i32) -> Self {
+        let memory = mirror.memory.share();
+        Self { mirror, broker, connection: None, session: FetchSession::default(), memory, largest_batch: None }
+    }
+
+    /// Returns the size of the largest acceptable response. A source sends its first batch whole, whatever it was asked for.
+    fn response_bytes_max(&mut self, asked: &BTreeMap<Key, Asked>) -> usize {
+        let (config, image) = (self.mirror.host.config(), self.mirror.host.image());
+        let known = self.largest_batch.filter(|(index, _)| *index == image.index).map(|(_, bytes)| bytes);
+        let largest_batch = known.unwrap_or_else(|| {
+            let topics = image.mirrors.topics_of(&self.mirror.name).filter_map(|(id, _)| image.topic_by_id(id));
+            // Of the topics that inherit the limit, one is enough: to resolve settings takes microseconds.
+            let (own, inheriting): (Vec<_>, Vec<_>) = topics.partition(|t| t.configs.contains_key("max.message.bytes"));
+            let limits =
+                own.iter().chain(inheriting.first()).map(|t| topic_config(config, &image, t).0.max_message_bytes);
+            limits.max().unwrap_or(0).min(config.request_bytes_max)
+        });
+        self.largest_batch = Some((image.index, largest_batch));
+        let headers: usize = asked.keys().map(|(topic, _)| topic.len() + PARTITION_HEADER_BYTES).sum();
+        self.memory.bytes() + largest_batch + headers
+    }
+
+    fn partitions(&self) -> Vec<Rc<Partition>> {
+        self.mirror.select(|partition| partition.leader().is_some_and(|leader| leader.broker == self.broker))
+    }
+
+    /// Runs until the broker leads no partition of this shard.
+    pub(super) async fn run(mut self) {
+        loop {
+            let partitions = self.partitions();
+            if partitions.is_empty() {
+                self.mirror.fetchers.borrow_mut().remove(&self.broker);
+                return;
+            }
+            if let Err(why) = self.round(&partitions).await {
+                self.connection = None;
+                self.session.reset();
+                self.partitions().iter().for_each(|partition| self.mirror.retry(partition, why.clone()));
+                self.mirror.note_problem(why);
+            }
+        }
+    }
+
+    async fn round(&mut self, partitions: &[Rc<Partition>]) -> Result<(), String> {
+        self.locate(partitions).await?;
+        let runtime = self.mirror.host.runtime().clone();
+        let wait = self.mirror.throttle.next_fetch().since(runtime.now());
+        if !wait.is_zero() {
+            runtime.sleep(wait.min(THROTTLE_STEP)).await;
+            return Ok(());
+        }
+        let (mut asked, mut wanted) = (BTreeMap::new(), BTreeMap::new());
+        for partition in partitions {
+            if let Step::Fetching(leader, cursor) = &*partition.step.borrow()
+                && leader.broker == self.broker
+            {
+                wanted.insert(
+                    partition.key.clone(),
+                    Position { offset: cursor.fetch_offset(), leader_epoch: leader.epoch },
+                );
+                asked.insert(partition.key.clone(), (Rc::clone(partition), partition.attempt()));
+            }
+            runtime.yield_if_due().await;
+        }
+        let sent = (runtime.now(), runtime.wall_ms());
+        if asked.is_empty() || self.fetch(&asked, wanted, sent).await? == 0 {
+            runtime.sleep(IDLE_ROUND_MIN.saturating_sub(runtime.now().since(sent.0))).await;
+        }
+        Ok(())
+    }
+
+    /// Sends one fetch, of a size that memory, the throttle and the link allow.
+    async fn exchange(
+        &mut self,
+        asked: &BTreeMap<Key, Asked>,
+        wanted: BTreeMap<Key, Position>,
+    ) -> Result<FetchResponse, String> {
+        let mirror = Rc::clone(&self.mirror);
+        let connection = match self.connection.take().filter(|connection| !connection.is_used_up()) {
+            Some(connection) => connection,
+            None => mirror.source.open(self.broker).await?,
+        };
+        let (rate, pace, began) = (mirror.throttle.rate(), mirror.pace.get(), mirror.host.runtime().now());
+        let throttled = (rate / 2 / mirror.fetchers.borrow().len().max(1) as u64).max(FETCH_BYTES_MIN);
+        // The other half is for the lists of aborted transactions, and for the copies of batches that the log has not taken yet.
+        let max_bytes = (self.memory.bytes() as u64 / 2).min(pace.bytes).min(throttled);
+        let bytes_max = self.response_bytes_max(asked);
+        let request = self.session.request(wanted, max_bytes as i32);
+        let response = connection.fetch(version::<FetchRequest>(), &request, pace.timeout, bytes_max).await;
+        let took = mirror.host.runtime().now().since(began);
+        let response = response.map_err(|FetchFailure { error, last_heard, is_oversize }| {
+            if took >= pace.timeout && last_heard > began.plus(pace.timeout / 2) {
+                mirror.pace.set(pace.after_timeout());
+            }
+            let remedy = "; if a topic has such a large batch, raise its max.message.bytes at the source";
+            let remedy = if is_oversize { remedy } else { "" };
+            format!("a fetch from broker {} of the source failed: {error}{remedy}", self.broker)
+        })?;
+        let records = response.responses.iter().flat_map(|topic| &topic.partitions).flat_map(|data| &data.records);
+        mirror.pace.set(mirror.pace.get().after_response(records.map(|records| records.len() as u64).sum(), took));
+        self.connection = Some(connection);
+        Ok(response)
+    }
+
+    /// Sends one fetch and appends its records. Returns their size.
+    async fn fetch(
+        &mut self,
+        asked: &BTreeMap<Key, Asked>,
+        wanted: BTreeMap<Key, Position>,
+        sent: (Monotonic, i64),
+    ) -> Result<u64, String> {
+        let (mirror, response) = (Rc::clone(&self.mirror), self.exchange(asked, wanted).await?);
+        if matches!(
+            ErrorCode::from(response.error_code),
+            ErrorCode::FetchSessionIdNotFound | ErrorCode::InvalidFetchSessionEpoch
+        ) {
+            self.session.reset();
+            return Ok(0);
+        }
+        check("a fetch", response.error_code)?;
+        let quota_pause =
+            Duration::from_millis(u64::try_from(response.throttle_time_ms).unwrap_or(0)).min(QUOTA_PAUSE_MAX);
+        // Otherwise, a partition that is left out has no news.
+        let is_refused = !quota_pause.is_zero() && response.responses.iter().all(|topic| topic.partitions.is_empty());
+        let (mut appends, mut served, mut bytes) = (Vec::new(), None, 0);
+        for topic in response.responses {
+            let name: Arc<str> = topic.topic.as_str().into();
+            for data in topic.partitions {
+                let found = asked.get(&(Arc::clone(&name), data.partition_index));
+                let Some((partition, _)) = found.filter(|(partition, attempt)| partition.attempt() == *attempt) else {
+                    continue;
+                };
+                if let Some(records) = data.records.as_ref().filter(|records| !records.is_empty()) {
+                    (served, bytes) = (Some(partition.key.clone()), bytes + records.len() as u64);
+                }
+                appends.extend(self.receive(partition, &data));
+                mirror.host.runtime().yield_if_due().await;
+            }
+        }
+        self.session.responded(response.session_id, served);
+        mirror.throttle.spend(bytes, sent.0);
+        join_all(appends).await;
+        if is_refused {
+            let why = "the source throttles the mirror; raise the quota of its user there";
+            asked.values().for_each(|(partition, _)| partition.note_failure(why.to_owned()));
+        } else {
+            self.conclude(asked, sent, bytes > 0).await;
+        }
+        if !quota_pause.is_zero() {
+            mirror.host.runtime().sleep(quota_pause).await;
+        }
+        Ok(bytes)
+    }
+
+    /// Notes how far the partitions are, and moves log starts to those of the source.
+    async fn conclude(&self, asked: &BTreeMap<Key, Asked>, (sent, sent_ms): (Monotonic, i64), has_records: bool) {
+        let (host, mut deletions) = (&self.mirror.host, Vec::new());
+        for (partition, _) in asked.values().filter(|(partition, attempt)| partition.attempt() == *attempt) {
+            partition.note_response(sent, has_records);
+            let (Some(end), source) = (partition.confirmed_end(), partition.source.get()) else { continue };
+            if end >= source.last_stable {
+                partition.uncompacted_ms.set(sent_ms);
+            }
+            if source.start > partition.followed_start.get()
+                && let Some(ends) = host.end_offsets(partition.id)
+                && !host.is_moving(partition.id)
+            {
+                let to = ends.high_watermark.min(Offset(source.start));
+                deletions.push(async move {
+                    // After an error, the next round tries again.
+                    match host.delete_records(partition.id, to).await {
+                        Ok(start) => partition.followed_start.set(start.0),
+                        Err(error) if is_routine(error.code) => {}
+                        Err(error) => self.mirror.note_problem(format!(
+                            "cannot move the log start of {}: {}",
+                            partition.key.0, error.message
+                        )),
+                    }
+                });
+            }
+        }
+        join_all(deletions).await;
+    }
+
+    /// Handles one partition of a response.
+    fn receive(&self, partition: &Rc<Partition>, data: &PartitionData) -> Option<Append> {
+        if let Err(why) = check(&format!("a fetch of topic {}", partition.key.0), data.error_code) {
+            if !is_routine(ErrorCode::from(data.error_code)) {
+                self.mirror.note_problem(why.clone());
+            }
+            self.mirror.retry(partition, why);
+            return None;
+        }
+        let start = match &*partition.step.borrow() {
+            // A fetch below the log start would have failed.
+            Step::Fetching(_, cursor) => data.log_start_offset.min(cursor.fetch_offset()),
+            _ => return None,
+        };
+        partition.source.set(SourceOffsets { start, last_stable: data.last_stable_offset, end: data.high_watermark });
+        self.append(partition, data.records.as_deref().unwrap_or_default())
+    }
+
+    /// Appends the batches that the cursor of a partition accepts.
+    fn append(&self, partition: &Rc<Partition>, records: &[u8]) -> Option<Append> {
+        let (host, id) = (&self.mirror.host, partition.id);
+        let now_ms = host.runtime().wall_ms();
+        let accepted = match &mut *partition.step.borrow_mut() {
+            Step::Fetching(_, cursor) => cursor.accept(records, partition.source.get().end, now_ms),
+            _ => return None,
+        };
+        let accepted =
+            accepted.inspect_err(|fault| self.fail(partition, fault)).ok().filter(|found| !found.batches.is_empty())?;
+        if accepted.after == 0 {
+            partition.uncompacted_ms.set(now_ms);
+        }
+        if host.is_moving(id) || accepted.has_holes && self.needs_warning(partition, now_ms) {
+            self.mirror.begin_again(partition);
+            return None;
+        }
+        let bytes: usize = accepted.batches.iter().map(|(_, batch)| batch.len()).sum();
+        let after = Offset(accepted.after);
+        let batches = MirroredBatches { after, batches: accepted.batches };
+        let appending = host.append(id, batches, now_ms);
+        let (mirror, partition, attempt) = (Rc::clone(&self.mirror), Rc::clone(partition), partition.attempt());
+        Some(Box::pin(async move {
+            match appending.await {
+                Ok(appended) => {
+                    assert_eq!(appended.base_offset, after, "{:?} must keep the offsets of its source", partition.key);
+                    mirror.copied_bytes.set(mirror.copied_bytes.get() + bytes as u64);
+                    partition.advance(mirror.host.runtime().now());
+                }
+                Err(error) if partition.attempt() == attempt => fail_locally(&mirror, &partition, &error),
+                Err(_) => {}
+            }
+        }))
+    }
+
+    /// Returns true, and asks for a warning in the metadata, if the source may have removed a tombstone whose key is still
+    /// here. The source keeps a tombstone for `delete.retention.ms` after it has first compacted it.
+    fn needs_warning(&self, partition: &Partition, now_ms: i64) -> bool {
+        let (image, id) = (self.mirror.host.image(), partition.id.topic);
+        let (Some(topic), Some(mirrored)) = (image.topic_by_id(id), image.mirrors.topic(id)) else { return false };
+        let (config, _) = topic_config(self.mirror.host.config(), &image, topic);
+        let is_late =
+            config.compacted && now_ms.saturating_sub(partition.uncompacted_ms.get()) > config.delete_retention_ms;
+        if !is_late || mirrored.warning.is_some() {
+            return false;
+        }
+        let why = "the mirror was more than delete.retention.ms behind while the source compacted, so keys that were deleted \
+                   there may still exist here; delete the topic here to copy it again";
+        self.mirror.verdicts.borrow_mut().entry(id).or_insert(MirrorCommand::Warn(id, why.to_owned()));
+        true
+    }
+
+    fn fail(&self, partition: &Partition, fault: &Fault) {
+        let ((name, index), id) = (&partition.key, partition.id.topic);
+        let now = self.mirror.host.runtime().now();
+        let short_since = partition.short_since.take().unwrap_or(now);
+        match fault {
+            Fault::Retry(why) => self.mirror.note_problem(format!("{name}-{index}: {why}")),
+            Fault::Short(why) if now.since(short_since) < SHORT_MAX => {
+                partition.short_since.set(Some(short_since));
+                self.mirror.note_problem(format!("{name}-{index}: {why}"));
+            }
+            Fault::Stop(why) | Fault::Short(why) => {
+                self.mirror
+                    .verdicts
+                    .borrow_mut()
+                    .insert(id, MirrorCommand::Stop(id, format!("partition {index}: {why}")));
+            }
+        }
+        let (Fault::Retry(why) | Fault::Short(why) | Fault::Stop(why)) = fault;
+        self.mirror.retry(partition, why.clone());
+    }
+
+    /// Gives the partitions that were just routed here their cursors.
+    async fn locate(&self, partitions: &[Rc<Partition>]) -> Result<(), String> {
+        let (mut routed, mut keys): (Vec<Asked>, Vec<(Key, i32)>) = Default::default();
+        for partition in partitions {
+            if let Step::Routed(leader) = *partition.step.borrow() {
+                routed.push((Rc::clone(partition), partition.attempt()));
+                keys.push((partition.key.clone(), leader.epoch));
+            }
+        }
+        if routed.is_empty() {
+            return Ok(());
+        }
+        // The logs here first: while they load, the source's offsets would get old.
+        let read = stream::iter(&routed).map(|(partition, _)| self.local_end(partition));
+        let locals: Vec<_> = read.buffered(READS_AT_ONCE).collect().await;
+        let starts = self.mirror.source.offsets(self.broker, &keys, EARLIEST).await?;
+        let ends = self.mirror.source.offsets(self.broker, &keys, LATEST).await?;
+        let mut appends = Vec::new();
+        for ((partition, attempt), local) in routed.iter().zip(locals) {
+            let source = starts.get(&partition.key).zip(ends.get(&partition.key));
+            if let Some((start, end)) = source.filter(|_| partition.attempt() == *attempt) {
+                // Also if the log here fails, so that the lag grows.
+                partition.source.set(SourceOffsets { start: *start, last_stable: *end, end: *end });
+            }
+            match (local, source) {
+                _ if partition.attempt() != *attempt => {}
+                (Err(error), _) => fail_locally(&self.mirror, partition, &error),
+                (Ok(local), Some((start, end))) => appends.extend(self.begin(partition, local, *start..*end)),
+                (Ok(_), None) => {
+                    self.mirror.retry(partition, "its leader at the source does not tell its offsets".to_owned())
+                }
+            }
+            self.mirror.host.runtime().yield_if_due().await;
+        }
+        join_all(appends).await;
+        Ok(())
+    }
+
+    fn begin(&self, partition: &Rc<Partition>, local: LocalEnd, source: Range<i64>) -> Option<Append> {
+        let (host, id) = (&self.mirror.host, partition.id.topic);
+        let image = host.image();
+        let (Some(topic), Some(mirrored), Some(leader)) =
+            (image.topic_by_id(id), image.mirrors.topic(id), partition.leader())
+        else {
+            self.mirror.begin_again(partition);
+            return None;
+        };
+        // The policy is always set on a mirrored topic, and this is cheaper than resolving all its settings.
+        let is_compacted = topic.configs.get("cleanup.policy").is_some_and(|policy| policy.contains("compact"));
+        let written_ms = local.last.map_or(0, |last| last.max_timestamp.min(host.runtime().wall_ms()));
+        partition.uncompacted_ms.set(partition.uncompacted_ms.get().max(written_ms));
+        let may_skip = !mirrored.has_caught_up || is_purged_by_streams(&topic.name);
+        if may_skip && (1..source.start).contains(&local.end) {
+            let (partition, from, to) = (image.partition_name(partition.id), local.end, source.start - 1);
+            tracing::warn!(target: "coreline_broker::mirror::fetcher",
+                mirror = self.mirror.name,
+                partition,
+                "skipping offsets {from} to {to}, which the source has deleted"
+            );
+        }
+        let cursor = Cursor::new(local, source, partition.epoch, is_compacted, may_skip);
+        partition.step.replace(Step::Fetching(leader, cursor.inspect_err(|fault| self.fail(partition, fault)).ok()?));
+        partition.short_since.set(None);
+        self.append(partition, &[])
+    }
+
+    async fn local_end(&self, partition: &Partition) -> Result<LocalEnd, AppendError> {
+        let (host, id) = (&self.mirror.host, partition.id);
+        let ends = host.load_end_offsets(id).await?;
+        let mut local = LocalEnd { end: ends.log_end.0, ..LocalEnd::default() };
+        if ends.committed != ends.log_end {
+            return Err(AppendError::new(ErrorCode::OffsetNotAvailable, "the last append is not committed yet"));
+        }
+        if ends.log_start < ends.log_end {
+            local.last = self.batch_at(partition, Offset(local.end - 1)).await?;
+        }
+        let producers = host.producers(id).await?;
+        local.open = producers.iter().filter(|p| p.current_txn_start_offset.0 >= 0).map(|p| p.producer_id).collect();
+        Ok(local)
+    }
+
+    /// Returns the batch with the last offset of a log; `None` if that was deleted.
+    async fn batch_at(&self, partition: &Partition, offset: Offset) -> Result<Option<RecordBatchHeader>, AppendError> {
+        // Only the first reads what is not replicated yet, and only the second what a tiered log has in the object host.
+        for isolation in [Isolation::Replica, Isolation::ReadUncommitted] {
+            let current_leader_epoch = Some(partition.epoch);
+            let request = ReadRequest { offset, max_bytes: 1, at_least_one: true, isolation, current_leader_epoch };
+            match self.mirror.host.read(partition.id, request).await {
+                Ok(read) => {
+                    let header: Vec<u8> = read.records.iter().flatten().copied().take(HEADER_LEN).collect();
+                    return Ok(batch::parse_header(&header).ok());
+                }
+                Err(error) if error.code == ErrorCode::OffsetOutOfRange => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Ok(None)
+    }
+}
+
+fn fail_locally<H: MirrorHost>(mirror: &Running<H>, partition: &Partition, error: &AppendError) {
+    let why = format!("cannot write topic {}: {}", partition.key.0, error.message);
+    if !is_routine(error.code) {
+        mirror.note_problem(why.clone());
+    }
+    mirror.retry(partition, why);
+}

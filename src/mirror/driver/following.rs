@@ -1,0 +1,229 @@
+//! Copies topics, partitions, settings, ACLs and quotas, and watches promoted topics for writes at the source. This
+//! [runs once in a cluster](coreline_cluster::singleton_tasks).
+
+use super::Mirrors;
+use super::commands::submit;
+use super::health::see_describe;
+use super::running::Running;
+use super::source::{Listing, Source};
+use crate::first_few;
+use crate::host::MirrorHost;
+use crate::reversal::reversed_at_source;
+use crate::source::Cluster;
+use crate::topics::{Selection, Surveyor, complete};
+use coreline_cluster::controller::commands::{MirrorCommand, SourceTopic};
+use coreline_cluster::controller::mirrors::{Link, LinkState, TopicState};
+use coreline_cluster::singleton_tasks::runner;
+use coreline_io::Clock;
+use coreline_jobs::{Job, Kind};
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How often topics are listed and group offsets are copied.
+pub(super) const INTERVAL: Duration = Duration::from_secs(3);
+/// Settings, ACLs and quotas cost the source more, and are read in every fifth round.
+const FULL_ROUND_EVERY: u64 = 5;
+/// The number of topics in one DescribeConfigs request, and in one command.
+pub(super) const TOPICS_AT_ONCE: usize = 100;
+
+/// What one look at the source has left undone.
+#[derive(Debug, Default)]
+pub(super) struct Leftovers {
+    /// What a mirror does not copy.
+    pub(super) notes: Vec<String>,
+    /// What has failed, and is tried again.
+    pub(super) failures: Vec<String>,
+}
+
+/// Describes the names that are in use here, and the settings that are not supported, each with its topics.
+pub(super) fn notes(conflicts: &[String], unsupported: &BTreeMap<String, Vec<String>>) -> Vec<String> {
+    let conflicts = (!conflicts.is_empty()).then(|| {
+        format!("not mirrored, because this cluster has topics with these names: {}", first_few(conflicts, ", "))
+    });
+    let settings = unsupported.iter().map(|(setting, topics)| {
+        format!("the setting {setting} is not supported, and is not copied for: {}", first_few(topics, ", "))
+    });
+    conflicts.into_iter().chain(settings).collect()
+}
+
+impl<H: MirrorHost> Mirrors<H> {
+    pub(super) async fn keep_following(self: Rc<Self>, running: Rc<Running<H>>) {
+        let mut surveyor = Surveyor::default();
+        let job = self.host.jobs().track(Kind::Mirror, format!("the topics, ACLs and quotas of {}", running.name));
+        for round in 0.. {
+            self.host.runtime().sleep(INTERVAL).await;
+            let image = self.host.image();
+            let is_runner = runner(&image) == Some(self.host.node_id());
+            let link = image
+                .mirrors
+                .links
+                .get(&running.name)
+                .filter(|link| is_runner && link.state != LinkState::Paused)
+                .cloned();
+            drop(image);
+            if let Some(link) = link {
+                self.end_rewinds(&running.name).await.unwrap_or_else(|why| running.note_problem(why));
+                // A promoted link only watches, and its source may be gone for good.
+                let is_active = link.state == LinkState::Active;
+                if is_active {
+                    job.working()
+                } else {
+                    job.idle()
+                }
+                let followed =
+                    self.follow_round((&running, &job), &link, &mut surveyor, round % FULL_ROUND_EVERY == 0).await;
+                if let Err(why) = followed {
+                    if is_active {
+                        job.waits_for(&why, see_describe(&running.name));
+                    }
+                    running.note_problem(why);
+                }
+            } else {
+                job.idle();
+                running.notes.take();
+                running.written_at_source.take();
+            }
+        }
+    }
+
+    async fn follow_round(
+        self: &Rc<Self>,
+        (running, job): (&Running<H>, &Job),
+        link: &Link,
+        surveyor: &mut Surveyor,
+        is_full: bool,
+    ) -> Result<(), String> {
+        let cluster = running.source.metadata(Listing::All).await?;
+        if link.state == LinkState::Active {
+            let left = self.follow((&running.name, link), (&running.source, &cluster), surveyor, is_full).await?;
+            match left.failures.first() {
+                Some(why) => job.waits_for(why, see_describe(&running.name)),
+                // Other rounds leave out what may have failed.
+                None if is_full => job.idle(),
+                None => {}
+            }
+            left.failures.into_iter().for_each(|why| running.note_problem(why));
+            if is_full {
+                running.notes.replace(left.notes);
+            }
+            self.note_caught_up(&running.name, surveyor).await?;
+        } else {
+            running.notes.take();
+        }
+        self.watch_promoted(running, &cluster).await
+    }
+
+    /// Makes this cluster follow one listing of the source. Only with `is_full` are the settings of known topics, the ACLs and the
+    /// quotas read.
+    pub(super) async fn follow(
+        &self,
+        (name, link): (&str, &Link),
+        (source, cluster): (&Source<H>, &Cluster),
+        surveyor: &mut Surveyor,
+        is_full: bool,
+    ) -> Result<Leftovers, String> {
+        let survey = surveyor.survey(&self.host.image(), name, &Selection::of(link)?, cluster);
+        let (mut left, mut unsupported) = (Leftovers::default(), BTreeMap::new());
+        for (id, why) in survey.stopped {
+            submit(&*self.host, name, MirrorCommand::Stop(id, why)).await.map_err(|error| error.message)?;
+        }
+        // Before the topics, so that a new topic is not readable for those whom the source denies it.
+        if is_full || !survey.changed.is_empty() {
+            let followed = self.follow_rights((name, link), (source, cluster), &mut left).await;
+            left.failures.extend(followed.err());
+        }
+        let mut topics = survey.changed;
+        topics.extend(survey.unchanged.into_iter().filter(|_| is_full));
+        for some in topics.chunks(TOPICS_AT_ONCE) {
+            let mut settings =
+                source.settings(&some.iter().map(|topic| topic.name.as_str()).collect::<Vec<_>>()).await?;
+            let mut due = Vec::new();
+            for mut topic in some.iter().cloned() {
+                match settings.remove(&topic.name) {
+                    Some(Ok(mut settings)) => {
+                        for setting in std::mem::take(&mut settings.unsupported) {
+                            unsupported.entry(setting).or_insert_with(Vec::new).push(topic.name.clone());
+                        }
+                        if complete(&self.host.image(), &mut topic, settings) {
+                            due.push(topic);
+                        }
+                    }
+                    Some(Err(why)) => left.failures.push(why),
+                    None => left.failures.push(format!("the source did not describe topic {}", topic.name)),
+                }
+            }
+            left.failures.extend(self.create_or_update(name, due).await.err());
+        }
+        left.notes.extend(notes(&survey.conflicts, &unsupported));
+        Ok(left)
+    }
+
+    /// One command may do only a part. The rest is submitted again, until a command does nothing and says why.
+    async fn create_or_update(&self, name: &str, mut topics: Vec<SourceTopic>) -> Result<(), String> {
+        while !topics.is_empty() {
+            let command = MirrorCommand::FollowTopics { topics: topics.clone(), now_ms: self.host.runtime().wall_ms() };
+            if submit(&*self.host, name, command).await.map_err(|error| error.message)?.is_empty() {
+                break;
+            }
+            let image = self.host.image();
+            topics.retain(|topic| {
+                image.topic(&topic.name).is_none_or(|local| (local.partitions.len() as i64) < topic.partitions.into())
+            });
+        }
+        Ok(())
+    }
+
+    /// Ends the first copy of the topics whose partitions have all caught up.
+    async fn note_caught_up(self: &Rc<Self>, name: &str, surveyor: &mut Surveyor) -> Result<(), String> {
+        let image = self.host.image();
+        if image.mirrors.topics_of(name).all(|(_, topic)| topic.has_caught_up || topic.state != TopicState::Mirroring) {
+            return Ok(());
+        }
+        let row = self.describe(name).await.map_err(|error| error.message)?;
+        let ids = surveyor.caught_up(&image, &row.topics);
+        if !ids.is_empty() {
+            submit(&*self.host, name, MirrorCommand::CaughtUp(ids)).await.map_err(|error| error.message)?;
+        }
+        Ok(())
+    }
+
+    async fn watch_promoted(&self, running: &Running<H>, cluster: &Cluster) -> Result<(), String> {
+        let image = self.host.image();
+        let promoted = image.mirrors.topics_of(&running.name);
+        let promoted = promoted.filter(|(_, topic)| topic.state == TopicState::Promoted && !topic.is_reversed);
+        let promoted: Vec<_> = promoted.filter_map(|(id, mirrored)| Some((image.topic_by_id(id)?, mirrored))).collect();
+        let names: BTreeSet<Arc<str>> = promoted.iter().map(|(topic, _)| Arc::clone(&topic.name)).collect();
+        let ends = running.source.ends(cluster, &Vec::from_iter(names)).await?;
+        // After the ends, which grow as soon as the source has reversed a topic. If it does not tell, they count as writes.
+        let origins = match ends.keys().next() {
+            Some(topic) => running.source.origins(&image.cluster_id, &[topic]).await,
+            None => Ok(None),
+        };
+        let reversed = reversed_at_source(&image, &running.name, &origins.ok().flatten().unwrap_or_default().origins);
+        if !reversed.is_empty() {
+            running.written_at_source.borrow_mut().retain(|id, _| reversed.iter().all(|(other, _)| other != id));
+            let noted = submit(&*self.host, &running.name, MirrorCommand::ReversedAtSource(reversed)).await;
+            return noted.map(drop).map_err(|error| error.message);
+        }
+        let written = promoted.iter().filter_map(|(topic, mirrored)| {
+            let mirrored_ends = mirrored.ends.iter().chain(std::iter::repeat(&0));
+            let beyond = ends.get(&topic.name)?.iter().zip(mirrored_ends).map(|(now, then)| now.saturating_sub(*then));
+            let sums = beyond
+                .filter(|more| *more > 0)
+                .fold((0, 0i64), |(count, sum), more| (count + 1, sum.saturating_add(more)));
+            (sums.0 > 0).then_some((topic.id, sums))
+        });
+        let before = running.written_at_source.replace(written.collect());
+        for id in running.written_at_source.borrow().keys().filter(|id| !before.contains_key(id)) {
+            let topic = image.topic_by_id(*id).map(|topic| &*topic.name);
+            tracing::warn!(target: "coreline_broker::mirror::following",
+                mirror = running.name,
+                topic,
+                "the source has records that were not mirrored before the promotion"
+            );
+        }
+        Ok(())
+    }
+}

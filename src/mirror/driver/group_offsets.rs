@@ -1,0 +1,332 @@
+//! Copies the offsets of groups, by the [rules of ownership](crate::group_offsets). Each broker does so for the
+//! groups that it coordinates.
+
+use super::Mirrors;
+use super::following::INTERVAL;
+use super::health::see_describe;
+use super::local_groups::Local;
+use super::messages::{MirrorCall, MirrorReply};
+use super::offsets_state::{Group, Offsets};
+use super::running::Running;
+use super::source::check;
+use super::source_groups::SourceGroups;
+use crate::first_few;
+use crate::group_offsets::{self as rules, Owner, Step};
+use crate::host::MirrorHost;
+use coreline_cluster::controller::mirrors::{LinkState, MirroredTopic, TopicState};
+use coreline_cluster::controller::{ClusterImage, CommandError};
+use coreline_coordinators::groups::copied_offsets::Changes;
+use coreline_formats::ids::{BrokerId, PartitionId, PartitionIndex, TopicId};
+use coreline_formats::protocol::mirror::{Action, AlterMirrorRequest};
+use coreline_formats::protocol::topic_name::OFFSETS_TOPIC;
+use coreline_io::Clock;
+use coreline_jobs::Kind;
+use futures_util::future::try_join_all;
+use futures_util::stream::{self, StreamExt};
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How long another broker may take to commit the offsets of its groups.
+const BROKER_TIMEOUT: Duration = Duration::from_secs(60);
+/// How many groups are copied at the same time.
+const GROUPS_AT_ONCE: usize = 32;
+
+/// What an operator should know about a group.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Remark {
+    InUseHere,
+    OwnedHere,
+    OnlyHere,
+    ActiveThere,
+    Repeats,
+}
+
+impl Remark {
+    fn about(self, groups: &[String]) -> String {
+        let text = match self {
+            Self::InUseHere => "These groups have members in this cluster, and keep the offsets that they have here",
+            Self::OwnedHere => {
+                "These groups have been used in this cluster, and keep their offsets here; to copy one again, delete it here"
+            }
+            Self::OnlyHere => "These groups keep offsets from before the reversal, which the source does not have",
+            Self::ActiveThere => "These groups still have members at the source, whose later commits are not copied",
+            Self::Repeats => "These share groups continue at their start offsets, and may repeat records beyond them",
+        };
+        format!("{text}: {}", first_few(groups, ", "))
+    }
+}
+
+/// What all groups of one pass have in common.
+struct Pass<'a, H: MirrorHost> {
+    running: &'a Running<H>,
+    source: SourceGroups,
+    /// The high watermarks here.
+    ends: Offsets,
+    is_final: bool,
+}
+
+/// Returns a topic that follows this link now. A stopped topic may be another one at the source.
+fn following<'a>(image: &'a ClusterImage, link: &str, id: TopicId) -> Option<&'a Arc<MirroredTopic>> {
+    image.mirrors.topic(id).filter(|topic| topic.link == link && topic.state == TopicState::Mirroring)
+}
+
+/// Returns the offsets that a group has here in the topics of a link, with their owners. `copied` are the partitions whose offsets
+/// this broker has copied before.
+fn with_owners(
+    image: &ClusterImage,
+    link: &str,
+    group: &Group,
+    local: &Local,
+    copied: &Offsets,
+) -> BTreeMap<PartitionId, (i64, Owner)> {
+    let owned = local.offsets.iter().filter_map(|(id, (offset, is_copy))| {
+        let topic = following(image, link, id.topic)?;
+        let owner = match group.is_share {
+            true => Owner::of_start(topic, local.has_had_members),
+            // The copy has marked it, also in a reversed topic, so a client has committed it since.
+            false if topic.marks_copies && !is_copy && copied.contains_key(id) => Owner::Here,
+            false => Owner::of_committed(topic, id.index.0, *offset, *is_copy),
+        };
+        Some((*id, (*offset, owner)))
+    });
+    owned.collect()
+}
+
+impl<H: MirrorHost> Mirrors<H> {
+    /// Carries out `CopyOffsets` or `RewindOffsets` for the groups that this broker coordinates.
+    pub(super) async fn commit_on_node(self: &Rc<Self>, request: &AlterMirrorRequest) -> Result<Vec<String>, String> {
+        let call = if request.action == Action::RewindOffsets as i8 {
+            MirrorCall::RewindOffsets(request.topics.clone())
+        } else {
+            MirrorCall::CopyOffsets(request.name.clone())
+        };
+        match self.call(self.host.last_shard(), call).await {
+            Some(MirrorReply::Copied(copied)) => copied,
+            _ => Err(CommandError::stopping().message),
+        }
+    }
+
+    /// As [`Self::commit_on_node`], for all groups.
+    pub(super) async fn commit_on_all_brokers(
+        self: &Rc<Self>,
+        request: &AlterMirrorRequest,
+    ) -> Result<Vec<String>, String> {
+        let of_broker = async |broker: BrokerId| {
+            if broker == self.host.node_id() {
+                return self.commit_on_node(request).await;
+            }
+            let response = self.ask(broker, request, BROKER_TIMEOUT).await?;
+            response.error_message.map_or(Ok(response.messages), Err)
+        };
+        // If a coordinator moves meanwhile, both its brokers may take a group for that of the other.
+        let coordinators = || self.host.image().topic(OFFSETS_TOPIC).cloned();
+        let before = coordinators();
+        let notes = try_join_all(self.host.active_brokers().into_iter().map(of_broker)).await?;
+        if coordinators() != before {
+            return Err("the group coordinators of this cluster have just changed".to_owned());
+        }
+        Ok(notes.concat())
+    }
+
+    fn check_coordinators(&self) -> Result<(), String> {
+        let image = self.host.image();
+        let mut partitions = image.topic(OFFSETS_TOPIC).into_iter().flat_map(|topic| &topic.partitions);
+        if partitions.any(|partition| image.leader_of(partition).is_none()) {
+            return Err("some groups have no coordinator in this cluster".to_owned());
+        }
+        Ok(())
+    }
+
+    /// Moves the offsets in truncated partitions back to the common end, so that no group skips the records that get those
+    /// offsets next. The others in these partitions are committed again without their leader epochs, which the log may have lost,
+    /// and share groups forget what they have acknowledged beyond their start.
+    pub(super) async fn rewind_offsets(&self, topics: &[String]) -> Result<Vec<String>, String> {
+        let image = self.host.image();
+        let rewinding = |name: &String| {
+            let id = image.topic(name)?.id;
+            Some((id, image.mirrors.topic(id).filter(|topic| topic.state == TopicState::Rewinding)?))
+                .filter(|(_, topic)| topic.rewinds.iter().all(|rewind| rewind.is_done))
+        };
+        let topics: Option<BTreeMap<_, _>> = topics.iter().map(rewinding).collect();
+        let topics = topics.ok_or_else(|| format!("broker {} has other metadata", self.host.node_id()))?;
+        self.check_coordinators()?;
+        let mut in_use = Vec::new();
+        for group in self.local_groups().await? {
+            let local = self.read_local(&group).await?;
+            let rewound = local.offsets.iter().filter_map(|(id, (offset, _))| {
+                let rewind = topics.get(&id.topic)?.rewind(id.index.0).filter(|rewind| !rewind.copies.is_empty())?;
+                Some((*id, Some((rewind.common_end.min(*offset), None))))
+            });
+            let rewound: Changes = rewound.collect();
+            if !rewound.is_empty() && !self.change_local(&group, local, rewound, false).await? {
+                in_use.push(group.id.to_string());
+            }
+        }
+        if !in_use.is_empty() {
+            return Err(format!("stop the consumers of these groups in this cluster: {}", first_few(&in_use, ", ")));
+        }
+        Ok(Vec::new())
+    }
+
+    pub(super) async fn keep_copying_offsets(self: Rc<Self>, running: Rc<Running<H>>) {
+        let job = self.host.jobs().track(Kind::Mirror, format!("the group offsets of {}", running.name));
+        loop {
+            self.host.runtime().sleep(INTERVAL).await;
+            job.working();
+            match self.copy_offsets(&running, false).await {
+                Ok(_) => job.idle(),
+                Err(why) => {
+                    job.waits_for(&why, see_describe(&running.name));
+                    running.note_problem(format!("group offsets: {why}"));
+                }
+            }
+        }
+    }
+
+    /// Makes one pass. With `is_final`, offsets in open transactions are an error. Returns notes for the operator.
+    pub(super) async fn copy_offsets(
+        self: &Rc<Self>,
+        running: &Running<H>,
+        is_final: bool,
+    ) -> Result<Vec<String>, String> {
+        let _turn = running.offsets.turn.acquire(1).await;
+        let link = self.host.image().mirrors.links.get(&running.name).cloned();
+        if !link.is_some_and(|link| link.extras.groups && link.state == LinkState::Active) {
+            running.offsets.note.take();
+            return Ok(Vec::new());
+        }
+        running.offsets.forget_reversed(&self.host.image());
+        let mut source = running.source.groups(is_final).await?;
+        let mut failure = source.failure.take();
+        if !source.listed.is_empty() {
+            self.host.create_offsets_topic().await.map_err(|_| "the offsets topic cannot be created yet")?;
+        }
+        if is_final {
+            self.check_coordinators()?;
+        }
+        let mut groups: BTreeSet<Group> =
+            source.listed.keys().filter(|group| self.host.coordinates(&group.id)).cloned().collect();
+        // The source may have deleted those that it does not list.
+        if failure.is_none() {
+            match self.local_groups().await {
+                Ok(local) => {
+                    groups.extend(local);
+                    running.offsets.seen.borrow_mut().retain(|group, _| groups.contains(group));
+                }
+                Err(why) => failure = Some(why),
+            }
+        }
+        let mut pass = Pass { running, source, ends: Offsets::new(), is_final };
+        if !groups.is_empty() {
+            let rows =
+                self.progress_of_cluster(&running.name).await.partitions.into_iter().filter(|(_, row)| row.end >= 0);
+            let id = |topic, index| PartitionId { topic: TopicId(topic), index: PartitionIndex(index) };
+            pass.ends.extend(rows.map(|(topic, row)| (id(topic, row.index), row.end)));
+        }
+        let copies = stream::iter(&groups).map(|group| self.copy_group(&pass, group));
+        let results: Vec<_> = copies.buffered(GROUPS_AT_ONCE).collect().await;
+        let mut remarks: BTreeMap<Remark, Vec<String>> = BTreeMap::new();
+        for (group, result) in groups.iter().zip(results) {
+            match result {
+                Err(why) => failure = Some(format!("group {}: {why}", group.id)),
+                Ok(Some(remark)) => remarks.entry(remark).or_default().push(group.id.to_string()),
+                Ok(None) => {}
+            }
+        }
+        running.offsets.note.replace(remarks.get(&Remark::OwnedHere).map(|groups| Remark::OwnedHere.about(groups)));
+        failure.map_or_else(|| Ok(remarks.iter().map(|(remark, groups)| remark.about(groups)).collect()), Err)
+    }
+
+    async fn copy_group(&self, pass: &Pass<'_, H>, group: &Group) -> Result<Option<Remark>, String> {
+        let (Pass { running, ends, .. }, listed) = (pass, pass.source.listed.get(group));
+        let before = running.offsets.seen.borrow().get(group).cloned().unwrap_or_default();
+        let local = self.read_local(group).await?;
+        let here = with_owners(&self.host.image(), &running.name, group, &local, &before);
+        let has = |wanted: Owner| here.values().any(|(_, owner)| *owner == wanted);
+        if listed.is_none() && (has(Owner::Here) || !has(Owner::Source) && before.is_empty()) {
+            return Ok((has(Owner::SourceIfKnown) && !has(Owner::Here) && !group.is_share).then_some(Remark::OnlyHere));
+        }
+        let brokers = listed.map_or(&pass.source.brokers[..], |(broker, _)| std::slice::from_ref(broker));
+        let (found, coordinator) = running.source.offsets_of(group, brokers, pass.is_final).await?;
+        let (image, mut there) = (self.host.image(), BTreeMap::new());
+        for found in found {
+            let topic = image.topic(&found.topic).filter(|topic| following(&image, &running.name, topic.id).is_some());
+            let Some(topic) = topic else { continue };
+            check("to tell its offsets", found.error_code)?;
+            let id = PartitionId { topic: topic.id, index: PartitionIndex(found.index) };
+            there.extend((found.offset >= 0).then_some((id, (found.offset, found.metadata))));
+        }
+        if group.is_share {
+            // The source has no start offset for a partition that was added while the workers were stopped, and would begin at
+            // 0. Here the partition is as old as its topic, and would begin at its end.
+            for topic in BTreeSet::from_iter(there.keys().map(|id| id.topic)) {
+                for index in 0..image.topic_by_id(topic).map_or(0, |topic| topic.partitions.len() as i32) {
+                    there.entry(PartitionId { topic, index: PartitionIndex(index) }).or_default();
+                }
+            }
+        }
+        let owned_here = (has(Owner::Here) && !there.is_empty()).then_some(Remark::OwnedHere);
+        if has(Owner::Here) {
+            // Without a start offset, a share group would skip the jobs that wait in a partition.
+            there.retain(|id, _| group.is_share && !here.contains_key(id));
+            if there.is_empty() {
+                return Ok(owned_here);
+            }
+        }
+        let marks = !group.is_share && image.features.has_recorded_decisions();
+        let (mut seen, mut changes, mut lowered, mut failure) = (Offsets::new(), Changes::new(), BTreeSet::new(), None);
+        let ids: BTreeSet<PartitionId> = there.keys().chain(here.keys()).copied().collect();
+        for id in ids.into_iter().filter(|id| following(&image, &running.name, id.topic).is_some()) {
+            let (source, before) = (there.get(&id).map(|(offset, _)| *offset), before.get(&id).copied());
+            let Some(end) = ends.get(&id).copied() else {
+                seen.extend(before.map(|before| (id, before)));
+                failure = pass.is_final.then(|| format!("{} has no leader", image.partition_name(id)));
+                continue;
+            };
+            seen.extend(source.map(|source| (id, source)));
+            let here = here.get(&id).copied();
+            let Some(step) = (rules::Offsets { source, before, here, end }).step(marks) else { continue };
+            let offset = if let Step::Commit(offset) = step { Some(offset) } else { None };
+            lowered.extend((offset < here.map(|(here, _)| here)).then_some(id.topic));
+            changes.push((id, offset.map(|offset| (offset, there.get(&id).map(|(_, metadata)| metadata.clone())))));
+        }
+        // A topic that is deleted at the source takes its offsets with it. Here, it stops and keeps them.
+        let gone = self.gone_at_source(running, coordinator, &lowered).await?;
+        changes.retain(|(id, _)| !gone.contains(&id.topic));
+        if !changes.is_empty() && !self.change_local(group, local, changes, marks).await? {
+            // What was seen before stays, so that the change is made once the members have left.
+            return failure.map_or(Ok(Some(Remark::InUseHere)), Err);
+        }
+        let remark = match listed {
+            _ if owned_here.is_some() => owned_here,
+            _ if seen.is_empty() => None,
+            Some((_, true)) => Some(Remark::ActiveThere),
+            _ => group.is_share.then_some(Remark::Repeats),
+        };
+        running.offsets.seen.borrow_mut().insert(group.clone(), seen);
+        failure.map_or(Ok(remark), Err)
+    }
+
+    /// Returns those of some topics that a broker of the source no longer has, or no longer shows to the mirror.
+    async fn gone_at_source(
+        &self,
+        running: &Running<H>,
+        broker: i32,
+        ids: &BTreeSet<TopicId>,
+    ) -> Result<Vec<TopicId>, String> {
+        if ids.is_empty() {
+            return Ok(Vec::new());
+        }
+        let image = self.host.image();
+        let names: Vec<Arc<str>> =
+            ids.iter().filter_map(|id| Some(Arc::clone(&image.topic_by_id(*id)?.name))).collect();
+        let cluster = running.source.metadata_from(broker, &names).await?;
+        let exists = |id: TopicId| {
+            let there = cluster.topics.get(&*image.topic_by_id(id)?.name)?;
+            Some(there.error_code == 0 && !there.replaces(image.mirrors.topic(id)?.source_id))
+        };
+        Ok(ids.iter().copied().filter(|id| exists(*id) != Some(true)).collect())
+    }
+}

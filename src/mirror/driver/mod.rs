@@ -1,0 +1,193 @@
+//! Runs the mirrors of other clusters.
+//!
+//! The leader of each mirrored partition fetches from the source and appends with the source's offsets; its followers
+//! replicate as usual. Without a mirror, each shard has one task that waits for metadata, and nothing else.
+//!
+//! | file | job |
+//! | --- | --- |
+//! | `source` | requests to the source, other than fetches |
+//! | `messages` | requests between the shards |
+//! | `commands` | changes of the metadata |
+//! | `running` | one mirror on one shard: its partitions and tasks |
+//! | `partition` | the state of one mirrored partition on its leader |
+//! | `routing` | finds the leader of each partition at the source |
+//! | `fetcher` | copies records from one broker of the source |
+//! | `fetch_memory` | the memory of all fetchers of a shard |
+//! | `throttle`, `sharing` | one shard's share of the throttle, and how the brokers divide it |
+//! | `health` | reports partitions that do not advance |
+//! | `rewinding` | removes the records that were never mirrored, during a reversal |
+//! | `sealing` | ends the source's producers before a promotion |
+//! | `following` | copies topics and settings, on one broker of the cluster |
+//! | `rights` | copies ACLs and quotas, and checks that they do no harm here |
+//! | `group_offsets`, `offsets_state` | copies the offsets of groups, on each broker for those that it coordinates |
+//! | `source_groups`, `local_groups` | those offsets in each of the two clusters |
+//! | `progress` | gathers the progress of all shards and brokers |
+//! | `actions`, `plan`, `promotion`, `reversal` | what operators ask for |
+
+mod actions;
+mod commands;
+mod fetch_memory;
+mod fetcher;
+mod following;
+mod group_offsets;
+mod health;
+mod local_groups;
+mod messages;
+mod offsets_state;
+mod partition;
+mod plan;
+mod progress;
+mod promotion;
+mod reversal;
+mod rewinding;
+mod rights;
+mod routing;
+mod running;
+mod sealing;
+mod sharing;
+mod source;
+mod source_groups;
+mod throttle;
+
+pub use actions::Caller;
+pub use fetch_memory::Reserve;
+pub use messages::{MirrorCall, MirrorReply};
+
+use crate::host::MirrorHost;
+use crate::metrics::MirrorReport;
+use coreline_io::{Clock, TaskGroup, Tasks};
+use coreline_jobs::{Job, Kind};
+use coreline_shards::ShardId;
+use fetch_memory::FetchMemory;
+use futures_util::future::select;
+use running::Running;
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::pin::pin;
+use std::rc::Rc;
+
+/// The mirrors of one shard. Lives as long as the shard.
+pub struct Mirrors<H: MirrorHost> {
+    host: Rc<H>,
+    memory: Rc<FetchMemory>,
+    running: RefCell<BTreeMap<String, Rc<Running<H>>>>,
+    /// The links whose settings this broker cannot use.
+    unusable: RefCell<Vec<Job>>,
+}
+
+impl<H: MirrorHost> std::fmt::Debug for Mirrors<H> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_set().entries(self.running.borrow().keys()).finish()
+    }
+}
+
+impl<H: MirrorHost> Mirrors<H> {
+    /// Creates the mirrors of a shard, which do nothing yet.
+    pub fn new(host: Rc<H>) -> Rc<Self> {
+        let memory = FetchMemory::new(host.config().mirror_bytes_of_shard(host.shards()));
+        Rc::new(Self { host, memory, running: RefCell::default(), unusable: RefCell::default() })
+    }
+
+    /// Starts them. Call this once, before the first connection is accepted.
+    pub fn begin_serving(self: &Rc<Self>, reserve: Reserve) {
+        self.memory.reserve.get_or_init(|| reserve);
+        let this = Rc::clone(self);
+        drop(self.host.runtime().spawn(TaskGroup::Replication, "mirrors", async move {
+            select(pin!(this.follow_images()), pin!(this.host.shutdown().requested())).await;
+            this.running.take().values().for_each(|running| running.end());
+        }));
+    }
+
+    async fn follow_images(self: &Rc<Self>) {
+        loop {
+            let index = self.follow_image().await;
+            if self.host.look(|image| image.index) == index {
+                self.host.image_changed().await;
+            }
+        }
+    }
+
+    /// Starts, updates and ends the mirrors of this shard. Returns the index of the image.
+    async fn follow_image(self: &Rc<Self>) -> u64 {
+        let image = self.host.image();
+        let is_current = |name: &String, running: &Running<H>| {
+            image.mirrors.links.get(name).is_some_and(|link| running.source.is_of(link))
+        };
+        let ended: Vec<_> =
+            self.running.borrow_mut().extract_if(.., |name, running| !is_current(name, running)).collect();
+        ended.iter().for_each(|(_, running)| running.end());
+        let mut unusable = Vec::new();
+        for (name, link) in &image.mirrors.links {
+            let running = match self.find(name) {
+                Some(running) => running,
+                None => match Running::start(&self.host, &self.memory, name, link) {
+                    Ok(running) => self.adopt(running),
+                    Err(why) => {
+                        tracing::error!(target: "coreline_broker::mirror", mirror = name, "cannot use the settings of the mirror: {why}");
+                        let job = self.host.jobs().track(Kind::Mirror, name.as_str());
+                        job.blocked(why, format!("correct this broker, or run `coreline mirror alter {name}`"));
+                        unusable.push(job);
+                        continue;
+                    }
+                },
+            };
+            running.follow_image(&image, link).await;
+        }
+        self.unusable.replace(unusable);
+        image.index
+    }
+
+    fn adopt(self: &Rc<Self>, running: Rc<Running<H>>) -> Rc<Running<H>> {
+        self.running.borrow_mut().insert(running.name.clone(), Rc::clone(&running));
+        if self.host.id() == self.host.last_shard() {
+            running.spawn("mirrored topics", Box::pin(Rc::clone(self).keep_following(Rc::clone(&running))));
+            running.spawn("mirrored offsets", Box::pin(Rc::clone(self).keep_copying_offsets(Rc::clone(&running))));
+            running.spawn("mirror throttle", Box::pin(Rc::clone(self).keep_sharing(Rc::clone(&running))));
+        }
+        running
+    }
+
+    fn find(&self, name: &str) -> Option<Rc<Running<H>>> {
+        self.running.borrow().get(name).cloned()
+    }
+
+    /// Handles a request of another shard.
+    pub async fn serve(self: &Rc<Self>, call: MirrorCall) -> MirrorReply {
+        match call {
+            MirrorCall::Progress(name) => MirrorReply::Progress(match self.find(&name) {
+                Some(running) => running.progress().await,
+                None => Default::default(),
+            }),
+            MirrorCall::Demand(name) => {
+                MirrorReply::Demand(self.find(&name).map_or(0, |running| running.throttle.demand()))
+            }
+            MirrorCall::Share(name, share) => {
+                self.find(&name).inspect(|running| running.throttle.set_share(share, self.host.runtime().now()));
+                MirrorReply::Done
+            }
+            MirrorCall::RewindOffsets(topics) => MirrorReply::Copied(Box::pin(self.rewind_offsets(&topics)).await),
+            MirrorCall::CopyOffsets(name) => MirrorReply::Copied(match self.find(&name) {
+                Some(running) => Box::pin(self.copy_offsets(&running, true)).await,
+                None => Err(format!("broker {} does not run the mirror yet", self.host.node_id())),
+            }),
+        }
+    }
+
+    /// Sends a request to a shard. Returns `None` if the node stops.
+    async fn call(self: &Rc<Self>, to: ShardId, call: MirrorCall) -> Option<MirrorReply> {
+        if to == self.host.id() {
+            return Some(Box::pin(self.serve(call)).await);
+        }
+        self.host.call_shard(to, call).await
+    }
+
+    /// Gathers this shard's part of the metrics.
+    pub async fn report(&self, pause: &impl AsyncFn()) -> MirrorReport {
+        let (all, mut report): (Vec<_>, MirrorReport) =
+            (self.running.borrow().values().cloned().collect(), Default::default());
+        for running in all {
+            report.0.insert(running.name.clone(), running.totals(pause).await);
+        }
+        report
+    }
+}

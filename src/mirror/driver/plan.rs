@@ -1,0 +1,188 @@
+//! Describes what a mirror would copy and what it would leave out, without changing anything.
+
+use super::Mirrors;
+use super::following::{TOPICS_AT_ONCE, notes};
+use super::source::{EARLIEST, Source, check};
+use crate::fetch_session::Key;
+use crate::first_few;
+use crate::host::MirrorHost;
+use crate::source::Cluster;
+use crate::topics::{Selection, Surveyor, missing_permissions};
+use coreline_cluster::controller::mirrors::Link;
+use coreline_formats::log::batch::{self, BatchError};
+use coreline_formats::protocol::codec::text;
+use coreline_io::{Clock, Monotonic};
+use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use kafka_protocol::messages::{DescribeLogDirsRequest, DescribeUserScramCredentialsRequest, FetchRequest, TopicName};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The rate that the estimate assumes without a throttle, in bytes per second.
+const ASSUMED_RATE: u64 = 100 << 20;
+const MIB: f64 = (1 << 20) as f64;
+/// How long the formats of partitions are checked, how many in one fetch, and with how many bytes of each.
+const FORMATS_WITHIN: Duration = Duration::from_secs(60);
+const FORMATS_AT_ONCE: usize = 32;
+const FORMAT_BYTES: i32 = 32 << 10;
+
+impl<H: MirrorHost> Mirrors<H> {
+    pub(super) async fn plan(
+        &self,
+        link: &Link,
+        source: &Source<H>,
+        cluster: &Cluster,
+        selection: &Selection,
+    ) -> Result<Vec<String>, String> {
+        // No link has the empty name, so each topic is either new or in conflict.
+        let survey = Surveyor::default().survey(&self.host.image(), "", selection, cluster);
+        let names: Vec<&str> = survey.changed.iter().map(|topic| topic.name.as_str()).collect();
+        let partitions: i64 = survey.changed.iter().map(|topic| i64::from(topic.partitions)).sum();
+        let mut lines = vec![
+            format!("Source: cluster {}, brokers: {}", cluster.id, cluster.brokers.len()),
+            format!("Topics to mirror: {}, partitions: {partitions}", names.len()),
+        ];
+        let rate = if link.throttle > 0 { link.throttle } else { ASSUMED_RATE };
+        lines.push(match size(source, cluster, &names.iter().copied().collect()).await? {
+            Some(bytes) => format!(
+                "First copy: {:.1} MiB for each replica, about {} s at {:.1} MiB/s",
+                bytes as f64 / MIB,
+                bytes.div_ceil(rate),
+                rate as f64 / MIB
+            ),
+            None => "First copy: the size is unknown without DESCRIBE on the source cluster".to_owned(),
+        });
+        match source.security(link.extras).await {
+            Ok(security) => {
+                let (acls, quotas) =
+                    (security.acls.map_or(0, |acls| acls.len()), security.quotas.map_or(0, |all| all.len()));
+                lines.push(format!("ACLs to copy: {acls}, quotas: {quotas}"));
+            }
+            Err(why) => lines.push(format!("ACLs and quotas cannot be copied: {why}")),
+        }
+        let mut unsupported: BTreeMap<String, Vec<String>> = BTreeMap::new();
+        for some in names.chunks(TOPICS_AT_ONCE) {
+            for (name, settings) in source.settings(some).await? {
+                for setting in settings.map(|settings| settings.unsupported).unwrap_or_default() {
+                    unsupported.entry(setting).or_default().push(name.clone());
+                }
+            }
+        }
+        lines.extend(
+            missing_permissions(link, selection, cluster)
+                .iter()
+                .map(|missing| format!("Missing permission: {missing}")),
+        );
+        lines.extend(notes(&survey.conflicts, &unsupported).iter().map(|note| format!("Left out: {note}")));
+        lines.extend(self.old_formats(source, cluster, &names).await);
+        lines.extend(scram_users(source).await);
+        lines.push(
+            "Never copied: SCRAM passwords, delegation tokens, broker and group settings, and what share groups have \
+             acknowledged beyond their start offsets"
+                .to_owned(),
+        );
+        Ok(lines)
+    }
+
+    /// Names the topics with records from before Kafka 0.11. The format of a log never goes back, so its first batch tells.
+    async fn old_formats(&self, source: &Source<H>, cluster: &Cluster, names: &[&str]) -> Vec<String> {
+        let (mut by_broker, mut unchecked) = (BTreeMap::<i32, Vec<(Key, i32)>>::new(), 0);
+        for (name, topic) in names.iter().filter_map(|name| Some((Arc::<str>::from(*name), cluster.topics.get(*name)?)))
+        {
+            unchecked += topic.leaders.len();
+            for (index, leader) in (0..).zip(&topic.leaders) {
+                by_broker.entry(leader.broker).or_default().push(((Arc::clone(&name), index), leader.epoch));
+            }
+        }
+        let (until, mut is_old, mut failure) = (self.host.runtime().now().plus(FORMATS_WITHIN), BTreeMap::new(), None);
+        for (broker, partitions) in by_broker {
+            failure = self.read_formats(source, (broker, &partitions), until, &mut is_old).await.err().or(failure);
+        }
+        unchecked -= is_old.len();
+        let mut old: Vec<String> =
+            is_old.iter().filter(|(_, is_old)| **is_old).map(|(key, _)| key.0.to_string()).collect();
+        old.dedup();
+        let found = (!old.is_empty()).then(|| {
+            format!("Left out: these topics stop at records of a format before Kafka 0.11: {}", first_few(&old, ", "))
+        });
+        let unchecked = (unchecked > 0).then(|| {
+            let why = failure.unwrap_or_else(|| "the source did not return their records".to_owned());
+            format!("Not checked: the record format of {unchecked} partitions; {why}")
+        });
+        found.into_iter().chain(unchecked).collect()
+    }
+
+    /// Notes for the partitions of one leader whether their first batch has an old format.
+    async fn read_formats(
+        &self,
+        source: &Source<H>,
+        (broker, partitions): (i32, &[(Key, i32)]),
+        until: Monotonic,
+        is_old: &mut BTreeMap<Key, bool>,
+    ) -> Result<(), String> {
+        let mut starts = source.offsets(broker, partitions, EARLIEST).await?;
+        // Of the batches above the size limit, a response has only the first one. The others are requested again.
+        while let Some(first) = starts.keys().next().cloned() {
+            if self.host.runtime().now() >= until {
+                return Err(format!("the check was ended after {} s", FORMATS_WITHIN.as_secs()));
+            }
+            let topics = starts.iter().take(FORMATS_AT_ONCE).map(|((name, index), start)| {
+                let partition = FetchPartition::default().with_partition(*index).with_fetch_offset(*start);
+                let partitions = vec![partition.with_partition_max_bytes(FORMAT_BYTES)];
+                FetchTopic::default().with_topic(TopicName(text(name))).with_partitions(partitions)
+            });
+            let request = FetchRequest::default().with_max_bytes(FORMAT_BYTES * FORMATS_AT_ONCE as i32);
+            for topic in source.call(broker, &request.with_topics(topics.collect())).await?.responses {
+                for data in topic.partitions.iter().filter(|data| data.error_code == 0) {
+                    let key = (topic.topic.as_str().into(), data.partition_index);
+                    let records = data.records.as_deref().unwrap_or_default();
+                    if starts.get(&key).is_some_and(|start| !records.is_empty() || data.high_watermark <= *start) {
+                        starts.remove(&key);
+                        is_old.insert(key, matches!(batch::parse_header(records), Err(BatchError::Magic(0 | 1))));
+                    }
+                }
+            }
+            starts.remove(&first);
+        }
+        Ok(())
+    }
+}
+
+/// Names the users whose passwords must be set here.
+async fn scram_users<H: MirrorHost>(source: &Source<H>) -> Option<String> {
+    let listed = source.call_any(&DescribeUserScramCredentialsRequest::default().with_users(None)).await;
+    let listed =
+        listed.and_then(|found| check("DescribeUserScramCredentials", found.error_code).map(|()| found.results));
+    let users: Vec<String> = match listed {
+        Ok(users) => users.iter().map(|user| user.user.to_string()).collect(),
+        Err(why) => return Some(format!("Not checked: SCRAM users; {why}")),
+    };
+    (!users.is_empty()).then(|| {
+        format!(
+            "Left out: the SCRAM passwords of these users, which `coreline user` can set: {}",
+            first_few(&users, ", ")
+        )
+    })
+}
+
+/// Returns the size of the leaders' logs of some topics; `None` if the source does not tell it.
+async fn size<H: MirrorHost>(
+    source: &Source<H>,
+    cluster: &Cluster,
+    names: &BTreeSet<&str>,
+) -> Result<Option<u64>, String> {
+    let mut bytes = 0u64;
+    for broker in cluster.brokers.keys() {
+        let dirs = source.call(*broker, &DescribeLogDirsRequest::default().with_topics(None)).await?.results;
+        if dirs.is_empty() {
+            return Ok(None);
+        }
+        for topic in dirs.iter().flat_map(|dir| &dir.topics).filter(|topic| names.contains(topic.name.as_str())) {
+            let leads = |index| cluster.leader(&topic.name, index).is_some_and(|leader| leader.broker == *broker);
+            for log in topic.partitions.iter().filter(|log| !log.is_future_key && leads(log.partition_index)) {
+                bytes = bytes.saturating_add(u64::try_from(log.partition_size).unwrap_or(0));
+            }
+        }
+    }
+    Ok(Some(bytes))
+}

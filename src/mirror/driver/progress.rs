@@ -1,0 +1,80 @@
+//! Gathers the progress of a mirror from all shards and brokers.
+
+use super::Mirrors;
+use super::messages::{MirrorCall, MirrorReply};
+use crate::host::MirrorHost;
+use crate::report;
+use coreline_cluster::controller::CommandError;
+use coreline_cluster::controller::commands::find_link;
+use coreline_formats::ids::BrokerId;
+use coreline_formats::protocol::mirror::{DescribeMirrorRequest, MirrorRow, Progress};
+use coreline_shards::ShardId;
+use futures_util::future::join_all;
+use kafka_protocol::protocol::Request;
+use std::rc::Rc;
+use std::time::Duration;
+
+/// How long another broker may take to report.
+const TIMEOUT: Duration = Duration::from_secs(3);
+
+impl<H: MirrorHost> Mirrors<H> {
+    pub(crate) async fn progress_of_node(self: &Rc<Self>, name: &str) -> Progress {
+        let calls = (0..=self.host.last_shard().0)
+            .map(|shard| self.call(ShardId(shard), MirrorCall::Progress(name.to_owned())));
+        let mut progress = Progress::default();
+        for reply in join_all(calls).await {
+            if let Some(MirrorReply::Progress(part)) = reply {
+                progress.add(part);
+            }
+        }
+        progress
+    }
+
+    /// Sends a request to another broker of this cluster.
+    pub(super) async fn ask<Q: Request>(
+        &self,
+        broker: BrokerId,
+        request: &Q,
+        timeout: Duration,
+    ) -> Result<Q::Response, String> {
+        let response = self.host.call_broker(broker, 0, request, timeout).await;
+        response.map_err(|error| format!("broker {broker} did not respond: {error}"))
+    }
+
+    /// A broker that does not respond is named among the problems.
+    pub(super) async fn progress_of_cluster(self: &Rc<Self>, name: &str) -> Progress {
+        let request = DescribeMirrorRequest { name: name.to_owned(), is_local: true, ..Default::default() };
+        let of_broker = async |broker: BrokerId| {
+            if broker == self.host.node_id() {
+                return Ok(self.progress_of_node(name).await);
+            }
+            let response = self.ask(broker, &request, TIMEOUT).await?;
+            response.error_message.map_or(Ok(response.local), |why| Err(format!("broker {broker}: {why}")))
+        };
+        let mut progress = Progress::default();
+        for part in join_all(self.host.active_brokers().into_iter().map(of_broker)).await {
+            match part {
+                Ok(part) => progress.add(part),
+                Err(why) => progress.problems.push(why),
+            }
+        }
+        progress
+    }
+
+    pub(super) async fn describe(self: &Rc<Self>, name: &str) -> Result<MirrorRow, CommandError> {
+        find_link(&self.host.image(), name)?;
+        let progress = self.progress_of_cluster(name).await;
+        let image = self.host.image();
+        Ok(report::describe(&image, name, find_link(&image, name)?, progress))
+    }
+
+    /// Describes one mirror, or all if `name` is empty.
+    pub(crate) async fn describe_all(self: &Rc<Self>, name: &str) -> Result<Vec<MirrorRow>, CommandError> {
+        if !name.is_empty() {
+            return Ok(vec![Box::pin(self.describe(name)).await?]);
+        }
+        let names: Vec<String> = self.host.image().mirrors.links.keys().cloned().collect();
+        // One that is deleted meanwhile is left out.
+        Ok(join_all(names.iter().map(|name| self.describe(name))).await.into_iter().flatten().collect())
+    }
+}

@@ -1,0 +1,117 @@
+//! Begins and ends a [reversal](crate::reversal). Once it has begun, it completes without the request and
+//! without the source: one broker of the cluster also ends rewinds.
+
+use super::Mirrors;
+use super::actions::{Caller, invalid, link_of};
+use super::commands::{SUBMIT_TIMEOUT_MS, submit};
+use crate::copies::Copies;
+use crate::host::MirrorHost;
+use crate::topics::Selection;
+use crate::{first_few, reversal};
+use coreline_cluster::controller::CommandError;
+use coreline_cluster::controller::commands::MirrorCommand;
+use coreline_cluster::controller::mirrors::TopicState;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::protocol::mirror::{Action, AlterMirrorRequest, Appended, DescribeMirrorResponse};
+use coreline_io::Clock;
+use std::rc::Rc;
+use std::time::Duration;
+
+const POLL: Duration = Duration::from_millis(100);
+
+impl<H: MirrorHost> Mirrors<H> {
+    /// Describes the topics, ACLs and quotas that are or were mirrored from a cluster.
+    pub(crate) async fn origins(&self, cluster_id: &str) -> Result<DescribeMirrorResponse, CommandError> {
+        self.host.catch_up(SUBMIT_TIMEOUT_MS).await?;
+        let image = self.host.image();
+        let (origins, copies) =
+            (reversal::origins(&image, cluster_id), Appended(Copies::of(&image, cluster_id).encode()));
+        Ok(DescribeMirrorResponse { origins, copies, ..Default::default() })
+    }
+
+    pub(super) async fn reverse(
+        self: &Rc<Self>,
+        request: &AlterMirrorRequest,
+        caller: Caller<'_>,
+    ) -> Result<Vec<String>, CommandError> {
+        let (host, name) = (&*self.host, request.name.as_str());
+        let until = host.runtime().now().plus(Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0)));
+        let mut messages = self.begin_reversal(request, caller).await?;
+        let mut obstacle = None;
+        while host.image().mirrors.topics_of(name).any(|(_, topic)| topic.state == TopicState::Rewinding) {
+            if host.runtime().now() >= until || host.shutdown().is_requested() || (caller.is_gone)() {
+                let problems = self.describe(name).await?.problems;
+                let why = obstacle.or(problems.into_iter().next()).unwrap_or("not all leaders are done".to_owned());
+                let message = format!(
+                    "The reversal is not complete yet: {why}. The topics are read-only, and the brokers continue. See \
+                     `coreline mirror describe {name}`."
+                );
+                return Err(CommandError::new(ErrorCode::RequestTimedOut, message));
+            }
+            host.runtime().sleep(POLL).await;
+            obstacle = self.end_rewinds(name).await.err();
+        }
+        let (image, mut count) = (host.image(), 0);
+        for (id, topic) in image.mirrors.topics_of(name).filter(|(_, t)| !t.rewinds.is_empty()) {
+            let Some(local) = image.topic_by_id(id).filter(|_| topic.state != TopicState::Promoted) else { continue };
+            messages.extend(reversal::set_aside(&local.name, topic));
+            count += 1;
+        }
+        messages.push(format!("Reversed topics: {count}"));
+        Ok(messages)
+    }
+
+    /// Returns why some topics are left out.
+    async fn begin_reversal(
+        &self,
+        request: &AlterMirrorRequest,
+        caller: Caller<'_>,
+    ) -> Result<Vec<String>, CommandError> {
+        let (name, mut link) = (request.name.as_str(), link_of(request));
+        let (source, cluster) = self.connect(name, &mut link).await?;
+        let selection = Selection::of(&link).map_err(invalid)?;
+        let (topic, _) = selection.topics(&cluster).next().ok_or_else(|| invalid("No topic of the source matches."))?;
+        let origins = source.origins(&self.host.image().cluster_id, &[topic]).await.map_err(invalid)?;
+        let origins = origins.ok_or_else(|| invalid("Only a mirror between two Coreline clusters can be reversed."))?;
+        let image = self.host.image();
+        let (topics, refusals) = reversal::reversible(&image, &selection, &cluster, &origins.origins);
+        let has_begun = image.mirrors.links.get(name).is_some_and(|known| known.source_cluster_id == cluster.id)
+            && image.mirrors.topics_of(name).any(|(_, t)| !t.rewinds.is_empty() && t.state != TopicState::Promoted);
+        if !topics.is_empty() {
+            self.check_rights(&link, (&source, &cluster), caller.rights).await?;
+            caller.check_waits()?;
+            submit(&*self.host, name, MirrorCommand::Reverse(Box::new(link), topics)).await?;
+        } else if !has_begun && !refusals.is_empty() {
+            return Err(invalid(format!("There is nothing to reverse. {}.", first_few(&refusals, "; "))));
+        } else if !has_begun {
+            return Err(invalid(format!(
+                "There is nothing to reverse: {} has no mirror with topics that are writable here. Send the command to the \
+                 former source, with the promoted cluster in --from. If its mirror was deleted, delete the topics here and use \
+                 `coreline mirror create`.",
+                request.source
+            )));
+        }
+        Ok(refusals)
+    }
+
+    /// Rewinds the group offsets of the topics whose partitions are all rewound, and lets these topics follow the source.
+    pub(super) async fn end_rewinds(self: &Rc<Self>, name: &str) -> Result<(), String> {
+        let (image, mut ids, mut topics) = (self.host.image(), Vec::new(), Vec::new());
+        for (id, topic) in image.mirrors.topics_of(name).filter(|(_, topic)| topic.state == TopicState::Rewinding) {
+            if topic.rewinds.iter().all(|rewind| rewind.is_done) {
+                ids.push(id);
+                let is_truncated = topic.rewinds.iter().any(|rewind| !rewind.copies.is_empty());
+                topics.extend(image.topic_by_id(id).filter(|_| is_truncated).map(|local| local.name.to_string()));
+            }
+        }
+        if !topics.is_empty() {
+            let (action, name) = (Action::RewindOffsets as i8, name.to_owned());
+            let request = AlterMirrorRequest { action, name, topics, ..Default::default() };
+            self.commit_on_all_brokers(&request).await.map_err(|why| format!("cannot rewind group offsets: {why}"))?;
+        }
+        if !ids.is_empty() {
+            submit(&*self.host, name, MirrorCommand::EndRewind(ids)).await.map_err(|error| error.message)?;
+        }
+        Ok(())
+    }
+}

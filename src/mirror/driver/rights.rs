@@ -1,0 +1,134 @@
+//! Copies ACLs and quotas, and checks before a mirror begins that its ACLs will protect its topics and harm nobody here.
+
+use super::Mirrors;
+use super::actions::invalid;
+use super::commands::submit;
+use super::following::Leftovers;
+use super::source::{Source, all_acls};
+use crate::copies::{Copies, keep_for_topics_that_stayed};
+use crate::first_few;
+use crate::host::MirrorHost;
+use crate::lockout::{Guard, NOT_ENFORCED, acls_after, lockout_message, spare_cluster};
+use crate::source::Cluster;
+use crate::topics::Selection;
+use coreline_cluster::controller::CommandError;
+use coreline_cluster::controller::commands::{MirrorCommand, SourceSecurity, security_records};
+use coreline_cluster::controller::mirrors::{Copied, Link};
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::BrokerId;
+use coreline_formats::protocol::codec::text;
+use coreline_security::Resource;
+use coreline_security::acl::Operation;
+use coreline_security::authorizer::Rights;
+use futures_util::future::join_all;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How long another broker may take to say whether it has an authorizer.
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+impl<H: MirrorHost> Mirrors<H> {
+    /// Returns the ACLs and quotas of the source, and which of them came from here.
+    async fn read_rights(&self, link: &Link, source: &Source<H>, cluster: &Cluster) -> Result<SourceSecurity, String> {
+        if !link.extras.acls && !link.extras.quotas {
+            return Ok(SourceSecurity::default());
+        }
+        let (own_id, selection) = (self.host.image().cluster_id.clone(), Selection::of(link)?);
+        // Any topic tells whether the source is Coreline, but the mirror needs permissions only for those that it selects.
+        let selects_any = selection.topics(cluster).next().is_some();
+        let topics = selection.topics(cluster).map(|(name, _)| name).chain(cluster.topics.keys());
+        let topics: Vec<&str> = topics.take(10).map(String::as_str).collect();
+        let copies = async || match source.origins(&own_id, &topics).await {
+            Ok(found) => Copies::decode(&found.unwrap_or_default().copies.0),
+            // A mirror that copies only quotas need not have the permission to ask.
+            Err(_) if !link.extras.acls || !selects_any && !source.is_known_as_coreline() => Ok(Copies::default()),
+            Err(why) => Err(why),
+        };
+        // Before and after, because the source may copy or remove one in between.
+        let (before, mut security, after) = (copies().await?, source.security(link.extras).await?, copies().await?);
+        before.add_to(&mut security);
+        after.add_to(&mut security);
+        let image = self.host.image();
+        if !security.handed_over.is_empty() {
+            let here = image.topics().map(|topic| &*topic.name).collect();
+            let selected = selection.topics(cluster).map(|(name, _)| name.as_str()).collect();
+            keep_for_topics_that_stayed(&mut security, &here, &selected);
+        }
+        // A controller of an older version does not know of echoes.
+        let echoes = &security.echoes;
+        if let Some(acls) = &mut security.acls {
+            acls.retain(|acl| image.security.acls.contains(acl) || !echoes.contains(&Copied::Acl(acl.clone())));
+        }
+        Ok(security)
+    }
+
+    pub(super) async fn follow_rights(
+        &self,
+        (name, link): (&str, &Link),
+        (source, cluster): (&Source<H>, &Cluster),
+        left: &mut Leftovers,
+    ) -> Result<(), String> {
+        let mut security = self.read_rights(link, source, cluster).await?;
+        let (image, guard) = (self.host.image(), Guard::of(self.host.config()));
+        if guard.is_none() && security.acls.as_ref().is_some_and(|acls| !acls.is_empty()) {
+            left.notes.push(format!("broker {} {NOT_ENFORCED}", self.host.node_id()));
+        }
+        if security_records(&image, name, &security).is_empty() {
+            return Ok(());
+        }
+        if let Some(why) = guard.and_then(|guard| guard.locked_out(&image, &acls_after(&image, name, &security))) {
+            left.failures.push(format!("the ACLs on the cluster resource are not copied, because {why}"));
+            spare_cluster(&image, &mut security);
+        }
+        if !security_records(&image, name, &security).is_empty() {
+            submit(&*self.host, name, MirrorCommand::FollowSecurity(security)).await.map_err(|error| error.message)?;
+        }
+        Ok(())
+    }
+
+    /// Checks this cluster for a new link. `operator` are the rights of the client that asks for it. Returns warnings.
+    pub(super) async fn check_rights(
+        &self,
+        link: &Link,
+        (source, cluster): (&Source<H>, &Cluster),
+        operator: &Rights,
+    ) -> Result<Vec<String>, CommandError> {
+        let refuse = |why: String| Err(invalid(format!("The mirror is refused, because {why}, or use --no-acls.")));
+        let security = match self.read_rights(link, source, cluster).await {
+            Ok(security) if security.acls.as_ref().is_some_and(|acls| !acls.is_empty()) => security,
+            Err(why) if link.extras.acls => return refuse(format!("{why}. Correct that and try again")),
+            _ => return Ok(Vec::new()),
+        };
+        let (guard, me) = (Guard::of(self.host.config()), self.host.node_id());
+        let Some(guard) = guard else { return refuse(format!("broker {me} {NOT_ENFORCED}")) };
+        let others = self.host.active_brokers().into_iter().filter(|broker| *broker != me);
+        if let Some(broker) =
+            join_all(others.map(|broker| self.lacks_authorizer(broker))).await.into_iter().flatten().next()
+        {
+            return refuse(format!("broker {broker} {NOT_ENFORCED}"));
+        }
+        // No link has the empty name, so this only adds ACLs.
+        let image = self.host.image();
+        let after = Arc::new(acls_after(&image, "", &security));
+        let loses_alter = !operator.with_acls(&after).sees(Operation::Alter, Resource::Cluster);
+        let harm =
+            guard.locked_out(&image, &after).or_else(|| loses_alter.then(|| lockout_message("you", Operation::Alter)));
+        if let Some(why) = harm.or_else(|| guard.closed_topics(&image, &after)) {
+            return refuse(why);
+        }
+        let names =
+            Selection::of(link).map_err(invalid)?.topics(cluster).map(|(name, _)| name.clone()).collect::<Vec<_>>();
+        let open: Vec<String> = names.into_iter().filter(|name| guard.is_open(&after, name)).collect();
+        Ok(Vec::from_iter((!open.is_empty()).then(|| {
+            let topics = first_few(&open, ", ");
+            format!("Warning: allow.everyone.if.no.acl.found lets any client here use these topics, which have no ACL: {topics}")
+        })))
+    }
+
+    /// A broker without an authorizer says so to anyone. One that does not respond is taken to be like this one.
+    async fn lacks_authorizer(&self, broker: BrokerId) -> Option<BrokerId> {
+        let request = all_acls().with_resource_name_filter(Some(text("-")));
+        let response = self.host.call_broker(broker, 1, &request, TIMEOUT).await.ok()?;
+        (response.error_code == ErrorCode::SecurityDisabled.code()).then_some(broker)
+    }
+}

@@ -1,0 +1,208 @@
+//! One mirror on one shard: the partitions that the shard leads, and the tasks that work on them.
+
+use super::fetch_memory::FetchMemory;
+use super::offsets_state::OffsetsState;
+use super::partition::{Duty, Partition};
+use super::source::Source;
+use super::throttle::Throttle;
+use crate::host::MirrorHost;
+use crate::metrics::MirrorTotals;
+use crate::pace::Pace;
+use coreline_cluster::controller::ClusterImage;
+use coreline_cluster::controller::commands::MirrorCommand;
+use coreline_cluster::controller::mirrors::{Link, LinkState, TopicState};
+use coreline_formats::ids::{PartitionId, TopicId};
+use coreline_formats::protocol::mirror::Progress;
+use coreline_io::sync::Notify;
+use coreline_io::{Clock, Monotonic, TaskGroup, Tasks};
+use futures_util::future::{LocalBoxFuture, select};
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// A problem is reported for this long after it last occurred. One that lasts occurs more often.
+const PROBLEM_SHOWN_FOR: Duration = Duration::from_secs(25);
+/// Limits on the number of problems, and on the bytes of each: their texts may quote the source.
+const PROBLEMS_MAX: usize = 10;
+const PROBLEM_BYTES_MAX: usize = 1000;
+
+/// See the [module](self). Lives until the link is deleted, or gets another address or other security settings.
+pub(super) struct Running<H: MirrorHost> {
+    pub(super) host: Rc<H>,
+    pub(super) name: String,
+    pub(super) source: Source<H>,
+    partitions: RefCell<BTreeMap<PartitionId, Rc<Partition>>>,
+    /// The brokers of the source that have a fetcher.
+    pub(super) fetchers: RefCell<BTreeSet<i32>>,
+    pub(super) memory: Rc<FetchMemory>,
+    /// Notified when a partition begins again, or there is a new verdict.
+    pub(super) has_work: Notify,
+    /// Stops and warnings to submit. One that is lost is found again, because its partition appends nothing meanwhile.
+    pub(super) verdicts: RefCell<BTreeMap<TopicId, MirrorCommand>>,
+    pub(super) throttle: Throttle,
+    /// It outlives the fetchers, which end after an error.
+    pub(super) pace: Cell<Pace>,
+    pub(super) copied_bytes: Cell<u64>,
+    problems: RefCell<BTreeMap<String, Monotonic>>,
+    /// What is not mirrored, as of the last look at the source.
+    pub(super) notes: RefCell<Vec<String>>,
+    /// Promoted topics that the source has written to: the number of such partitions, and of offsets.
+    pub(super) written_at_source: RefCell<BTreeMap<TopicId, (u64, i64)>>,
+    pub(super) offsets: OffsetsState,
+    has_ended: Cell<bool>,
+    ended: Notify,
+}
+
+impl<H: MirrorHost> Running<H> {
+    pub(super) fn start(host: &Rc<H>, memory: &Rc<FetchMemory>, name: &str, link: &Link) -> Result<Rc<Self>, String> {
+        let this = Rc::new(Self {
+            host: Rc::clone(host),
+            name: name.to_owned(),
+            source: Source::new(&**host, name, link)?,
+            partitions: RefCell::default(),
+            fetchers: RefCell::default(),
+            memory: Rc::clone(memory),
+            has_work: Notify::default(),
+            verdicts: RefCell::default(),
+            throttle: Throttle::default(),
+            pace: Cell::default(),
+            copied_bytes: Cell::new(0),
+            problems: RefCell::default(),
+            notes: RefCell::default(),
+            written_at_source: RefCell::default(),
+            offsets: OffsetsState::new(),
+            has_ended: Cell::new(false),
+            ended: Notify::default(),
+        });
+        this.spawn("mirror routes", Box::pin(Rc::clone(&this).keep_routing()));
+        this.spawn("mirror leaders", Box::pin(Rc::clone(&this).keep_checking_leaders()));
+        this.spawn("mirror seals", Box::pin(Rc::clone(&this).keep_sealing()));
+        this.spawn("mirror rewinds", Box::pin(Rc::clone(&this).keep_rewinding()));
+        this.spawn("mirror health", Box::pin(Rc::clone(&this).keep_reporting()));
+        Ok(this)
+    }
+
+    /// Runs a task until the mirror ends.
+    pub(super) fn spawn(self: &Rc<Self>, name: &'static str, task: LocalBoxFuture<'static, ()>) {
+        let this = Rc::clone(self);
+        drop(self.host.runtime().spawn(TaskGroup::Replication, name, async move {
+            if !this.has_ended.get() {
+                select(this.ended.notified(), task).await;
+            }
+        }));
+    }
+
+    pub(super) fn end(&self) {
+        self.has_ended.set(true);
+        self.ended.notify_all();
+    }
+
+    /// Returns the partitions that are `wanted`, those of a topic together.
+    pub(super) fn select(&self, wanted: impl Fn(&Partition) -> bool) -> Vec<Rc<Partition>> {
+        self.partitions.borrow().values().filter(|partition| wanted(partition)).cloned().collect()
+    }
+
+    pub(super) fn begin_again(&self, partition: &Partition) {
+        partition.begin_again();
+        self.has_work.notify_all();
+    }
+
+    /// Begins again after an error. Even one that is routine is reported if the partition does not advance for a while.
+    pub(super) fn retry(&self, partition: &Partition, why: String) {
+        partition.note_failure(why);
+        self.begin_again(partition);
+    }
+
+    /// Reports a problem in `describe`, and logs it unless it is known.
+    pub(super) fn note_problem(&self, mut why: String) {
+        let (now, mut problems) = (self.host.runtime().now(), self.problems.borrow_mut());
+        why.truncate(why.floor_char_boundary(PROBLEM_BYTES_MAX));
+        problems.retain(|_, at| now.since(*at) < PROBLEM_SHOWN_FOR);
+        if !problems.contains_key(&why) {
+            if problems.len() >= PROBLEMS_MAX {
+                return;
+            }
+            tracing::warn!(target: "coreline_broker::mirror::running", mirror = self.name, problem = why, "the mirror will retry");
+        }
+        problems.insert(why, now);
+    }
+
+    /// Takes over from the metadata which partitions this shard leads, and their duties.
+    pub(super) async fn follow_image(&self, image: &ClusterImage, link: &Link) {
+        let (host, node) = (&*self.host, self.host.node_id());
+        let cores = u16::try_from(host.shards()).expect("shards are counted in 16 bits");
+        let (mut led, mut total, mut own, mut has_work) = (BTreeMap::new(), 0u128, 0u128, false);
+        for (id, mirrored) in image.mirrors.topics_of(&self.name) {
+            let duty = match mirrored.state {
+                TopicState::Promoted => continue,
+                TopicState::Rewinding => Duty::Rewind,
+                TopicState::Promoting => Duty::Seal,
+                TopicState::Stopped(_) => Duty::Stop,
+                TopicState::Mirroring if link.state == LinkState::Active => Duty::Copy,
+                TopicState::Mirroring => Duty::Pause,
+            };
+            let Some(topic) = image.topic_by_id(id).filter(|_| image.is_active(node)) else { continue };
+            total += if duty == Duty::Copy { topic.partitions.len() as u128 } else { 0 };
+            for (id, partition) in topic.partitions_on(node, host.id().0, cores).filter(|(_, p)| p.leader == node) {
+                let known =
+                    self.partitions.borrow().get(&id).filter(|known| known.epoch == partition.leader_epoch).cloned();
+                let partition = known.unwrap_or_else(|| {
+                    let key = (Arc::clone(&topic.name), id.index.0);
+                    Rc::new(Partition::new(id, key, partition.leader_epoch, host.runtime().now(), mirrored.since_ms))
+                });
+                has_work |= partition.set_duty(duty, host.runtime().now());
+                own += u128::from(duty == Duty::Copy);
+                led.insert(id, partition);
+            }
+            host.runtime().yield_if_due().await;
+        }
+        for (id, before) in self.partitions.replace(led) {
+            if !self.partitions.borrow().get(&id).is_some_and(|now| Rc::ptr_eq(now, &before)) {
+                before.set_duty(Duty::None, host.runtime().now());
+            }
+        }
+        let rate = u64::try_from((u128::from(link.throttle) * own).div_ceil(total.max(1))).unwrap_or(u64::MAX);
+        self.throttle.set_even(rate, host.runtime().now());
+        if has_work {
+            self.has_work.notify_all();
+        }
+    }
+
+    pub(super) async fn progress(&self) -> Progress {
+        let (host, runtime, mut progress) = (&self.host, self.host.runtime(), Progress::default());
+        let now = runtime.now();
+        for partition in self.select(|_| true) {
+            let ends = host.end_offsets(partition.id);
+            if ends.is_none() {
+                host.start_load(partition.id);
+            }
+            progress.partitions.push((partition.id.topic.0, partition.row(ends, now)));
+            runtime.yield_if_due().await;
+        }
+        let problems = self.problems.borrow();
+        let recent = problems.iter().filter(|(_, at)| now.since(**at) < PROBLEM_SHOWN_FOR).map(|(why, _)| why);
+        progress.problems = recent.chain(&*self.notes.borrow()).chain(&*self.offsets.note.borrow()).cloned().collect();
+        progress.written_at_source =
+            self.written_at_source.borrow().iter().map(|(id, (_, offsets))| (id.0, *offsets)).collect();
+        progress
+    }
+
+    pub(super) async fn totals(&self, pause: &impl AsyncFn()) -> MirrorTotals {
+        let (image, now) = (self.host.image(), self.host.runtime().now());
+        let mut totals = MirrorTotals { bytes: self.copied_bytes.get(), ..MirrorTotals::default() };
+        for partition in self.select(|_| true) {
+            let ends = self.host.end_offsets(partition.id);
+            let row = partition.row(ends, now);
+            totals.add_lag(&partition.key.0, (row.lag().unsigned_abs(), row.lag_ms.unsigned_abs()));
+            let has_warning = image.mirrors.topic(partition.id.topic).is_some_and(|topic| topic.warning.is_some());
+            *totals.states.entry(if has_warning { "warning" } else { partition.state(ends) }).or_default() += 1;
+            pause().await;
+        }
+        totals
+            .states
+            .insert("written_at_source", self.written_at_source.borrow().values().map(|(count, _)| count).sum());
+        totals
+    }
+}

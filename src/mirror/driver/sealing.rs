@@ -1,0 +1,58 @@
+//! Prepares partitions for their promotion: aborts the transactions that are still open, and resets each producer of the
+//! source whose id a producer of this cluster may have, too. Both take one marker, which replicates like any batch.
+
+use super::partition::{Duty, Partition, Step};
+use super::running::Running;
+use crate::host::MirrorHost;
+use coreline_formats::log::synthetic_batches::{ENDED, end_markers};
+use coreline_io::Clock;
+use coreline_store::{AppendError, MirroredBatches};
+use futures_util::stream::{self, StreamExt};
+use std::rc::Rc;
+use std::time::Duration;
+
+/// Partitions that are sealed at the same time share group commits.
+const AT_ONCE: usize = 1024;
+const RETRY: Duration = Duration::from_millis(100);
+
+impl<H: MirrorHost> Running<H> {
+    pub(super) async fn keep_sealing(self: Rc<Self>) {
+        loop {
+            let has_work = self.has_work.notified();
+            let waiting = self.select(|partition| partition.awaits(Duty::Seal));
+            if waiting.is_empty() {
+                has_work.await;
+                continue;
+            }
+            let one = async |partition: Rc<Partition>| {
+                if let Err(error) = self.seal(&partition).await {
+                    self.note_problem(format!(
+                        "cannot promote {}-{}: {}",
+                        partition.key.0, partition.key.1, error.message
+                    ));
+                }
+            };
+            stream::iter(waiting).for_each_concurrent(AT_ONCE, one).await;
+            self.host.runtime().sleep(RETRY).await;
+        }
+    }
+
+    async fn seal(&self, partition: &Partition) -> Result<(), AppendError> {
+        let (host, id) = (&self.host, partition.id);
+        let after = host.load_end_offsets(id).await?.log_end;
+        let early = self.host.look(|image| image.mirrors.early_producer_ids.unwrap_or(0));
+        let mut producers = host.producers(id).await?;
+        producers.retain(|p| p.current_txn_start_offset.0 >= 0 || p.producer_id.0 < early && p.producer_epoch != ENDED);
+        if !partition.awaits(Duty::Seal) || self.host.is_moving(id) {
+            return Ok(());
+        }
+        if !producers.is_empty() {
+            let (ids, now_ms): (Vec<_>, _) =
+                (producers.iter().map(|p| p.producer_id).collect(), self.host.runtime().wall_ms());
+            let batches = end_markers(&ids, after.0, partition.epoch, now_ms).collect();
+            host.append(id, MirroredBatches { after, batches }, now_ms).await?;
+        }
+        partition.step.replace(Step::Sealed);
+        Ok(())
+    }
+}

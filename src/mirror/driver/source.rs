@@ -1,0 +1,310 @@
+//! Requests to the source of a mirror, other than fetches. All of them only read.
+
+use crate::access;
+use crate::fetch_session::Key;
+use crate::host::Connections;
+use crate::host::MirrorHost;
+use crate::source::{Cluster, Settings, read_acls, read_quotas};
+use coreline_cluster::controller::commands::SourceSecurity;
+use coreline_cluster::controller::mirrors::{Extras, Link, SourceAccess};
+use coreline_config::Endpoint;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::protocol::codec::text;
+use coreline_formats::protocol::mirror::{DescribeMirrorRequest, DescribeMirrorResponse, source_version};
+use coreline_security::settings::ClientSecurity;
+use futures_util::future::try_join_all;
+use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
+use kafka_protocol::messages::{
+    DescribeAclsRequest, DescribeClientQuotasRequest, DescribeConfigsRequest, ListOffsetsRequest, MetadataRequest,
+    TopicName,
+};
+use kafka_protocol::protocol::Request;
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How long the source may take for a response.
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// How many brokers are asked for metadata before the source counts as unreachable.
+const ATTEMPTS_MAX: usize = 4;
+/// The timestamps with which ListOffsets asks for the log start offset and for the high watermark.
+pub(super) const EARLIEST: i64 = -2;
+pub(super) const LATEST: i64 = -1;
+/// Kafka's number of the resource type of topics, and the number that stands for any value in an ACL filter.
+const TOPIC: i8 = 2;
+const ANY: i8 = 1;
+
+/// Which topics to list.
+#[derive(Clone, Copy)]
+pub(super) enum Listing<'a> {
+    Named(&'a [Arc<str>]),
+    All,
+    /// All, and what the mirror may do with them.
+    WithPermissions,
+}
+
+/// The connections of one shard to a source.
+pub(super) struct Source<H: MirrorHost> {
+    peers: H::Connections,
+    access: SourceAccess,
+    /// Empty while a new link is being checked.
+    cluster_id: String,
+    bootstrap: Vec<Endpoint>,
+    brokers: RefCell<BTreeMap<i32, Endpoint>>,
+    /// Selects the broker for requests that any can answer. It moves on after each failure.
+    turn: Cell<usize>,
+    is_coreline: Cell<Option<bool>>,
+}
+
+/// Returns an error for a code of the source, unless that means success.
+pub(super) fn check(what: &str, code: i16) -> Result<(), String> {
+    match ErrorCode::from_code(code) {
+        Some(ErrorCode::None) => Ok(()),
+        Some(code) => Err(format!("the source refused {what} with {}", code.name())),
+        None => Err(format!("the source refused {what} with error {code}")),
+    }
+}
+
+pub(super) fn version<Q: Request>() -> i16 {
+    source_version(Q::KEY).expect("each request to a source has a schema for its response")
+}
+
+fn all_settings_of(topic: &str) -> DescribeConfigsResource {
+    let resource = DescribeConfigsResource::default().with_resource_type(TOPIC);
+    resource.with_resource_name(text(topic)).with_configuration_keys(None)
+}
+
+/// Returns a request for all ACLs.
+pub(super) fn all_acls() -> DescribeAclsRequest {
+    DescribeAclsRequest::default()
+        .with_resource_type_filter(ANY)
+        .with_resource_name_filter(None)
+        .with_pattern_type_filter(ANY)
+        .with_principal_filter(None)
+        .with_host_filter(None)
+        .with_operation(ANY)
+        .with_permission_type(ANY)
+}
+
+/// The request must not create a topic: a mirror never changes its source.
+fn metadata_request(listing: Listing<'_>) -> MetadataRequest {
+    let topic = |name: &Arc<str>| MetadataRequestTopic::default().with_name(Some(TopicName(text(name))));
+    let topics = if let Listing::Named(names) = listing { Some(names.iter().map(topic).collect()) } else { None };
+    let has_permissions = matches!(listing, Listing::WithPermissions);
+    MetadataRequest::default()
+        .with_topics(topics)
+        .with_allow_auto_topic_creation(false)
+        .with_include_cluster_authorized_operations(has_permissions)
+        .with_include_topic_authorized_operations(has_permissions)
+}
+
+/// The Kerberos library takes its keytab and its tickets from the environment of the process, whatever the settings name.
+fn check_kerberos(security: &ClientSecurity) -> Result<(), String> {
+    let kerberos = security.login.as_ref().and_then(|login| login.kerberos.as_ref());
+    for (name, file) in kerberos.iter().flat_map(|kerberos| kerberos.environment()) {
+        if !std::env::var(name).is_ok_and(|set| set.trim_start_matches("FILE:") == file.trim_start_matches("FILE:")) {
+            return Err(format!(
+                "sasl.jaas.config of the source: start every broker with {name} set to the file that it names"
+            ));
+        }
+    }
+    Ok(())
+}
+
+impl<H: MirrorHost> Source<H> {
+    pub(super) fn new(host: &H, name: &str, link: &Link) -> Result<Self, String> {
+        let (bootstrap, security) = access::read(&link.access)?;
+        check_kerberos(&security)?;
+        let peers = host.connections(security, format!("coreline-mirror-{name}"));
+        let (access, cluster_id) = (link.access.clone(), link.source_cluster_id.clone());
+        Ok(Self {
+            peers,
+            access,
+            cluster_id,
+            bootstrap,
+            brokers: RefCell::default(),
+            turn: Cell::new(0),
+            is_coreline: Cell::new(None),
+        })
+    }
+
+    /// Asks another broker for metadata from now on.
+    pub(super) fn ask_next(&self) {
+        self.turn.set(self.turn.get() + 1);
+    }
+
+    /// Returns true if a link still has the settings of these connections.
+    pub(super) fn is_of(&self, link: &Link) -> bool {
+        self.access == link.access && self.cluster_id == link.source_cluster_id
+    }
+
+    fn address(&self, broker: i32) -> Result<Endpoint, String> {
+        self.brokers.borrow().get(&broker).cloned().ok_or_else(|| format!("broker {broker} of the source is offline"))
+    }
+
+    /// Opens a connection for one fetcher.
+    pub(super) async fn open(&self, broker: i32) -> Result<<H::Connections as Connections>::Own, String> {
+        let to = self.address(broker)?;
+        self.peers.open(&to, TIMEOUT).await.map_err(|error| format!("cannot reach the source: {error}"))
+    }
+
+    pub(super) async fn call<Q: Request>(&self, broker: i32, request: &Q) -> Result<Q::Response, String> {
+        self.call_at(&self.address(broker)?, request).await
+    }
+
+    async fn call_at<Q: Request>(&self, to: &Endpoint, request: &Q) -> Result<Q::Response, String> {
+        let called = self.peers.call(to, version::<Q>(), request, TIMEOUT).await;
+        called.map_err(|error| format!("the request to the source at {to} failed: {error}"))
+    }
+
+    pub(super) async fn call_any<Q: Request>(&self, request: &Q) -> Result<Q::Response, String> {
+        let all: Vec<Endpoint> = self.bootstrap.iter().chain(self.brokers.borrow().values()).cloned().collect();
+        let mut failure = None;
+        for turn in (self.turn.get()..).take(all.len().min(ATTEMPTS_MAX)) {
+            match self.call_at(&all[turn % all.len()], request).await {
+                Ok(response) => return Ok(response),
+                Err(why) => drop(failure.get_or_insert(why)),
+            }
+            self.turn.set(turn + 1);
+        }
+        Err(failure.expect("there is a bootstrap server"))
+    }
+
+    /// Returns what one broker knows about some topics.
+    pub(super) async fn metadata_from(&self, broker: i32, names: &[Arc<str>]) -> Result<Cluster, String> {
+        Ok(Cluster::of(&self.call(broker, &metadata_request(Listing::Named(names))).await?))
+    }
+
+    pub(super) async fn metadata(&self, listing: Listing<'_>) -> Result<Cluster, String> {
+        let cluster = Cluster::of(&self.call_any(&metadata_request(listing)).await?);
+        if cluster.brokers.is_empty()
+            || cluster.id.is_empty()
+            || !self.cluster_id.is_empty() && cluster.id != self.cluster_id
+        {
+            self.ask_next();
+            return Err(if cluster.brokers.is_empty() || cluster.id.is_empty() {
+                "the source has no brokers online".to_owned()
+            } else {
+                format!("the address of the source leads to cluster {}, expected {}", cluster.id, self.cluster_id)
+            });
+        }
+        self.brokers.replace(cluster.brokers.clone());
+        Ok(cluster)
+    }
+
+    /// Returns true if [`Self::origins`] has found that the source is Coreline.
+    pub(super) fn is_known_as_coreline(&self) -> bool {
+        self.is_coreline.get() == Some(true)
+    }
+
+    /// Returns what the source mirrors or has mirrored from a cluster; `None` if the source is not Coreline, or has no topics.
+    /// The settings of some of its topics tell that, because Kafka would log an error for a request that it does not know.
+    pub(super) async fn origins(
+        &self,
+        cluster_id: &str,
+        topics: &[&str],
+    ) -> Result<Option<DescribeMirrorResponse>, String> {
+        if self.is_coreline.get().is_none() && !topics.is_empty() {
+            let resources = topics.iter().copied().map(all_settings_of).collect();
+            let described = self.call_any(&DescribeConfigsRequest::default().with_resources(resources)).await?.results;
+            let best =
+                described.iter().min_by_key(|result| result.error_code != 0).ok_or("the source described no topic")?;
+            check(&format!("DescribeConfigs of topic {}", best.resource_name), best.error_code)?;
+            self.is_coreline.set(Some(best.configs.iter().any(|config| config.name.starts_with("coreline."))));
+        }
+        if !self.is_known_as_coreline() {
+            return Ok(None);
+        }
+        let request = DescribeMirrorRequest { origins_in: cluster_id.to_owned(), ..Default::default() };
+        let response = self.call_any(&request).await?;
+        check("DescribeMirror, which needs DESCRIBE on the cluster,", response.error_code)?;
+        Ok(Some(response))
+    }
+
+    /// Asks a leader for an offset of some partitions, each with its leader epoch. Those with an error are left out.
+    pub(super) async fn offsets(
+        &self,
+        broker: i32,
+        partitions: &[(Key, i32)],
+        timestamp: i64,
+    ) -> Result<BTreeMap<Key, i64>, String> {
+        let topics = partitions.chunk_by(|a, b| a.0.0 == b.0.0).map(|of_topic| {
+            let one = |((_, index), epoch): &(Key, i32)| {
+                ListOffsetsPartition::default()
+                    .with_partition_index(*index)
+                    .with_current_leader_epoch(*epoch)
+                    .with_timestamp(timestamp)
+            };
+            ListOffsetsTopic::default()
+                .with_name(TopicName(text(&of_topic[0].0.0)))
+                .with_partitions(of_topic.iter().map(one).collect())
+        });
+        let request = ListOffsetsRequest::default().with_replica_id((-1).into()).with_topics(topics.collect());
+        let mut found = BTreeMap::new();
+        for topic in self.call(broker, &request).await?.topics {
+            let name: Arc<str> = topic.name.as_str().into();
+            let valid = topic.partitions.iter().filter(|partition| partition.error_code == 0);
+            found.extend(valid.map(|partition| ((Arc::clone(&name), partition.partition_index), partition.offset)));
+        }
+        Ok(found)
+    }
+
+    /// Returns the high watermarks of those of the named topics that the listing has.
+    pub(super) async fn ends(
+        &self,
+        cluster: &Cluster,
+        names: &[Arc<str>],
+    ) -> Result<BTreeMap<Arc<str>, Vec<i64>>, String> {
+        let keys = |name: &Arc<str>| -> Vec<Key> {
+            let count = cluster.topics.get(&**name).map_or(0, |topic| topic.leaders.len());
+            (0..).take(count).map(|index| (Arc::clone(name), index)).collect()
+        };
+        let missing = |(name, index): &Key| format!("{name}-{index} has no leader at the source");
+        let mut by_broker: BTreeMap<i32, Vec<(Key, i32)>> = BTreeMap::new();
+        for key in names.iter().flat_map(keys) {
+            let leader = cluster.leader(&key.0, key.1).ok_or_else(|| missing(&key))?;
+            by_broker.entry(leader.broker).or_default().push((key, leader.epoch));
+        }
+        let asked = by_broker.iter().map(|(broker, partitions)| self.offsets(*broker, partitions, LATEST));
+        let found: BTreeMap<Key, i64> = try_join_all(asked).await?.into_iter().flatten().collect();
+        let mut ends: BTreeMap<Arc<str>, Vec<i64>> = BTreeMap::new();
+        for key in names.iter().flat_map(keys) {
+            let end = *found.get(&key).ok_or_else(|| missing(&key))?;
+            ends.entry(key.0).or_default().push(end);
+        }
+        Ok(ends)
+    }
+
+    /// Returns the settings of topics, or why they cannot be read.
+    pub(super) async fn settings(&self, names: &[&str]) -> Result<BTreeMap<String, Result<Settings, String>>, String> {
+        let request =
+            DescribeConfigsRequest::default().with_resources(names.iter().copied().map(all_settings_of).collect());
+        let results = self.call_any(&request).await?.results.into_iter().map(|result| {
+            let name = result.resource_name.to_string();
+            let checked = check(&format!("DescribeConfigs of topic {name}"), result.error_code);
+            (name, checked.map(|()| Settings::of(&result.configs)))
+        });
+        Ok(results.collect())
+    }
+
+    /// Returns the ACLs and the quotas, as far as a link copies them.
+    pub(super) async fn security(&self, extras: Extras) -> Result<SourceSecurity, String> {
+        let mut security = SourceSecurity::default();
+        if extras.acls {
+            let response = self.call_any(&all_acls()).await?;
+            if response.error_code != ErrorCode::SecurityDisabled.code() {
+                check("DescribeAcls", response.error_code)?;
+                security.acls = Some(read_acls(&response)?);
+            }
+        }
+        if extras.quotas {
+            let response = self.call_any(&DescribeClientQuotasRequest::default()).await?;
+            check("DescribeClientQuotas", response.error_code)?;
+            security.quotas = Some(read_quotas(&response));
+        }
+        Ok(security)
+    }
+}

@@ -1,0 +1,120 @@
+//! Reads the groups of a source, and their offsets.
+
+use super::offsets_state::Group;
+use super::source::{Listing, Source, check};
+use crate::host::MirrorHost;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::protocol::codec::text;
+use coreline_formats::protocol::topic_name::OFFSETS_TOPIC;
+use futures_util::future::join_all;
+use kafka_protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
+use kafka_protocol::messages::{
+    DescribeShareGroupOffsetsRequest, GroupId, ListGroupsRequest, OffsetFetchRequest, TopicName,
+};
+use std::collections::BTreeMap;
+
+/// The groups of a source.
+#[derive(Debug, Default)]
+pub(super) struct SourceGroups {
+    /// Each with its coordinator, and whether it has members.
+    pub(super) listed: BTreeMap<Group, (i32, bool)>,
+    /// The brokers that are online.
+    pub(super) brokers: Vec<i32>,
+    /// Why the list may be incomplete.
+    pub(super) failure: Option<String>,
+}
+
+/// The offset of a group in one partition of the source.
+#[derive(Debug)]
+pub(super) struct SourceOffset {
+    pub(super) topic: TopicName,
+    pub(super) index: i32,
+    pub(super) error_code: i16,
+    /// Negative if there is none.
+    pub(super) offset: i64,
+    pub(super) metadata: String,
+}
+
+impl<H: MirrorHost> Source<H> {
+    pub(super) async fn groups(&self, is_final: bool) -> Result<SourceGroups, String> {
+        let names = Vec::from_iter(is_final.then(|| OFFSETS_TOPIC.into()));
+        let cluster = self.metadata(Listing::Named(&names)).await?;
+        // No broker lists the groups of an offline partition. Without permission to describe the topic, that cannot be seen.
+        let mut leaders = cluster.topics.values().flat_map(|topic| &topic.leaders);
+        if leaders.any(|leader| !cluster.brokers.contains_key(&leader.broker)) {
+            return Err("some groups have no coordinator at the source".to_owned());
+        }
+        let list = async |broker: &i32| {
+            let response = self.call(*broker, &ListGroupsRequest::default()).await?;
+            check("ListGroups", response.error_code).map(|()| (*broker, response.groups))
+        };
+        let mut groups = SourceGroups { brokers: cluster.brokers.keys().copied().collect(), ..SourceGroups::default() };
+        for listed in join_all(cluster.brokers.keys().map(list)).await {
+            match listed {
+                Ok((broker, listed)) => groups.listed.extend(listed.iter().map(|group| {
+                    (Group::of(group), (broker, !matches!(group.group_state.as_str(), "Empty" | "Dead")))
+                })),
+                Err(why) => groups.failure = Some(why),
+            }
+        }
+        Ok(groups)
+    }
+
+    /// Returns the offsets of a group and its coordinator, which is one of `brokers`. A missing offset counts as deleted, so
+    /// only the coordinator is believed. With `is_final`, offsets in open transactions have an error.
+    pub(super) async fn offsets_of(
+        &self,
+        group: &Group,
+        brokers: &[i32],
+        is_final: bool,
+    ) -> Result<(Vec<SourceOffset>, i32), String> {
+        let mut failure = "it has no coordinator at the source".to_owned();
+        for broker in brokers {
+            match self.ask_for_offsets(group, *broker, is_final).await {
+                Ok((code, _)) if code == ErrorCode::NotCoordinator.code() => {}
+                Ok((code, _)) if code == ErrorCode::GroupIdNotFound.code() => return Ok((Vec::new(), *broker)),
+                Ok((code, offsets)) => return check("to tell its offsets", code).map(|()| (offsets, *broker)),
+                Err(why) => failure = why,
+            }
+        }
+        Err(failure)
+    }
+
+    /// Returns the error code of the group, too.
+    async fn ask_for_offsets(
+        &self,
+        group: &Group,
+        broker: i32,
+        is_final: bool,
+    ) -> Result<(i16, Vec<SourceOffset>), String> {
+        let (id, mut offsets) = (GroupId(text(&group.id)), Vec::new());
+        if group.is_share {
+            let wanted = DescribeShareGroupOffsetsRequestGroup::default().with_group_id(id).with_topics(None);
+            let response =
+                self.call(broker, &DescribeShareGroupOffsetsRequest::default().with_groups(vec![wanted])).await?;
+            let found = response.groups.first().ok_or("the source did not describe it")?;
+            for topic in &found.topics {
+                offsets.extend(topic.partitions.iter().map(|partition| SourceOffset {
+                    topic: topic.topic_name.clone(),
+                    index: partition.partition_index,
+                    error_code: partition.error_code,
+                    offset: partition.start_offset,
+                    metadata: String::new(),
+                }));
+            }
+            return Ok((found.error_code, offsets));
+        }
+        let request = OffsetFetchRequest::default().with_group_id(id).with_topics(None).with_require_stable(is_final);
+        let found = self.call(broker, &request).await?;
+        for topic in &found.topics {
+            offsets.extend(topic.partitions.iter().map(|partition| SourceOffset {
+                topic: topic.name.clone(),
+                index: partition.partition_index,
+                error_code: partition.error_code,
+                offset: partition.committed_offset,
+                metadata: partition.metadata.as_deref().unwrap_or_default().to_owned(),
+            }));
+        }
+        Ok((found.error_code, offsets))
+    }
+}

@@ -1,0 +1,38 @@
+//! DescribeMirror, an API of Coreline: the mirrors, with the state and the lag of their topics.
+
+use crate::driver::Mirrors;
+use crate::host::MirrorHost;
+use coreline_formats::error_code::CommandError;
+use coreline_formats::protocol::mirror::{DescribeMirrorRequest, DescribeMirrorResponse};
+use coreline_security::Rights;
+use coreline_security::acl::Operation;
+use std::rc::Rc;
+
+/// Handles the request.
+pub async fn handle<H: MirrorHost>(
+    mirrors: &Rc<Mirrors<H>>,
+    rights: &Rights,
+    request: DescribeMirrorRequest,
+) -> DescribeMirrorResponse {
+    describe(mirrors, rights, request).await.unwrap_or_else(|CommandError { code, message }| DescribeMirrorResponse {
+        error_code: code.code(),
+        error_message: Some(message),
+        ..Default::default()
+    })
+}
+
+async fn describe<H: MirrorHost>(
+    mirrors: &Rc<Mirrors<H>>,
+    rights: &Rights,
+    DescribeMirrorRequest { name, is_local, origins_in }: DescribeMirrorRequest,
+) -> Result<DescribeMirrorResponse, CommandError> {
+    if is_local {
+        rights.check_cluster(Operation::ClusterAction)?;
+        return Ok(DescribeMirrorResponse { local: mirrors.progress_of_node(&name).await, ..Default::default() });
+    }
+    rights.check_cluster(Operation::Describe)?;
+    if !origins_in.is_empty() {
+        return mirrors.origins(&origins_in).await;
+    }
+    Ok(DescribeMirrorResponse { mirrors: mirrors.describe_all(&name).await?, ..Default::default() })
+}

@@ -1,0 +1,273 @@
+//! Fetches and acknowledgements, on the core that owns their partitions.
+
+use super::messages::{Acquire, ShareReply};
+use super::queue::Queue;
+use super::{Shares, refusal};
+use crate::delivery::{Batches, Delivery, Read};
+use crate::host::ShareHost;
+use crate::partition::{Allowance, SharePartition};
+use crate::session::SessionKey;
+use bytes::Bytes;
+use coreline_formats::error_code::{CommandError, ErrorCode};
+use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
+use coreline_formats::protocol::share::{AcknowledgeType, Acknowledgement};
+use coreline_io::{Clock, Monotonic, Tasks};
+use coreline_shards::ShardId;
+use coreline_store::{Isolation, ReadRequest};
+use futures_util::FutureExt;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How long an acknowledgement waits for its write. Kafka's default for `share.coordinator.write.timeout.ms`.
+const DURABLE_WITHIN: Duration = Duration::from_secs(5);
+/// A queue in use asks the coordinator at least this often whether it is still the owner.
+const VERIFIED_EVERY_MS: i64 = 5000;
+/// The largest number of reads for one fetch of one partition, and the limits of their sizes.
+const READS_MAX: usize = 16;
+const READ_BYTES_MIN: usize = 4 << 10;
+const READ_BYTES_MAX: usize = 1 << 20;
+
+fn out_of_memory() -> CommandError {
+    let message = "The share group has reached its memory limit on this core. Finish records, or increase queued.max.request.bytes.";
+    CommandError::new(ErrorCode::UnknownServerError, message)
+}
+
+impl<H: ShareHost> Shares<H> {
+    /// Returns the first offset from `from` on that a fetch could acquire now.
+    pub(super) fn next_offset(&self, queue: &Queue, state: &SharePartition, from: i64) -> Option<i64> {
+        let is_held_back = !self.memory.allows(&queue.account, state.ranges() + 1);
+        state.next_offset(from, queue.readable_end(state).min(if is_held_back { state.end() } else { i64::MAX }))
+    }
+
+    /// Returns the queue of a partition, and starts it if there is none.
+    fn open(self: &Rc<Self>, session: &SessionKey, id: PartitionId) -> Result<Rc<Queue>, CommandError> {
+        let group = &session.group;
+        // A successor may have confirmed acknowledgements that this queue does not know.
+        self.host.check_lease(id)?;
+        if let Some(queue) = self.find(group, id) {
+            queue.check()?;
+            return if queue.has_session(session) || self.memory.admits(group) {
+                Ok(queue)
+            } else {
+                Err(out_of_memory())
+            };
+        }
+        let leader_epoch = self.leader_epoch(&self.host.image(), id)?;
+        if !self.memory.admits(group) {
+            return Err(out_of_memory());
+        }
+        let queue = Rc::new(Queue::new(Arc::clone(group), id, leader_epoch, self.memory.open(group), self.now_ms()));
+        self.queues.borrow_mut().entry(id).or_default().insert(Arc::clone(group), Rc::clone(&queue));
+        self.spawn("share-partition", Box::pin(Rc::clone(self).keep_up(Rc::clone(&queue))));
+        Ok(queue)
+    }
+
+    /// Acquires what is available now. If that is nothing, puts the fetch in line at each partition.
+    pub(super) async fn acquire_here(self: Rc<Self>, from: ShardId, acquire: Acquire) -> ShareReply {
+        let Acquire { session, partitions, mut allowance, min_bytes, mut max_bytes, waiter } = acquire;
+        let (mut results, mut queues, now_ms) = (Vec::new(), Vec::with_capacity(partitions.len()), self.now_ms());
+        for id in partitions {
+            match self.open(&session, id) {
+                Ok(queue) => {
+                    queue.used_ms.set(now_ms);
+                    if now_ms - queue.verified_ms.get() >= VERIFIED_EVERY_MS {
+                        queue.verified_ms.set(now_ms);
+                        queue.request_write();
+                    }
+                    queues.push((queue.add_session(&session), queue));
+                }
+                Err(error) => results.push((id, Err(error))),
+            }
+        }
+        let has_enough =
+            min_bytes <= 1 || queues.iter().map(|(_, queue)| self.bytes_ready(queue)).sum::<u64>() >= min_bytes as u64;
+        let (mut idle, downloads_until) = (Vec::new(), self.host.fetch_deadline());
+        for (version, queue) in queues {
+            if !has_enough || allowance.records <= 0 || max_bytes == 0 && !allowance.is_empty {
+                break;
+            }
+            let (mut delivery, mut is_stuck) = (Delivery::default(), false);
+            if version <= queue.durable.get() && self.first_offset(&queue, 0).is_some() {
+                waiter.into_iter().for_each(|id| queue.remove_waiter((from, id)));
+                let limits = (&mut allowance, &mut max_bytes, downloads_until);
+                let result = self.deliver(&queue, &session, limits, &mut delivery).await;
+                is_stuck = result != Ok(true);
+                match result {
+                    _ if !delivery.acquired.is_empty() => results.push((queue.id, Ok(delivery))),
+                    Err(error) => results.push((queue.id, Err(error))),
+                    Ok(_) => {}
+                }
+                if !is_stuck {
+                    self.wake_next(&queue);
+                }
+                self.host.runtime().yield_if_due().await;
+            }
+            idle.push((version, queue, is_stuck));
+        }
+        if let Some(id) = waiter.filter(|_| allowance.is_empty) {
+            for (version, queue, is_stuck) in idle {
+                queue.add_waiter((from, id), version);
+                // Records may have come, or the queue may have ended, while other partitions were read.
+                match queue.check() {
+                    Err(error) => self.fail(&queue, error),
+                    Ok(()) if !is_stuck => self.wake_next(&queue),
+                    Ok(()) => {}
+                }
+            }
+        }
+        ShareReply::Acquire(results, allowance)
+    }
+
+    fn first_offset(&self, queue: &Queue, from: i64) -> Option<i64> {
+        self.next_offset(queue, queue.state.borrow().as_ref()?, from)
+    }
+
+    /// Returns the size of the log from the first record that could be acquired.
+    fn bytes_ready(&self, queue: &Queue) -> u64 {
+        self.first_offset(queue, 0).map_or(0, |offset| self.host.bytes_from(queue.id, Offset(offset)))
+    }
+
+    /// Reads and acquires records of one partition. Returns false if the log had no batch at an offset that is available: to
+    /// try again at once would not help.
+    ///
+    /// A fetch waits for the object store only while it has no records, and only until `downloads_until` for all its partitions.
+    /// The downloads continue, and a later attempt finds their records.
+    async fn deliver(
+        &self,
+        queue: &Queue,
+        session: &SessionKey,
+        (allowance, max_bytes, downloads_until): (&mut Allowance, &mut usize, Monotonic),
+        delivery: &mut Delivery,
+    ) -> Result<bool, CommandError> {
+        let (host, mut next) = (&self.host, 0);
+        let is_tiered = host.is_tiered(queue.id);
+        // The fetch whose turn it is may be waiting for a download.
+        let _turn = if is_tiered && (!allowance.is_empty || self.host.runtime().now() >= downloads_until) {
+            let Some(turn) = queue.turn.acquire(1).now_or_never() else { return Ok(true) };
+            turn
+        } else {
+            queue.turn.acquire(1).await
+        };
+        let fair_share =
+            self.update(queue, |state| state.fair_share(queue.readable_end(state), queue.rivals())).unwrap_or(1);
+        for _ in 0..READS_MAX {
+            self.follow_log_start(queue);
+            let wanted = allowance.records.min(fair_share - delivery.count());
+            let Some(from) = self.first_offset(queue, next).filter(|_| wanted > 0) else { break };
+            let reads_committed = self.update(queue, |state| state.settings.reads_committed) == Some(true);
+            let bytes =
+                (wanted as usize).saturating_mul(queue.record_bytes.get()).clamp(READ_BYTES_MIN, READ_BYTES_MAX);
+            let request = ReadRequest {
+                offset: Offset(from),
+                max_bytes: bytes.min(*max_bytes),
+                at_least_one: true,
+                isolation: if reads_committed { Isolation::ReadCommitted } else { Isolation::ReadUncommitted },
+                current_leader_epoch: Some(LeaderEpoch(queue.leader_epoch.get())),
+            };
+            let until = if allowance.is_empty { downloads_until } else { Monotonic::default() };
+            let found = match host.read_until(queue.id, request, until).await {
+                Ok(found) => found,
+                Err(error) => match error.code {
+                    // Retention has removed the records during the read.
+                    ErrorCode::OffsetOutOfRange => return Ok(self.follow_log_start(queue)),
+                    ErrorCode::KafkaStorageError | ErrorCode::CorruptMessage => {
+                        return Err(CommandError::new(error.code, error.message));
+                    }
+                    _ => return Err(CommandError::new(ErrorCode::NotLeaderOrFollower, error.message)),
+                },
+            };
+            let len: usize = found.records.iter().map(Bytes::len).sum();
+            if len == 0 {
+                // The time has passed, so the fetch does not spin when it is woken at once.
+                let is_downloading = found.behind && is_tiered && self.host.runtime().now() >= until;
+                return Ok(is_downloading || !delivery.acquired.is_empty());
+            }
+            // The session may have ended during the read: nothing would release these records.
+            if len > *max_bytes && !allowance.is_empty || !queue.has_session(session) {
+                break;
+            }
+            queue.record_bytes.set(len.div_ceil(usize::try_from(found.end.0 - from).unwrap_or(1).max(1)));
+            let aborted = found.aborted.iter().map(|each| (each.producer_id, each.first_offset.0)).collect();
+            let (read, now_ms, before) =
+                (Read { from, batches: Batches::new(found.records), aborted }, self.now_ms(), delivery.bytes);
+            let added = self.update(queue, |state| {
+                queue.arm(now_ms + state.settings.lock_duration_ms);
+                delivery.add(state, (now_ms, &session.member), read, allowance, fair_share)
+            });
+            let Some(added) = added else { break };
+            *max_bytes = max_bytes.saturating_sub(delivery.bytes - before);
+            let added = added.map_err(|error| CommandError::new(ErrorCode::CorruptMessage, error.to_string()))?;
+            if added.has_skipped {
+                queue.request_write();
+            }
+            next = added.next;
+        }
+        Ok(true)
+    }
+
+    /// Finishes the records that retention or DeleteRecords has removed. Returns true if there were any.
+    pub(super) fn follow_log_start(&self, queue: &Queue) -> bool {
+        self.host.end_offsets(queue.id).into_iter().for_each(|ends| queue.ends.set(ends));
+        let has_skipped = self.update(queue, |state| state.skip(0, queue.ends.get().log_start.0 - 1)) == Some(true);
+        if has_skipped {
+            queue.request_write();
+        }
+        has_skipped
+    }
+
+    /// Applies acknowledgements before it returns. The future waits until they are durable.
+    pub(super) fn acknowledge_here(
+        self: &Rc<Self>,
+        session: &SessionKey,
+        all: Vec<(PartitionId, Vec<Acknowledgement>)>,
+    ) -> impl Future<Output = ShareReply> + use<H> {
+        let applied: Vec<_> = all.into_iter().map(|(id, each)| (id, self.apply(session, id, &each))).collect();
+        let (shares, deadline) = (Rc::clone(self), self.host.runtime().now().plus(DURABLE_WITHIN));
+        async move {
+            let mut results = Vec::with_capacity(applied.len());
+            for (id, applied) in applied {
+                let confirm = async {
+                    let (queue, version) = applied?;
+                    let durable = shares.within(deadline.since(shares.host.runtime().now()), queue.is_durable(version));
+                    let message = "The group coordinator has not stored the acknowledgements in time. They may still take effect.";
+                    durable.await.unwrap_or_else(|| Err(CommandError::new(ErrorCode::RequestTimedOut, message)))
+                };
+                results.push((id, confirm.await));
+            }
+            ShareReply::Acknowledge(results)
+        }
+    }
+
+    /// Applies the acknowledgements of one partition. Returns the version that has them.
+    fn apply(
+        &self,
+        session: &SessionKey,
+        id: PartitionId,
+        all: &[Acknowledgement],
+    ) -> Result<(Rc<Queue>, i64), CommandError> {
+        let not_held = || refusal(ErrorCode::InvalidRecordState);
+        let Some(queue) = self.find(&session.group, id) else {
+            return Err(self.leader_epoch(&self.host.image(), id).err().unwrap_or_else(not_held));
+        };
+        let now_ms = self.now_ms();
+        let acknowledge = |state: &mut SharePartition| {
+            if state.settings.backoff_first_ms > 0 && all.iter().any(|each| each.kind == AcknowledgeType::Release) {
+                queue.arm(now_ms + state.settings.backoff_first_ms);
+            }
+            // Each acknowledgement can split a range into three.
+            if !self.memory.allows(&queue.account, state.ranges() + 2 * all.len()) {
+                let mut tried = state.clone();
+                tried.acknowledge(now_ms, &session.member, all)?;
+                if !self.memory.allows(&queue.account, tried.ranges()) {
+                    return Err(out_of_memory());
+                }
+            }
+            state.acknowledge(now_ms, &session.member, all)
+        };
+        self.update(&queue, acknowledge).ok_or_else(not_held)??;
+        self.wake_next(&queue);
+        let version = queue.request_write();
+        Ok((queue, version))
+    }
+}

@@ -1,0 +1,148 @@
+//! Requests to the group coordinator and to the leaders of partitions. The code is the same for this broker and for others;
+//! only requests to others go through the network, as [ShareCall](coreline_formats::protocol::share::call).
+
+use super::{Shares, refusal};
+use crate::host::ShareHost;
+use crate::progress::{ProgressRequest, ProgressResponse};
+use bytes::Bytes;
+use coreline_cluster::controller::{ClusterImage, TopicImage};
+use coreline_config::share_keys::DEAD_LETTER_ENABLE;
+use coreline_coordinators::groups::share::ShareGroupStatus;
+use coreline_coordinators::groups::{Client, Request, Response};
+use coreline_formats::error_code::{CommandError, ErrorCode};
+use coreline_formats::ids::{BrokerId, PartitionId, TopicId};
+use coreline_formats::protocol::share::call::{APPEND, CLAIM, END_OFFSETS, ShareCallRequest, ShareCallResponse, WRITE};
+use futures_util::future::join_all;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How long dead letters wait for other replicas.
+const REPLICATED_WITHIN: Duration = Duration::from_secs(5);
+/// How long another broker may take: longer than it waits for its replicas.
+const ANSWERED_WITHIN: Duration = Duration::from_secs(7);
+
+/// Returns true if share groups may write dead letters to a topic.
+pub(super) fn takes_dead_letters(topic: &TopicImage) -> bool {
+    !topic.internal
+        && topic.configs.get(DEAD_LETTER_ENABLE).is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
+}
+
+impl<H: ShareHost> Shares<H> {
+    /// Sends a request to the coordinator of its group.
+    pub(super) async fn ask_coordinator(
+        self: &Rc<Self>,
+        request: ShareCallRequest,
+    ) -> Result<ShareCallResponse, CommandError> {
+        let Some(leader) = self.host.coordinator_of(&request.group) else {
+            return Err(CommandError::new(ErrorCode::GroupIdNotFound, format!("Group {} not found.", request.group)));
+        };
+        self.ask(leader, request).await
+    }
+
+    /// Sends a request to a broker. The error is `REQUEST_TIMED_OUT` if that has not answered.
+    pub(super) async fn ask(
+        self: &Rc<Self>,
+        broker: BrokerId,
+        request: ShareCallRequest,
+    ) -> Result<ShareCallResponse, CommandError> {
+        if broker == self.host.node_id() {
+            return self.answer(request).await;
+        }
+        let response = self.host.call_broker(broker, 0, &request, ANSWERED_WITHIN).await;
+        let response = response.map_err(|error| CommandError::new(ErrorCode::RequestTimedOut, error.0))?;
+        match ErrorCode::from(response.error_code) {
+            ErrorCode::None => Ok(response),
+            code => Err(CommandError::new(code, response.error_message)),
+        }
+    }
+
+    /// Answers a request of this broker or of another.
+    pub(crate) async fn answer(self: &Rc<Self>, request: ShareCallRequest) -> Result<ShareCallResponse, CommandError> {
+        let ids: Vec<PartitionId> = request.ids().collect();
+        let ShareCallRequest { operation, group, epoch, sequence, payload, .. } = request;
+        let request = match (operation, &ids[..]) {
+            (END_OFFSETS, _) => {
+                return Ok(ShareCallResponse { numbers: self.host.high_watermarks(&ids).await, ..Default::default() });
+            }
+            (APPEND, [id]) => return self.append_here(*id, payload).await.map(|()| ShareCallResponse::default()),
+            (CLAIM, [id]) => ProgressRequest::Claim { partition: *id, leader_epoch: epoch as i32 },
+            (WRITE, [id]) => ProgressRequest::Write { partition: *id, owner_epoch: epoch, sequence, snapshot: payload },
+            _ => {
+                let message = format!("Operation {operation} on {} partitions is not known.", ids.len());
+                return Err(CommandError::new(ErrorCode::InvalidRequest, message));
+            }
+        };
+        Ok(self.progress(group.into(), request).await?.pop().map_or_else(ShareCallResponse::default, |(_, stored)| {
+            ShareCallResponse { numbers: vec![stored.owner_epoch], payload: stored.snapshot, ..Default::default() }
+        }))
+    }
+
+    /// Sends a request to the coordinator of a group, which must be on this broker.
+    pub(crate) async fn progress(
+        &self,
+        group: Arc<str>,
+        request: ProgressRequest,
+    ) -> Result<ProgressResponse, CommandError> {
+        match self.call_group(&group, Request::ShareProgress { group: Arc::clone(&group), request }).await? {
+            Response::ShareProgress(result) => result,
+            other => unreachable!("expected the progress of a share group, got {other:?}"),
+        }
+    }
+
+    /// Returns the state of a group whose coordinator is on this broker. The inner error is the coordinator's refusal.
+    pub(crate) async fn find_group(
+        &self,
+        group: &Arc<str>,
+        create: bool,
+    ) -> Result<Result<ShareGroupStatus, CommandError>, CommandError> {
+        match self.call_group(group, Request::FindShareGroup { group: Arc::clone(group), create }).await? {
+            Response::FindShareGroup(result) => Ok(result),
+            other => unreachable!("expected a share group, got {other:?}"),
+        }
+    }
+
+    /// Adds topics to an empty group whose coordinator is on this broker, and removes others with their state.
+    pub(crate) async fn change_topics(
+        &self,
+        group: &Arc<str>,
+        add: Vec<TopicId>,
+        remove: Vec<TopicId>,
+    ) -> Result<(), CommandError> {
+        match self.call_group(group, Request::ChangeShareTopics { group: Arc::clone(group), add, remove }).await? {
+            Response::ChangeShareTopics(result) => result.map(drop),
+            other => unreachable!("expected a change of topics, got {other:?}"),
+        }
+    }
+
+    async fn call_group(&self, group: &str, request: Request) -> Result<Response, CommandError> {
+        self.host.call_group(group, &Client::default(), request).await.map_err(refusal)
+    }
+
+    /// Returns the high watermarks of partitions, as far as their leaders answer.
+    pub(crate) async fn high_watermarks(
+        self: &Rc<Self>,
+        ids: impl Iterator<Item = PartitionId>,
+    ) -> BTreeMap<PartitionId, i64> {
+        let (image, mut by_leader) = (self.host.image(), BTreeMap::<BrokerId, Vec<PartitionId>>::new());
+        for id in ids {
+            let partition = image.topic_by_id(id.topic).and_then(|topic| topic.partition(id.index.0));
+            partition.into_iter().for_each(|partition| by_leader.entry(partition.leader).or_default().push(id));
+        }
+        let ask = async |(leader, ids): (BrokerId, Vec<PartitionId>)| {
+            let response = self.ask(leader, ShareCallRequest::about(END_OFFSETS, &ids)).await;
+            ids.into_iter().zip(response.unwrap_or_default().numbers)
+        };
+        join_all(by_leader.into_iter().map(ask)).await.into_iter().flatten().filter(|(_, end)| *end >= 0).collect()
+    }
+
+    /// Appends a batch of dead letters, and waits until it is committed.
+    async fn append_here(&self, id: PartitionId, batch: Bytes) -> Result<(), CommandError> {
+        let check = |image: &ClusterImage| match image.topic_by_id(id.topic) {
+            Some(topic) if takes_dead_letters(topic) => Ok(()),
+            _ => Err(CommandError::new(ErrorCode::InvalidTopicException, format!("{DEAD_LETTER_ENABLE} is not true"))),
+        };
+        self.host.append(id, batch, REPLICATED_WITHIN, check).await
+    }
+}

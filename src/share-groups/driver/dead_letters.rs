@@ -1,0 +1,259 @@
+//! Writes the dead records of a queue to the group's dead-letter topic (KIP-1191).
+//!
+//! A record is archived only when its letter is committed. Until then it counts against the lock limit, so a topic that is
+//! down or misconfigured costs one batch of memory, and in the end stops the delivery of new records. The job of the
+//! queue reports that.
+//!
+//! A letter that the topic refuses for its content must not stop the others. It is tried alone, and then without the copy of its
+//! record. If the topic refuses that, too, the record is dropped, counted and logged, and the job reports it.
+
+use super::brokers::takes_dead_letters;
+use super::queue::Queue;
+use super::upkeep::BACKOFF;
+use super::{Shares, refusal};
+use crate::dead_letter::{self, Origin, Target};
+use crate::delivery::Batches;
+use crate::host::ShareHost;
+use crate::partition::SharePartition;
+use crate::snapshot::Unfinished;
+use bytes::Bytes;
+use coreline_cluster::controller::{Command, NewTopic, Outcome, TopicImage};
+use coreline_cluster::settings::topic_config;
+use coreline_config::DynamicValues;
+use coreline_config::share_keys::{DEAD_LETTER_AUTO_CREATE, DEAD_LETTER_ENABLE, DEAD_LETTER_PREFIX};
+use coreline_formats::error_code::{CommandError, ErrorCode};
+use coreline_formats::ids::Offset;
+use coreline_formats::protocol::share::call::{APPEND, ShareCallRequest};
+use coreline_io::{Clock, Tasks};
+use coreline_jobs::Kind;
+use coreline_store::{Isolation, ReadError, ReadRequest};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How much of the log is read for one batch of copies.
+const READ_BYTES: usize = 256 << 10;
+/// The largest number of letters in one batch.
+const LETTERS_MAX: i64 = 500;
+/// The least time between two warnings about one queue.
+const WARNED_EVERY_MS: i64 = 60_000;
+/// How long the job reports that a record was dropped, unless a letter is written before.
+const DROP_REPORTED_FOR: Duration = Duration::from_secs(300);
+
+/// What the next batch holds. Each time that the topic refuses its content, the next attempt asks for less.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Attempt {
+    Many,
+    /// The letter of the first dead record.
+    One,
+    /// The same, without a copy of the record.
+    HeadersOnly,
+}
+
+/// Returns true if the same batch would be refused again.
+const fn is_about_content(code: ErrorCode) -> bool {
+    use ErrorCode as E;
+    matches!(
+        code,
+        E::InvalidRecord | E::InvalidTimestamp | E::MessageTooLarge | E::RecordListTooLarge | E::CorruptMessage
+    )
+}
+
+impl<H: ShareHost> Shares<H> {
+    /// Runs as long as the queue.
+    pub(super) async fn write_dead_letters(self: &Rc<Self>, queue: &Queue) {
+        queue.has_dead_records().await;
+        // Boxed, because most queues never get here.
+        Box::pin(self.keep_writing(queue)).await;
+    }
+
+    async fn keep_writing(self: &Rc<Self>, queue: &Queue) {
+        let subject = format!("{} of group {}", self.name_of(queue.id), queue.group);
+        let job = self.host.jobs().track(Kind::DeadLetters, subject);
+        let (mut attempt, mut backoff, mut warned_ms, mut has_dropped) = (Attempt::Many, BACKOFF, None, false);
+        loop {
+            if !queue.is_any_dead() {
+                if std::mem::take(&mut has_dropped)
+                    && self.within(DROP_REPORTED_FOR, queue.has_dead_records()).await.is_some()
+                {
+                    continue;
+                }
+                job.idle();
+                queue.has_dead_records().await;
+            }
+            job.working();
+            match self.write_batch(queue, attempt).await {
+                Ok(()) => {
+                    job.advanced();
+                    (attempt, backoff, has_dropped) = (Attempt::Many, BACKOFF, false);
+                }
+                Err(error) if is_about_content(error.code) => {
+                    attempt = match attempt {
+                        Attempt::Many => Attempt::One,
+                        Attempt::One => Attempt::HeadersOnly,
+                        Attempt::HeadersOnly => {
+                            let why = format!(
+                                "the dead-letter topic refuses even a letter without a copy: {}",
+                                error.message
+                            );
+                            self.drop_dead(queue, 1, &why);
+                            let next_step = "correct the settings of the topic; the log of this broker has the offsets";
+                            job.blocked(format_args!("records are dropped, because {why}"), next_step);
+                            has_dropped = true;
+                            Attempt::One
+                        }
+                    };
+                    self.host.runtime().yield_now().await;
+                }
+                Err(error) => {
+                    let is_lasting = backoff.is_at_longest();
+                    if is_lasting && error.code == ErrorCode::InvalidTopicException {
+                        job.blocked(
+                            &error.message,
+                            "correct that, or remove errors.deadletterqueue.topic.name from the group",
+                        );
+                    } else {
+                        job.waits_for(
+                            &error.message,
+                            "check that the dead-letter topic and this partition are available",
+                        );
+                    }
+                    if is_lasting && warned_ms.is_none_or(|warned_ms| self.now_ms() - warned_ms >= WARNED_EVERY_MS) {
+                        warned_ms = Some(self.now_ms());
+                        tracing::warn!(target: "coreline_broker::share::dead_letters", group = %queue.group, "failed to write dead letters; will retry: {}", error.message);
+                    }
+                    self.host.runtime().sleep(backoff.next_pause()).await;
+                    // The topic may have been repaired meanwhile, so the refusals before prove nothing.
+                    attempt = Attempt::Many;
+                }
+            }
+        }
+    }
+
+    /// Finishes the first dead records without letters, and counts and logs them.
+    fn drop_dead(&self, queue: &Queue, records: i64, why: &str) {
+        let drop_first = |state: &mut SharePartition| {
+            let ranges: Vec<_> = first_dead(state, records).iter().map(|range| (range.first, range.last)).collect();
+            for (first, last) in &ranges {
+                state.archive(*first, *last);
+                state.outcomes.dropped += (last - first + 1) as u64;
+            }
+            ranges
+        };
+        self.log_dropped(queue, &self.update(queue, drop_first).unwrap_or_default(), why);
+        queue.request_write();
+        self.wake_next(queue);
+    }
+
+    /// Writes letters for the first dead records, and archives these.
+    async fn write_batch(self: &Rc<Self>, queue: &Queue, attempt: Attempt) -> Result<(), CommandError> {
+        let settings = self.settings(&queue.group);
+        let Some(name) = &settings.dead_letter_topic else {
+            self.drop_dead(
+                queue,
+                i64::MAX,
+                "they wait for a dead letter, and the group no longer has a dead-letter topic",
+            );
+            return Ok(());
+        };
+        let target = self.dead_letter_topic(name).await?;
+        let records = if attempt == Attempt::Many { LETTERS_MAX } else { 1 };
+        let mut dead = self.update(queue, |state| first_dead(state, records)).unwrap_or_default();
+        if dead.is_empty() {
+            return Ok(());
+        }
+        let copies = settings.copies_records && attempt != Attempt::HeadersOnly;
+        let originals = if copies { self.read_originals(queue, &mut dead).await? } else { Vec::new() };
+        let image = self.host.image();
+        let topic =
+            image.topic_by_id(queue.id.topic).ok_or_else(|| refusal(ErrorCode::UnknownTopicId))?.name.to_string();
+        let origin = Origin { group: queue.group.to_string(), topic, partition: queue.id.index.0 };
+        let log = topic_config(self.host.config(), &image, &target).0;
+        let bytes_max = log.max_message_bytes.min(usize::try_from(log.segment_bytes).unwrap_or(usize::MAX));
+        let (limits, wall_ms) = (Target { bytes_max, needs_keys: log.compacted }, self.host.runtime().wall_ms());
+        // Decompression may take milliseconds.
+        let build = move || dead_letter::build(&origin, &dead, Batches::new(originals), limits, wall_ms);
+        let letters = self.host.helpers().run(build).await.map_err(|_| refusal(ErrorCode::UnknownServerError))?;
+        let index = queue.id.index.0 as usize % target.partitions.len();
+        let request = ShareCallRequest {
+            payload: letters.batch.into(),
+            ..ShareCallRequest::about(APPEND, &[target.partition_id(index)])
+        };
+        self.ask(target.partitions[index].leader, request).await?;
+        self.dead_letters.set(self.dead_letters.get() + letters.offsets.len() as u64);
+        self.update(queue, |state| letters.offsets.iter().for_each(|offset| state.archive(*offset, *offset)));
+        queue.request_write();
+        self.wake_next(queue);
+        Ok(())
+    }
+
+    /// Reads the log from the first of some dead records on. If that is gone, it keeps only those that are gone in `dead`: the
+    /// others get their copies in the next batch.
+    async fn read_originals(&self, queue: &Queue, dead: &mut Vec<Unfinished>) -> Result<Vec<Bytes>, CommandError> {
+        let (host, failed) = (&self.host, |error: ReadError| CommandError::new(error.code, error.message));
+        let (offset, log_start) =
+            (Offset(dead[0].first), host.load_end_offsets(queue.id).await.map_err(failed)?.log_start);
+        if offset < log_start {
+            dead.retain(|range| range.first < log_start.0);
+            dead.iter_mut().for_each(|range| range.last = range.last.min(log_start.0 - 1));
+            return Ok(Vec::new());
+        }
+        let isolation = Isolation::ReadUncommitted;
+        let read =
+            ReadRequest { offset, max_bytes: READ_BYTES, at_least_one: true, isolation, current_leader_epoch: None };
+        Ok(host.read(queue.id, read).await.map_err(failed)?.records)
+    }
+
+    /// Returns the topic with this name if it may get dead letters. Creates it if the broker's settings say so.
+    async fn dead_letter_topic(&self, name: &str) -> Result<Arc<TopicImage>, CommandError> {
+        let (config, refuse) =
+            (self.host.config(), |message| Err(CommandError::new(ErrorCode::InvalidTopicException, message)));
+        let prefix = config.text(DEAD_LETTER_PREFIX);
+        if !name.starts_with(&prefix) {
+            return refuse(format!("the name of topic {name} must begin with \"{prefix}\" ({DEAD_LETTER_PREFIX})"));
+        }
+        if self.host.image().topic(name).is_none()
+            && config.flag(DynamicValues { broker: None, default: None }, DEAD_LETTER_AUTO_CREATE)
+        {
+            let configs = [(DEAD_LETTER_ENABLE.to_owned(), "true".to_owned())].into();
+            let (name, partitions) = (name.to_owned(), config.num_partitions);
+            let topics = vec![NewTopic { name, partitions, replication_factor: -1, assignments: Vec::new(), configs }];
+            if let Outcome::Topics(outcomes) =
+                self.host.submit(Command::CreateTopics { topics, validate_only: false }, None).await?
+            {
+                outcomes.into_iter().try_for_each(|outcome| outcome.result.map(drop))?;
+            }
+        }
+        let image = self.host.image();
+        match image.topic(name).filter(|topic| !topic.partitions.is_empty()) {
+            Some(topic) if image.mirrors.read_only(topic.id).is_some() => {
+                refuse(format!("topic {name} is read-only, because it is mirrored"))
+            }
+            Some(topic) if takes_dead_letters(topic) => Ok(Arc::clone(topic)),
+            Some(_) => refuse(format!("topic {name} must have {DEAD_LETTER_ENABLE}=true")),
+            None => refuse(format!("topic {name} does not exist: create it with {DEAD_LETTER_ENABLE}=true")),
+        }
+    }
+}
+
+/// Returns the ranges of the first dead records, up to this number of records.
+fn first_dead(state: &SharePartition, mut records: i64) -> Vec<Unfinished> {
+    let shorten = |range: Unfinished| {
+        let count = (range.last - range.first + 1).min(records);
+        records -= count;
+        (count > 0).then_some(Unfinished { last: range.first + count - 1, ..range })
+    };
+    state.dead_ranges().map_while(shorten).collect()
+}
+
+impl Queue {
+    fn is_any_dead(&self) -> bool {
+        self.state.borrow().as_ref().is_some_and(|state| state.dead() > 0)
+    }
+
+    async fn has_dead_records(&self) {
+        while !self.is_any_dead() {
+            self.died.notified().await;
+        }
+    }
+}

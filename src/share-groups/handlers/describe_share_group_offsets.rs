@@ -1,0 +1,89 @@
+//! DescribeShareGroupOffsets: the start offsets that the coordinator has stored, and the lag (KIP-1226), for which it asks the
+//! leaders of the partitions.
+
+use super::check_group;
+use crate::driver::{Shares, refusal};
+use crate::host::ShareHost;
+use coreline_coordinators::share_state::progress::ProgressRequest;
+use coreline_coordinators::share_state::snapshot::Snapshot;
+use coreline_formats::error_code::{CommandError, ErrorCode};
+use coreline_formats::ids::{PartitionId, PartitionIndex, TopicId};
+use coreline_formats::protocol::share::offsets::{PartitionOffset, TopicOffsets, WantedGroup, encode};
+use coreline_formats::protocol::{Request, ResponseFrame};
+use coreline_io::Tasks;
+use coreline_security::Resource;
+use coreline_security::Rights;
+use coreline_security::acl::Operation;
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::sync::Arc;
+
+/// Handles the request.
+pub async fn handle<H: ShareHost>(
+    shares: &Rc<Shares<H>>,
+    rights: &Rights,
+    request: &Request,
+    wanted: Vec<WantedGroup>,
+) -> ResponseFrame {
+    let (mut groups, mut complete) = (Vec::new(), BTreeSet::new());
+    for WantedGroup { id, topics } in wanted {
+        // A description of all partitions can be large, so a request gets it once.
+        if topics.is_some() || complete.insert(id.clone()) {
+            let described = describe(shares, rights, request, id.as_str().into(), topics).await;
+            groups.push((id, described));
+            shares.host.runtime().yield_if_due().await;
+        }
+    }
+    encode(request, &groups)
+}
+
+async fn describe<H: ShareHost>(
+    shares: &Rc<Shares<H>>,
+    rights: &Rights,
+    request: &Request,
+    group: Arc<str>,
+    wanted: Option<Vec<(String, Vec<i32>)>>,
+) -> Result<Vec<TopicOffsets>, CommandError> {
+    shares.check_enabled()?;
+    check_group(rights, Operation::Describe, &group)?;
+    // As in Kafka, a group that does not exist has no offsets, and that is no error.
+    let is_missing = |error: &CommandError| error.code == ErrorCode::GroupIdNotFound;
+    let stored: BTreeMap<_, _> = match shares.progress(Arc::clone(&group), ProgressRequest::List).await {
+        Err(error) if is_missing(&error) => BTreeMap::new(),
+        listed => listed?.into_iter().collect(),
+    };
+    let wanted = match wanted {
+        Some(wanted) => wanted,
+        None => {
+            let mut topics = shares.find_group(&group, false).await?.map(|status| status.topics).unwrap_or_default();
+            topics.retain(|topic| rights.sees(Operation::Describe, Resource::Topic(&topic.name)));
+            topics.into_iter().map(|topic| (topic.name.to_string(), (0..topic.partitions).collect())).collect()
+        }
+    };
+    let image = shares.host.image();
+    let ids: BTreeSet<TopicId> =
+        wanted.iter().filter_map(|(name, _)| image.topic(name)).map(|topic| topic.id).collect();
+    let needs_lag = |id: &PartitionId| request.header.api_version >= 1 && ids.contains(&id.topic);
+    let ends = shares.high_watermarks(stored.keys().copied().filter(needs_lag)).await;
+    let mut states = BTreeMap::new();
+    for (id, stored) in stored {
+        if let Ok(snapshot) = Snapshot::decode(&stored.snapshot) {
+            states.insert(
+                id,
+                (snapshot.start(), stored.leader_epoch, ends.get(&id).map_or(-1, |end| snapshot.lag(*end))),
+            );
+        }
+        shares.host.runtime().yield_if_due().await;
+    }
+    let topic = |(name, indexes): (String, Vec<i32>)| {
+        let allowed = rights.check(Operation::Describe, Resource::Topic(&name));
+        let id = image.topic(&name).filter(|_| allowed.is_ok()).map(|topic| topic.id).unwrap_or_default();
+        let partition = |index| {
+            let state = states.get(&PartitionId { topic: id, index: PartitionIndex(index) });
+            let (start_offset, leader_epoch, lag) = state.copied().unwrap_or((-1, 0, -1));
+            PartitionOffset { index, start_offset, leader_epoch, lag, error: allowed.err().map(refusal) }
+        };
+        TopicOffsets { name, id, partitions: indexes.into_iter().map(partition).collect() }
+    };
+    Ok(wanted.into_iter().map(topic).collect())
+}
