@@ -17,7 +17,7 @@ const LOOK_FOR_ANSWERS: Duration = Duration::from_millis(20);
 /// How often to look for signals, while there is nothing else to do.
 const LOOK_FOR_SIGNALS: Duration = Duration::from_millis(250);
 /// The maximum length of a line. Longer lines are split, so that input without line ends does not fill the memory.
-const LINE_BYTES_MAX: u64 = 256 << 20;
+pub(super) const LINE_BYTES_MAX: u64 = 256 << 20;
 
 /// A partition, if the line names one, and the record.
 pub(super) type Parsed = (Option<i32>, NewRecord);

@@ -5,6 +5,7 @@ use super::table::{printable, table};
 use coreline_broker::diagnostics::{LOG_LEVELS, ROOT_LOGGER};
 use coreline_client::each_node::{NodeClient, brokers, on_each};
 use coreline_client::settings::change_settings;
+use coreline_client::topic_changes::Mode;
 use coreline_client::{error_reason, str_bytes};
 use kafka_protocol::messages::DescribeConfigsRequest;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
@@ -73,7 +74,7 @@ fn change_and_describe(node: &mut NodeClient, args: &LogLevelArgs) -> Result<Lev
     if !args.levels.is_empty() || !args.reset.is_empty() {
         let set = args.levels.iter().map(|(logger, level)| (logger.as_str(), Some(level.as_str())));
         let changes = set.chain(args.reset.iter().map(|logger| (logger.as_str(), None)));
-        if let Some(refused) = change_settings(client, BROKER_LOGGER, &name, changes)? {
+        if let Some(refused) = change_settings(client, BROKER_LOGGER, &name, changes, Mode::Apply)? {
             return Err(error_reason(refused.error_code, refused.error_message.as_deref()));
         }
     }

@@ -2,14 +2,15 @@
 
 use super::CommonArgs;
 use super::json_records::parse_line;
-use super::line_sender::{Parsed, send_lines, split_once};
-use super::text_input::LoneCr;
+use super::line_sender::{LINE_BYTES_MAX, Parsed, send_lines, split_once};
+use super::text_input::{Lines, LoneCr};
 use bytes::Bytes;
 use clap::ValueEnum;
+use coreline_client::in_words::{counted, not_hosted};
 use coreline_client::now_ms;
 use coreline_client::record_sender::{BUFFER_BYTES, SendOptions, Sender};
 use coreline_config::utf8_or_latin1;
-use coreline_connection::{Compression, NewRecord};
+use coreline_connection::{Client, Compression, NewRecord};
 use serde_json::json;
 use std::time::Duration;
 
@@ -78,6 +79,9 @@ pub struct ProduceArgs {
     /// How long to retry while the broker does not respond, in seconds.
     #[arg(long, default_value_t = 120, value_name = "SECONDS")]
     pub timeout: u64,
+    /// Check the input and look up the topic, but send nothing.
+    #[arg(long)]
+    pub dry_run: bool,
 }
 
 /// Runs the command. Returns its output.
@@ -89,6 +93,9 @@ pub fn run(args: &ProduceArgs) -> Result<String, String> {
     let headers = args.header.iter().map(|h| header(h)).collect::<Result<Vec<_>, _>>()?;
     if args.key_separator.as_deref() == Some("") {
         return Err("--key-separator: expected at least one character".to_owned());
+    }
+    if args.dry_run {
+        return preview(args);
     }
     let mut sender = Sender::open(&args.common.bootstrap_server, options(args)?)?;
     let parse = |_, line: &[u8]| {
@@ -105,6 +112,31 @@ pub fn run(args: &ProduceArgs) -> Result<String, String> {
         // Plural even for 1 record: scripts written against released versions match this line.
         format!("{} records sent to {}\n", sender.sent, args.topic)
     })
+}
+
+/// Checks each line of the input, and counts the records.
+fn preview(args: &ProduceArgs) -> Result<String, String> {
+    let (topic, mut client) =
+        (&args.topic, Client::connect(&args.common.bootstrap_server, args.common.options(TIMEOUT)?)?);
+    let partitions = client.metadata(None)?.topics.get(topic).map(|found| found.leaders.len());
+    let mut lines = Lines::new(std::io::stdin().lock(), LINE_BYTES_MAX, LoneCr::EndsLineWithoutLf);
+    let (mut number, mut records) = (0_u64, 0_u64);
+    while let Some(line) = lines.next().map_err(|cause| format!("standard input: {cause}"))? {
+        number += 1;
+        let failed = |why: String| format!("line {number} of standard input: {why}");
+        let Some((index, _)) = parse(args, &line).map_err(failed)? else { continue };
+        if let (Some(index), Some(count)) = (index.or(args.partition), partitions)
+            && !usize::try_from(index).is_ok_and(|index| index < count)
+        {
+            return Err(failed(not_hosted("partition", format_args!("{topic}-{index}"))));
+        }
+        records += 1;
+    }
+    if args.common.json {
+        return Ok(format!("{}\n", json!({ "topic": topic, "records": records })));
+    }
+    let missing = if partitions.is_none() { ", which the broker would have to create" } else { "" };
+    Ok(format!("would send {} to {topic}{missing}\n", counted(records, "record")))
 }
 
 fn options(args: &ProduceArgs) -> Result<SendOptions, String> {

@@ -118,7 +118,7 @@ pub fn run(args: &TopicArgs) -> Result<String, String> {
     match &args.action {
         Action::Create { names, partitions, replication_factor, config, if_not_exists } => {
             let shape = (partitions.unwrap_or(-1), replication_factor.unwrap_or(-1));
-            create(&mut client, names, shape, config, *if_not_exists)
+            create(&mut client, names, shape, config, *if_not_exists, Mode::Apply)
                 .map(|found| changes(&found, "created", "already exists", args.common.json))
         }
         Action::List => list(&mut client, args.common.json),
@@ -175,9 +175,10 @@ pub(super) fn create(
     (partitions, replicas): (i32, i16),
     config: &[String],
     if_not_exists: bool,
+    mode: Mode,
 ) -> Result<Changes, String> {
     let settings = config.iter().map(|one| setting(one)).collect::<Result<Vec<_>, _>>()?;
-    let created = create_topics(client, names, (partitions, replicas), settings.into_iter(), Mode::Apply)?;
+    let created = create_topics(client, names, (partitions, replicas), settings.into_iter(), mode)?;
     if replicas == -1 {
         warn_of_single_replicas(client, &created);
     }
@@ -354,7 +355,7 @@ fn alter(
     let mut changes = changed.collect::<Result<Vec<_>, _>>()?;
     changes.extend(delete_config.iter().map(|key| (key.as_str(), None)));
     if !changes.is_empty()
-        && let Some(wrong) = change_settings(client, TOPIC, name, changes.into_iter())?
+        && let Some(wrong) = change_settings(client, TOPIC, name, changes.into_iter(), Mode::Apply)?
     {
         return Err(refusal(name, wrong.error_code, wrong.error_message.as_ref()));
     }

@@ -78,7 +78,7 @@ pub fn brokers(access: &ClusterAccess, only: &[i32]) -> Result<Vec<NodeClient>, 
     nodes.sort_by_key(|node| node.id);
     if let Some(unknown) = only.iter().find(|id| nodes.iter().all(|node| node.id != **id)) {
         let known: Vec<String> = nodes.iter().map(|node| node.id.to_string()).collect();
-        return Err(format!("there is no broker {unknown}: the cluster has {}", known.join(", ")));
+        return Err(format!("{}: the cluster has {}", super::in_words::not_found("broker", unknown), known.join(", ")));
     }
     nodes.retain(|node| only.is_empty() || only.contains(&node.id));
     Ok(nodes)

@@ -1,5 +1,6 @@
-//! Durations, sizes and times as people read and write them.
+//! Durations, sizes, times and names as people read and write them.
 
+use coreline_formats::error_code::ErrorCode;
 use jiff::Timestamp;
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
@@ -27,6 +28,56 @@ pub fn bytes(count: u64) -> String {
         (value, unit) = (value / 1024.0, unit + 1);
     }
     format!("{} {}", three_digits(value), UNITS[unit])
+}
+
+/// Parses a size such as `1048576`, `1.5MiB` or `2 GB`, rounded to whole bytes. `1M` is refused: it could mean either.
+pub fn parse_bytes(text: &str) -> Result<u64, String> {
+    const UNITS: [(&str, u64); 10] = [
+        ("KiB", 1 << 10),
+        ("MiB", 1 << 20),
+        ("GiB", 1 << 30),
+        ("TiB", 1 << 40),
+        ("kB", 1000),
+        ("KB", 1000),
+        ("MB", 1_000_000),
+        ("GB", 1_000_000_000),
+        ("TB", 1_000_000_000_000),
+        ("B", 1),
+    ];
+    let with_unit = UNITS.iter().find_map(|(unit, factor)| Some((text.trim().strip_suffix(unit)?, *factor)));
+    let (number, factor) = with_unit.unwrap_or((text, 1));
+    // A float cannot hold every large integer.
+    let count = match number.trim().parse::<u64>() {
+        Ok(whole) => whole.checked_mul(factor),
+        Err(_) => {
+            let count = number.trim().parse::<f64>().ok().map(|number| number * factor as f64);
+            count.filter(|count| (0.0..u64::MAX as f64).contains(count)).map(|count| count.round() as u64)
+        }
+    };
+    count
+        .ok_or_else(|| "expected a size such as 1048576 or 1MiB, in B, KiB, MiB, GiB, TiB, kB, MB, GB or TB".to_owned())
+}
+
+/// Returns true for a character that can end a line, control a terminal, or reverse the text that follows.
+pub fn is_unprintable(c: char) -> bool {
+    c.is_control() || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+}
+
+/// Escapes a text that somebody else has chosen, such as a group id, so that it stays one harmless line.
+pub fn printable(text: &str) -> String {
+    let mut escaped = String::with_capacity(text.len());
+    text.chars().for_each(|c| if is_unprintable(c) { escaped.extend(c.escape_default()) } else { escaped.push(c) });
+    escaped
+}
+
+/// Says that something does not exist: `group "billing" does not exist`. All commands use this wording.
+pub fn not_found(kind: &str, name: impl Display) -> String {
+    format!("{kind} \"{}\" does not exist", printable(&name.to_string()))
+}
+
+/// As [`not_found`], for a topic or a partition. Scripts look for Kafka's name of this error.
+pub fn not_hosted(kind: &str, name: impl Display) -> String {
+    format!("{} ({})", not_found(kind, name), ErrorCode::UnknownTopicOrPartition.name())
 }
 
 /// Formats a count with a noun whose plural ends in "s": `1 topic`, `2 topics`.
@@ -63,6 +114,34 @@ pub fn parse_date_time(text: &str) -> Option<i64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use proptest::prelude::*;
+
+    #[test]
+    fn sizes_have_binary_and_decimal_units() {
+        for (text, count) in [("7", 7), ("7B", 7), ("1.5KiB", 1536), (" 2 MB ", 2_000_000), ("1e6", 1_000_000)] {
+            assert_eq!(parse_bytes(text), Ok(count), "{text}");
+        }
+        for wrong in ["", "MiB", "1M", "1Mb", "-1", "inf", "NaN", "16777216TiB", "1e20"] {
+            assert!(parse_bytes(wrong).is_err(), "{wrong}");
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn sizes_are_read_exactly_and_as_they_are_printed(count: u64, shift in 15..64_u32) {
+            prop_assert_eq!(parse_bytes(&count.to_string()), Ok(count));
+            prop_assert_eq!(parse_bytes(&format!("{}KiB", count >> 10)), Ok(count >> 10 << 10));
+            let count = count >> shift;
+            prop_assert!(parse_bytes(&bytes(count)).is_ok_and(|read| read.abs_diff(count) <= count / 100));
+        }
+
+        #[test]
+        fn only_unprintable_characters_are_escaped(text in "(?s).{0,20}") {
+            let escaped = printable(&text);
+            prop_assert!(!escaped.contains(is_unprintable));
+            prop_assert_eq!(escaped == text, !text.contains(is_unprintable));
+        }
+    }
 
     #[test]
     fn only_a_count_of_one_takes_the_singular() {

@@ -2,6 +2,7 @@
 //! has restarted.
 
 use super::groups::TopicPartition;
+use super::in_words::not_hosted;
 use super::{RETRY, Trouble, error_reason};
 use coreline_connection::{Cause, Client, ClientError, ClientResult, Cluster, ConnectOptions};
 use coreline_formats::error_code::ErrorCode;
@@ -137,6 +138,7 @@ impl Leaders {
             };
             match trouble(topic, code) {
                 Trouble::Passing(_) if Instant::now() < deadline => std::thread::sleep(RETRY),
+                _ if code == ErrorCode::UnknownTopicOrPartition.code() => return Err(not_hosted("topic", topic)),
                 trouble => return Err(trouble.into()),
             }
         }
@@ -147,7 +149,7 @@ impl Leaders {
         match self.cluster.leader_of(topic, partition) {
             Some(node) if node >= 0 => Ok(node),
             Some(_) => Err(trouble(&format!("{topic}-{partition}"), ErrorCode::LeaderNotAvailable.code())),
-            None => Err(trouble(&format!("{topic}-{partition}"), ErrorCode::UnknownTopicOrPartition.code())),
+            None => Err(Trouble::Passing(not_hosted("partition", format_args!("{topic}-{partition}")))),
         }
     }
 

@@ -162,10 +162,11 @@ pub fn error_name(code: i16) -> String {
     ErrorCode::from_code(code).map_or_else(|| format!("error code {code}"), |c| c.name().to_owned())
 }
 
-/// Returns the broker's error message; Kafka's name of the error code if there is no message.
+/// Returns the broker's error message, escaped because it may quote a client; Kafka's name of the error code if there is no
+/// message.
 pub fn error_message(code: i16, message: Option<&StrBytes>) -> String {
     match message {
-        Some(message) if !message.is_empty() => message.to_string(),
+        Some(message) if !message.is_empty() => in_words::printable(message),
         _ => error_name(code),
     }
 }
@@ -195,7 +196,7 @@ pub fn error_reason(code: i16, message: Option<&str>) -> String {
     let name = error_name(code);
     match message.filter(|message| !message.is_empty()).unwrap_or_else(described) {
         "" => name,
-        reason => format!("{name}: {reason}"),
+        reason => format!("{name}: {}", in_words::printable(reason)),
     }
 }
 

@@ -1,5 +1,7 @@
 //! Parses and changes client quotas.
 
+use super::in_words::parse_bytes;
+use super::topic_changes::Mode;
 use super::{check_code, str_bytes};
 use coreline_connection::Client;
 use coreline_security::quota::QuotaKey;
@@ -14,17 +16,10 @@ pub fn parse_key(text: &str) -> Result<QuotaKey, String> {
 
 /// Parses `QUOTA=VALUE`. A byte rate may have a unit.
 pub fn parse_quota(text: &str) -> Result<(QuotaKey, f64), String> {
-    const UNITS: [(&str, u32); 6] =
-        [("KiB", 1 << 10), ("MiB", 1 << 20), ("GiB", 1 << 30), ("kB", 1000), ("MB", 1_000_000), ("GB", 1_000_000_000)];
     let (key, value) = text.split_once('=').ok_or("expected QUOTA=VALUE, such as producer_byte_rate=10MiB")?;
     let key = parse_key(key)?;
     let is_bytes = matches!(key, QuotaKey::ProducerByteRate | QuotaKey::ConsumerByteRate);
-    let with_unit =
-        UNITS.iter().filter(|_| is_bytes).find_map(|(unit, factor)| Some((value.strip_suffix(unit)?, *factor)));
-    let (number, factor) = with_unit.unwrap_or((value, 1));
-    let value = number.trim().parse::<f64>().map(|number| number * f64::from(factor));
-    // Brokers accept only whole bytes.
-    let value = value.ok().map(|value| if is_bytes { value.round() } else { value });
+    let value = if is_bytes { parse_bytes(value).ok().map(|count| count as f64) } else { value.trim().parse().ok() };
     let expected = if is_bytes { "bytes per second, such as 1048576 or 1MiB" } else { "a number above 0" };
     Ok((key, value.filter(|value| value.is_finite() && *value > 0.0).ok_or_else(|| format!("expected {expected}"))?))
 }
@@ -35,6 +30,7 @@ pub fn change_quotas<'a>(
     client: &mut Client,
     entity: impl Iterator<Item = (&'a str, &'a str)>,
     changes: &[(&str, Option<f64>)],
+    mode: Mode,
 ) -> Result<(), String> {
     let part = |(kind, name): (&str, &str)| {
         let name = Some(str_bytes(name)).filter(|name| !name.is_empty());
@@ -45,7 +41,8 @@ pub fn change_quotas<'a>(
     };
     let entry =
         EntryData::default().with_entity(entity.map(part).collect()).with_ops(changes.iter().map(change).collect());
-    let response = client.call(&AlterClientQuotasRequest::default().with_entries(vec![entry]))?;
+    let request = AlterClientQuotasRequest::default().with_entries(vec![entry]);
+    let response = client.call(&request.with_validate_only(mode == Mode::ValidateOnly))?;
     response.entries.iter().try_for_each(|entry| check_code(entry.error_code, entry.error_message.as_ref()))
 }
 

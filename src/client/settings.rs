@@ -1,6 +1,7 @@
 //! Changes of the settings of topics, brokers and other resources.
 
 use super::str_bytes;
+use super::topic_changes::Mode;
 use coreline_connection::{Client, ClientResult};
 use kafka_protocol::messages::IncrementalAlterConfigsRequest;
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
@@ -18,6 +19,7 @@ pub fn change_settings<'a>(
     kind: i8,
     name: &str,
     changes: impl Iterator<Item = (&'a str, Option<&'a str>)>,
+    mode: Mode,
 ) -> ClientResult<Option<AlterConfigsResourceResponse>> {
     let change = |(key, value): (&str, Option<&str>)| {
         let operation = if value.is_some() { SET } else { DELETE };
@@ -26,6 +28,7 @@ pub fn change_settings<'a>(
     };
     let resource = AlterConfigsResource::default().with_resource_type(kind).with_resource_name(str_bytes(name));
     let resource = resource.with_configs(changes.map(change).collect());
-    let response = client.call(&IncrementalAlterConfigsRequest::default().with_resources(vec![resource]))?;
+    let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
+    let response = client.call(&request.with_validate_only(mode == Mode::ValidateOnly))?;
     Ok(response.responses.into_iter().find(|result| result.error_code != 0))
 }

@@ -1,5 +1,6 @@
 //! Creates and deletes topics, adds partitions, and deletes records.
 
+use super::in_words::not_hosted;
 use super::leaders::Leaders;
 use super::{error_reason, str_bytes, topic_name};
 use coreline_connection::Client;
@@ -29,6 +30,9 @@ pub enum Mode {
 
 /// Formats an error of the broker: `NAME: CODE: reason`.
 pub fn refusal(name: &str, code: i16, message: Option<&StrBytes>) -> String {
+    if code == ErrorCode::UnknownTopicOrPartition.code() {
+        return not_hosted("topic", name);
+    }
     format!("{name}: {}", error_reason(code, message.map(StrBytes::as_str)))
 }
 

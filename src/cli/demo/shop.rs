@@ -16,6 +16,7 @@ use coreline_client::groups::share_reader::ShareReader;
 use coreline_client::leaders::{Leaders, Topics};
 use coreline_client::record_reader::{IsolationLevel, PARTITION_BYTES, ReadOptions, Reader};
 use coreline_client::settings::change_settings;
+use coreline_client::topic_changes::Mode;
 use coreline_client::{error_reason, now_ms};
 use coreline_connection::{
     Client, Compression, ConnectOptions, NewRecord, OffsetSpec, ProduceOptions, partition_of_key,
@@ -82,21 +83,22 @@ pub(super) fn open(address: &str, events: &Sender<Event>) -> Result<(), String> 
         "segment.ms=5000",
         "local.retention.ms=1000",
     ];
-    topic::create(&mut client, &[ORDERS.to_owned()], shape, &of_orders.map(str::to_owned), false)?;
-    topic::create(&mut client, &[PAYMENTS, PARCELS, REFUNDS].map(str::to_owned), shape, &[], false)?;
+    topic::create(&mut client, &[ORDERS.to_owned()], shape, &of_orders.map(str::to_owned), false, Mode::Apply)?;
+    topic::create(&mut client, &[PAYMENTS, PARCELS, REFUNDS].map(str::to_owned), shape, &[], false, Mode::Apply)?;
     topic::create(
         &mut client,
         &[UNBOOKED.to_owned()],
         (1, -1),
         &["errors.deadletterqueue.group.enable=true".to_owned()],
         false,
+        Mode::Apply,
     )?;
     let queue = [
         ("share.auto.offset.reset", Some("earliest")),
         ("errors.deadletterqueue.topic.name", Some(UNBOOKED)),
         ("errors.deadletterqueue.copy.record.enable", Some("true")),
     ];
-    if let Some(refusal) = change_settings(&mut client, OF_GROUP, BOOKKEEPING, queue.into_iter())? {
+    if let Some(refusal) = change_settings(&mut client, OF_GROUP, BOOKKEEPING, queue.into_iter(), Mode::Apply)? {
         return Err(format!("{BOOKKEEPING}: {}", error_reason(refusal.error_code, refusal.error_message.as_deref())));
     }
     let registry = Registry::open(address, options("shop"))?;

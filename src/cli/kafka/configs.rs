@@ -14,6 +14,7 @@ use super::{ToolResult, print};
 use crate::secret_text::SecretText;
 use clap::{ArgGroup, Parser};
 use coreline_client::settings::change_settings;
+use coreline_client::topic_changes::Mode;
 use coreline_client::{check_code, error_message, str_bytes};
 use coreline_connection::{Client, ConnectOptions, host_port};
 use entities::{EntityArgs, EntityType};
@@ -301,7 +302,7 @@ fn changes(args: &Args) -> Result<Changes, String> {
 fn alter(client: &mut Client, Changes { set, delete }: &Changes, kind: Kind, name: &str) -> ToolResult {
     let changes = set.iter().map(|(key, value)| (key.as_str(), Some(value.as_str())));
     let changes = changes.chain(delete.iter().map(|key| (key.as_str(), None)));
-    if let Some(refused) = change_settings(client, kind.resource(), name, changes)? {
+    if let Some(refused) = change_settings(client, kind.resource(), name, changes, Mode::Apply)? {
         return Err(error_message(refused.error_code, refused.error_message.as_ref()));
     }
     print(&match name {

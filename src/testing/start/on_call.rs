@@ -91,7 +91,7 @@ fn top_the_console_and_the_metrics_name_the_client_that_causes_the_load() {
     });
     assert_eq!(listed, 10);
     assert_eq!(http::send(&node, "GET", "/console/load?by=nothing", "").0, 400);
-    assert!(node.fails(&["top", "--broker", "7"], "").contains("there is no broker 7: the cluster has 1"));
+    assert!(node.fails(&["top", "--broker", "7"], "").contains("broker \"7\" does not exist: the cluster has 1"));
     node.stop();
 }
 

@@ -7,6 +7,7 @@ use crate::console::Tab;
 use crate::console::page_elements::address;
 use crate::console::security::quotas::{DEFAULT, in_words};
 use coreline_client::quotas::{change_quotas, parse_key, parse_quota};
+use coreline_client::topic_changes::Mode;
 use coreline_security::acl::Operation;
 use coreline_security::quota::{EntityPart, QuotaEntity};
 use maud::html;
@@ -80,7 +81,12 @@ fn plan(input: &Input, sets: bool) -> Result<Plan, Refusal> {
         parts.push((kind, if name == DEFAULT { String::new() } else { name.to_owned() }));
     }
     let apply = input.call(move |client| {
-        change_quotas(client, parts.iter().map(|(kind, name)| (*kind, name.as_str())), &[(key.name(), value)])
+        change_quotas(
+            client,
+            parts.iter().map(|(kind, name)| (*kind, name.as_str())),
+            &[(key.name(), value)],
+            Mode::Apply,
+        )
     });
     let plan = Plan::leading_to(address(&["console", "security", "quotas"], &[]), effect, command, apply);
     Ok(if sets {

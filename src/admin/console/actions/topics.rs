@@ -167,6 +167,7 @@ async fn configure(input: Input) -> Result<Plan, Refusal> {
             TOPIC,
             &topic,
             changes.iter().map(|(key, value)| (key.as_str(), value.as_deref())),
+            Mode::Apply,
         )?;
         refused.map_or(Ok(()), |refused| check(&topic, refused.error_code, refused.error_message.as_ref()))
     });

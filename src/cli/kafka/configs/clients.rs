@@ -7,6 +7,7 @@ use crate::kafka::java_exceptions::in_words;
 use crate::kafka::message_formatter::java_number;
 use crate::kafka::{ToolResult, print};
 use coreline_client::quotas::change_quotas;
+use coreline_client::topic_changes::Mode;
 use coreline_client::users::{change_credentials, credentials_of};
 use coreline_client::{check_code, str_bytes};
 use coreline_connection::Client;
@@ -185,7 +186,7 @@ pub(crate) fn alter_quotas(client: &mut Client, entities: &Entities, Changes { s
     }
     ops.extend(delete.iter().map(|key| (key.as_str(), None)));
     let entity = entities.types.iter().zip(&entities.names).map(|(kind, name)| (part(*kind).0, name.as_str()));
-    change_quotas(client, entity, &ops)
+    change_quotas(client, entity, &ops, Mode::Apply)
 }
 
 fn alter_credentials(client: &mut Client, user: &str, Changes { set, delete }: &Changes) -> ToolResult {

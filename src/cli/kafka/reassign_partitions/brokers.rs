@@ -1,6 +1,7 @@
 //! The brokers of a cluster, and changes of settings. Only a broker itself changes its settings, or a controller.
 
 use crate::terminal::note;
+use coreline_client::topic_changes::Mode;
 use coreline_client::{error_message, settings};
 use coreline_connection::{Client, ConnectOptions, host_port};
 use kafka_protocol::messages::DescribeClusterRequest;
@@ -29,7 +30,7 @@ impl Change {
 /// Changes settings of a topic or a broker.
 pub(super) fn change_settings(client: &mut Client, kind: i8, name: &str, changes: &[Change]) -> Result<(), String> {
     let changes = changes.iter().map(|change| (change.key, change.value.as_deref()));
-    match settings::change_settings(client, kind, name, changes)? {
+    match settings::change_settings(client, kind, name, changes, Mode::Apply)? {
         Some(refused) => Err(format!("{name}: {}", error_message(refused.error_code, refused.error_message.as_ref()))),
         None => Ok(()),
     }
