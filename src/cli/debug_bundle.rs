@@ -2,12 +2,11 @@
 //! request here reads records.
 
 use super::kafka::client_config::options_of_file;
-use super::table::printable;
 use super::{CommonArgs, latency, status, top};
 use bytes::Bytes;
 use coreline_broker::diagnostics::without_url_credentials;
 use coreline_client::each_node::{NodeClient, brokers, on_each};
-use coreline_client::in_words::{bytes, counted};
+use coreline_client::in_words::{bytes, counted, printable};
 use coreline_client::quorum::Quorum;
 use coreline_client::settings::TOPIC;
 use coreline_client::status::Status;

@@ -2,7 +2,8 @@
 //! they waited for.
 
 use super::CommonArgs;
-use super::terminal::CLEAR;
+use super::table::{Layout, fixed};
+use super::terminal;
 use coreline_client::call_coreline;
 use coreline_client::in_words::{counted, time};
 use coreline_client::slow_requests::{Bar, api_name, reasons, stage_name, title, total, waterfall};
@@ -12,7 +13,7 @@ use coreline_formats::protocol::describe_latency::{
 };
 use serde_json::{Value, json};
 use std::fmt::Write as _;
-use std::io::{IsTerminal, Write};
+use std::io::IsTerminal;
 use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -52,18 +53,13 @@ pub fn run(args: &LatencyArgs) -> Result<String, String> {
     if args.common.json {
         return Ok(format!("{}\n", to_json(&fetch_latencies(&mut client, args)?)));
     }
-    let mut out = std::io::stdout();
-    if args.once || !out.is_terminal() {
+    if args.once || !std::io::stdout().is_terminal() {
         return Ok(to_text(&fetch_latencies(&mut client, args)?, args.since_start));
     }
-    loop {
-        let text = to_text(&fetch_latencies(&mut client, args)?, args.since_start);
-        if write!(out, "{CLEAR}{text}").and_then(|()| out.flush()).is_err() {
-            // The terminal is closed.
-            return Ok(String::new());
-        }
+    while terminal::redraw(&to_text(&fetch_latencies(&mut client, args)?, args.since_start)) {
         std::thread::sleep(Duration::from_secs(args.every));
     }
+    Ok(String::new())
 }
 
 fn fetch_latencies(client: &mut Client, args: &LatencyArgs) -> Result<DescribeLatencyResponse, String> {
@@ -108,19 +104,16 @@ pub(super) fn to_json(found: &DescribeLatencyResponse) -> Value {
 fn to_text(found: &DescribeLatencyResponse, since_start: bool) -> String {
     let span = if since_start { "since startup" } else { "in the last 10 to 20 seconds" };
     let mut out = format!("Requests {span}, on {}\n\n", counted(found.shards, "shard"));
-    let headers = ["mean", "p50", "p90", "p99", "p99.9", "max"];
-    let _ = write!(out, "{:<24} {:<8} {:>10}", "API", "stage", "requests");
-    headers.iter().for_each(|header| _ = write!(out, " {header:>9}"));
+    let mut columns = vec![fixed("API", 24), fixed("stage", 8), fixed("requests", 10).right_aligned()];
+    columns.extend(["mean", "p50", "p90", "p99", "p99.9", "max"].map(|title| fixed(title, 9).right_aligned()));
     let mut before = None;
-    for row in &found.rows {
-        let group = (row.shard, row.api);
+    let rows = found.rows.iter().map(|row| {
         let of = if row.shard < 0 { String::new() } else { format!(", shard {}", row.shard) };
-        let name = if before == Some(group) { String::new() } else { format!("{}{of}", api_name(row.api)) };
-        before = Some(group);
-        let _ = write!(out, "\n{name:<24} {:<8} {:>10}", stage_name(row.stage), row.count);
-        row.nanos.iter().for_each(|nanos| _ = write!(out, " {:>9}", time(*nanos)));
-    }
-    out.push('\n');
+        let is_repeated = before.replace((row.shard, row.api)) == Some((row.shard, row.api));
+        let name = if is_repeated { String::new() } else { format!("{}{of}", api_name(row.api)) };
+        [name, stage_name(row.stage), row.count.to_string()].into_iter().chain(row.nanos.map(time)).collect::<Vec<_>>()
+    });
+    out += &Layout::Trimmed.table(&columns, rows);
     for slow in &found.slowest {
         out.push('\n');
         print_waterfall(&mut out, slow);

@@ -1,9 +1,10 @@
 //! `coreline log-level`: prints and changes the log levels of running brokers.
 
 use super::CommonArgs;
-use super::table::{printable, table};
+use super::table::table;
 use coreline_broker::diagnostics::{LOG_LEVELS, ROOT_LOGGER};
 use coreline_client::each_node::{NodeClient, brokers, on_each};
+use coreline_client::in_words::printable;
 use coreline_client::settings::change_settings;
 use coreline_client::topic_changes::Mode;
 use coreline_client::{error_reason, str_bytes};

@@ -5,11 +5,16 @@ mod levels;
 mod recent_lines;
 
 use coreline_broker::diagnostics::{LevelChange, Process, install_process};
+use coreline_client::in_words::printable;
 use coreline_config::BrokerConfig;
 use levels::Levels;
 use recent_lines::{RecentLines, Tee};
 use std::ffi::OsStr;
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::{fmt, io};
+use tracing::field::{Field, Visit};
+use tracing_subscriber::field::{RecordFields, VisitOutput};
+use tracing_subscriber::fmt::format::{DefaultVisitor, FormatFields, Writer};
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Registry, reload};
@@ -55,6 +60,34 @@ impl Process for ThisProcess {
     }
 }
 
+/// Formats the message and the fields of an event as `tracing` does, but always as one printable line. They may quote what
+/// a client has named, and `tracing` lets line ends through.
+struct EscapedFields;
+
+impl<'w> FormatFields<'w> for EscapedFields {
+    fn format_fields<R: RecordFields>(&self, writer: Writer<'w>, fields: R) -> fmt::Result {
+        let mut visitor = DefaultVisitor::new(writer, true);
+        fields.record(&mut |field: &Field, value: &dyn fmt::Debug| {
+            visitor.record_debug(field, &format_args!("{}", printable(&format!("{value:?}"))));
+        });
+        visitor.finish()
+    }
+}
+
+/// Escapes the control characters that JSON allows. `tracing` writes each message with one call.
+struct EscapedJson(Tee);
+
+impl io::Write for EscapedJson {
+    fn write(&mut self, message: &[u8]) -> io::Result<usize> {
+        let escaped = super::terminal::without_controls(&String::from_utf8_lossy(message), false);
+        self.0.write_all(escaped.as_bytes()).map(|()| message.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.0.flush()
+    }
+}
+
 /// Sends log messages to standard error.
 pub(super) fn to_stderr() {
     let (filter, wrong_filter) = filter(std::env::var_os(FILTER).as_deref());
@@ -65,9 +98,10 @@ pub(super) fn to_stderr() {
     // By default, a message that cannot be written makes `tracing` report that on standard error, which would panic.
     let log = tracing_subscriber::fmt::layer().with_writer(|| Tee(&RECENT)).log_internal_errors(false);
     if json {
+        let log = log.with_writer(|| EscapedJson(Tee(&RECENT)));
         filtered.with(log.json().flatten_event(true).with_current_span(false).with_span_list(false)).init();
     } else {
-        filtered.with(log.with_ansi(super::terminal::has_colours(&std::io::stderr()))).init();
+        filtered.with(log.fmt_fields(EscapedFields).with_ansi(super::terminal::has_colours(&std::io::stderr()))).init();
     }
     install_process(Box::leak(Box::new(ThisProcess { levels, filter: handle })));
     for problem in [wrong_filter, wrong_format].into_iter().flatten() {
@@ -143,6 +177,17 @@ mod tests {
         ] {
             assert_eq!(with_crate_names(set), used);
         }
+    }
+
+    #[test]
+    fn a_message_is_one_printable_line() {
+        let (file, name) = (tempfile::NamedTempFile::new().expect("a file"), "a\x1b[2J\nb");
+        let log =
+            tracing_subscriber::fmt().fmt_fields(EscapedFields).with_ansi(false).without_time().with_target(false);
+        let log = log.with_writer(Mutex::new(file.reopen().expect("the file"))).finish();
+        tracing::subscriber::with_default(log, || tracing::warn!(quoted = name, plain = %name, count = 1, "of {name}"));
+        let expected = r#" WARN of a\u{1b}[2J\nb quoted="a\u{1b}[2J\nb" plain=a\u{1b}[2J\nb count=1"#;
+        assert_eq!(std::fs::read_to_string(file.path()).expect("the log"), format!("{expected}\n"));
     }
 
     #[test]

@@ -1,9 +1,9 @@
 //! `coreline schema`: lists, registers and checks schemas. It works on the topic `_schemas` as a schema registry does, so no address of
 //! one is needed.
 
+use super::table::tabbed;
 use super::terminal::with_clock;
 use super::text_input::{decode, with_line_feeds};
-use super::transaction::table;
 use super::{CommonArgs, print_error, print_output};
 use coreline_admin::registry::SharedRegistry;
 use coreline_admin::{self, User};
@@ -273,7 +273,7 @@ fn list(found: &Value) -> String {
         [subject.to_owned(), schema["version"].to_string(), schema["id"].to_string(), kind.to_owned()]
     };
     let rows: Vec<_> = found.as_array().into_iter().flatten().map(row).collect();
-    table(&["Subject", "Version", "Id", "Type"], &rows)
+    tabbed(&["Subject", "Version", "Id", "Type"], &rows)
 }
 
 /// Returns why a schema does not fit, one reason a line.

@@ -8,7 +8,7 @@ use coreline_client::advice::{FOR_SINGLE_REPLICA, can_replicate};
 use coreline_client::balance::Balancer;
 use coreline_client::differing_defaults::DifferingDefaults;
 use coreline_client::groups::TopicPartition;
-use coreline_client::in_words::counted;
+use coreline_client::in_words::{counted, printable};
 use coreline_client::missing_replicas::MissingReplicas;
 use coreline_client::quorum::progress_in_words;
 use coreline_client::status::{Broker, Directory, LaggingGroup, Status, Unavailable};
@@ -67,7 +67,10 @@ pub fn run(args: &StatusArgs) -> ExitCode {
 }
 
 fn labelled(label: &str, lines: impl Iterator<Item = String>) -> String {
-    lines.enumerate().map(|(at, line)| format!("{:<12}{line}\n", if at == 0 { label } else { "" })).collect()
+    lines
+        .enumerate()
+        .map(|(at, line)| format!("{:<12}{}\n", if at == 0 { label } else { "" }, printable(&line)))
+        .collect()
 }
 
 fn gather(args: &StatusArgs) -> Result<Status, String> {
@@ -174,7 +177,7 @@ fn to_text(status: &Status, colours: bool) -> String {
     }
     print_single_replica(&mut out, &status.single_replica, colours);
     match &status.groups {
-        Err(why) => drop(writeln!(out, "groups      unknown: {why}")),
+        Err(why) => drop(writeln!(out, "groups      unknown: {}", printable(why))),
         Ok((count, lagging)) => {
             let state = match lagging.len() {
                 0 => good("none lagging"),
@@ -185,7 +188,7 @@ fn to_text(status: &Status, colours: bool) -> String {
                 let _ = writeln!(
                     out,
                     "            {}: {} behind ({})",
-                    group.name,
+                    printable(&group.name),
                     counted(group.lag, "record"),
                     group.state
                 );

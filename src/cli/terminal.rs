@@ -1,5 +1,7 @@
-//! What the commands need to know of the terminal: colours, progress, and whether somebody still reads the output.
+//! The output of the commands, and what they need to know of the terminal: colours, progress, and whether somebody still
+//! reads the output. Everything but the data of records is printed here, and loses its control characters on the way.
 
+use coreline_client::in_words::{is_unprintable, printable};
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 use std::ffi::OsStr;
@@ -12,22 +14,51 @@ use std::time::{Duration, Instant};
 const PROGRESS_AFTER: Duration = Duration::from_secs(1);
 const PROGRESS_EVERY: Duration = Duration::from_millis(200);
 /// Clears the terminal, and moves the cursor to its upper left corner.
-pub(super) const CLEAR: &str = "\x1b[2J\x1b[H";
+const CLEAR: &str = "\x1b[2J\x1b[H";
 
 /// Prints a line to standard error. Ignores errors, at which `eprintln!` would panic: nobody may read it any more.
 pub(super) fn note(line: impl Display) {
-    let _ = writeln!(std::io::stderr(), "{line}");
+    let _ = writeln!(std::io::stderr(), "{}", without_controls(&line.to_string(), false));
 }
 
 /// Prints to standard output. A closed pipe is not an error: its reader, `head` for example, wants no more.
 pub(super) fn print(text: &str) -> Result<(), String> {
-    let mut out = std::io::stdout();
-    match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {
+    match write_after("", text) {
         Err(cause) if cause.kind() != ErrorKind::BrokenPipe => {
             Err(format!("failed to write to standard output: {cause}"))
         }
         _ => Ok(()),
     }
+}
+
+/// Replaces what the terminal shows. Returns false if the terminal is closed.
+pub(super) fn redraw(text: &str) -> bool {
+    write_after(CLEAR, text).is_ok()
+}
+
+fn write_after(codes: &str, text: &str) -> std::io::Result<()> {
+    let mut out = std::io::stdout();
+    let text = codes.to_owned() + &without_controls(text, has_colours(&out));
+    out.write_all(text.as_bytes()).and_then(|()| out.flush())
+}
+
+/// Escapes all control characters except line ends, tabs and, if `keeps_colours`, the codes of [`paint`]. The notation is
+/// that of JSON, so JSON keeps its meaning. Only whoever formats a name can tell its line ends from those of the output: names
+/// must also pass through [`printable`] or a table.
+pub(super) fn without_controls(text: &str, keeps_colours: bool) -> String {
+    let is_colour =
+        |rest: &str| ["\x1b[0m", "\x1b[31m", "\x1b[32m", "\x1b[33m"].iter().any(|code| rest.starts_with(code));
+    let mut escaped = String::with_capacity(text.len());
+    for (at, c) in text.char_indices() {
+        let is_kept =
+            |rest: &str| matches!(c, '\n' | '\t') || rest.starts_with("\r\n") || keeps_colours && is_colour(rest);
+        if !is_unprintable(c) || is_kept(&text[at..]) {
+            escaped.push(c);
+        } else {
+            escaped += &format!("\\u{:04x}", u32::from(c));
+        }
+    }
+    escaped
 }
 
 /// Asks for a line on the terminal that is standard input, without showing what is typed.
@@ -63,9 +94,10 @@ fn allows_colours(no_color: Option<&OsStr>, term: Option<&OsStr>) -> bool {
     no_color.is_none_or(OsStr::is_empty) && term.is_none_or(|term| term != "dumb")
 }
 
-/// Returns `text` in a colour if `has_colours`, else unchanged.
+/// Returns one printable line, in a colour if `has_colours`.
 pub(super) fn paint(text: &str, colour: Colour, has_colours: bool) -> String {
-    if has_colours { format!("\x1b[{}m{text}\x1b[0m", colour as u8) } else { text.to_owned() }
+    let text = printable(text);
+    if has_colours { format!("\x1b[{}m{text}\x1b[0m", colour as u8) } else { text }
 }
 
 /// Shows the progress of long work in the last line of a terminal. Dropping it removes the line.
@@ -98,7 +130,7 @@ impl Progress {
     pub(super) fn show(&mut self, text: impl FnOnce() -> String) {
         if self.is_due(Instant::now()) {
             self.is_shown = true;
-            self.write(&text());
+            self.write(&printable(&text()));
         }
     }
 
@@ -176,6 +208,24 @@ mod tests {
                 .collect()
         };
         assert_eq!((due(true), due(false)), (vec![1000, 1200, 1400], vec![]));
+    }
+
+    #[test]
+    fn output_keeps_only_its_layout_and_its_own_colours() {
+        assert_eq!(without_controls("a\tb\r\n\x1b[2J\rc\n", true), "a\tb\r\n\\u001b[2J\\u000dc\n");
+        for colour in [Colour::Red, Colour::Green, Colour::Yellow] {
+            let painted = paint("ok", colour, true);
+            assert!(without_controls(&painted, true) == painted && !without_controls(&painted, false).contains('\x1b'));
+        }
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn json_keeps_its_meaning(name in "[a\\\\\\x00-\\x1f\\x7f-\\x9f\u{202e}]{0,9}") {
+            let json = without_controls(&serde_json::json!(name).to_string(), false);
+            assert!(!json.contains(is_unprintable));
+            assert_eq!(serde_json::from_str::<String>(&json).expect("JSON"), name);
+        }
     }
 
     #[test]

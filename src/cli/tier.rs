@@ -6,10 +6,10 @@ mod ownership;
 mod set_aside;
 
 use crate::config::load::{environment, load};
-use crate::table::{printable, table};
+use crate::table::table;
 use backup::BackupReport;
 use coreline_backup::Archive;
-use coreline_client::in_words::{bytes, counted};
+use coreline_client::in_words::{bytes, counted, printable};
 use coreline_config::tiering::URL;
 use coreline_config::{BrokerConfig, Override, parse_override};
 use coreline_formats::ids::PartitionId;

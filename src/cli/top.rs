@@ -1,9 +1,10 @@
 //! `coreline top`: prints the current load of a cluster by client, user, topic, core and disk.
 
 use super::CommonArgs;
-use super::table::{printable, table};
-use super::terminal::{self, CLEAR};
+use super::table::table;
+use super::terminal;
 use coreline_client::each_node::brokers;
+use coreline_client::in_words::printable;
 use coreline_client::traffic::{Label, Order, Row, Traffic, View};
 use serde_json::{Map, Value, json};
 use std::fmt::Write as _;
@@ -60,8 +61,7 @@ pub fn run(args: &TopArgs) -> Result<String, String> {
     if args.once || !std::io::stdout().is_terminal() {
         return Ok(to_text(&traffic, views, args.sort, limit));
     }
-    // Printing fails once the terminal is closed.
-    while terminal::print(&format!("{CLEAR}{}", to_text(&traffic, views, args.sort, limit))).is_ok() {
+    while terminal::redraw(&to_text(&traffic, views, args.sort, limit)) {
         if traffic.problems().next().is_some() {
             // A broker may have been fenced, or may be back.
             nodes = brokers(&access, &args.broker).unwrap_or(nodes);

@@ -6,6 +6,7 @@ use super::CommonArgs;
 use super::terminal::note;
 use coreline_client::advice::{FOR_SINGLE_REPLICA, can_replicate};
 use coreline_client::groups::TopicPartition;
+use coreline_client::in_words::printable;
 use coreline_client::leaders::Leaders;
 use coreline_client::reassignments::{Reassignments, visible_reassignments};
 use coreline_client::settings::{TOPIC, change_settings};
@@ -326,7 +327,7 @@ fn describe(client: &mut Client, names: &[String], as_json: bool) -> Result<Stri
             name.as_str(),
             t.topic_id,
             partitions.len(),
-            configs.join(",")
+            printable(&configs.join(","))
         );
         for p in partitions {
             let lists = details.brokers(name.as_str(), p).into_iter();

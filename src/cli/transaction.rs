@@ -2,6 +2,7 @@
 //! `kafka-transactions`.
 
 use super::CommonArgs;
+use super::table::tabbed;
 use super::terminal::note;
 use coreline_client::now_ms;
 use coreline_client::transactions::{Description, Filter, Listed, Open, Producer, Transactions};
@@ -108,18 +109,6 @@ pub(super) const HANGING: [&str; 8] = [
     "LastTimestamp",
     "Duration(min)",
 ];
-
-/// Formats a table like Kafka's tool: all cells of a column have the same width, and a tab follows each cell.
-pub(super) fn table<const N: usize>(headers: &[&str; N], rows: &[[String; N]]) -> String {
-    let width = |i: usize| rows.iter().map(|row| row[i].len()).max().unwrap_or(0).max(headers[i].len());
-    let widths: [usize; N] = std::array::from_fn(width);
-    let line = |cells: &[&str; N]| {
-        let padded = cells.iter().zip(widths).map(|(cell, width)| format!("{cell:width$}\t"));
-        padded.collect::<String>() + "\n"
-    };
-    let rows = rows.iter().map(|row| line(&std::array::from_fn(|i| row[i].as_str())));
-    std::iter::once(line(headers)).chain(rows).collect()
-}
 
 fn or_none(value: Option<i64>) -> String {
     value.map_or_else(|| "None".to_owned(), |v| v.to_string())
@@ -260,7 +249,7 @@ fn aborted(as_json: bool, row: &Value, text: &str) -> String {
 }
 
 fn show<const N: usize>(as_json: bool, headers: &[&str; N], rows: &[[String; N]]) -> String {
-    if as_json { objects(headers, rows) } else { table(headers, rows) }
+    if as_json { objects(headers, rows) } else { tabbed(headers, rows) }
 }
 
 #[cfg(test)]
@@ -270,7 +259,7 @@ mod tests {
     #[test]
     fn tables_are_formatted_like_kafkas() {
         let rows = [["a".to_owned(), "12345".to_owned()], ["long".to_owned(), "None".to_owned()]];
-        assert_eq!(table(&["Id", "Of"], &rows), "Id  \tOf   \t\na   \t12345\t\nlong\tNone \t\n");
+        assert_eq!(tabbed(&["Id", "Of"], &rows), "Id  \tOf   \t\na   \t12345\t\nlong\tNone \t\n");
         assert_eq!(objects(&["Topic", "Of"], &rows[..1]), "[{\"Of\":12345,\"Topic\":\"a\"}]\n");
     }
 }

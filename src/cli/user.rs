@@ -1,7 +1,8 @@
 //! `coreline user`: lists, creates and deletes the users who authenticate by SCRAM, and changes their passwords.
 
-use super::table::{printable, table};
+use super::table::table;
 use super::{CommonArgs, terminal, text_input};
+use coreline_client::in_words::printable;
 use coreline_client::users::{self, Credentials, PASSWORD_BYTES_MAX, chosen, credentials, delete_credentials, users};
 use coreline_connection::Client;
 use coreline_security::Secret;

@@ -1,6 +1,6 @@
 //! The state of the balancer as tables and as JSON. All commands print the same object.
 
-use crate::table::{printable, table};
+use crate::table::table;
 use coreline_client::balance::{move_in_words, moves_in_words, progress_in_words, time_left};
 use coreline_client::in_words::bytes;
 use coreline_formats::protocol::balance::{BrokerRow, DescribeBalanceResponse, MoveRow, Moves};
@@ -59,7 +59,7 @@ impl Report {
         let paused =
             state.paused.iter().filter(|_| state.is_running).map(|why| format!("balancing is paused, because {why}"));
         let lines = state.obstacles.iter().cloned().chain(paused).chain([self.summary.clone()]);
-        let ending: String = lines.filter(|line| !line.is_empty()).map(|line| printable(&line) + "\n").collect();
+        let ending = crate::table::lines(lines.filter(|line| !line.is_empty()));
         sections.into_iter().chain([ending]).filter(|section| !section.is_empty()).collect::<Vec<_>>().join("\n")
     }
 }

@@ -7,11 +7,11 @@ mod share;
 use super::CommonArgs;
 use super::kafka::consumer_groups::describe::{self, Section};
 use super::kafka::consumer_groups::named_partitions;
+use super::table::{Layout, fit, fixed, lines};
 use coreline_client::error_reason;
 use coreline_client::groups::Groups;
 use coreline_formats::error_code::ErrorCode;
 use serde_json::{Value, json};
-use std::fmt::Write as _;
 use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -139,20 +139,12 @@ fn list(
         };
         return Ok(format!("{}\n", Value::Array(found.into_iter().map(row).collect())));
     }
-    let mut out = String::new();
-    let width = found.iter().map(|g| g.group.len()).max().unwrap_or(0).max(15);
-    if verbose {
-        let _ = writeln!(out, "{:width$} {:15} {:15} STATE", "GROUP", "TYPE", "PROTOCOL");
+    if !verbose {
+        return Ok(lines(found.iter().map(|g| &g.group)));
     }
-    for g in found {
-        let protocol = if g.protocol.is_empty() { "-" } else { &g.protocol };
-        let _ = if verbose {
-            writeln!(out, "{:width$} {:15} {protocol:15} {}", g.group, g.kind, g.state)
-        } else {
-            writeln!(out, "{}", g.group)
-        };
-    }
-    Ok(out)
+    let columns = [fit("GROUP", 15), fixed("TYPE", 15), fixed("PROTOCOL", 15), fixed("STATE", 0)];
+    let or_dash = |text: String| if text.is_empty() { "-".to_owned() } else { text };
+    Ok(Layout::Padded.table(&columns, found.into_iter().map(|g| [g.group, g.kind, or_dash(g.protocol), g.state])))
 }
 
 /// Returns what was deleted as text or JSON. Fails if something was not deleted.
@@ -163,7 +155,7 @@ fn deleted(done: Vec<(String, Value)>, failed: &[String], as_json: bool) -> Resu
     if as_json {
         return Ok(format!("{}\n", Value::Array(done.into_iter().map(|(_, row)| row).collect())));
     }
-    Ok(done.into_iter().map(|(name, _)| format!("deleted {name}\n")).collect())
+    Ok(lines(done.into_iter().map(|(name, _)| format!("deleted {name}"))))
 }
 
 fn delete(groups: &mut Groups, names: &[String], as_json: bool) -> Result<String, String> {

@@ -19,7 +19,7 @@ pub(super) fn offsets_json(groups: &mut Groups, name: &str) -> Result<Vec<Value>
 pub(super) fn offsets_text(groups: &mut Groups, name: &str) -> Result<String, String> {
     let cell = |value: &Value| match value {
         Value::Null => "-".to_owned(),
-        Value::String(text) => crate::table::printable(text),
+        Value::String(text) => text.clone(),
         number => number.to_string(),
     };
     let cells =

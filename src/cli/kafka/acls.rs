@@ -9,6 +9,7 @@ use super::{ToolResult, print};
 use bindings::{check, entries_by_resource, parse_principals, resources};
 use clap::Parser;
 use coreline_client::acls::{Bindings, Entry, Pattern, Resource, create, delete, describe};
+use coreline_client::in_words::printable;
 use coreline_client::quorum::connect_to_any;
 use coreline_connection::Client;
 use std::collections::BTreeSet;
@@ -168,7 +169,7 @@ fn shown(found: &Bindings, principal: Option<&str>) -> String {
         let is_shown = |entry: &&Entry| principal.is_none_or(|principal| entry.principal == principal);
         let lines = lines(entries.iter().filter(is_shown));
         if !lines.is_empty() {
-            let _ = writeln!(out, "Current ACLs for resource `{resource}`:\n{lines}\n");
+            let _ = writeln!(out, "Current ACLs for resource `{}`:\n{lines}\n", printable(&resource.to_string()));
         }
     }
     out
@@ -200,7 +201,7 @@ fn remove(client: &mut Client, wanted: Bindings, is_forced: bool) -> Result<(), 
 }
 
 fn lines<'a>(entries: impl Iterator<Item = &'a Entry>) -> String {
-    entries.map(|entry| format!("\t{entry}")).collect::<Vec<_>>().join("\n")
+    entries.map(|entry| format!("\t{}", printable(&entry.to_string()))).collect::<Vec<_>>().join("\n")
 }
 
 /// Returns the question before ACLs are removed.

@@ -2,13 +2,13 @@
 
 use super::client_config::connect_options;
 use super::{ToolResult, print};
+use crate::table::{Layout, fixed};
 use clap::{Parser, Subcommand};
 use coreline_client::check_code;
 use coreline_client::quorum::connect_to_any;
 use coreline_connection::{Client, ClientError};
 use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use kafka_protocol::messages::{DescribeClusterRequest, DescribeClusterResponse, UnregisterBrokerRequest};
-use std::fmt::Write as _;
 use std::path::PathBuf;
 
 /// The endpoint types of DescribeCluster.
@@ -117,20 +117,22 @@ fn unregister(nodes: &Nodes, id: i32) -> ToolResult {
 fn table(nodes: &[DescribeClusterBroker], are_controllers: bool) -> String {
     let hosts = nodes.iter().map(|node| node.host.len()).max().unwrap_or(100);
     let racks = nodes.iter().filter_map(|node| Some(node.rack.as_ref()?.len())).max().unwrap_or(10);
-    let mut out = String::new();
-    let mut line = |[id, host, port, rack, state, kind]: [&str; 6]| {
-        let state = if are_controllers { String::new() } else { format!("{state:10} ") };
-        let _ = writeln!(out, "{id:10} {host:hosts$} {port:10} {rack:racks$} {state}{kind:15}");
-    };
-    line(["ID", "HOST", "PORT", "RACK", "STATE", "ENDPOINT_TYPE"]);
-    for node in nodes {
+    let columns = [
+        fixed("ID", 10),
+        fixed("HOST", hosts),
+        fixed("PORT", 10),
+        fixed("RACK", racks),
+        fixed("STATE", 10).shown_if(!are_controllers),
+        fixed("ENDPOINT_TYPE", 15),
+    ];
+    let row = |node: &DescribeClusterBroker| {
         let (id, port) = (node.broker_id.0.to_string(), node.port.to_string());
         let rack = node.rack.as_ref().map_or("null", |rack| rack.as_str());
         let state = if node.is_fenced { "fenced" } else { "unfenced" };
         let kind = if are_controllers { "controller" } else { "broker" };
-        line([&id, node.host.as_str(), &port, rack, state, kind]);
-    }
-    out
+        [&id, node.host.as_str(), &port, rack, state, kind].map(str::to_owned)
+    };
+    Layout::Padded.table(&columns, nodes.iter().map(row))
 }
 
 #[cfg(test)]

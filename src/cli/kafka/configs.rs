@@ -13,6 +13,7 @@ use super::client_config::{NodesArgs, connect_options, read_properties};
 use super::{ToolResult, print};
 use crate::secret_text::SecretText;
 use clap::{ArgGroup, Parser};
+use coreline_client::in_words::printable;
 use coreline_client::settings::change_settings;
 use coreline_client::topic_changes::Mode;
 use coreline_client::{check_code, error_message, str_bytes};
@@ -231,14 +232,19 @@ fn source_name(source: i8) -> &'static str {
 fn describe(client: &mut Client, kind: Kind, name: &str, all: bool) -> ToolResult {
     let mut out = match name {
         "" => format!("Default configs for {} in the cluster are:\n", kind.name()),
-        _ => format!("{} configs for {} {name} are:\n", if all { "All" } else { "Dynamic" }, kind.singular()),
+        _ => format!(
+            "{} configs for {} {} are:\n",
+            if all { "All" } else { "Dynamic" },
+            kind.singular(),
+            printable(name)
+        ),
     };
     for c in settings(client, kind, name)? {
         if !all && !is_set_on_entity(kind, name, c.config_source) {
             continue;
         }
         let value = |v: &Option<kafka_protocol::protocol::StrBytes>| {
-            v.as_ref().map_or_else(|| "null".to_owned(), ToString::to_string)
+            v.as_ref().map_or_else(|| "null".to_owned(), |value| printable(value))
         };
         let synonym = |s: &kafka_protocol::messages::describe_configs_response::DescribeConfigsSynonym| {
             format!("{}:{}={}", source_name(s.source), s.name.as_str(), value(&s.value))

@@ -8,9 +8,11 @@ pub(crate) mod reset;
 
 use super::group_tools::{connect, report};
 use super::{ToolResult, print};
+use crate::table::{Layout, fixed, lines};
 use clap::{ArgGroup, Parser};
 use coreline_client::error_name;
 use coreline_client::groups::{Groups, Listed, TopicPartition, capitalised};
+use coreline_client::in_words::printable;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::path::PathBuf;
@@ -113,7 +115,7 @@ pub(super) fn run(args: &Args) -> ToolResult {
 }
 
 fn execute(args: &Args) -> ToolResult {
-    let failed = |e: String| format!("Executing consumer group command failed due to {e}");
+    let failed = |e: String| format!("Executing consumer group command failed due to {}", printable(&e));
     if let Some(regex) = &args.validate_regex {
         print(&validate_regex_text(regex));
         return Ok(());
@@ -170,21 +172,14 @@ fn filter(list: Option<&String>) -> Vec<String> {
 fn list(groups: &mut Groups, args: &Args) -> ToolResult {
     let mut found = groups.list(&filter(args.state.as_ref()), &filter(args.kind.as_ref()))?;
     found.retain(Listed::is_of_consumers);
-    let mut out = String::new();
     let width = found.iter().map(|g| g.group.len()).max().unwrap_or(0).max(NAME) + 10;
-    let mut line = |group: &str, kind: &str, state: &str| {
-        let _ = match (&args.kind, &args.state) {
-            (None, None) => writeln!(out, "{group}"),
-            (Some(_), None) => writeln!(out, "{group:width$} {kind:20}"),
-            (None, Some(_)) => writeln!(out, "{group:width$} {state:20}"),
-            (Some(_), Some(_)) => writeln!(out, "{group:width$} {kind:20} {state:20}"),
-        };
-    };
-    if args.kind.is_some() || args.state.is_some() {
-        line("GROUP", "TYPE", "STATE");
-    }
-    found.iter().for_each(|g| line(&g.group, &g.kind, &g.state));
-    print(&out);
+    let (has_kind, has_state) = (args.kind.is_some(), args.state.is_some());
+    let columns = [fixed("GROUP", width), fixed("TYPE", 20).shown_if(has_kind), fixed("STATE", 20).shown_if(has_state)];
+    print(&if has_kind || has_state {
+        Layout::Padded.table(&columns, found.into_iter().map(|g| [g.group, g.kind, g.state]))
+    } else {
+        lines(found.iter().map(|g| &g.group))
+    });
     Ok(())
 }
 
@@ -192,9 +187,10 @@ fn delete(groups: &mut Groups, names: &[String]) -> ToolResult {
     let (mut deleted, mut kept) = (Vec::new(), String::new());
     for name in names {
         match groups.delete(name)? {
-            Ok(()) => deleted.push(format!("'{name}'")),
+            Ok(()) => deleted.push(format!("'{}'", printable(name))),
             Err(code) => {
-                let _ = write!(kept, "\n* Group '{name}' could not be deleted due to: {}", error_name(code));
+                let _ =
+                    write!(kept, "\n* Group '{}' could not be deleted due to: {}", printable(name), error_name(code));
             }
         }
     }
@@ -254,20 +250,18 @@ pub(super) fn deleted_offsets(
     unknown: &[String],
 ) -> (String, bool) {
     let is_done = unknown.is_empty() && codes.values().all(|code| *code == 0);
-    let mut out = if is_done {
-        format!("Request succeeded for deleting offsets from group {group}.\n")
+    let summary = if is_done {
+        format!("Request succeeded for deleting offsets from group {}.\n", printable(group))
     } else {
         "\nError: Encountered some partition-level error, see the follow-up details.\n".to_owned()
     };
-    let _ = writeln!(out, "\n{:NAME$} {:10} {:NAME$}", "TOPIC", "PARTITION", "STATUS");
-    for ((topic, partition), code) in codes {
+    let known = codes.iter().map(|((topic, partition), code)| {
         let status = if *code == 0 { "Successful".to_owned() } else { format!("Error: {}", error_name(*code)) };
-        let _ = writeln!(out, "{topic:NAME$} {partition:<10} {status:NAME$}");
-    }
-    for topic in unknown {
-        let _ = writeln!(out, "{topic:NAME$} {:10} Error: UNKNOWN_TOPIC_OR_PARTITION", "-");
-    }
-    (out, is_done)
+        [topic.clone(), partition.to_string(), status]
+    });
+    let unknown = unknown.iter().map(|topic| [topic, "-", "Error: UNKNOWN_TOPIC_OR_PARTITION"].map(str::to_owned));
+    let columns = [fixed("TOPIC", NAME), fixed("PARTITION", 10), fixed("STATUS", NAME)];
+    (format!("{summary}\n{}", Layout::Padded.table(&columns, known.chain(unknown))), is_done)
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@ use super::java_exceptions::in_words;
 use super::{ToolResult, print};
 use crate::base64;
 use crate::secret_text::SecretText;
+use crate::table::{Layout, fixed};
 use bytes::Bytes;
 use clap::Parser;
 use coreline_client::str_bytes;
@@ -18,7 +19,6 @@ use kafka_protocol::messages::{
     CreateDelegationTokenRequest, DescribeDelegationTokenRequest, ExpireDelegationTokenRequest,
     RenewDelegationTokenRequest,
 };
-use std::fmt::Write as _;
 
 /// Create, renew, expire and describe delegation tokens.
 #[derive(Debug, Parser)]
@@ -228,21 +228,31 @@ fn date(ms: i64) -> String {
 
 /// Formats tokens. As in Kafka's tool, an empty line comes before each row.
 fn table(tokens: &[Token]) -> String {
-    let mut out = String::new();
-    let mut row = |cells: [&str; 8]| {
-        let [id, hmac, owner, requester, renewers, issued, expires, max] = cells;
-        let _ = writeln!(
-            out,
-            "\n{id:<15} {hmac:<30} {owner:<15} {requester:<15} {renewers:<25} {issued:<15} {expires:<15} {max:<15}"
-        );
-    };
-    row(["TOKENID", "HMAC", "OWNER", "REQUESTER", "RENEWERS", "ISSUEDATE", "EXPIRYDATE", "MAXDATE"]);
-    for Token { id, hmac, owner, requester, renewers, times } in tokens {
-        let [owner, requester] = [owner, requester].map(ToString::to_string);
+    let columns = [
+        ("TOKENID", 15),
+        ("HMAC", 30),
+        ("OWNER", 15),
+        ("REQUESTER", 15),
+        ("RENEWERS", 25),
+        ("ISSUEDATE", 15),
+        ("EXPIRYDATE", 15),
+        ("MAXDATE", 15),
+    ];
+    let row = |Token { id, hmac, owner, requester, renewers, times }: &Token| {
         let [issued, expires, max] = times.map(date);
-        row([id, &base64::encode(hmac), &owner, &requester, &list(renewers), &issued, &expires, &max]);
-    }
-    out
+        [
+            id.clone(),
+            base64::encode(hmac),
+            owner.to_string(),
+            requester.to_string(),
+            list(renewers),
+            issued,
+            expires,
+            max,
+        ]
+    };
+    let table = Layout::Padded.table(&columns.map(|(title, width)| fixed(title, width)), tokens.iter().map(row));
+    table.lines().map(|line| format!("\n{line}\n")).collect()
 }
 
 #[cfg(test)]

@@ -2,9 +2,9 @@
 
 use super::client_config::ConnectionArgs;
 use super::{ToolResult, print};
+use crate::table::{Layout, fit, fixed};
 use clap::Parser;
 use coreline_client::groups::Groups;
-use std::fmt::Write as _;
 
 /// List groups of all types.
 #[derive(Debug, Parser)]
@@ -40,11 +40,7 @@ pub(super) fn run(args: &Args) -> ToolResult {
     found.retain(|g| !args.streams || g.kind == "Streams");
     found.retain(|g| args.group_type.as_ref().is_none_or(|t| t.eq_ignore_ascii_case(&g.kind)));
     found.retain(|g| args.protocol.as_ref().is_none_or(|p| *p == g.protocol));
-    let width = found.iter().map(|g| g.group.len()).max().unwrap_or(0).max(20);
-    let mut out = format!("{:width$} {:20} {:20}\n", "GROUP", "TYPE", "PROTOCOL");
-    for g in found {
-        let _ = writeln!(out, "{:width$} {:20} {:20}", g.group, g.kind, g.protocol);
-    }
-    print(&out);
+    let columns = [fit("GROUP", 20), fixed("TYPE", 20), fixed("PROTOCOL", 20)];
+    print(&Layout::Padded.table(&columns, found.into_iter().map(|g| [g.group, g.kind, g.protocol])));
     Ok(())
 }

@@ -1,5 +1,6 @@
 //! The names and texts of Kafka's Java exceptions, which its tools print.
 
+use coreline_client::in_words::{printable};
 use coreline_formats::error_code::ErrorCode;
 
 /// The exceptions whose names do not follow from those of the error codes.
@@ -55,7 +56,7 @@ pub(super) fn in_words(code: i16, message: Option<&str>) -> String {
     let Some(code) = ErrorCode::from_code(code) else { return format!("error code {code}") };
     let message = message.filter(|message| !message.is_empty());
     let text = message.or_else(|| find(&TEXTS, code)).unwrap_or_else(|| code.text());
-    format!("{}: {text}", class_name(code))
+    format!("{}: {}", class_name(code), printable(text))
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@ use super::client_config::{ClientConfig, NodesArgs, connect_options};
 use super::{TIMEOUT, ToolResult, print};
 use crate::client_security::connect_as;
 use crate::quorum::new_controller;
-use crate::transaction::table;
+use crate::table::tabbed;
 use clap::{Parser, Subcommand};
 use coreline_client::now_ms;
 use coreline_client::quorum::{Quorum, Replica, add_voter, listener_in_words, remove_voter};
@@ -241,7 +241,7 @@ fn replication(quorum: &Quorum, now_ms: Option<i64>) -> Result<String, String> {
     let mut rows = vec![row(leader, "Leader")];
     rows.extend(followers.map(|voter| row(voter, "Follower")));
     rows.extend(quorum.observers.iter().map(|observer| row(observer, "Observer")));
-    Ok(table(&HEADERS, &rows))
+    Ok(tabbed(&HEADERS, &rows))
 }
 
 #[cfg(test)]

@@ -3,12 +3,14 @@
 //! After an error the exit code is 1; that of Kafka's tool is often 0.
 
 use super::consumer_groups::reset::{self, Scope};
-use super::group_tools::{GROUP, connect, list, or_dash, report, table};
+use super::group_tools::{GROUP, connect, list, or_dash, report};
 use super::{ToolResult, print};
+use crate::table::{Layout, fit};
 use crate::terminal::note;
 use clap::{ArgGroup, Parser};
 use coreline_client::error_name;
 use coreline_client::groups::{Description, Groups, Member};
+use coreline_client::in_words::printable;
 use coreline_client::offset_reset::state_with_members;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -83,7 +85,7 @@ pub(super) struct Args {
 }
 
 pub(super) fn run(args: &Args) -> ToolResult {
-    report("Executing share group command failed due to ", execute(args))
+    report("Executing share group command failed due to ", execute(args).map_err(|why| printable(&why)))
 }
 
 fn execute(args: &Args) -> ToolResult {
@@ -110,7 +112,7 @@ fn describe(groups: &mut Groups, args: &Args, name: &str) -> ToolResult {
         return offsets(groups, name, args.verbose).map(|out| print(&out));
     }
     if group.members.is_empty() {
-        note(format_args!("\nShare group '{name}' has no active members."));
+        note(format_args!("\nShare group '{}' has no active members.", printable(name)));
     }
     if !args.members {
         print(&format!("\n{}", state(&group, args.verbose)));
@@ -133,15 +135,15 @@ fn offsets(groups: &mut Groups, name: &str, verbose: bool) -> Result<String, Str
     });
     let columns = [
         GROUP,
-        ("TOPIC", 15, false),
-        ("PARTITION", 10, false),
-        ("LEADER-EPOCH", 13, true),
-        ("START-OFFSET", 13, false),
-        ("LAG", 0, false),
+        fit("TOPIC", 15),
+        fit("PARTITION", 10),
+        fit("LEADER-EPOCH", 13).shown_if(verbose),
+        fit("START-OFFSET", 13),
+        fit("LAG", 0),
     ];
     Ok(match &rows.collect::<Vec<_>>()[..] {
-        [] => format!("\nShare group '{name}' has no offset information.\n"),
-        rows => format!("\n{}", table(columns, rows, verbose)),
+        [] => format!("\nShare group '{}' has no offset information.\n", printable(name)),
+        rows => format!("\n{}", Layout::Trimmed.table(&columns, rows)),
     })
 }
 
@@ -163,30 +165,30 @@ fn members(group: &Description, verbose: bool) -> String {
     };
     let columns = [
         GROUP,
-        ("CONSUMER-ID", 15, false),
-        ("HOST", 15, false),
-        ("CLIENT-ID", 15, false),
-        ("#PARTITIONS", 12, false),
-        ("MEMBER-EPOCH", 13, true),
-        ("ASSIGNMENT", 0, false),
+        fit("CONSUMER-ID", 15),
+        fit("HOST", 15),
+        fit("CLIENT-ID", 15),
+        fit("#PARTITIONS", 12),
+        fit("MEMBER-EPOCH", 13).shown_if(verbose),
+        fit("ASSIGNMENT", 0),
     ];
-    table(columns, &group.members.iter().map(row).collect::<Vec<_>>(), verbose)
+    Layout::Trimmed.table(&columns, group.members.iter().map(row))
 }
 
 fn state(group: &Description, verbose: bool) -> String {
     let Description { group: name, state, epochs, members, coordinator: (address, id), .. } = group;
     let columns = [
         GROUP,
-        ("COORDINATOR (ID)", 25, false),
-        ("STATE", 15, false),
-        ("GROUP-EPOCH", 12, true),
-        ("ASSIGNMENT-EPOCH", 17, true),
-        ("#MEMBERS", 0, false),
+        fit("COORDINATOR (ID)", 25),
+        fit("STATE", 15),
+        fit("GROUP-EPOCH", 12).shown_if(verbose),
+        fit("ASSIGNMENT-EPOCH", 17).shown_if(verbose),
+        fit("#MEMBERS", 0),
     ];
     let (epoch, assignment_epoch) = (or_dash(epochs.map(|both| both.0)), or_dash(epochs.map(|both| both.1)));
     let row =
         [name.clone(), format!("{address}  ({id})"), state.clone(), epoch, assignment_epoch, members.len().to_string()];
-    table(columns, &[row], verbose)
+    Layout::Trimmed.table(&columns, [row])
 }
 
 fn delete(groups: &mut Groups, names: &BTreeSet<String>) -> ToolResult {
@@ -195,8 +197,8 @@ fn delete(groups: &mut Groups, names: &BTreeSet<String>) -> ToolResult {
         // DeleteGroups would also delete a group of another type.
         let result = groups.describe_as("Share", name).and_then(|_| groups.delete(name)?.map_err(error_name));
         match result {
-            Ok(()) => deleted.push(format!("'{name}'")),
-            Err(why) => drop(write!(kept, "\n* Group '{name}' could not be deleted due to: {why}")),
+            Ok(()) => deleted.push(format!("'{}'", printable(name))),
+            Err(why) => drop(write!(kept, "\n* Group '{}' could not be deleted due to: {why}", printable(name))),
         }
     }
     let list = deleted.join(", ");
@@ -218,13 +220,13 @@ fn delete_offsets(groups: &mut Groups, name: &str, topics: &[String]) -> ToolRes
     let status =
         |result: &ToolResult| result.as_ref().map_or_else(|why| format!("Error: {why}"), |()| "Successful".to_owned());
     let rows: Vec<_> = results.iter().map(|(topic, result)| [topic.clone(), status(result)]).collect();
-    print(&format!("\n{}", table([("TOPIC", 15, false), ("STATUS", 0, false)], &rows, false)));
+    print(&format!("\n{}", Layout::Trimmed.table(&[fit("TOPIC", 15), fit("STATUS", 0)], rows)));
     if results.values().all(Result::is_ok) { Ok(()) } else { Err(String::new()) }
 }
 
 fn reset_offsets(groups: &mut Groups, args: &Args, name: &str) -> ToolResult {
     if state_with_members(groups, name)?.is_some() {
-        note(format_args!("Share group '{name}' is not empty."));
+        note(format_args!("Share group '{}' is not empty.", printable(name)));
         return Err(String::new());
     }
     let plan =

@@ -107,7 +107,7 @@ pub(crate) fn format_new(config: &BrokerConfig, cluster_id: &str, flags: &str) -
     let args = Args::try_parse_from(fixed.into_iter().chain(flags.split_whitespace())).map_err(|e| e.to_string())?;
     if let Command::Format(args) = &args.command {
         let said = format::format(args, config)?;
-        tracing::info!("{}", said.trim_end());
+        said.lines().for_each(|line| tracing::info!("{line}"));
     }
     Ok(())
 }

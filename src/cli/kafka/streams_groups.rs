@@ -8,10 +8,12 @@ use super::consumer_groups::reset::{self, Scope};
 use super::consumer_groups::{deleted_offsets, named_partitions};
 use super::group_tools::{connect, list, report};
 use super::{ToolResult, print};
+use crate::table::{Layout, fixed};
 use crate::terminal::note;
 use clap::{ArgGroup, Parser};
 use coreline_client::error_name;
 use coreline_client::groups::Groups;
+use coreline_client::in_words::printable;
 use coreline_formats::protocol::streams_group::{DescribedGroup, DescribedSubtopology};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -94,7 +96,7 @@ pub(super) struct Args {
 }
 
 pub(super) fn run(args: &Args) -> ToolResult {
-    report("Executing streams group command failed due to ", execute(args))
+    report("Executing streams group command failed due to ", execute(args).map_err(|why| printable(&why)))
 }
 
 fn execute(args: &Args) -> ToolResult {
@@ -148,10 +150,10 @@ fn delete(groups: &mut Groups, args: &Args, names: &BTreeSet<String>) -> ToolRes
         match result {
             Ok(group) if args.delete_all_internal_topics => {
                 groups.delete_internal_topics(name, &internal_topics(&group))?;
-                deleted.push(format!("'{name}'"));
+                deleted.push(format!("'{}'", printable(name)));
             }
-            Ok(_) => deleted.push(format!("'{name}'")),
-            Err(why) => drop(write!(kept, "\n* Group '{name}' could not be deleted due to: {why}")),
+            Ok(_) => deleted.push(format!("'{}'", printable(name))),
+            Err(why) => drop(write!(kept, "\n* Group '{}' could not be deleted due to: {why}", printable(name))),
         }
     }
     let list = deleted.join(", ");
@@ -199,14 +201,15 @@ fn reset_offsets(groups: &mut Groups, args: &Args, names: &BTreeSet<String>) -> 
         if !group.members.is_empty() {
             let state = &group.group_state;
             print(&format!(
-                "\nError: Assignments can only be reset if the group '{name}' is inactive, but the current state is {state}.\n"
+                "\nError: Assignments can only be reset if the group '{}' is inactive, but the current state is {state}.\n",
+                printable(name)
             ));
             result = Err(String::new());
             continue;
         }
         let mut internal = internal_topics(&group);
         if let Some(other) = args.delete_internal_topic.iter().find(|topic| !internal.contains(*topic)) {
-            return Err(format!("{other} is not an internal topic of the group '{name}'"));
+            return Err(format!("{other} is not an internal topic of the group '{}'", printable(name)));
         }
         internal.retain(|topic| args.delete_all_internal_topics || args.delete_internal_topic.contains(topic));
         let mut plan = reset::plan(groups, &args.target, scope, name, names.len() == 1)?;
@@ -217,12 +220,8 @@ fn reset_offsets(groups: &mut Groups, args: &Args, names: &BTreeSet<String>) -> 
         }
         planned.insert(name.clone(), plan);
     }
-    let mut table = format!("\n{:30} {:30} {:10} NEW-OFFSET\n", "GROUP", "TOPIC", "PARTITION");
-    for (name, plan) in &planned {
-        for ((topic, partition), offset) in plan {
-            let _ = writeln!(table, "{name:30} {topic:30} {partition:<10} {offset}");
-        }
-    }
+    let columns = [fixed("GROUP", 30), fixed("TOPIC", 30), fixed("PARTITION", 10), fixed("NEW-OFFSET", 0)];
+    let table = format!("\n{}", Layout::Padded.table(&columns, reset::rows(&planned)));
     print(&if args.export { reset::export(&planned) } else { table });
     result
 }

@@ -4,6 +4,7 @@ use super::client_config::ConnectionArgs;
 use super::{IncludeList, TIMEOUT_MS, ToolResult, print};
 use crate::terminal::note;
 use clap::{ArgGroup, Parser};
+use coreline_client::in_words::printable;
 use coreline_client::reassignments::{Reassignment, visible_reassignments};
 use coreline_client::removed_brokers::RemovedBrokers;
 use coreline_client::settings::TOPIC;
@@ -310,7 +311,7 @@ fn describe(client: &mut Client, args: &Args) -> ToolResult {
                 "Topic: {name}\tTopicId: {}\tPartitionCount: {}\tReplicationFactor: {replicas}\tConfigs: {}",
                 encode_id(TopicId(topic.topic_id)),
                 topic.partitions.len(),
-                configs.join(","),
+                printable(&configs.join(",")),
             );
         }
         let min_isr =

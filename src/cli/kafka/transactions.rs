@@ -4,7 +4,8 @@
 
 use super::client_config::ConnectionArgs;
 use super::{ToolResult, print};
-use crate::transaction::{self, table};
+use crate::table::tabbed;
+use crate::transaction;
 use clap::{Parser, Subcommand};
 use coreline_client::now_ms;
 use coreline_client::transactions::{Abort, Filter, Transactions};
@@ -103,7 +104,7 @@ pub(super) fn run(args: &Args) -> ToolResult {
                 ..Filter::default()
             };
             let found = cluster.list(&filter).map_err(failed("Failed to list transactions"))?;
-            print(&table(&transaction::LIST, &transaction::list_rows(&found)));
+            print(&tabbed(&transaction::LIST, &transaction::list_rows(&found)));
         }
         Command::Describe { transactional_id } => {
             let what = format!("Failed to describe transaction state of transactional-id `{transactional_id}`");
@@ -114,13 +115,13 @@ pub(super) fn run(args: &Args) -> ToolResult {
                 ))
             };
             let row = transaction::description_row(&found.ok_or_else(unknown)?, now_ms());
-            print(&table(&transaction::DESCRIBE, &[row]));
+            print(&tabbed(&transaction::DESCRIBE, &[row]));
         }
         Command::DescribeProducers { broker_id, topic, partition } => {
             let on = broker_id.map_or_else(|| "leader".to_owned(), |id| format!("broker {id}"));
             let what = format!("Failed to describe producers for partition {topic}-{partition} on {on}");
             let found = cluster.producers(&(topic.clone(), *partition), *broker_id).map_err(failed(&what))?;
-            print(&table(&transaction::PRODUCERS, &transaction::producer_rows(&found)));
+            print(&tabbed(&transaction::PRODUCERS, &transaction::producer_rows(&found)));
         }
         Command::Abort { topic, partition, start_offset, producer_id, producer_epoch, coordinator_epoch } => {
             let at = (topic.clone(), *partition);
@@ -156,7 +157,7 @@ pub(super) fn run(args: &Args) -> ToolResult {
             let age_ms = max_transaction_timeout.saturating_mul(60_000);
             let found = cluster.find_hanging(partitions, *broker_id, (now_ms, age_ms));
             let found = found.map_err(failed("Failed to find hanging transactions"))?;
-            print(&table(&transaction::HANGING, &transaction::hanging_rows(&found, now_ms)));
+            print(&tabbed(&transaction::HANGING, &transaction::hanging_rows(&found, now_ms)));
         }
         Command::ForceTerminateTransaction { transactional_id } => {
             let what = format!("Failed to force terminate transactionalId `{transactional_id}`");

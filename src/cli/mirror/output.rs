@@ -1,6 +1,6 @@
 //! Tables and JSON of `coreline mirror`. Texts may quote the source, so they are made printable.
 
-use crate::table::{printable, table};
+use crate::table::table;
 use coreline_client::in_words::bytes;
 use coreline_client::mirrors::{lag, remark, seconds};
 use coreline_formats::protocol::mirror::{MirrorRow, PartitionRow, TopicRow};
@@ -10,7 +10,7 @@ pub(super) fn messages(messages: &[String], is_json: bool) -> String {
     if is_json {
         return format!("{:#}\n", json!({ "messages": messages }));
     }
-    messages.iter().map(|message| printable(message) + "\n").collect()
+    crate::table::lines(messages)
 }
 
 pub(super) fn list(mirrors: &[MirrorRow], is_json: bool) -> String {

@@ -50,7 +50,7 @@ pub(super) async fn replicas(
         sizes[disk] = (sizes[disk].0 + chain.bytes(), sizes[disk].1 + 1);
         download.replica(*id, chain, log_dirs[disk].join(restore.new.partition_name(*id)))
     });
-    eprintln!();
+    crate::terminal::note("");
     download.show();
     replicas.buffer_unordered(PARTITIONS_AT_ONCE).try_collect::<()>().await?;
     download.show();
@@ -67,7 +67,11 @@ fn append(directory: &Path, files: Files) -> io::Result<()> {
 impl Download<'_> {
     fn show(&self) {
         let ((partitions, size), (all_partitions, all_size)) = (self.done.get(), self.total);
-        eprintln!("Restored {partitions} of {all_partitions} partitions, {} of {}", bytes(size), bytes(all_size));
+        crate::terminal::note(format_args!(
+            "Restored {partitions} of {all_partitions} partitions, {} of {}",
+            bytes(size),
+            bytes(all_size)
+        ));
         self.shown.set(Instant::now());
     }
 

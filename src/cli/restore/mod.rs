@@ -15,11 +15,12 @@ mod tiered;
 
 use crate::import::NewDirectory;
 use crate::log::data_dir::{properties_of_any, random_bytes};
-use crate::table::printable;
+use crate::terminal::note;
 use crate::tier::{StoreSettings, now_ms};
 use choice::Choice;
 pub(crate) use choice::when;
 use coreline_backup::{Archive, Backup, Head, Name, Nodes, Plan, defaults, incarnation_index};
+use coreline_client::in_words::printable;
 use coreline_cluster::controller::ClusterImage;
 use coreline_config::{BrokerConfig, NamedController};
 use coreline_formats::ids::BrokerId;
@@ -226,13 +227,13 @@ async fn restore(args: &RestoreArgs) -> Result<(), String> {
     let survey = Survey::take(&restore, &config, &bucket, &archive).await?;
     crate::print_output(&if args.json { survey.json(&restore) } else { survey.text(&restore) });
     if !args.execute {
-        eprintln!("\nNothing was changed. To restore, repeat the command with --execute on each node.");
+        note("\nNothing was changed. To restore, repeat the command with --execute on each node.");
         return Ok(());
     }
     let paths: Vec<&PathBuf> = [&config.data_dir].into_iter().chain(config.other_dirs()).collect();
     let found = properties_of_any(&config.data_dir).ok().flatten();
     if restore.replaces.is_none() && found.is_some_and(|found| restore.plan.has_written(node, &found)) {
-        eprintln!("\nNode {node} is already restored.");
+        note(format_args!("\nNode {node} is already restored."));
         return Ok(());
     }
     if !survey.losses.is_empty() && !args.accept_loss {
@@ -260,14 +261,16 @@ async fn restore(args: &RestoreArgs) -> Result<(), String> {
     let directories: Vec<NewDirectory> = paths.iter().enumerate().map(begin).collect::<Result<_, _>>()?;
     let new = Incarnation::of(&restore.new);
     if let Some(previous) = patiently(async || bucket.take_for_restore(new, now_ms()).await).await?.previous {
-        eprintln!("\nTo give the object store back, run `coreline tier take-over` with `--incarnation {previous}`.");
+        note(format_args!(
+            "\nTo give the object store back, run `coreline tier take-over` with `--incarnation {previous}`."
+        ));
     }
     rewind_manifests(&restore, &bucket, args.accept_loss).await?;
     for id in &survey.lacking_objects {
         patiently(async || bucket.skip_missing(*id).await).await?;
     }
     let lost = download::replicas(&restore, &archive, config.log_dirs(), args.accept_loss).await?;
-    lost.iter().for_each(|loss| eprintln!("lost: {}", printable(loss)));
+    lost.iter().for_each(|loss| note(format_args!("lost: {}", printable(loss))));
     patiently(async || restore.note_finished(&archive).await).await?;
     let (files, mut properties) = restore.plan.node_files(&restore.new, node);
     properties.is_one_of_several = paths.len() > 1;
@@ -275,7 +278,7 @@ async fn restore(args: &RestoreArgs) -> Result<(), String> {
         directory.finish_other(node.0, &properties.cluster_id).map_err(|e| format!("{}: {e}", path.display()))?;
     }
     directories[0].finish_with(&files, &properties).map_err(|e| format!("{}: {e}", paths[0].display()))?;
-    eprintln!("Node {node} is restored. Start it with `coreline start`.");
+    note(format_args!("Node {node} is restored. Start it with `coreline start`."));
     Ok(())
 }
 

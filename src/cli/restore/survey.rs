@@ -3,10 +3,10 @@
 use super::choice::{earlier_backup, when};
 use super::tiered::Manifests;
 use super::{Restore, patiently};
-use crate::table::{printable, table};
+use crate::table::table;
 use coreline_backup::defaults::{self, Difference};
 use coreline_backup::{Archive, Backup, Details, incarnation_index};
-use coreline_client::in_words::{bytes, counted};
+use coreline_client::in_words::{bytes, counted, printable};
 use coreline_cluster::controller::TopicImage;
 use coreline_config::BrokerConfig;
 use coreline_formats::ids::{BrokerId, PartitionId};

@@ -1,7 +1,7 @@
 //! The results of a self-test, as text and as JSON.
 
-use crate::table::{printable, table};
-use coreline_client::in_words::{bytes, counted, time};
+use crate::table::table;
+use coreline_client::in_words::{bytes, counted, printable, time};
 use coreline_formats::protocol::self_test::{Measurement, Step};
 use serde_json::{Value, json};
 use std::fmt::Write as _;

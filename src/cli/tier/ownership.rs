@@ -1,9 +1,8 @@
 //! `coreline tier take-over` and `discard`: the decisions about the object store that only an operator can make.
 
 use super::{StoreSettings, now_ms};
-use crate::table::printable;
 use coreline_backup::Archive;
-use coreline_client::in_words::counted;
+use coreline_client::in_words::{counted, printable};
 use coreline_formats::ids::TopicId;
 use coreline_tiering::{Bucket, Incarnation};
 use serde_json::json;

@@ -18,11 +18,12 @@ mod machine;
 pub use kernel_text::fuzz_kernel_text;
 
 use super::config::load::load;
-use super::table::{printable, table};
+use super::table::table;
 use super::{print_error, print_output};
 use changes::{Attempt, Outcome};
 use checks::{CHECKS, Check, Finding, State};
 use clap::builder::PossibleValuesParser;
+use coreline_client::in_words::printable;
 use coreline_config::{BrokerConfig, Override, parse_override};
 use host::Host;
 use machine::Machine;

@@ -6,6 +6,7 @@ use super::entities::{Entities, EntityType};
 use crate::kafka::java_exceptions::in_words;
 use crate::kafka::message_formatter::java_number;
 use crate::kafka::{ToolResult, print};
+use coreline_client::in_words::printable;
 use coreline_client::quotas::change_quotas;
 use coreline_client::topic_changes::Mode;
 use coreline_client::users::{change_credentials, credentials_of};
@@ -53,6 +54,7 @@ pub(super) fn describe(client: &mut Client, entities: &Entities) -> ToolResult {
     }
     let mut out = String::new();
     for (user, found) in credentials_of(client, names)? {
+        let user = printable(&user);
         let _ = match found {
             Ok(credentials) => {
                 let credentials = credentials.iter().map(|(hash, iterations)| {
@@ -101,7 +103,7 @@ fn quota_line(found: &Described) -> String {
         let (key, shown) = part(kind);
         let entity = found.entity.iter().find(|entity| entity.entity_type.as_str() == key)?;
         Some(match &entity.entity_name {
-            Some(name) => format!("{shown} '{}'", name.as_str()),
+            Some(name) => format!("{shown} '{}'", printable(name)),
             None => format!("the default {shown}"),
         })
     };

@@ -1,10 +1,13 @@
 //! `--describe`: prints offsets and lag, members, or states of groups, in the columns of Kafka's tool. `coreline group`
 //! prints the same, and JSON.
 
+use super::super::group_tools::{GROUP, or_dash};
 use super::super::{ToolResult, print};
 use super::{Args, NAME};
+use crate::table::{Layout, fit, fixed};
 use crate::terminal::note;
 use coreline_client::groups::{Description, Groups, Member, Row, TopicPartition, rows};
+use coreline_client::in_words::printable;
 use coreline_connection::OffsetSpec;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -44,15 +47,15 @@ pub(crate) fn text(
 ) -> Result<(Option<String>, String), String> {
     let group = groups.describe(name)?;
     let notice = match group.state.as_str() {
-        "Empty" => Some(format!("\nConsumer group '{name}' has no active members.")),
+        "Empty" => Some(format!("\nConsumer group '{}' has no active members.", printable(name))),
         "PreparingRebalance" | "CompletingRebalance" | "Assigning" | "Reconciling" => {
-            Some(format!("\nWarning: Consumer group '{name}' is rebalancing."))
+            Some(format!("\nWarning: Consumer group '{}' is rebalancing.", printable(name)))
         }
         _ => None,
     };
     let mut out = String::new();
     if group.state == "Dead" {
-        let _ = writeln!(out, "\nConsumer group '{name}' does not exist.");
+        let _ = writeln!(out, "\nConsumer group '{}' does not exist.", printable(name));
     }
     match what {
         Section::Members => members(&mut out, &group, verbose),
@@ -112,14 +115,6 @@ pub(crate) fn json(groups: &mut Groups, name: &str, what: Section) -> Result<Vec
     })
 }
 
-fn widest<'a>(least: usize, values: impl Iterator<Item = &'a str>) -> usize {
-    values.map(str::len).max().unwrap_or(0).max(least)
-}
-
-fn or_dash<T: ToString>(value: Option<T>) -> String {
-    value.map_or_else(|| "-".to_owned(), |v| v.to_string())
-}
-
 fn offsets(
     out: &mut String,
     group: &str,
@@ -127,48 +122,35 @@ fn offsets(
     end_offsets: &BTreeMap<TopicPartition, i64>,
     verbose: bool,
 ) {
-    let topics = rows.iter().filter_map(|r| r.partition.as_ref()).map(|(t, _)| t.as_str());
-    let topic_width = widest(NAME, topics);
-    let member_width = widest(NAME, rows.iter().filter_map(|r| r.member).map(|m| m.id.as_str()));
-    let host_width = widest(NAME, rows.iter().filter_map(|r| r.member).map(|m| m.host.as_str()));
-    let group_width = group.len().max(NAME);
-    out.push('\n');
-    let mut line = |cells: [&str; 10]| {
-        let [group, topic, partition, epoch, current, end, lag, id, host, client] = cells;
-        let epoch = if verbose { format!("{epoch:NAME$} ") } else { String::new() };
-        let _ = writeln!(
-            out,
-            "{group:group_width$} {topic:topic_width$} {partition:10} {epoch}{current:15} {end:15} {lag:15} {id:member_width$} {host:host_width$} {client}"
-        );
-    };
-    line([
-        "GROUP",
-        "TOPIC",
-        "PARTITION",
-        "LEADER-EPOCH",
-        "CURRENT-OFFSET",
-        "LOG-END-OFFSET",
-        "LAG",
-        "CONSUMER-ID",
-        "HOST",
-        "CLIENT-ID",
-    ]);
-    for row in rows {
+    let columns = [
+        GROUP,
+        fit("TOPIC", NAME),
+        fixed("PARTITION", 10),
+        fixed("LEADER-EPOCH", NAME).shown_if(verbose),
+        fixed("CURRENT-OFFSET", 15),
+        fixed("LOG-END-OFFSET", 15),
+        fixed("LAG", 15),
+        fit("CONSUMER-ID", NAME),
+        fit("HOST", NAME),
+        fixed("CLIENT-ID", 0),
+    ];
+    let cells = |row: &Row<'_>| {
         let end = row.partition.as_ref().and_then(|p| end_offsets.get(p));
         let lag = end.and_then(|end| Some((end - row.committed?.offset).max(0)));
-        line([
-            group,
-            row.partition.as_ref().map_or("-", |(t, _)| t),
-            &or_dash(row.partition.as_ref().map(|(_, p)| *p)),
-            &or_dash(row.committed.and_then(|c| c.leader_epoch)),
-            &or_dash(row.committed.map(|c| c.offset)),
-            &or_dash(end),
-            &or_dash(lag),
-            row.member.map_or("-", |m| &m.id),
-            row.member.map_or("-", |m| &m.host),
-            row.member.map_or("-", |m| &m.client_id),
-        ]);
-    }
+        [
+            group.to_owned(),
+            or_dash(row.partition.as_ref().map(|(topic, _)| topic)),
+            or_dash(row.partition.as_ref().map(|(_, index)| index)),
+            or_dash(row.committed.and_then(|c| c.leader_epoch)),
+            or_dash(row.committed.map(|c| c.offset)),
+            or_dash(end),
+            or_dash(lag),
+            or_dash(row.member.map(|m| &m.id)),
+            or_dash(row.member.map(|m| &m.host)),
+            or_dash(row.member.map(|m| &m.client_id)),
+        ]
+    };
+    let _ = write!(out, "\n{}", Layout::Padded.table(&columns, rows.iter().map(cells)));
 }
 
 /// Formats an assignment in Kafka's notation: `a:0,1;b:2`.
@@ -184,86 +166,57 @@ fn assigned(assignment: &BTreeMap<String, Vec<i32>>) -> String {
 }
 
 fn members(out: &mut String, group: &Description, verbose: bool) {
-    let all = &group.members;
-    let group_width = group.group.len().max(NAME);
-    let id_width = widest(NAME, all.iter().map(|m| m.id.as_str()));
-    let instance_width = widest(17, all.iter().filter_map(|m| m.instance.as_deref()));
-    let host_width = widest(NAME, all.iter().map(|m| m.host.as_str()));
-    let client_width = widest(NAME, all.iter().map(|m| m.client_id.as_str()));
-    let is_static = all.iter().any(|m| m.instance.is_some());
-    out.push('\n');
-    let mut line = |cells: [&str; 10]| {
-        let [group, id, instance, host, client, count, epoch, current, target_epoch, target] = cells;
-        let instance = if is_static { format!("{instance:instance_width$} ") } else { String::new() };
-        let _ = write!(
-            out,
-            "{group:group_width$} {id:id_width$} {instance}{host:host_width$} {client:client_width$} {count:NAME$} "
-        );
-        let _ = if verbose {
-            writeln!(out, "{epoch:NAME$} {current:20} {target_epoch:NAME$} {target:20}")
-        } else {
-            writeln!(out)
-        };
+    let columns = [
+        GROUP,
+        fit("CONSUMER-ID", NAME),
+        fit("GROUP-INSTANCE-ID", 17).shown_if(group.members.iter().any(|m| m.instance.is_some())),
+        fit("HOST", NAME),
+        fit("CLIENT-ID", NAME),
+        // In Kafka's tool, a blank follows even if this is the last column.
+        fixed("#PARTITIONS", NAME + usize::from(!verbose)),
+        fixed("CURRENT-EPOCH", NAME).shown_if(verbose),
+        fixed("CURRENT-ASSIGNMENT", 20).shown_if(verbose),
+        fixed("TARGET-EPOCH", NAME).shown_if(verbose),
+        fixed("TARGET-ASSIGNMENT", 20).shown_if(verbose),
+    ];
+    let cells = |m: &Member| {
+        [
+            group.group.clone(),
+            m.id.clone(),
+            m.instance.clone().unwrap_or_default(),
+            m.host.clone(),
+            m.client_id.clone(),
+            m.assignment.values().map(Vec::len).sum::<usize>().to_string(),
+            or_dash(m.epoch),
+            assigned(&m.assignment),
+            or_dash(m.epoch.and(group.epochs).map(|(_, assignment)| assignment)),
+            or_dash(m.target.as_ref().map(assigned)),
+        ]
     };
-    line([
-        "GROUP",
-        "CONSUMER-ID",
-        "GROUP-INSTANCE-ID",
-        "HOST",
-        "CLIENT-ID",
-        "#PARTITIONS",
-        "CURRENT-EPOCH",
-        "CURRENT-ASSIGNMENT",
-        "TARGET-EPOCH",
-        "TARGET-ASSIGNMENT",
-    ]);
-    for m in all {
-        let count: usize = m.assignment.values().map(Vec::len).sum();
-        let target_epoch = m.epoch.and(group.epochs).map(|(_, assignment)| assignment);
-        line([
-            &group.group,
-            &m.id,
-            m.instance.as_deref().unwrap_or_default(),
-            &m.host,
-            &m.client_id,
-            &count.to_string(),
-            &or_dash(m.epoch),
-            &assigned(&m.assignment),
-            &or_dash(target_epoch),
-            &m.target.as_ref().map_or_else(|| "-".to_owned(), assigned),
-        ]);
-    }
+    let _ = write!(out, "\n{}", Layout::Padded.table(&columns, group.members.iter().map(cells)));
 }
 
 fn state(out: &mut String, group: &Description, verbose: bool) {
+    let columns = [
+        GROUP,
+        fit("COORDINATOR (ID)", 25),
+        fixed("ASSIGNMENT-STRATEGY", 20),
+        fixed("STATE", 20),
+        fixed("GROUP-EPOCH", NAME).shown_if(verbose),
+        fixed("TARGET-ASSIGNMENT-EPOCH", 25).shown_if(verbose),
+        fixed("#MEMBERS", 0),
+    ];
     let (address, id) = &group.coordinator;
-    let coordinator = format!("{address}  ({id})");
-    let group_width = group.group.len().max(NAME);
-    let width = coordinator.len().max(25);
-    out.push('\n');
-    let mut line = |cells: [&str; 7]| {
-        let [group, coordinator, assignor, state, epoch, target_epoch, count] = cells;
-        let epochs = if verbose { format!("{epoch:NAME$} {target_epoch:25} ") } else { String::new() };
-        let _ = writeln!(out, "{group:group_width$} {coordinator:width$} {assignor:20} {state:20} {epochs}{count}");
-    };
-    line([
-        "GROUP",
-        "COORDINATOR (ID)",
-        "ASSIGNMENT-STRATEGY",
-        "STATE",
-        "GROUP-EPOCH",
-        "TARGET-ASSIGNMENT-EPOCH",
-        "#MEMBERS",
-    ]);
-    line([
-        &group.group,
-        &coordinator,
-        if group.assignor.is_empty() { "-" } else { &group.assignor },
-        &group.state,
-        &or_dash(group.epochs.map(|(epoch, _)| epoch)),
-        &or_dash(group.epochs.map(|(_, epoch)| epoch)),
-        &group.members.len().to_string(),
-    ]);
+    let row = [
+        group.group.clone(),
+        format!("{address}  ({id})"),
+        or_dash(Some(&group.assignor).filter(|assignor| !assignor.is_empty())),
+        group.state.clone(),
+        or_dash(group.epochs.map(|(epoch, _)| epoch)),
+        or_dash(group.epochs.map(|(_, epoch)| epoch)),
+        group.members.len().to_string(),
+    ];
+    let _ = write!(out, "\n{}", Layout::Padded.table(&columns, [row]));
 }
 
 #[cfg(test)]

@@ -2,15 +2,15 @@
 
 use super::super::{ToolResult, print};
 use super::{Args, NAME, csv, named_partitions};
+use crate::table::{Layout, fit, fixed, lines};
 use crate::terminal::note;
 use crate::text_input::read_file;
 use coreline_client::groups::{Groups, TopicPartition};
-use coreline_client::in_words::parse_date_time;
+use coreline_client::in_words::{parse_date_time, printable};
 use coreline_client::now_ms;
 use coreline_client::offset_reset::{self, Limit, Offsets, state_with_members, within_logs};
 use jiff::{Span, SpanRelativeTo, Unit};
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 use std::path::PathBuf;
 
 /// How the new offsets are chosen.
@@ -51,7 +51,7 @@ pub(crate) struct Scope<'a> {
 }
 
 pub(super) fn run(groups: &mut Groups, args: &Args, names: &[String]) -> ToolResult {
-    let failed = |e: String| format!("Executing consumer group command failed due to {e}");
+    let failed = |e: String| format!("Executing consumer group command failed due to {}", printable(&e));
     if !args.execute && !args.dry_run {
         note("WARN: No action will be performed as the --execute option is missing.");
     }
@@ -60,7 +60,8 @@ pub(super) fn run(groups: &mut Groups, args: &Args, names: &[String]) -> ToolRes
     for name in names {
         if let Some(state) = state_with_members(groups, name).map_err(failed)? {
             print(&format!(
-                "\nError: Assignments can only be reset if the group '{name}' is inactive, but the current state is {state}.\n"
+                "\nError: Assignments can only be reset if the group '{}' is inactive, but the current state is {state}.\n",
+                printable(name)
             ));
             result = Err(String::new());
             continue;
@@ -75,30 +76,24 @@ pub(super) fn run(groups: &mut Groups, args: &Args, names: &[String]) -> ToolRes
     result
 }
 
+/// Returns the group, the topic, the partition and the offset of each new offset.
+pub(in crate::kafka) fn rows(planned: &BTreeMap<String, Offsets>) -> impl Iterator<Item = [String; 4]> {
+    planned.iter().flat_map(|(group, plan)| {
+        plan.iter()
+            .map(move |((topic, index), offset)| [group.clone(), topic.clone(), index.to_string(), offset.to_string()])
+    })
+}
+
 pub(crate) fn table(planned: &BTreeMap<String, Offsets>) -> String {
-    let groups = planned.keys().map(String::len).max().unwrap_or(0).max(NAME);
-    let topics =
-        planned.values().flat_map(|plan| plan.keys()).map(|(topic, _)| topic.len()).max().unwrap_or(0).max(NAME);
-    let mut out = format!("\n{:groups$} {:topics$} {:10} {}\n", "GROUP", "TOPIC", "PARTITION", "NEW-OFFSET");
-    for (group, plan) in planned {
-        for ((topic, partition), offset) in plan {
-            let _ = writeln!(out, "{group:groups$} {topic:topics$} {partition:<10} {offset}");
-        }
-    }
-    out
+    let columns = [fit("GROUP", NAME), fit("TOPIC", NAME), fixed("PARTITION", 10), fixed("NEW-OFFSET", 0)];
+    format!("\n{}", Layout::Padded.table(&columns, rows(planned)))
 }
 
 /// Formats the offsets as lines that `--from-file` can read. The lines name the group only if there are several groups.
 pub(crate) fn export(planned: &BTreeMap<String, Offsets>) -> String {
-    let mut out = String::new();
-    for (group, plan) in planned {
-        for ((topic, partition), offset) in plan {
-            let (partition, offset) = (partition.to_string(), offset.to_string());
-            let cells: [&str; 4] = [group, topic, &partition, &offset];
-            let _ = writeln!(out, "{}", csv::format_line(if planned.len() > 1 { &cells } else { &cells[1..] }));
-        }
-    }
-    out + "\n"
+    let line =
+        |row: [String; 4]| csv::format_line(&row.each_ref().map(String::as_str)[usize::from(planned.len() <= 1)..]);
+    lines(rows(planned).map(line)) + "\n"
 }
 
 impl Target {
@@ -202,7 +197,7 @@ fn parse_csv(file: &str, group: &str, only: bool) -> Result<Offsets, String> {
         let cells: Vec<&str> = cells.iter().map(String::as_str).collect();
         let (topic, partition, offset) = match cells[..] {
             [topic, partition, offset] if only => (topic, partition, offset),
-            [of, topic, partition, offset] if of == group => (topic, partition, offset),
+            [of, topic, partition, offset] if of == group || of == printable(group) => (topic, partition, offset),
             [_, _, _, _] => continue,
             _ => return Err(wrong()),
         };

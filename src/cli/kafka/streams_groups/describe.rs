@@ -1,9 +1,11 @@
 //! `--describe`: prints the lag, the members or the state of a Streams group, in the columns of Kafka's tool.
 
-use super::super::group_tools::{GROUP, or_dash, table};
+use super::super::group_tools::{GROUP, or_dash};
 use super::super::{ToolResult, print};
 use super::Args;
+use crate::table::{Layout, fit};
 use coreline_client::groups::{Description, Groups, TopicPartition, rows};
+use coreline_client::in_words::printable;
 use coreline_connection::OffsetSpec;
 use coreline_formats::protocol::streams_group::{Assignment, DescribedGroup, DescribedMember, TaskIds};
 
@@ -43,14 +45,14 @@ fn lag(groups: &mut Groups, name: &str, verbose: bool) -> Result<String, String>
     };
     let columns = [
         GROUP,
-        ("TOPIC", 15, false),
-        ("PARTITION", 10, false),
-        ("CURRENT-OFFSET", 15, true),
-        ("LEADER-EPOCH", 15, true),
-        ("LOG-END-OFFSET", 15, true),
-        ("OFFSET-LAG", 0, false),
+        fit("TOPIC", 15),
+        fit("PARTITION", 10),
+        fit("CURRENT-OFFSET", 15).shown_if(verbose),
+        fit("LEADER-EPOCH", 15).shown_if(verbose),
+        fit("LOG-END-OFFSET", 15).shown_if(verbose),
+        fit("OFFSET-LAG", 0),
     ];
-    Ok(table(columns, &partitions.iter().map(row).collect::<Vec<_>>(), verbose))
+    Ok(Layout::Trimmed.table(&columns, partitions.iter().map(row)))
 }
 
 /// Formats tasks as `ACTIVE: 0:[0,1]; 1:[0]; STANDBY: 1:[1]; `, with a prefix before each role.
@@ -82,36 +84,36 @@ fn members(group: &DescribedGroup, verbose: bool) -> String {
     };
     let columns = [
         GROUP,
-        ("TARGET-ASSIGNMENT-EPOCH", 25, true),
-        ("TOPOLOGY-EPOCH", 15, true),
-        ("MEMBER", 15, false),
-        ("MEMBER-PROTOCOL", 15, true),
-        ("MEMBER-EPOCH", 15, true),
-        ("PROCESS", 15, false),
-        ("CLIENT-ID", 15, false),
-        ("ASSIGNMENTS", 0, false),
+        fit("TARGET-ASSIGNMENT-EPOCH", 25).shown_if(verbose),
+        fit("TOPOLOGY-EPOCH", 15).shown_if(verbose),
+        fit("MEMBER", 15),
+        fit("MEMBER-PROTOCOL", 15).shown_if(verbose),
+        fit("MEMBER-EPOCH", 15).shown_if(verbose),
+        fit("PROCESS", 15),
+        fit("CLIENT-ID", 15),
+        fit("ASSIGNMENTS", 0),
     ];
-    table(columns, &group.members.iter().map(row).collect::<Vec<_>>(), verbose)
+    Layout::Trimmed.table(&columns, group.members.iter().map(row))
 }
 
 fn state(group: &Description, verbose: bool) -> String {
     let Description { group: name, state, assignor, epochs, members, coordinator: (address, id), .. } = group;
     let columns = [
         GROUP,
-        ("COORDINATOR (ID)", 25, false),
-        ("ASSIGNOR", 15, false),
-        ("STATE", 25, false),
-        ("GROUP-EPOCH", 15, true),
-        ("TARGET-ASSIGNMENT-EPOCH", 25, true),
-        ("#MEMBERS", 0, false),
+        fit("COORDINATOR (ID)", 25),
+        fit("ASSIGNOR", 15),
+        fit("STATE", 25),
+        fit("GROUP-EPOCH", 15).shown_if(verbose),
+        fit("TARGET-ASSIGNMENT-EPOCH", 25).shown_if(verbose),
+        fit("#MEMBERS", 0),
     ];
     let (epoch, assignment_epoch) = (or_dash(epochs.map(|both| both.0)), or_dash(epochs.map(|both| both.1)));
     let (coordinator, count) = (format!("{address} ({id})"), members.len().to_string());
     let row = [name.clone(), coordinator, assignor.clone(), state.clone(), epoch, assignment_epoch, count];
     let notice = if members.is_empty() {
-        format!("\nError: Streams group '{name}' has no active members.\n")
+        format!("\nError: Streams group '{}' has no active members.\n", printable(name))
     } else {
         String::new()
     };
-    notice + &table(columns, &[row], verbose)
+    notice + &Layout::Trimmed.table(&columns, [row])
 }
