@@ -4,7 +4,8 @@ use super::CommonArgs;
 use super::kafka::acls::bindings::{check_flags, entries_by_resource, parse_principals, resources};
 use super::kafka::acls::{EntryFlags, Failure, ResourceFlags};
 use super::table::table;
-use coreline_client::acls::{Bindings, create, delete, describe};
+use crate::dry_run::DryRun;
+use coreline_client::acls::{Bindings, Entry, Resource, create, delete, describe};
 use coreline_client::error_reason;
 use coreline_connection::Client;
 use serde_json::Value;
@@ -12,6 +13,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
+/// Stands for all operations in a filter.
+const ANY_OPERATION: i8 = 1;
 /// The name in JSON and the heading of each column.
 const COLUMNS: [(&str, &str); 7] = [
     ("principal", "Principal"),
@@ -48,6 +51,8 @@ enum Action {
         resources: ResourceFlags,
         #[command(flatten)]
         entries: EntryFlags,
+        #[command(flatten)]
+        dry_run: DryRun,
     },
     /// Remove ACLs, and print them. It is an error if none matches.
     Remove {
@@ -58,6 +63,8 @@ enum Action {
         /// Remove all ACLs of the resources, whatever their principals and operations.
         #[arg(long, conflicts_with = "EntryFlags")]
         all: bool,
+        #[command(flatten)]
+        dry_run: DryRun,
     },
 }
 
@@ -76,19 +83,26 @@ pub fn run(args: &AclArgs) -> Result<String, String> {
             }
             ("", found)
         }
-        Action::Add { resources, entries } => {
+        Action::Add { resources, entries, dry_run } => {
             let (wanted, mut client) = (wanted(resources, entries, true)?, connect()?);
-            wanted.iter().try_for_each(|(resource, entries)| create(&mut client, resource, entries, error_reason))?;
-            ("Added:\n", wanted)
+            if dry_run.is_on {
+                // This fails if the cluster has no authorizer.
+                describe(&mut client, &wanted.keys().cloned().collect(), error_reason)?;
+            } else {
+                wanted
+                    .iter()
+                    .try_for_each(|(resource, entries)| create(&mut client, resource, entries, error_reason))?;
+            }
+            (dry_run.words("Added:\n", "Would add:\n"), wanted)
         }
-        Action::Remove { resources, entries, all } => {
+        Action::Remove { resources, entries, all, dry_run } => {
             let wanted = wanted(resources, entries, false)?;
             if !all && wanted.values().any(BTreeSet::is_empty) {
                 return Err(
                     "give --allow-principal or --deny-principal, or --all to remove all ACLs of the resources".into()
                 );
             }
-            ("Removed:\n", remove(&mut connect()?, &wanted)?)
+            (dry_run.words("Removed:\n", "Would remove:\n"), remove(&mut connect()?, &wanted, *dry_run)?)
         }
     };
     let rows = acls.iter().flat_map(|(resource, entries)| {
@@ -108,10 +122,31 @@ fn wanted(resources: &ResourceFlags, entries: &EntryFlags, is_added: bool) -> Re
     checked.map_err(|(Failure::Usage(why) | Failure::Error(why))| why)
 }
 
-fn remove(client: &mut Client, wanted: &Bindings) -> Result<Bindings, String> {
+/// Returns the ACLs that [`delete`] would delete.
+fn matching(
+    client: &mut Client,
+    filter: &Resource,
+    entries: &BTreeSet<Entry>,
+) -> Result<Vec<(Resource, Entry)>, String> {
+    let matches = |found: &Entry| {
+        entries.is_empty()
+            || entries.contains(found)
+            || entries.contains(&Entry { operation: ANY_OPERATION, ..found.clone() })
+    };
+    let found = describe(client, &BTreeSet::from([filter.clone()]), error_reason)?.into_iter();
+    let found = found.flat_map(|(resource, all)| all.into_iter().map(move |entry| (resource.clone(), entry)));
+    Ok(found.filter(|(_, entry)| matches(entry)).collect())
+}
+
+fn remove(client: &mut Client, wanted: &Bindings, dry_run: DryRun) -> Result<Bindings, String> {
     let mut removed = Bindings::new();
     for (filter, entries) in wanted {
-        for (resource, entry) in delete(client, filter, entries, error_reason)? {
+        let found = if dry_run.is_on {
+            matching(client, filter, entries)?
+        } else {
+            delete(client, filter, entries, error_reason)?
+        };
+        for (resource, entry) in found {
             removed.entry(resource).or_default().insert(entry);
         }
     }

@@ -1,15 +1,16 @@
 //! `coreline config`: checks and explains the settings of a node without starting it.
 
 pub(super) mod load;
+pub(super) mod node_settings;
 #[cfg(feature = "uring")]
 pub(super) mod reload;
 mod this_host;
 
 use coreline_broker::fatal::ExitReason;
-use coreline_config::{Explained, Origin, Override, Unused, explain, parse_override, unused_settings};
-use load::{Loaded, environment, is_formatted, load};
+use coreline_config::{Explained, Origin, Override, Unused, explain, unused_settings};
+use load::{Loaded, is_formatted};
+use node_settings::NodeSettings;
 use std::fmt::Write as _;
-use std::path::PathBuf;
 use std::process::ExitCode;
 
 /// Check and explain the settings of a node.
@@ -31,14 +32,8 @@ enum Action {
 
 #[derive(Debug, clap::Args)]
 struct SettingsArgs {
-    /// A configuration file in the format of Kafka's server.properties. Without it, only overrides and defaults apply.
-    file: Option<PathBuf>,
-    /// Also read settings from environment variables, as `coreline start` does with this flag.
-    #[arg(long)]
-    kafka_variables: bool,
-    /// A setting that takes precedence over the file; may be repeated.
-    #[arg(long = "override", value_name = "KEY=VALUE", value_parser = parse_override)]
-    overrides: Vec<Override>,
+    #[command(flatten)]
+    node: NodeSettings,
     /// Print JSON.
     #[arg(long)]
     json: bool,
@@ -49,8 +44,7 @@ struct SettingsArgs {
 pub fn run(args: &ConfigArgs) -> ExitCode {
     let invalid = ExitCode::from(ExitReason::Configuration.code());
     let (Action::Check(settings) | Action::Show(settings)) = &args.action;
-    let variables = if settings.kafka_variables { environment() } else { Vec::new() };
-    let loaded = match load(settings.file.as_deref(), &variables, &settings.overrides) {
+    let loaded = match settings.node.load() {
         Ok(loaded) => loaded,
         Err(problem) => {
             super::print_error(&problem);
@@ -232,6 +226,7 @@ fn as_json(all: &[Explained]) -> String {
 
 #[cfg(test)]
 mod tests {
+    use super::load::load;
     use super::*;
 
     fn loaded(overrides: &[(&str, &str)]) -> Loaded {

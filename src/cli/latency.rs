@@ -4,6 +4,7 @@
 use super::CommonArgs;
 use super::table::{Layout, fixed};
 use super::terminal;
+use crate::units::duration;
 use coreline_client::call_coreline;
 use coreline_client::in_words::{counted, time};
 use coreline_client::slow_requests::{Bar, api_name, reasons, stage_name, title, total, waterfall};
@@ -38,9 +39,9 @@ pub struct LatencyArgs {
     /// Print once, as --json does. By default, the output on a terminal is updated until you interrupt it.
     #[arg(long)]
     once: bool,
-    /// The refresh interval.
-    #[arg(long, default_value_t = 1, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..))]
-    every: u64,
+    /// The refresh interval; seconds if it has no unit.
+    #[arg(long, default_value = "1s", value_name = "DURATION", value_parser = duration(1..=u64::MAX))]
+    every: Duration,
 }
 
 /// Runs the command and returns its output. On a terminal, without `--json` and `--once`, prints the output again and
@@ -57,7 +58,7 @@ pub fn run(args: &LatencyArgs) -> Result<String, String> {
         return Ok(to_text(&fetch_latencies(&mut client, args)?, args.since_start));
     }
     while terminal::redraw(&to_text(&fetch_latencies(&mut client, args)?, args.since_start)) {
-        std::thread::sleep(Duration::from_secs(args.every));
+        std::thread::sleep(args.every);
     }
     Ok(String::new())
 }

@@ -1,18 +1,29 @@
 //! The command line of the binary `coreline`: a file or folder for each subcommand. `kafka` replaces Kafka's own
 //! command line tools. What works with a cluster is in `coreline_client`.
+//!
+//! | what all commands share | module |
+//! | --- | --- |
+//! | the grouped help, the examples, and the tests of the rules | `command_tree` |
+//! | `--dry-run` | `dry_run` |
+//! | durations and sizes | `units` |
+//! | tables; escaped output | `table`; `terminal` |
 
 pub mod acl;
 mod backup;
 pub mod balance;
 mod base64;
+mod bench;
 pub mod bench_suite;
 mod client_security;
+mod command_tree;
 pub mod config;
 pub mod consume;
 pub mod debug_bundle;
 #[cfg(feature = "uring")]
 pub mod demo;
 mod disk_locality;
+mod dry_run;
+mod feature;
 pub mod group;
 mod host_facts;
 pub mod import;
@@ -33,12 +44,14 @@ pub mod partition;
 pub mod produce;
 pub mod quorum;
 pub mod quota;
+mod reassignment;
 mod record_printer;
 pub mod registry;
 mod restore;
 pub mod schema;
 mod secret_text;
 pub mod self_test;
+mod setting;
 #[cfg(feature = "uring")]
 pub mod start;
 pub mod status;
@@ -51,14 +64,14 @@ pub mod top;
 pub mod topic;
 pub mod transaction;
 pub mod tune;
+mod units;
 pub mod user;
 
 use clap::error::{ContextKind, ContextValue};
-use clap::{Parser, Subcommand};
+use clap::{ArgMatches, FromArgMatches, Parser, Subcommand};
 use client_security::ConfigArgs;
-use coreline_bench::load::{self, Mode, Workload};
 use coreline_client::ClusterAccess;
-use coreline_connection::{ConnectOptions, Security};
+use coreline_connection::ConnectOptions;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -101,23 +114,6 @@ impl CommonArgs {
     }
 }
 
-/// A load, and how to connect to the cluster.
-#[derive(Debug, clap::Args)]
-struct Load<W: clap::Args> {
-    #[command(flatten)]
-    workload: W,
-    #[command(flatten)]
-    config: ConfigArgs,
-}
-
-impl<W: clap::Args> Load<W> {
-    /// Returns what makes the connections secure.
-    fn security(&self) -> Result<Security, String> {
-        // The load generator has its own timeouts.
-        Ok(self.config.options(Duration::from_secs(60))?.security)
-    }
-}
-
 /// What the help says of a command is here or, if it is more than a sentence, at the command's arguments: a description here
 /// would hide that one.
 #[derive(Debug, Subcommand)]
@@ -131,6 +127,9 @@ enum Command {
     Status(status::StatusArgs),
     Cluster(balance::cluster::ClusterArgs),
     Broker(balance::broker::BrokerArgs),
+    Setting(setting::SettingArgs),
+    Feature(feature::FeatureArgs),
+    Reassignment(reassignment::ReassignmentArgs),
     Mirror(mirror::MirrorArgs),
     /// Describe the controller quorum, add or remove voters, recover from quorum loss.
     Quorum(quorum::QuorumArgs),
@@ -173,25 +172,7 @@ enum Command {
     Tls(tls::TlsArgs),
     Manual(manual::ManualArgs),
     /// Benchmark any Kafka-compatible broker, and print latency and throughput.
-    Bench(Box<Load<Workload>>),
-    BenchSuite(Box<bench_suite::SuiteArgs>),
-    /// Benchmark group coordinators with heartbeats, one large rebalance, or offset commits.
-    BenchGroups(Box<Load<load::GroupsWorkload>>),
-    /// Print a Markdown table of results from bench --json.
-    BenchTable {
-        /// Files written by bench --json.
-        #[arg(required = true)]
-        files: Vec<std::path::PathBuf>,
-    },
-    /// Print one HTML page of results from bench --json: latency by percentile and over time, throughput, CPU and memory.
-    BenchPage {
-        /// Files written by bench --json.
-        #[arg(required = true)]
-        files: Vec<std::path::PathBuf>,
-        /// A line about the runs, for the top of the page; may be repeated.
-        #[arg(long)]
-        note: Vec<String>,
-    },
+    Bench(bench::BenchArgs),
 }
 
 /// Says what to write instead of a flag that only Kafka's tools have. Clap's own tip is to put `--` before it, which would make
@@ -218,8 +199,24 @@ pub fn main() -> ExitCode {
     if let Some(tool) = words.peek().and_then(|program| kafka::tool(program.as_ref())) {
         return tool(&mut words);
     }
-    let arguments = Arguments::try_parse().unwrap_or_else(|error| with_tip(error).exit());
-    let done = match arguments.command {
+    let matches = command_tree::tree().try_get_matches_from(command_tree::with_new_names(words));
+    let matches = matches.unwrap_or_else(|error| with_tip(error).exit());
+    let code = run(Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit()).command);
+    if is_dry_run(&matches) {
+        terminal::note("Dry run: nothing was changed.");
+    }
+    code
+}
+
+fn is_dry_run(matches: &ArgMatches) -> bool {
+    match matches.subcommand() {
+        Some((_, below)) => is_dry_run(below),
+        None => matches.try_get_one("dry_run").is_ok_and(|is_on| is_on == Some(&true)),
+    }
+}
+
+fn run(command: Command) -> ExitCode {
+    let done = match command {
         #[cfg(feature = "uring")]
         Command::Start(args) => return start::run(&args),
         #[cfg(feature = "uring")]
@@ -248,6 +245,9 @@ pub fn main() -> ExitCode {
         Command::DebugBundle(args) => terminal::with_clock(None, || debug_bundle::run(&args)),
         Command::Cluster(args) => balance::cluster::run(&args),
         Command::Broker(args) => balance::broker::run(&args),
+        Command::Setting(args) => setting::run(&args),
+        Command::Feature(args) => feature::run(&args),
+        Command::Reassignment(args) => reassignment::run(&args),
         Command::Mirror(args) => mirror::run(&args),
         Command::User(args) => user::run(&args),
         Command::Acl(args) => acl::run(&args),
@@ -261,13 +261,7 @@ pub fn main() -> ExitCode {
         Command::Import(args) => import::run(&args),
         Command::Tls(args) => tls::run(&args),
         Command::Manual(args) => manual::run(&args),
-        Command::BenchSuite(args) => bench_suite::run(&args),
-        Command::BenchGroups(args) => run_groups(*args),
-        Command::BenchTable { files } => load::read_results(&files).map(|results| load::markdown_table(&results)),
-        Command::BenchPage { files, note } => {
-            load::read_results(&files).map(|results| load::html_page(&results, &note))
-        }
-        Command::Bench(args) => run_load(*args),
+        Command::Bench(args) => bench::run(args),
     };
     match done {
         Ok(text) => print_output(&text),
@@ -276,23 +270,6 @@ pub fn main() -> ExitCode {
             ExitCode::FAILURE
         }
     }
-}
-
-fn run_load(args: Load<Workload>) -> Result<String, String> {
-    let workload = Workload { security: args.security()?, ..args.workload };
-    let done = terminal::with_clock(seconds(&workload), || load::run(&workload));
-    done.map(|result| result.text()).map_err(|error| error.to_string())
-}
-
-fn run_groups(args: Load<load::GroupsWorkload>) -> Result<String, String> {
-    let workload = load::GroupsWorkload { security: args.security()?, ..args.workload };
-    terminal::with_clock(None, || load::run_groups(&workload)).map_err(|error| error.to_string())
-}
-
-/// Returns the duration of a run of the load generator, if its flags say it.
-fn seconds(workload: &Workload) -> Option<f64> {
-    let is_timed = matches!(workload.mode, Mode::Produce | Mode::Both) && workload.bytes == 0;
-    is_timed.then_some(workload.warmup + workload.seconds)
 }
 
 /// Prints the output of a command.
@@ -314,39 +291,6 @@ fn print_error(problem: &str) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use clap::CommandFactory;
-
-    #[test]
-    fn the_arguments_are_consistent() {
-        Arguments::command().debug_assert();
-    }
-
-    #[test]
-    fn the_help_has_all_that_is_written_about_a_command() {
-        let all = Arguments::command();
-        for command in all.get_subcommands() {
-            assert!(command.get_about().is_some(), "{}", command.get_name());
-        }
-        let import =
-            all.find_subcommand("import").and_then(|command| command.get_long_about()).map(ToString::to_string);
-        assert!(import.is_some_and(|about| about.contains("run it again to resume")));
-    }
-
-    #[test]
-    fn every_command_with_a_result_can_print_json() {
-        // Servers, and commands whose result is a document.
-        let without = ["start", "demo", "registry", "manual", "bench-table", "bench-page", "help"];
-        let mut all = Arguments::command();
-        all.build();
-        let mut commands: Vec<&clap::Command> = all.get_subcommands().collect();
-        while let Some(command) = commands.pop() {
-            if !without.contains(&command.get_name()) {
-                let has_json = command.get_arguments().any(|argument| argument.get_long() == Some("json"));
-                assert!(has_json || command.has_subcommands(), "{:?}", command.get_bin_name());
-                commands.extend(command.get_subcommands());
-            }
-        }
-    }
 
     #[test]
     fn flags_of_kafkas_tools_are_explained() {

@@ -2,11 +2,11 @@
 
 use super::CommonArgs;
 use super::table::table;
+use crate::dry_run::DryRun;
 use coreline_broker::diagnostics::{LOG_LEVELS, ROOT_LOGGER};
 use coreline_client::each_node::{NodeClient, brokers, on_each};
 use coreline_client::in_words::printable;
 use coreline_client::settings::change_settings;
-use coreline_client::topic_changes::Mode;
 use coreline_client::{error_reason, str_bytes};
 use kafka_protocol::messages::DescribeConfigsRequest;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
@@ -36,6 +36,8 @@ pub struct LogLevelArgs {
     /// Only this broker; may be repeated. By default, all brokers.
     #[arg(long, value_name = "ID")]
     broker: Vec<i32>,
+    #[command(flatten)]
+    dry_run: DryRun,
 }
 
 fn parse_change(text: &str) -> Result<(String, String), String> {
@@ -75,7 +77,7 @@ fn change_and_describe(node: &mut NodeClient, args: &LogLevelArgs) -> Result<Lev
     if !args.levels.is_empty() || !args.reset.is_empty() {
         let set = args.levels.iter().map(|(logger, level)| (logger.as_str(), Some(level.as_str())));
         let changes = set.chain(args.reset.iter().map(|logger| (logger.as_str(), None)));
-        if let Some(refused) = change_settings(client, BROKER_LOGGER, &name, changes, Mode::Apply)? {
+        if let Some(refused) = change_settings(client, BROKER_LOGGER, &name, changes, args.dry_run.mode())? {
             return Err(error_reason(refused.error_code, refused.error_message.as_deref()));
         }
     }
@@ -88,6 +90,12 @@ fn change_and_describe(node: &mut NodeClient, args: &LogLevelArgs) -> Result<Lev
         }
         levels.extend(
             result.configs.iter().map(|c| (c.name.to_string(), c.value.as_deref().unwrap_or_default().to_owned())),
+        );
+    }
+    if args.dry_run.is_on {
+        // Only the broker knows the level to which a logger returns.
+        levels.extend(
+            args.levels.iter().cloned().chain(args.reset.iter().map(|logger| (logger.clone(), "(reset)".to_owned()))),
         );
     }
     Ok(levels)

@@ -1,7 +1,7 @@
 //! `coreline manual`: manual pages, and completions for shells, made from the definitions of the commands.
 
-use super::{Arguments, kafka};
-use clap::CommandFactory;
+use super::command_tree::tree;
+use super::kafka;
 use clap_complete::Shell;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -42,7 +42,7 @@ pub fn run(args: &ManualArgs) -> Result<String, String> {
 fn write_pages(directory: &Path) -> Result<(), String> {
     let failed = |cause: io::Error| format!("{}: {cause}", directory.display());
     std::fs::create_dir_all(directory).map_err(failed)?;
-    for command in std::iter::once(Arguments::command()).chain(kafka::commands()) {
+    for command in std::iter::once(tree()).chain(kafka::commands()) {
         clap_mangen::generate_to(command, directory).map_err(failed)?;
     }
     Ok(())
@@ -50,7 +50,7 @@ fn write_pages(directory: &Path) -> Result<(), String> {
 
 fn write_completion(shell: Shell, file: &Path) -> Result<(), String> {
     let mut script = Vec::new();
-    clap_complete::generate(shell, &mut Arguments::command(), "coreline", &mut script);
+    clap_complete::generate(shell, &mut tree(), "coreline", &mut script);
     let directory = file.parent().unwrap_or(file);
     let written = std::fs::create_dir_all(directory).and_then(|()| std::fs::write(file, script));
     written.map_err(|cause| format!("{}: {cause}", file.display()))
@@ -70,6 +70,7 @@ mod tests {
             let page = read(&format!("{PAGES}/{name}.1"));
             assert!(page.contains(&format!(".TH {name} 1")), "{page}");
         }
+        assert!(read(&format!("{PAGES}/coreline-bench-suite.1")).contains("coreline bench suite \\-\\-compare"));
         for (_, name) in COMPLETIONS {
             assert!(read(name).contains("bootstrap-server"), "{name}");
         }

@@ -1,8 +1,11 @@
 //! `coreline partition`: prints the core of each partition, and moves partitions to other cores of the same broker.
 
 use super::CommonArgs;
+use crate::dry_run::DryRun;
+use coreline_client::in_words::{not_found, not_hosted};
 use coreline_client::{call_coreline, error_reason};
 use coreline_connection::Client;
+use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::move_partition::{MovePartitionRequest, MovePartitionResponse};
 use serde_json::json;
 use std::fmt::Write as _;
@@ -42,6 +45,8 @@ enum Action {
         /// The target core, numbered from 0 among the cores that the broker runs on.
         #[arg(long, value_name = "CORE")]
         to_core: u16,
+        #[command(flatten)]
+        dry_run: DryRun,
     },
 }
 
@@ -54,22 +59,40 @@ pub fn run(args: &PartitionArgs) -> Result<String, String> {
         Action::Describe { topic, partition } => {
             MovePartitionRequest { topic: topic.clone(), partition: partition.unwrap_or(-1), to_core: -1 }
         }
-        Action::Move { topic, partition, to_core } => {
-            MovePartitionRequest { topic: Some(topic.clone()), partition: *partition, to_core: i32::from(*to_core) }
+        Action::Move { topic, partition, to_core, dry_run } => {
+            let to_core = if dry_run.is_on { -1 } else { i32::from(*to_core) };
+            MovePartitionRequest { topic: Some(topic.clone()), partition: *partition, to_core }
         }
     };
     let mut client = Client::connect(&args.common.bootstrap_server, args.common.options(TIMEOUT)?)?;
-    let found = call_coreline(&mut client, &request)?;
+    let mut found = call_coreline(&mut client, &request)?;
+    if found.error_code == ErrorCode::UnknownTopicOrPartition.code() {
+        let MovePartitionRequest { topic, partition, .. } = request;
+        let topic = topic.unwrap_or_default();
+        return Err(if partition < 0 {
+            not_hosted("topic", topic)
+        } else {
+            not_hosted("partition", format!("{topic}-{partition}"))
+        });
+    }
     if found.error_code != 0 {
         return Err(error_reason(found.error_code, found.error_message.as_deref()));
     }
-    Ok(if args.common.json { to_json(&found) } else { to_text(&found) })
+    let mut verb = "is";
+    if let Action::Move { to_core, dry_run: DryRun { is_on: true }, .. } = args.action {
+        if i32::from(to_core) >= found.cores {
+            return Err(format!("{}: the broker has cores 0 to {}", not_found("core", to_core), found.cores - 1));
+        }
+        found.partitions.iter_mut().for_each(|placed| placed.core = to_core.into());
+        verb = "would be";
+    }
+    Ok(if args.common.json { to_json(&found) } else { to_text(&found, verb) })
 }
 
-fn to_text(found: &MovePartitionResponse) -> String {
+fn to_text(found: &MovePartitionResponse, verb: &str) -> String {
     let mut out = String::new();
     for placed in &found.partitions {
-        let _ = writeln!(out, "{}-{} is on core {} of {}", placed.topic, placed.index, placed.core, found.cores);
+        let _ = writeln!(out, "{}-{} {verb} on core {} of {}", placed.topic, placed.index, placed.core, found.cores);
     }
     out
 }

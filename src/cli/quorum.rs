@@ -10,13 +10,14 @@ pub(super) mod new_controller;
 mod recover;
 
 use super::CommonArgs;
+use crate::config::node_settings::NodeFile;
+use crate::dry_run::DryRun;
 use coreline_client::quorum::{Quorum, Replica, add_voter, progress_in_words, remove_voter};
 use coreline_connection::Client;
 use coreline_formats::ids::TopicId;
 use coreline_formats::log::partition_metadata::encode_id;
 use serde_json::{Value, json};
 use std::fmt::Write as _;
-use std::path::PathBuf;
 use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(65);
@@ -35,15 +36,20 @@ enum Action {
     /// Print the active controller, the voters and observers, and the metadata lag of each node.
     Describe,
     /// Add the controller that is running on this machine to the quorum as a voter.
+    #[command(group(clap::ArgGroup::new("controller").args(["config", "file"]).required(true)), override_usage = "coreline quorum add [OPTIONS] --config <FILE>")]
     Add {
-        /// The configuration file of the controller.
-        config: PathBuf,
+        #[command(flatten)]
+        file: NodeFile,
+        #[command(flatten)]
+        dry_run: DryRun,
     },
     /// Remove a voter from the quorum. Stop it first: a running controller that is configured as a voter is added
     /// again.
     Remove {
         /// The node id of the controller.
         node: i32,
+        #[command(flatten)]
+        dry_run: DryRun,
     },
     /// Recover from the permanent loss of a majority of controllers: make a stopped node the only voter, using the
     /// metadata in its data directory. Without --yes, only print what would be lost.
@@ -63,12 +69,23 @@ pub fn run(args: &QuorumArgs) -> Result<String, String> {
             let quorum = Quorum::describe_patiently(&mut connect()?)?;
             Ok(if as_json { format!("{}\n", to_json(&quorum)) } else { to_text(&quorum) })
         }
-        Action::Add { config } => {
-            let voter = new_controller::read(config)?;
+        Action::Add { file, dry_run } => {
+            let voter = new_controller::read(file.path().expect("clap requires it"))?;
+            if dry_run.is_on {
+                let quorum = Quorum::describe(&mut connect()?)?;
+                let has =
+                    |all: &[Replica]| all.iter().any(|node| (node.id, node.directory) == (voter.id, voter.directory));
+                let note = match (has(&quorum.voters), has(&quorum.observers)) {
+                    (true, _) => Some("it is a voter already"),
+                    (false, true) => None,
+                    (false, false) => Some("it does not follow the quorum yet: start it first"),
+                };
+                return Ok(changed(voter.id, true, note, *dry_run, as_json));
+            }
             let note = add_voter(&mut connect()?, &voter)?;
-            Ok(changed(voter.id, true, note.as_deref(), as_json))
+            Ok(changed(voter.id, true, note.as_deref(), *dry_run, as_json))
         }
-        Action::Remove { node } => {
+        Action::Remove { node, dry_run } => {
             let mut client = connect()?;
             let quorum = Quorum::describe(&mut client)?;
             let voter = quorum.voters.iter().find(|voter| voter.id == *node);
@@ -76,19 +93,26 @@ pub fn run(args: &QuorumArgs) -> Result<String, String> {
             if quorum.voters.len() == 1 {
                 return Err(format!("node {node} is the only voter: add another voter first"));
             }
-            remove_voter(&mut client, *node, voter.directory)?;
-            Ok(changed(*node, false, None, as_json))
+            dry_run.or_else(|| remove_voter(&mut client, *node, voter.directory))?;
+            Ok(changed(*node, false, None, *dry_run, as_json))
         }
         Action::Recover(args) => recover::run(args, as_json),
     }
 }
 
-fn changed(node: i32, votes: bool, note: Option<&str>, as_json: bool) -> String {
+fn changed(node: i32, votes: bool, note: Option<&str>, dry_run: DryRun, as_json: bool) -> String {
     if as_json {
         return format!("{}\n", json!({ "node": node, "votes": votes, "note": note }));
     }
     let note = note.map(|note| format!("{note}\n")).unwrap_or_default();
-    format!("node {node} {}\n{note}", if votes { "is now a voter" } else { "is no longer a voter" })
+    format!(
+        "node {node} {}\n{note}",
+        if votes {
+            dry_run.words("is now a voter", "would be a voter")
+        } else {
+            dry_run.words("is no longer a voter", "would no longer be a voter")
+        }
+    )
 }
 
 fn voters_in_words(quorum: &Quorum) -> String {
@@ -168,8 +192,11 @@ mod tests {
 
     #[test]
     fn changes_are_text_or_json() {
-        assert_eq!(changed(4, true, Some("One more, please."), false), "node 4 is now a voter\nOne more, please.\n");
-        assert_eq!(changed(4, false, None, false), "node 4 is no longer a voter\n");
-        assert_eq!(changed(4, false, None, true), "{\"node\":4,\"note\":null,\"votes\":false}\n");
+        assert_eq!(
+            changed(4, true, Some("One more, please."), DryRun::default(), false),
+            "node 4 is now a voter\nOne more, please.\n"
+        );
+        assert_eq!(changed(4, false, None, DryRun::default(), false), "node 4 is no longer a voter\n");
+        assert_eq!(changed(4, false, None, DryRun::default(), true), "{\"node\":4,\"note\":null,\"votes\":false}\n");
     }
 }

@@ -5,7 +5,9 @@ use super::kafka::configs::Changes;
 use super::kafka::configs::clients::{alter_quotas, part, quotas_of};
 use super::kafka::configs::entities::{Entities, EntityType};
 use super::table::table;
+use crate::dry_run::DryRun;
 use clap::builder::NonEmptyStringValueParser as NonEmpty;
+use coreline_client::in_words::not_found;
 use coreline_client::quotas::{parse_key, parse_quota};
 use coreline_connection::Client;
 use coreline_security::quota::QuotaKey;
@@ -37,9 +39,11 @@ enum Action {
         #[command(flatten)]
         entity: EntityArgs,
         /// producer_byte_rate, consumer_byte_rate, request_percentage or controller_mutation_rate; for an address,
-        /// connection_creation_rate. Byte rates may end in KiB, MiB, GiB, kB, MB or GB.
+        /// connection_creation_rate. Byte rates may have a unit, as in 10MiB.
         #[arg(required = true, value_name = "QUOTA=VALUE", value_parser = parse_quota)]
         quotas: Vec<(QuotaKey, f64)>,
+        #[command(flatten)]
+        dry_run: DryRun,
     },
     /// Delete quotas.
     Delete {
@@ -48,6 +52,8 @@ enum Action {
         /// The quotas to delete; by default, all of this entity.
         #[arg(value_name = "QUOTA", value_parser = parse_key)]
         quotas: Vec<QuotaKey>,
+        #[command(flatten)]
+        dry_run: DryRun,
     },
 }
 
@@ -103,30 +109,33 @@ pub fn run(args: &QuotaArgs) -> Result<String, String> {
             let found = quotas_of(&mut connect()?, &filter.entities(), false)?;
             ("", found.iter().map(Quotas::described).collect())
         }
-        Action::Set { entity, quotas } => {
+        Action::Set { entity, quotas, dry_run } => {
             let entity = entity.entity()?;
             let set = quotas.iter().map(|(key, value)| (key.name().to_owned(), value.to_string())).collect();
-            alter_quotas(&mut connect()?, &entity, &Changes { set, delete: Vec::new() })?;
+            alter_quotas(&mut connect()?, &entity, &Changes { set, delete: Vec::new() }, dry_run.mode())?;
             let values = quotas.iter().map(|(key, value)| (key.name().to_owned(), *value)).collect();
-            ("Set:\n", vec![Quotas::of(&entity, values)])
+            (dry_run.words("Set:\n", "Would set:\n"), vec![Quotas::of(&entity, values)])
         }
-        Action::Delete { entity, quotas } => ("Deleted:\n", vec![delete(&mut connect()?, &entity.entity()?, quotas)?]),
+        Action::Delete { entity, quotas, dry_run } => (
+            dry_run.words("Deleted:\n", "Would delete:\n"),
+            vec![delete(&mut connect()?, &entity.entity()?, quotas, *dry_run)?],
+        ),
     };
     Ok(if args.common.json { to_json(&rows) } else { format!("{done}{}", to_text(&rows)) })
 }
 
-fn delete(client: &mut Client, entity: &Entities, keys: &[QuotaKey]) -> Result<Quotas, String> {
+fn delete(client: &mut Client, entity: &Entities, keys: &[QuotaKey], dry_run: DryRun) -> Result<Quotas, String> {
     let mut values: Vec<_> =
         quotas_of(client, entity, true)?.iter().flat_map(|entry| Quotas::described(entry).values).collect();
     if let Some(key) = keys.iter().find(|key| values.iter().all(|(known, _)| known != key.name())) {
-        return Err(format!("this entity has no {} quota; 'coreline quota list' shows all quotas", key.name()));
+        return Err(not_found("quota", key.name()) + " for this entity; 'coreline quota list' shows all quotas");
     }
     values.retain(|(known, _)| keys.is_empty() || keys.iter().any(|key| key.name() == known));
     if values.is_empty() {
         return Err("this entity has no quotas; 'coreline quota list' shows all quotas".to_owned());
     }
     let delete = values.iter().map(|(key, _)| key.clone()).collect();
-    alter_quotas(client, entity, &Changes { set: Default::default(), delete })?;
+    alter_quotas(client, entity, &Changes { set: Default::default(), delete }, dry_run.mode())?;
     Ok(Quotas::of(entity, values))
 }
 

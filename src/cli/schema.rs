@@ -5,9 +5,11 @@ use super::table::tabbed;
 use super::terminal::with_clock;
 use super::text_input::{decode, with_line_feeds};
 use super::{CommonArgs, print_error, print_output};
+use crate::dry_run::DryRun;
 use coreline_admin::registry::SharedRegistry;
 use coreline_admin::{self, User};
 use coreline_client::ClusterAccess;
+use coreline_client::in_words::not_found;
 use coreline_connection::ConnectOptions;
 use coreline_formats::log::schema_ids::KnownSchemas;
 use coreline_registry::rest::{RestMethod, RestRequest};
@@ -23,6 +25,9 @@ use tokio::runtime::Runtime;
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// The number of schemas in one request. The size of an answer is limited, and each schema may have a megabyte.
 const LISTED: &str = "50";
+/// Error codes of the REST interface.
+const SUBJECT_NOT_FOUND: u32 = 40401;
+const VERSION_NOT_FOUND: u32 = 40402;
 
 /// List, print, register, check and delete schemas.
 #[derive(Debug, clap::Args)]
@@ -47,7 +52,12 @@ enum Action {
         version: Option<i32>,
     },
     /// Register a schema as the next version of its subject. If it is already registered there, nothing changes.
-    Register(NewSchema),
+    Register {
+        #[command(flatten)]
+        schema: NewSchema,
+        #[command(flatten)]
+        dry_run: DryRun,
+    },
     /// Check whether a schema is valid and compatible with the versions of its subject. If not, print the reasons and
     /// exit with code 1.
     Check(NewSchema),
@@ -62,6 +72,8 @@ enum Action {
         /// Permanently delete a schema that is already soft-deleted. Records that use it can no longer be decoded.
         #[arg(long)]
         permanent: bool,
+        #[command(flatten)]
+        dry_run: DryRun,
     },
     /// Print or set the compatibility level of a subject. Without a subject, print or set the global default.
     Level {
@@ -70,6 +82,8 @@ enum Action {
         /// BACKWARD, FORWARD, FULL, the same with _TRANSITIVE, or NONE.
         #[arg(value_parser = parse_level)]
         level: Option<Compatibility>,
+        #[command(flatten)]
+        dry_run: DryRun,
     },
 }
 
@@ -148,13 +162,21 @@ impl Registry {
         query: &[(&str, &str)],
         body: Option<&Value>,
     ) -> Result<Value, String> {
+        let named = |part: &str| path.iter().skip_while(|before| **before != part).nth(1).copied().unwrap_or_default();
         let path = path.iter().map(|part| (*part).to_owned()).collect();
         let query = query.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
-        let body = body.map(Value::to_string).unwrap_or_default().into();
+        let (has_body, body) = (body.is_some(), body.map(Value::to_string).unwrap_or_default().into());
         // The brokers know who this is, and refuse what is not allowed.
         let user = User::anybody(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)));
         let answer = self.runtime.block_on(self.shared.ask(&user, RestRequest { method, path, query, body }));
         match answer.body["message"].as_str() {
+            // A schema in the body may refer to another subject, which the message then names.
+            Some(_) if !has_body && answer.body["error_code"] == SUBJECT_NOT_FOUND => {
+                Err(not_found("subject", named("subjects")))
+            }
+            Some(_) if !has_body && answer.body["error_code"] == VERSION_NOT_FOUND => {
+                Err(not_found("version", named("versions")))
+            }
             Some(why) if answer.status >= 400 => Err(why.to_owned()),
             None if answer.status >= 400 => Err(answer.body.to_string()),
             _ => Ok(answer.body),
@@ -175,6 +197,31 @@ impl Registry {
                 Value::Array(more) if !more.is_empty() => all.extend(more),
                 _ => return Ok(all.into()),
             }
+        }
+    }
+
+    /// Returns whether a schema is compatible with the versions of a subject, and if not, why.
+    fn check(&self, subject: &str, schema: &Value) -> Result<Value, String> {
+        self.ask(
+            RestMethod::Post,
+            &["compatibility", "subjects", subject, "versions"],
+            &[("verbose", "true")],
+            Some(schema),
+        )
+    }
+
+    /// Returns the version, or the list of versions, that a deletion would delete.
+    fn to_delete(&self, subject: &str, version: Option<&str>, is_permanent: bool) -> Result<Value, String> {
+        let versions = |query: &[(&str, &str)]| match version {
+            Some(version) => {
+                self.get(&["subjects", subject, "versions", version], query).map(|found| found["version"].clone())
+            }
+            None => self.get(&["subjects", subject, "versions"], query),
+        };
+        match versions(&[]) {
+            Ok(_) if is_permanent => Err(format!("{subject}: delete it without --permanent first")),
+            Err(_) if is_permanent => versions(&[("deleted", "true")]),
+            found => found,
         }
     }
 
@@ -223,37 +270,54 @@ fn execute(args: &SchemaArgs) -> Result<(String, bool), String> {
             let text = found["schema"].as_str().unwrap_or_default();
             Ok(show(&found, format!("{}\n", text.trim_end())))
         }
-        Action::Register(schema) => {
+        Action::Register { schema, dry_run } if dry_run.is_on => {
+            let (subject, body) = (&schema.subject, schema.body()?);
+            if let Ok(found) = registry.ask(RestMethod::Post, &["subjects", subject], &[], Some(&body)) {
+                return Ok(show(&found, format!("already in {subject} as version {}\n", found["version"])));
+            }
+            let found = registry.check(subject, &body)?;
+            if found["is_compatible"] != true {
+                return Err(problems(&found).trim_end().to_owned());
+            }
+            Ok(show(&json!({ "subject": subject }), format!("would register a new version in {subject}\n")))
+        }
+        Action::Register { schema, .. } => {
             let found = registry.register(&schema.subject, &schema.body()?)?;
             let text =
                 format!("registered in {} as version {}, with id {}\n", schema.subject, found["version"], found["id"]);
             Ok(show(&found, text))
         }
         Action::Check(schema) => {
-            let path = ["compatibility", "subjects", &schema.subject, "versions"];
-            let found = registry.ask(RestMethod::Post, &path, &[("verbose", "true")], Some(&schema.body()?))?;
+            let found = registry.check(&schema.subject, &schema.body()?)?;
             let (text, _) = show(&found, problems(&found));
             Ok((text, found["is_compatible"] == true))
         }
-        Action::Delete { subject, version, permanent } => {
+        Action::Delete { subject, version, permanent, dry_run } => {
             let version = version.map(|version| version.to_string());
             let path: Vec<&str> = match &version {
                 Some(version) => vec!["subjects", subject, "versions", version],
                 None => vec!["subjects", subject],
             };
             let query: &[(&str, &str)] = if *permanent { &[("permanent", "true")] } else { &[] };
-            let deleted = registry.ask(RestMethod::Delete, &path, query, None)?;
-            Ok(show(&deleted, format!("deleted from {subject}: {deleted}\n")))
+            let deleted = if dry_run.is_on {
+                registry.to_delete(subject, version.as_deref(), *permanent)?
+            } else {
+                registry.ask(RestMethod::Delete, &path, query, None)?
+            };
+            Ok(show(&deleted, format!("{} from {subject}: {deleted}\n", dry_run.words("deleted", "would delete"))))
         }
-        Action::Level { subject, level } => {
+        Action::Level { subject, level, dry_run } => {
             let (subject, level) = subject_and_level(subject.as_deref(), *level);
             let path: Vec<&str> = std::iter::once("config").chain(subject).collect();
-            if let Some(level) = level {
+            if let Some(level) = level.filter(|_| !dry_run.is_on) {
                 registry.ask(RestMethod::Put, &path, &[], Some(&json!({ "compatibility": level.name() })))?;
             }
             let found = registry.get(&path, &[("defaultToGlobal", "true")])?;
             let text = found["compatibilityLevel"].as_str().unwrap_or_default().to_owned();
-            Ok(show(&found, text + "\n"))
+            Ok(match level.filter(|_| dry_run.is_on).map(Compatibility::name) {
+                Some(new) => show(&json!({ "compatibilityLevel": new }), format!("would change {text} to {new}\n")),
+                None => show(&found, text + "\n"),
+            })
         }
     }
 }

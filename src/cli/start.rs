@@ -503,7 +503,7 @@ pub(super) fn read_config(args: &StartArgs) -> Result<BrokerConfig, String> {
         lines.join("\ncoreline: ")
     })?;
     if let Some(notice) = config.unused_notice() {
-        tracing::warn!("{notice} (`coreline config check FILE` explains why)");
+        tracing::warn!("{notice} (`coreline config check --config FILE` explains why)");
     }
     if !loaded.other_variables.is_empty() {
         tracing::warn!(

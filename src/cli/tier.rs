@@ -5,19 +5,18 @@ mod backup;
 mod ownership;
 mod set_aside;
 
-use crate::config::load::{environment, load};
+use crate::config::node_settings::NodeSettings;
 use crate::table::table;
 use backup::BackupReport;
 use coreline_backup::Archive;
-use coreline_client::in_words::{bytes, counted, printable};
+use coreline_client::in_words::{bytes, counted, not_found, printable};
+use coreline_config::BrokerConfig;
 use coreline_config::tiering::URL;
-use coreline_config::{BrokerConfig, Override, parse_override};
 use coreline_formats::ids::PartitionId;
 use coreline_io::objects::SharedObjectStore;
 use coreline_tiering::{Bucket, Manifest, Owner, TierError, Verified, verify};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use serde_json::json;
-use std::path::PathBuf;
 use std::process::ExitCode;
 use std::rc::Rc;
 
@@ -48,26 +47,21 @@ enum Action {
 /// Where the settings of the object store come from.
 #[derive(Debug, clap::Args)]
 pub(crate) struct StoreSettings {
-    /// The configuration file of a broker, for the address and the credentials of the object store.
-    file: Option<PathBuf>,
-    /// Also read settings from environment variables, as `coreline start` does with this flag.
-    #[arg(long)]
-    kafka_variables: bool,
-    /// A setting that takes precedence over the file; may be repeated.
-    #[arg(long = "override", value_name = "KEY=VALUE", value_parser = parse_override)]
-    overrides: Vec<Override>,
+    #[command(flatten)]
+    node: NodeSettings,
 }
 
 impl StoreSettings {
     pub(crate) fn config(&self) -> Result<BrokerConfig, String> {
-        let variables = if self.kafka_variables { environment() } else { Vec::new() };
-        let config = load(self.file.as_deref(), &variables, &self.overrides)?.config;
+        let config = self.node.load()?.config;
         config.map_err(|errors| errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))
     }
 
     fn store(config: &BrokerConfig) -> Result<Rc<SharedObjectStore>, String> {
         let store = coreline_buckets::open(config)?.map(Rc::new);
-        store.ok_or_else(|| format!("{URL} is not set: pass a broker's configuration file, or use --override"))
+        store.ok_or_else(|| {
+            format!("{URL} is not set: pass a broker's configuration file with --config, or use --override")
+        })
     }
 
     pub(crate) async fn open(config: &BrokerConfig) -> Result<(Bucket, Archive), String> {
@@ -177,7 +171,7 @@ async fn inspect(args: &StoreArgs, verifies: bool) -> Result<Report, String> {
     let is_in_backup = report.backup.as_ref().is_some_and(|backup| backup.partitions > 0);
     match &args.topic {
         Some(topic) if !is_in_backup && report.partitions.is_empty() && report.problems.is_empty() => {
-            Err(format!("the object store has no partition of topic {topic}"))
+            Err(not_found("topic", topic) + " in the object store")
         }
         _ => Ok(report),
     }

@@ -1,5 +1,7 @@
 //! `coreline tls`: makes the certificates of a cluster, for people who have no authority of their own.
 
+use crate::dry_run::DryRun;
+use crate::units::{DAY_MS, milliseconds};
 use clap::Subcommand;
 use coreline_config::Endpoint;
 use coreline_security::certificate_authority::Authority;
@@ -47,12 +49,20 @@ struct InitArgs {
     /// A client that authenticates with a certificate (mTLS, ssl.client.auth): its principal is User:CN=NAME.
     #[arg(long = "client", value_name = "NAME", num_args = 1..)]
     clients: Vec<String>,
-    /// The validity period of the certificates, in days.
-    #[arg(long, default_value_t = 730, value_parser = clap::value_parser!(u32).range(1..=i64::from(AUTHORITY_DAYS)))]
+    /// The validity period of the certificates, rounded up to days; days if it has no unit.
+    #[arg(long, default_value_t = 730, value_name = "DURATION", value_parser = parse_days)]
     days: u32,
     /// Print the paths of the files as JSON, instead of the settings.
     #[arg(long)]
     json: bool,
+    #[command(flatten)]
+    dry_run: DryRun,
+}
+
+fn parse_days(text: &str) -> Result<u32, String> {
+    let days = u32::try_from(milliseconds(text, DAY_MS)?.saturating_add(DAY_MS - 1) / DAY_MS).ok();
+    days.filter(|days| (1..=AUTHORITY_DAYS).contains(days))
+        .ok_or_else(|| format!("expected 1 to {AUTHORITY_DAYS} days"))
 }
 
 /// Somebody who gets a certificate.
@@ -83,6 +93,14 @@ fn init(args: &InitArgs, now: SystemTime) -> Result<String, String> {
             "{}: {name} already has a certificate; to create a new one, remove the file",
             file.display()
         ));
+    }
+    if args.dry_run.is_on && !args.json {
+        let authority = ["ca.pem", "ca-key.pem"].map(|name| directory.join(name));
+        let files = authority.iter().filter(|file| !file.exists()).chain(owners().map(|owner| &owner.file));
+        return Ok(files.map(|file| format!("would write {}\n", file.display())).collect());
+    }
+    if args.dry_run.is_on {
+        return Ok(files_json(&directory.join("ca.pem"), &nodes, &clients));
     }
     fs::create_dir_all(&directory).map_err(|cause| format!("{}: {cause}", directory.display()))?;
     let authority = authority(&directory, now)?;

@@ -3,6 +3,7 @@
 use super::CommonArgs;
 use super::table::table;
 use super::terminal;
+use crate::units::duration;
 use coreline_client::each_node::brokers;
 use coreline_client::in_words::printable;
 use coreline_client::traffic::{Label, Order, Row, Traffic, View};
@@ -36,9 +37,9 @@ pub struct TopArgs {
     /// Print once, as --json does. By default, the output on a terminal is updated until you interrupt it.
     #[arg(long)]
     once: bool,
-    /// The refresh interval.
-    #[arg(long, default_value_t = 1, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..=3600))]
-    every: u64,
+    /// The refresh interval; seconds if it has no unit.
+    #[arg(long, default_value = "1s", value_name = "DURATION", value_parser = duration(1..=3600))]
+    every: Duration,
 }
 
 /// Runs the command and returns its output. On a terminal, without `--json` and `--once`, prints the output again and
@@ -47,7 +48,7 @@ pub struct TopArgs {
 /// # Errors
 /// Returns a message for the user if no broker reports its load.
 pub fn run(args: &TopArgs) -> Result<String, String> {
-    let (access, interval) = (args.common.access(TIMEOUT)?, Duration::from_secs(args.every));
+    let (access, interval) = (args.common.access(TIMEOUT)?, args.every);
     let views = if args.by.is_empty() { &View::ALL[..] } else { &args.by };
     let (mut nodes, with_topics) = (brokers(&access, &args.broker)?, views.contains(&View::Topic));
     let mut traffic = Traffic::measure(&mut nodes, with_topics, interval);

@@ -4,9 +4,12 @@ mod replication_factor;
 
 use super::CommonArgs;
 use super::terminal::note;
+use crate::dry_run::DryRun;
+use crate::table::lines;
+use crate::units::setting;
 use coreline_client::advice::{FOR_SINGLE_REPLICA, can_replicate};
-use coreline_client::groups::TopicPartition;
-use coreline_client::in_words::printable;
+use coreline_client::groups::{Groups, TopicPartition};
+use coreline_client::in_words::{not_found, not_hosted, printable};
 use coreline_client::leaders::Leaders;
 use coreline_client::reassignments::{Reassignments, visible_reassignments};
 use coreline_client::settings::{TOPIC, change_settings};
@@ -15,11 +18,11 @@ use coreline_client::topic_changes::{
 };
 use coreline_client::topic_partitions::{PARTITIONS_MAX, describe_topics};
 use coreline_client::{str_bytes, topic_name};
-use coreline_connection::Client;
+use coreline_connection::{Client, OffsetSpec};
+use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::TopicId;
 use coreline_formats::log::partition_metadata::encode_id;
 use kafka_protocol::messages::create_topics_response::CreatableTopicResult;
-use kafka_protocol::messages::delete_topics_response::DeletableTopicResult;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::metadata_response::MetadataResponsePartition;
@@ -56,12 +59,14 @@ enum Action {
         /// Number of replicas of each partition; by default the broker's default.replication.factor.
         #[arg(long)]
         replication_factor: Option<i16>,
-        /// A setting of the new topics; may be repeated.
+        /// A setting of the new topics, such as retention.ms=7d or segment.bytes=1GiB; may be repeated.
         #[arg(long, value_name = "KEY=VALUE")]
         config: Vec<String>,
         /// Succeed if a topic already exists.
         #[arg(long)]
         if_not_exists: bool,
+        #[command(flatten)]
+        dry_run: DryRun,
     },
     /// Print the names of all topics.
     List,
@@ -80,12 +85,14 @@ enum Action {
         /// The new replication factor. The partitions are reassigned in the background: `describe` shows the progress.
         #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
         replication_factor: Option<u16>,
-        /// A setting to change; may be repeated.
+        /// A setting to change, such as retention.ms=7d or segment.bytes=1GiB; may be repeated.
         #[arg(long, value_name = "KEY=VALUE")]
         config: Vec<String>,
         /// A setting to reset to its default; may be repeated.
         #[arg(long, value_name = "KEY")]
         delete_config: Vec<String>,
+        #[command(flatten)]
+        dry_run: DryRun,
     },
     /// Delete the oldest records of a topic, but not the topic.
     DeleteRecords {
@@ -97,6 +104,8 @@ enum Action {
         /// A partition; may be repeated. By default all partitions.
         #[arg(long = "partition", value_name = "N")]
         partitions: Vec<i32>,
+        #[command(flatten)]
+        dry_run: DryRun,
     },
     /// Delete topics and their records.
     Delete {
@@ -106,6 +115,8 @@ enum Action {
         /// Succeed if a topic does not exist.
         #[arg(long)]
         if_exists: bool,
+        #[command(flatten)]
+        dry_run: DryRun,
     },
 }
 
@@ -117,23 +128,36 @@ pub fn run(args: &TopicArgs) -> Result<String, String> {
     let options = args.common.options(TIMEOUT)?;
     let mut client = Client::connect(&args.common.bootstrap_server, &options)?;
     match &args.action {
-        Action::Create { names, partitions, replication_factor, config, if_not_exists } => {
+        Action::Create { names, partitions, replication_factor, config, if_not_exists, dry_run } => {
             let shape = (partitions.unwrap_or(-1), replication_factor.unwrap_or(-1));
-            create(&mut client, names, shape, config, *if_not_exists, Mode::Apply)
-                .map(|found| changes(&found, "created", "already exists", args.common.json))
+            let found = create(&mut client, names, shape, config, *if_not_exists, dry_run.mode())?;
+            Ok(changes(
+                &found,
+                ("create", "created"),
+                |name| format!("{name} already exists"),
+                *dry_run,
+                args.common.json,
+            ))
         }
         Action::List => list(&mut client, args.common.json),
         Action::Describe { names } => describe(&mut client, names, args.common.json),
-        Action::Alter { name, partitions, replication_factor, config, delete_config } => {
-            alter(&mut client, name, (*partitions, *replication_factor), config, delete_config)?;
-            Ok(changes(&[(name.clone(), true)], "altered", "", args.common.json))
+        Action::Alter { name, partitions, replication_factor, config, delete_config, dry_run } => {
+            alter(&mut client, name, (*partitions, *replication_factor), (config, delete_config), *dry_run)?;
+            Ok(changes(&[(name.clone(), true)], ("alter", "altered"), str::to_owned, *dry_run, args.common.json))
         }
-        Action::DeleteRecords { name, before, partitions } => {
-            let mut leaders = Leaders::connect(&args.common.bootstrap_server, options)?;
-            Ok(log_starts(name, &delete_records(&mut leaders, name, *before, partitions)?, args.common.json))
+        Action::DeleteRecords { name, before, partitions, dry_run } => {
+            let servers = &args.common.bootstrap_server;
+            let starts = if dry_run.is_on {
+                starts_after_deletion(&mut Groups::connect(servers, options)?, name, *before, partitions)?
+            } else {
+                delete_records(&mut Leaders::connect(servers, options)?, name, *before, partitions)?
+            };
+            Ok(log_starts(name, &starts, *dry_run, args.common.json))
         }
-        Action::Delete { names, if_exists } => delete(&mut client, names, *if_exists)
-            .map(|found| changes(&found, "deleted", "does not exist", args.common.json)),
+        Action::Delete { names, if_exists, dry_run } => {
+            let found = delete(&mut client, names, *if_exists, *dry_run)?;
+            Ok(changes(&found, ("delete", "deleted"), |name| not_found("topic", name), *dry_run, args.common.json))
+        }
     }
 }
 
@@ -146,24 +170,25 @@ fn parse_before(text: &str) -> Result<i64, String> {
     }
 }
 
-fn setting(s: &str) -> Result<(&str, &str), String> {
-    s.split_once('=').ok_or_else(|| format!("--config {s}: expected KEY=VALUE"))
-}
-
 /// The names of topics, each with true if it was changed.
 pub(super) type Changes = Vec<(String, bool)>;
 
-/// Formats the result of a command that changes topics. `verb` says what was done, and `otherwise` why nothing was to
-/// do.
-fn changes(found: &[(String, bool)], verb: &str, otherwise: &str, as_json: bool) -> String {
+/// Formats the result of a command that changes topics. `otherwise` says why nothing was to do.
+fn changes(
+    found: &[(String, bool)],
+    (verb, done): (&str, &str),
+    otherwise: fn(&str) -> String,
+    dry_run: DryRun,
+    as_json: bool,
+) -> String {
     if as_json {
-        let rows: Vec<_> = found.iter().map(|(name, is_done)| json!({ "name": name, verb: is_done })).collect();
+        let rows: Vec<_> = found.iter().map(|(name, is_done)| json!({ "name": name, done: is_done })).collect();
         return format!("{}\n", json!(rows));
     }
-    let line = |(name, is_done): &(String, bool)| {
-        if *is_done { format!("{verb} {name}\n") } else { format!("{name} {otherwise}\n") }
-    };
-    found.iter().map(line).collect()
+    let planned = format!("would {verb}");
+    lines(found.iter().map(|(name, is_done)| {
+        if *is_done { format!("{} {name}", dry_run.words(done, &planned)) } else { otherwise(name) }
+    }))
 }
 
 const TOPIC_ALREADY_EXISTS: i16 = 36;
@@ -179,7 +204,13 @@ pub(super) fn create(
     mode: Mode,
 ) -> Result<Changes, String> {
     let settings = config.iter().map(|one| setting(one)).collect::<Result<Vec<_>, _>>()?;
-    let created = create_topics(client, names, (partitions, replicas), settings.into_iter(), mode)?;
+    let created = create_topics(
+        client,
+        names,
+        (partitions, replicas),
+        settings.iter().map(|(key, value)| (*key, value.as_str())),
+        mode,
+    )?;
     if replicas == -1 {
         warn_of_single_replicas(client, &created);
     }
@@ -206,11 +237,14 @@ fn warn_of_single_replicas(client: &mut Client, created: &[CreatableTopicResult]
     }
 }
 
-fn metadata(client: &mut Client, names: &[String]) -> Result<MetadataResponse, String> {
+fn metadata_request(names: &[String]) -> MetadataRequest {
     let wanted = |n: &String| MetadataRequestTopic::default().with_name(Some(topic_name(n)));
     let topics = if names.is_empty() { None } else { Some(names.iter().map(wanted).collect()) };
-    let request = MetadataRequest::default().with_topics(topics).with_allow_auto_topic_creation(false);
-    let mut response = client.call(&request)?;
+    MetadataRequest::default().with_topics(topics).with_allow_auto_topic_creation(false)
+}
+
+fn metadata(client: &mut Client, names: &[String]) -> Result<MetadataResponse, String> {
+    let mut response = client.call(&metadata_request(names))?;
     let name =
         |t: &kafka_protocol::messages::metadata_response::MetadataResponseTopic| t.name.clone().unwrap_or_default();
     response.topics.sort_by_key(|t| name(t).0);
@@ -346,8 +380,8 @@ fn alter(
     client: &mut Client,
     name: &str,
     (partitions, replicas): (Option<i32>, Option<u16>),
-    config: &[String],
-    delete_config: &[String],
+    (config, delete_config): (&[String], &[String]),
+    dry_run: DryRun,
 ) -> Result<(), String> {
     if partitions.is_none() && replicas.is_none() && config.is_empty() && delete_config.is_empty() {
         return Err("expected --partitions, --replication-factor, --config or --delete-config".to_owned());
@@ -356,39 +390,81 @@ fn alter(
     let mut changes = changed.collect::<Result<Vec<_>, _>>()?;
     changes.extend(delete_config.iter().map(|key| (key.as_str(), None)));
     if !changes.is_empty()
-        && let Some(wrong) = change_settings(client, TOPIC, name, changes.into_iter(), Mode::Apply)?
+        && let Some(wrong) = change_settings(
+            client,
+            TOPIC,
+            name,
+            changes.iter().map(|(key, value)| (*key, value.as_deref())),
+            dry_run.mode(),
+        )?
     {
         return Err(refusal(name, wrong.error_code, wrong.error_message.as_ref()));
     }
     if let Some(count) = partitions {
-        add_partitions(client, name, count, Mode::Apply)?;
+        add_partitions(client, name, count, dry_run.mode())?;
     }
     if let Some(factor) = replicas {
         let found = metadata(client, &[name.to_owned()])?;
-        replication_factor::change(client, name, &found, factor.into())?;
+        replication_factor::change(client, name, &found, factor.into(), dry_run)?;
     }
     Ok(())
 }
 
 /// Formats the log start offsets of partitions.
-fn log_starts(name: &str, starts: &BTreeMap<i32, i64>, as_json: bool) -> String {
+fn log_starts(name: &str, starts: &BTreeMap<i32, i64>, dry_run: DryRun, as_json: bool) -> String {
     if as_json {
         let rows = starts.iter().map(|(index, start)| json!({ "partition": index, "low_watermark": start }));
         return format!("{}\n", rows.collect::<serde_json::Value>());
     }
-    starts.iter().map(|(index, start)| format!("{name}-{index} starts at offset {start}\n")).collect()
+    starts
+        .iter()
+        .map(|(index, start)| format!("{name}-{index} {} at offset {start}\n", dry_run.words("starts", "would start")))
+        .collect()
 }
 
-fn delete(client: &mut Client, names: &[String], if_exists: bool) -> Result<Changes, String> {
-    let change = |t: &DeletableTopicResult| {
-        let name = t.name.clone().unwrap_or_default().to_string();
-        match t.error_code {
-            0 => Ok((name, true)),
-            UNKNOWN_TOPIC_OR_PARTITION if if_exists => Ok((name, false)),
-            code => Err(refusal(&name, code, t.error_message.as_ref())),
+/// Returns where the logs would start if the records before an offset were deleted.
+fn starts_after_deletion(
+    cluster: &mut Groups,
+    name: &str,
+    before: i64,
+    partitions: &[i32],
+) -> Result<BTreeMap<i32, i64>, String> {
+    let all = 0..cluster.partitions(name)?.ok_or_else(|| not_hosted("topic", name))?;
+    let indexes = if partitions.is_empty() { all.clone().collect() } else { partitions.to_vec() };
+    let partitions: Vec<TopicPartition> = indexes.into_iter().map(|index| (name.to_owned(), index)).collect();
+    let starts = cluster.log_offsets(&partitions, OffsetSpec::Earliest)?;
+    let ends = cluster.log_offsets(&partitions, OffsetSpec::Latest)?;
+    let start = |at: &TopicPartition| {
+        let shown = format!("{name}-{}", at.1);
+        match starts.get(at).zip(ends.get(at)) {
+            None if !all.contains(&at.1) => Err(not_hosted("partition", shown)),
+            None => Err(refusal(&shown, ErrorCode::LeaderNotAvailable.code(), None)),
+            Some((_, end)) if before > *end => Err(refusal(&shown, ErrorCode::OffsetOutOfRange.code(), None)),
+            Some((start, end)) => Ok((at.1, if before == END { *end } else { before.max(*start) })),
         }
     };
-    delete_topics(client, names)?.iter().map(change).collect()
+    partitions.iter().map(start).collect()
+}
+
+fn delete(client: &mut Client, names: &[String], if_exists: bool, dry_run: DryRun) -> Result<Changes, String> {
+    let results: Vec<_> = if dry_run.is_on {
+        let found = client.call(&metadata_request(names))?.topics;
+        found.into_iter().map(|topic| (topic.name, topic.error_code, None)).collect()
+    } else {
+        delete_topics(client, names)?
+            .into_iter()
+            .map(|topic| (topic.name, topic.error_code, topic.error_message))
+            .collect()
+    };
+    let changes = results.into_iter().map(|(name, code, message)| {
+        let name = name.unwrap_or_default().to_string();
+        match code {
+            0 => Ok((name, true)),
+            UNKNOWN_TOPIC_OR_PARTITION if if_exists => Ok((name, false)),
+            code => Err(refusal(&name, code, message.as_ref())),
+        }
+    });
+    changes.collect()
 }
 
 #[cfg(test)]
@@ -399,9 +475,12 @@ mod tests {
     #[test]
     fn changes_are_text_or_json() {
         let found = [("a".to_owned(), true), ("b".to_owned(), false)];
-        assert_eq!(changes(&found, "created", "already exists", false), "created a\nb already exists\n");
+        let changes = |as_json| {
+            changes(&found, ("create", "created"), |name| format!("{name} already exists"), DryRun::default(), as_json)
+        };
+        assert_eq!(changes(false), "created a\nb already exists\n");
         let expected = "[{\"created\":true,\"name\":\"a\"},{\"created\":false,\"name\":\"b\"}]\n";
-        assert_eq!(changes(&found, "created", "already exists", true), expected);
+        assert_eq!(changes(true), expected);
     }
 
     #[test]

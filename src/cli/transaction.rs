@@ -4,8 +4,12 @@
 use super::CommonArgs;
 use super::table::tabbed;
 use super::terminal::note;
+use crate::dry_run::DryRun;
+use crate::units::{MINUTE_MS, milliseconds};
+use coreline_client::in_words::{not_found, not_hosted, printable};
 use coreline_client::now_ms;
 use coreline_client::transactions::{Description, Filter, Listed, Open, Producer, Transactions};
+use coreline_formats::error_code::ErrorCode;
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -27,8 +31,8 @@ enum Action {
         /// Only ids in this state, such as Ongoing or CompleteCommit; may be repeated.
         #[arg(long)]
         state: Vec<String>,
-        /// Only transactions that have been open for longer than this, in milliseconds.
-        #[arg(long, value_name = "MS")]
+        /// Only transactions that have been open for longer than this; milliseconds if it has no unit.
+        #[arg(long, value_name = "DURATION", value_parser = |text: &str| milliseconds(text, 1))]
         longer_than: Option<i64>,
         /// Only ids that match this regular expression.
         #[arg(long, value_name = "REGEX")]
@@ -63,6 +67,8 @@ enum Action {
         /// The first offset of the transaction in the partition.
         #[arg(long, requires = "topic")]
         start_offset: Option<i64>,
+        #[command(flatten)]
+        dry_run: DryRun,
     },
     /// Find hanging transactions: open transactions that no coordinator will complete. They block read_committed
     /// consumers.
@@ -73,8 +79,8 @@ enum Action {
         /// Only this partition of the topic.
         #[arg(long, requires = "topic")]
         partition: Option<i32>,
-        /// Only transactions whose last record is older than this, in minutes.
-        #[arg(long, default_value_t = 15, value_name = "MINUTES")]
+        /// Only transactions whose last record is older than this; minutes if it has no unit.
+        #[arg(long, default_value = "15m", value_name = "DURATION", value_parser = |text: &str| milliseconds(text, MINUTE_MS))]
         older_than: i64,
     },
 }
@@ -195,32 +201,37 @@ pub fn run(args: &TransactionArgs) -> Result<String, String> {
             let mut rows = Vec::new();
             for id in ids {
                 let found = cluster.describe(id).map_err(|e| format!("{id}: {e}"))?;
-                let found = found.ok_or_else(|| format!("{id}: transactional id not found"))?;
+                let found = found.ok_or_else(|| not_found("transactional id", id))?;
                 rows.push(description_row(&found, now_ms()));
             }
             Ok(show(args.common.json, &DESCRIBE, &rows))
         }
         Action::Producers { topic, partition } => {
             let found = cluster.producers(&(topic.clone(), *partition), None);
-            let found = found.map_err(|e| format!("{topic}-{partition}: {e}"))?;
+            let found = found.map_err(|why| of_partition(&format!("{topic}-{partition}"), &why))?;
             Ok(show(args.common.json, &PRODUCERS, &producer_rows(&found)))
         }
-        Action::Abort { id: Some(id), .. } => {
+        Action::Abort { id: Some(id), dry_run, .. } => {
             let known = cluster.describe(id).map_err(|e| format!("{id}: {e}"))?;
-            known.ok_or_else(|| format!("{id}: transactional id not found"))?;
-            cluster.abort_and_fence(id).map_err(|e| format!("{id}: {e}"))?;
-            let text = format!("aborted the open transaction of {id}, if any; its producer is fenced");
+            known.ok_or_else(|| not_found("transactional id", id))?;
+            dry_run.or_else(|| cluster.abort_and_fence(id)).map_err(|e| format!("{id}: {e}"))?;
+            let (verb, is) = (dry_run.words("aborted", "would abort"), dry_run.words("is", "would be"));
+            let text = format!("{verb} the open transaction of {id}, if any; its producer {is} fenced");
             Ok(aborted(args.common.json, &json!({ "TransactionalId": id, "Aborted": true }), &text))
         }
-        Action::Abort { topic, partition, start_offset, .. } => {
+        Action::Abort { topic, partition, start_offset, dry_run, .. } => {
             let (Some(topic), Some(partition), Some(offset)) = (topic, partition, start_offset) else {
                 return Err("expected a transactional id, or --topic, --partition and --start-offset".to_owned());
             };
             let at = format!("{topic}-{partition}");
-            let open = cluster.open_at(&(topic.clone(), *partition), *offset).map_err(|e| format!("{at}: {e}"))?;
+            let open = cluster.open_at(&(topic.clone(), *partition), *offset).map_err(|why| of_partition(&at, &why))?;
             let open = open.ok_or_else(|| format!("{at}: no open transaction starts at offset {offset}"))?;
-            cluster.abort(&open).map_err(|e| format!("{at}: {e}"))?;
-            let text = format!("aborted the transaction of producer {} in {at}", open.producer_id);
+            dry_run.or_else(|| cluster.abort(&open)).map_err(|e| format!("{at}: {e}"))?;
+            let text = format!(
+                "{} the transaction of producer {} in {at}",
+                dry_run.words("aborted", "would abort"),
+                open.producer_id
+            );
             let row =
                 json!({ "Topic": topic, "Partition": partition, "ProducerId": open.producer_id, "Aborted": true });
             Ok(aborted(args.common.json, &row, &text))
@@ -238,14 +249,23 @@ pub fn run(args: &TransactionArgs) -> Result<String, String> {
                 }
             };
             let now_ms = now_ms();
-            let found = cluster.find_hanging(partitions, None, (now_ms, older_than.saturating_mul(60_000)))?;
+            let found = cluster.find_hanging(partitions, None, (now_ms, *older_than))?;
             Ok(show(args.common.json, &HANGING, &hanging_rows(&found, now_ms)))
         }
     }
 }
 
+/// Explains why a request about a partition has failed.
+fn of_partition(partition: &str, why: &str) -> String {
+    if why == ErrorCode::UnknownTopicOrPartition.name() {
+        not_hosted("partition", partition)
+    } else {
+        format!("{partition}: {why}")
+    }
+}
+
 fn aborted(as_json: bool, row: &Value, text: &str) -> String {
-    if as_json { format!("{row}\n") } else { format!("{text}\n") }
+    if as_json { format!("{row}\n") } else { printable(text) + "\n" }
 }
 
 fn show<const N: usize>(as_json: bool, headers: &[&str; N], rows: &[[String; N]]) -> String {

@@ -2,7 +2,8 @@
 
 use super::table::table;
 use super::{CommonArgs, terminal, text_input};
-use coreline_client::in_words::printable;
+use crate::dry_run::DryRun;
+use coreline_client::in_words::{not_found, printable};
 use coreline_client::users::{self, Credentials, PASSWORD_BYTES_MAX, chosen, credentials, delete_credentials, users};
 use coreline_connection::Client;
 use coreline_security::Secret;
@@ -46,6 +47,8 @@ enum Action {
         /// Delete only the credential for this mechanism; may be repeated.
         #[arg(long, value_parser = parse_mechanism)]
         mechanism: Vec<ScramHash>,
+        #[command(flatten)]
+        dry_run: DryRun,
     },
 }
 
@@ -63,6 +66,8 @@ struct PasswordArgs {
     /// The iterations of the password hash, from 4096 to 16384. By default, as before, or 4096 for a new credential.
     #[arg(long, value_parser = parse_iterations)]
     iterations: Option<NonZeroU32>,
+    #[command(flatten)]
+    dry_run: DryRun,
 }
 
 fn parse_mechanism(text: &str) -> Result<ScramHash, String> {
@@ -83,17 +88,25 @@ pub fn run(args: &UserArgs) -> Result<String, String> {
     let mut client = Client::connect(&args.common.bootstrap_server, args.common.options(TIMEOUT)?)?;
     let (name, done, mechanisms) = match &args.action {
         Action::List => return Ok(listed(&users(&mut client, &[])?, args.common.json)),
-        Action::Create(password) => (&password.name, "Created", set_password(&mut client, password, true)?),
+        Action::Create(password) => (
+            &password.name,
+            password.dry_run.words("Created", "Would create"),
+            set_password(&mut client, password, true)?,
+        ),
         Action::SetPassword { password, create } => {
             let is_new = *create && credentials(&mut client, &password.name)?.is_none();
-            let done = if is_new { "Created" } else { "Changed the password of" };
+            let done = if is_new {
+                password.dry_run.words("Created", "Would create")
+            } else {
+                password.dry_run.words("Changed the password of", "Would change the password of")
+            };
             (&password.name, done, set_password(&mut client, password, is_new)?)
         }
-        Action::Delete { name, mechanism } => {
+        Action::Delete { name, mechanism, dry_run } => {
             let known = credentials(&mut client, name)?.ok_or_else(|| unknown(name))?;
             let deleted = chosen(mechanism, &known);
-            delete_credentials(&mut client, name, &deleted)?;
-            (name, "Deleted", deleted)
+            dry_run.or_else(|| delete_credentials(&mut client, name, &deleted))?;
+            (name, dry_run.words("Deleted", "Would delete"), deleted)
         }
     };
     let mechanisms: Vec<&str> = mechanisms.into_iter().map(ScramHash::name).collect();
@@ -104,7 +117,7 @@ pub fn run(args: &UserArgs) -> Result<String, String> {
 }
 
 fn unknown(name: &str) -> String {
-    format!("user {name:?} does not exist; 'coreline user list' shows all users")
+    not_found("user", name) + "; 'coreline user list' shows all users"
 }
 
 /// Returns the mechanisms that have the new password.
@@ -118,8 +131,13 @@ fn set_password(client: &mut Client, args: &PasswordArgs, is_new: bool) -> Resul
         (None, false) => return Err(unknown(name)),
         (known, _) => known.unwrap_or_default(),
     };
-    let (password, mechanisms) = (read_password(args)?, chosen(&args.mechanism, &known));
-    users::set_password(client, name, &known, (&mechanisms, args.iterations), &password)?;
+    let mechanisms = chosen(&args.mechanism, &known);
+    // A dry run checks a file, but does not ask for a password.
+    if !args.dry_run.is_on || args.password_file.is_some() {
+        let password = read_password(args)?;
+        args.dry_run
+            .or_else(|| users::set_password(client, name, &known, (&mechanisms, args.iterations), &password))?;
+    }
     Ok(mechanisms)
 }
 

@@ -15,6 +15,8 @@ mod benchmarks;
 mod cluster;
 #[path = "start/cluster_script.rs"]
 mod cluster_script;
+#[path = "start/command_rules.rs"]
+mod command_rules;
 #[path = "start/commands.rs"]
 mod commands;
 #[path = "start/console_groups.rs"]

@@ -35,7 +35,7 @@ enum Command {
         #[command(flatten)]
         task: TaskArgs,
         /// Keep the broker, and cancel the moves in progress. Completed moves are not undone.
-        #[arg(long, conflicts_with_all = ["dry_run", "no_wait"])]
+        #[arg(long, conflicts_with = "no_wait")]
         cancel: bool,
     },
     /// Move leadership off a broker, so that it can be rebooted, or give it back.
@@ -71,6 +71,17 @@ pub fn run(args: &BrokerArgs) -> Result<String, String> {
             summary: String::new(),
             state: balancer.describe(Scope::Current, -1, WINDOW)?,
         },
+        Command::Decommission { node, cancel: true, task } if task.dry_run.is_on => {
+            balancer.alter(Action::CancelDecommission, *node, true)?;
+            let state = current(balancer)?;
+            let is_leaving =
+                find(&state, *node).is_some_and(|broker| broker.mode.as_deref() == Some("decommissioning"));
+            let summary = format!(
+                "broker {node} {} decommissioned",
+                if is_leaving { "would no longer be" } else { "is not being" }
+            );
+            Report { status: Status::DryRun, summary, state }
+        }
         Command::Decommission { node, cancel: true, .. } => {
             let has_changed = balancer.alter(Action::CancelDecommission, *node, false)?;
             let summary =
@@ -97,12 +108,12 @@ fn leaders(state: &DescribeBalanceResponse, node: i32) -> i64 {
 }
 
 fn decommission(balancer: &mut Balancer, node: i32, task: &TaskArgs) -> Result<Report, String> {
-    balancer.alter(Action::Decommission, node, task.dry_run)?;
+    balancer.alter(Action::Decommission, node, task.dry_run.is_on)?;
     let before = balancer.describe(Scope::Decommission, node, Duration::ZERO)?;
     let plan = moves_in_words(&before.planned);
     let is_voter = find(&before, node).is_some_and(|broker| broker.is_voter);
     if find(&before, node).is_some() {
-        if task.dry_run {
+        if task.dry_run.is_on {
             let vote = if is_voter { ", and remove it from the controller quorum" } else { "" };
             let summary = format!("decommissioning broker {node} would make {plan}{vote}");
             return Ok(Report { status: Status::DryRun, summary, state: before });
@@ -129,11 +140,11 @@ fn decommission(balancer: &mut Balancer, node: i32, task: &TaskArgs) -> Result<R
 }
 
 fn begin_maintenance(balancer: &mut Balancer, node: i32, task: &TaskArgs) -> Result<Report, String> {
-    balancer.alter(Action::BeginMaintenance, node, task.dry_run)?;
-    if task.dry_run || task.no_wait {
+    balancer.alter(Action::BeginMaintenance, node, task.dry_run.is_on)?;
+    if task.dry_run.is_on || task.no_wait {
         let state = current(balancer)?;
         let (status, verb) =
-            if task.dry_run { (Status::DryRun, "would hand") } else { (Status::Started, "is handing") };
+            if task.dry_run.is_on { (Status::DryRun, "would hand") } else { (Status::Started, "is handing") };
         let summary = format!("broker {node} {verb} over {}", counted(leaders(&state, node), "partition"));
         return Ok(Report { status, summary, state });
     }
@@ -153,8 +164,8 @@ fn begin_maintenance(balancer: &mut Balancer, node: i32, task: &TaskArgs) -> Res
 }
 
 fn end_maintenance(balancer: &mut Balancer, node: i32, task: &TaskArgs) -> Result<Report, String> {
-    balancer.alter(Action::EndMaintenance, node, task.dry_run)?;
-    let (status, verb, state) = match (task.dry_run, task.no_wait) {
+    balancer.alter(Action::EndMaintenance, node, task.dry_run.is_on)?;
+    let (status, verb, state) = match (task.dry_run.is_on, task.no_wait) {
         (true, _) => (Status::DryRun, "would leave", current(balancer)?),
         (_, true) => (Status::Started, "has left", current(balancer)?),
         _ => (Status::Complete, "has left", follow_leaders(balancer, |state| state.displaced_leaders)?),

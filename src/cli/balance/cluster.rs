@@ -26,7 +26,7 @@ enum Command {
         #[command(flatten)]
         task: TaskArgs,
         /// End the balancing run, and cancel its moves in progress. Completed moves are not undone.
-        #[arg(long, conflicts_with_all = ["dry_run", "no_wait"])]
+        #[arg(long, conflicts_with = "no_wait")]
         cancel: bool,
     },
 }
@@ -37,13 +37,18 @@ enum Command {
 /// Returns a message for the user if the cluster cannot be reached, refuses the command or is unhealthy.
 pub fn run(args: &ClusterArgs) -> Result<String, String> {
     let (Command::Balance { task, cancel }, mut balancer) = (&args.command, connect(&args.common)?);
-    let report = if *cancel { cancel_run(&mut balancer)? } else { balance(&mut balancer, task)? };
+    let report = if *cancel { cancel_run(&mut balancer, task)? } else { balance(&mut balancer, task)? };
     Ok(report.format(args.common.json))
 }
 
-fn cancel_run(balancer: &mut Balancer) -> Result<Report, String> {
-    let has_changed = balancer.alter(Action::CancelBalance, -1, false)?;
+fn cancel_run(balancer: &mut Balancer, task: &TaskArgs) -> Result<Report, String> {
+    let has_changed = balancer.alter(Action::CancelBalance, -1, task.dry_run.is_on)?;
     let state = balancer.describe(Scope::Current, -1, Duration::ZERO)?;
+    if task.dry_run.is_on {
+        let summary =
+            if state.is_running { "would cancel the balancing run" } else { "no balancing run is in progress" };
+        return Ok(Report { status: Status::DryRun, summary: summary.to_owned(), state });
+    }
     let summary = match (has_changed, state.is_automatic) {
         (false, _) => "no balancing run is in progress",
         (true, false) => "balancing cancelled",
@@ -64,7 +69,7 @@ fn balance(balancer: &mut Balancer, task: &TaskArgs) -> Result<Report, String> {
     if state.planned.count + state.displaced_leaders == 0 && !state.is_running {
         return Ok(Report { status: Status::Complete, summary: "the cluster is balanced".to_owned(), state });
     }
-    if task.dry_run {
+    if task.dry_run.is_on {
         return Ok(Report { status: Status::DryRun, summary: format!("balancing would make {plan}"), state });
     }
     balancer.alter(Action::Balance, -1, false)?;

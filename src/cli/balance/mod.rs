@@ -13,6 +13,7 @@ mod follow;
 pub(crate) mod output;
 
 use super::CommonArgs;
+use crate::dry_run::DryRun;
 use coreline_client::balance::Balancer;
 use std::time::Duration;
 
@@ -26,12 +27,11 @@ const WINDOW: Duration = Duration::from_secs(1);
 /// Flags of the commands that give the balancer a task.
 #[derive(Debug, clap::Args)]
 struct TaskArgs {
-    /// Check the command and print what it would do, without changing anything.
-    #[arg(long)]
-    dry_run: bool,
+    #[command(flatten)]
+    dry_run: DryRun,
     /// Return once the task has started. By default, the command waits until it is complete; the task continues if you
     /// interrupt the command.
-    #[arg(long, conflicts_with = "dry_run")]
+    #[arg(long)]
     no_wait: bool,
 }
 

@@ -8,8 +8,10 @@ use super::CommonArgs;
 use super::kafka::consumer_groups::describe::{self, Section};
 use super::kafka::consumer_groups::named_partitions;
 use super::table::{Layout, fit, fixed, lines};
+use crate::dry_run::DryRun;
 use coreline_client::error_reason;
 use coreline_client::groups::Groups;
+use coreline_client::in_words::{not_found, not_hosted, printable};
 use coreline_formats::error_code::ErrorCode;
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -67,6 +69,8 @@ enum Action {
         /// The ids of the groups.
         #[arg(required = true)]
         groups: Vec<String>,
+        #[command(flatten)]
+        dry_run: DryRun,
     },
     /// Delete the offsets of topics to which the group is not subscribed.
     DeleteOffsets {
@@ -75,6 +79,8 @@ enum Action {
         /// A topic, or some of its partitions as TOPIC:0,1; may be repeated.
         #[arg(long, required = true)]
         topic: Vec<String>,
+        #[command(flatten)]
+        dry_run: DryRun,
     },
 }
 
@@ -84,7 +90,7 @@ enum Action {
 /// Returns a message for the user if an argument is invalid, or if the broker cannot be reached or returns an error.
 pub fn run(args: &GroupArgs) -> Result<String, String> {
     let mut groups = Groups::connect(&args.common.bootstrap_server, args.common.options(TIMEOUT)?)?;
-    match &args.action {
+    let done = match &args.action {
         Action::List { state, kind, verbose } => list(&mut groups, (state, kind), *verbose, args.common.json),
         Action::Describe { groups: names } => show(&mut groups, names, Section::Offsets, false, args.common.json),
         Action::Members { groups: names, verbose } => {
@@ -92,37 +98,46 @@ pub fn run(args: &GroupArgs) -> Result<String, String> {
         }
         Action::State { groups: names } => show(&mut groups, names, Section::State, false, args.common.json),
         Action::Reset(reset) => reset::run(&mut groups, reset, args.common.json),
-        Action::Delete { groups: names } => delete(&mut groups, names, args.common.json),
-        Action::DeleteOffsets { group, topic } => delete_offsets(&mut groups, group, topic, args.common.json),
-    }
+        Action::Delete { groups: names, dry_run } => delete(&mut groups, names, *dry_run, args.common.json),
+        Action::DeleteOffsets { group, topic, dry_run } => {
+            delete_offsets(&mut groups, group, topic, *dry_run, args.common.json)
+        }
+    };
+    done.map_err(|why| printable(&why))
+}
+
+/// Explains why a request about a group has failed.
+fn explained(groups: &mut Groups, name: &str, why: String) -> String {
+    // A client that may not describe the group does not find it either, but may not read its offsets.
+    let is_missing = groups.find(name).is_ok_and(|found| found.is_none()) && groups.offsets(name).is_ok();
+    if is_missing { not_found("group", name) } else { format!("{name}: {why}") }
+}
+
+/// Returns the error code with which the coordinator refuses to change a group because of its members; 0 if it has none.
+fn code_for_members(groups: &mut Groups, name: &str) -> Result<i16, String> {
+    let group = groups.describe(name).map_err(|why| explained(groups, name, why))?;
+    Ok(if group.members.is_empty() { 0 } else { ErrorCode::NonEmptyGroup.code() })
 }
 
 fn show(groups: &mut Groups, names: &[String], what: Section, verbose: bool, as_json: bool) -> Result<String, String> {
-    let named = |name: &String| {
-        let name = name.clone();
-        move |e: String| format!("{name}: {e}")
-    };
-    if as_json {
-        let mut rows = Vec::new();
-        for name in names {
-            let is_share = what == Section::Offsets && groups.is_share_group(name).map_err(named(name))?;
-            let described =
-                if is_share { share::offsets_json(groups, name) } else { describe::json(groups, name, what) };
-            rows.extend(described.map_err(named(name))?);
-        }
-        return Ok(format!("{}\n", Value::Array(rows)));
-    }
-    let mut out = String::new();
+    let (mut rows, mut out) = (Vec::new(), String::new());
     for name in names {
-        if what == Section::Offsets && groups.is_share_group(name).map_err(named(name))? {
-            out += &share::offsets_text(groups, name).map_err(named(name))?;
-            continue;
-        }
-        let (notice, table) = describe::text(groups, name, what, verbose).map_err(named(name))?;
-        out.extend(notice.map(|notice| notice + "\n"));
-        out += &table;
+        let mut add = |groups: &mut Groups| {
+            match (what == Section::Offsets && groups.is_share_group(name)?, as_json) {
+                (true, true) => rows.extend(share::offsets_json(groups, name)?),
+                (true, false) => out += &share::offsets_text(groups, name)?,
+                (false, true) => rows.extend(describe::json(groups, name, what)?),
+                (false, false) => {
+                    let (notice, table) = describe::text(groups, name, what, verbose)?;
+                    out.extend(notice.map(|notice| notice + "\n"));
+                    out += &table;
+                }
+            }
+            Ok(())
+        };
+        add(groups).map_err(|why| explained(groups, name, why))?;
     }
-    Ok(out)
+    Ok(if as_json { format!("{}\n", Value::Array(rows)) } else { out })
 }
 
 fn list(
@@ -148,38 +163,54 @@ fn list(
 }
 
 /// Returns what was deleted as text or JSON. Fails if something was not deleted.
-fn deleted(done: Vec<(String, Value)>, failed: &[String], as_json: bool) -> Result<String, String> {
+fn deleted(done: Vec<(String, Value)>, failed: &[String], dry_run: DryRun, as_json: bool) -> Result<String, String> {
     if !failed.is_empty() {
         return Err(failed.join("; "));
     }
     if as_json {
         return Ok(format!("{}\n", Value::Array(done.into_iter().map(|(_, row)| row).collect())));
     }
-    Ok(lines(done.into_iter().map(|(name, _)| format!("deleted {name}"))))
+    Ok(lines(done.into_iter().map(|(name, _)| format!("{} {name}", dry_run.words("deleted", "would delete")))))
 }
 
-fn delete(groups: &mut Groups, names: &[String], as_json: bool) -> Result<String, String> {
+fn delete(groups: &mut Groups, names: &[String], dry_run: DryRun, as_json: bool) -> Result<String, String> {
     let (mut done, mut failed) = (Vec::new(), Vec::new());
     for name in names {
-        match groups.delete(name)? {
-            Ok(()) => done.push((name.clone(), json!({ "group": name, "deleted": true }))),
-            Err(code) => failed.push(format!("{name}: {}", error_reason(code, None))),
+        let code =
+            if dry_run.is_on { code_for_members(groups, name)? } else { groups.delete(name)?.err().unwrap_or(0) };
+        match code {
+            0 => done.push((name.clone(), json!({ "group": name, "deleted": true }))),
+            code if code == ErrorCode::GroupIdNotFound.code() => failed.push(not_found("group", name)),
+            code => failed.push(format!("{name}: {}", error_reason(code, None))),
         }
     }
-    deleted(done, &failed, as_json)
+    deleted(done, &failed, dry_run, as_json)
 }
 
-fn delete_offsets(groups: &mut Groups, group: &str, topics: &[String], as_json: bool) -> Result<String, String> {
+fn delete_offsets(
+    groups: &mut Groups,
+    group: &str,
+    topics: &[String],
+    dry_run: DryRun,
+    as_json: bool,
+) -> Result<String, String> {
     if groups.is_share_group(group)? {
-        return delete_share_offsets(groups, group, topics, as_json);
+        return delete_share_offsets(groups, group, topics, dry_run, as_json);
     }
     let (partitions, unknown) = named_partitions(groups, topics)?;
     if let Some(topic) = unknown.first() {
-        return Err(format!("{topic}: {}", error_reason(ErrorCode::UnknownTopicOrPartition.code(), None)));
+        return Err(not_hosted("topic", topic));
     }
-    let (code, codes) = groups.delete_offsets(group, &partitions)?;
+    let (code, codes) = if dry_run.is_on {
+        let members = groups.describe(group).map_err(|why| explained(groups, group, why))?.members;
+        let is_read = |topic: &String| members.iter().any(|member| member.assignment.contains_key(topic));
+        let code = |topic: &String| if is_read(topic) { ErrorCode::GroupSubscribedToTopic.code() } else { 0 };
+        (0, partitions.iter().map(|at| (at.clone(), code(&at.0))).collect())
+    } else {
+        groups.delete_offsets(group, &partitions)?
+    };
     if code != 0 {
-        return Err(format!("{group}: {}", error_reason(code, None)));
+        return Err(explained(groups, group, error_reason(code, None)));
     }
     let (mut done, mut failed) = (Vec::new(), Vec::new());
     for ((topic, partition), code) in codes {
@@ -189,23 +220,39 @@ fn delete_offsets(groups: &mut Groups, group: &str, topics: &[String], as_json: 
             code => failed.push(format!("{name}: {}", error_reason(code, None))),
         }
     }
-    deleted(done, &failed, as_json)
+    deleted(done, &failed, dry_run, as_json)
 }
 
-fn delete_share_offsets(groups: &mut Groups, group: &str, topics: &[String], as_json: bool) -> Result<String, String> {
+fn delete_share_offsets(
+    groups: &mut Groups,
+    group: &str,
+    topics: &[String],
+    dry_run: DryRun,
+    as_json: bool,
+) -> Result<String, String> {
     if let Some(topic) = topics.iter().find(|topic| topic.contains(':')) {
         return Err(format!(
             "--topic {topic}: the offsets of a share group are deleted for whole topics; name no partitions"
         ));
     }
     let (mut done, mut failed) = (Vec::new(), Vec::new());
-    for (topic, result) in groups.delete_share_offsets(group, topics).map_err(|why| format!("{group}: {why}"))? {
+    let results = if !dry_run.is_on {
+        groups.delete_share_offsets(group, topics).map_err(|why| format!("{group}: {why}"))?
+    } else if let code @ 1.. = code_for_members(groups, group)? {
+        return Err(format!("{group}: {}", error_reason(code, None)));
+    } else {
+        let found = |topic: &String| {
+            Ok((topic.clone(), groups.partitions(topic)?.map(drop).ok_or_else(|| not_hosted("topic", topic))))
+        };
+        topics.iter().map(found).collect::<Result<_, String>>()?
+    };
+    for (topic, result) in results {
         match result {
             Ok(()) => done.push((topic.clone(), json!({ "topic": topic, "deleted": true }))),
             Err(why) => failed.push(format!("{topic}: {why}")),
         }
     }
-    deleted(done, &failed, as_json)
+    deleted(done, &failed, dry_run, as_json)
 }
 
 #[cfg(test)]
@@ -215,9 +262,9 @@ mod tests {
     #[test]
     fn deletions_are_text_or_json_or_an_error() {
         let done = || vec![("t-0".to_owned(), json!({ "partition": 0 }))];
-        assert_eq!(deleted(done(), &[], false).as_deref(), Ok("deleted t-0\n"));
-        assert_eq!(deleted(done(), &[], true).as_deref(), Ok("[{\"partition\":0}]\n"));
+        assert_eq!(deleted(done(), &[], DryRun::default(), false).as_deref(), Ok("deleted t-0\n"));
+        assert_eq!(deleted(done(), &[], DryRun::default(), true).as_deref(), Ok("[{\"partition\":0}]\n"));
         let failed = ["t-1: A".to_owned(), "t-2: B".to_owned()];
-        assert_eq!(deleted(done(), &failed, true), Err("t-1: A; t-2: B".to_owned()));
+        assert_eq!(deleted(done(), &failed, DryRun::default(), true), Err("t-1: A; t-2: B".to_owned()));
     }
 }

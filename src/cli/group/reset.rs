@@ -1,5 +1,6 @@
 //! `coreline group reset`: changes the committed offsets of a group without members, and prints them.
 
+use crate::dry_run::DryRun;
 use crate::kafka::consumer_groups::reset::{Scope, Target, export, plan, table};
 use clap::ArgGroup;
 use coreline_client::groups::{Groups, TopicPartition};
@@ -29,6 +30,8 @@ pub(super) struct ResetArgs {
     /// Print lines of TOPIC,PARTITION,OFFSET, which --from-file can read.
     #[arg(long, conflicts_with = "json")]
     export: bool,
+    #[command(flatten)]
+    dry_run: DryRun,
 }
 
 pub(super) fn run(groups: &mut Groups, args: &ResetArgs, as_json: bool) -> Result<String, String> {
@@ -38,11 +41,12 @@ pub(super) fn run(groups: &mut Groups, args: &ResetArgs, as_json: bool) -> Resul
     }
     let scope = Scope { topics: &args.topic, all_topics: args.all_topics };
     let offsets = plan(groups, &args.target, scope, group, true)?;
-    if args.execute {
+    let is_done = args.execute && !args.dry_run.is_on;
+    if is_done {
         apply(groups, group, &offsets)?;
     }
     if as_json {
-        let one = |((topic, partition), offset): (&TopicPartition, &i64)| json!({ "group": group, "topic": topic, "partition": partition, "offset": offset, "done": args.execute });
+        let one = |((topic, partition), offset): (&TopicPartition, &i64)| json!({ "group": group, "topic": topic, "partition": partition, "offset": offset, "done": is_done });
         return Ok(format!("{}\n", Value::Array(offsets.iter().map(one).collect())));
     }
     let planned = BTreeMap::from([(group.clone(), offsets)]);

@@ -31,6 +31,7 @@ mod share_progress;
 #[cfg(test)]
 mod tests;
 
+use crate::dry_run::DryRun;
 use crate::log::data_dir::{METADATA, random_bytes};
 use crate::parallel::in_parallel;
 use copy::Job;
@@ -82,6 +83,8 @@ pub struct ImportArgs {
     /// Print JSON.
     #[arg(long)]
     json: bool,
+    #[command(flatten)]
+    dry_run: DryRun,
 }
 
 impl ImportArgs {
@@ -126,10 +129,13 @@ pub fn run(args: &ImportArgs) -> Result<String, String> {
     let mut plan = Plan::new(&directories, kafka.as_ref(), is_compacted, new_topic_id);
     check_topics(&args.topic_settings, &plan)?;
     check_accepted(args, &plan.losses, &directories)?;
+    let node_id = args.node_id.or_else(|| directories.iter().find_map(|found| found.node)).unwrap_or(1);
+    if args.dry_run.is_on {
+        return preview(args, (&plan, kafka.as_ref()), &directories, (node_id, cluster_id));
+    }
     let new = NewDirectory::begin(&args.to[0], cluster_id)?;
     let others = args.to[1..].iter().map(|to| NewDirectory::begin_other(to, &new.cluster_id, &new.cluster_id));
     let others: Vec<NewDirectory> = others.collect::<Result<_, _>>()?;
-    let node_id = args.node_id.or_else(|| directories.iter().find_map(|found| found.node)).unwrap_or(1);
     let owner = Owner { cluster_id: &new.cluster_id, node: BrokerId(node_id) };
     let mut notes = std::mem::take(&mut plan.notes);
     let mut records = new_metadata(owner, &plan, kafka.as_ref(), &args.topic_settings, &mut notes);
@@ -159,7 +165,38 @@ pub fn run(args: &ImportArgs) -> Result<String, String> {
     let finished = new.keep_only(&kept).and_then(|()| new.finish(&records, &properties));
     finished.map_err(|e| format!("{}: {e}", args.to[0].display()))?;
     let lost = plan.losses.iter().chain(&damaged).cloned().collect();
-    Ok(Report { topics: plan.topics.len(), partitions: jobs.len(), bytes, lost, notes }.text(args, &properties))
+    Ok(Report { topics: plan.topics.len(), partitions: jobs.len(), bytes, lost, notes }.text(
+        args,
+        node_id,
+        &new.cluster_id,
+    ))
+}
+
+/// Returns what the import would do. Corrupt batches are only found while they are copied.
+fn preview(
+    args: &ImportArgs,
+    (plan, kafka): (&Plan, Option<&KafkaMetadata>),
+    directories: &[KafkaDirectory],
+    (node, cluster_id): (i32, Option<String>),
+) -> Result<String, String> {
+    let cluster_id = NewDirectory::check(&args.to[0], cluster_id)?;
+    // An interrupted import may have written to the other directories.
+    if NewDirectory::check_empty(&args.to[0]).is_ok() {
+        args.to[1..].iter().try_for_each(|to| NewDirectory::check_empty(to))?;
+    }
+    let (mut notes, jobs) = (plan.notes.clone(), jobs(plan, directories, &args.to));
+    new_metadata(
+        Owner { cluster_id: &cluster_id, node: BrokerId(node) },
+        plan,
+        kafka,
+        &args.topic_settings,
+        &mut notes,
+    );
+    let files = jobs.iter().flat_map(|job| fs::read_dir(&job.files.path).into_iter().flatten().flatten());
+    let segments = files.filter(|file| file.path().extension().is_some_and(|extension| extension == "log"));
+    let bytes = segments.filter_map(|file| Some(file.metadata().ok()?.len())).sum();
+    let report = Report { topics: plan.topics.len(), partitions: jobs.len(), bytes, lost: plan.losses.clone(), notes };
+    Ok(report.text(args, node, &cluster_id))
 }
 
 /// Refuses a new directory that is within one of Kafka.
@@ -270,9 +307,9 @@ struct Report {
 }
 
 impl Report {
-    fn text(&self, args: &ImportArgs, properties: &MetaProperties) -> String {
+    fn text(&self, args: &ImportArgs, node: i32, cluster: &str) -> String {
         let Self { topics, partitions, bytes, lost, notes } = self;
-        let (to, node, cluster) = (args.log_dirs(), properties.node_id, &properties.cluster_id);
+        let (to, imported) = (args.log_dirs(), args.dry_run.words("imported", "would import"));
         if args.json {
             let report = json!({
                 "directory": args.to[0], "directories": args.to, "node_id": node, "cluster_id": cluster, "topics": topics,
@@ -281,7 +318,7 @@ impl Report {
             return format!("{report}\n");
         }
         let (topics, partitions) = (counted(topics, "topic"), counted(partitions, "partition"));
-        let mut text = format!("imported {topics} with {partitions} and {} MiB into {to}\n", bytes >> 20);
+        let mut text = format!("{imported} {topics} with {partitions} and {} MiB into {to}\n", bytes >> 20);
         for loss in lost {
             let _ = writeln!(text, "lost: {loss}");
         }

@@ -41,12 +41,9 @@ impl NewDirectory {
         }
     }
 
-    /// Begins an import into a directory that is new or empty, or goes on with one into which this cluster was being
-    /// imported. A cluster whose id nobody knows gets a new one.
-    ///
-    /// # Errors
-    /// There is something else in the directory, or it cannot be written.
-    pub(crate) fn begin(path: &Path, cluster_id: Option<String>) -> Result<Self, String> {
+    /// Checks that a directory is new or empty, or that this cluster was being imported into it. Returns the id of the
+    /// cluster; one whose id nobody knows gets a new one.
+    pub(super) fn check(path: &Path, cluster_id: Option<String>) -> Result<String, String> {
         let shown = path.display();
         let failed = |e: io::Error| format!("{shown}: {e}");
         let properties = read_if_there(&path.join(META_PROPERTIES)).map_err(failed)?;
@@ -63,7 +60,15 @@ impl NewDirectory {
                  the directory"
             ));
         }
-        let cluster_id = cluster_id.or(begun).unwrap_or_else(|| new_id(random_bytes));
+        Ok(cluster_id.or(begun).unwrap_or_else(|| new_id(random_bytes)))
+    }
+
+    /// Begins an import, or goes on with one.
+    ///
+    /// # Errors
+    /// The directory fails [`Self::check`], or cannot be written.
+    pub(crate) fn begin(path: &Path, cluster_id: Option<String>) -> Result<Self, String> {
+        let (cluster_id, failed) = (Self::check(path, cluster_id)?, |e: io::Error| format!("{}: {e}", path.display()));
         fs::create_dir_all(path).map_err(failed)?;
         let lock = lock(path)?;
         write_file(&path.join(META_PROPERTIES), unfinished_import(&cluster_id).as_bytes()).map_err(failed)?;

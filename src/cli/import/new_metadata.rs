@@ -2,7 +2,7 @@
 
 use super::imported_topics::Plan;
 use super::kafka_metadata::{KafkaMetadata, OF_BROKER, OF_CLIENT_METRICS, OF_GROUP, OF_TOPIC, Settings};
-use coreline_client::in_words::counted;
+use coreline_client::in_words::{counted, not_found};
 use coreline_cluster::controller::features::FeatureLevels;
 use coreline_cluster::controller::{ClusterImage, ConfigResource, MetadataRecord, PartitionImage};
 use coreline_config::{AlterOperation, Scope, alter, broker_key, tiering};
@@ -43,7 +43,8 @@ pub(super) fn check_topics(given: &[TopicSetting], plan: &Plan) -> Result<(), St
     let is_there = |name: &String| plan.topics.iter().any(|topic| topic.name == *name);
     match given.iter().find(|setting| setting.topic.as_ref().is_some_and(|name| !is_there(name))) {
         Some(TopicSetting { topic, key, .. }) => {
-            Err(format!("--topic-config {}:{key}: there is no such topic", topic.as_deref().unwrap_or_default()))
+            let topic = topic.as_deref().unwrap_or_default();
+            Err(format!("--topic-config {topic}:{key}: {}", not_found("topic", topic)))
         }
         None => Ok(()),
     }

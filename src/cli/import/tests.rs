@@ -290,9 +290,11 @@ fn damaged_metadata_are_named_before_anything_is_copied() {
     fs::write(&path, file).expect("written");
     let refused = kafka.import(&[]).expect_err("who knows what was there");
     assert!(refused.contains(&format!("{METADATA}/{LOG}: corrupt at byte {end}: ")), "{refused}");
+    let planned = kafka.import(&["--accept-loss", "--dry-run"]).expect("would import");
     assert!(!kafka.new_path().exists());
     let said = kafka.import(&["--accept-loss"]).expect("imports");
     assert!(said.starts_with("imported 2 topics with 2 partitions ") && said.contains("lost: "), "{said}");
+    assert_eq!(planned.replacen("would import", "imported", 1), said);
 }
 
 #[test]
@@ -301,7 +303,7 @@ fn without_kafkas_metadata_the_settings_must_be_given() {
     fs::remove_dir_all(kafka.path().join(METADATA)).expect("removed");
     assert!(kafka.import(&[]).is_err_and(|e| e.contains("--topic-config retention.ms=-1")));
     let misspelt = kafka.import(&["--topic-config", "payment:retention.ms=5"]);
-    assert!(misspelt.is_err_and(|e| e.contains("payment:retention.ms: there is no such topic")));
+    assert!(misspelt.is_err_and(|e| e.contains("payment:retention.ms: topic \"payment\" does not exist")));
     assert!(!kafka.new_path().exists());
     for name in ["__consumer_offsets", "__canary"] {
         fs::create_dir(kafka.path().join(format!("{name}-0"))).expect("a directory");

@@ -89,7 +89,7 @@ pub(crate) enum Kind {
 }
 
 impl Kind {
-    const fn resource(self) -> i8 {
+    pub(crate) const fn resource(self) -> i8 {
         match self {
             Self::Topic => 2,
             Self::Broker => 4,
@@ -199,7 +199,11 @@ fn configured(client: &mut Client, kind: Kind) -> Result<BTreeSet<String>, Strin
     Ok(client.call(&request)?.config_resources.iter().map(|r| r.resource_name.to_string()).collect())
 }
 
-fn settings(client: &mut Client, kind: Kind, name: &str) -> Result<Vec<DescribeConfigsResourceResult>, String> {
+pub(crate) fn settings(
+    client: &mut Client,
+    kind: Kind,
+    name: &str,
+) -> Result<Vec<DescribeConfigsResourceResult>, String> {
     let resource =
         DescribeConfigsResource::default().with_resource_type(kind.resource()).with_resource_name(str_bytes(name));
     let request = DescribeConfigsRequest::default().with_resources(vec![resource]).with_include_synonyms(true);
@@ -214,7 +218,7 @@ fn settings(client: &mut Client, kind: Kind, name: &str) -> Result<Vec<DescribeC
 }
 
 /// True if the source of a value says that it was set on this entity, and is not inherited.
-fn is_set_on_entity(kind: Kind, name: &str, source: i8) -> bool {
+pub(crate) fn is_set_on_entity(kind: Kind, name: &str, source: i8) -> bool {
     match kind {
         Kind::Topic => source == 1,
         Kind::Broker if name.is_empty() => source == 3,

@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::path::PathBuf;
 
-const UPGRADE: i8 = 1;
+pub(crate) const UPGRADE: i8 = 1;
 const SAFE_DOWNGRADE: i8 = 2;
 const UNSAFE_DOWNGRADE: i8 = 3;
 
@@ -78,27 +78,27 @@ enum Command {
 
 /// The new levels.
 #[derive(Debug, clap::Args)]
-struct Levels {
+pub(crate) struct Levels {
     /// Deprecated: the new metadata.version, such as 3.3-IV3.
     #[arg(long, value_name = "RELEASE")]
-    metadata: Option<String>,
+    pub(crate) metadata: Option<String>,
     /// Set all features to the levels of this release of Kafka. `version-mapping` prints them.
     #[arg(long, value_name = "RELEASE")]
-    release_version: Option<String>,
+    pub(crate) release_version: Option<String>,
     /// A feature with its new level, such as group.version=1; may be repeated.
     #[arg(long = "feature", value_name = "NAME=LEVEL")]
-    features: Vec<String>,
+    pub(crate) features: Vec<String>,
     /// Only check whether the levels can be changed.
     #[arg(long)]
-    dry_run: bool,
+    pub(crate) dry_run: bool,
 }
 
 /// What to do with some features.
-struct Update {
+pub(crate) struct Update {
     /// `upgrade`, `downgrade` or `disable`.
     operation: &'static str,
     upgrade_type: i8,
-    levels: BTreeMap<String, i16>,
+    pub(crate) levels: BTreeMap<String, i16>,
     /// True if these are the levels of a release of Kafka.
     of_release: bool,
     dry_run: bool,
@@ -139,7 +139,7 @@ pub(super) fn run(args: &Args) -> ToolResult {
     if failed { Err(format!("{count} out of {count} operation(s) failed.")) } else { Ok(()) }
 }
 
-const fn downgrade(may_lose_metadata: bool) -> i8 {
+pub(crate) const fn downgrade(may_lose_metadata: bool) -> i8 {
     if may_lose_metadata { UNSAFE_DOWNGRADE } else { SAFE_DOWNGRADE }
 }
 
@@ -160,7 +160,7 @@ fn node(args: &Args, client: &mut Client, id: i32) -> Result<Client, String> {
     Ok(Client::connect(&host_port(&node.host, node.port), options)?)
 }
 
-fn features(client: &mut Client) -> Result<ApiVersionsResponse, String> {
+pub(crate) fn features(client: &mut Client) -> Result<ApiVersionsResponse, String> {
     let request = ApiVersionsRequest::default()
         .with_client_software_name(str_bytes("coreline"))
         .with_client_software_version(str_bytes(env!("CARGO_PKG_VERSION")));
@@ -189,7 +189,7 @@ fn described(response: &ApiVersionsResponse) -> String {
 
 /// Removes the levels of features that a cluster does not have: a single node has no `kraft.version`, and an older cluster would
 /// refuse all levels of the release.
-fn leave_out_missing(levels: &mut BTreeMap<String, i16>, response: &ApiVersionsResponse) {
+pub(crate) fn leave_out_missing(levels: &mut BTreeMap<String, i16>, response: &ApiVersionsResponse) {
     let is_there = |name: &str| response.supported_features.iter().any(|feature| feature.name.as_str() == name);
     levels.retain(|name, level| *level == 0 || is_there(name));
 }
@@ -206,7 +206,7 @@ fn once_each(all: impl Iterator<Item = Result<(String, i16), String>>) -> Result
     Ok(levels)
 }
 
-fn update(operation: &'static str, upgrade_type: i8, args: &Levels) -> Result<Update, String> {
+pub(crate) fn update(operation: &'static str, upgrade_type: i8, args: &Levels) -> Result<Update, String> {
     let new_levels = match &args.release_version {
         Some(_) if args.metadata.is_some() || !args.features.is_empty() => {
             return Err("Can not specify `release-version` with other feature flags.".to_owned());
@@ -230,7 +230,7 @@ fn update(operation: &'static str, upgrade_type: i8, args: &Levels) -> Result<Up
     Ok(Update { operation, upgrade_type, levels: new_levels, of_release, dry_run: args.dry_run })
 }
 
-fn send(client: &mut Client, update: &Update) -> Result<UpdateFeaturesResponse, String> {
+pub(crate) fn send(client: &mut Client, update: &Update) -> Result<UpdateFeaturesResponse, String> {
     let key = |(name, level): (&String, &i16)| {
         let key = FeatureUpdateKey::default().with_feature(str_bytes(name)).with_max_version_level(*level);
         key.with_upgrade_type(update.upgrade_type)

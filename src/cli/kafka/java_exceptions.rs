@@ -1,6 +1,6 @@
 //! The names and texts of Kafka's Java exceptions, which its tools print.
 
-use coreline_client::in_words::{printable};
+use coreline_client::in_words::printable;
 use coreline_formats::error_code::ErrorCode;
 
 /// The exceptions whose names do not follow from those of the error codes.

@@ -7,14 +7,15 @@
 //! | `throttles` | how much brokers may send and receive for replicas that move |
 //! | `directories` | the data directories of replicas |
 
-mod brokers;
-mod directories;
-mod json_files;
-mod throttles;
+pub(crate) mod brokers;
+pub(crate) mod directories;
+pub(crate) mod json_files;
+pub(crate) mod throttles;
 
 use super::client_config::connect_options;
 use super::{ToolResult, print, repeated};
 use crate::text_input::read_file;
+use crate::units::size;
 use brokers::Brokers;
 use clap::{ArgGroup, Parser};
 use coreline_client::groups::TopicPartition;
@@ -79,10 +80,10 @@ pub(super) struct Args {
     #[arg(long, conflicts_with_all = ["execute", "verify", "cancel", "list"])]
     disable_rack_aware: bool,
     /// The replication throttle: the maximum bytes per second that a broker sends and receives for new replicas.
-    #[arg(long, value_name = "BYTES", conflicts_with_all = ["generate", "verify", "cancel", "list"], allow_negative_numbers = true)]
+    #[arg(long, value_name = "SIZE", value_parser = size::<i64>, conflicts_with_all = ["generate", "verify", "cancel", "list"], allow_negative_numbers = true)]
     throttle: Option<i64>,
     /// The throttle for moves between the data directories of a broker.
-    #[arg(long, value_name = "BYTES", conflicts_with_all = ["generate", "verify", "cancel", "list"], allow_negative_numbers = true)]
+    #[arg(long, value_name = "SIZE", value_parser = size::<i64>, conflicts_with_all = ["generate", "verify", "cancel", "list"], allow_negative_numbers = true)]
     replica_alter_log_dirs_throttle: Option<i64>,
     /// How long to wait until moves between data directories have started, in milliseconds.
     #[arg(long, value_name = "MS", default_value_t = 10_000, conflicts_with_all = ["generate", "verify", "list"])]
@@ -158,7 +159,7 @@ fn read(path: Option<&Path>) -> Result<String, String> {
     read_file(path.ok_or("the file is missing")?)
 }
 
-fn joined(ids: &[i32]) -> String {
+pub(crate) fn joined(ids: &[i32]) -> String {
     ids.iter().map(i32::to_string).collect::<Vec<_>>().join(",")
 }
 
@@ -179,7 +180,7 @@ fn listed(all: &BTreeMap<TopicPartition, Reassignment>) -> String {
 }
 
 /// Returns the replicas of all partitions of these topics. Unknown topics are left out.
-fn replicas_of_topics(client: &mut Client, topics: &BTreeSet<&str>) -> Result<Replicas, String> {
+pub(crate) fn replicas_of_topics(client: &mut Client, topics: &BTreeSet<&str>) -> Result<Replicas, String> {
     let wanted = client.metadata(None)?.topics.into_iter().filter(|(name, _)| topics.contains(name.as_str()));
     let partitions = |(name, topic): (String, Topic)| {
         (0..).zip(topic.replicas).map(move |(index, ids)| ((name.clone(), index), ids))
@@ -228,7 +229,7 @@ fn broker_ids(list: &str) -> Result<BTreeSet<i32>, String> {
 
 /// Places the partitions of topics anew, on these brokers only. As in Kafka, a topic keeps the number of replicas of
 /// its first partition.
-fn propose(current: &Replicas, brokers: &[Candidate<'_>]) -> Result<Replicas, String> {
+pub(crate) fn propose(current: &Replicas, brokers: &[Candidate<'_>]) -> Result<Replicas, String> {
     let mut topics: BTreeMap<&str, Vec<&Vec<i32>>> = BTreeMap::new();
     current.iter().for_each(|((topic, _), replicas)| topics.entry(topic).or_default().push(replicas));
     let mut proposed = Replicas::new();
@@ -269,6 +270,7 @@ fn execute(args: &Args, client: &mut Client, brokers: &Brokers, plan: &Plan) -> 
     }
     if let Some(rate) = throttle {
         throttles::throttle_copies(client, brokers, (&going_on, &wanted, &now), rate)?;
+        print(&format!("The inter-broker throttle limit was set to {rate} B/s\n"));
     }
     if let Some(rate) = directory_throttle {
         let ids = plan.directories.keys().map(|(_, id)| *id).collect();
@@ -294,7 +296,7 @@ fn begin_moves(args: &Args, brokers: &Brokers, wanted: BTreeMap<Replica, String>
     if wanted.is_empty() {
         return Ok(());
     }
-    let left = directories::begin_moves(brokers, wanted, Duration::from_millis(args.timeout))?;
+    let left = directories::begin_moves(brokers, wanted, Duration::from_millis(args.timeout), print)?;
     if left.is_empty() {
         return Ok(());
     }
@@ -313,7 +315,7 @@ fn verify(args: &Args, client: &mut Client, brokers: &Brokers, plan: &Plan) -> R
     }
     let has_moved = directories::verify(brokers, &plan.directories)?;
     if going_on.is_empty() && has_moved && !args.preserve_throttles {
-        throttles::clear(client, brokers, &wanted)?;
+        throttles::clear(client, brokers, &wanted, print)?;
     }
     Ok(())
 }
@@ -358,7 +360,7 @@ fn cancel(args: &Args, client: &mut Client, brokers: &Brokers, plan: &Plan) -> R
         begin_moves(args, brokers, back)?;
     }
     if !args.preserve_throttles {
-        throttles::clear(client, brokers, &wanted)?;
+        throttles::clear(client, brokers, &wanted, print)?;
     }
     Ok(())
 }

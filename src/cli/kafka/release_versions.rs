@@ -44,7 +44,7 @@ pub(super) fn levels(metadata: i16) -> impl Iterator<Item = (&'static str, i16)>
 }
 
 /// Returns the name of a level of `metadata.version`, and the number of any other feature's level.
-pub(super) fn level_name(feature: &str, level: i16) -> String {
+pub(crate) fn level_name(feature: &str, level: i16) -> String {
     if feature != METADATA_VERSION {
         return level.to_string();
     }

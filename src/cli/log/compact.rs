@@ -2,8 +2,10 @@
 
 use super::CompactArgs;
 use crate::terminal::{self, Progress};
+use coreline_client::in_words::not_hosted;
 use coreline_client::{call_coreline, error_name, error_reason};
 use coreline_connection::Client;
+use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::compact_topic::{CompactTopicRequest, CompactTopicResponse, CompactedPartition};
 use serde_json::json;
 use std::fmt::Write as _;
@@ -15,11 +17,11 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 pub(super) fn run(args: &CompactArgs) -> Result<bool, String> {
     let mut client = Client::connect(&args.common.bootstrap_server, args.common.options(TIMEOUT)?)?;
-    let mut found = request_compaction(&mut client, args, true)?;
+    let mut found = request_compaction(&mut client, args, !args.dry_run.is_on)?;
     // The compaction ends at these offsets: the command does not wait for records that are written later.
     let ends: Vec<i64> = found.iter().map(|p| p.end).collect();
     let mut progress = Progress::start();
-    while !args.no_wait && found.iter().any(|p| p.pending) {
+    while !args.no_wait && !args.dry_run.is_on && found.iter().any(|p| p.pending) {
         progress.show(|| {
             let done = found.iter().filter(|p| !p.pending).count();
             let (offsets, all) = (found.iter().map(|p| p.compacted_end - p.start).sum::<i64>(), total(&found, &ends));
@@ -29,7 +31,7 @@ pub(super) fn run(args: &CompactArgs) -> Result<bool, String> {
         found = request_compaction(&mut client, args, false)?;
     }
     drop(progress);
-    let text = if args.common.json { to_json(&found) } else { to_text(&args.topic, &found, &ends) };
+    let text = if args.common.json { to_json(&found) } else { to_text(args, &found, &ends) };
     terminal::print(&text)?;
     Ok(found.iter().all(|p| p.error_code == 0))
 }
@@ -41,17 +43,21 @@ fn total(found: &[CompactedPartition], ends: &[i64]) -> i64 {
 fn request_compaction(client: &mut Client, args: &CompactArgs, begin: bool) -> Result<Vec<CompactedPartition>, String> {
     let request = CompactTopicRequest { topic: args.topic.clone(), partitions: args.partitions.clone(), begin };
     let CompactTopicResponse { error_code, error_message, partitions } = call_coreline(client, &request)?;
+    if error_code == ErrorCode::UnknownTopicOrPartition.code() && args.partitions.is_empty() {
+        return Err(not_hosted("topic", &args.topic));
+    }
     if error_code != 0 {
         return Err(error_reason(error_code, error_message.as_deref()));
     }
     Ok(partitions)
 }
 
-fn to_text(topic: &str, found: &[CompactedPartition], ends: &[i64]) -> String {
+fn to_text(CompactArgs { topic, dry_run, .. }: &CompactArgs, found: &[CompactedPartition], ends: &[i64]) -> String {
     let mut out = String::new();
     for (partition, end) in found.iter().zip(ends) {
         let CompactedPartition { index, error_code, error_message, pending, compacted_end, .. } = partition;
         let _ = match (error_code, error_message) {
+            (0, _) if dry_run.is_on => writeln!(out, "{topic}-{index} would be compacted up to offset {end} at most"),
             (0, _) if *pending => writeln!(out, "{topic}-{index} is being compacted up to offset {end}"),
             (0, _) if compacted_end >= end => {
                 writeln!(out, "{topic}-{index} is compacted up to offset {compacted_end}")

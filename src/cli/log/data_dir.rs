@@ -1,6 +1,7 @@
 //! The data directory of a stopped node: reads `meta.properties`, the topics and the partition directories in it, locks
 //! it, and writes single files.
 
+use crate::dry_run::DryRun;
 use bytes::Bytes;
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::meta_properties::{MetaProperties, check_owner};
@@ -109,6 +110,11 @@ pub(crate) fn lock(data_dir: &Path) -> Result<File, String> {
         Ok(()) => Ok(lock),
         Err(_) => Err(format!("{}: a node is running on this directory; stop it first", data_dir.display())),
     }
+}
+
+/// As [`lock`], but a dry run does not create the lock file: without one, no node is running there.
+pub(crate) fn lock_unless_new(data_dir: &Path, dry_run: DryRun) -> Result<Option<File>, String> {
+    (!dry_run.is_on || data_dir.join(".lock").exists()).then(|| lock(data_dir)).transpose()
 }
 
 /// Makes the names in a directory durable.

@@ -23,6 +23,7 @@ mod tests;
 mod verify;
 
 use crate::CommonArgs;
+use crate::dry_run::DryRun;
 use coreline_cluster::controller::format::FIRST_USERS;
 use coreline_cluster::disks::placement_file;
 use coreline_formats::log::segment::{FileKind, parse_file_name};
@@ -77,6 +78,8 @@ struct CompactArgs {
     /// Start the compaction, but do not wait until it is done.
     #[arg(long)]
     no_wait: bool,
+    #[command(flatten)]
+    dry_run: DryRun,
 }
 
 #[derive(Debug, clap::Args)]

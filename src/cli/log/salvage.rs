@@ -15,6 +15,7 @@ use super::data_dir::{
     write_synced,
 };
 use super::node_directories::{NodeDirectories, is_same};
+use crate::dry_run::DryRun;
 use crate::terminal::{self, with_clock};
 use bytes::Bytes;
 use coreline_client::in_words::counted;
@@ -36,6 +37,9 @@ use std::hash::BuildHasher;
 use std::io::{self, BufReader, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 
+/// The directory for old files, in the data directory.
+const SET_ASIDE: &str = "set-aside";
+
 /// Drop the corrupt parts of a journal or of the metadata log.
 #[derive(Debug, clap::Args)]
 pub(super) struct SalvageArgs {
@@ -45,6 +49,8 @@ pub(super) struct SalvageArgs {
     /// Print JSON.
     #[arg(long)]
     pub(super) json: bool,
+    #[command(flatten)]
+    pub(super) dry_run: DryRun,
 }
 
 /// What became of a directory.
@@ -87,7 +93,9 @@ pub(super) fn run(args: &SalvageArgs) -> Result<bool, String> {
         ));
     };
     let _lock = lock(data_dir)?;
-    let done = with_clock(None, || if is_journal { journal(data_dir, &path) } else { metadata(data_dir, &path) });
+    let done = with_clock(None, || {
+        if is_journal { journal(data_dir, &path, args.dry_run) } else { metadata(data_dir, &path, args.dry_run) }
+    });
     let report = done.map_err(|e| format!("{}: {e}", path.display()))?;
     terminal::print(&if args.json { report.json() } else { report.text() })?;
     Ok(true)
@@ -95,7 +103,7 @@ pub(super) fn run(args: &SalvageArgs) -> Result<bool, String> {
 
 /// Creates the directory for the old files of `path`, below a new numbered directory in `set-aside`.
 pub(crate) fn set_aside(data_dir: &Path, path: &Path) -> io::Result<PathBuf> {
-    let root = data_dir.join("set-aside");
+    let root = data_dir.join(SET_ASIDE);
     fs::create_dir_all(&root)?;
     let mut number = 1;
     while let Err(error) = fs::create_dir(root.join(number.to_string())) {
@@ -145,12 +153,12 @@ fn read_laps(files: &[(PathBuf, u32)]) -> io::Result<(Vec<LapPart>, Lap)> {
     Ok((laps, newest))
 }
 
-fn journal(data_dir: &Path, dir: &Path) -> io::Result<Report> {
+fn journal(data_dir: &Path, dir: &Path, dry_run: DryRun) -> io::Result<Report> {
     if dir.join("clean").exists() {
         return Ok(Report::nothing_to_do(dir, "the node was shut down cleanly, so its journal is not needed"));
     }
-    fs::create_dir_all(dir)?;
-    let files = journal_files(dir)?;
+    dry_run.or_else(|| fs::create_dir_all(dir))?;
+    let files = if dry_run.is_on && !dir.exists() { Vec::new() } else { journal_files(dir)? };
     let (laps, begun) = read_laps(&files)?;
     let node = NodeDirectories::of(data_dir);
     let (mut directories, names) = (HashMap::new(), topics(&node.metadata));
@@ -182,6 +190,20 @@ fn journal(data_dir: &Path, dir: &Path) -> io::Result<Report> {
     let all = names.topics().flat_map(|topic| (0..topic.partitions.len()).map(move |index| topic.partition_id(index)));
     let log_end = |id: PartitionId| in_journals.get(&id).copied().max(in_segments(id)).unwrap_or_default();
     let ends: LogEnds = all.filter(|id| is_elsewhere(*id)).map(|id| (id, log_end(id))).collect();
+    let missing = left.missing_in_words(|id| names.partition_name(id)).unwrap_or_else(|| match left_to_others {
+        0 => "unknown: the content of these frames cannot be read".to_owned(),
+        _ => "as far as is known, only records that other replicas have: this broker will fetch them again".to_owned(),
+    });
+    let result = format!(
+        "{} {}, at least {} could not be read",
+        dry_run.words("kept", "would keep"),
+        counted(left.whole, "frame"),
+        left.lost
+    );
+    let report = |aside| Report { path: dir.to_owned(), result, salvaged: Some((missing, aside)) };
+    if dry_run.is_on {
+        return Ok(report(data_dir.join(SET_ASIDE)));
+    }
     if !ends.is_empty() {
         write_file(&dir.with_file_name(LEFT_FILE), &serde_json::to_vec(&ends)?)?;
     }
@@ -212,15 +234,7 @@ fn journal(data_dir: &Path, dir: &Path) -> io::Result<Report> {
     }
     sync_dir(&aside)?;
     sync_dir(dir)?;
-    let missing = left.missing_in_words(|id| names.partition_name(id)).unwrap_or_else(|| match left_to_others {
-        0 => "unknown: the content of these frames cannot be read".to_owned(),
-        _ => "as far as is known, only records that other replicas have: this broker will fetch them again".to_owned(),
-    });
-    Ok(Report {
-        path: dir.to_owned(),
-        result: format!("kept {}, at least {} could not be read", counted(left.whole, "frame"), left.lost),
-        salvaged: Some((missing, aside)),
-    })
+    Ok(report(aside))
 }
 
 /// Returns how far the logs reach in the journal of another core. It may be damaged, too, and the next start finds that out
@@ -279,7 +293,7 @@ fn last_batch(dir: &Path, base: i64) -> io::Result<Option<LogEnd>> {
     Ok(scan(start).or_else(|| scan(0)))
 }
 
-fn metadata(data_dir: &Path, dir: &Path) -> io::Result<Report> {
+fn metadata(data_dir: &Path, dir: &Path, dry_run: DryRun) -> io::Result<Report> {
     let refused = |e: DecodeError| {
         let advice = match e.newer {
             true => "use that version, or a later one. Nothing was changed",
@@ -322,6 +336,11 @@ fn metadata(data_dir: &Path, dir: &Path) -> io::Result<Report> {
             followers.join(", ")
         )));
     }
+    let result = format!("{} {}", dry_run.words("kept", "would keep"), counted(image.topic_count(), "topic"));
+    let report = |aside| Report { path: path.clone(), result, salvaged: Some((left.lost_in_words(), aside)) };
+    if dry_run.is_on {
+        return Ok(report(data_dir.join(SET_ASIDE)));
+    }
     let written = dir.join("salvaged.tmp");
     write_synced(&written, [salvaged])?;
     let aside = set_aside(data_dir, dir)?;
@@ -333,11 +352,7 @@ fn metadata(data_dir: &Path, dir: &Path) -> io::Result<Report> {
     copy_journals(data_dir, &aside)?;
     fs::rename(&written, &path)?;
     sync_dir(dir)?;
-    Ok(Report {
-        path,
-        result: format!("kept {}", counted(image.topic_count(), "topic")),
-        salvaged: Some((left.lost_in_words(), aside)),
-    })
+    Ok(report(aside))
 }
 
 /// Copies the journals, because the next start drops their records of topics that are lost.
@@ -445,7 +460,7 @@ mod tests {
             [(1, "t-0 offsets 1 to 1", None), (2, "only records that other replicas have", Some(vec![1, 3]))]
         {
             let node = broker(in_sync, [true, false]);
-            let report = journal(node.path(), &journal_of(&node, 0)).expect("the rest is whole");
+            let report = journal(node.path(), &journal_of(&node, 0), DryRun::default()).expect("the rest is whole");
             let (lost, _) = report.salvaged.expect("a frame was damaged");
             assert!(lost.contains(expected), "{in_sync} in sync: {lost}");
             assert_eq!(noted_ends(&node), ends);
@@ -457,7 +472,7 @@ mod tests {
     fn the_journal_of_another_core_may_be_damaged_too() {
         let node = broker(2, [true, true]);
         for core in [0, 1] {
-            journal(node.path(), &journal_of(&node, core)).expect("the rest is whole");
+            journal(node.path(), &journal_of(&node, core), DryRun::default()).expect("the rest is whole");
             assert_eq!(noted_ends(&node), Some(vec![1, 1]));
         }
     }
@@ -480,7 +495,8 @@ mod tests {
             // Its checksum.
             groups[1][16] ^= 1;
             let node = controller(&[(&log_name(0), &groups.concat())]);
-            let salvaged = metadata(node.path(), &node.path().join(METADATA)).map_err(|e| e.to_string());
+            let salvaged =
+                metadata(node.path(), &node.path().join(METADATA), DryRun::default()).map_err(|e| e.to_string());
             match (lost.is_empty(), salvaged) {
                 (true, Ok(report)) => {
                     let (lost, _) = report.salvaged.expect("the log was damaged");
@@ -499,9 +515,10 @@ mod tests {
         for log in [None, Some((log.as_str(), &[][..])), Some((log.as_str(), &[0; 8192][..]))] {
             let files: Vec<(&str, &[u8])> = log.into_iter().chain([("snapshot", &snapshot[..])]).collect();
             let node = controller(&files);
-            let report = metadata(node.path(), &node.path().join(METADATA)).expect("nobody else has followed");
+            let report = metadata(node.path(), &node.path().join(METADATA), DryRun::default())
+                .expect("nobody else has followed");
             assert_eq!(report.salvaged.expect("the log is lost").0, "all changes since the snapshot");
-            let again = metadata(node.path(), &node.path().join(METADATA)).expect("whole");
+            let again = metadata(node.path(), &node.path().join(METADATA), DryRun::default()).expect("whole");
             assert!(again.salvaged.is_none(), "{}", again.text());
         }
     }

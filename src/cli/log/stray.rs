@@ -5,8 +5,9 @@ use super::batch_reader::{BatchReader, Next};
 use super::data_dir::{lock, properties, sync_dir, topics};
 use super::node_directories::NodeDirectories;
 use super::verify::{ended_cleanly, missing_segments};
+use crate::dry_run::DryRun;
 use crate::terminal;
-use coreline_client::in_words::counted;
+use coreline_client::in_words::{counted, not_found};
 use coreline_cluster::controller::{ClusterImage, PartitionImage};
 use coreline_formats::ids::{BrokerId, PartitionId, PartitionIndex, TopicId};
 use coreline_formats::log::partition_metadata;
@@ -49,6 +50,8 @@ enum Action {
         /// Print JSON.
         #[arg(long)]
         json: bool,
+        #[command(flatten)]
+        dry_run: DryRun,
     },
 }
 
@@ -66,9 +69,9 @@ struct Stray {
 pub(super) fn run(args: &StrayArgs) -> Result<bool, String> {
     let said = match &args.action {
         Action::List { directory, json } => list(directory, *json)?,
-        Action::Adopt { directory, stray, partition, json } => {
-            let adopted = adopt(directory, stray, partition.as_deref())?;
-            if *json { adopted.to_json() } else { adopted.to_text() }
+        Action::Adopt { directory, stray, partition, json, dry_run } => {
+            let adopted = adopt(directory, stray, partition.as_deref(), *dry_run)?;
+            if *json { adopted.to_json() } else { adopted.to_text(*dry_run) }
         }
     };
     terminal::print(&said)?;
@@ -86,11 +89,12 @@ struct Adopted {
 }
 
 impl Adopted {
-    fn to_text(&self) -> String {
+    fn to_text(&self, dry_run: DryRun) -> String {
         let Self { partition, first, last } = self;
         let index = parse_directory(partition).map_or(0, |(_, index)| index);
+        let will = dry_run.words("will", "would");
         format!(
-            "partition {index} ({partition}) will have the records of offsets {first} to {last} when the broker \
+            "partition {index} ({partition}) {will} have the records of offsets {first} to {last} when the broker \
              starts; the retention of its topic applies to them. If the topic was recreated, consumer groups have no \
              committed offsets for it: set them with `coreline group reset`\n"
         )
@@ -203,7 +207,7 @@ fn list(directory: &Path, as_json: bool) -> Result<String, String> {
         ))
 }
 
-fn adopt(directory: &Path, stray: &str, partition: Option<&str>) -> Result<Adopted, String> {
+fn adopt(directory: &Path, stray: &str, partition: Option<&str>, dry_run: DryRun) -> Result<Adopted, String> {
     let known = Known::read(directory)?;
     let _lock = lock(directory)?;
     if !ended_cleanly(directory) {
@@ -226,7 +230,7 @@ fn adopt(directory: &Path, stray: &str, partition: Option<&str>) -> Result<Adopt
     if let Some(other) = known.directories.directory_of(id).filter(|_| !known.directories.may_hold(directory)(id)) {
         return Err(format!("{target} is in the log directory {other}: move {stray} there, and adopt it there"));
     }
-    let done = adopt_records(directory, &source.name, &target, id.topic);
+    let done = adopt_records(directory, &source.name, &target, id.topic, dry_run);
     done.map_err(|e| format!("{stray}: {e}"))
 }
 
@@ -239,8 +243,9 @@ fn find_partition(known: &Known, target: &str) -> Result<PartitionId, String> {
     let found = known.image.topic(topic).and_then(|topic| Some((topic.id, topic.partition(index)?)));
     let (id, partition) = found.ok_or_else(|| {
         format!(
-            "partition {index} of topic {topic} does not exist; start the broker, run `coreline topic create {topic} \
+            "{}; start the broker, run `coreline topic create {topic} \
              --partitions {}`, stop the broker, and try again, or specify another partition with --partition TOPIC-N",
+            not_found("partition", target),
             index + 1
         )
     })?;
@@ -256,13 +261,21 @@ fn find_partition(known: &Known, target: &str) -> Result<PartitionId, String> {
 
 /// Replaces the directory of the partition `target` with the stray directory. If the command is interrupted, it can be
 /// repeated.
-fn adopt_records(directory: &Path, stray: &str, target: &str, id: TopicId) -> io::Result<Adopted> {
+fn adopt_records(directory: &Path, stray: &str, target: &str, id: TopicId, dry_run: DryRun) -> io::Result<Adopted> {
     let (source, place) = (directory.join(stray), directory.join(target));
     let logs = logs(&source)?;
     let Some((last, _)) = logs.last() else { return Err(io::Error::other("the directory has no segments")) };
-    let end = cut_torn_end(last)?;
-    if source != place && place.exists() {
+    let first =
+        parse_file_name(&logs[0].0.file_name().unwrap_or_default().to_string_lossy()).map_or(0, |(base, _)| base);
+    let adopted = Adopted { partition: target.to_owned(), first, last: cut_torn_end(last, dry_run)? - 1 };
+    let is_taken = source != place && place.exists();
+    if is_taken {
         check_has_no_records(&place)?;
+    }
+    if dry_run.is_on {
+        return Ok(adopted);
+    }
+    if is_taken {
         let (topic, index) = parse_directory(target).expect("it was looked at");
         let random = || u128::from(RandomState::new().hash_one(target));
         let aside = directory_aside(topic, index, random() << 64 | random(), STRAY_SUFFIX);
@@ -279,9 +292,7 @@ fn adopt_records(directory: &Path, stray: &str, target: &str, id: TopicId) -> io
     sync_dir(&source)?;
     fs::rename(&source, &place)?;
     sync_dir(directory)?;
-    let first =
-        parse_file_name(&logs[0].0.file_name().unwrap_or_default().to_string_lossy()).map_or(0, |(base, _)| base);
-    Ok(Adopted { partition: target.to_owned(), first, last: end - 1 })
+    Ok(adopted)
 }
 
 fn check_has_no_records(place: &Path) -> io::Result<()> {
@@ -299,7 +310,7 @@ fn check_has_no_records(place: &Path) -> io::Result<()> {
 
 /// Truncates the segment after its last complete batch, in case a crash left a torn batch. Returns the offset after
 /// that batch.
-fn cut_torn_end(segment: &Path) -> io::Result<i64> {
+fn cut_torn_end(segment: &Path, dry_run: DryRun) -> io::Result<i64> {
     let mut reader = BatchReader::open(segment)?;
     let mut end =
         parse_file_name(&segment.file_name().unwrap_or_default().to_string_lossy()).map_or(0, |(base, _)| base);
@@ -320,7 +331,7 @@ fn cut_torn_end(segment: &Path) -> io::Result<i64> {
                 format!("{} is corrupt at byte {position}, but has an intact batch at byte {later}", segment.display());
             return Err(io::Error::other(what));
         }
-        File::options().write(true).open(segment)?.set_len(position)?;
+        dry_run.or_else(|| File::options().write(true).open(segment)?.set_len(position))?;
         return Ok(end);
     }
 }

@@ -3,6 +3,7 @@
 use super::salvage::{self, SalvageArgs};
 use super::verify::{Report, verify};
 use super::{data_dir, dump, kind_of};
+use crate::dry_run::DryRun;
 use coreline_cluster::controller::MetadataRecord;
 use coreline_cluster::controller::raft_log::{encode_group, replay};
 use coreline_cluster::controller::records::encode_records;
@@ -393,7 +394,8 @@ fn salvage_keeps_intact_entries_and_the_old_files() {
         (entry.index, entry.term) = (n + 1, 1);
         (frame.finish(lap, n).bytes.to_vec(), encode_group(n + 1, &[entry], None).to_vec())
     });
-    let run = |path: &Path| salvage::run(&SalvageArgs { path: path.to_owned(), json: false });
+    let run =
+        |path: &Path| salvage::run(&SalvageArgs { path: path.to_owned(), json: false, dry_run: DryRun::default() });
     let directory = |n: usize| paths[n].parent().expect("a directory");
     for path in [node.path(), &paths[0], Path::new("/nowhere/journal/shard-0000")] {
         assert!(run(path).expect_err("not what a node names").contains("expected DIR/journal/shard-NNNN"));
@@ -403,6 +405,8 @@ fn salvage_keeps_intact_entries_and_the_old_files() {
     drop(lock);
     for (n, path) in paths.iter().enumerate() {
         let before = fs::read(path).expect("the file");
+        let preview = SalvageArgs { path: directory(n).to_owned(), json: false, dry_run: DryRun { is_on: true } };
+        assert_eq!((salvage::run(&preview), fs::read(path).expect("the file")), (Ok(true), before.clone()));
         assert_eq!(run(directory(n)), Ok(true));
         let aside = node.path().join("set-aside").join((n + 1).to_string());
         let aside = aside.join(path.strip_prefix(node.path()).expect("in it"));
@@ -441,7 +445,7 @@ fn salvage_does_not_take_what_a_newer_version_wrote_for_damage() {
     });
     for path in &paths {
         let (before, directory) = (fs::read(path).expect("the file"), path.parent().expect("a directory"));
-        let args = SalvageArgs { path: directory.to_owned(), json: true };
+        let args = SalvageArgs { path: directory.to_owned(), json: true, dry_run: DryRun::default() };
         let refused = salvage::run(&args).expect_err("a newer version wrote it");
         assert!(refused.contains("newer Coreline") && refused.contains("Nothing was changed"), "{refused}");
         assert_eq!(fs::read(path).expect("the file"), before);

@@ -3,13 +3,18 @@
 //! | file | job |
 //! | --- | --- |
 //! | `output` | tables and JSON |
+//! | `preview` | what `--dry-run` prints |
 //! | `verify` | reads both clusters and compares them |
 
 mod output;
+mod preview;
 mod verify;
 
 use super::CommonArgs;
 use super::kafka::client_config::security_of_file;
+use crate::dry_run::DryRun;
+use crate::units::{duration, size};
+use coreline_client::in_words::not_found;
 use coreline_client::mirrors::{alter, describe};
 use coreline_connection::Client;
 use coreline_formats::protocol::mirror::{Action, AlterMirrorRequest, SecuritySettings, flag};
@@ -18,6 +23,7 @@ use std::time::Duration;
 
 /// How long a command may take, besides the wait of a promotion or a reversal. A new mirror creates its topics first.
 const TIMEOUT: Duration = Duration::from_secs(180);
+const WAIT_SECONDS_MAX: u64 = 65_535;
 
 /// Mirror topics from Kafka or another Coreline cluster with the same offsets, and take them over.
 #[derive(Debug, clap::Args)]
@@ -38,6 +44,8 @@ enum Command {
         name: String,
         #[command(flatten)]
         link: LinkArgs,
+        #[command(flatten)]
+        dry_run: DryRun,
     },
     /// List the mirrors.
     List,
@@ -60,14 +68,18 @@ enum Command {
         /// A properties file with the Kafka client settings for TLS and SASL at the source.
         #[arg(long, value_name = "FILE", requires = "from")]
         source_config: Option<PathBuf>,
-        /// The most bytes per second that all brokers together read from the source; 0 for no limit.
-        #[arg(long, value_name = "BYTES", value_parser = clap::value_parser!(i64).range(0..))]
+        /// The most bytes per second that all brokers together read from the source, such as 50MiB; 0 for no limit.
+        #[arg(long, value_name = "SIZE", value_parser = parse_throttle)]
         throttle: Option<i64>,
+        #[command(flatten)]
+        dry_run: DryRun,
     },
     /// Stop reading from the source. The topics stay read-only.
     Pause {
         /// The name of the mirror.
         name: String,
+        #[command(flatten)]
+        dry_run: DryRun,
     },
     /// Continue a paused mirror, and check its stopped topics again.
     Resume {
@@ -76,6 +88,8 @@ enum Command {
         /// Let stopped topics skip records that the source deleted before they were mirrored.
         #[arg(long)]
         accept_gaps: bool,
+        #[command(flatten)]
+        dry_run: DryRun,
     },
     /// Compare the records of both clusters by their checksums. Fails if they differ.
     Verify(verify::VerifyArgs),
@@ -92,9 +106,11 @@ enum Command {
         /// Promote topics even if `describe` shows a warning for them.
         #[arg(long)]
         ignore_warnings: bool,
-        /// How long to wait until the source is quiet and the lag is 0.
-        #[arg(long, value_name = "SECONDS", default_value_t = 60)]
-        timeout: u16,
+        /// How long to wait until the source is quiet and the lag is 0; seconds if it has no unit.
+        #[arg(long, value_name = "DURATION", default_value = "60s", value_parser = duration(0..=WAIT_SECONDS_MAX))]
+        timeout: Duration,
+        #[command(flatten)]
+        dry_run: DryRun,
     },
     /// On a former source: mirror the Coreline cluster that has promoted its topics, without copying them again. The topics
     /// become read-only, and their records that were never mirrored are set aside.
@@ -103,9 +119,11 @@ enum Command {
         name: String,
         #[command(flatten)]
         link: LinkArgs,
-        /// How long to wait until the topics follow their new source. The brokers continue after that.
-        #[arg(long, value_name = "SECONDS", default_value_t = 60)]
-        timeout: u16,
+        /// How long to wait until the topics follow their new source; seconds if it has no unit. The brokers continue after that.
+        #[arg(long, value_name = "DURATION", default_value = "60s", value_parser = duration(0..=WAIT_SECONDS_MAX))]
+        timeout: Duration,
+        #[command(flatten)]
+        dry_run: DryRun,
     },
     /// Delete a mirror. Promoted topics, and the ACLs and quotas that were copied, stay.
     Delete {
@@ -114,7 +132,24 @@ enum Command {
         /// Also delete the topics that were not promoted, with their records in this cluster.
         #[arg(long)]
         delete_topics: bool,
+        #[command(flatten)]
+        dry_run: DryRun,
     },
+}
+
+impl Command {
+    const fn is_dry_run(&self) -> bool {
+        match self {
+            Self::Plan(_) | Self::List | Self::Describe { .. } | Self::Verify(_) => false,
+            Self::Create { dry_run, .. }
+            | Self::Alter { dry_run, .. }
+            | Self::Pause { dry_run, .. }
+            | Self::Resume { dry_run, .. }
+            | Self::Promote { dry_run, .. }
+            | Self::Reverse { dry_run, .. }
+            | Self::Delete { dry_run, .. } => dry_run.is_on,
+        }
+    }
 }
 
 /// What to mirror.
@@ -133,8 +168,8 @@ struct LinkArgs {
     /// The replication factor of the topics here. By default that of the source, as far as there are brokers.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i16).range(1..))]
     replication_factor: Option<i16>,
-    /// The most bytes per second that all brokers together read from the source; 0 for no limit.
-    #[arg(long, value_name = "BYTES", default_value_t = 0, value_parser = clap::value_parser!(i64).range(0..))]
+    /// The most bytes per second that all brokers together read from the source, such as 50MiB; 0 for no limit.
+    #[arg(long, value_name = "SIZE", default_value_t = 0, value_parser = parse_throttle)]
     throttle: i64,
     /// Do not copy the committed offsets of groups.
     #[arg(long)]
@@ -148,6 +183,10 @@ struct LinkArgs {
     /// Do not copy the topic of the schema registry, _schemas.
     #[arg(long)]
     no_schemas: bool,
+}
+
+fn parse_throttle(text: &str) -> Result<i64, String> {
+    i64::try_from(size::<u64>(text)?).map_err(|_| "the size is too large".to_owned())
 }
 
 fn flags(bits: &[(bool, i32)]) -> i32 {
@@ -206,7 +245,7 @@ pub fn run(args: &MirrorArgs) -> Result<String, String> {
 
 fn execute(MirrorArgs { command, common }: &MirrorArgs) -> Result<String, String> {
     let wait = match command {
-        Command::Promote { timeout, .. } | Command::Reverse { timeout, .. } => Duration::from_secs((*timeout).into()),
+        Command::Promote { timeout, .. } | Command::Reverse { timeout, .. } => *timeout,
         _ => Duration::ZERO,
     };
     let connect = || Ok::<_, String>(Client::connect(&common.bootstrap_server, common.options(TIMEOUT + wait)?)?);
@@ -218,38 +257,50 @@ fn execute(MirrorArgs { command, common }: &MirrorArgs) -> Result<String, String
         }
         Command::Verify(args) => return verify::run(args, &describe_one(&mut connect()?, &args.name)?, common),
         Command::Plan(link) => (Action::Plan, "", link.request()?, None),
-        Command::Create { name, link } => (Action::Create, name.as_str(), link.request()?, Some("created")),
-        Command::Alter { name, from, source_config, throttle } => {
+        Command::Create { name, link, .. } => (Action::Create, name.as_str(), link.request()?, Some("created")),
+        Command::Alter { name, from, source_config, throttle, .. } => {
             let (source, security) = (from.clone().unwrap_or_default(), security(source_config.as_deref())?);
             let request =
                 AlterMirrorRequest { source, security, throttle: throttle.unwrap_or(-1), ..Default::default() };
             (Action::Alter, name.as_str(), request, Some("changed"))
         }
-        Command::Pause { name } => (Action::Pause, name.as_str(), with_flags(&[]), Some("paused")),
-        Command::Resume { name, accept_gaps } => {
+        Command::Pause { name, .. } => (Action::Pause, name.as_str(), with_flags(&[]), Some("paused")),
+        Command::Resume { name, accept_gaps, .. } => {
             (Action::Resume, name.as_str(), with_flags(&[(*accept_gaps, flag::ACCEPT_GAPS)]), Some("resumed"))
         }
-        Command::Promote { name, topics, force, ignore_warnings, timeout } => {
+        Command::Promote { name, topics, force, ignore_warnings, timeout, .. } => {
             let request = with_flags(&[(*force, flag::FORCE), (*ignore_warnings, flag::IGNORE_WARNINGS)]);
             let request =
-                AlterMirrorRequest { topics: topics.clone(), timeout_ms: i32::from(*timeout) * 1000, ..request };
+                AlterMirrorRequest { topics: topics.clone(), timeout_ms: timeout.as_millis() as i32, ..request };
             (Action::Promote, name.as_str(), request, None)
         }
-        Command::Reverse { name, link, timeout } => {
-            let request = AlterMirrorRequest { timeout_ms: i32::from(*timeout) * 1000, ..link.request()? };
+        Command::Reverse { name, link, timeout, .. } => {
+            let request = AlterMirrorRequest { timeout_ms: timeout.as_millis() as i32, ..link.request()? };
             (Action::Reverse, name.as_str(), request, None)
         }
-        Command::Delete { name, delete_topics } => {
+        Command::Delete { name, delete_topics, .. } => {
             (Action::Delete, name.as_str(), with_flags(&[(*delete_topics, flag::DELETE_TOPICS)]), Some("deleted"))
         }
     };
-    let mut messages =
-        alter(&mut connect()?, &AlterMirrorRequest { action: action as i8, name: name.to_owned(), ..request })?;
+    let (request, client) =
+        (AlterMirrorRequest { action: action as i8, name: name.to_owned(), ..request }, &mut connect()?);
+    if command.is_dry_run() {
+        return Ok(output::messages(&preview::of(client, action, request)?, common.json));
+    }
+    let is_missing = |client: &mut Client| {
+        !matches!(action, Action::Plan | Action::Create | Action::Reverse)
+            && describe(client, "").is_ok_and(|all| all.iter().all(|mirror| mirror.name != name))
+    };
+    let mut messages = alter(client, &request).map_err(|why| if is_missing(client) { missing(name) } else { why })?;
     messages.extend(done.map(|done| format!("Mirror {name} {done}.")));
     Ok(output::messages(&messages, common.json))
 }
 
+fn missing(name: &str) -> String {
+    not_found("mirror", name) + "; 'coreline mirror list' shows all mirrors"
+}
+
 fn describe_one(client: &mut Client, name: &str) -> Result<coreline_formats::protocol::mirror::MirrorRow, String> {
     let found = describe(client, name)?.into_iter().find(|mirror| mirror.name == name);
-    found.ok_or_else(|| format!("There is no mirror named '{name}'. See `coreline mirror list`."))
+    found.ok_or_else(|| missing(name))
 }

@@ -4,6 +4,7 @@
 //!
 //! An interruption leaves the old voter or a directory that has no vote, never both. The command can then be repeated.
 
+use crate::dry_run::DryRun;
 use crate::log::data_dir::{META_PROPERTIES, METADATA, lock, names, properties, random_bytes, sync_dir, write_file};
 use crate::log::salvage::{copy_journals, set_aside};
 use bytes::Bytes;
@@ -27,6 +28,8 @@ pub(super) struct RecoverArgs {
     /// Perform the recovery. Metadata that only other nodes have is lost.
     #[arg(long)]
     yes: bool,
+    #[command(flatten)]
+    dry_run: DryRun,
 }
 
 pub(super) fn run(args: &RecoverArgs, as_json: bool) -> Result<String, String> {
@@ -49,6 +52,11 @@ pub(super) fn run(args: &RecoverArgs, as_json: bool) -> Result<String, String> {
     let has_followers = !followers(&remains.image, Some(BrokerId(found.node_id))).is_empty();
     if is_only_voter && !(has_followers && remains.damage.is_some()) {
         return Err(format!("node {} is already the only voter: start it", found.node_id));
+    }
+    if args.dry_run.is_on {
+        let (text, topics) = (plan(&data_dir, &found, &remains), remains.image.topic_count());
+        let all = json!({ "node": found.node_id, "topics": topics, "old_files": null, "plan": text });
+        return Ok(if as_json { format!("{all}\n") } else { text + "\n" });
     }
     if !args.yes {
         return Err(plan(&data_dir, &found, &remains));
@@ -185,7 +193,7 @@ mod tests {
     }
 
     fn recover(directory: &Path, yes: bool) -> Result<String, String> {
-        run(&RecoverArgs { directory: directory.to_owned(), yes }, false)
+        run(&RecoverArgs { directory: directory.to_owned(), yes, dry_run: DryRun::default() }, false)
     }
 
     #[test]

@@ -13,6 +13,7 @@ mod download;
 mod survey;
 mod tiered;
 
+use crate::dry_run::DryRun;
 use crate::import::NewDirectory;
 use crate::log::data_dir::{properties_of_any, random_bytes};
 use crate::terminal::note;
@@ -66,6 +67,8 @@ pub(crate) struct RestoreArgs {
     /// Print the plan as JSON.
     #[arg(long)]
     json: bool,
+    #[command(flatten)]
+    dry_run: DryRun,
 }
 
 fn parse_broker(text: &str) -> Result<(BrokerId, Option<String>), String> {
@@ -226,6 +229,9 @@ async fn restore(args: &RestoreArgs) -> Result<(), String> {
     let mut restore = read().await?;
     let survey = Survey::take(&restore, &config, &bucket, &archive).await?;
     crate::print_output(&if args.json { survey.json(&restore) } else { survey.text(&restore) });
+    if args.dry_run.is_on {
+        return Ok(());
+    }
     if !args.execute {
         note("\nNothing was changed. To restore, repeat the command with --execute on each node.");
         return Ok(());

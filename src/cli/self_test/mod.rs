@@ -4,6 +4,8 @@ mod report;
 mod verdict;
 
 use super::{CommonArgs, print_error, print_output, terminal};
+use crate::dry_run::DryRun;
+use crate::units::duration;
 use coreline_client::each_node::{NodeClient, brokers, on_each};
 use coreline_client::error_reason;
 use coreline_client::in_words::bytes;
@@ -31,9 +33,9 @@ const BUSY_RECORDS_PER_SECOND: f64 = 100.0;
 pub struct SelfTestArgs {
     #[command(flatten)]
     common: CommonArgs,
-    /// The time for all measurements together. Each takes at least 0.1 and at most 3 seconds.
-    #[arg(long, default_value_t = 30, value_parser = clap::value_parser!(u64).range(1..=3600))]
-    seconds: u64,
+    /// The time for all measurements together; seconds if it has no unit. Each takes at least 0.1 and at most 3 seconds.
+    #[arg(long, default_value = "30s", value_name = "DURATION", value_parser = duration(1..=3600))]
+    seconds: Duration,
     /// Measure only the disks, or only the network.
     #[arg(long, value_enum, value_name = "PART")]
     only: Option<Part>,
@@ -43,6 +45,8 @@ pub struct SelfTestArgs {
     /// Run even if the cluster is busy. Its clients will be slower, and the results less reliable.
     #[arg(long)]
     force: bool,
+    #[command(flatten)]
+    dry_run: DryRun,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -55,10 +59,9 @@ enum Part {
 #[must_use]
 pub fn run(args: &SelfTestArgs) -> ExitCode {
     match terminal::with_clock(None, || test(args)) {
-        Ok(report) => {
-            let printed =
-                print_output(&if args.common.json { format!("{}\n", report.to_json()) } else { report.to_text() });
-            if report.has_passed() { printed } else { ExitCode::FAILURE }
+        Ok((text, has_passed)) => {
+            let printed = print_output(&text);
+            if has_passed { printed } else { ExitCode::FAILURE }
         }
         Err(why) => {
             print_error(&why);
@@ -67,7 +70,8 @@ pub fn run(args: &SelfTestArgs) -> ExitCode {
     }
 }
 
-fn test(args: &SelfTestArgs) -> Result<Report, String> {
+/// Returns the output, and whether the test has passed.
+fn test(args: &SelfTestArgs) -> Result<(String, bool), String> {
     // Longer than a broker waits for a hung disk, so that its own explanation arrives.
     let timeout = Duration::from_millis(2 * MEASUREMENT_MS.1 + u64::from(GRACE_MS.unsigned_abs()));
     let mut nodes = brokers(&args.common.access(timeout)?, &args.broker)?;
@@ -90,10 +94,17 @@ fn test(args: &SelfTestArgs) -> Result<Report, String> {
     if rounds.is_empty() {
         return Err("there is nothing to measure: a test of the network needs at least 2 brokers".to_owned());
     }
-    report.measurement_ms = (args.seconds * 1000 / (2 * rounds.len() as u64)).clamp(MEASUREMENT_MS.0, MEASUREMENT_MS.1);
+    report.measurement_ms =
+        (args.seconds.as_millis() as u64 / (2 * rounds.len() as u64)).clamp(MEASUREMENT_MS.0, MEASUREMENT_MS.1);
+    if args.dry_run.is_on {
+        let (count, ms) =
+            (rounds.iter().map(Round::len).sum::<usize>(), report.measurement_ms * 2 * rounds.len() as u64);
+        let text = format!("would saturate {count} disks and links for {ms} ms in all\n{}", report.untested_in_words());
+        return Ok((if args.common.json { format!("{}\n", report.to_json()) } else { text }, report.has_passed()));
+    }
     report.tested = measure(&mut nodes, rounds, report.measurement_ms);
     verdict::mark_outliers(&mut report.tested);
-    Ok(report)
+    Ok((if args.common.json { format!("{}\n", report.to_json()) } else { report.to_text() }, report.has_passed()))
 }
 
 fn ask(node: &mut NodeClient, step: Step, target: i32, duration_ms: u64) -> Result<SelfTestResponse, String> {

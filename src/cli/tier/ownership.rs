@@ -1,8 +1,9 @@
 //! `coreline tier take-over` and `discard`: the decisions about the object store that only an operator can make.
 
 use super::{StoreSettings, now_ms};
+use crate::dry_run::DryRun;
 use coreline_backup::Archive;
-use coreline_client::in_words::{counted, printable};
+use coreline_client::in_words::{counted, not_found, printable};
 use coreline_formats::ids::TopicId;
 use coreline_tiering::{Bucket, Incarnation};
 use serde_json::json;
@@ -21,6 +22,8 @@ pub(super) struct TakeOverArgs {
     /// Print JSON.
     #[arg(long)]
     json: bool,
+    #[command(flatten)]
+    dry_run: DryRun,
 }
 
 #[derive(Debug, clap::Args)]
@@ -33,6 +36,8 @@ pub(super) struct DiscardArgs {
     /// Print JSON.
     #[arg(long)]
     json: bool,
+    #[command(flatten)]
+    dry_run: DryRun,
 }
 
 pub(super) async fn take_over(args: &TakeOverArgs) -> Result<String, String> {
@@ -45,18 +50,27 @@ pub(super) async fn take_over(args: &TakeOverArgs) -> Result<String, String> {
         }
     };
     let backup_index = archive.head().await?.map_or(0, |(head, _)| head.metadata_index);
-    let owner = bucket.take_over(args.incarnation, backup_index, now_ms()).await.map_err(|error| error.to_string())?;
+    let incarnation = args.incarnation;
+    let previous = if args.dry_run.is_on {
+        bucket.check().await.map_err(|error| error.to_string())?;
+        let present = bucket.owner().await.map_err(|error| error.to_string())?.map(|(owner, _)| owner);
+        present
+            .and_then(|owner| if owner.incarnation == incarnation { owner.previous } else { Some(owner.incarnation) })
+    } else {
+        bucket.take_over(incarnation, backup_index, now_ms()).await.map_err(|error| error.to_string())?.previous
+    };
     if args.json {
-        let (incarnation, previous) = (owner.incarnation.to_string(), owner.previous.map(|id| id.to_string()));
+        let (incarnation, previous) = (incarnation.to_string(), previous.map(|id| id.to_string()));
         return Ok(format!("{:#}\n", json!({ "incarnation": incarnation, "previous_incarnation": previous })));
     }
-    let undo = owner.previous.map_or_else(String::new, |previous| {
+    let undo = previous.map_or_else(String::new, |previous| {
         format!("To reverse this, repeat the command with --incarnation {previous}.\n")
     });
     Ok(format!(
-        "Incarnation {} of cluster {} owns the object store. Its next backup replaces the present one.\n{undo}",
-        owner.incarnation,
-        printable(bucket.cluster_id())
+        "Incarnation {} of cluster {} {} the object store. Its next backup replaces the present one.\n{undo}",
+        incarnation,
+        printable(bucket.cluster_id()),
+        args.dry_run.words("owns", "would own")
     ))
 }
 
@@ -65,13 +79,17 @@ pub(super) async fn discard(args: &DiscardArgs) -> Result<String, String> {
     let mut ids = bucket.partitions().await.map_err(|error| error.to_string())?;
     ids.retain(|id| id.topic == TopicId(args.topic_id));
     if ids.is_empty() {
-        return Err(format!("the object store has no partition of a topic with the id {}", args.topic_id));
+        return Err(not_found("topic id", args.topic_id) + " in the object store");
     }
-    for id in &ids {
+    for id in ids.iter().filter(|_| !args.dry_run.is_on) {
         bucket.discard(*id).await.map_err(|error| error.to_string())?;
     }
     if args.json {
         return Ok(format!("{:#}\n", json!({ "topic_id": args.topic_id.to_string(), "partitions": ids.len() })));
     }
-    Ok(format!("The cluster deletes {}, unless it has a tiered topic with that id.\n", counted(ids.len(), "partition")))
+    Ok(format!(
+        "The cluster {} {}, unless it has a tiered topic with that id.\n",
+        args.dry_run.words("deletes", "would delete"),
+        counted(ids.len(), "partition")
+    ))
 }

@@ -1,5 +1,6 @@
 //! Another number of replicas for the partitions of a topic.
 
+use crate::dry_run::DryRun;
 use coreline_client::groups::TopicPartition;
 use coreline_client::reassignments::{Reassignments, reassign, reassignments};
 use coreline_client::status::registered_brokers;
@@ -20,11 +21,12 @@ pub(super) fn change(
     name: &str,
     metadata: &MetadataResponse,
     factor: usize,
+    dry_run: DryRun,
 ) -> Result<(), String> {
     let (going_on, registered) = (reassignments(client)?, registered_brokers(client)?);
     let wanted =
         plan(name, metadata, (&going_on, registered.as_deref()), factor).map_err(|why| format!("{name}: {why}"))?;
-    if wanted.is_empty() {
+    if wanted.is_empty() || dry_run.is_on {
         return Ok(());
     }
     match reassign(client, &wanted, true)?.into_iter().next() {

@@ -2,6 +2,7 @@
 //! interrupted run can be undone, too.
 
 use super::host::Host;
+use crate::dry_run::DryRun;
 use serde::{Deserialize, Serialize};
 use std::fs;
 use std::io::{self, ErrorKind};
@@ -21,6 +22,7 @@ pub(super) struct Change {
 #[serde(rename_all = "lowercase")]
 pub(super) enum Outcome {
     Changed,
+    Planned,
     Skipped,
     Failed,
 }
@@ -34,7 +36,10 @@ pub(super) struct Attempt {
     pub(super) reason: Option<String>,
 }
 
-fn attempt(host: &Host, change: Change) -> Attempt {
+fn attempt(host: &Host, change: Change, dry_run: DryRun) -> Attempt {
+    if dry_run.is_on {
+        return Attempt { change, outcome: Outcome::Planned, reason: None };
+    }
     let reason = host.write(&change.path, &change.to).err().map(|cause| explained(&cause));
     Attempt { change, outcome: if reason.is_none() { Outcome::Changed } else { Outcome::Failed }, reason }
 }
@@ -48,7 +53,7 @@ fn explained(cause: &io::Error) -> String {
 }
 
 /// Makes the changes. One that fails does not stop the others.
-pub(super) fn apply(host: &Host, changes: Vec<Change>) -> Result<Vec<Attempt>, String> {
+pub(super) fn apply(host: &Host, changes: Vec<Change>, dry_run: DryRun) -> Result<Vec<Attempt>, String> {
     if changes.is_empty() {
         return Ok(Vec::new());
     }
@@ -60,19 +65,19 @@ pub(super) fn apply(host: &Host, changes: Vec<Change>) -> Result<Vec<Attempt>, S
             None => record.push(change.clone()),
         }
     }
-    write_record(host, &record).map_err(|why| format!("nothing was changed: {why}"))?;
-    Ok(changes.into_iter().map(|change| attempt(host, change)).collect())
+    dry_run.or_else(|| write_record(host, &record)).map_err(|why| format!("nothing was changed: {why}"))?;
+    Ok(changes.into_iter().map(|change| attempt(host, change, dry_run)).collect())
 }
 
 /// Restores the recorded values, unless something else has changed them since. What fails stays in the record.
-pub(super) fn undo(host: &Host) -> Result<Vec<Attempt>, String> {
+pub(super) fn undo(host: &Host, dry_run: DryRun) -> Result<Vec<Attempt>, String> {
     let (record, mut attempts, mut left) = (read_record(host)?, Vec::new(), Vec::new());
     for applied in record.iter().rev() {
         let change = Change { path: applied.path.clone(), from: applied.to.clone(), to: applied.from.clone() };
         let skipped = |change, reason| Attempt { change, outcome: Outcome::Skipped, reason: Some(reason) };
         let done = match host.value(&applied.path) {
             Some(present) if present == applied.from => continue,
-            Some(present) if present == applied.to => attempt(host, change),
+            Some(present) if present == applied.to => attempt(host, change, dry_run),
             Some(present) => skipped(change, format!("something else has since set it to {present}")),
             None => skipped(change, "it no longer exists".to_owned()),
         };
@@ -82,7 +87,7 @@ pub(super) fn undo(host: &Host) -> Result<Vec<Attempt>, String> {
         attempts.push(done);
     }
     if left != record {
-        write_record(host, &left)?;
+        dry_run.or_else(|| write_record(host, &left))?;
     }
     Ok(attempts)
 }

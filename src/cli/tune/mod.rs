@@ -20,6 +20,7 @@ pub use kernel_text::fuzz_kernel_text;
 use super::config::load::load;
 use super::table::table;
 use super::{print_error, print_output};
+use crate::dry_run::DryRun;
 use changes::{Attempt, Outcome};
 use checks::{CHECKS, Check, Finding, State};
 use clap::builder::PossibleValuesParser;
@@ -64,6 +65,8 @@ pub struct TuneArgs {
     /// Print JSON.
     #[arg(long)]
     json: bool,
+    #[command(flatten)]
+    dry_run: DryRun,
 }
 
 /// Runs the command. See [`TuneArgs`] for the exit code.
@@ -86,7 +89,7 @@ fn tune(args: &TuneArgs) -> Result<(String, bool), String> {
     let host = Host::at(&args.root)?;
     let has_no_failure = |attempts: &[Attempt]| attempts.iter().all(|attempt| attempt.outcome != Outcome::Failed);
     if args.undo {
-        let attempts = changes::undo(&host)?;
+        let attempts = changes::undo(&host, args.dry_run)?;
         let text = match (args.json, attempts.is_empty()) {
             (true, _) => format!("{}\n", json!({ "changes": attempts })),
             (false, true) => "Nothing to undo: no changes are recorded since the machine booted.\n".to_owned(),
@@ -97,7 +100,11 @@ fn tune(args: &TuneArgs) -> Result<(String, bool), String> {
     let machine = Machine::of(&host, &read_config(args, &host)?, machine::running_node(&host));
     let (mut findings, mut attempts) = (inspect(&machine, &args.skip), Vec::new());
     if args.apply {
-        attempts = changes::apply(&host, findings.iter().flat_map(|(_, finding)| finding.changes.clone()).collect())?;
+        attempts = changes::apply(
+            &host,
+            findings.iter().flat_map(|(_, finding)| finding.changes.clone()).collect(),
+            args.dry_run,
+        )?;
         findings = inspect(&machine, &args.skip);
     }
     let text = if args.json {
@@ -167,6 +174,7 @@ fn attempts_in_words(attempts: &[Attempt]) -> String {
     let line = |Attempt { change, outcome, reason }: &Attempt| {
         let outcome = match outcome {
             Outcome::Changed => "changed",
+            Outcome::Planned => "would change",
             Outcome::Skipped => "skipped",
             Outcome::Failed => "FAILED ",
         };

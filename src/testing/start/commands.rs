@@ -23,7 +23,7 @@ fn feed(node: &Node, arguments: &[&str], input: &[u8]) -> Output {
 }
 
 /// Runs one of Kafka's tools through a link in `dir`.
-fn tool(dir: &Path, name: &str) -> Command {
+pub(super) fn tool(dir: &Path, name: &str) -> Command {
     let link = dir.join(name);
     if !link.exists() {
         symlink(env!("CARGO_BIN_EXE_coreline"), &link).expect("a link");
@@ -132,7 +132,10 @@ fn a_group_goes_on_where_it_was() {
     assert_eq!((&offsets[0]["offset"], &offsets[0]["lag"]), (&20.into(), &0.into()), "{offsets}");
     let refused = |topics: &[&str]| node.fails(&[&["group", "reset", "g", "--to-earliest"][..], topics].concat(), "");
     assert!(refused(&[]).contains("--all-topics, --topic"));
-    assert!(refused(&["--topic", "t", "--topic", "misspelt"]).contains("misspelt: UNKNOWN_TOPIC_OR_PARTITION"));
+    assert!(
+        refused(&["--topic", "t", "--topic", "misspelt"])
+            .contains("\"misspelt\" does not exist (UNKNOWN_TOPIC_OR_PARTITION)")
+    );
     let mut describe = tool(dir.path(), "kafka-consumer-groups");
     let described = describe.args(["--bootstrap-server", &node.address, "--describe", "--group", "g"]).output();
     let described = described.expect("the link runs");

@@ -120,7 +120,10 @@ fn records_of_a_deleted_topic_can_be_adopted() {
     assert!(code == Some(2) && said.contains("is not empty"), "{said}");
     let (code, said) = on_files(&["log", "stray", "adopt"], &data, &[stray, "--partition", "nobody-0"]);
     assert!(code == Some(2) && said.contains("topic create nobody"), "{said}");
-    let (code, said) = on_files(&["log", "stray", "adopt"], &data, &[stray, "--partition", "again-0", "--json"]);
+    let adopt = [stray, "--partition", "again-0", "--json", "--dry-run"];
+    let (_, planned) = on_files(&["log", "stray", "adopt"], &data, &adopt);
+    let (code, said) = on_files(&["log", "stray", "adopt"], &data, &adopt[..4]);
+    assert!(planned.starts_with(&said), "{planned}");
     let adopted: serde_json::Value = serde_json::from_str(&said).expect("JSON");
     let offsets = [&adopted["first_offset"], &adopted["last_offset"]].map(serde_json::Value::as_i64);
     assert_eq!((code, &adopted["topic"], offsets), (Some(0), &"again".into(), [Some(0), Some(49)]));

@@ -216,6 +216,9 @@ fn apply_changes_only_what_is_safe_and_undo_restores_it() {
     assert_eq!(words(&again["changes"], &["from", "to"]), ["0-1 | 0", "0-1 | 1", "never | madvise", "hpet | tsc"]);
 
     fixture.put(BACKLOG, "9000");
+    let applied = fixture.values();
+    assert!(fixture.tune(&["--undo", "--dry-run"]).1.contains("would change "));
+    assert!(fixture.tune(&["--apply", "--dry-run"]).0 == Some(0) && fixture.values() == applied);
     let (code, out, _) = fixture.tune(&["--undo"]);
     assert!(code == Some(0) && out.contains("something else has since set it to 9000"), "{out}");
     assert_eq!(fixture.changed_since(&before), BTreeMap::from([(BACKLOG.to_owned(), "9000".to_owned())]));

@@ -121,7 +121,7 @@ pub(super) fn alter(client: &mut Client, entities: &Entities, changes: &Changes)
     if changes.set.keys().any(is_scram) || changes.delete.iter().any(is_scram) {
         alter_credentials(client, &entities.names[0], changes)?;
     } else {
-        alter_quotas(client, entities, changes)?;
+        alter_quotas(client, entities, changes, Mode::Apply)?;
     }
     let (kind, name) = (entities.types[0].name(), &entities.names[0]);
     print(&match name.as_str() {
@@ -172,7 +172,12 @@ fn check_keys(Entities { types, names }: &Entities, Changes { set, delete }: &Ch
 }
 
 /// Sets and deletes quotas of one entity.
-pub(crate) fn alter_quotas(client: &mut Client, entities: &Entities, Changes { set, delete }: &Changes) -> ToolResult {
+pub(crate) fn alter_quotas(
+    client: &mut Client,
+    entities: &Entities,
+    Changes { set, delete }: &Changes,
+    mode: Mode,
+) -> ToolResult {
     let known = quotas_of(client, entities, true)?;
     let is_known =
         |key: &&String| known.iter().flat_map(|entry| &entry.values).any(|value| value.key.as_str() == **key);
@@ -188,7 +193,7 @@ pub(crate) fn alter_quotas(client: &mut Client, entities: &Entities, Changes { s
     }
     ops.extend(delete.iter().map(|key| (key.as_str(), None)));
     let entity = entities.types.iter().zip(&entities.names).map(|(kind, name)| (part(*kind).0, name.as_str()));
-    change_quotas(client, entity, &ops, Mode::Apply)
+    change_quotas(client, entity, &ops, mode)
 }
 
 fn alter_credentials(client: &mut Client, user: &str, Changes { set, delete }: &Changes) -> ToolResult {

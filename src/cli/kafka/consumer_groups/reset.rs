@@ -6,10 +6,9 @@ use crate::table::{Layout, fit, fixed, lines};
 use crate::terminal::note;
 use crate::text_input::read_file;
 use coreline_client::groups::{Groups, TopicPartition};
-use coreline_client::in_words::{parse_date_time, printable};
+use coreline_client::in_words::{not_hosted, parse_date_time, printable};
 use coreline_client::now_ms;
 use coreline_client::offset_reset::{self, Limit, Offsets, state_with_members, within_logs};
-use jiff::{Span, SpanRelativeTo, Unit};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
@@ -32,7 +31,7 @@ pub(crate) struct Target {
     /// Reset to the first record at or after a time: YYYY-MM-DDThh:mm:ss.sss, in UTC unless a UTC offset follows.
     #[arg(long, value_name = "TIME")]
     to_datetime: Option<String>,
-    /// Reset to the first record that is newer than this duration: PnDTnHnMnS.
+    /// Reset to the first record that is newer than this duration, such as 2h or PT2H.
     #[arg(long, value_name = "DURATION")]
     by_duration: Option<String>,
     /// Move by N offsets: forward, or back if N is negative.
@@ -173,9 +172,8 @@ fn partitions_to_reset(
         return Err("One of the reset scopes should be defined: --all-topics, --topic.".to_owned());
     }
     let (found, unknown) = named_partitions(groups, scope.topics)?;
-    if !unknown.is_empty() {
-        let unknown = unknown.join(", ");
-        return Err(format!("{unknown}: UNKNOWN_TOPIC_OR_PARTITION: This server does not host this topic-partition."));
+    if let Some(topic) = unknown.first() {
+        return Err(not_hosted("topic", topic));
     }
     let mut missing = Vec::new();
     for (topic, partition) in &found {
@@ -208,15 +206,9 @@ fn parse_csv(file: &str, group: &str, only: bool) -> Result<Offsets, String> {
     if found.is_empty() && only { Err(format!("No reset plan for group {group} found")) } else { Ok(found) }
 }
 
-/// Parses `PnDTnHnMnS` to milliseconds. Days have 24 hours.
+/// Parses a duration to milliseconds. The error quotes it.
 pub(in crate::kafka) fn parse_duration(text: &str) -> Result<i64, String> {
-    let wrong = |e: jiff::Error| format!("{text}: {e}; expected PnDTnHnMnS");
-    let span: Span = text.parse().map_err(wrong)?;
-    if span.get_months() != 0 || span.get_years() != 0 {
-        return Err(format!("{text}: months and years have no fixed length; expected PnDTnHnMnS"));
-    }
-    let ms = span.total((Unit::Millisecond, SpanRelativeTo::days_are_24_hours())).map_err(wrong)?;
-    Ok(ms as i64)
+    crate::units::parse_duration(text).map_err(|why| format!("{text}: {why}"))
 }
 
 #[cfg(test)]

@@ -12,23 +12,23 @@ const BROKER: i8 = 4;
 
 /// A new value for a setting, or none.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Change {
+pub(crate) struct Change {
     key: &'static str,
     value: Option<String>,
 }
 
 impl Change {
-    pub(super) fn set(key: &'static str, value: String) -> Self {
+    pub(crate) fn set(key: &'static str, value: String) -> Self {
         Self { key, value: Some(value) }
     }
 
-    pub(super) fn remove(key: &'static str) -> Self {
+    pub(crate) fn remove(key: &'static str) -> Self {
         Self { key, value: None }
     }
 }
 
 /// Changes settings of a topic or a broker.
-pub(super) fn change_settings(client: &mut Client, kind: i8, name: &str, changes: &[Change]) -> Result<(), String> {
+pub(crate) fn change_settings(client: &mut Client, kind: i8, name: &str, changes: &[Change]) -> Result<(), String> {
     let changes = changes.iter().map(|change| (change.key, change.value.as_deref()));
     match settings::change_settings(client, kind, name, changes, Mode::Apply)? {
         Some(refused) => Err(format!("{name}: {}", error_message(refused.error_code, refused.error_message.as_ref()))),
@@ -37,7 +37,7 @@ pub(super) fn change_settings(client: &mut Client, kind: i8, name: &str, changes
 }
 
 /// See the [module](self).
-pub(super) struct Brokers {
+pub(crate) struct Brokers {
     options: ConnectOptions,
     /// Those that serve, by id; none if the tool talks to a controller.
     serving: BTreeMap<i32, DescribeClusterBroker>,
@@ -46,35 +46,35 @@ pub(super) struct Brokers {
 
 impl Brokers {
     /// Asks a broker for the others.
-    pub(super) fn ask(client: &mut Client, options: ConnectOptions) -> Result<Self, String> {
+    pub(crate) fn ask(client: &mut Client, options: ConnectOptions) -> Result<Self, String> {
         let brokers = client.call(&DescribeClusterRequest::default())?.brokers.into_iter();
         let serving = brokers.map(|broker| (broker.broker_id.0, broker)).collect();
         Ok(Self { options, serving, is_controller: false })
     }
 
     /// Creates what a tool needs that talks to a controller.
-    pub(super) fn of_controller(options: ConnectOptions) -> Self {
+    pub(crate) fn of_controller(options: ConnectOptions) -> Self {
         Self { options, serving: BTreeMap::new(), is_controller: true }
     }
 
     /// Returns the ids of the brokers that serve.
-    pub(super) fn ids(&self) -> impl Iterator<Item = i32> {
+    pub(crate) fn ids(&self) -> impl Iterator<Item = i32> {
         self.serving.keys().copied()
     }
 
     /// Returns the rack of each broker that serves.
-    pub(super) fn racks(&self) -> impl Iterator<Item = (i32, Option<&str>)> {
+    pub(crate) fn racks(&self) -> impl Iterator<Item = (i32, Option<&str>)> {
         self.serving.iter().map(|(id, broker)| (*id, broker.rack.as_ref().map(|rack| rack.as_str())))
     }
 
     /// Connects to a broker. Returns `None` if it does not serve.
-    pub(super) fn connect(&self, id: i32) -> Result<Option<Client>, String> {
+    pub(crate) fn connect(&self, id: i32) -> Result<Option<Client>, String> {
         let Some(broker) = self.serving.get(&id) else { return Ok(None) };
         Ok(Some(Client::connect(&host_port(&broker.host, broker.port), &self.options)?))
     }
 
     /// Changes the same settings of several brokers. Standard error names those that do not serve.
-    pub(super) fn change_settings(
+    pub(crate) fn change_settings(
         &self,
         client: &mut Client,
         ids: &BTreeSet<i32>,

@@ -18,15 +18,15 @@ const RETRY: Duration = Duration::from_millis(100);
 
 /// Where a replica is.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Place {
+pub(crate) struct Place {
     /// Its directory; `None` if no directory of the broker has it.
-    pub(super) now: Option<String>,
+    pub(crate) now: Option<String>,
     /// The directory that it is being moved to.
-    pub(super) next: Option<String>,
+    pub(crate) next: Option<String>,
 }
 
 /// Returns the places of replicas. Those of brokers that are not there are empty.
-pub(super) fn places(brokers: &Brokers, replicas: &Replicas) -> Result<BTreeMap<Replica, Place>, String> {
+pub(crate) fn places(brokers: &Brokers, replicas: &Replicas) -> Result<BTreeMap<Replica, Place>, String> {
     let mut by_broker: BTreeMap<i32, BTreeMap<&str, Vec<i32>>> = BTreeMap::new();
     let mut found: BTreeMap<Replica, Place> = BTreeMap::new();
     for (partition, ids) in replicas {
@@ -61,12 +61,12 @@ fn note(found: &mut BTreeMap<Replica, Place>, broker: i32, directory: &DescribeL
 }
 
 /// Returns the directories of replicas that are somewhere.
-pub(super) fn current(places: BTreeMap<Replica, Place>) -> BTreeMap<Replica, String> {
+pub(crate) fn current(places: BTreeMap<Replica, Place>) -> BTreeMap<Replica, String> {
     places.into_iter().filter_map(|(replica, place)| Some((replica, place.now?))).collect()
 }
 
 /// Returns the replicas that a plan wants to have in certain directories.
-pub(super) fn replicas_of(wanted: &BTreeMap<Replica, String>) -> Replicas {
+pub(crate) fn replicas_of(wanted: &BTreeMap<Replica, String>) -> Replicas {
     let mut replicas = Replicas::new();
     wanted.keys().for_each(|(partition, id)| replicas.entry(partition.clone()).or_default().push(*id));
     replicas
@@ -105,7 +105,7 @@ fn progress(replica: &Replica, place: &Place, wanted: &str) -> (String, bool) {
 }
 
 /// Prints how far the moves to these directories are. Returns true if all have ended.
-pub(super) fn verify(brokers: &Brokers, wanted: &BTreeMap<Replica, String>) -> Result<bool, String> {
+pub(crate) fn verify(brokers: &Brokers, wanted: &BTreeMap<Replica, String>) -> Result<bool, String> {
     let places = places(brokers, &replicas_of(wanted))?;
     let moves = wanted.iter().map(|(replica, directory)| (replica.1, replica, directory));
     let mut moves: Vec<(i32, &Replica, &String)> = moves.collect();
@@ -118,11 +118,12 @@ pub(super) fn verify(brokers: &Brokers, wanted: &BTreeMap<Replica, String>) -> R
 }
 
 /// Has brokers move replicas to these directories. A broker that is about to get a replica is asked again. Returns
-/// those that could not be moved in time.
-pub(super) fn begin_moves(
+/// those that could not be moved in time. `tell` gets a line for each of the others.
+pub(crate) fn begin_moves(
     brokers: &Brokers,
     mut wanted: BTreeMap<Replica, String>,
     patience: Duration,
+    tell: fn(&str),
 ) -> Result<Vec<Replica>, String> {
     let deadline = Instant::now() + patience;
     loop {
@@ -130,7 +131,7 @@ pub(super) fn begin_moves(
             let directory = wanted.remove(&replica).unwrap_or_default();
             let (partition, broker) = (in_words(&replica.0), replica.1);
             // With a blank at the end, as Kafka's tool.
-            print(&format!(
+            tell(&format!(
                 "Successfully started moving log directory to {directory} for replica {partition} with broker \
                  {broker} \n"
             ));

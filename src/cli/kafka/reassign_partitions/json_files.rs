@@ -9,23 +9,23 @@ use std::collections::BTreeMap;
 const ANY: &str = "any";
 
 /// A partition, and a broker that has a replica or gets one.
-pub(super) type Replica = (TopicPartition, i32);
+pub(crate) type Replica = (TopicPartition, i32);
 
 /// The replicas of partitions, by partition.
-pub(super) type Replicas = BTreeMap<TopicPartition, Vec<i32>>;
+pub(crate) type Replicas = BTreeMap<TopicPartition, Vec<i32>>;
 
 /// What `--reassignment-json-file` asks for.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Plan {
+pub(crate) struct Plan {
     /// Partitions with their replicas, in the order of the file, which may name one twice.
-    partitions: Vec<(TopicPartition, Vec<i32>)>,
+    pub(crate) partitions: Vec<(TopicPartition, Vec<i32>)>,
     /// The data directories of replicas, where the file names one.
-    pub(super) directories: BTreeMap<Replica, String>,
+    pub(crate) directories: BTreeMap<Replica, String>,
 }
 
 impl Plan {
     /// Reads a plan.
-    pub(super) fn parse(text: &str) -> Result<Self, String> {
+    pub(crate) fn parse(text: &str) -> Result<Self, String> {
         let mut plan = Self::default();
         for entry in entries(text, "partitions")? {
             let wrong = || format!("{entry}: expected \"topic\", \"partition\" and \"replicas\"");
@@ -53,12 +53,12 @@ impl Plan {
     }
 
     /// Returns the partitions with their replicas. If the file names a partition twice, the last entry counts.
-    pub(super) fn replicas(&self) -> Replicas {
+    pub(crate) fn replicas(&self) -> Replicas {
         self.partitions.iter().cloned().collect()
     }
 
     /// Checks that the plan can be carried out. The messages are those of Kafka's tool.
-    pub(super) fn check(&self) -> Result<(), String> {
+    pub(crate) fn check(&self) -> Result<(), String> {
         if self.partitions.is_empty() {
             return Err("Partition reassignment list cannot be empty".to_owned());
         }
@@ -83,7 +83,7 @@ impl Plan {
 }
 
 /// Reads the topics of `--topics-to-move-json-file`.
-pub(super) fn parse_topics(text: &str) -> Result<Vec<String>, String> {
+pub(crate) fn parse_topics(text: &str) -> Result<Vec<String>, String> {
     let topic = |entry: Value| match entry.get("topic").and_then(Value::as_str) {
         Some(topic) => Ok(topic.to_owned()),
         None => Err(format!("{entry}: expected \"topic\"")),
@@ -119,17 +119,17 @@ fn list<T>(value: &Value, item: impl Fn(&Value) -> Option<T>) -> Option<Vec<T>> 
 }
 
 /// Returns the ending of a noun after a number: `s`, or nothing for 1.
-pub(super) const fn plural(count: usize) -> &'static str {
+pub(crate) const fn plural(count: usize) -> &'static str {
     if count == 1 { "" } else { "s" }
 }
 
 /// Returns a partition as Kafka's tools name it.
-pub(super) fn in_words((topic, index): &TopicPartition) -> String {
+pub(crate) fn in_words((topic, index): &TopicPartition) -> String {
     format!("{topic}-{index}")
 }
 
 /// Writes replicas as the tool reads them, on one line, with the fields in the order of Kafka's tool.
-pub(super) fn to_json(replicas: &Replicas, directories: &BTreeMap<Replica, String>) -> String {
+pub(crate) fn to_json(replicas: &Replicas, directories: &BTreeMap<Replica, String>) -> String {
     let one = |(partition, ids): (&TopicPartition, &Vec<i32>)| {
         let directory = |id: &i32| directories.get(&(partition.clone(), *id)).map_or(ANY, String::as_str);
         let directories: Vec<&str> = ids.iter().map(directory).collect();

@@ -55,7 +55,7 @@ fn by_topic(
 }
 
 /// Throttles all copies between brokers to `rate` bytes per second.
-pub(super) fn throttle_copies(
+pub(crate) fn throttle_copies(
     client: &mut Client,
     brokers: &Brokers,
     (going_on, wanted, now): (&Reassignments, &Replicas, &Replicas),
@@ -71,13 +71,11 @@ pub(super) fn throttle_copies(
     let involved = copies.values().flat_map(|copies| copies.sources.union(&copies.targets));
     let involved: BTreeSet<i32> = involved.copied().collect();
     let changes = [LEADER_RATE, FOLLOWER_RATE].map(|key| Change::set(key, rate.to_string()));
-    brokers.change_settings(client, &involved, &changes)?;
-    print(&format!("The inter-broker throttle limit was set to {rate} B/s\n"));
-    Ok(())
+    brokers.change_settings(client, &involved, &changes)
 }
 
 /// Throttles copies between the data directories of brokers to `rate` bytes per second.
-pub(super) fn throttle_directories(
+pub(crate) fn throttle_directories(
     client: &mut Client,
     brokers: &Brokers,
     ids: &BTreeSet<i32>,
@@ -89,16 +87,16 @@ pub(super) fn throttle_directories(
 }
 
 /// Removes all throttles of these partitions' topics, and of all brokers: which ones were involved is not known any
-/// more.
-pub(super) fn clear(client: &mut Client, brokers: &Brokers, replicas: &Replicas) -> Result<(), String> {
+/// more. `tell` gets a line before each step.
+pub(crate) fn clear(client: &mut Client, brokers: &Brokers, replicas: &Replicas, tell: fn(&str)) -> Result<(), String> {
     let ids: BTreeSet<i32> = brokers.ids().chain(replicas.values().flatten().copied()).collect();
     let names: Vec<String> = ids.iter().map(i32::to_string).collect();
     let end = plural(ids.len());
-    print(&format!("Clearing broker-level throttles on broker{end} {}\n", names.join(",")));
+    tell(&format!("Clearing broker-level throttles on broker{end} {}\n", names.join(",")));
     brokers.change_settings(client, &ids, &[LEADER_RATE, FOLLOWER_RATE, DIRECTORY_RATE].map(Change::remove))?;
     let topics: BTreeSet<&str> = replicas.keys().map(|(topic, _)| topic.as_str()).collect();
     let (end, names) = (plural(topics.len()), Vec::from_iter(topics.iter().copied()).join(","));
-    print(&format!("Clearing topic-level throttles on topic{end} {names}\n"));
+    tell(&format!("Clearing topic-level throttles on topic{end} {names}\n"));
     for topic in topics {
         change_settings(client, TOPIC, topic, &[LEADER_REPLICAS, FOLLOWER_REPLICAS].map(Change::remove))?;
     }

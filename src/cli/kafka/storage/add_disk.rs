@@ -1,5 +1,6 @@
 //! Formats the log directories of a node that has several: all of a new node, or that of a new or replaced disk.
 
+use crate::dry_run::DryRun;
 use crate::log::data_dir::{META_PROPERTIES, METADATA, lock, names, properties, random_bytes, write_file};
 use crate::log::node_directories::is_same;
 use coreline_cluster::controller::format::NewDirectory;
@@ -18,6 +19,8 @@ pub(super) struct AddDisk {
     /// An empty directory on the new disk, which must be mounted. It must be in log.dirs, or be metadata.log.dir.
     #[arg(value_name = "DIR")]
     pub(super) directory: PathBuf,
+    #[command(flatten)]
+    dry_run: DryRun,
 }
 
 /// What may be in an empty directory: that of a file system, and what an interrupted command has left.
@@ -45,22 +48,34 @@ pub(super) fn add_disk(args: &AddDisk, config: &BrokerConfig) -> Result<String, 
         return Err(format!("the other directories belong to node {theirs}, but node.id in {file} is {ours}"));
     }
     if *directory == config.data_dir {
-        replace_metadata(config, owner.cluster_id)?;
+        replace_metadata(config, owner.cluster_id, args.dry_run)?;
     } else {
-        format_log_dir(directory, config.node_id, &owner.cluster_id)?;
+        format_log_dir(directory, config.node_id, &owner.cluster_id, args.dry_run)?;
     }
-    Ok(format!("Formatting data directory {shown}. Node {} uses it from its next startup.\n", config.node_id))
+    Ok(format!(
+        "{} data directory {shown}. Node {} uses it from its next startup.\n",
+        args.dry_run.words("Formatting", "Would format"),
+        config.node_id
+    ))
 }
 
 /// Formats a log directory that does not hold the metadata.
-pub(super) fn format_log_dir(directory: &Path, node_id: i32, cluster_id: &str) -> Result<(), String> {
+pub(super) fn format_log_dir(directory: &Path, node_id: i32, cluster_id: &str, dry_run: DryRun) -> Result<(), String> {
     let file = MetaProperties::of_log_dir(node_id, cluster_id, new_id(random_bytes)).encode();
-    let _lock = lock_empty(directory)?;
-    write_file(&directory.join(META_PROPERTIES), file.as_bytes()).map_err(|e| format!("{}: {e}", directory.display()))
+    let failed = |e: io::Error| format!("{}: {e}", directory.display());
+    if let Some(name) = names(directory).map_err(failed)?.iter().find(|name| !OF_NOBODY.contains(&name.as_str())) {
+        return Err(format!("{}: expected an empty directory, found {name} in it", directory.display()));
+    }
+    if dry_run.is_on {
+        return Ok(());
+    }
+    fs::create_dir_all(directory).map_err(failed)?;
+    let _lock = lock(directory)?;
+    write_file(&directory.join(META_PROPERTIES), file.as_bytes()).map_err(failed)
 }
 
 /// Formats a metadata directory with which the node joins its cluster anew.
-fn replace_metadata(config: &BrokerConfig, cluster_id: String) -> Result<(), String> {
+fn replace_metadata(config: &BrokerConfig, cluster_id: String, dry_run: DryRun) -> Result<(), String> {
     let root = &config.data_dir;
     if !config.quorum.needs_others() {
         return Err(format!(
@@ -76,6 +91,9 @@ fn replace_metadata(config: &BrokerConfig, cluster_id: String) -> Result<(), Str
             root.display()
         ));
     }
+    if dry_run.is_on {
+        return Ok(());
+    }
     fs::create_dir_all(root).map_err(|e| format!("{}: {e}", root.display()))?;
     let _lock = lock(root)?;
     let directory = parse_directory_id(&new_id(random_bytes)).expect("a new id");
@@ -85,13 +103,4 @@ fn replace_metadata(config: &BrokerConfig, cluster_id: String) -> Result<(), Str
         written.map_err(|e| format!("{}: {e}", path.display()))?;
     }
     Ok(())
-}
-
-fn lock_empty(directory: &Path) -> Result<fs::File, String> {
-    let failed = |e: io::Error| format!("{}: {e}", directory.display());
-    if let Some(name) = names(directory).map_err(failed)?.iter().find(|name| !OF_NOBODY.contains(&name.as_str())) {
-        return Err(format!("{}: expected an empty directory, found {name} in it", directory.display()));
-    }
-    fs::create_dir_all(directory).map_err(failed)?;
-    lock(directory)
 }

@@ -3,9 +3,12 @@
 use super::add_disk::format_log_dir;
 use super::first_users::first_users;
 use super::first_voters::{Flags, Purpose, purpose};
+use crate::dry_run::DryRun;
 use crate::kafka::ToolResult;
 use crate::kafka::release_versions::{find, level_name, levels, parse_level};
-use crate::log::data_dir::{META_PROPERTIES, METADATA, lock, names, properties, random_bytes, topics, write_file};
+use crate::log::data_dir::{
+    META_PROPERTIES, METADATA, lock_unless_new, names, properties, random_bytes, topics, write_file,
+};
 use crate::log::node_directories::NodeDirectories;
 use crate::secret_text::SecretText;
 use bytes::Bytes;
@@ -47,6 +50,8 @@ pub(super) struct Format {
     /// controllers bootstrap a cluster, the credentials of the first active one apply, so use the same flags on all.
     #[arg(short = 'S', long, value_name = "MECHANISM=[USER]")]
     add_scram: Vec<SecretText>,
+    #[command(flatten)]
+    dry_run: DryRun,
 }
 
 /// The first metadata.version in which Kafka has credentials of SCRAM.
@@ -68,14 +73,15 @@ pub(super) fn format(args: &Format, config: &BrokerConfig) -> Result<String, Str
     let version = level_name(METADATA_VERSION, levels.level(METADATA_VERSION));
     let levels = stored_levels(&purpose, levels)?;
     let failed = |e: io::Error| format!("{}: {e}", directory.display());
-    fs::create_dir_all(directory).map_err(failed)?;
+    let dry_run = args.dry_run;
+    dry_run.or_else(|| fs::create_dir_all(directory)).map_err(failed)?;
     // Before the lock, which is a file: the directory may be one of Apache Kafka.
     properties(directory)?;
-    let _lock = lock(directory)?;
+    let _lock = lock_unless_new(directory, dry_run)?;
     if let Some(found) = properties(directory)? {
         check(&found, &directory.join(META_PROPERTIES), config, id)?;
         if args.ignore_formatted {
-            let said = format_others(config, id, &version)?;
+            let said = format_others(config, id, &version, dry_run)?;
             return Ok(if said.is_empty() {
                 "All of the log directories are already formatted.\n".to_owned()
             } else {
@@ -96,15 +102,15 @@ pub(super) fn format(args: &Format, config: &BrokerConfig) -> Result<String, Str
             shown = directory.display()
         ));
     }
-    let has_metadata = keeps_metadata(directory, &purpose, id)?;
-    let others = format_others(config, id, &version)?;
+    let has_metadata = keeps_metadata(directory, &purpose, id, dry_run)?;
+    let others = format_others(config, id, &version, dry_run)?;
     if !users.is_empty() && !config.quorum.is_controller {
         tracing::warn!(
             "--add-scram has no effect here: initial credentials come from the controllers that bootstrap the cluster"
         );
     }
     for (name, contents) in new_files(&purpose, (config.node_id, id), directory_id, (&levels, &users)) {
-        if has_metadata && name != META_PROPERTIES {
+        if dry_run.is_on || has_metadata && name != META_PROPERTIES {
             continue;
         }
         let path = directory.join(name);
@@ -112,12 +118,16 @@ pub(super) fn format(args: &Format, config: &BrokerConfig) -> Result<String, Str
         fs::create_dir_all(parent).and_then(|()| write_file(&path, &contents)).map_err(failed)?;
     }
     let kind = args.flags.kind_of(&purpose);
-    Ok(format!("Formatting {kind} {} with {METADATA_VERSION} {version}.\n{others}", directory.display()))
+    Ok(format!(
+        "{} {kind} {} with {METADATA_VERSION} {version}.\n{others}",
+        dry_run.words("Formatting", "Would format"),
+        directory.display()
+    ))
 }
 
 /// Formats the log directories that do not hold the metadata, and returns what to print. Unlike Kafka, it skips those that
 /// the node has used: startup scripts run the command, and the directory may be a mount point without its disk.
-fn format_others(config: &BrokerConfig, cluster_id: &str, version: &str) -> Result<String, String> {
+fn format_others(config: &BrokerConfig, cluster_id: &str, version: &str, dry_run: DryRun) -> Result<String, String> {
     let (node, mut new, mut said) = (NodeDirectories::of(&config.data_dir), Vec::new(), String::new());
     for directory in config.other_dirs() {
         let absolute = std::path::absolute(directory).unwrap_or_else(|_| directory.clone());
@@ -135,8 +145,12 @@ fn format_others(config: &BrokerConfig, cluster_id: &str, version: &str) -> Resu
         }
     }
     for directory in new {
-        format_log_dir(directory, config.node_id, cluster_id)?;
-        said += &format!("Formatting data directory {} with {METADATA_VERSION} {version}.\n", directory.display());
+        format_log_dir(directory, config.node_id, cluster_id, dry_run)?;
+        said += &format!(
+            "{} data directory {} with {METADATA_VERSION} {version}.\n",
+            dry_run.words("Formatting", "Would format"),
+            directory.display()
+        );
     }
     Ok(said)
 }
@@ -179,7 +193,7 @@ fn new_files(
 
 /// Looks at metadata in a directory without `meta.properties`, and removes what an interrupted call has left of it.
 /// Returns true if the metadata stays: a node has begun this cluster with it, alone.
-fn keeps_metadata(directory: &Path, purpose: &Purpose, cluster_id: &str) -> Result<bool, String> {
+fn keeps_metadata(directory: &Path, purpose: &Purpose, cluster_id: &str, dry_run: DryRun) -> Result<bool, String> {
     let metadata = directory.join(METADATA);
     let failed = |e: io::Error| format!("{}: {e}", metadata.display());
     let names = names(&metadata).map_err(failed)?;
@@ -187,7 +201,7 @@ fn keeps_metadata(directory: &Path, purpose: &Purpose, cluster_id: &str) -> Resu
         return Ok(false);
     }
     if is_unused(&metadata, &names).map_err(failed)? {
-        return fs::remove_dir_all(&metadata).map(|()| false).map_err(failed);
+        return dry_run.or_else(|| fs::remove_dir_all(&metadata)).map(|()| false).map_err(failed);
     }
     let shown = metadata.display();
     let found = topics(directory).cluster_id;

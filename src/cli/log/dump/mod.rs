@@ -51,7 +51,7 @@ pub(crate) struct Options {
     #[arg(long)]
     pub(crate) verify_index_only: bool,
     /// Print only the batches in the first bytes of each segment.
-    #[arg(long, value_name = "BYTES")]
+    #[arg(long, value_name = "SIZE", value_parser = crate::units::size::<u64>)]
     pub(crate) max_bytes: Option<u64>,
 }
 

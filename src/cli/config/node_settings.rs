@@ -1,0 +1,42 @@
+//! The flags with which commands are given the settings of a node.
+
+use super::load::{Loaded, environment, load};
+use coreline_config::{Override, parse_override};
+use std::path::{Path, PathBuf};
+
+/// The configuration file of a node.
+#[derive(Debug, clap::Args)]
+pub(crate) struct NodeFile {
+    /// The configuration file of the node, in the format of Kafka's server.properties.
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
+    /// The same without the flag, as released versions take it.
+    #[arg(hide = true, conflicts_with = "config")]
+    file: Option<PathBuf>,
+}
+
+impl NodeFile {
+    pub(crate) fn path(&self) -> Option<&Path> {
+        self.config.as_deref().or(self.file.as_deref())
+    }
+}
+
+/// Where the settings of a node come from. Without a file, only overrides and defaults apply.
+#[derive(Debug, clap::Args)]
+pub(crate) struct NodeSettings {
+    #[command(flatten)]
+    file: NodeFile,
+    /// Also read settings from environment variables, as `coreline start` does with this flag.
+    #[arg(long)]
+    kafka_variables: bool,
+    /// A setting that takes precedence over the file; may be repeated.
+    #[arg(long = "override", value_name = "KEY=VALUE", value_parser = parse_override)]
+    overrides: Vec<Override>,
+}
+
+impl NodeSettings {
+    pub(crate) fn load(&self) -> Result<Loaded, String> {
+        let variables = if self.kafka_variables { environment() } else { Vec::new() };
+        load(self.file.path(), &variables, &self.overrides)
+    }
+}

@@ -1,0 +1,134 @@
+//! `coreline setting`: prints and changes the settings of running brokers. `coreline config` reads a node's file instead.
+
+use super::CommonArgs;
+use super::dry_run::DryRun;
+use super::kafka::configs::{Kind, is_set_on_entity, settings};
+use super::table::{lines, table};
+use super::units::setting;
+use crate::secret_text::SecretText;
+use coreline_client::each_node::{NodeClient, brokers};
+use coreline_client::error_reason;
+use coreline_client::in_words::not_found;
+use coreline_client::settings::change_settings;
+use coreline_config::Source;
+use coreline_connection::Client;
+use serde_json::{Value, json};
+use std::time::Duration;
+
+const TIMEOUT: Duration = Duration::from_secs(30);
+/// Where a value comes from, in the order of precedence. All others are defaults.
+const SOURCES: [(Source, &str); 3] =
+    [(Source::DynamicBroker, "broker"), (Source::DynamicDefaultBroker, "cluster"), (Source::StaticBroker, "file")];
+
+/// List, set and reset the settings of running brokers.
+///
+/// A change is stored in the cluster's metadata, and takes precedence over the configuration file.
+#[derive(Debug, clap::Args)]
+pub(crate) struct SettingArgs {
+    #[command(flatten)]
+    common: CommonArgs,
+    /// Only this broker. By default, a change is for all brokers that have no value of their own.
+    #[arg(long, global = true, value_name = "ID")]
+    broker: Option<i32>,
+    #[command(subcommand)]
+    action: Action,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum Action {
+    /// Print the settings that were changed at run time, with their value and its source on each broker.
+    List {
+        /// Print these settings, changed or not.
+        keys: Vec<String>,
+        /// Print all settings.
+        #[arg(long, conflicts_with = "keys")]
+        all: bool,
+    },
+    /// Change settings without a restart.
+    Set {
+        /// The new values. Those in milliseconds or bytes may have a unit, as in log.retention.ms=7d.
+        #[arg(required = true, value_name = "KEY=VALUE")]
+        settings: Vec<SecretText>,
+        #[command(flatten)]
+        dry_run: DryRun,
+    },
+    /// Undo changes of settings.
+    Reset {
+        /// The settings.
+        #[arg(required = true)]
+        keys: Vec<String>,
+        #[command(flatten)]
+        dry_run: DryRun,
+    },
+}
+
+/// Runs the command. Returns its output.
+pub(crate) fn run(args: &SettingArgs) -> Result<String, String> {
+    let mut nodes = brokers(&args.common.access(TIMEOUT)?, args.broker.as_slice())?;
+    let (changes, dry_run, verb): (Vec<_>, _, _) = match &args.action {
+        Action::List { keys, all } => return list(&mut nodes, keys, *all, args.common.json),
+        Action::Set { settings, dry_run } => {
+            let changes = settings.iter().map(|text| setting(&text.0).map(|(key, value)| (key, Some(value))));
+            (changes.collect::<Result<_, _>>()?, dry_run, dry_run.words("set", "would set"))
+        }
+        Action::Reset { keys, dry_run } => {
+            (keys.iter().map(|key| (key.as_str(), None)).collect(), dry_run, dry_run.words("reset", "would reset"))
+        }
+    };
+    // Only a broker itself changes its own settings. The empty name stands for all brokers.
+    let (client, name) = match args.broker {
+        Some(id) => (nodes[0].client()?, id.to_string()),
+        None => (&mut Client::connect(&args.common.bootstrap_server, args.common.options(TIMEOUT)?)?, String::new()),
+    };
+    let asked = changes.iter().map(|(key, value)| (*key, value.as_deref()));
+    if let Some(refused) = change_settings(client, Kind::Broker.resource(), &name, asked, dry_run.mode())? {
+        return Err(error_reason(refused.error_code, refused.error_message.as_deref()));
+    }
+    // The values are not repeated: they may be passwords.
+    let keys: Vec<&str> = changes.iter().map(|(key, _)| *key).collect();
+    if args.common.json {
+        return Ok(format!("{}\n", json!({ "broker": args.broker, "keys": keys })));
+    }
+    let whom = args.broker.map_or_else(|| "all brokers".to_owned(), |id| format!("broker {id}"));
+    Ok(lines(keys.iter().map(|key| format!("{verb} {key} for {whom}"))))
+}
+
+/// Names the brokers that cannot be asked on standard error, and fails only if none can.
+fn list(nodes: &mut [NodeClient], keys: &[String], all: bool, as_json: bool) -> Result<String, String> {
+    let (mut objects, mut rows, mut problems) = (Vec::new(), Vec::new(), Vec::new());
+    for node in &mut *nodes {
+        let (id, name) = (node.id, node.id.to_string());
+        let found = match node.client().and_then(|client| settings(client, Kind::Broker, &name)) {
+            Ok(found) => found,
+            Err(why) => {
+                problems.push(format!("broker {id}: {why}"));
+                continue;
+            }
+        };
+        if let Some(key) = keys.iter().find(|key| found.iter().all(|known| known.name.as_str() != *key)) {
+            return Err(not_found("setting", key));
+        }
+        for one in found {
+            let is_changed =
+                [name.as_str(), ""].iter().any(|name| is_set_on_entity(Kind::Broker, name, one.config_source));
+            if all || keys.iter().any(|key| key == one.name.as_str()) || keys.is_empty() && is_changed {
+                let source = SOURCES.iter().find(|(source, _)| source.wire() == one.config_source);
+                let (key, value, source) =
+                    (one.name.as_str(), one.value.as_deref(), source.map_or("default", |known| known.1));
+                objects.push(json!({ "broker": id, "key": key, "value": value, "source": source,
+                    "sensitive": one.is_sensitive, "read_only": one.read_only }));
+                let value = value.unwrap_or(if one.is_sensitive { "(hidden)" } else { "-" });
+                rows.push([&name, key, source, value].map(str::to_owned).to_vec());
+            }
+        }
+    }
+    if problems.len() == nodes.len() {
+        return Err(problems.join("; "));
+    }
+    problems.iter().for_each(|problem| super::print_error(problem));
+    Ok(if as_json {
+        format!("{}\n", Value::from(objects))
+    } else {
+        table(&["Broker", "Setting", "Source", "Value"], 0..0, &rows)
+    })
+}
