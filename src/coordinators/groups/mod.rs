@@ -50,6 +50,7 @@ pub use crate::coordinator::{Client, Now, Record, Token};
 pub use coordinator::Coordinator;
 pub use group_metrics::{CommittedOffsets, GroupSurvey};
 pub use long_steps::LONG_STEP_ELEMENTS;
+pub use offset_expiration::DeletedTopics;
 pub use transactional_offsets::Ended;
 
 use crate::coordinator::ListPart;
@@ -170,7 +171,7 @@ pub enum Event {
     TopicsChanged,
     /// Topics were deleted, given by name and id: their offsets are deleted, too. A separate [`Event::TopicsChanged`]
     /// is sent as well.
-    TopicsDeleted(Vec<(Arc<str>, TopicId)>),
+    TopicsDeleted(DeletedTopics),
     /// The settings of single groups changed. The event has the settings of all groups that have any. Members learn the
     /// new settings from their next heartbeat response.
     Configured(Arc<config::GroupConfigs>),

@@ -16,13 +16,30 @@ use std::sync::Arc;
 /// Maximum number of tombstones in one step. Other requests run in between.
 const TOMBSTONES_MAX: usize = 4000;
 
+/// The names and ids of deleted topics. All coordinators of a shard share one index of them: building one for each would hold
+/// the core for milliseconds.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DeletedTopics {
+    by_name: Arc<BTreeMap<Arc<str>, Vec<TopicId>>>,
+    ids: Arc<BTreeSet<TopicId>>,
+}
+
+impl From<Vec<(Arc<str>, TopicId)>> for DeletedTopics {
+    fn from(deleted: Vec<(Arc<str>, TopicId)>) -> Self {
+        let ids = Arc::new(deleted.iter().map(|(_, id)| *id).collect());
+        let mut by_name = BTreeMap::<_, Vec<_>>::new();
+        deleted.into_iter().for_each(|(name, id)| by_name.entry(name).or_default().push(id));
+        Self { by_name: Arc::new(by_name), ids }
+    }
+}
+
 /// The items that a sweep removes.
 #[derive(Debug)]
 enum Sweep {
     /// Expired offsets, and groups that are empty without them.
     Expired,
     /// Offsets of these topics, by name and id.
-    Topics(BTreeMap<Arc<str>, Vec<TopicId>>),
+    Topics(DeletedTopics),
 }
 
 /// The sweeps in progress, and the next ones.
@@ -73,13 +90,9 @@ impl Coordinator {
         now: Now,
         topics: &dyn Topics,
         effects: &mut Effects,
-        deleted: Vec<(Arc<str>, TopicId)>,
+        deleted: DeletedTopics,
     ) {
-        let mut by_name: BTreeMap<Arc<str>, Vec<TopicId>> = BTreeMap::new();
-        for (name, id) in deleted {
-            by_name.entry(name).or_default().push(id);
-        }
-        self.expiration.sweeps.push_back(Sweep::Topics(by_name));
+        self.expiration.sweeps.push_back(Sweep::Topics(deleted));
         if !self.expiration.resume.is_set() {
             self.sweep(now, topics, effects);
         }
@@ -136,12 +149,14 @@ fn sweep_group(cx: &mut Context<'_>, id: &str, slot: &mut Slot, sweep: &Sweep, b
     let Slot { group, offsets } = slot;
     let (now_ms, retention_ms) = (cx.now.wall_ms, cx.config.offsets_retention_ms);
     if let (Group::Share(group), Sweep::Topics(deleted)) = (&mut *group, sweep) {
-        let ids: BTreeSet<&TopicId> = deleted.values().flatten().collect();
-        *budget = budget.saturating_sub(group.remove_progress(cx, |topic| ids.contains(&topic)));
+        *budget = budget.saturating_sub(group.remove_progress(cx, |topic| deleted.ids.contains(&topic)));
     }
     match sweep {
         Sweep::Topics(deleted) => offsets.remove_if(id, cx.effects, budget, |topic, value| {
-            deleted.get(topic).is_some_and(|ids| value.topic_id == TopicId::default() || ids.contains(&value.topic_id))
+            deleted
+                .by_name
+                .get(topic)
+                .is_some_and(|ids| value.topic_id == TopicId::default() || ids.contains(&value.topic_id))
         }),
         Sweep::Expired => {
             let from_ms = match &*group {

@@ -119,7 +119,7 @@ impl Kind for GroupKind {
         }
         if let Some(deleted) = self.view.borrow_mut().follow(Arc::clone(image)) {
             events.push(Event::TopicsChanged);
-            events.extend((!deleted.is_empty()).then_some(Event::TopicsDeleted(deleted)));
+            events.extend((!deleted.is_empty()).then(|| Event::TopicsDeleted(deleted.into())));
         }
         (!events.is_empty()).then_some(events)
     }

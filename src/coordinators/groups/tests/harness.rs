@@ -200,7 +200,7 @@ impl World {
     }
 
     pub(super) fn deleted(&mut self, topic: &str, id: TopicId) {
-        self.event(Event::TopicsDeleted(vec![(Arc::from(topic), id)]));
+        self.event(Event::TopicsDeleted(vec![(Arc::from(topic), id)].into()));
     }
 
     pub(super) fn ask(&mut self, version: i16, request: Request) -> Token {

@@ -91,7 +91,7 @@ fn the_state_of_share_partitions_is_deleted_with_its_topic_or_its_group() {
         ProgressRequest::Reset(ids.map(|topic| (PartitionId { topic, index: PartitionIndex(0) }, 5)).to_vec()),
     );
     bed.topics.remove("t");
-    bed.step(Event::TopicsDeleted(vec![("t".into(), ids[0])]));
+    bed.step(Event::TopicsDeleted(vec![("t".into(), ids[0])].into()));
     bed.ask(0, Request::ChangeShareTopics { group: GROUP.into(), add: Vec::new(), remove: vec![ids[1]] });
     bed.reload(true);
     assert_eq!(progress(&mut bed, ProgressRequest::List), [ids[2]]);

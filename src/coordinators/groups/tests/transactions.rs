@@ -221,7 +221,7 @@ impl TestBed {
 
     fn delete_topic(&mut self, topic: &str) {
         let id = SomeTopics.id_of(topic).expect("a topic");
-        self.event(Event::TopicsDeleted(vec![(Arc::from(topic), id)]));
+        self.event(Event::TopicsDeleted(vec![(Arc::from(topic), id)].into()));
     }
 
     /// Advances the clock. Partitions with pending offsets must not expire.
