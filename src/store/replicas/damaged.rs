@@ -105,10 +105,10 @@ impl<R: Runtime> Replicas<R> {
     ) -> Result<(), ReadError> {
         let (id, dir, name) = (partition.id, self.files.dir(partition), partition.dir_name());
         let is_leftover = self.damage.has_leftovers(id);
-        if is_leftover {
-            self.directories.check_space_to_keep(&dir).await?;
-        } else {
+        if !is_leftover {
             self.directories.make_room_for_damaged(&dir, is_in_sync).await?;
+        } else if let Some(bytes) = self.directories.bytes_in(&dir).await {
+            self.directories.check_space_to_keep(&dir, bytes).await?;
         }
         let not_journaled = |code| ReadError::new(code, "the new start of the log could not be journaled");
         let invalidated = self.commits.journal_deletion(id).await.map_err(not_journaled)?;

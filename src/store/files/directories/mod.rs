@@ -160,13 +160,14 @@ impl<R: Runtime> Directories<R> {
         self.log_strays(entries).await;
     }
 
-    /// Fails unless there is space for the files in `dir` beside the log that takes their place. Returns false if there are none.
-    pub(crate) async fn check_space_to_keep(&self, dir: &PartitionPath) -> Result<bool, ReadError> {
+    /// Returns the total size of the files in `dir`; `None` if there are none.
+    pub(crate) async fn bytes_in(&self, dir: &PartitionPath) -> Option<u64> {
         let files = self.files.list(dir).await.unwrap_or_default();
-        if files.is_empty() {
-            return Ok(false);
-        }
-        let bytes: u64 = files.iter().map(|file| file.len).sum();
+        (!files.is_empty()).then(|| files.iter().map(|file| file.len).sum())
+    }
+
+    /// Fails unless there is space to keep the `bytes` in `dir` beside the log that takes their place.
+    pub(crate) async fn check_space_to_keep(&self, dir: &PartitionPath, bytes: u64) -> Result<(), ReadError> {
         let free = self.rt.free_bytes(&self.options.data_dir).await.map_err(read_failed)?;
         // A part stays free: on a full disk, all partitions would refuse writes.
         if free / 5 * 4 < bytes {
@@ -174,7 +175,7 @@ impl<R: Runtime> Directories<R> {
             let message = format!("{why} in {}: free some space, or move them elsewhere", dir.display());
             return Err(ReadError::new(ErrorCode::KafkaStorageError, message));
         }
-        Ok(true)
+        Ok(())
     }
 
     /// Fails unless there is space for the corrupt files in `dir` beside the log that takes their place. Removes older
@@ -184,9 +185,8 @@ impl<R: Runtime> Directories<R> {
         dir: &PartitionPath,
         is_in_sync: impl Fn(&str, i32) -> bool,
     ) -> Result<(), ReadError> {
-        if !self.check_space_to_keep(dir).await? {
-            return Ok(());
-        }
+        let Some(bytes) = self.bytes_in(dir).await else { return Ok(()) };
+        self.check_space_to_keep(dir, bytes).await?;
         let data_dir = &self.options.data_dir;
         let entries = self.rt.list_dir(data_dir).await.map_err(read_failed)?;
         let kept: Vec<(&str, (&str, i32))> =
