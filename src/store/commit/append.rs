@@ -2,9 +2,9 @@
 
 use crate::commit::Committer;
 use crate::commit::offers::refusal_after_retraction;
+use crate::partition::Partition;
 use crate::partition::pending_appends::{AnswerSender, Payload, QueuedAppend};
 use crate::partition::tail::OWNED_BYTES_MIN;
-use crate::partition::{Partition, mirrored};
 use crate::types::{Acks, AppendError, Role, not_leader};
 use coreline_io::Runtime;
 use std::rc::Rc;
@@ -32,9 +32,9 @@ impl<R: Runtime> Committer<R> {
                     return Err(error);
                 }
                 let done = match payload {
-                    Payload::Mirrored(batches) => mirrored::append(log, &spec, *batches, origin.now_ms)?,
+                    Payload::Mirrored(batches) => log.append_mirrored(&spec, *batches, origin.now_ms)?,
                     // A coordinator may have added the partition to a transaction, which cannot have records here.
-                    Payload::Marker(_) if spec.config.is_mirrored => mirrored::skip_marker(log),
+                    Payload::Marker(_) if spec.config.is_mirrored => log.skip_marker(),
                     // The handler has seen a promotion that this shard has not applied yet. The client tries again.
                     Payload::Batch(..) if spec.config.is_mirrored => return Err(not_leader()),
                     Payload::Batch(accepted, txn) => log.append(&spec, accepted, &origin, txn)?,

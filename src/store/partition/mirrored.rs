@@ -8,34 +8,40 @@ use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::Offset;
 use coreline_formats::log::batch::RecordBatchHeader;
 
-/// Adds batches of another cluster, with their offsets. Their producers were checked there.
-pub(crate) fn append(
-    log: &mut Log,
-    spec: &PartitionSpec,
-    mirrored: MirroredBatches,
-    now_ms: i64,
-) -> Result<Done, AppendError> {
-    let MirroredBatches { after, batches } = mirrored;
-    let is_current = |(header, _): &(RecordBatchHeader, Bytes)| header.partition_leader_epoch == spec.leader_epoch;
-    if !spec.config.is_mirrored || !batches.iter().all(is_current) {
-        return Err(AppendError::new(ErrorCode::FencedLeaderEpoch, "the batches were fetched in another leader epoch"));
+impl Log {
+    /// Adds batches of another cluster, with their offsets. Their producers were checked there.
+    pub(crate) fn append_mirrored(
+        &mut self,
+        spec: &PartitionSpec,
+        mirrored: MirroredBatches,
+        now_ms: i64,
+    ) -> Result<Done, AppendError> {
+        let MirroredBatches { after, batches } = mirrored;
+        let is_current = |(header, _): &(RecordBatchHeader, Bytes)| header.partition_leader_epoch == spec.leader_epoch;
+        if !spec.config.is_mirrored || !batches.iter().all(is_current) {
+            return Err(AppendError::new(
+                ErrorCode::FencedLeaderEpoch,
+                "the batches were fetched in another leader epoch",
+            ));
+        }
+        if after.0 != self.log_end {
+            let message = format!("the batches follow offset {after}, but the log ends at {}", self.log_end);
+            return Err(AppendError::new(ErrorCode::OffsetOutOfRange, message));
+        }
+        let mut bytes = 0;
+        for (header, batch) in batches {
+            bytes += batch.len();
+            self.add_batch(&spec.config, &header, batch, now_ms);
+        }
+        let appended =
+            Appended { base_offset: after, log_append_time_ms: -1, log_start_offset: Offset(self.log_start) };
+        Ok(Done { appended, end: self.log_end, added: Some(bytes) })
     }
-    if after.0 != log.log_end {
-        let message = format!("the batches follow offset {after}, but the log ends at {}", log.log_end);
-        return Err(AppendError::new(ErrorCode::OffsetOutOfRange, message));
-    }
-    let mut bytes = 0;
-    for (header, batch) in batches {
-        bytes += batch.len();
-        log.add_batch(&spec.config, &header, batch, now_ms);
-    }
-    let appended = Appended { base_offset: after, log_append_time_ms: -1, log_start_offset: Offset(log.log_start) };
-    Ok(Done { appended, end: log.log_end, added: Some(bytes) })
-}
 
-/// Acknowledges a marker without appending it, because it would take an offset that belongs to the source of a mirror.
-pub(crate) fn skip_marker(log: &Log) -> Done {
-    let (base_offset, log_start_offset) = (Offset(log.high_watermark), Offset(log.log_start));
-    let appended = Appended { base_offset, log_append_time_ms: -1, log_start_offset };
-    Done { appended, end: log.high_watermark, added: None }
+    /// Acknowledges a marker without appending it, because it would take an offset that belongs to the source of a mirror.
+    pub(crate) fn skip_marker(&self) -> Done {
+        let (base_offset, log_start_offset) = (Offset(self.high_watermark), Offset(self.log_start));
+        let appended = Appended { base_offset, log_append_time_ms: -1, log_start_offset };
+        Done { appended, end: self.high_watermark, added: None }
+    }
 }

@@ -23,7 +23,7 @@ mod files;
 mod flushing;
 pub(super) mod index_builder;
 pub(super) mod map;
-pub(super) mod mirrored;
+mod mirrored;
 mod only_if_empty;
 mod packed;
 pub(super) mod pending_appends;
