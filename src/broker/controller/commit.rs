@@ -338,7 +338,7 @@ impl<R: Runtime> Committer<R> {
     }
 
     /// Makes room on the disk, so that a full one is noticed before anything is proposed.
-    pub(super) async fn reserve(&self, bytes: usize, vital: bool) -> Result<(), NotDone> {
+    async fn reserve(&self, bytes: usize, vital: bool) -> Result<(), NotDone> {
         match self.node.replica().writer.reserve(bytes, vital).await {
             Ok(()) => Ok(()),
             Err(error) if error.kind == IoErrorKind::StorageFull => {

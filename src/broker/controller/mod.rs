@@ -152,21 +152,7 @@ impl<R: Runtime> Controller<R> {
         &self.broker
     }
 
-    /// Returns the contents of `meta.properties`. The controller must have started.
-    pub(crate) fn properties(&self) -> coreline_cluster::controller::meta_properties::MetaProperties {
-        self.node.directory.properties()
-    }
-
-    /// Names the log directories that are online.
-    pub(crate) fn use_log_dirs(&self, dirs: Vec<std::path::PathBuf>) {
-        self.broker.use_log_dirs(dirs);
-    }
-
-    /// Records durably whether the node has replicas in other directories.
-    pub(crate) async fn note_several_dirs(&self, is_one_of_several: bool) -> coreline_io::IoResult<()> {
-        self.node.directory.note_several_dirs(is_one_of_several).await
-    }
-
+    /// Returns the metadata directory.
     pub(crate) fn directory(&self) -> &DataDirectory<R> {
         &self.node.directory
     }

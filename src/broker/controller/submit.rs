@@ -140,7 +140,7 @@ impl<R: Runtime> Submitter<R> {
     }
 
     /// Waits until the log tells what became of a command without an answer.
-    pub(super) async fn judge(&self, verdict: OneshotReceiver<Verdict>, why: &str) -> Done {
+    async fn judge(&self, verdict: OneshotReceiver<Verdict>, why: &str) -> Done {
         let verdict = self.node.within(VERDICT_WITHIN, verdict).await.flatten();
         conclude(verdict.unwrap_or(Verdict::Unknown), why)
     }

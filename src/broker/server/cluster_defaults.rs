@@ -66,7 +66,7 @@ pub(super) async fn adopt<R: Runtime>(
     handle: &ControllerHandle,
 ) -> Result<(), ServerError> {
     let (config, me) = (&node.config, BrokerId(node.config.node_id));
-    if config.quorum.is_alone() || controller.properties().broker_epoch.is_some() {
+    if config.quorum.is_alone() || controller.directory().properties().broker_epoch.is_some() {
         return Ok(());
     }
     let (path, mut told) = (config.data_dir.join(FILE), String::new());

@@ -19,9 +19,9 @@ pub(super) async fn probe<R: Runtime>(
     node: &Node,
     controller: &Controller<R>,
 ) -> Result<Option<Arc<Disks>>, ServerError> {
-    let found = disks::probe(rt, &node.config, &controller.properties(), node.fatal.clone()).await?;
+    let found = disks::probe(rt, &node.config, &controller.directory().properties(), node.fatal.clone()).await?;
     if let Some(found) = &found {
-        controller.use_log_dirs(found.online().map(|(_, dir)| dir.path.clone()).collect());
+        controller.broker().use_log_dirs(found.online().map(|(_, dir)| dir.path.clone()).collect());
     }
     Ok(found)
 }
@@ -39,7 +39,7 @@ pub(super) async fn locate<R: Runtime>(
     disks::locate(&ctx.runtime, &found, (image, me), (&drain_options(ctx, node), &spec), shards_change).await?;
     // A node that is back to one directory can be downgraded again.
     let has_several = config.other_dirs().next().is_some() || found.dirs[1..].iter().any(|dir| dir.replicas() > 0);
-    controller.note_several_dirs(has_several).await.map_err(|error| {
+    controller.directory().note_several_dirs(has_several).await.map_err(|error| {
         ServerError::new(
             ExitReason::DataDirectory,
             format!("failed to record that the node has several disks: {error}"),
