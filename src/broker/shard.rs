@@ -150,7 +150,7 @@ impl<R: Runtime> Shard<R> {
     pub async fn log_sizes(&self, ids: Vec<PartitionId>) -> Vec<(PartitionId, u64, Option<u64>)> {
         let mut sizes = Vec::with_capacity(ids.len());
         for id in ids {
-            if let Ok(size) = self.store.log_size(id).await {
+            if let Ok(size) = self.store.log(id).size().await {
                 sizes.push((id, size, self.store.known_manifest(id).map(|manifest| manifest.bytes())));
             }
             // Most partitions are loaded, so that nothing waits.

@@ -78,7 +78,7 @@ impl CleanerQueue {
         self.paused.replace(id)
     }
 
-    /// See [`crate::LogStore::hold_for_backup`].
+    /// See [`crate::PartitionLog::defer_compaction`].
     pub(crate) fn defer(&self, id: PartitionId) -> Rc<()> {
         let mut deferred = self.deferred.borrow_mut();
         let token = deferred.get(&id).and_then(Weak::upgrade).unwrap_or_default();

@@ -10,7 +10,7 @@
 //!
 //! The journal entry must be durable before the other shard writes its first batch. Otherwise, if the partition came
 //! back later, old frames of this journal could be replayed over newer records. Only the metadata decides who owns the
-//! partition: until it names the other shard, this shard can [take the partition back](crate::LogStore::take_back).
+//! partition: until it names the other shard, this shard can [take the partition back](crate::PartitionLog::take_back).
 //! After a crash at any point, all acknowledged records are in the segments, or in the journal of the shard that the
 //! metadata names.
 //!

@@ -34,7 +34,7 @@
 //! | 8 | `compaction` | `Compactor` | compaction by key |
 //! | 8 | `replicas` | `Replicas` | what leaders and followers do with their logs |
 //! | 8 | `hand_over`, `shutdown` | `HandOver`, `Shutdown` | moves a partition to another shard or disk; closes the store |
-//! | 9 | `api` | [`LogStore`] | the public methods |
+//! | 9 | `api` | [`LogStore`], [`PartitionLog`] | the public methods: of the whole store, and of one partition |
 //!
 //! `src/docs/durability.md` describes what an acknowledgement promises and the order of writes that this relies on.
 
@@ -115,6 +115,9 @@ use crate::segments::SegmentWriter;
 use crate::shutdown::Shutdown;
 use crate::truncation::Truncation;
 
+pub use api::alarm::{Alarm, Patience, Trouble};
+pub use api::append::{Append, Committed};
+pub use api::log::{PartitionLog, Routed, Routes};
 pub use api::metrics::{LogFacts, LogsById, Survey};
 pub use api::relocation::{FlushedSegment, FlushedSegments};
 use coreline_io::Runtime;
@@ -123,7 +126,7 @@ pub use partition::carried_state::Handed;
 pub use partition::tail::OWNED_BYTES_MIN;
 pub use recovery::older_version::remove_outdated_notes;
 pub use recovery::power_loss::{may_lack_unsynced, note_start_of_machine};
-pub use replicas::{Diverged, RemovedTombstones, Rewinder};
+pub use replicas::Diverged;
 pub use shared::checkpoint_numbers::CheckpointNumbers;
 pub use shared::late_deletions::LateDeletions;
 pub use shared::shared_cleaner::SharedCleaner;

@@ -355,7 +355,7 @@ pub enum LeadingGap {
 pub enum Offer {
     /// Followers can fetch more.
     Extended {
-        /// The new batches are those of a [light client](crate::LogStore::favour).
+        /// The new batches are those of a [light client](crate::PartitionLog::favour).
         is_light: bool,
     },
     /// An append was rejected, because offered batches were removed in this leader epoch. The log needs a new epoch.

@@ -51,7 +51,7 @@ pub async fn apply_image<R: Runtime>(
         let may_have_moved = new.partition(id).is_some_and(PartitionImage::is_between_cores);
         // The files belong to the other core then.
         if !(may_have_moved && store.is_handed_over(id).await) {
-            store.moves_away(id);
+            store.log(id).moves_away();
             left.push((topic, id));
         }
     }
@@ -255,7 +255,7 @@ mod tests {
     use coreline_formats::log::batch::BatchBuilder;
     use coreline_formats::log::partition_state::segment_list::{self, SegmentList};
     use coreline_io::sim::{CrashKind, SimNode, SimOptions, SimWorld};
-    use coreline_store::{Acks, AppendOrigin, LogStore, StoreOptions, TxnAppend};
+    use coreline_store::{Acks, Append, AppendOrigin, LogStore, StoreOptions, TxnAppend};
     use std::path::Path;
     use std::rc::Rc;
     use uuid::Uuid;
@@ -360,7 +360,7 @@ mod tests {
             apply_image(&runtime, &store, &config, ShardId(0), &ClusterImage::default(), &before).await;
             store.complete_assignments(|_| false).await.expect("nothing to write");
             apply_image(&runtime, &store, &config, ShardId(0), &before, &after).await;
-            assert_eq!(store.committed_end(id).await, Ok((Offset(0), LeaderEpoch(-1))));
+            assert_eq!(store.log(id).committed_end().await, Ok((Offset(0), LeaderEpoch(-1))));
         });
     }
 
@@ -395,19 +395,17 @@ mod tests {
             let mut batch = BatchBuilder::default();
             batch.push(0, None, Some(b"v"));
             let batch = BytesMut::from(&batch.build(Offset(0), LeaderEpoch(-1))[..]);
-            store
-                .append_timed(id, batch, AppendOrigin { acks: Acks::Local, now_ms: 0 }, TxnAppend::default())
-                .await
-                .expect("acked");
+            let origin = AppendOrigin { acks: Acks::Local, now_ms: 0 };
+            store.log(id).append(Append::batch(batch, origin, TxnAppend::default())).await.expect("acked");
         });
         node.crash_by(CrashKind::Kill);
         node.restart();
         world.block_on(async {
             let (lost, back) = (image(6, there, 0), image(7, here, 1));
             let store = open(&lost).await;
-            assert!(store.has(id), "its record is kept");
+            assert!(store.log(id).is_here(), "its record is kept");
             apply_image(&node.runtime(), &store, &config, ShardId(0), &lost, &back).await;
-            assert!(!store.has(id));
+            assert!(!store.log(id).is_here());
         });
     }
 

@@ -65,7 +65,7 @@ impl<R: Runtime, K: Kind> Coordinators<R, K> {
                     tracing::debug!("a load ended, because the partition has left this core: {error}")
                 }
                 // The store lets go of a partition before its coordinator is closed, and keeps it if the move fails.
-                Err(_) if !self.shard.store.has(hosted.id) => runtime.sleep(RETRY).await,
+                Err(_) if !self.shard.store.log(hosted.id).is_here() => runtime.sleep(RETRY).await,
                 Err(error) => {
                     tracing::error!(
                         index = hosted.id.index.0,

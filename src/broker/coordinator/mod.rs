@@ -6,7 +6,7 @@
 //!                                                     submit: step(now, event)
 //!                                                        │ records            │ responses, orders
 //!                                               gathered in a batch      wait for the records before them
-//!                                               LogStore::append ─ committed ─┘
+//!                                               PartitionLog::append ─ committed ─┘
 //!                  ┌─ handler on this shard ◀─────────────────┤
 //!                  └─ on another shard: message Reply ◀───────┘
 //! ```
@@ -64,7 +64,7 @@ use coreline_formats::ids::PartitionId;
 use coreline_io::sync::{Notify, OneshotSender, Semaphore};
 use coreline_io::{Runtime, TaskGroup};
 use coreline_shards::ShardId;
-use coreline_store::{Acks, AppendError, AppendOrigin, CommitTimes, TxnAppend};
+use coreline_store::{Acks, Append, AppendError, AppendOrigin, CommitTimes, TxnAppend};
 use futures_util::future::{Either, select};
 use hosted::{Hosted, Output, Refused, StepResult, Stepped};
 use kind::Kind;
@@ -427,18 +427,18 @@ impl<R: Runtime, K: Kind> Coordinators<R, K> {
         let mut appends = Vec::new();
         loop {
             let writes = hosted.next_batches();
-            let (before, count) = (store.appended_end(hosted.id), writes.len());
+            let (before, count) = (store.log(hosted.id).appended_end(), writes.len());
             for write in writes {
                 let guard = write.transaction.and_then(|transaction| transaction.guard);
                 let txn = TxnAppend { guard, by_coordinator: true };
                 let appended = self.shard.runtime.now();
-                store.favour(hosted.id, appended);
-                let append = store.append_timed(hosted.id, write.records, origin, txn);
+                store.log(hosted.id).favour(appended);
+                let append = store.log(hosted.id).append(Append::batch(write.records, origin, txn).until_offline());
                 appends.push(async move {
                     append.await.map(|(_, times)| CommitTimes { entered: times.entered.max(appended), ..times })
                 });
             }
-            let accepted = before.is_some() && store.appended_end(hosted.id) > before;
+            let accepted = before.is_some() && store.log(hosted.id).appended_end() > before;
             if count != 1 || !accepted || !self.join_outputs(hosted) {
                 return appends;
             }

@@ -261,7 +261,7 @@ pub(crate) async fn carry_out<R: Runtime>(
                 // Meanwhile the metadata have given it to another core.
                 store.move_is_over(partition);
             } else {
-                store.take_back(partition);
+                store.log(partition).take_back();
             }
             apply_topic_config(shard, partition);
             // This load uses the state that would have moved along. If the load fails, the next request loads without
@@ -272,9 +272,11 @@ pub(crate) async fn carry_out<R: Runtime>(
         MoveStep::TakeOver(partition) => drop(store.load_end_offsets(partition).await),
         MoveStep::Open(partition) => {
             store.move_is_over(partition);
-            if !store.has(partition) && shard.image().partition(partition).is_some_and(|found| shard.owns(found)) {
+            if !store.log(partition).is_here()
+                && shard.image().partition(partition).is_some_and(|found| shard.owns(found))
+            {
                 // A node that stops publishes no more metadata, so requests still come here.
-                store.moves_away(partition);
+                store.log(partition).moves_away();
             }
             gate.open(partition);
         }
@@ -332,7 +334,7 @@ async fn wait_for_followers<R: Runtime>(shard: &Shard<R>, id: PartitionId) -> Re
 fn apply_topic_config<R: Runtime>(shard: &Shard<R>, id: PartitionId) {
     let image = shard.image();
     if let Some(topic) = image.topic_by_id(id.topic)
-        && shard.store.has(id)
+        && shard.store.log(id).is_here()
     {
         shard.store.reconfigure(id, Arc::new(topic_config(&shard.config, &image, topic).0));
     }

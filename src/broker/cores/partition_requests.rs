@@ -16,8 +16,8 @@ use coreline_monitoring::latency::Stage;
 use coreline_security::time_quota::TimeQuota;
 use coreline_shards::{ReplyTo, ShardId};
 use coreline_store::{
-    AppendError, AppendOrigin, CommitTimes, OffsetFound, OffsetQuery, ReadError, ReadRequest, ReadResult, TxnAppend,
-    TxnMarker, TxnProducer, TxnState, UntilCommitted,
+    Append, AppendError, AppendOrigin, CommitTimes, OffsetFound, OffsetQuery, ReadError, ReadRequest, ReadResult,
+    TxnAppend, TxnMarker, TxnProducer, TxnState, UntilCommitted,
 };
 use futures_util::future::{Either, join_all, ready, select};
 use futures_util::{FutureExt, StreamExt, stream};
@@ -58,7 +58,7 @@ pub(crate) fn append<R: Runtime>(
         store.prefetch(done, batches.as_slice().iter().map(|(id, ..)| *id));
         let (id, batch, guard) = batches.next().expect("they were counted");
         if is_light {
-            store.favour(id, arrived);
+            store.log(id).favour(arrived);
         }
         (id, batch, TxnAppend { guard, by_coordinator: false })
     });
@@ -67,7 +67,9 @@ pub(crate) fn append<R: Runtime>(
         within => {
             let begin = |(id, batch, txn)| match lease.is_in_doubt(id, arrived) {
                 true => Either::Left(ready(Err(AppendError::new(ErrorCode::NotLeaderOrFollower, IN_DOUBT)))),
-                false => Either::Right(store.append_counted(id, batch, origin, txn, until_committed.clone())),
+                false => Either::Right(
+                    store.log(id).append(Append::batch(batch, origin, txn).holding(until_committed.clone())),
+                ),
             };
             let appends: Vec<_> = appends.map(begin).collect();
             // In a box: otherwise each append without replicas would copy 3 KiB for it.
@@ -158,7 +160,7 @@ async fn deleted_by_all<R: Runtime>(
     until: Monotonic,
 ) -> Result<Offset, ReadError> {
     let too_long = shard.runtime.sleep(until.since(shard.runtime.now()));
-    match select(pin!(shard.store.deleted_by_all(id, start)), pin!(too_long)).await {
+    match select(pin!(shard.store.log(id).deleted_by_all(start)), pin!(too_long)).await {
         Either::Left((deleted, _)) => deleted.map(|()| start),
         Either::Right(_) => {
             let message =
@@ -209,12 +211,16 @@ async fn answer<R: Runtime>(shard: &Shard<R>, request: PartitionRequest) -> Part
             PartitionReply::EpochEnds(concurrently(many, lookups, find).await)
         }
         PartitionRequest::ListProducers(ids) => {
-            PartitionReply::Producers(concurrently(many, ids, |id| store.producers(id)).await)
+            PartitionReply::Producers(concurrently(many, ids, |id| store.log(id).producers()).await)
         }
         PartitionRequest::Compact(items) => {
             let mut states = Vec::with_capacity(items.len());
             for (id, begin) in items {
-                states.push(if begin { store.compact_now(id).await } else { store.compaction_state(id).await });
+                states.push(if begin {
+                    store.log(id).compact_now().await
+                } else {
+                    store.log(id).compaction_state().await
+                });
             }
             PartitionReply::CompactionStates(states)
         }
@@ -233,7 +239,7 @@ async fn answer<R: Runtime>(shard: &Shard<R>, request: PartitionRequest) -> Part
         PartitionRequest::FindTxnStates(items) => {
             let mut states = Vec::with_capacity(items.len());
             for (id, producer) in items {
-                states.push(store.txn_state(id, producer, now_ms).await);
+                states.push(store.log(id).txn_state(producer, now_ms).await);
             }
             PartitionReply::TxnStates(states)
         }

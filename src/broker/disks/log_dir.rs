@@ -3,39 +3,13 @@
 use super::space::DiskSpace;
 use coreline_cluster::disks::recognition::Presence;
 use coreline_io::Monotonic;
+pub use coreline_store::Trouble;
 use coreline_store::{LateDeletions, SharedCleaner, SharedDisk};
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
-
-/// What is wrong with a disk, from the most severe to the least.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Trouble {
-    /// It has failed, or is missing. It is not used again before a restart.
-    Offline,
-    /// A write has not finished for seconds.
-    Hung,
-    /// It refuses writes for lack of space.
-    Full,
-    /// Several writes were slow.
-    Slow,
-}
-
-impl Trouble {
-    /// Returns the state of a disk in a word, for metrics.
-    #[must_use]
-    pub const fn state(trouble: Option<Self>) -> &'static str {
-        match trouble {
-            None => "online",
-            Some(Self::Offline) => "offline",
-            Some(Self::Hung) => "hung",
-            Some(Self::Full) => "full",
-            Some(Self::Slow) => "slow",
-        }
-    }
-}
 
 /// Returns the absolute path of a directory, as in Kafka: clients do not know this process's working directory.
 #[must_use]

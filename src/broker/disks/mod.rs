@@ -9,13 +9,12 @@
 //! | `placements` | the durable record of each replica's disk |
 //! | `node_disks` | all disks of the node, and the moves that are requested |
 //! | `create`, `probe`, `locate` | startup: creates and recognizes the directories, and finds the replicas in them |
-//! | `stores` | the stores of one shard: routes each call to the store of its partition |
-//! | `shard_disks`, `alarm` | the routes of a shard with several disks; ends waits for a disk that has failed or hangs |
+//! | `stores` | the stores of one shard: hands out the log of each partition, and calls all stores |
+//! | `shard_disks` | the routes of a shard with several disks, and the alarms that end waits for a disk that has failed or hangs |
 //! | `placing` | gives new replicas a disk |
 //! | `watch`, `space` | notices failed, hung, slow and full disks |
 //! | `moves`, `copy`, `move_progress` | moves replicas between disks, and reports whether that advances |
 
-mod alarm;
 mod copy;
 mod create;
 mod locate;

@@ -11,9 +11,7 @@
 //!
 //! If a step before 4 fails, the source goes on with the partition, and the queued appends get a retriable error.
 
-use super::alarm::Patience;
 use super::copy::{Copier, FutureReplica, Pace, remove_directory, set_stray_aside};
-use super::log_dir::Trouble;
 use super::move_progress::{MoveProgress, Obstacle};
 use super::node_disks::{Busy, Move};
 use super::shard_disks::{ShardDisks, Switch};
@@ -22,7 +20,7 @@ use coreline_cluster::disks::placement_file::Placement;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::PartitionId;
 use coreline_io::{IoError, IoErrorKind, IoResult, Runtime, TaskGroup};
-use coreline_store::{Departed, LogStore, PartitionSpec, ReadError, StoreError};
+use coreline_store::{Departed, LogStore, PartitionSpec, Patience, ReadError, StoreError, Trouble};
 use std::cell::Cell;
 use std::pin::pin;
 use std::rc::Rc;
@@ -195,7 +193,7 @@ impl<R: Runtime> Attempt<'_, R> {
 
     async fn run(&self) -> Result<(), Stop> {
         let (rt, disks) = (&self.shard.rt, &self.shard.disks);
-        let size = self.on(self.from, self.source.log_size(self.id)).await??;
+        let size = self.on(self.from, self.source.log(self.id).size()).await??;
         let free = disks.dir(self.to.disk).space().unwrap_or_default().free_bytes;
         // A part stays free: on a full disk, all partitions would refuse writes.
         if size > free / 10 * 9 {
@@ -223,8 +221,8 @@ impl<R: Runtime> Attempt<'_, R> {
             } else {
                 self.shard.progress().pass_begins(missing_bytes);
             }
-            let ends = self.source.end_offsets(self.id).unwrap_or_default();
-            let bytes = self.source.bytes_from(self.id, ends.log_start);
+            let ends = self.source.log(self.id).local_end_offsets().unwrap_or_default();
+            let bytes = self.source.log(self.id).bytes_from(ends.log_start);
             self.size.set((bytes, ends.log_end.0 - ends.log_start.0));
             self.note_progress();
             self.on_both(copier.catch_up(&flushed, self)).await?.map_err(|error| self.stop(&error))?;
@@ -233,7 +231,7 @@ impl<R: Runtime> Attempt<'_, R> {
 
     /// Returns true if a switch would probably be quick. Unlike the switch itself, this test delays nobody.
     async fn is_ready(&self) -> bool {
-        let ends = || self.source.end_offsets(self.id).unwrap_or_default();
+        let ends = || self.source.log(self.id).local_end_offsets().unwrap_or_default();
         let end = ends().log_end;
         self.soon(|| self.source.may_depart(self.id) || ends().high_watermark >= end).await
             && self.hung_disk().is_none()
@@ -254,7 +252,7 @@ impl<R: Runtime> Attempt<'_, R> {
 
     /// Step 2. Returns true if the source may give up the partition; it must do that before anything else waits.
     async fn hold_appends(&self) -> bool {
-        let spec = self.source.spec(self.id).filter(|_| self.source.has(self.id) && self.is_wanted());
+        let spec = self.source.spec(self.id).filter(|_| self.source.log(self.id).is_here() && self.is_wanted());
         let Some(spec) = spec.filter(|_| self.destination.spec(self.id).is_none()) else { return false };
         let _busy = self.reserve_names(&spec);
         self.destination.hold_arrival(spec);

@@ -4,13 +4,12 @@
 //! assigned ─▶ parked ─▶ a disk is chosen ─▶ the shard has a store on it ─▶ the placement is durable ─▶ routed
 //! ```
 
-use super::alarm::Patience;
 use super::shard_disks::{Parked, ShardDisks};
 use super::space::within;
 use coreline_cluster::disks::placement_file::Placement;
 use coreline_formats::ids::PartitionId;
 use coreline_io::{Runtime, TaskGroup};
-use coreline_store::{PartitionSpec, StoreError};
+use coreline_store::{PartitionSpec, Patience, StoreError};
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
 use std::rc::Rc;

@@ -3,8 +3,6 @@
 //! A partition is *routed* to a store, or *parked*: it has no disk yet, or its disk was offline at startup, or the shard has
 //! not opened a store on that disk yet. One whose disk fails later stays routed to the dead store.
 
-use super::alarm::{Alarm, Patience};
-use super::log_dir::Trouble;
 use super::move_progress::MoveProgress;
 use super::node_disks::{Disks, Name};
 use crate::fatal::ExitReason;
@@ -15,7 +13,10 @@ use coreline_formats::ids::PartitionId;
 use coreline_io::sync::{Notify, Semaphore};
 use coreline_io::{Runtime, TaskGroup};
 use coreline_jobs::Jobs;
-use coreline_store::{CleanerOptions, LogStore, PartitionSpec, ReadError, StoreError, StoreOptions};
+use coreline_store::{
+    Alarm, CleanerOptions, LogStore, PartitionSpec, Patience, ReadError, Routed, Routes, StoreError, StoreOptions,
+    Trouble,
+};
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeSet;
 use std::pin::pin;
@@ -260,19 +261,9 @@ impl<R: Runtime> ShardDisks<R> {
         self.rerouted.take()
     }
 
-    /// Returns the error for a partition that has no store on a disk that is online.
-    pub(super) fn refusal(&self, id: PartitionId) -> ReadError {
-        let is_parked = self.parked.borrow().contains_key(&id);
-        let disk = self.route(id).or_else(|| self.disks.disk_of(id).filter(|_| is_parked));
-        if let Some(dir) = disk.map(|disk| self.disks.dir(disk)).filter(|dir| !dir.is_online()) {
-            ReadError::new(ErrorCode::KafkaStorageError, format!("the log directory {} is offline", dir.name))
-        } else if is_parked {
-            ReadError::new(ErrorCode::KafkaStorageError, format!("partition {id} has no log directory yet"))
-        } else if self.slots.iter().filter_map(|slot| slot.store.get()).any(|store| store.has_moved_away(id)) {
-            ReadError::new(ErrorCode::NotLeaderOrFollower, format!("partition {id} has left this shard"))
-        } else {
-            ReadError::new(ErrorCode::UnknownTopicOrPartition, format!("partition {id} is not on this shard"))
-        }
+    /// Returns the store on a disk, and its alarm, unless the disk is offline.
+    pub(super) fn routed(&self, disk: u16) -> Option<Routed<'_, R>> {
+        Some((self.live(disk)?, Some(&self.slot(disk).alarm)))
     }
 
     /// Returns the partitions of this shard whose disks are offline. The caller may pause between them.
@@ -317,5 +308,32 @@ impl<R: Runtime> ShardDisks<R> {
 
     pub(super) fn name_of(spec: &PartitionSpec) -> Name {
         (Arc::clone(&spec.topic), spec.id.index.0)
+    }
+}
+
+impl<R: Runtime> Routes<R> for ShardDisks<R> {
+    fn store_of(&self, id: PartitionId) -> Option<Routed<'_, R>> {
+        self.routed(self.route(id)?)
+    }
+
+    fn store_for_appends(&self, id: PartitionId) -> Option<Routed<'_, R>> {
+        match self.switch.get().filter(|switch| switch.id == id) {
+            Some(switch) => self.routed(switch.to),
+            None => self.store_of(id),
+        }
+    }
+
+    fn refusal(&self, id: PartitionId) -> ReadError {
+        let is_parked = self.parked.borrow().contains_key(&id);
+        let disk = self.route(id).or_else(|| self.disks.disk_of(id).filter(|_| is_parked));
+        if let Some(dir) = disk.map(|disk| self.disks.dir(disk)).filter(|dir| !dir.is_online()) {
+            ReadError::new(ErrorCode::KafkaStorageError, format!("the log directory {} is offline", dir.name))
+        } else if is_parked {
+            ReadError::new(ErrorCode::KafkaStorageError, format!("partition {id} has no log directory yet"))
+        } else if self.slots.iter().filter_map(|slot| slot.store.get()).any(|store| store.has_moved_away(id)) {
+            ReadError::new(ErrorCode::NotLeaderOrFollower, format!("partition {id} has left this shard"))
+        } else {
+            ReadError::new(ErrorCode::UnknownTopicOrPartition, format!("partition {id} is not on this shard"))
+        }
     }
 }

@@ -237,12 +237,13 @@ impl<R: Runtime> Local for Logs<R> {
                     return Ok(None);
                 };
                 all.push(Quiet { id, epoch: LeaderEpoch(epoch), commits });
-                written.extend(store.appended_end(id).map(|end| (id, end)));
+                written.extend(store.log(id).appended_end().map(|end| (id, end)));
             }
             // A transaction counts as complete early if its markers share the group commit of its decision.
             for _ in 0..COMMIT_POLLS {
-                written
-                    .retain(|(id, end)| store.local_end_offsets(*id).is_none_or(|ends| ends.high_watermark.0 < *end));
+                written.retain(|(id, end)| {
+                    store.log(*id).local_end_offsets().is_none_or(|ends| ends.high_watermark.0 < *end)
+                });
                 if written.is_empty() {
                     return Ok(Some(all));
                 }
@@ -257,22 +258,22 @@ impl<R: Runtime> Local for Logs<R> {
             // This fails while a new leader's high watermark is behind that of its predecessor.
             let latest = OffsetQuery::Latest(Isolation::ReadUncommitted);
             self.shard.store.list_offset(id, latest, Some(epoch)).await.map_err(|error| error.message)?;
-            let ends = self.shard.store.local_end_offsets(id).ok_or("it has moved")?;
+            let ends = self.shard.store.log(id).local_end_offsets().ok_or("it has moved")?;
             self.check_lease(id)?;
             Ok(Ends { epoch, start: ends.log_start.0, stable: ends.last_stable.0, end: ends.high_watermark.0 })
         })
     }
 
     fn pause_compaction(&self, id: PartitionId) -> Option<Rc<()>> {
-        self.shard.store.hold_for_backup(id).0
+        self.shard.store.log(id).defer_compaction()
     }
 
     fn facts(&self, id: PartitionId, epoch: LeaderEpoch) -> LocalBoxFuture<'_, Result<LogFacts, String>> {
         Box::pin(async move {
             let store = &self.shard.store;
-            let bytes = store.log_size(id).await.map_err(|error| error.message)?;
+            let bytes = store.log(id).size().await.map_err(|error| error.message)?;
             let ends = self.ends(id, epoch).await?;
-            let epochs = store.hold_for_backup(id).1.ok_or("it has moved")?;
+            let epochs = store.log(id).leader_epochs().ok_or("it has moved")?;
             Ok(LogFacts { start: ends.start, end: ends.end, bytes, epochs })
         })
     }

@@ -20,8 +20,8 @@ use coreline_mirror::driver::{Caller, MirrorCall, Mirrors};
 use coreline_mirror::handlers::{alter_mirror, describe_mirror};
 use coreline_mirror::host::{Connection, Connections, FetchFailure, MirrorHost};
 use coreline_security::settings::ClientSecurity;
-use coreline_store::{Acks, AppendError, AppendOrigin, Appended, MirroredBatches, ProducerInfo, ReadError};
-use futures_util::future::LocalBoxFuture;
+use coreline_store::{Acks, Append, AppendError, AppendOrigin, Appended, MirroredBatches, ProducerInfo, ReadError};
+use futures_util::future::{LocalBoxFuture, TryFutureExt};
 use kafka_protocol::protocol::Request;
 use std::ops::Range;
 use std::path::PathBuf;
@@ -82,11 +82,11 @@ impl<R: Runtime> MirrorHost for ShardHost<R> {
     }
 
     fn start_load(&self, id: PartitionId) {
-        self.shard.store.start_load(id);
+        self.shard.store.log(id).start_load();
     }
 
     async fn producers(&self, id: PartitionId) -> Result<Vec<ProducerInfo>, ReadError> {
-        self.shard.store.producers(id).await
+        self.shard.store.log(id).producers().await
     }
 
     fn append(
@@ -95,7 +95,8 @@ impl<R: Runtime> MirrorHost for ShardHost<R> {
         batches: MirroredBatches,
         now_ms: i64,
     ) -> impl Future<Output = Result<Appended, AppendError>> + use<R> {
-        self.shard.store.append_mirrored(id, batches, AppendOrigin { acks: Acks::Local, now_ms })
+        let append = Append::mirrored(batches, AppendOrigin { acks: Acks::Local, now_ms });
+        self.shard.store.log(id).append(append).map_ok(|(appended, _)| appended)
     }
 
     async fn delete_records(&self, id: PartitionId, to: Offset) -> Result<Offset, ReadError> {
@@ -108,11 +109,11 @@ impl<R: Runtime> MirrorHost for ShardHost<R> {
         epoch: LeaderEpoch,
         from: Offset,
     ) -> Result<(PathBuf, Range<Offset>), ReadError> {
-        self.shard.store.with_rewinder(id, async |logs| logs.set_aside(id, epoch, from).await).await
+        self.shard.store.log(id).set_aside(epoch, from).await
     }
 
     async fn rewind(&self, id: PartitionId, epoch: LeaderEpoch, to: Offset) -> Result<(), ReadError> {
-        self.shard.store.with_rewinder(id, async |logs| logs.rewind(id, epoch, to).await).await
+        self.shard.store.log(id).rewind(epoch, to).await
     }
 
     async fn create_offsets_topic(&self) -> Result<(), ErrorCode> {

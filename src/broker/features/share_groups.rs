@@ -147,7 +147,7 @@ impl<R: Runtime> ShareHost for ShardHost<R> {
     }
 
     fn bytes_from(&self, id: PartitionId, offset: Offset) -> u64 {
-        self.shard.store.bytes_from(id, offset)
+        self.shard.store.log(id).bytes_from(offset)
     }
 
     fn is_tiered(&self, id: PartitionId) -> bool {

@@ -271,7 +271,7 @@ impl<R: Runtime> LocalLogs for ShardLogs<R> {
         epoch: LeaderEpoch,
         policy: Policy,
     ) -> LocalBoxFuture<'_, Result<LocalFacts, TierError>> {
-        Box::pin(async move { self.shard()?.store.local_facts(id, epoch, policy).await.map_err(local_error) })
+        Box::pin(async move { self.shard()?.store.log(id).local_facts(epoch, policy).await.map_err(local_error) })
     }
 
     fn read(
@@ -284,7 +284,7 @@ impl<R: Runtime> LocalLogs for ShardLogs<R> {
         let (offset, isolation, current_leader_epoch) = (Offset(offset), Isolation::ReadCommitted, Some(epoch));
         let request = ReadRequest { offset, max_bytes, at_least_one: true, isolation, current_leader_epoch };
         Box::pin(async move {
-            let read = self.shard()?.store.read_local(id, request).await.map_err(local_error)?;
+            let read = self.shard()?.store.log(id).read_local(request).await.map_err(local_error)?;
             let aborted = read.aborted.iter().map(|aborted| (aborted.producer_id, aborted.first_offset)).collect();
             Ok(Batches { records: read.records.concat().into(), end: read.end.0, aborted })
         })
@@ -296,9 +296,9 @@ impl<R: Runtime> LocalLogs for ShardLogs<R> {
         epoch: LeaderEpoch,
         start: i64,
     ) -> LocalBoxFuture<'_, Result<(), TierError>> {
-        Box::pin(
-            async move { self.shard()?.store.advance_local_start(id, epoch, Offset(start)).await.map_err(local_error) },
-        )
+        Box::pin(async move {
+            self.shard()?.store.log(id).advance_local_start(epoch, Offset(start)).await.map_err(local_error)
+        })
     }
 
     fn skip(
@@ -308,6 +308,6 @@ impl<R: Runtime> LocalLogs for ShardLogs<R> {
         offsets: Range<i64>,
     ) -> LocalBoxFuture<'_, Result<bool, TierError>> {
         let offsets = Offset(offsets.start)..Offset(offsets.end);
-        Box::pin(async move { self.shard()?.store.skip_uploaded(id, epoch, offsets).await.map_err(local_error) })
+        Box::pin(async move { self.shard()?.store.log(id).skip_uploaded(epoch, offsets).await.map_err(local_error) })
     }
 }

@@ -132,7 +132,7 @@ impl<R: Runtime> Repairs<R> {
     /// Returns true if another broker leads a partition that is given up here, and this one cannot: it left the
     /// replicas that may, and nothing but a load brings it back.
     fn may_replace(&self, id: PartitionId) -> bool {
-        self.shard.store.is_given_up(id) && is_led_without(&self.shard.image(), id, self.shard.node_id())
+        self.shard.store.log(id).is_given_up() && is_led_without(&self.shard.image(), id, self.shard.node_id())
     }
 
     /// Returns true if the other replicas of a partition can do without this one while it is copied: all are in sync, and
@@ -151,7 +151,7 @@ impl<R: Runtime> Repairs<R> {
         let (store, broker) = (&self.shard.store, self.shard.node_id());
         let epoch = self.shard.image().brokers.get(&broker).map(|known| known.epoch);
         let Some(epoch) = epoch.filter(|_| !partitions.is_empty()) else { return Refusals::new() };
-        partitions.iter().for_each(|id| store.give_up_damaged(*id, true));
+        partitions.iter().for_each(|id| store.log(*id).give_up_damaged(true));
         let command = Command::LoseRecords { broker, epoch, partitions: partitions.clone(), log_ends: Vec::new() };
         let results = match self.shard.controller.submit(command).await {
             Ok(Outcome::Partitions(results)) => results,
@@ -160,7 +160,7 @@ impl<R: Runtime> Repairs<R> {
         };
         let refused = partitions.into_iter().zip(results).filter_map(|(id, result)| Some((id, result.err()?.message)));
         let refused: Refusals = refused.collect();
-        refused.keys().for_each(|id| store.give_up_damaged(*id, false));
+        refused.keys().for_each(|id| store.log(*id).give_up_damaged(false));
         refused
     }
 }

@@ -214,7 +214,7 @@ impl<R: Runtime> Follower<R> {
     }
 
     /// Notes that an attempt to fetch a partition has failed, unless it is not followed any more.
-    pub(super) fn failed(&self, id: PartitionId, cause: impl std::fmt::Display, next_step: &str) {
+    fn failed(&self, id: PartitionId, cause: impl std::fmt::Display, next_step: &str) {
         if self.followed.borrow().contains_key(&id) {
             self.setbacks.failed((id, || self.shard.image().partition_name(id)), cause, next_step, self.now());
         }
@@ -264,7 +264,7 @@ impl<R: Runtime> Follower<R> {
                 self.shard.runtime.sleep(pause_after(ErrorCode::KafkaStorageError.code())).await;
                 continue;
             }
-            match self.shard.store.committed_end(id).await {
+            match self.shard.store.log(id).committed_end().await {
                 Ok((end, last_epoch)) if self.follows(id, leader, leader_epoch) => {
                     return self.begin(id, leader, LogEnd { leader_epoch, end: end.0, last_epoch }, purpose);
                 }
@@ -391,10 +391,10 @@ impl<R: Runtime> Follower<R> {
             leader_epoch: end.leader_epoch.0,
             end: end.end,
             last_epoch: match end.last_epoch.0 {
-                ..0 if self.shard.store.lacks_producers(id) => LACKS_PRODUCERS,
+                ..0 if self.shard.store.log(id).lacks_producers() => LACKS_PRODUCERS,
                 epoch => epoch,
             },
-            log_start: self.shard.store.local_end_offsets(id).map_or(-1, |ends| ends.log_start.0),
+            log_start: self.shard.store.log(id).local_end_offsets().map_or(-1, |ends| ends.log_start.0),
         };
         let request = ReplicaFetchRequest {
             replica: self.shard.config.node_id,
@@ -461,7 +461,7 @@ impl<R: Runtime> Follower<R> {
             }
             let added = match news.records.is_empty() {
                 true => Ok(None),
-                false => self.shard.store.receive_fetched(id, epoch, news.records.clone(), gap).await.map(Some),
+                false => self.shard.store.log(id).receive_fetched(epoch, news.records.clone(), gap).await.map(Some),
             };
             match added {
                 Ok(commit) => {
@@ -480,7 +480,7 @@ impl<R: Runtime> Follower<R> {
             let leader_epoch = LeaderEpoch(news.leader_epoch);
             // It may have left meanwhile, and joined again at another position.
             let Some(told) = fetcher.position(id, leader_epoch) else { continue };
-            let committed = self.shard.store.local_end_offsets(id).map_or(told.end, |ends| ends.committed.0);
+            let committed = self.shard.store.log(id).local_end_offsets().map_or(told.end, |ends| ends.committed.0);
             let end = match commit {
                 Some(Ok((end, last_epoch))) if (told.end..=committed).contains(&end.0) => {
                     LogEnd { leader_epoch, end: end.0, last_epoch }
@@ -513,7 +513,7 @@ impl<R: Runtime> Follower<R> {
             tracing::debug!(partition = %id, "records of the leader are not appended: {error}");
         }
         self.failed(id, format_args!("the leader's records cannot be appended: {error}"), next_step_here(error.code));
-        if error.code == ErrorCode::KafkaStorageError && self.shard.store.disk_is_full_for(id) {
+        if error.code == ErrorCode::KafkaStorageError && self.shard.store.log(id).disk_is_full() {
             self.without_room.lacks_room(id);
         }
         fetcher.remove(id);
@@ -539,11 +539,11 @@ impl<R: Runtime> Follower<R> {
     /// leader      [ 70 ‥ 89 ][ 90 ‥      begins at 80
     /// follower    ‥ 78 ][ 79 ]           without its last batch, it ends before 80, and begins anew there
     /// ```
-    pub(super) fn refused(&self, id: PartitionId, news: &ReplicaNews, error: ErrorCode) -> ReplicaNews {
+    fn refused(&self, id: PartitionId, news: &ReplicaNews, error: ErrorCode) -> ReplicaNews {
         let (error_code, leader_epoch, begin) = (error.code(), news.leader_epoch, news.log_start);
         let refused = ReplicaNews { error_code, leader_epoch, ..ReplicaNews::default() };
         let begins_within = batch::parse_header(&news.records).is_ok_and(|first| first.base_offset.0 < begin);
-        let ends_there = self.shard.store.local_end_offsets(id).is_some_and(|ends| ends.log_end.0 == begin);
+        let ends_there = self.shard.store.log(id).local_end_offsets().is_some_and(|ends| ends.log_end.0 == begin);
         if error == ErrorCode::OffsetOutOfRange && begins_within && ends_there {
             return ReplicaNews { diverged_epoch: leader_epoch, diverged_end: begin - 1, log_start: begin, ..refused };
         }
@@ -566,13 +566,13 @@ impl<R: Runtime> Follower<R> {
     /// Takes over the high watermark and the log start of the leader.
     fn take_offsets(self: &Rc<Self>, id: PartitionId, news: &ReplicaNews) {
         let (store, epoch) = (&self.shard.store, LeaderEpoch(news.leader_epoch));
-        store.set_high_watermark(id, epoch, Offset(news.high_watermark));
-        let is_behind = store.local_end_offsets(id).is_some_and(|ends| ends.log_start.0 < news.log_start);
+        store.log(id).set_high_watermark(epoch, Offset(news.high_watermark));
+        let is_behind = store.log(id).local_end_offsets().is_some_and(|ends| ends.log_start.0 < news.log_start);
         // One task for each partition: while the disk is full, each answer may tell of the log start.
         if is_behind && self.moving_starts.borrow_mut().insert(id) {
             let (this, start) = (Rc::clone(self), Offset(news.log_start));
             spawn(&self.shard, "log start of a leader", async move {
-                if let Err(error) = this.shard.store.follow_log_start(id, epoch, start).await {
+                if let Err(error) = this.shard.store.log(id).follow_log_start(epoch, start).await {
                     tracing::debug!(partition = %id, "the log start stays: {error}");
                     this.shard.runtime.sleep(DISK_AGAIN).await;
                 }
@@ -606,9 +606,9 @@ impl<R: Runtime> Follower<R> {
         } else if let Some(removed_end) = news.removed_end() {
             self.checked_logs.check(&self.shard, (id, epoch), removed_end, is_in_sync_again(&self.shard)).await
         } else if news.error_code == ErrorCode::OffsetOutOfRange.code() && news.log_start >= 0 {
-            store.follow_log_start(id, epoch, Offset(news.log_start)).await
+            store.log(id).follow_log_start(epoch, Offset(news.log_start)).await
         } else if news.error_code == ErrorCode::UnknownProducerId.code() {
-            store.take_over_producers(id, epoch, Offset(news.log_start), news.records).await
+            store.log(id).take_over_producers(epoch, Offset(news.log_start), news.records).await
         } else {
             self.shard.runtime.sleep(pause_after(news.error_code)).await;
             Ok(())

@@ -60,7 +60,7 @@ impl TruncationGuard {
             return Ok(());
         }
         let diverged = Diverged { epoch: LeaderEpoch(news.diverged_epoch), end: Offset(news.diverged_end) };
-        let plan = store.plan_truncation(id, diverged).await?;
+        let plan = store.log(id).plan_truncation(diverged).await?;
         let leader = LeaderLog { log_start: Offset(news.log_start), diverged_end: diverged.end };
         let verdict = shard.controller.look(|image| {
             let partition = image.partition(id).filter(|partition| partition.leader_epoch == leader_epoch)?;
@@ -83,10 +83,12 @@ impl TruncationGuard {
                 shard.runtime.sleep(ASK_AGAIN).await;
                 Ok(())
             }
-            Some(Verdict::Truncate | Verdict::Refuse) => store.truncate_to(id, leader_epoch, diverged).await.map(drop),
+            Some(Verdict::Truncate | Verdict::Refuse) => {
+                store.log(id).truncate_to(leader_epoch, diverged).await.map(drop)
+            }
             Some(Verdict::SetAside(from)) => {
                 let turn = self.setting_aside.acquire(1).await;
-                let truncated = store.set_aside_and_truncate(id, leader_epoch, diverged, from).await;
+                let truncated = store.log(id).set_aside_and_truncate(leader_epoch, diverged, from).await;
                 drop(turn);
                 if truncated.as_ref().is_err_and(|error| error.code == ErrorCode::KafkaStorageError) {
                     shard.runtime.sleep(SET_ASIDE_AGAIN).await;

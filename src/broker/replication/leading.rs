@@ -143,7 +143,7 @@ impl<R: Runtime> Leader<R> {
         } else {
             // Not loaded: the first position of a follower loads it. What is not committed here was not acknowledged,
             // and a full disk may take it back.
-            let end = self.shard.store.local_end_offsets(id).map_or(-1, |ends| ends.committed.0);
+            let end = self.shard.store.log(id).local_end_offsets().map_or(-1, |ends| ends.committed.0);
             let leading = Leading::new(id, partition, end, now);
             let (low_watermark, followers_begin, is_watched) = (-1, i64::MAX, true);
             let sessions = Vec::new();
@@ -239,7 +239,7 @@ impl<R: Runtime> Leader<R> {
         own_end: Offset,
     ) -> bool {
         let now = self.now();
-        let high_watermark = self.shard.store.local_end_offsets(id).map_or(0, |ends| ends.high_watermark.0);
+        let high_watermark = self.shard.store.log(id).local_end_offsets().map_or(0, |ends| ends.high_watermark.0);
         let mut all = self.led.borrow_mut();
         // The leader epoch may have ended since the position was compared with the log.
         let led = all.get_mut(&id).filter(|led| led.leading.epoch() == position.leader_epoch);
@@ -279,7 +279,7 @@ impl<R: Runtime> Leader<R> {
             .get(&id)
             .and_then(|led| Some((led.leading.epoch(), led.leading.high_watermark(led.end, led.min_in_sync)?)));
         if let Some((epoch, to)) = moved {
-            self.shard.store.set_high_watermark(id, epoch, Offset(to));
+            self.shard.store.log(id).set_high_watermark(epoch, Offset(to));
         }
     }
 
@@ -291,10 +291,10 @@ impl<R: Runtime> Leader<R> {
         let (store, epoch) = (&self.shard.store, led.leading.epoch());
         let (low_watermark, begin) = (led.leading.low_watermark(), led.leading.followers_begin());
         if std::mem::replace(&mut led.low_watermark, low_watermark) != low_watermark {
-            store.set_low_watermark(id, epoch, Offset(low_watermark));
+            store.log(id).set_low_watermark(epoch, Offset(low_watermark));
         }
         if std::mem::replace(&mut led.followers_begin, begin) != begin {
-            store.set_followers_begin(id, epoch, Offset(begin));
+            store.log(id).set_followers_begin(epoch, Offset(begin));
         }
     }
 
@@ -364,18 +364,13 @@ impl<R: Runtime> Leader<R> {
 
     /// Looks for a change that is due in a partition. Also returns the offsets of its log; `None` if it is not led here, or
     /// not loaded.
-    pub(super) fn look(
-        &self,
-        id: PartitionId,
-        now: Duration,
-        rules: IsrRules<'_>,
-    ) -> Option<(EndOffsets, Option<IsrChange>)> {
+    fn look(&self, id: PartitionId, now: Duration, rules: IsrRules<'_>) -> Option<(EndOffsets, Option<IsrChange>)> {
         let mut all = self.led.borrow_mut();
         let Some(led) = all.get_mut(&id) else {
             self.watched.borrow_mut().remove(&id);
             return None;
         };
-        let ends = self.shard.store.local_end_offsets(id)?;
+        let ends = self.shard.store.log(id).local_end_offsets()?;
         led.leading.leads_from(ends.log_start.0);
         let standing_of = |follower: BrokerId| {
             let newest =

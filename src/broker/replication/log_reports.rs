@@ -107,12 +107,12 @@ impl<R: Runtime> LogReporter<R> {
         let awaited: Vec<(PartitionId, LeaderEpoch)> = partitions.iter().filter_map(awaited).collect();
         let Some(epoch) = image.last_epoch_of(broker).filter(|_| !awaited.is_empty()) else { return };
         // The logs load together.
-        awaited.iter().for_each(|(id, _)| store.start_load(*id));
+        awaited.iter().for_each(|(id, _)| store.log(*id).start_load());
         let mut reports = Vec::with_capacity(awaited.len());
         for &(partition, leader_epoch) in &awaited {
             let is_uninterrupted = candidacies.uninterrupted.contains(&partition);
             // The store logs why a partition cannot be loaded.
-            let found = store.extent(partition).await.ok();
+            let found = store.log(partition).extent().await.ok();
             let log = found.map(|(end, high_watermark)| ReportedLog { end, high_watermark, is_uninterrupted });
             if log.is_none() {
                 candidacies.due.insert(partition);

@@ -52,7 +52,7 @@ use coreline_cluster::stalls::{THRESHOLD_KEY, Thresholds};
 use coreline_formats::ids::PartitionId;
 use coreline_formats::protocol::replica_fetch::ReplicaFetchRequest;
 use coreline_io::{Monotonic, Runtime};
-use coreline_store::Offer;
+use coreline_store::{CommitHook, Offer, OfferHook};
 use damaged::Repairs;
 use epoch_renewals::EpochRenewals;
 use following::Follower;
@@ -119,11 +119,12 @@ impl<R: Runtime> Replication<R> {
             seen_changes: Cell::default(),
         });
         let (committed, moved) = (Rc::downgrade(&leader), Rc::downgrade(&leader));
-        shard.store.on_commit(Rc::new(move |id, end| {
+        let hook: CommitHook = Rc::new(move |id, end| {
             if let Some(leader) = committed.upgrade() {
                 leader.committed(id, end.0);
             }
-        }));
+        });
+        shard.store.set_up(move |store| store.on_commit(Rc::clone(&hook)));
         shard.store.on_high_watermark(Rc::new(move |id, _| {
             if let Some(leader) = moved.upgrade() {
                 leader.offsets_moved(id);
@@ -188,11 +189,12 @@ impl<R: Runtime> Replication<R> {
     /// a feature level, which is never lowered.
     fn offer_uncommitted(self: &Rc<Self>) {
         let this = Rc::downgrade(self);
-        self.shard.store.offer_uncommitted(Rc::new(move |id, offer| match (this.upgrade(), offer) {
+        let hook: OfferHook = Rc::new(move |id, offer| match (this.upgrade(), offer) {
             (Some(this), Offer::Extended { is_light }) => this.leader.wake_followers(id, is_light),
             (Some(this), Offer::Retracted(epoch)) => this.renewals.request(id, epoch),
             (None, _) => {}
-        }));
+        });
+        self.shard.store.set_up(move |store| store.offer_uncommitted(Rc::clone(&hook)));
     }
 
     /// Returns the shard.

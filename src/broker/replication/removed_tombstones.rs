@@ -12,7 +12,7 @@ use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
 use coreline_formats::protocol::replica_fetch::ReplicaNews;
 use coreline_io::Runtime;
-use coreline_store::{ReadError, RemovedTombstones};
+use coreline_store::ReadError;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -46,8 +46,7 @@ impl CheckedLogs {
         removed_end: Offset,
         is_in_sync: impl Fn(&str, i32) -> bool + 'static,
     ) -> Result<(), ReadError> {
-        let continues = async |logs: RemovedTombstones<R>| logs.continue_log(id, epoch, removed_end).await;
-        if shard.store.with_part(id, continues).await? {
+        if shard.store.log(id).continue_log(epoch, removed_end).await? {
             self.0.borrow_mut().insert(id, (epoch, removed_end));
             return Ok(());
         }
@@ -62,9 +61,7 @@ impl CheckedLogs {
             Some((true, _)) => stop_being_a_candidate(shard, id).await,
             Some((false, in_sync)) => {
                 let keeps_files = in_sync < OTHERS_MIN;
-                let empty =
-                    async |logs: RemovedTombstones<R>| logs.begin_again(id, epoch, keeps_files, is_in_sync).await;
-                shard.store.with_part(id, empty).await
+                shard.store.log(id).begin_again(epoch, keeps_files, is_in_sync).await
             }
         };
         if begun.as_ref().is_err_and(|error| error.code != ErrorCode::NotLeaderOrFollower) {
@@ -95,7 +92,7 @@ pub(super) async fn tell_removed_end<R: Runtime>(
     (id, follower_end): (PartitionId, Offset),
     news: &mut ReplicaNews,
 ) -> Result<(), ReadError> {
-    let removed_end = shard.store.with_part(id, async |logs: RemovedTombstones<R>| logs.end(id).await).await?;
+    let removed_end = shard.store.log(id).removed_end().await?;
     if follower_end < removed_end {
         news.set_removed_end(removed_end);
     }

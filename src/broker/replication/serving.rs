@@ -116,7 +116,7 @@ impl<R: Runtime> Server<R> {
         let id = |(topic, index)| PartitionId { topic: TopicId(topic), index: PartitionIndex(index) };
         request.dropped.into_iter().for_each(|partition| serving.session.borrow_mut().drop(id(partition)));
         // Logs that are not loaded yet load together.
-        request.positions.iter().for_each(|told| self.shard.store.start_load(id((told.topic, told.index))));
+        request.positions.iter().for_each(|told| self.shard.store.log(id((told.topic, told.index))).start_load());
         let loaded_until = runtime.now().plus(LOADED_WITHIN);
         let (mut news, mut snapshot_bytes) = (Vec::new(), 0);
         for position in request.positions {
@@ -185,7 +185,7 @@ impl<R: Runtime> Server<R> {
                 Ok(()) => {
                     // An empty follower lacks nothing that the object store has.
                     let is_tiered = told.last_epoch < 0 && self.start_of_empty_follower(id) >= Some(told.end);
-                    store.find_divergence(id, epoch, end, may_lead || is_tiered).await.map_err(|error| error.code)
+                    store.log(id).find_divergence(epoch, end, may_lead || is_tiered).await.map_err(|error| error.code)
                 }
                 Err(code) => Err(code),
             }
@@ -197,7 +197,7 @@ impl<R: Runtime> Server<R> {
         // Until the follower has them, its position does not count: it must not get in sync.
         if asks_for_producers
             && has_room
-            && let Some(snapshot) = store.producers_before(id, Offset(told.end))
+            && let Some(snapshot) = store.log(id).producers_before(Offset(told.end))
         {
             (news.error_code, news.log_start) = (ErrorCode::UnknownProducerId.code(), told.end);
             serving.session.borrow_mut().answered(id, SentOffsets::default());
@@ -215,7 +215,7 @@ impl<R: Runtime> Server<R> {
             // The follower asks again.
             Ok(None) if asks_for_producers && !has_room => news.error_code = ErrorCode::LeaderNotAvailable.code(),
             Ok(None) => {
-                let own = store.local_end_offsets(id)?;
+                let own = store.log(id).local_end_offsets()?;
                 if told.log_start < own.log_start.0 {
                     // The follower may know where this log begins, but its disk was full.
                     serving.session.borrow_mut().lacks_log_start(id);
@@ -230,7 +230,7 @@ impl<R: Runtime> Server<R> {
             Ok(Some(diverged)) => (news.diverged_epoch, news.diverged_end) = (diverged.epoch.0, diverged.end.0),
             Err(code) => news.error_code = code.code(),
         }
-        if let Some(ends) = store.local_end_offsets(id) {
+        if let Some(ends) = store.log(id).local_end_offsets() {
             (news.high_watermark, news.log_start) = (ends.high_watermark.0, ends.log_start.0);
         }
         serving.session.borrow_mut().answered(id, SentOffsets::default());
@@ -240,7 +240,7 @@ impl<R: Runtime> Server<R> {
     /// Returns the end of the uploaded records of a tiered log, if an empty follower is to begin there (KIP-1023).
     fn start_of_empty_follower(&self, id: PartitionId) -> Option<i64> {
         let shard = &self.shard;
-        let (uploaded, own) = (shard.store.known_manifest(id)?.end, shard.store.local_end_offsets(id)?);
+        let (uploaded, own) = (shard.store.known_manifest(id)?.end, shard.store.log(id).local_end_offsets()?);
         let skips = shard.config.flag(dynamic_values(&shard.image(), shard.node_id()), SKIP_UPLOADED);
         (skips && own.log_start.0 < uploaded && uploaded <= own.high_watermark.0).then_some(uploaded)
     }
@@ -249,7 +249,7 @@ impl<R: Runtime> Server<R> {
     /// follower asks again.
     async fn loaded(&self, id: PartitionId, until: Monotonic) -> Result<(), ErrorCode> {
         let (store, runtime) = (&self.shard.store, &self.shard.runtime);
-        if store.local_end_offsets(id).is_some() {
+        if store.log(id).local_end_offsets().is_some() {
             return Ok(());
         }
         let too_long = runtime.sleep(until.since(runtime.now()));
@@ -267,7 +267,7 @@ impl<R: Runtime> Server<R> {
             let Some((id, position)) = serving.session.borrow_mut().next_light() else { return bytes };
             let left = limits.max_bytes.min(LIGHT_BYTES_MAX).saturating_sub(bytes);
             let (offset, max_bytes) = (Offset(position.end), left.min(limits.partition_max));
-            let lag_bytes = store.bytes_from(id, offset);
+            let lag_bytes = store.log(id).bytes_from(offset);
             let request = ReadRequest {
                 offset,
                 max_bytes,
@@ -304,7 +304,7 @@ impl<R: Runtime> Server<R> {
             if left == 0 && !is_first {
                 return serving.session.borrow_mut().put_back(id);
             }
-            let lag_bytes = self.shard.store.bytes_from(id, Offset(position.end));
+            let lag_bytes = self.shard.store.log(id).bytes_from(Offset(position.end));
             if lag_bytes_max.is_some_and(|most| lag_bytes > most) && self.leader.leads(id, position.leader_epoch) {
                 // Others would wait for its old records.
                 news.push(self.far_behind(serving, id, position, lag_bytes));
@@ -383,7 +383,7 @@ impl<R: Runtime> Server<R> {
         news.lag_bytes = i64::try_from(lag_bytes).unwrap_or(i64::MAX);
         // The follower may close this connection, which must not look like a stall.
         self.leader.detach(id, serving);
-        if let Some(ends) = self.shard.store.local_end_offsets(id) {
+        if let Some(ends) = self.shard.store.log(id).local_end_offsets() {
             (news.high_watermark, news.log_start) = (ends.high_watermark.0, ends.log_start.0);
         }
         let offsets = SentOffsets { high_watermark: news.high_watermark, log_start: news.log_start };
@@ -395,7 +395,8 @@ impl<R: Runtime> Server<R> {
     fn add_offsets(&self, serving: &Serving, news: &mut Vec<News>) {
         let quiet = serving.session.borrow_mut().take_quiet();
         for (id, position) in quiet {
-            let ends = self.shard.store.local_end_offsets(id).filter(|_| self.leader.leads(id, position.leader_epoch));
+            let ends =
+                self.shard.store.log(id).local_end_offsets().filter(|_| self.leader.leads(id, position.leader_epoch));
             let Some(ends) = ends else { continue };
             let offsets = SentOffsets { high_watermark: ends.high_watermark.0, log_start: ends.log_start.0 };
             if serving.session.borrow_mut().tell(id, offsets) {

@@ -106,11 +106,12 @@ pub(super) async fn open<R: Runtime>(
     let me = BrokerId(node.config.node_id);
     let is_here = |id: &PartitionId| image.partition(*id).is_some_and(|partition| partition.is_on(me));
     store.complete_assignments(is_here).await.map_err(|e| store_error(&e))?;
-    store.keep_reserve();
+    store.set_up(LogStore::keep_reserve);
     if node.config.preallocates_journal {
-        store.preallocate_journal();
+        store.set_up(|store| store.preallocate_journal());
     }
-    store.count_activity(node.balance.is_some() && ctx.shards > 1);
+    let counts_activity = node.balance.is_some() && ctx.shards > 1;
+    store.set_up(move |store| store.count_activity(counts_activity));
     let latencies = Rc::new(Latencies::new(ctx.shard.0));
     latencies.record_stages(node.config.latency);
     let current_request = CurrentRequest::default();

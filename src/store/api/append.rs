@@ -1,5 +1,7 @@
 //! Appends, transactions and commit hooks.
 
+use super::alarm::Patience;
+use super::log::PartitionLog;
 use crate::LogStore;
 use crate::partition::pending_appends::{AnswerSender, Payload};
 use crate::partition::prefetch;
@@ -13,84 +15,138 @@ use coreline_formats::ids::{Offset, PartitionId, ProducerEpoch, ProducerId};
 use coreline_formats::log::transaction_verification::{TxnProducer, VerificationGuard};
 use coreline_io::sync::{Gathering, oneshot};
 use coreline_io::{Monotonic, Runtime};
-use std::rc::Rc;
+use std::cell::Cell;
+use std::pin::pin;
+use std::rc::{Rc, Weak};
 
-impl<R: Runtime> LogStore<R> {
-    /// Appends one record batch (format v2). Batches enter the log in the order of calls, usually in the call itself,
-    /// before the future is polled. They enter it later, in the same order, while the partition loads, or while a
-    /// helper thread works on this batch or an earlier one. The future resolves when `origin.acks` is met.
+/// The answer to an append, and when its commit took place.
+pub type Committed = Result<(Appended, CommitTimes), AppendError>;
+
+/// A request for [`PartitionLog::append`].
+#[derive(Debug)]
+#[must_use]
+pub struct Append {
+    payload: Payload<BytesMut>,
+    origin: AppendOrigin,
+    until_committed: Option<UntilCommitted>,
+    patience: Patience,
+}
+
+impl Append {
+    /// Appends one record batch (format v2). The first batch of a transaction needs the guard from
+    /// [`PartitionLog::txn_state`] in `txn`, which becomes invalid when a marker ends the transaction.
     ///
     /// `records` is changed in place (base offset, leader epoch, timestamp) and may stay in memory, so it should not be
     /// part of a larger buffer.
-    pub fn append(
-        self: &Rc<Self>,
-        id: PartitionId,
-        records: BytesMut,
-        origin: AppendOrigin,
-    ) -> impl Future<Output = Result<Appended, AppendError>> + use<R> {
-        self.append_transactional(id, records, origin, TxnAppend::default())
+    #[inline]
+    pub const fn batch(records: BytesMut, origin: AppendOrigin, txn: TxnAppend) -> Self {
+        Self { payload: Payload::Batch(records, txn), origin, until_committed: None, patience: Patience::UntilHung }
     }
 
-    /// As [`Self::append`], for a transactional batch. The first batch of a transaction needs the guard from
-    /// [`Self::txn_state`], which becomes invalid when a marker ends the transaction.
-    pub fn append_transactional(
-        self: &Rc<Self>,
-        id: PartitionId,
-        records: BytesMut,
-        origin: AppendOrigin,
-        txn: TxnAppend,
-    ) -> impl Future<Output = Result<Appended, AppendError>> + use<R> {
-        let appending = self.append_timed(id, records, origin, txn);
-        async move { appending.await.map(|(appended, _)| appended) }
+    /// Appends batches of another cluster to a mirrored log that leads, with their offsets. This also fails with
+    /// `FENCED_LEADER_EPOCH`, and with `OFFSET_OUT_OF_RANGE` if they do not continue the log.
+    pub fn mirrored(batches: MirroredBatches, origin: AppendOrigin) -> Self {
+        Self {
+            payload: Payload::Mirrored(Box::new(batches)),
+            origin,
+            until_committed: None,
+            patience: Patience::UntilHung,
+        }
     }
 
-    /// As [`Self::append_transactional`]; also returns the commit times of the append.
-    pub fn append_timed(
-        self: &Rc<Self>,
-        id: PartitionId,
-        records: BytesMut,
-        origin: AppendOrigin,
-        txn: TxnAppend,
-    ) -> impl Future<Output = Result<(Appended, CommitTimes), AppendError>> + use<R> {
-        self.append_counted(id, records, origin, txn, None)
+    /// Drops `until_committed` once the records are committed here, or refused, which may be long before or after the
+    /// answer.
+    #[inline]
+    pub fn holding(self, until_committed: Option<UntilCommitted>) -> Self {
+        Self { until_committed, ..self }
     }
 
-    /// As [`Self::append_timed`]. Drops `until_committed` once the batch is committed here, or refused, which may be
-    /// long before or after the future resolves.
-    pub fn append_counted(
-        self: &Rc<Self>,
-        id: PartitionId,
-        records: BytesMut,
-        origin: AppendOrigin,
-        txn: TxnAppend,
-        until_committed: Option<UntilCommitted>,
-    ) -> impl Future<Output = Result<(Appended, CommitTimes), AppendError>> + use<R> {
-        let (sender, receiver) = oneshot();
-        let sender = AnswerSender::new(sender, until_committed);
-        self.appender.submit_with(sender, id, Payload::Batch(records, txn), origin);
-        async move { receiver.await.unwrap_or_else(|| Err(AppendError::stopped())) }
+    /// Waits for the answer even if the disk begins to hang. For coordinators, which must know what is in their logs.
+    #[inline]
+    pub fn until_offline(self) -> Self {
+        Self { patience: Patience::UntilOffline, ..self }
     }
+}
 
-    /// Appends batches of another cluster to a mirrored log that leads, with their offsets. Otherwise as [`Self::append`].
+impl<R: Runtime> PartitionLog<'_, R> {
+    /// Appends records. They enter the log in the order of calls, usually in the call itself, before the future is polled. They
+    /// enter it later, in the same order, while the partition loads, or while a helper thread works on this batch or an earlier
+    /// one. The future resolves when the `acks` of the append are met.
     ///
-    /// Errors: `FENCED_LEADER_EPOCH`, `OFFSET_OUT_OF_RANGE` if they do not continue the log, and those of any append.
-    pub fn append_mirrored(
-        self: &Rc<Self>,
-        id: PartitionId,
-        batches: MirroredBatches,
-        origin: AppendOrigin,
-    ) -> impl Future<Output = Result<Appended, AppendError>> + use<R> {
-        let (sender, receiver) = oneshot();
-        self.appender.submit_with(AnswerSender::new(sender, None), id, Payload::Mirrored(Box::new(batches)), origin);
-        async move { receiver.await.unwrap_or_else(|| Err(AppendError::stopped())).map(|(appended, _)| appended) }
+    /// After `KAFKA_STORAGE_ERROR` from one of several disks that hangs, the records may be in the log.
+    pub fn append(self, append: Append) -> impl Future<Output = Committed> + use<R> {
+        let Append { payload, origin, mut until_committed, patience } = append;
+        let mut in_store = Weak::new();
+        let begun = self.accepting().map(|(store, alarm)| {
+            if alarm.is_some() && until_committed.is_some() {
+                // The request memory is that of the shard. A disk that never commits must not keep it from the others.
+                let held = Rc::new(Cell::new(until_committed.take()));
+                in_store = Rc::downgrade(&held);
+                until_committed = Some(held);
+            }
+            let (sender, receiver) = oneshot();
+            store.appender.submit_with(AnswerSender::new(sender, until_committed), self.id, payload, origin);
+            (receiver, alarm.cloned())
+        });
+        async move {
+            let answer = match begun? {
+                (receiver, None) => Ok(receiver.await),
+                (receiver, Some(alarm)) => alarm.watch(patience, pin!(receiver)).await,
+            };
+            drop(in_store.upgrade().map(|held| held.take()));
+            answer?.unwrap_or_else(|| Err(AppendError::stopped()))
+        }
+    }
+
+    /// Checks whether the log would now take a batch of a coordinator that belongs to a transaction.
+    ///
+    /// # Errors
+    /// `INVALID_PRODUCER_EPOCH`: the producer is fenced. `INVALID_TXN_STATE`: the transaction has ended.
+    pub fn check_txn_batch(
+        self,
+        producer: (ProducerId, ProducerEpoch),
+        guard: Option<VerificationGuard>,
+    ) -> Result<(), ErrorCode> {
+        self.store_for_appends().map_or(Ok(()), |(store, _)| store.appender.check_txn_batch(self.id, producer, guard))
     }
 
     /// Announces that the next append to a partition is that of a light client. It is committed before those of others, and
     /// heavy clients of the whole node leave room at the disk for a while.
-    pub fn favour(&self, id: PartitionId, now: Monotonic) {
-        self.commits.favour(id, now);
+    #[inline]
+    pub fn favour(self, now: Monotonic) {
+        self.with_tail(|store, id| store.commits.favour(id, now));
     }
 
+    /// Returns the state of a producer's transaction in a partition: whether the coordinator must be asked before the
+    /// producer's next batch is appended.
+    ///
+    /// # Errors
+    /// As [`Self::read_local`].
+    pub async fn txn_state(self, producer: TxnProducer, now_ms: i64) -> Result<TxnState, ReadError> {
+        self.wait(Patience::UntilHung, |store, id| store.appender.txn_state(id, producer, now_ms)).await
+    }
+
+    /// Returns how many appends wait until their records, or those of an earlier append, are validated.
+    #[cfg(any(test, feature = "testing"))]
+    pub fn pending_appends(self) -> usize {
+        self.with_tail(|store, id| {
+            store.partitions.get_active(id).map_or(0, |partition| partition.pending_appends.len())
+        })
+    }
+
+    /// Returns the end of a partition's log, including batches that are not committed. `None` if the partition is not
+    /// loaded.
+    pub fn appended_end(self) -> Option<i64> {
+        self.with_tail(|store, id| store.partitions.get_active(id)?.with(|log| log.end()))
+    }
+
+    /// Returns true if an append of these records would enter the log, or be refused, in the call itself.
+    pub fn takes_at_once(self, records: &[u8]) -> bool {
+        self.with_tail(|store, id| store.appender.takes_at_once(id, records))
+    }
+}
+
+impl<R: Runtime> LogStore<R> {
     /// Makes appends to many partitions cheaper. Call this before each: `done` of them were made, and `next` are the
     /// partitions of the others.
     #[inline]
@@ -100,12 +156,12 @@ impl<R: Runtime> LogStore<R> {
         }
     }
 
-    /// Appends to many partitions, in this order. Each append is as [`Self::append_timed`].
+    /// Appends to many partitions, in this order. Each is an [`Append::batch`], and all share one future.
     pub fn append_each(
         self: &Rc<Self>,
         appends: impl ExactSizeIterator<Item = (PartitionId, BytesMut, TxnAppend)>,
         origin: AppendOrigin,
-    ) -> impl Future<Output = Vec<Result<(Appended, CommitTimes), AppendError>>> + 'static {
+    ) -> impl Future<Output = Vec<Committed>> + 'static {
         let mut outcomes = Gathering::with_capacity(appends.len());
         for (id, records, txn) in appends {
             self.appender.submit_with(
@@ -121,7 +177,7 @@ impl<R: Runtime> LogStore<R> {
         }
     }
 
-    /// Writes transaction markers and returns the offset of each. Like batches of [`Self::append`], they enter the log
+    /// Writes transaction markers and returns the offset of each. Like batches of [`PartitionLog::append`], they enter the log
     /// in the order of `markers`, usually in the call itself. They are durable on all in-sync replicas when the future
     /// resolves. A marker that would change nothing may be left out: if the partition has other replicas, or an equal
     /// marker is not committed yet. Its offset is then that of another record.
@@ -136,30 +192,10 @@ impl<R: Runtime> LogStore<R> {
         self.appender.write_txn_markers(markers, now_ms)
     }
 
-    /// Returns the state of a producer's transaction in a partition: whether the coordinator must be asked before the
-    /// producer's next batch is appended.
-    ///
-    /// # Errors
-    /// As [`LogStore::read`].
-    pub async fn txn_state(
-        self: &Rc<Self>,
-        id: PartitionId,
-        producer: TxnProducer,
-        now_ms: i64,
-    ) -> Result<TxnState, ReadError> {
-        self.appender.txn_state(id, producer, now_ms).await
-    }
-
     /// Adds a hook that is called for each committed marker, in log order, before the future of the marker's writer
     /// resolves. The hook is not called for markers that are read at startup.
     pub fn on_marker(&self, hook: MarkerHook) {
         self.commits.hooks().add_for_markers(hook);
-    }
-
-    /// Returns how many appends wait until their records, or those of an earlier append, are validated.
-    #[cfg(any(test, feature = "testing"))]
-    pub fn pending_appends(&self, id: PartitionId) -> usize {
-        self.partitions.get_active(id).map_or(0, |partition| partition.pending_appends.len())
     }
 
     /// Adds a hook that is called whenever a leader has committed more records on its own disk, and when a log is
@@ -180,17 +216,6 @@ impl<R: Runtime> LogStore<R> {
         self.commits.hooks().add_for_high_watermark(hook);
     }
 
-    /// Returns the end of a partition's log, including batches that are not committed. `None` if the partition is not
-    /// loaded.
-    pub fn appended_end(&self, id: PartitionId) -> Option<i64> {
-        self.partitions.get_active(id)?.with(|log| log.end())
-    }
-
-    /// Returns true if an append of these records would enter the log, or be refused, in the call itself.
-    pub fn takes_at_once(&self, id: PartitionId, records: &[u8]) -> bool {
-        self.appender.takes_at_once(id, records)
-    }
-
     /// Returns true if the batches that the caller appends to these partitions in the same call may be
     /// [joined](Self::join). `bytes` is their total size. Never true with other replicas: a transaction must not count
     /// here before each of its records counts there.
@@ -207,18 +232,5 @@ impl<R: Runtime> LogStore<R> {
     /// Appends markers that will be joined. Returns false if one was refused or answered at once.
     pub fn append_markers(self: &Rc<Self>, markers: Vec<TxnMarker>, now_ms: i64) -> bool {
         self.appender.append_markers(markers, now_ms)
-    }
-
-    /// Checks whether the log would now take a batch of a coordinator that belongs to a transaction.
-    ///
-    /// # Errors
-    /// `INVALID_PRODUCER_EPOCH`: the producer is fenced. `INVALID_TXN_STATE`: the transaction has ended.
-    pub fn check_txn_batch(
-        &self,
-        id: PartitionId,
-        producer: (ProducerId, ProducerEpoch),
-        guard: Option<VerificationGuard>,
-    ) -> Result<(), ErrorCode> {
-        self.appender.check_txn_batch(id, producer, guard)
     }
 }

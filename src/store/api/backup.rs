@@ -1,18 +1,24 @@
 //! What a backup needs of a log.
 
-use crate::LogStore;
-use coreline_formats::ids::PartitionId;
+use super::log::PartitionLog;
 use coreline_formats::log::leader_epochs::LeaderEpochs;
 use coreline_io::Runtime;
 use std::rc::Rc;
 
-impl<R: Runtime> LogStore<R> {
-    /// Prepares a log for being copied. Returns a token during whose life no compaction of it begins, if it is compacted; the
-    /// same one while it lives. Also returns the leader epochs of its records, if it is loaded.
+impl<R: Runtime> PartitionLog<'_, R> {
+    /// Returns a token during whose life no compaction of the log begins; the same one while it lives. Returns `None` if the
+    /// log is not compacted.
     #[must_use]
-    pub fn hold_for_backup(&self, id: PartitionId) -> (Option<Rc<()>>, Option<LeaderEpochs>) {
-        let Some(partition) = self.partitions.get(id) else { return (None, None) };
-        let is_compacted = partition.spec.borrow().config.compacted;
-        (is_compacted.then(|| self.cleaner_queue.defer(id)), partition.with(|log| log.epochs().clone()))
+    pub fn defer_compaction(self) -> Option<Rc<()>> {
+        self.with(|store, id| {
+            let is_compacted = store.partitions.get(id)?.spec.borrow().config.compacted;
+            is_compacted.then(|| store.cleaner_queue.defer(id))
+        })
+    }
+
+    /// Returns the leader epochs of the records, if the log is loaded.
+    #[must_use]
+    pub fn leader_epochs(self) -> Option<LeaderEpochs> {
+        self.with(|store, id| store.partitions.get(id)?.with(|log| log.epochs().clone()))
     }
 }

@@ -1,8 +1,11 @@
-//! The public methods of [`LogStore`](crate::LogStore), by subject. Each passes the call to the parts that it concerns.
+//! The public methods of [`LogStore`](crate::LogStore) and [`PartitionLog`](crate::PartitionLog), by subject. Each passes the
+//! call to the parts that it concerns.
 
-mod append;
+pub(crate) mod alarm;
+pub(crate) mod append;
 mod backup;
 mod cleanup;
+pub(crate) mod log;
 pub(crate) mod metrics;
 mod moves;
 mod open;

@@ -1,5 +1,6 @@
 //! Moves of partitions between the shards of a node.
 
+use super::log::PartitionLog;
 use crate::LogStore;
 use crate::hand_over::Withdrawn;
 use crate::partition::carried_state::Handed;
@@ -8,20 +9,24 @@ use coreline_formats::ids::PartitionId;
 use coreline_io::Runtime;
 use std::rc::Rc;
 
-impl<R: Runtime> LogStore<R> {
+impl<R: Runtime> PartitionLog<'_, R> {
     /// Takes a partition back after its move has failed. It is loaded at its next use. Returns false if the partition
     /// had not left.
-    pub fn take_back(&self, id: PartitionId) -> bool {
-        let Some(departed) = self.partitions.take_departed(id) else { return false };
-        // The move may have failed because the partition got other replicas. It was assigned again then: with its old
-        // role, it would not wait for them.
-        if self.partitions.get(id).is_none() {
-            let spec = departed.spec.borrow().clone();
-            self.assign(spec);
-        }
-        true
+    pub fn take_back(self) -> bool {
+        self.with(|store, id| {
+            let Some(departed) = store.partitions.take_departed(id) else { return false };
+            // The move may have failed because the partition got other replicas. It was assigned again then: with its old
+            // role, it would not wait for them.
+            if store.partitions.get(id).is_none() {
+                let spec = departed.spec.borrow().clone();
+                store.assign(spec);
+            }
+            true
+        })
     }
+}
 
+impl<R: Runtime> LogStore<R> {
     /// Hides a partition from new requests. Work in progress continues. Returns `None` if requests cannot find the
     /// partition.
     pub fn withdraw(&self, id: PartitionId) -> Option<Withdrawn> {

@@ -1,5 +1,6 @@
 //! Assignment, settings and deletion of partitions.
 
+use super::log::PartitionLog;
 use crate::LogStore;
 use crate::partition::Partition;
 use crate::types::{PartitionSpec, Role, StoreError};
@@ -10,6 +11,31 @@ use coreline_io::Runtime;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
+
+impl<R: Runtime> PartitionLog<'_, R> {
+    /// Returns true if requests can find the partition in this store.
+    #[must_use]
+    pub fn is_here(self) -> bool {
+        self.with(|store, id| store.partitions.get_active(id).is_some())
+    }
+
+    /// Records that other brokers continue with a partition whose replica here is about to be deleted, or another shard
+    /// does. Requests that found it here get `NOT_LEADER_OR_FOLLOWER`, and their clients look for the others.
+    pub fn moves_away(self) {
+        self.with(|store, id| store.partitions.moves_away(id, store.rt.now()));
+    }
+
+    /// Starts to load a partition that will be needed soon, unless it is loaded or loading.
+    pub fn start_load(self) {
+        self.with(|store, id| store.loader.start_load(id));
+    }
+
+    /// Returns true if the disk of the partition [is full](LogStore::disk_is_full).
+    #[must_use]
+    pub fn disk_is_full(self) -> bool {
+        self.with(|store, _| store.disk_is_full())
+    }
+}
 
 impl<R: Runtime> LogStore<R> {
     /// Assigns a partition to this shard. Cheap: the partition is loaded from disk at its first use. A repeated call
@@ -70,12 +96,6 @@ impl<R: Runtime> LogStore<R> {
         others
     }
 
-    /// Returns true if requests can find the partition in this store.
-    #[must_use]
-    pub fn has(&self, id: PartitionId) -> bool {
-        self.partitions.get_active(id).is_some()
-    }
-
     /// Changes a partition's settings from the next append on. If it becomes `durable`, its earlier records are synced.
     pub fn reconfigure(&self, id: PartitionId, config: Arc<LogConfig>) {
         if let Some(partition) = self.partitions.get(id) {
@@ -92,12 +112,6 @@ impl<R: Runtime> LogStore<R> {
         if let Some(partition) = self.partitions.get(id).or_else(|| self.partitions.departed(id)) {
             partition.spec.borrow_mut().all_in_sync = all_in_sync;
         }
-    }
-
-    /// Records that other brokers continue with a partition whose replica here is about to be deleted, or another shard
-    /// does. Requests that found it here get `NOT_LEADER_OR_FOLLOWER`, and their clients look for the others.
-    pub fn moves_away(&self, id: PartitionId) {
-        self.partitions.moves_away(id, self.rt.now());
     }
 
     /// Records that this node gets a replica of a partition that other brokers have had until now. If it was here
@@ -183,10 +197,5 @@ impl<R: Runtime> LogStore<R> {
     /// Creates the disk reserve in the background. Waits until there is disk space for it.
     pub fn keep_reserve(self: &Rc<Self>) {
         self.reserve.keep(&self.rt, &self.lifecycle);
-    }
-
-    /// Starts to load a partition that will be needed soon, unless it is loaded or loading.
-    pub fn start_load(self: &Rc<Self>, id: PartitionId) {
-        self.loader.start_load(id);
     }
 }

@@ -49,7 +49,7 @@ impl<R: Runtime> LogStore<R> {
         self.partitions.ids()
     }
 
-    /// Returns true if a partition has [left](Self::moves_away) this store lately.
+    /// Returns true if a partition has [left](crate::PartitionLog::moves_away) this store lately.
     #[must_use]
     pub fn has_moved_away(&self, id: PartitionId) -> bool {
         self.partitions.has_moved_away(id)
@@ -70,7 +70,7 @@ impl<R: Runtime> LogStore<R> {
     /// Returns what can be copied of a partition while it is in use. Loads the partition if necessary.
     ///
     /// # Errors
-    /// As [`LogStore::read`].
+    /// As [`crate::PartitionLog::read_local`].
     pub async fn flushed_segments(self: &Rc<Self>, id: PartitionId) -> Result<FlushedSegments, ReadError> {
         let partition = self.loader.loaded(id).await?;
         self.partitions.with_log(&partition, |log, _| {

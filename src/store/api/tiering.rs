@@ -1,12 +1,41 @@
 //! What tiered storage needs of a log. The store knows only the local part of a tiered log: its log start offset is the
-//! local one, and only [`LogStore::advance_local_start`] and the leader move it.
+//! local one, and only [`PartitionLog::advance_local_start`] and the leader move it.
 
+use super::alarm::Patience;
+use super::log::PartitionLog;
 use crate::LogStore;
 use crate::types::{PartitionSpec, ReadError};
 use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
 use coreline_formats::log::retention::{LocalFacts, Policy};
 use coreline_io::Runtime;
-use std::rc::Rc;
+use std::ops::Range;
+
+impl<R: Runtime> PartitionLog<'_, R> {
+    /// Describes a log that leads in `epoch`, and what `policy` would delete of it.
+    ///
+    /// # Errors
+    /// As [`Self::read_local`].
+    pub async fn local_facts(self, epoch: LeaderEpoch, policy: Policy) -> Result<LocalFacts, ReadError> {
+        self.wait(Patience::UntilHung, |store, id| store.retention.local_facts(id, epoch, policy)).await
+    }
+
+    /// Deletes the local records before `start` from a log that leads in `epoch`. Followers do the same.
+    ///
+    /// # Errors
+    /// As [`Self::read_local`].
+    pub async fn advance_local_start(self, epoch: LeaderEpoch, start: Offset) -> Result<(), ReadError> {
+        self.wait(Patience::UntilOffline, |store, id| store.retention.advance_local_start(id, epoch, start.0)).await
+    }
+
+    /// Empties a tiered log that leads in `epoch`, and continues it after `skipped`. The object store must have all its records,
+    /// and those offsets. Returns false, and changes nothing, unless the log ends where they begin and has no open transaction.
+    ///
+    /// # Errors
+    /// As [`Self::read_local`].
+    pub async fn skip_uploaded(self, epoch: LeaderEpoch, skipped: Range<Offset>) -> Result<bool, ReadError> {
+        self.wait(Patience::UntilOffline, |store, id| store.replicas.skip_uploaded(id, epoch, skipped)).await
+    }
+}
 
 impl<R: Runtime> LogStore<R> {
     /// Returns the spec of a partition of this shard, if its topic is tiered.
@@ -15,31 +44,5 @@ impl<R: Runtime> LogStore<R> {
         let partition = self.partitions.get(id)?;
         let spec = partition.spec.borrow();
         spec.config.tiering.is_some().then(|| spec.clone())
-    }
-
-    /// Describes a log that leads in `epoch`, and what `policy` would delete of it.
-    ///
-    /// # Errors
-    /// As [`LogStore::read`].
-    pub async fn local_facts(
-        self: &Rc<Self>,
-        id: PartitionId,
-        epoch: LeaderEpoch,
-        policy: Policy,
-    ) -> Result<LocalFacts, ReadError> {
-        self.retention.local_facts(id, epoch, policy).await
-    }
-
-    /// Deletes the local records before `start` from a log that leads in `epoch`. Followers do the same.
-    ///
-    /// # Errors
-    /// As [`LogStore::read`].
-    pub async fn advance_local_start(
-        self: &Rc<Self>,
-        id: PartitionId,
-        epoch: LeaderEpoch,
-        start: Offset,
-    ) -> Result<(), ReadError> {
-        self.retention.advance_local_start(id, epoch, start.0).await
     }
 }

@@ -56,7 +56,7 @@ impl<R: Runtime> Appender<R> {
         })
     }
 
-    /// See [`crate::LogStore::append`].
+    /// See [`crate::PartitionLog::append`].
     fn submit(
         self: &Rc<Self>,
         id: PartitionId,
@@ -119,7 +119,7 @@ impl<R: Runtime> Appender<R> {
         }
     }
 
-    /// See [`crate::LogStore::takes_at_once`].
+    /// See [`crate::PartitionLog::takes_at_once`].
     pub(crate) fn takes_at_once(&self, id: PartitionId, records: &[u8]) -> bool {
         self.partitions
             .get_active(id)

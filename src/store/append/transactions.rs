@@ -68,7 +68,7 @@ impl<R: Runtime> Appender<R> {
         }));
     }
 
-    /// See [`crate::LogStore::txn_state`].
+    /// See [`crate::PartitionLog::txn_state`].
     pub(crate) async fn txn_state(
         self: &Rc<Self>,
         id: PartitionId,
@@ -86,7 +86,7 @@ impl<R: Runtime> Appender<R> {
         state.ok_or_else(|| self.partitions.unknown_partition(id).into())
     }
 
-    /// See [`crate::LogStore::check_txn_batch`].
+    /// See [`crate::PartitionLog::check_txn_batch`].
     pub(crate) fn check_txn_batch(
         &self,
         id: PartitionId,

@@ -65,7 +65,7 @@ impl Drop for AtDevice {
 }
 
 impl<R: Runtime> Committer<R> {
-    /// See [`crate::LogStore::favour`].
+    /// See [`crate::PartitionLog::favour`].
     pub(crate) fn favour(&self, id: PartitionId, now: Monotonic) {
         if let Some(partition) = self.partitions.get_active(id) {
             partition.has_light_batches.set(true);

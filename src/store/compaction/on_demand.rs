@@ -20,7 +20,7 @@ use std::time::Duration;
 const RECHECK_MS: i64 = 100;
 
 impl<R: Runtime> Compactor<R> {
-    /// See [`crate::LogStore::compact_now`].
+    /// See [`crate::PartitionLog::compact_now`].
     pub(crate) async fn compact_now(self: &Rc<Self>, id: PartitionId) -> Result<CompactionState, ReadError> {
         let partition = self.loader.loaded(id).await?;
         if !partition.spec.borrow().config.compacted {
@@ -35,7 +35,7 @@ impl<R: Runtime> Compactor<R> {
         self.compaction_state_now(&partition)
     }
 
-    /// See [`crate::LogStore::compaction_state`].
+    /// See [`crate::PartitionLog::compaction_state`].
     pub(crate) async fn compaction_state(self: &Rc<Self>, id: PartitionId) -> Result<CompactionState, ReadError> {
         let partition = self.loader.loaded(id).await?;
         // Read the checkpoint file into memory, because `compaction_state_now` reads no files.

@@ -160,7 +160,7 @@ impl Partitions {
         })
     }
 
-    /// See [`crate::LogStore::bytes_from`].
+    /// See [`crate::PartitionLog::bytes_from`].
     pub(crate) fn bytes_from(&self, id: PartitionId, offset: Offset) -> u64 {
         self.get_active(id).and_then(|partition| partition.with(|log| log.bytes_from(offset.0))).unwrap_or(0)
     }

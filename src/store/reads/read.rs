@@ -135,7 +135,7 @@ impl Rope {
 }
 
 impl<R: Runtime> Reader<R> {
-    /// See [`crate::LogStore::read`].
+    /// See [`crate::PartitionLog::read_local`].
     ///
     /// Compaction leaves batches without records, perhaps as the last ones of a segment, where a read ends. Some
     /// consumers (kafkajs) ask for the same offset for ever if they get nothing else. So they get the next records

@@ -80,7 +80,7 @@ impl<R: Runtime> Loader<R> {
         (self.options.open_files_max / 4).clamp(LOADS_MIN, LOADS_MAX)
     }
 
-    /// See [`crate::LogStore::start_load`].
+    /// See [`crate::PartitionLog::start_load`].
     pub(crate) fn start_load(self: &Rc<Self>, id: PartitionId) {
         let Some(partition) = self.partitions.get_active(id) else { return };
         if partition.with_phase(|phase| {

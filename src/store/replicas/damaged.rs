@@ -22,7 +22,7 @@ use coreline_io::{Runtime, TaskGroup};
 use std::rc::Rc;
 
 impl<R: Runtime> Replicas<R> {
-    /// See [`crate::LogStore::give_up_damaged`].
+    /// See [`crate::PartitionLog::give_up_damaged`].
     pub(crate) fn give_up_damaged(&self, id: PartitionId, is_given_up: bool) {
         if !is_given_up && self.partitions.get_active(id).is_some_and(|partition| partition.is_ready()) {
             // The next read that fails finds the corruption again.

@@ -19,12 +19,12 @@ use coreline_io::{Runtime, TaskGroup};
 use std::rc::Rc;
 
 impl<R: Runtime> Replicas<R> {
-    /// See [`crate::LogStore::lacks_producers`].
+    /// See [`crate::PartitionLog::lacks_producers`].
     pub(crate) fn lacks_producers(&self, id: PartitionId) -> bool {
         self.partitions.get_active(id).and_then(|partition| partition.with(|log| lacks_producers(log))).unwrap_or(false)
     }
 
-    /// See [`crate::LogStore::producers_before`].
+    /// See [`crate::PartitionLog::producers_before`].
     pub(crate) fn producers_before(&self, id: PartitionId, start: Offset) -> Option<Bytes> {
         let states =
             self.partitions.get_active(id)?.with(|log| log.producers.states_at(log.ends().high_watermark.0))?;
@@ -32,7 +32,7 @@ impl<R: Runtime> Replicas<R> {
         (!earlier.is_empty()).then(|| earlier.encode_snapshot().into())
     }
 
-    /// See [`crate::LogStore::take_over_producers`].
+    /// See [`crate::PartitionLog::take_over_producers`].
     pub(crate) async fn take_over_producers(
         self: &Rc<Self>,
         id: PartitionId,

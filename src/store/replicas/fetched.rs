@@ -31,7 +31,7 @@ struct Added {
 }
 
 impl<R: Runtime> Replicas<R> {
-    /// See [`crate::LogStore::receive_fetched`].
+    /// See [`crate::PartitionLog::receive_fetched`].
     pub(crate) async fn receive_fetched(
         self: Rc<Self>,
         id: PartitionId,

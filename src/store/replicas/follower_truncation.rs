@@ -39,7 +39,7 @@ enum Cut {
 }
 
 impl<R: Runtime> Replicas<R> {
-    /// See [`crate::LogStore::committed_end`].
+    /// See [`crate::PartitionLog::committed_end`].
     pub(crate) async fn committed_end(self: &Rc<Self>, id: PartitionId) -> Result<(Offset, LeaderEpoch), ReadError> {
         let partition = self.loader.loaded(id).await?;
         // The replica may have been here before. Nothing is fetched until this is noted.
@@ -69,7 +69,7 @@ impl<R: Runtime> Replicas<R> {
         }
     }
 
-    /// See [`crate::LogStore::extent`].
+    /// See [`crate::PartitionLog::extent`].
     pub(crate) async fn extent(self: &Rc<Self>, id: PartitionId) -> Result<(LogEnd, Offset), ReadError> {
         let partition = self.loader.loaded(id).await?;
         if self.damage.is_given_up(id) {
@@ -81,7 +81,7 @@ impl<R: Runtime> Replicas<R> {
         })
     }
 
-    /// See [`crate::LogStore::plan_truncation`].
+    /// See [`crate::PartitionLog::plan_truncation`].
     pub(crate) async fn plan_truncation(
         self: &Rc<Self>,
         id: PartitionId,
@@ -96,7 +96,7 @@ impl<R: Runtime> Replicas<R> {
         })
     }
 
-    /// See [`crate::LogStore::find_divergence`].
+    /// See [`crate::PartitionLog::find_divergence`].
     pub(crate) async fn find_divergence(
         self: &Rc<Self>,
         id: PartitionId,
@@ -126,7 +126,7 @@ impl<R: Runtime> Replicas<R> {
         }
     }
 
-    /// See [`crate::LogStore::truncate_to`].
+    /// See [`crate::PartitionLog::truncate_to`].
     pub(crate) async fn truncate_to(
         self: &Rc<Self>,
         id: PartitionId,
@@ -145,7 +145,7 @@ impl<R: Runtime> Replicas<R> {
         self.committed_end(id).await
     }
 
-    /// See [`crate::LogStore::set_aside_and_truncate`].
+    /// See [`crate::PartitionLog::set_aside_and_truncate`].
     pub(crate) async fn set_aside_and_truncate(
         self: &Rc<Self>,
         id: PartitionId,

@@ -32,7 +32,7 @@ pub(super) enum OldFiles {
 }
 
 impl<R: Runtime> Replicas<R> {
-    /// See [`crate::LogStore::follow_log_start`].
+    /// See [`crate::PartitionLog::follow_log_start`].
     pub(crate) async fn follow_log_start(
         self: &Rc<Self>,
         id: PartitionId,
@@ -69,7 +69,7 @@ impl<R: Runtime> Replicas<R> {
         }
     }
 
-    /// See [`crate::LogStore::set_low_watermark`].
+    /// See [`crate::PartitionLog::set_low_watermark`].
     pub(crate) fn set_low_watermark(&self, id: PartitionId, leader_epoch: LeaderEpoch, to: Offset) {
         self.low_watermarks.borrow_mut().insert(id, (leader_epoch, to.0));
         if let Some(partition) = self.partitions.get_active(id) {
@@ -88,7 +88,7 @@ impl<R: Runtime> Replicas<R> {
         self.low_watermarks.borrow().len()
     }
 
-    /// See [`crate::LogStore::set_followers_begin`].
+    /// See [`crate::PartitionLog::set_followers_begin`].
     pub(crate) fn set_followers_begin(&self, id: PartitionId, leader_epoch: LeaderEpoch, begin: Offset) {
         let partition =
             self.partitions.get_active(id).filter(|partition| partition.spec.borrow().leader_epoch == leader_epoch);
@@ -97,7 +97,7 @@ impl<R: Runtime> Replicas<R> {
         }
     }
 
-    /// See [`crate::LogStore::deleted_by_all`].
+    /// See [`crate::PartitionLog::deleted_by_all`].
     pub(crate) async fn deleted_by_all(&self, id: PartitionId, start: Offset) -> Result<(), ReadError> {
         loop {
             let partition = self.partitions.get_active(id).ok_or_else(not_leader)?;

@@ -55,8 +55,6 @@ use coreline_formats::error_code::ErrorCode;
 use coreline_formats::id_map::IdMap;
 use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
 use coreline_io::Runtime;
-pub use removed_tombstones::RemovedTombstones;
-pub use rewind::Rewinder;
 use std::cell::RefCell;
 use std::rc::Rc;
 
@@ -153,7 +151,7 @@ impl<R: Runtime> Replicas<R> {
         })
     }
 
-    /// See [`crate::LogStore::set_high_watermark`].
+    /// See [`crate::PartitionLog::set_high_watermark`].
     pub(crate) fn set_high_watermark(&self, id: PartitionId, leader_epoch: LeaderEpoch, to: Offset) {
         let Some(partition) = self.partitions.get_active(id) else { return };
         let (role, epoch) = {
@@ -165,7 +163,7 @@ impl<R: Runtime> Replicas<R> {
         }
     }
 
-    /// See [`crate::LogStore::refuse_waiting`].
+    /// See [`crate::PartitionLog::refuse_waiting`].
     pub(crate) fn refuse_waiting(&self, id: PartitionId, message: &str) {
         if let Some(partition) = self.partitions.get_active(id) {
             partition.with_unless_packed(|log| log.refuse_waiting(message));

@@ -19,24 +19,12 @@ use coreline_formats::log::compaction::{CleanerCheckpoint, FollowerLog};
 use coreline_io::{Runtime, TaskGroup};
 use std::rc::Rc;
 
-/// The operations of a store about tombstones and markers that have expired.
-pub struct RemovedTombstones<R: Runtime>(pub(crate) Rc<Replicas<R>>);
-
-impl<R: Runtime> std::fmt::Debug for RemovedTombstones<R> {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("RemovedTombstones").finish_non_exhaustive()
-    }
-}
-
-impl<R: Runtime> RemovedTombstones<R> {
-    /// Returns the offset before which a leader may lack tombstones and markers. It covers all reads that have finished.
-    ///
-    /// # Errors
-    /// As [`crate::LogStore::read`].
-    pub async fn end(&self, id: PartitionId) -> Result<Offset, ReadError> {
-        let partition = self.0.partitions.get_active(id).ok_or_else(not_leader)?;
-        let mut checkpoint = self.0.files.cleaner_checkpoint(&partition).await.map_err(read_failed)?;
-        self.0.partitions.with_log(&partition, |log, _| {
+impl<R: Runtime> Replicas<R> {
+    /// See [`crate::PartitionLog::removed_end`].
+    pub(crate) async fn removed_end(self: &Rc<Self>, id: PartitionId) -> Result<Offset, ReadError> {
+        let partition = self.partitions.get_active(id).ok_or_else(not_leader)?;
+        let mut checkpoint = self.files.cleaner_checkpoint(&partition).await.map_err(read_failed)?;
+        self.partitions.with_log(&partition, |log, _| {
             if checkpoint.removed_end > log.end() {
                 // An unclean election has chosen an incomplete copy. The records that it gets from now on are whole.
                 checkpoint.removed_end = log.end();
@@ -46,18 +34,14 @@ impl<R: Runtime> RemovedTombstones<R> {
         })
     }
 
-    /// Returns true if a follower can continue its log with that of the leader of `leader_epoch`, which has told `removed_end`.
-    /// If so, it has durably taken over that offset.
-    ///
-    /// # Errors
-    /// As [`crate::LogStore::read`]; `NOT_LEADER_OR_FOLLOWER` in another leader epoch.
-    pub async fn continue_log(
-        &self,
+    /// See [`crate::PartitionLog::continue_log`].
+    pub(crate) async fn continue_log(
+        self: &Rc<Self>,
         id: PartitionId,
         leader_epoch: LeaderEpoch,
         removed_end: Offset,
     ) -> Result<bool, ReadError> {
-        let (this, partition) = (Rc::clone(&self.0), self.0.loader.loaded(id).await?);
+        let (this, partition) = (Rc::clone(self), self.loader.loaded(id).await?);
         // It must not end halfway, as in `truncate_to`.
         let checking = async move {
             let _turn = this.turns.turn(id).await;
@@ -69,22 +53,18 @@ impl<R: Runtime> RemovedTombstones<R> {
             this.locks.unlock(&partition);
             continues
         };
-        self.0.rt.spawn(TaskGroup::Replication, "compare removed tombstones", checking).await
+        self.rt.spawn(TaskGroup::Replication, "compare removed tombstones", checking).await
     }
 
-    /// Empties the log of a follower. With `keeps_files`, they are set aside like those of a corrupt replica; `is_in_sync` is as
-    /// for [`crate::LogStore::set_damaged_aside`].
-    ///
-    /// # Errors
-    /// As [`Self::continue_log`]; `KAFKA_STORAGE_ERROR` if there is no space to keep the files. The log stays as it is then.
-    pub async fn begin_again(
-        &self,
+    /// See [`crate::PartitionLog::begin_again`].
+    pub(crate) async fn begin_again(
+        self: &Rc<Self>,
         id: PartitionId,
         leader_epoch: LeaderEpoch,
         keeps_files: bool,
         is_in_sync: impl Fn(&str, i32) -> bool + 'static,
     ) -> Result<(), ReadError> {
-        let (this, partition) = (Rc::clone(&self.0), self.0.loader.loaded(id).await?);
+        let (this, partition) = (Rc::clone(self), self.loader.loaded(id).await?);
         // It must not end halfway, as in `truncate_to`.
         let emptying = async move {
             let _turn = this.turns.turn(id).await;
@@ -103,11 +83,9 @@ impl<R: Runtime> RemovedTombstones<R> {
             );
             Ok(())
         };
-        self.0.rt.spawn(TaskGroup::Replication, "begin a log again", emptying).await
+        self.rt.spawn(TaskGroup::Replication, "begin a log again", emptying).await
     }
-}
 
-impl<R: Runtime> Replicas<R> {
     /// See [`RemovedTombstones::continue_log`]. The caller holds the segments lock.
     async fn take_over_removed_end(
         &self,

@@ -11,39 +11,6 @@ use std::ops::Range;
 use std::path::PathBuf;
 use std::rc::Rc;
 
-/// The operations of a store that a reversal needs.
-pub struct Rewinder<R: Runtime>(pub(crate) Rc<Replicas<R>>);
-
-impl<R: Runtime> std::fmt::Debug for Rewinder<R> {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Rewinder").finish_non_exhaustive()
-    }
-}
-
-impl<R: Runtime> Rewinder<R> {
-    /// Makes a durable copy of the records from `from` on of a mirrored log that leads. Returns its directory and its offsets.
-    ///
-    /// # Errors
-    /// As [`Self::rewind`]; `KAFKA_STORAGE_ERROR` if the disk has no space for the copy, or a batch cannot be read.
-    pub async fn set_aside(
-        &self,
-        id: PartitionId,
-        leader_epoch: LeaderEpoch,
-        from: Offset,
-    ) -> Result<(PathBuf, Range<Offset>), ReadError> {
-        self.0.set_aside(id, leader_epoch, from).await
-    }
-
-    /// Durably truncates a mirrored log that leads. A log that begins after `to` is emptied, and begins at 0.
-    ///
-    /// # Errors
-    /// As [`crate::LogStore::read`]; `NOT_LEADER_OR_FOLLOWER` in another leader epoch; `POLICY_VIOLATION` if records from `to` on are
-    /// only in tiered storage.
-    pub async fn rewind(&self, id: PartitionId, leader_epoch: LeaderEpoch, to: Offset) -> Result<(), ReadError> {
-        self.0.rewind(id, leader_epoch, to).await
-    }
-}
-
 fn check_leads_mirrored(partition: &Partition, leader_epoch: LeaderEpoch) -> Result<(), ReadError> {
     let spec = partition.spec.borrow();
     let is_right = spec.role != Role::Follower && spec.leader_epoch == leader_epoch && spec.config.is_mirrored;
@@ -66,7 +33,8 @@ impl<R: Runtime> Replicas<R> {
         Ok(to.max(ends.log_start)..ends.log_end)
     }
 
-    async fn set_aside(
+    /// See [`crate::PartitionLog::set_aside`].
+    pub(crate) async fn set_aside(
         self: &Rc<Self>,
         id: PartitionId,
         leader_epoch: LeaderEpoch,
@@ -85,7 +53,13 @@ impl<R: Runtime> Replicas<R> {
         Ok((aside.directory, surplus))
     }
 
-    async fn rewind(self: &Rc<Self>, id: PartitionId, leader_epoch: LeaderEpoch, to: Offset) -> Result<(), ReadError> {
+    /// See [`crate::PartitionLog::rewind`].
+    pub(crate) async fn rewind(
+        self: &Rc<Self>,
+        id: PartitionId,
+        leader_epoch: LeaderEpoch,
+        to: Offset,
+    ) -> Result<(), ReadError> {
         let partition = self.loader.loaded(id).await?;
         let this = Rc::clone(self);
         // It must not end halfway, as in `truncate_to`.

@@ -7,7 +7,7 @@
 
 use crate::partition::{Partition, Phase};
 use crate::recovery::journal_contents::Recovered;
-use crate::replicas::{Replicas, Rewinder};
+use crate::replicas::Replicas;
 use crate::retention::tiered::check_leads;
 use crate::types::{ReadError, read_failed};
 use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
@@ -16,31 +16,25 @@ use coreline_io::{Runtime, TaskGroup};
 use std::ops::Range;
 use std::rc::Rc;
 
-impl<R: Runtime> Rewinder<R> {
-    /// Empties a tiered log that leads in `epoch`, and continues it after `skipped`. The object store must have all its records,
-    /// and those offsets. Returns false, and changes nothing, unless the log ends where they begin and has no open transaction.
-    ///
-    /// # Errors
-    /// As [`crate::LogStore::read`].
-    pub async fn skip_uploaded(
-        &self,
+impl<R: Runtime> Replicas<R> {
+    /// See [`crate::PartitionLog::skip_uploaded`].
+    pub(crate) async fn skip_uploaded(
+        self: &Rc<Self>,
         id: PartitionId,
         epoch: LeaderEpoch,
         skipped: Range<Offset>,
     ) -> Result<bool, ReadError> {
         assert!(skipped.start < skipped.end, "the log moves forward");
-        let (this, partition) = (Rc::clone(&self.0), self.0.loader.loaded(id).await?);
+        let (this, partition) = (Rc::clone(self), self.loader.loaded(id).await?);
         // It must not end halfway, as in `truncate_to`.
         let skipping = async move {
             let _turn = this.turns.turn(id).await;
             this.loader.load(&partition).await?;
             this.truncation.change_files(&partition, async || this.skip_held(&partition, epoch, skipped).await).await
         };
-        self.0.rt.spawn(TaskGroup::Replication, "skip uploaded records", skipping).await
+        self.rt.spawn(TaskGroup::Replication, "skip uploaded records", skipping).await
     }
-}
 
-impl<R: Runtime> Replicas<R> {
     async fn skip_held(
         self: &Rc<Self>,
         partition: &Rc<Partition>,

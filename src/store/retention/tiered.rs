@@ -11,7 +11,7 @@ use coreline_io::Runtime;
 use std::rc::Rc;
 
 impl<R: Runtime> Retention<R> {
-    /// See [`crate::LogStore::local_facts`].
+    /// See [`crate::PartitionLog::local_facts`].
     pub(crate) async fn local_facts(
         self: &Rc<Self>,
         id: PartitionId,
@@ -57,7 +57,7 @@ impl<R: Runtime> Retention<R> {
         }
     }
 
-    /// See [`crate::LogStore::advance_local_start`].
+    /// See [`crate::PartitionLog::advance_local_start`].
     pub(crate) async fn advance_local_start(
         self: &Rc<Self>,
         id: PartitionId,

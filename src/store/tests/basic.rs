@@ -22,7 +22,7 @@ fn append_ack_read() {
     world.block_on(async {
         let store = open(&node, &fatals, 2, 0).await;
         for n in 0..2 {
-            store.load_end_offsets(id(n)).await.expect("loads");
+            store.log(id(n)).load_local_offsets().await.expect("loads");
         }
         let first = store.append(id(0), batch_of(&[1, 2, 3], 100), LOCAL);
         let second = store.append(id(0), batch_of(&[4], 100), LOCAL);
@@ -33,7 +33,7 @@ fn append_ack_read() {
         assert_eq!(store.stats().groups, 1, "one group commit for what came together");
         assert_eq!(read_all(&store, id(0), 0, 1000).await, [(0, 1), (1, 2), (2, 3), (3, 4)]);
         assert_eq!(read_all(&store, id(1), 0, 1000).await, [(0, 5)]);
-        let error = store.read(id(0), request(5, 100)).await.expect_err("past the end");
+        let error = store.log(id(0)).read_local(request(5, 100)).await.expect_err("past the end");
         assert_eq!(error.code, ErrorCode::OffsetOutOfRange);
         assert_eq!(error.offsets.map(|e| e.high_watermark), Some(Offset(4)));
     });
@@ -84,7 +84,7 @@ fn what_was_acked_is_there_after_a_crash() {
 
 async fn loaded(node: &SimNode, fatals: &Fatals) -> Store {
     let store = open(node, fatals, 1, 5).await;
-    store.load_end_offsets(id(0)).await.expect("loads");
+    store.log(id(0)).load_local_offsets().await.expect("loads");
     store
 }
 
@@ -132,7 +132,7 @@ fn a_duplicate_of_a_batch_under_way_is_answered_when_that_is_durable() {
         store.append(id(0), with_producer(&[5], 10, Some((9, 1, 0))), LOCAL).await.expect("a new epoch");
         let old = store.append(id(0), with_producer(&[6], 10, Some((9, 0, 2))), LOCAL).await.expect_err("fenced");
         assert_eq!(old.code, ErrorCode::InvalidProducerEpoch);
-        let producers = store.producers(id(0)).await.expect("loaded");
+        let producers = store.log(id(0)).producers().await.expect("loaded");
         assert_eq!(producers.iter().map(|p| (p.producer_epoch.0, p.last_sequence)).collect::<Vec<_>>(), [(1, 0)]);
         assert_eq!(read_all(&store, id(0), 0, 100).await.len(), 3);
     });
@@ -166,7 +166,7 @@ fn offsets_by_time_and_epoch() {
         }
         store.assign(spec(0, 7, small_config()));
         store.append(id(0), batch_of(&[600], 10), LOCAL).await.expect("acked");
-        let ask = async |query| store.list_offset(id(0), query, None).await.expect("loaded");
+        let ask = async |query| store.log(id(0)).list_local_offset(query, None).await.expect("loaded");
         // Record `number` has the timestamp NOW + `number`. Batch n holds the records 10n and 10n + 5.
         for (time, offset) in [(0, 0), (3, 1), (5, 1), (6, 2), (10, 2), (111, 23), (595, 119), (600, 120)] {
             let found = ask(OffsetQuery::Timestamp(NOW + time)).await.expect("a record");
@@ -180,21 +180,24 @@ fn offsets_by_time_and_epoch() {
         let latest = OffsetQuery::Latest(Isolation::ReadCommitted);
         assert_eq!(ask(latest).await.map(|f| (f.offset.0, f.leader_epoch.0)), Some((121, 7)));
         for (epoch, end) in [(4, 0), (5, 120), (6, 120), (7, 121), (8, -1)] {
-            let found = store.offset_for_leader_epoch(id(0), LeaderEpoch(epoch), None).await.expect("loaded");
+            let found = store.log(id(0)).local_epoch_end(LeaderEpoch(epoch), None).await.expect("loaded");
             assert_eq!((epoch, found.end_offset.0), (epoch, end));
         }
         for (epoch, code) in [(6, ErrorCode::FencedLeaderEpoch), (8, ErrorCode::UnknownLeaderEpoch)] {
             let asked = ReadRequest { current_leader_epoch: Some(LeaderEpoch(epoch)), ..request(0, 10) };
-            assert_eq!(store.read(id(0), asked).await.expect_err("another epoch").code, code);
+            assert_eq!(store.log(id(0)).read_local(asked).await.expect_err("another epoch").code, code);
         }
-        assert!(store.delete_records(id(0), Offset(100)).await.is_ok());
+        assert!(store.log(id(0)).delete_local_records(Offset(100)).await.is_ok());
         assert_eq!(ask(OffsetQuery::Timestamp(NOW)).await.map(|f| f.offset.0), Some(100));
         assert_eq!(ask(OffsetQuery::Earliest).await.map(|f| f.offset.0), Some(100));
-        assert_eq!(store.read(id(0), request(99, 10)).await.expect_err("deleted").code, ErrorCode::OffsetOutOfRange);
+        assert_eq!(
+            store.log(id(0)).read_local(request(99, 10)).await.expect_err("deleted").code,
+            ErrorCode::OffsetOutOfRange
+        );
         assert_eq!(read_all(&store, id(0), 100, 10_000).await.len(), 21);
         // Without records, the log begins in the epoch of the next one.
         store.assign(spec(0, 9, small_config()));
-        assert!(store.delete_records(id(0), Offset(121)).await.is_ok());
+        assert!(store.log(id(0)).delete_local_records(Offset(121)).await.is_ok());
         assert_eq!(ask(OffsetQuery::Earliest).await.map(|f| (f.offset.0, f.leader_epoch.0)), Some((121, 9)));
     });
 }
@@ -208,7 +211,7 @@ fn epochs_without_records_end_where_the_next_records_begin() {
     let ends = async |store: &Store, asked: std::ops::RangeInclusive<i32>| {
         let mut ends = Vec::new();
         for epoch in asked {
-            let found = store.offset_for_leader_epoch(id(0), LeaderEpoch(epoch), None).await.expect("loaded");
+            let found = store.log(id(0)).local_epoch_end(LeaderEpoch(epoch), None).await.expect("loaded");
             ends.push((found.leader_epoch.0, found.end_offset.0));
         }
         ends
@@ -240,16 +243,16 @@ fn times_before_a_start_within_a_batch_are_not_found() {
         let store = loaded(&node, &fatals).await;
         store.append(id(0), batch_of(&[10, 500, 20], 10), LOCAL).await.expect("acked");
         store.append(id(0), batch_of(&[40], 10), LOCAL).await.expect("acked");
-        store.delete_records(id(0), Offset(2)).await.expect("moved");
+        store.log(id(0)).delete_local_records(Offset(2)).await.expect("moved");
         let ask = async |query| {
-            let found = store.list_offset(id(0), query, None).await.expect("loaded");
+            let found = store.log(id(0)).list_local_offset(query, None).await.expect("loaded");
             found.map(|f| (f.offset.0, f.timestamp - NOW))
         };
         assert_eq!(ask(OffsetQuery::Timestamp(NOW + 5)).await, Some((2, 20)));
         assert_eq!(ask(OffsetQuery::Timestamp(NOW + 30)).await, Some((3, 40)));
         assert_eq!(ask(OffsetQuery::Timestamp(NOW + 50)).await, None);
         assert_eq!(ask(OffsetQuery::MaxTimestamp).await, Some((3, 40)));
-        store.delete_records(id(0), Offset(4)).await.expect("moved");
+        store.log(id(0)).delete_local_records(Offset(4)).await.expect("moved");
         assert_eq!(ask(OffsetQuery::MaxTimestamp).await, None);
     });
 }
@@ -266,7 +269,7 @@ fn log_append_time_is_stamped_and_the_batch_stays_valid() {
         let appended = store.append(id(0), batch_of(&[1], 10), origin).await.expect("acked");
         assert_eq!(appended.log_append_time_ms, NOW + 999);
         assert_eq!(read_all(&store, id(0), 0, 100).await, [(0, 1)]);
-        let found = store.list_offset(id(0), OffsetQuery::Timestamp(NOW + 5), None).await.expect("loaded");
+        let found = store.log(id(0)).list_local_offset(OffsetQuery::Timestamp(NOW + 5), None).await.expect("loaded");
         assert_eq!(found.map(|f| f.timestamp), Some(NOW + 999));
     });
 }
@@ -424,18 +427,18 @@ fn clients_of_a_partition_that_has_moved_away_are_sent_to_other_brokers() {
     let (world, node) = world(11);
     world.block_on(async {
         let store = open(&node, &Fatals::default(), 1, 0).await;
-        let read = async || store.read(id(0), request(0, 100)).await.map(drop).map_err(|error| error.code);
-        store.moves_away(id(0));
+        let read = async || store.log(id(0)).read_local(request(0, 100)).await.map(drop).map_err(|error| error.code);
+        store.log(id(0)).moves_away();
         store.delete(id(0)).await.expect("deleted");
         assert_eq!(read().await, Err(ErrorCode::NotLeaderOrFollower));
         let refused = store.append(id(0), batch_of(&[1], 10), LOCAL).await.expect_err("other brokers have it");
         assert_eq!(refused.code, ErrorCode::NotLeaderOrFollower);
         node.runtime().sleep(Duration::from_secs(1800)).await;
         assert_eq!(read().await, Err(ErrorCode::UnknownTopicOrPartition), "nobody looks for it here any more");
-        store.moves_away(id(0));
+        store.log(id(0)).moves_away();
         store.assign(spec(0, 1, small_config()));
         assert_eq!(read().await, Ok(()), "it has come back");
-        store.moves_away(id(0));
+        store.log(id(0)).moves_away();
         store.delete(id(0)).await.expect("deleted");
         store.topics_deleted([id(0).topic]);
         assert_eq!(read().await, Err(ErrorCode::UnknownTopicOrPartition));
@@ -461,7 +464,7 @@ fn a_deleted_partition_stays_deleted() {
     node.restart();
     world.block_on(async {
         let store = open(&node, &fatals, 2, 0).await;
-        assert_eq!(store.load_end_offsets(id(0)).await.expect("a new one").log_end, Offset(0));
+        assert_eq!(store.log(id(0)).load_local_offsets().await.expect("a new one").log_end, Offset(0));
         assert_eq!(read_all(&store, id(1), 0, 100).await, [(0, 5)]);
     });
 }
@@ -481,7 +484,7 @@ fn truncation_cuts_whole_batches_and_survives_crashes() {
                     .expect("acked");
             }
             let to = world.rng().below(95) as i64;
-            let ends = store.truncate(id(0), Offset(to)).await.expect("cut");
+            let ends = store.log(id(0)).truncate(Offset(to)).await.expect("cut");
             let end = (to / 3 * 3).min(90);
             let end = if to >= 90 { 90 } else { end };
             assert_eq!((ends.log_end.0, ends.high_watermark.0), (end, end), "cut at {to}");

@@ -159,7 +159,7 @@ fn the_cache_stays_small_if_nobody_needs_more_or_memory_is_short() {
             let store = open_growing_with(&node, config, if why == "memory is short" { -1 } else { 1 << 30 }).await;
             for n in 0..40 {
                 if why == "it keeps up" || n == 0 && why != "no consumer" {
-                    store.read(id(0), request(n, 1)).await.expect("readable");
+                    store.log(id(0)).read_local(request(n, 1)).await.expect("readable");
                 }
                 store.append(id(0), one_record(NOW, Some(b"key"), &[0; 10_000]), LOCAL).await.expect("acked");
                 flush(&store, id(0)).await;
@@ -180,7 +180,7 @@ fn the_cache_grows_only_by_what_readers_got() {
         for offset in 0..5 {
             // For a consumer, the cache would also keep what follows.
             let asked = ReadRequest { isolation: Isolation::Replica, ..request(offset, 1) };
-            let read = store.read(id(0), asked).await.expect("readable");
+            let read = store.log(id(0)).read_local(asked).await.expect("readable");
             assert_eq!(decode(&read), [(offset, offset as u64)]);
         }
         fill(&store).await;
@@ -220,13 +220,13 @@ fn a_partition_that_goes_leaves_memory_in_steps() {
         world.block_on(async {
             let store = open_with(&node, CACHE_MAX, &spare).await;
             fill(&store).await;
-            let read = store.read(id(0), request(0, CACHE_MAX)).await.expect("readable");
+            let read = store.log(id(0)).read_local(request(0, CACHE_MAX)).await.expect("readable");
             assert_eq!((read.records.len(), store.stats().cold_bytes), (40, 0), "all of it is in memory");
             SLICES.set(read.records);
             let done = match way {
                 "deleted" => store.delete(id(0)).await.is_ok(),
                 "moved" => store.hand_over(store.withdraw(id(0)).expect("it is here")).await.is_ok(),
-                _ => store.truncate(id(0), Offset(20)).await.is_ok(),
+                _ => store.log(id(0)).truncate(Offset(20)).await.is_ok(),
             };
             assert!(done, "{way}");
             until(&node, || FREE_BATCHES.with_borrow(|steps| steps.last() == Some(&40))).await;
@@ -241,7 +241,7 @@ fn what_bypasses_the_journal_leaves_memory_when_it_is_committed() {
     let (world, node) = world(3);
     world.block_on(async {
         let store = open_with(&node, 0, &Arc::default()).await;
-        store.load_end_offsets(id(0)).await.expect("loads");
+        store.log(id(0)).load_local_offsets().await.expect("loads");
         // Together they are enough for a write to the segment without the journal.
         let appends: Vec<_> = (0..3).map(|n| store.append(id(0), batch_of(&[n], 10_000), LOCAL)).collect();
         for append in appends {

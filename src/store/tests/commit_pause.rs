@@ -50,7 +50,7 @@ fn dense_appends_share_commits_unless_pauses_are_off() {
 fn a_pause_ends_when_its_group_is_full() {
     on_steady_disk(Duration::from_millis(1), async |node, store| {
         append_densely(node, store).await;
-        let small = store.append_timed(id(0), batch_of(&[0], 10), LOCAL, TxnAppend::default());
+        let small = store.log(id(0)).append(Append::batch(batch_of(&[0], 10), LOCAL, TxnAppend::default()));
         node.runtime().sleep(Duration::from_micros(100)).await;
         let filled = node.runtime().now();
         let rest = (0..4).map(|_| store.append(id(0), batch_of(&[0], 10), LOCAL));

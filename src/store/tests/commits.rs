@@ -19,7 +19,7 @@ fn a_follower_learns_its_new_end_once_it_is_committed() {
     let fatals = Fatals::default();
     world.block_on(async {
         let store = open_as(&node, &fatals, Role::Follower, 1).await;
-        store.committed_end(id(0)).await.expect("loads");
+        store.log(id(0)).committed_end().await.expect("loads");
         let mut appended = Box::pin(store.append_fetched(id(0), LeaderEpoch(1), stored(0, &[0], 1).into()));
         assert!(appended.as_mut().now_or_never().is_none());
         assert_eq!(appended.await, Ok((Offset(1), LeaderEpoch(1))));
@@ -37,7 +37,7 @@ fn a_leader_sends_only_records_that_it_has_committed() {
         append(&store, [0]).await;
         let read = async || {
             let asked = ReadRequest { isolation: Isolation::Replica, ..request(1, 10_000) };
-            decode(&store.read(id(0), asked).await.expect("it is in the log"))
+            decode(&store.log(id(0)).read_local(asked).await.expect("it is in the log"))
         };
         let waiting = store.append(id(0), batch_of(&[1], 100), LOCAL);
         assert!(read().await.is_empty());
@@ -56,7 +56,8 @@ fn a_new_leader_compares_logs_once_its_old_records_are_committed() {
         append(&store, [0]).await;
         let waiting = store.append(id(0), batch_of(&[1], 100), LOCAL);
         store.assign(replica(Role::Leader, 2, small_config()));
-        let mut compared = Box::pin(store.find_divergence(id(0), LeaderEpoch(2), (Offset(2), LeaderEpoch(1)), false));
+        let mut compared =
+            Box::pin(store.log(id(0)).find_divergence(LeaderEpoch(2), (Offset(2), LeaderEpoch(1)), false));
         assert!(compared.as_mut().now_or_never().is_none());
         assert_eq!(compared.await, Ok(None), "the follower has the same records");
         waiting.await.expect("committed here");
@@ -85,7 +86,7 @@ fn removed_records_do_not_come_back_behind_a_large_batch() {
     crash_all(&[&two]);
     world.block_on(async {
         let second = open_as(&two, &fatals, Role::Follower, 3).await;
-        assert_eq!(second.committed_end(id(0)).await, Ok((Offset(6), LeaderEpoch(3))));
+        assert_eq!(second.log(id(0)).committed_end().await, Ok((Offset(6), LeaderEpoch(3))));
         assert_eq!(bytes_of(&second, 0).await, expected);
     });
     assert!(fatals.borrow().is_empty());
@@ -107,13 +108,13 @@ fn a_log_that_leads_while_it_is_cut_does_not_acknowledge_what_goes() {
         let elected = async {
             until_hit(&node).await;
             store.assign(replica(Role::Leader, 3, small_config()));
-            assert!(store.end_offsets(id(0)).is_none(), "others would compare their logs with what goes");
+            assert!(store.log(id(0)).local_end_offsets().is_none(), "others would compare their logs with what goes");
             let again = store.append(id(0), with_producer(&[3], 100, Some((7, 0, 3))), LOCAL);
             node.disk_faults(|f| f.clear());
             again.await.expect("committed here")
         };
         let diverged = Diverged { epoch: LeaderEpoch(1), end: Offset(3) };
-        let (_, appended) = join(store.truncate_to(id(0), LeaderEpoch(2), diverged), elected).await;
+        let (_, appended) = join(store.log(id(0)).truncate_to(LeaderEpoch(2), diverged), elected).await;
         assert_eq!(appended.base_offset, Offset(3));
         assert_eq!(ends(&store), (0, 0, 4), "the batch is there once more");
     });
@@ -133,7 +134,7 @@ fn a_reader_does_not_notice_that_a_log_is_cut() {
     crash_all(&[&node]);
     world.block_on(async {
         let store = open_as(&node, &fatals, Role::Alone, 2).await;
-        store.load_end_offsets(id(0)).await.expect("loads");
+        store.log(id(0)).load_local_offsets().await.expect("loads");
         node.disk_faults(|f| f.stuck(DiskOp::Write, "segments-rewritten"));
         let reading = async {
             until_hit(&node).await;
@@ -143,9 +144,9 @@ fn a_reader_does_not_notice_that_a_log_is_cut() {
                 // The file with the leader epochs is the last one.
                 f.slow(DiskOp::Write, "leader-epoch", Duration::from_secs(5));
             });
-            decode(&store.read(id(0), request(0, 10_000)).await.expect("readable"))
+            decode(&store.log(id(0)).read_local(request(0, 10_000)).await.expect("readable"))
         };
-        let (cut, read) = join(store.truncate(id(0), Offset(3)), reading).await;
+        let (cut, read) = join(store.log(id(0)).truncate(Offset(3)), reading).await;
         assert_eq!(cut.expect("cut").log_end, Offset(3));
         assert_eq!(read, [(0, 0), (1, 1), (2, 2)]);
     });
@@ -159,11 +160,11 @@ fn markers_wait_for_the_other_replicas() {
     let fatals = Fatals::default();
     world.block_on(async {
         let store = open_as(&node, &fatals, Role::Leader, 1).await;
-        store.committed_end(id(0)).await.expect("loads");
+        store.log(id(0)).committed_end().await.expect("loads");
         let mut written = Box::pin(store.write_txn_markers(vec![marker(0, (1, 0), 1, true)], NOW));
-        assert_eq!(store.committed_end(id(0)).await, Ok((Offset(1), LeaderEpoch(1))));
+        assert_eq!(store.log(id(0)).committed_end().await, Ok((Offset(1), LeaderEpoch(1))));
         assert!(written.as_mut().now_or_never().is_none(), "the others may lack it");
-        store.set_high_watermark(id(0), LeaderEpoch(1), Offset(1));
+        store.log(id(0)).set_high_watermark(LeaderEpoch(1), Offset(1));
         assert!(matches!(written.await[..], [Ok(Offset(0))]));
     });
 }
@@ -176,27 +177,27 @@ fn a_marker_that_comes_again_waits_for_the_first_one() {
     let fatals = Fatals::default();
     world.block_on(async {
         let store = open_as(&node, &fatals, Role::Leader, 1).await;
-        store.committed_end(id(0)).await.expect("loads");
+        store.log(id(0)).committed_end().await.expect("loads");
         let write = |coordinator_epoch: i32| {
             Box::pin(store.write_txn_markers(vec![marker(0, (1, 0), coordinator_epoch, true)], NOW))
         };
         drop(write(1));
         let mut again = write(1);
-        assert_eq!(store.committed_end(id(0)).await, Ok((Offset(1), LeaderEpoch(1))));
+        assert_eq!(store.log(id(0)).committed_end().await, Ok((Offset(1), LeaderEpoch(1))));
         assert!(again.as_mut().now_or_never().is_none(), "the others may lack it");
-        store.set_high_watermark(id(0), LeaderEpoch(1), Offset(1));
+        store.log(id(0)).set_high_watermark(LeaderEpoch(1), Offset(1));
         assert!(matches!(again.await[..], [Ok(Offset(0))]));
         assert!(matches!(write(1).await[..], [Ok(_)]), "the first answer came a moment too late");
         assert_eq!(ends(&store), (0, 1, 1));
 
         let by_next_coordinator = write(2);
-        assert_eq!(store.committed_end(id(0)).await, Ok((Offset(2), LeaderEpoch(1))));
+        assert_eq!(store.log(id(0)).committed_end().await, Ok((Offset(2), LeaderEpoch(1))));
         store.assign(replica(Role::Follower, 2, small_config()));
         assert!(matches!(by_next_coordinator.await[..], [Err(_)]));
         store.assign(replica(Role::Leader, 3, small_config()));
         let mut again = write(2);
         assert!(again.as_mut().now_or_never().is_none(), "the others may lack that of the last leader");
-        store.set_high_watermark(id(0), LeaderEpoch(3), Offset(2));
+        store.log(id(0)).set_high_watermark(LeaderEpoch(3), Offset(2));
         assert!(matches!(again.await[..], [Ok(_)]));
         assert_eq!(ends(&store), (0, 2, 2));
     });
@@ -210,7 +211,7 @@ fn a_marker_that_comes_again_waits_for_the_disk() {
     let fatals = Fatals::default();
     world.block_on(async {
         let store = open_as(&node, &fatals, Role::Alone, 1).await;
-        store.load_end_offsets(id(0)).await.expect("loads");
+        store.log(id(0)).load_local_offsets().await.expect("loads");
         let write = || store.write_txn_markers(vec![marker(0, (1, 0), 1, true)], NOW);
         drop(write());
         assert!(matches!(write().await[..], [Ok(Offset(0))]), "another one would be as late");
@@ -231,18 +232,18 @@ fn a_marker_is_written_whenever_it_ends_a_transaction() {
             produce_v(&store, id(0), records, false).await.expect("committed here");
             drop(write());
         }
-        assert_eq!(store.committed_end(id(0)).await, Ok((Offset(4), LeaderEpoch(1))));
+        assert_eq!(store.log(id(0)).committed_end().await, Ok((Offset(4), LeaderEpoch(1))));
 
         // The next leader lacks the second marker.
         store.assign(replica(Role::Follower, 2, small_config()));
         let diverged = Diverged { epoch: LeaderEpoch(1), end: Offset(3) };
-        assert_eq!(store.truncate_to(id(0), LeaderEpoch(2), diverged).await, Ok((Offset(3), LeaderEpoch(1))));
+        assert_eq!(store.log(id(0)).truncate_to(LeaderEpoch(2), diverged).await, Ok((Offset(3), LeaderEpoch(1))));
         store.assign(replica(Role::Leader, 3, small_config()));
         let written = write();
-        assert_eq!(store.committed_end(id(0)).await, Ok((Offset(4), LeaderEpoch(3))));
-        store.set_high_watermark(id(0), LeaderEpoch(3), Offset(4));
+        assert_eq!(store.log(id(0)).committed_end().await, Ok((Offset(4), LeaderEpoch(3))));
+        store.log(id(0)).set_high_watermark(LeaderEpoch(3), Offset(4));
         assert!(matches!(written.await[..], [Ok(Offset(3))]));
-        assert_eq!(store.end_offsets(id(0)).expect("loaded").last_stable, Offset(4));
+        assert_eq!(store.log(id(0)).local_end_offsets().expect("loaded").last_stable, Offset(4));
     });
 }
 
@@ -254,7 +255,7 @@ fn a_follower_syncs_markers_whatever_the_durability() {
         let store = open_as(&node, &fatals, Role::Follower, 1).await;
         let config = LogConfig { durability: Durability::Written, ..small_config() };
         store.assign(replica(Role::Follower, 1, config));
-        store.committed_end(id(0)).await.expect("loads");
+        store.log(id(0)).committed_end().await.expect("loads");
         let not_durable = async |records: Vec<u8>| {
             store.append_fetched(id(0), LeaderEpoch(1), records.into()).await.expect("committed here");
             store.stats().not_durable_bytes

@@ -42,11 +42,11 @@ fn a_copy_of_a_compacted_log_shows_where_others_part_from_it() {
 
         second.assign(replica(Role::Leader, 2, config.clone()));
         append(&second, 6).await;
-        second.set_high_watermark(id(0), LeaderEpoch(2), Offset(9));
-        let mut state = second.compact_now(id(0)).await.expect("begins");
+        second.log(id(0)).set_high_watermark(LeaderEpoch(2), Offset(9));
+        let mut state = second.log(id(0)).compact_now().await.expect("begins");
         while state.pending {
             two.runtime().sleep(Duration::from_millis(1)).await;
-            state = second.compaction_state(id(0)).await.expect("a state");
+            state = second.log(id(0)).compaction_state().await.expect("a state");
         }
         assert_eq!(state.compacted_end, Offset(9));
 
@@ -69,7 +69,7 @@ fn a_follower_that_has_missed_a_removed_marker_cannot_continue() {
     let config = LogConfig { compacted: true, min_cleanable_dirty_ratio, delete_retention_ms: 0, ..small_config() };
     let open =
         async |node: &SimNode, role: Role| open_cleaning(node, &fatals, [replica(role, 1, config.clone())]).await;
-    let removed_end = async |store: &Store| RemovedTombstones::from(&**store).end(id(0)).await.expect("known");
+    let removed_end = async |store: &Store| store.log(id(0)).removed_end().await.expect("known");
     world.block_on(async {
         let (leader, follower) = (open(&one, Role::Alone).await, open(&two, Role::Follower).await);
         let mut batch = BatchBuilder::default().attributes(0x10).producer(ProducerId(7), ProducerEpoch(0), 0);
@@ -82,25 +82,25 @@ fn a_follower_that_has_missed_a_removed_marker_cannot_continue() {
         // The cleanings remove the record, give the marker its delete horizon, and remove it.
         for expected in [0, 0, 2] {
             append(&leader, 1).await;
-            let mut state = leader.compact_now(id(0)).await.expect("begins");
+            let mut state = leader.log(id(0)).compact_now().await.expect("begins");
             while state.pending {
                 one.runtime().sleep(Duration::from_millis(1)).await;
-                state = leader.compaction_state(id(0)).await.expect("a state");
+                state = leader.log(id(0)).compaction_state().await.expect("a state");
             }
             assert_eq!(removed_end(&leader).await, Offset(expected));
         }
 
-        let old = RemovedTombstones::from(&*follower);
-        assert_eq!(old.continue_log(id(0), epoch, Offset(2)).await, Ok(false));
-        let refused = old.begin_again(id(0), LeaderEpoch(0), false, |_, _| true).await;
+        let old = follower.log(id(0));
+        assert_eq!(old.continue_log(epoch, Offset(2)).await, Ok(false));
+        let refused = old.begin_again(LeaderEpoch(0), false, |_, _| true).await;
         assert!(refused.is_err() && !bytes_of(&follower, 0).await.is_empty(), "an earlier leader empties nothing");
-        old.begin_again(id(0), epoch, false, |_, _| true).await.expect("emptied");
-        assert_eq!(old.continue_log(id(0), epoch, Offset(2)).await, Ok(true));
+        old.begin_again(epoch, false, |_, _| true).await.expect("emptied");
+        assert_eq!(old.continue_log(epoch, Offset(2)).await, Ok(true));
         append(&leader, 1).await;
         catch_up(&leader, &follower, 1).await;
         assert!(bytes_of(&follower, 0).await == bytes_of(&leader, 0).await);
         // A truncation loads the log again, and starts its compaction over.
-        follower.truncate(id(0), Offset(5)).await.expect("truncated");
+        follower.log(id(0)).truncate(Offset(5)).await.expect("truncated");
         assert_eq!(removed_end(&follower).await, Offset(2), "the copy lacks the marker, too");
     });
     assert!(fatals.borrow().is_empty());
@@ -117,11 +117,11 @@ fn a_follower_begins_again_at_any_moment_of_a_compaction() {
             let (leader, follower) = (open(&one, Role::Alone).await, open(&two, Role::Follower).await);
             append(&leader, 5).await;
             catch_up(&leader, &follower, 1).await;
-            follower.set_high_watermark(id(0), LeaderEpoch(1), Offset(5));
-            follower.compact_now(id(0)).await.expect("begins");
+            follower.log(id(0)).set_high_watermark(LeaderEpoch(1), Offset(5));
+            follower.log(id(0)).compact_now().await.expect("begins");
             two.runtime().sleep(Duration::from_micros(20 * step)).await;
-            let old = RemovedTombstones::from(&*follower);
-            old.begin_again(id(0), LeaderEpoch(1), false, |_, _| true).await.expect("emptied");
+            let old = follower.log(id(0));
+            old.begin_again(LeaderEpoch(1), false, |_, _| true).await.expect("emptied");
             catch_up(&leader, &follower, 1).await;
             assert!(bytes_of(&follower, 0).await == bytes_of(&leader, 0).await, "step {step}");
         });

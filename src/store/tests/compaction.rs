@@ -193,7 +193,7 @@ impl Run {
     /// Checks the contents of all partitions against the model, and adds the records that it finds to the model.
     async fn verify(&self, store: &Store) {
         for n in 0..PARTITIONS {
-            let ends = store.load_end_offsets(id(n)).await.expect("loads");
+            let ends = store.log(id(n)).load_local_offsets().await.expect("loads");
             assert_eq!(ends.log_start, Offset(0));
             let found = survivors(store, n, 0, 1 + self.rng.below(30_000) as usize).await;
             self.compare(n, &found);
@@ -214,7 +214,7 @@ impl Run {
     /// Checks that reads from random offsets return the next records that are left, and that a search by timestamp
     /// returns the first record with that timestamp.
     async fn ask_at_random(&self, store: &Store, n: u32, found: &[(i64, Entry)]) {
-        let end = store.load_end_offsets(id(n)).await.expect("loaded").high_watermark.0;
+        let end = store.log(id(n)).load_local_offsets().await.expect("loaded").high_watermark.0;
         for _ in 0..5 {
             let offset = self.rng.below(end as u64 + 1) as i64;
             let next = survivors(store, n, offset, 1 + self.rng.below(9_000) as usize).await;
@@ -226,7 +226,7 @@ impl Run {
         let last = found.iter().rev().find(|f| f.1.1.is_some() && found.iter().all(|l| l.1.0 != f.1.0 || l.0 <= f.0));
         let Some((offset, _)) = last else { return };
         let query = OffsetQuery::Timestamp(NOW + *offset);
-        let answer = store.list_offset(id(n), query, None).await.expect("an answer");
+        let answer = store.log(id(n)).list_local_offset(query, None).await.expect("an answer");
         assert_eq!(answer.map(|a| (a.offset.0, a.timestamp)), Some((*offset, NOW + *offset)));
     }
 }
@@ -257,7 +257,7 @@ pub(super) async fn survivors(store: &Store, n: u32, from: i64, max_bytes: usize
     let mut found: Vec<(i64, Entry)> = Vec::new();
     let mut next = from;
     loop {
-        let result = store.read(id(n), request(next, max_bytes)).await.expect("a read inside the log");
+        let result = store.log(id(n)).read_local(request(next, max_bytes)).await.expect("a read inside the log");
         if next >= result.high_watermark.0 {
             return found;
         }
@@ -309,11 +309,11 @@ impl Client {
     async fn ask_for_compactions(self) {
         loop {
             self.rt.sleep(Duration::from_micros(self.rng.below(30_000))).await;
-            let Ok(begun) = self.store.compact_now(id(self.n)).await else { continue };
+            let Ok(begun) = self.store.log(id(self.n)).compact_now().await else { continue };
             let mut state = begun.clone();
             while state.pending {
                 self.rt.sleep(Duration::from_millis(1)).await;
-                let Ok(now) = self.store.compaction_state(id(self.n)).await else { break };
+                let Ok(now) = self.store.log(id(self.n)).compaction_state().await else { break };
                 state = now;
             }
             assert!(
@@ -328,7 +328,7 @@ impl Client {
     async fn produce(self, idempotent: bool) {
         loop {
             self.rt.sleep(Duration::from_micros(self.rng.below(600))).await;
-            let Ok(ends) = self.store.load_end_offsets(id(self.n)).await else { continue };
+            let Ok(ends) = self.store.log(id(self.n)).load_local_offsets().await else { continue };
             let (entries, sequence) = self.next_batch(idempotent);
             let bytes = self.build(&entries, ends.log_end.0, idempotent.then_some(sequence));
             let answer = self.store.append(id(self.n), bytes, LOCAL).await;
@@ -389,10 +389,10 @@ impl Client {
     async fn read(self) {
         loop {
             self.rt.sleep(Duration::from_micros(self.rng.below(1500))).await;
-            let Ok(ends) = self.store.load_end_offsets(id(self.n)).await else { continue };
+            let Ok(ends) = self.store.log(id(self.n)).load_local_offsets().await else { continue };
             let offset = self.rng.below(ends.high_watermark.0 as u64 + 1) as i64;
             let asked = request(offset, 1 + self.rng.below(20_000) as usize);
-            let Ok(result) = self.store.read(id(self.n), asked).await else { continue };
+            let Ok(result) = self.store.log(id(self.n)).read_local(asked).await else { continue };
             let bytes = result.records.concat();
             assert!(offset >= ends.high_watermark.0 || !bytes.is_empty(), "nothing from {offset} on");
             let mut first = true;
@@ -506,12 +506,12 @@ fn what_cannot_be_cleaned_is_set_aside_and_the_rest_goes_on() {
         let first = format!("{}/topic0-0/00000000000000000000.log", SimNode::DATA_DIR);
         assert!(node.flip_bit(&first, 200..300), "the first segment is there");
         let is_set_aside = || store.stats().uncleanable_partitions == 1;
-        until(&node, || is_set_aside() && store.compacted_end(id(1)).is_some_and(|end| end.0 > 20)).await;
+        until(&node, || is_set_aside() && store.log(id(1)).compacted_end().is_some_and(|end| end.0 > 20)).await;
         assert_eq!(store.uncleanable(10), [("topic0".into(), 0)], "it is named");
         assert_eq!(store.uncleanable(0), []);
         let stuck = || Vec::from_iter(store.options.jobs.stuck().into_iter().map(|stuck| (stuck.kind, stuck.subject)));
         assert_eq!(stuck(), [(coreline_jobs::Kind::Compaction, "topic0-0".to_owned())]);
-        assert_eq!(store.compacted_end(id(0)), Some(Offset(0)));
+        assert_eq!(store.log(id(0)).compacted_end(), Some(Offset(0)));
         let left = survivors(&store, 1, 0, 100_000).await.len();
         assert!(left < 20, "{left} records are left of 40 with one key");
         // After new settings the cleaner tries the partition again. It is still damaged.
@@ -544,7 +544,7 @@ fn a_full_segment_is_cleaned_without_waiting_for_a_flush() {
         for i in 0..60 {
             store.append(id(0), of_one_key(i), LOCAL).await.expect("acked");
             world.handle().sleep(Duration::from_millis(200)).await;
-            let end = store.compacted_end(id(0)).unwrap_or(Offset(0));
+            let end = store.log(id(0)).compacted_end().unwrap_or(Offset(0));
             assert!(end.0 >= i - 11, "at offset {i}, segments of 10 batches, it is cleaned to {end} only");
             cleaned = end;
         }
@@ -564,9 +564,9 @@ fn the_end_of_a_compaction_does_not_outlive_a_truncation() {
         for n in 1..12 {
             store.append(id(0), of_one_key(n), LOCAL).await.expect("acked");
         }
-        let is_compacted = || store.compacted_end(id(0)) == Some(Offset(10));
+        let is_compacted = || store.log(id(0)).compacted_end() == Some(Offset(10));
         until(&node, is_compacted).await;
-        assert_eq!(store.truncate(id(0), Offset(5)).await.expect("cut").log_end, Offset(1));
+        assert_eq!(store.log(id(0)).truncate(Offset(5)).await.expect("cut").log_end, Offset(1));
         until(&node, || store.stats().compactions > 0).await;
         for n in 1..12 {
             store.append(id(0), of_one_key(n), LOCAL).await.expect("acked");
@@ -588,15 +588,15 @@ fn the_end_of_a_compaction_does_not_outlive_half_a_truncation() {
         for key in 0..25 {
             store.append(id(0), one_record(NOW, Some(&[key]), &[key; 700]), LOCAL).await.expect("acked");
         }
-        let mut state = store.compact_now(id(0)).await.expect("begins");
+        let mut state = store.log(id(0)).compact_now().await.expect("begins");
         while state.pending {
             node.runtime().sleep(Duration::from_millis(1)).await;
-            state = store.compaction_state(id(0)).await.expect("a state");
+            state = store.log(id(0)).compaction_state().await.expect("a state");
         }
         assert_eq!(state.compacted_end, Offset(25));
         node.disk_faults(|f| f.stuck(DiskOp::Meta, "00000000000000000010.log"));
         drop(node.runtime().spawn(TaskGroup::Requests, "truncate", async move {
-            drop(store.truncate(id(0), Offset(5)).await);
+            drop(store.log(id(0)).truncate(Offset(5)).await);
         }));
         until_hit(&node).await;
     });
@@ -604,7 +604,7 @@ fn the_end_of_a_compaction_does_not_outlive_half_a_truncation() {
     restart(&node);
     world.block_on(async {
         let store = open_cleaning(&node, &Fatals::default(), [spec(0, 1, config())]).await;
-        let state = store.compaction_state(id(0)).await.expect("a state");
+        let state = store.log(id(0)).compaction_state().await.expect("a state");
         assert!(state.compacted_end <= state.high_watermark, "{state:?}");
     });
 }
@@ -735,7 +735,7 @@ fn what_is_completed_during_an_assessment_is_not_taken_for_old() {
         }
         flush(&store, id(0)).await;
         until(&node, || store.stats().compactions > 0).await;
-        assert_eq!(store.compacted_end(id(0)), Some(Offset(10)));
+        assert_eq!(store.log(id(0)).compacted_end(), Some(Offset(10)));
         let bytes = bytes_of(&store, 0).await;
         let left = batch::batches(&bytes).map(|found| found.expect("whole batches").0).filter(|h| h.record_count > 0);
         let left: Vec<i64> = left.map(|header| header.base_offset.0).collect();
@@ -762,11 +762,11 @@ fn segments_before_the_log_start_go_after_the_compaction() {
     let first = format!("{}/topic0-0/{:020}.log", SimNode::DATA_DIR, 0);
     world.block_on(async {
         let store = in_a_compaction(&node, &fatals).await;
-        store.delete_records(id(0), Offset(10)).await.expect("deleted");
+        store.log(id(0)).delete_local_records(Offset(10)).await.expect("deleted");
         assert!(node.file_contents(&first).is_some(), "the cleaner needs it");
         until(&node, || store.stats().compactions > 0).await;
         until(&node, || node.file_contents(&first).is_none()).await;
-        assert_eq!(store.end_offsets(id(0)).expect("loaded").log_start, Offset(10));
+        assert_eq!(store.log(id(0)).local_end_offsets().expect("loaded").log_start, Offset(10));
     });
     assert!(fatals.borrow().is_empty());
 }

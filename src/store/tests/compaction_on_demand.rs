@@ -29,7 +29,7 @@ async fn produce(store: &Store) {
 
 async fn done(world: &SimWorld, store: &Store) -> CompactionState {
     for _ in 0..1000 {
-        let state = store.compaction_state(id(0)).await.expect("a state");
+        let state = store.log(id(0)).compaction_state().await.expect("a state");
         if !state.pending {
             return state;
         }
@@ -45,9 +45,9 @@ fn the_end_that_is_named_is_reached() {
     let (world, node) = world(1);
     world.block_on(async {
         let store = open_compacted(&node).await;
-        store.load_end_offsets(id(0)).await.expect("loaded");
+        store.log(id(0)).load_local_offsets().await.expect("loaded");
         node.disk_faults(|f| f.slow(DiskOp::Read, "cleaner-offset", Duration::from_secs(5)));
-        let (begun, ()) = futures_util::join!(store.compact_now(id(0)), produce(&store));
+        let (begun, ()) = futures_util::join!(store.log(id(0)).compact_now(), produce(&store));
         let begun = begun.expect("begun");
         assert!(begun.pending && begun.high_watermark == Offset(5), "{begun:?}");
         let ended = done(&world, &store).await;
@@ -63,17 +63,17 @@ fn a_later_wish_is_not_forgotten_with_an_earlier_one() {
     world.block_on(async {
         let store = open_compacted(&node).await;
         produce(&store).await;
-        store.compact_now(id(0)).await.expect("begun");
+        store.log(id(0)).compact_now().await.expect("begun");
         let ended = done(&world, &store).await;
         assert_eq!(ended.compacted_end, Offset(5));
         // Request the same end again. There is nothing to compact, but the cleaner needs at least 5 s to find that out:
         // it reads a time index because of the compaction lag.
         node.disk_faults(|f| f.slow(DiskOp::Read, ".timeindex", Duration::from_secs(5)));
         store.reconfigure(id(0), Arc::new(LogConfig { min_compaction_lag_ms: 1, ..config() }));
-        store.compact_now(id(0)).await.expect("begun");
+        store.log(id(0)).compact_now().await.expect("begun");
         until_hit(&node).await;
         produce(&store).await;
-        let begun = store.compact_now(id(0)).await.expect("begun");
+        let begun = store.log(id(0)).compact_now().await.expect("begun");
         assert_eq!(begun.high_watermark, Offset(10));
         let ended = done(&world, &store).await;
         assert!(ended.compacted_end >= begun.high_watermark, "asked at {begun:?}, done at {ended:?}");
@@ -86,7 +86,7 @@ fn nobody_waits_for_a_topic_that_is_no_longer_compacted() {
     world.block_on(async {
         let store = open_compacted(&node).await;
         produce(&store).await;
-        assert!(store.compact_now(id(0)).await.expect("begun").pending);
+        assert!(store.log(id(0)).compact_now().await.expect("begun").pending);
         store.reconfigure(id(0), Arc::new(small_config()));
         assert_eq!(done(&world, &store).await.compacted_end, Offset(0));
     });
@@ -101,13 +101,13 @@ fn records_above_the_high_watermark_stay() {
         store.assign(PartitionSpec { role: Role::Leader, ..spec(0, 0, config()) });
         produce(&store).await;
         let produced = bytes_of(&store, 0).await;
-        store.set_high_watermark(id(0), LeaderEpoch(0), Offset(2));
-        store.compact_now(id(0)).await.expect("begun");
+        store.log(id(0)).set_high_watermark(LeaderEpoch(0), Offset(2));
+        store.log(id(0)).compact_now().await.expect("begun");
         world.handle().sleep(Duration::from_secs(60)).await;
-        let state = store.compaction_state(id(0)).await.expect("a state");
+        let state = store.log(id(0)).compaction_state().await.expect("a state");
         assert!(state.pending && state.compacted_end == Offset(0), "{state:?}");
         assert!(bytes_of(&store, 0).await == produced);
-        store.set_high_watermark(id(0), LeaderEpoch(0), Offset(5));
+        store.log(id(0)).set_high_watermark(LeaderEpoch(0), Offset(5));
         assert_eq!(done(&world, &store).await.compacted_end, Offset(5));
         assert!(bytes_of(&store, 0).await != produced);
     });
@@ -125,7 +125,7 @@ fn a_search_during_a_swap_leaves_no_old_index_behind() {
             let record = one_record(NOW + 10 * n, Some(&n.to_be_bytes()), b"value");
             store.append(id(0), record, LOCAL).await.expect("acked");
             if n == 0 {
-                store.compact_now(id(0)).await.expect("begun");
+                store.log(id(0)).compact_now().await.expect("begun");
                 done(&world, &store).await;
             }
         }
@@ -135,11 +135,12 @@ fn a_search_during_a_swap_leaves_no_old_index_behind() {
             f.slow(DiskOp::Read, ".index", Duration::from_secs(2));
             f.slow(DiskOp::Meta, ".log.cleaned", Duration::from_secs(10));
         });
-        store.compact_now(id(0)).await.expect("begun");
+        store.log(id(0)).compact_now().await.expect("begun");
         let partition = store.partitions.get_active(id(0)).expect("assigned");
         until(&node, || partition.with(|log| log.is_renaming()) == Some(true)).await;
         for when in ["during", "after"] {
-            let found = store.list_offset(id(0), OffsetQuery::Timestamp(NOW + 10), None).await.expect("an answer");
+            let found =
+                store.log(id(0)).list_local_offset(OffsetQuery::Timestamp(NOW + 10), None).await.expect("an answer");
             assert_eq!(found.map(|found| found.offset), Some(Offset(1)), "{when} the swap");
             done(&world, &store).await;
         }
@@ -159,7 +160,7 @@ fn a_full_disk_is_not_asked_all_the_time_with_the_longest_backoff() {
         store.assign(spec(0, 0, config()));
         produce(&store).await;
         node.disk_faults(|f| f.no_room(DiskOp::Write, ".cleaned"));
-        store.compact_now(id(0)).await.expect("begun");
+        store.log(id(0)).compact_now().await.expect("begun");
         until_hit(&node).await;
         world.handle().sleep(Duration::from_secs(10)).await;
         assert!(node.disk_faults(|f| f.hits()) < 10);

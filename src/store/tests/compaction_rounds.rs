@@ -100,7 +100,8 @@ struct Fetched {
 
 /// Reads from `from` on and drops aborted records, as Kafka's clients do. Returns `None` at the end of the log.
 async fn fetch(store: &Store, from: i64, isolation: Isolation, max_bytes: usize) -> Option<Fetched> {
-    let result = store.read(id(0), ReadRequest { isolation, ..request(from, max_bytes) }).await.expect("a read");
+    let result =
+        store.log(id(0)).read_local(ReadRequest { isolation, ..request(from, max_bytes) }).await.expect("a read");
     let bytes = result.records.concat();
     let mut waiting: Vec<_> = result.aborted.iter().map(|a| (a.first_offset, a.producer_id)).collect();
     waiting.sort_unstable();
@@ -318,10 +319,10 @@ impl Run {
 
     async fn compact(&mut self, store: &Store) {
         let began_ms = self.rt.wall_ms();
-        let mut state = store.compact_now(id(0)).await.expect("begins");
+        let mut state = store.log(id(0)).compact_now().await.expect("begins");
         while state.pending {
             self.rt.sleep(Duration::from_millis(1)).await;
-            state = store.compaction_state(id(0)).await.expect("a state");
+            state = store.log(id(0)).compaction_state().await.expect("a state");
         }
         assert_eq!(state.failure, None);
         self.cleaning_ms = self.cleaning_ms.max(self.rt.wall_ms() - began_ms + 1);
@@ -330,7 +331,7 @@ impl Run {
 
     async fn check(&mut self, store: &Store) {
         let before_ms = self.rt.wall_ms();
-        let ends = store.load_end_offsets(id(0)).await.expect("loads");
+        let ends = store.log(id(0)).load_local_offsets().await.expect("loads");
         assert_eq!(ends.last_stable.0, self.model.first_unstable().unwrap_or(ends.high_watermark.0));
         let (mut found, mut markers, mut next) = (BTreeMap::new(), BTreeSet::new(), 0);
         let max_bytes = 1 + self.rng.below(5_000) as usize;
@@ -403,7 +404,7 @@ impl Run {
             while reader.poll(store, max_bytes).await {}
             let took_ms = self.rt.wall_ms() - reader.started_ms;
             if took_ms + self.cleaning_ms < self.config.delete_retention_ms {
-                let end = store.end_offsets(id(0)).expect("loaded").last_stable.0;
+                let end = store.log(id(0)).local_end_offsets().expect("loaded").last_stable.0;
                 assert_same_end(&reader.view, &self.model.view(end), "a slow reader");
                 self.done.slow_readers += 1;
             }

@@ -34,7 +34,7 @@ fn stored_as(codec: Option<Compression>) -> Arc<LogConfig> {
 }
 
 async fn codecs_of(store: &Rc<LogStore<SimRuntime>>) -> BTreeSet<String> {
-    let result = store.read(id(0), request(0, 1 << 20)).await.expect("readable");
+    let result = store.log(id(0)).read_local(request(0, 1 << 20)).await.expect("readable");
     let bytes = result.records.concat();
     let codec = |(header, _): (batch::RecordBatchHeader, _)| format!("{:?}", header.compression().expect("known"));
     batch::batches(&bytes).map(|item| codec(item.expect("whole"))).collect()

@@ -27,7 +27,8 @@ async fn open_with(node: &SimNode, config: LogConfig) -> Store {
 async fn are_direct<const N: usize>(store: &Store, n: u32, sizes: [usize; N]) -> [bool; N] {
     let mut found = [false; N];
     for (is_direct, size) in found.iter_mut().zip(sizes) {
-        let (before, next) = (store.stats().direct_writes, store.end_offsets(id(n)).expect("loaded").log_end);
+        let (before, next) =
+            (store.stats().direct_writes, store.log(id(n)).local_end_offsets().expect("loaded").log_end);
         store.append(id(n), batch_of(&[next.0 as u64], size), LOCAL).await.expect("acked");
         *is_direct = store.stats().direct_writes > before;
     }

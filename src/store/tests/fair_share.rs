@@ -41,7 +41,7 @@ fn on_steady_disk(tune: impl FnOnce(&mut StoreOptions), work: impl AsyncFnOnce(&
 /// Appends a record of a light client. Returns how many syncs it has waited for.
 async fn light_append(node: &SimNode, store: &Store) -> f64 {
     let began = node.runtime().now();
-    store.favour(id(LIGHT), began);
+    store.log(id(LIGHT)).favour(began);
     store.append(id(LIGHT), batch_of(&[1], 100), LOCAL).await.expect("acked");
     node.runtime().now().since(began).div_duration_f64(SYNC)
 }
@@ -49,7 +49,7 @@ async fn light_append(node: &SimNode, store: &Store) -> f64 {
 /// Appends `batches` batches of `bytes` to each other partition. The future waits for all, and checks their offsets.
 fn heavy_appends(store: &Store, batches: i64, bytes: usize) -> impl Future<Output = ()> {
     let ids = (1..PARTITIONS).flat_map(|n| (0..batches).map(move |_| id(n)));
-    let append = |id| (store.appended_end(id).expect("loaded"), store.append(id, batch_of(&[2], bytes), LOCAL));
+    let append = |id| (store.log(id).appended_end().expect("loaded"), store.append(id, batch_of(&[2], bytes), LOCAL));
     let (expected, appends): (Vec<_>, Vec<_>) = ids.map(append).unzip();
     join_all(appends).map(move |all| assert!(all.into_iter().map(|a| a.expect("acked").base_offset.0).eq(expected)))
 }

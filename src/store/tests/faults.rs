@@ -180,10 +180,10 @@ impl FullDisk {
 
 /// Returns offset and number of all records from the log start on.
 async fn numbers(store: &Store, n: u32) -> Vec<(i64, u64)> {
-    let ends = store.load_end_offsets(id(n)).await.expect("loads");
+    let ends = store.log(id(n)).load_local_offsets().await.expect("loads");
     let (mut next, mut found) = (ends.log_start.0, Vec::new());
     while next < ends.high_watermark.0 {
-        let bytes = store.read(id(n), request(next, 50_000)).await.expect("readable").records.concat();
+        let bytes = store.log(id(n)).read_local(request(next, 50_000)).await.expect("readable").records.concat();
         for item in batch::batches(&bytes) {
             let (header, range) = item.expect("whole");
             batch::for_each_record(&header, &bytes[range], 1 << 20, |r| {
@@ -210,7 +210,7 @@ fn fill_up(seed: u64, path: &str) {
         rt.sleep(Duration::from_millis(60)).await;
         node.disk_faults(|f| f.no_room(DiskOp::Write, path));
         clients.push(spawn(2));
-        let _ = run.store.delete_records(id(0), Offset(3)).await;
+        let _ = run.store.log(id(0)).delete_local_records(Offset(3)).await;
         until_hit(&node).await;
         // The clients go on while the disk is full.
         rt.sleep(Duration::from_millis(120)).await;
@@ -240,7 +240,7 @@ fn fill_up(seed: u64, path: &str) {
         let store = FullDisk::begin(&node, &fatals, 1).await;
         for n in 0..3_u32 {
             let found = numbers(&store, n).await;
-            let start = store.load_end_offsets(id(n)).await.expect("loaded").log_start.0;
+            let start = store.log(id(n)).load_local_offsets().await.expect("loaded").log_start.0;
             let acked = &acked[n as usize];
             // In the compacted partition only the last record of each key must survive.
             let last =
@@ -269,7 +269,7 @@ fn an_unreadable_segment_is_an_error_of_its_partition_only() {
         // Then the first records are no longer in memory, and a read needs the disk.
         until(&node, || store.journal.all_live().count() == 0).await;
         node.disk_faults(|f| f.fail_every(DiskOp::Read, "topic0-0"));
-        let error = store.read(id(0), request(0, 1000)).await.expect_err("EIO");
+        let error = store.log(id(0)).read_local(request(0, 1000)).await.expect_err("EIO");
         assert_eq!(error.code, ErrorCode::KafkaStorageError);
         assert_eq!(read_all(&store, id(1), 0, 10_000).await.len(), 40);
         node.disk_faults(|f| f.clear());
@@ -305,7 +305,7 @@ fn an_unreadable_block_ends_the_process_only_once() {
     node.disk_faults(|f| f.clear());
     world.block_on(async {
         let store = open(&node, &fatals, 2, 0).await;
-        store.load_end_offsets(id(0)).await.expect("loads");
+        store.log(id(0)).load_local_offsets().await.expect("loads");
         assert_eq!(read_all(&store, id(0), 0, 1000).await, [(0, 0), (1, 1)]);
     });
 }
@@ -480,11 +480,11 @@ fn a_replica_that_comes_back_waits_until_the_one_before_is_deleted() {
         node.disk_faults(|f| f.no_room(DiskOp::Write, "journal"));
         store.delete(id(0)).await.expect_err("refused");
         store.assign(spec(0, 1, small_config()));
-        store.load_end_offsets(id(0)).await.expect_err("the old records are still there");
+        store.log(id(0)).load_local_offsets().await.expect_err("the old records are still there");
         store.delete(id(0)).await.expect_err("refused again");
         store.assign(spec(0, 2, small_config()));
         node.disk_faults(|f| f.clear());
-        while store.load_end_offsets(id(0)).await.is_err() {
+        while store.log(id(0)).load_local_offsets().await.is_err() {
             node.runtime().sleep(Duration::from_millis(10)).await;
         }
         assert_eq!(append(&store, &[7], 30_000).await.expect("acked").base_offset, Offset(0));
@@ -519,14 +519,14 @@ fn a_replica_that_comes_back_to_another_core_waits_until_the_one_before_is_delet
         node.disk_faults(|f| f.no_room(DiskOp::Write, "journal/shard-0000"));
         first.delete(id(0)).await.expect_err("refused");
         second.assign(spec(0, 1, small_config()));
-        second.load_end_offsets(id(0)).await.expect_err("the old directory is still there");
+        second.log(id(0)).load_local_offsets().await.expect_err("the old directory is still there");
         // It leaves the node and comes back once more.
         second.delete(id(0)).await.expect("its own journal has room");
         let is_there = || paths(&node).iter().any(|path| path.contains("topic0-0/"));
         assert!(is_there(), "the first journal still needs it");
         second.assign(spec(0, 2, small_config()));
         node.disk_faults(|f| f.clear());
-        while second.load_end_offsets(id(0)).await.is_err() {
+        while second.log(id(0)).load_local_offsets().await.is_err() {
             node.runtime().sleep(Duration::from_millis(10)).await;
         }
         assert_eq!(append(&second, &[7], 30_000).await.expect("acked").base_offset, Offset(0));
@@ -617,7 +617,7 @@ fn a_failed_load_keeps_what_the_journal_has() {
         for number in 0..10 {
             append(&store, &[number], 10).await.expect("acked");
         }
-        store.delete_records(id(0), Offset(5)).await.expect("deleted");
+        store.log(id(0)).delete_local_records(Offset(5)).await.expect("deleted");
         flush(&store, id(0)).await;
         for number in 10..13 {
             append(&store, &[number], 10).await.expect("acked");
@@ -631,11 +631,11 @@ fn a_failed_load_keeps_what_the_journal_has() {
     node.put_file(&path, wrong.as_bytes());
     world.block_on(async {
         let store = open(&node, &Fatals::default(), 1, 1).await;
-        let error = store.load_end_offsets(id(0)).await.expect_err("the log ends before its start");
+        let error = store.log(id(0)).load_local_offsets().await.expect_err("the log ends before its start");
         assert!(error.message.contains("log-start-offset-checkpoint is 50"), "{error}");
         assert_eq!(store.survey(0, |_| true, &async || {}).await.failed, 1);
         node.put_file(&path, &right);
-        let ends = store.load_end_offsets(id(0)).await.expect("the file is right again");
+        let ends = store.log(id(0)).load_local_offsets().await.expect("the file is right again");
         assert_eq!((ends.log_start, ends.log_end), (Offset(5), Offset(13)));
         assert_eq!(read_all(&store, id(0), 5, 10_000).await, (5..13).map(|n| (n, n as u64)).collect::<Vec<_>>());
         assert_eq!(store.survey(0, |_| true, &async || {}).await.failed, 0);

@@ -170,7 +170,7 @@ fn whoever_needs_the_partition_does_not_wait_for_the_pace() {
             let before = store.stats().groups;
             let done = match way {
                 "direct write" => store.append(id(0), batch_of(&[0], 30_000), LOCAL).await.is_ok(),
-                "truncation" => store.truncate(id(0), Offset(20)).await.is_ok(),
+                "truncation" => store.log(id(0)).truncate(Offset(20)).await.is_ok(),
                 "deletion" => store.delete(id(0)).await.is_ok(),
                 _ => store.hand_over(store.withdraw(id(0)).expect("it is here")).await.is_ok(),
             };

@@ -29,8 +29,8 @@ fn an_empty_follower_gets_the_records_before_its_end() {
     let fatals = Fatals::default();
     world.block_on(async {
         let follower = open_as(&one, &fatals, Role::Follower, 1).await;
-        follower.follow_log_start(id(0), LeaderEpoch(1), Offset(5)).await.expect("it goes on there");
-        assert_eq!(follower.committed_end(id(0)).await, Ok((Offset(5), LeaderEpoch(-1))));
+        follower.log(id(0)).follow_log_start(LeaderEpoch(1), Offset(5)).await.expect("it goes on there");
+        assert_eq!(follower.log(id(0)).committed_end().await, Ok((Offset(5), LeaderEpoch(-1))));
         let leader = open_as(&two, &fatals, Role::Leader, 2).await;
         append(&leader, 0..8).await;
         follower.assign(replica(Role::Follower, 2, small_config()));
@@ -50,7 +50,7 @@ fn an_empty_follower_goes_on_where_its_leader_begins() {
         let store = open_as(&node, &fatals, Role::Leader, 1).await;
         append(&store, 0..5).await;
         store.assign(replica(Role::Follower, 2, small_config()));
-        store.follow_log_start(id(0), LeaderEpoch(2), Offset(5)).await.expect("deleted");
+        store.log(id(0)).follow_log_start(LeaderEpoch(2), Offset(5)).await.expect("deleted");
         store.assign(replica(Role::Leader, 3, small_config()));
         append(&store, 5..8).await;
         store.shutdown().await.expect("closes");
@@ -60,7 +60,7 @@ fn an_empty_follower_goes_on_where_its_leader_begins() {
     remove_states(&node);
     world.block_on(async {
         let store = open_as(&node, &fatals, Role::Leader, 4).await;
-        let parted = store.find_divergence(id(0), LeaderEpoch(4), (Offset(5), LeaderEpoch(-1)), false).await;
+        let parted = store.log(id(0)).find_divergence(LeaderEpoch(4), (Offset(5), LeaderEpoch(-1)), false).await;
         assert_eq!(parted, Ok(None));
         assert_eq!(ends(&store).0, 5);
     });
@@ -84,7 +84,7 @@ fn a_copy_goes_on_although_its_leader_does_not_know_the_epoch() {
     remove_states(&node);
     world.block_on(async {
         let store = open_as(&node, &fatals, Role::Leader, 4).await;
-        let parted = store.find_divergence(id(0), LeaderEpoch(4), (Offset(3), LeaderEpoch(1)), false).await;
+        let parted = store.log(id(0)).find_divergence(LeaderEpoch(4), (Offset(3), LeaderEpoch(1)), false).await;
         assert_eq!(parted, Ok(None));
     });
     assert!(fatals.borrow().is_empty());
@@ -97,17 +97,17 @@ fn records_are_removed_only_once_their_copy_is_durable() {
     let removed = world.block_on(async {
         let store = open_as(&node, &fatals, Role::Leader, 1).await;
         append(&store, 0..8).await;
-        store.set_high_watermark(id(0), LeaderEpoch(1), Offset(6));
+        store.log(id(0)).set_high_watermark(LeaderEpoch(1), Offset(6));
         store.assign(replica(Role::Follower, 2, small_config()));
         let (epoch, diverged) = (LeaderEpoch(2), Diverged { epoch: LeaderEpoch(1), end: Offset(3) });
-        let plan = store.plan_truncation(id(0), diverged).await.expect("loaded");
+        let plan = store.log(id(0)).plan_truncation(diverged).await.expect("loaded");
         assert_eq!((plan.to, plan.high_watermark, plan.committed_epoch), (Offset(3), Offset(6), LeaderEpoch(1)));
         let removed = bytes_of(&store, 3).await;
         node.set_disk_capacity(Some(node.files().iter().map(|(_, len)| len).sum()));
-        let refused = store.set_aside_and_truncate(id(0), epoch, diverged, plan.to).await.expect_err("no space");
+        let refused = store.log(id(0)).set_aside_and_truncate(epoch, diverged, plan.to).await.expect_err("no space");
         assert_eq!((refused.code, ends(&store)), (ErrorCode::KafkaStorageError, (0, 6, 8)));
         node.set_disk_capacity(None);
-        store.set_aside_and_truncate(id(0), epoch, diverged, plan.to).await.expect("there is space");
+        store.log(id(0)).set_aside_and_truncate(epoch, diverged, plan.to).await.expect("there is space");
         assert_eq!((ends(&store), store.stats().set_aside_records), ((0, 3, 3), 5));
         removed
     });
@@ -127,8 +127,8 @@ fn a_late_answer_of_the_last_leader_changes_nothing() {
         append(&store, 0..5).await;
         store.assign(replica(Role::Follower, 3, small_config()));
         let (last, diverged) = (LeaderEpoch(2), Diverged { epoch: LeaderEpoch(1), end: Offset(2) });
-        let cut = store.truncate_to(id(0), last, diverged).await.map(drop);
-        let emptied = store.follow_log_start(id(0), last, Offset(9)).await;
+        let cut = store.log(id(0)).truncate_to(last, diverged).await.map(drop);
+        let emptied = store.log(id(0)).follow_log_start(last, Offset(9)).await;
         let refused: Result<(), ErrorCode> = Err(ErrorCode::NotLeaderOrFollower);
         assert_eq!([cut, emptied].map(|done| done.map_err(|error| error.code)), [refused, refused]);
         assert_eq!(ends(&store), (0, 0, 5));
@@ -209,7 +209,7 @@ fn an_epoch_without_records_does_not_come_back() {
         world.block_on(async {
             leader.assign(replica(Role::Leader, 3, small_config()));
             let follower = open_as(&two, &fatals, Role::Follower, 3).await;
-            assert_eq!(follower.committed_end(id(0)).await, Ok((Offset(5), LeaderEpoch(1))));
+            assert_eq!(follower.log(id(0)).committed_end().await, Ok((Offset(5), LeaderEpoch(1))));
             let partition = follower.partitions.get_active(id(0)).expect("assigned");
             assert_eq!(partition.has_checkpoint.get(), is_known, "whether its directory was not looked at");
             catch_up(&leader, &follower, 3).await;
@@ -218,7 +218,7 @@ fn an_epoch_without_records_does_not_come_back() {
         crash_all(&[&two]);
         world.block_on(async {
             let follower = open_as(&two, &fatals, Role::Follower, 3).await;
-            let end = follower.committed_end(id(0)).await;
+            let end = follower.log(id(0)).committed_end().await;
             assert_eq!(end, Ok((Offset(8), LeaderEpoch(1))), "known: {is_known}");
         });
         assert!(fatals.borrow().is_empty());
@@ -257,13 +257,13 @@ fn what_an_interrupted_flush_left_does_not_survive_a_truncation() {
         restart(&node);
         world.block_on(async {
             let store = open_as(&node, &fatals, Role::Follower, 2).await;
-            assert_eq!(store.committed_end(id(0)).await, Ok((Offset(6), LeaderEpoch(1))));
+            assert_eq!(store.log(id(0)).committed_end().await, Ok((Offset(6), LeaderEpoch(1))));
             assert!(
                 store.partitions.get_active(id(0)).expect("assigned").has_checkpoint.get(),
                 "its directory was not looked at"
             );
             let diverged = Diverged { epoch: LeaderEpoch(1), end: Offset(2) };
-            assert_eq!(store.truncate_to(id(0), LeaderEpoch(2), diverged).await, Ok((Offset(2), LeaderEpoch(1))));
+            assert_eq!(store.log(id(0)).truncate_to(LeaderEpoch(2), diverged).await, Ok((Offset(2), LeaderEpoch(1))));
             let mut records = block(9);
             batch::assign(&mut records, Offset(2), LeaderEpoch(2), None);
             let appended = store.append_fetched(id(0), LeaderEpoch(2), records.freeze()).await;
@@ -275,7 +275,7 @@ fn what_an_interrupted_flush_left_does_not_survive_a_truncation() {
         remove_states(&node);
         world.block_on(async {
             let store = open_as(&node, &fatals, Role::Follower, 3).await;
-            let end = store.committed_end(id(0)).await;
+            let end = store.log(id(0)).committed_end().await;
             assert_eq!(end, Ok((Offset(3), LeaderEpoch(2))), "seed {seed}");
         });
         assert!(fatals.borrow().is_empty());
@@ -305,7 +305,7 @@ fn refuse(world: &SimWorld, node: &SimNode, fatals: &Fatals) {
     node.disk_faults(|f| f.fail_every(DiskOp::Read, "topic0-0"));
     world.block_on(async {
         let store = open_as(node, fatals, Role::Follower, 3).await;
-        store.committed_end(id(0)).await.expect_err("its files cannot be read");
+        store.log(id(0)).committed_end().await.expect_err("its files cannot be read");
     });
     die(node);
     node.disk_faults(|f| {
@@ -322,7 +322,7 @@ fn the_file_of_a_refused_log_goes_once_the_disk_has_room() {
     let is_there = || node.files().iter().any(|(path, _)| path.parent().is_some_and(|dir| dir.ends_with("refused")));
     world.block_on(async {
         let store = open_as(&node, &fatals, Role::Follower, 3).await;
-        store.committed_end(id(0)).await.expect("it loads");
+        store.log(id(0)).committed_end().await.expect("it loads");
         // Both the flushers and the task that removes the file find no room, and try again.
         let refused = node.disk_faults(|f| f.hits());
         until(&node, || node.disk_faults(|f| f.hits()) > refused + 4).await;
@@ -340,9 +340,9 @@ fn records_of_a_refused_log_do_not_outlive_a_truncation() {
     refuse(&world, &node, &fatals);
     world.block_on(async {
         let store = open_as(&node, &fatals, Role::Follower, 3).await;
-        assert_eq!(store.committed_end(id(0)).await, Ok((Offset(6), LeaderEpoch(2))));
+        assert_eq!(store.log(id(0)).committed_end().await, Ok((Offset(6), LeaderEpoch(2))));
         let diverged = Diverged { epoch: LeaderEpoch(1), end: Offset(1) };
-        while store.truncate_to(id(0), LeaderEpoch(3), diverged).await.is_err() {
+        while store.log(id(0)).truncate_to(LeaderEpoch(3), diverged).await.is_err() {
             node.disk_faults(|f| f.clear());
         }
         let mut records = batch_of(&[9], 100);
@@ -352,7 +352,7 @@ fn records_of_a_refused_log_do_not_outlive_a_truncation() {
     die(&node);
     world.block_on(async {
         let store = open_as(&node, &fatals, Role::Follower, 4).await;
-        assert_eq!(store.committed_end(id(0)).await, Ok((Offset(2), LeaderEpoch(3))));
+        assert_eq!(store.log(id(0)).committed_end().await, Ok((Offset(2), LeaderEpoch(3))));
     });
     assert!(fatals.borrow().is_empty());
 }
@@ -371,7 +371,7 @@ fn a_truncation_does_not_wait_for_the_batches_that_it_removes() {
         store.assign(replica(Role::Follower, 2, small_config()));
         store.assign(spec(1, 2, small_config()));
         store.assignments_complete();
-        store.committed_end(id(0)).await.expect("loads");
+        store.log(id(0)).committed_end().await.expect("loads");
         let records = (0..3).flat_map(|n| stored(n, &[n as u64], 1)).collect::<Vec<_>>();
         store.append_fetched(id(0), LeaderEpoch(2), records.into()).await.expect("committed here");
         // While the flush of partition 1 is under way, no other one begins.
@@ -390,9 +390,9 @@ fn a_truncation_does_not_wait_for_the_batches_that_it_removes() {
         }
 
         let diverged = Diverged { epoch: LeaderEpoch(1), end: Offset(1) };
-        let truncating = store.truncate_to(id(0), LeaderEpoch(2), diverged);
+        let truncating = store.log(id(0)).truncate_to(LeaderEpoch(2), diverged);
         let later = async {
-            until(&node, || store.end_offsets(id(0)).is_some_and(|ends| ends.log_end == Offset(1))).await;
+            until(&node, || store.log(id(0)).local_end_offsets().is_some_and(|ends| ends.log_end == Offset(1))).await;
             node.disk_faults(|f| f.clear());
         };
         match select(pin!(join(truncating, later)), pin!(rt.sleep(Duration::from_secs(10)))).await {
@@ -429,7 +429,7 @@ fn a_truncation_reaches_what_an_interrupted_flush_has_written() {
     };
     world.block_on(async {
         let store = open(1).await;
-        store.committed_end(id(0)).await.expect("loads");
+        store.log(id(0)).committed_end().await.expect("loads");
         take(&store, 1, (0, 0, 1)).await;
         flush(&store, id(0)).await;
         for n in 1..4 {
@@ -445,7 +445,7 @@ fn a_truncation_reaches_what_an_interrupted_flush_has_written() {
         node.disk_faults(|f| f.stuck(DiskOp::Write, "topic1-0"));
         let store = open(2).await;
         let diverged = Diverged { epoch: LeaderEpoch(1), end: Offset(2) };
-        assert_eq!(store.truncate_to(id(0), LeaderEpoch(2), diverged).await, Ok((Offset(2), LeaderEpoch(1))));
+        assert_eq!(store.log(id(0)).truncate_to(LeaderEpoch(2), diverged).await, Ok((Offset(2), LeaderEpoch(1))));
         node.disk_faults(|f| f.clear());
         take(&store, 2, (2, 12, 2)).await;
         flush(&store, id(0)).await;
@@ -474,7 +474,7 @@ fn a_failed_flush_leaves_no_producers_behind() {
         let take = async |records: Vec<u8>| {
             store.append_fetched(id(0), LeaderEpoch(2), records.into()).await.expect("committed here");
         };
-        store.committed_end(id(0)).await.expect("loads");
+        store.log(id(0)).committed_end().await.expect("loads");
         take(stored(0, &[0], 1)).await;
         flush(&store, id(0)).await;
         let mut records = of_producer();
@@ -485,7 +485,7 @@ fn a_failed_flush_leaves_no_producers_behind() {
         assert_eq!(failed.len(), 1, "the room is for a deletion");
         drop(alone);
         let diverged = Diverged { epoch: LeaderEpoch(1), end: Offset(1) };
-        assert_eq!(store.truncate_to(id(0), LeaderEpoch(2), diverged).await, Ok((Offset(1), LeaderEpoch(1))));
+        assert_eq!(store.log(id(0)).truncate_to(LeaderEpoch(2), diverged).await, Ok((Offset(1), LeaderEpoch(1))));
         take(stored(1, &[2], 2)).await;
         flush(&store, id(0)).await;
     });
@@ -510,14 +510,14 @@ fn a_truncated_log_whose_records_are_all_deleted_is_not_damaged() {
         store.lists.write().await;
         store.assign(replica(Role::Follower, 2, small_config()));
         let diverged = Diverged { epoch: LeaderEpoch(1), end: Offset(4) };
-        store.truncate_to(id(0), LeaderEpoch(2), diverged).await.expect("truncated");
-        store.follow_log_start(id(0), LeaderEpoch(2), Offset(4)).await.expect("deleted");
+        store.log(id(0)).truncate_to(LeaderEpoch(2), diverged).await.expect("truncated");
+        store.log(id(0)).follow_log_start(LeaderEpoch(2), Offset(4)).await.expect("deleted");
     });
     // A power loss could bring the segment back.
     node.crash_by(CrashKind::Kill);
     node.restart();
     world.block_on(async {
         let store = open_as(&node, &fatals, Role::Follower, 2).await;
-        assert_eq!(store.committed_end(id(0)).await.map(|(end, _)| end), Ok(Offset(4)));
+        assert_eq!(store.log(id(0)).committed_end().await.map(|(end, _)| end), Ok(Offset(4)));
     });
 }

@@ -76,7 +76,7 @@ fn a_move_of_the_start_frees_it_too() {
             while store.append(id(0), batch_of(&[30], 20_000), LOCAL).await.is_ok() {
                 count += 1;
             }
-            let start = store.delete_records(id(1), Offset(25)).await.expect("there is a reserve for it");
+            let start = store.log(id(1)).delete_local_records(Offset(25)).await.expect("there is a reserve for it");
             assert_eq!(start, Offset(25));
             // Batches that wait in the journal take some of the room first.
             until_taken(&node, &store, id(0), &batch_of(&[31], 20_000)).await;

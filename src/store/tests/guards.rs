@@ -62,7 +62,7 @@ fn what_lies_behind_a_torn_batch_never_follows_a_new_one() {
     restart(&node);
     world.block_on(async {
         let store = open(&node, &fatals, 1, 0).await;
-        store.load_end_offsets(id(0)).await.expect("loads");
+        store.log(id(0)).load_local_offsets().await.expect("loads");
         assert_eq!(read_all(&store, id(0), 0, 100_000).await, [(0, 2), (1, 3)]);
     });
 }
@@ -133,7 +133,7 @@ fn a_refused_frame_does_not_come_back() {
         restart(&node);
         world.block_on(async {
             let store = open(&node, &fatals, 1, 0).await;
-            assert_eq!(store.load_end_offsets(id(0)).await.expect("loads").log_end, Offset(0), "seed {seed}");
+            assert_eq!(store.log(id(0)).load_local_offsets().await.expect("loads").log_end, Offset(0), "seed {seed}");
         });
     }
     assert!(whole > 0, "no refused write was there all the same");
@@ -176,7 +176,7 @@ fn writes_of_a_load(world: &coreline_io::sim::SimWorld, node: &SimNode, end: i64
     });
     world.block_on(async {
         let store = open(node, &fatals, 2, 0).await;
-        let ends = store.load_end_offsets(id(0)).await.expect("loads");
+        let ends = store.log(id(0)).load_local_offsets().await.expect("loads");
         assert_eq!(ends.log_end, Offset(end));
         node.disk_faults(|f| f.hits()) - before
     })
@@ -224,7 +224,7 @@ fn what_was_flushed_before_a_cut_says_nothing_of_what_came_after() {
     world.block_on(async {
         let (store, partition) = three_flushed(&node, &fatals).await;
         store.append(id(1), batch_of(&[0], 100), LOCAL).await.expect("acked");
-        store.truncate(id(0), Offset(1)).await.expect("cut");
+        store.log(id(0)).truncate(Offset(1)).await.expect("cut");
         for number in 3..5 {
             store.append(id(0), batch_of(&[number], 100), LOCAL).await.expect("acked");
         }
@@ -243,7 +243,7 @@ fn the_start_of_a_log_that_was_read_is_durable() {
         let fatals = Fatals::default();
         world.block_on(async {
             let (store, partition) = three_flushed(&node, &fatals).await;
-            store.delete_records(id(0), Offset(3)).await.expect("in the journal");
+            store.log(id(0)).delete_local_records(Offset(3)).await.expect("in the journal");
             node.disk_faults(|f| f.fail_after(DiskOp::Sync, "topic0-0", passing));
             // The failed sync may end the process.
             run_task(&node, async move { store.loader.flush_partition(&partition).await }).await;
@@ -259,14 +259,14 @@ fn the_start_of_a_log_that_was_read_is_durable() {
                 node.runtime().sync_dir(&dir).await.expect("synced");
             }
             let store = open(&node, &fatals, 2, 0).await;
-            assert_eq!(store.load_end_offsets(id(0)).await.expect("loads").log_start, Offset(3));
+            assert_eq!(store.log(id(0)).load_local_offsets().await.expect("loads").log_start, Offset(3));
             store.shutdown().await.expect("closes");
         });
         node.crash_by(CrashKind::PowerLoss);
         node.restart();
         world.block_on(async {
             let store = open(&node, &fatals, 2, 0).await;
-            let start = store.load_end_offsets(id(0)).await.expect("loads").log_start;
+            let start = store.log(id(0)).load_local_offsets().await.expect("loads").log_start;
             assert_eq!(start, Offset(3), "with sync {passing} failed, emptied: {emptied}");
         });
     }
@@ -288,8 +288,8 @@ fn producers_of_a_log_that_goes_on_elsewhere_do_not_come_back() {
         world.block_on(async {
             node.disk_faults(|f| f.stuck(DiskOp::Write, "log-start-offset"));
             let store = open_as(&node, &fatals, Role::Follower, 2).await;
-            store.follow_log_start(id(0), LeaderEpoch(2), Offset(50)).await.expect("it goes on there");
-            assert_eq!(store.committed_end(id(0)).await, Ok((Offset(50), LeaderEpoch(-1))));
+            store.log(id(0)).follow_log_start(LeaderEpoch(2), Offset(50)).await.expect("it goes on there");
+            assert_eq!(store.log(id(0)).committed_end().await, Ok((Offset(50), LeaderEpoch(-1))));
             store.append_fetched(id(0), LeaderEpoch(2), stored(50, &[50], 1).into()).await.expect("committed here");
         });
         node.crash_by(CrashKind::PowerLoss);
@@ -297,7 +297,7 @@ fn producers_of_a_log_that_goes_on_elsewhere_do_not_come_back() {
         node.restart();
         world.block_on(async {
             let store = open_as(&node, &fatals, Role::Leader, 3).await;
-            assert!(store.producers(id(0)).await.expect("loads").is_empty(), "seed {seed}");
+            assert!(store.log(id(0)).producers().await.expect("loads").is_empty(), "seed {seed}");
         });
         assert!(fatals.borrow().is_empty());
     }
@@ -313,13 +313,13 @@ fn a_lower_high_watermark_is_noted_once_there_is_room() {
     world.block_on(async {
         let store = open_as(&node, &fatals, Role::Leader, 1).await;
         append(&store, 0..5).await;
-        store.set_high_watermark(id(0), LeaderEpoch(1), Offset(5));
+        store.log(id(0)).set_high_watermark(LeaderEpoch(1), Offset(5));
         store.assign(replica(Role::Follower, 2, small_config()));
         // Checkpoints are written some seconds after a change.
         node.runtime().sleep(Duration::from_secs(10)).await;
         node.disk_faults(|f| f.no_room(DiskOp::Write, "high-watermarks"));
         let diverged = Diverged { epoch: LeaderEpoch(1), end: Offset(2) };
-        assert_eq!(store.truncate_to(id(0), LeaderEpoch(2), diverged).await, Ok((Offset(2), LeaderEpoch(1))));
+        assert_eq!(store.log(id(0)).truncate_to(LeaderEpoch(2), diverged).await, Ok((Offset(2), LeaderEpoch(1))));
         assert_ne!(node.disk_faults(|f| f.hits()), 0, "there was something to note");
         node.disk_faults(|f| f.clear());
         store.append_fetched(id(0), LeaderEpoch(2), stored(2, &[7, 8, 9], 2).into()).await.expect("committed here");
@@ -328,7 +328,7 @@ fn a_lower_high_watermark_is_noted_once_there_is_room() {
     restart(&node);
     world.block_on(async {
         let store = open_as(&node, &fatals, Role::Leader, 3).await;
-        store.load_end_offsets(id(0)).await.expect("loads");
+        store.log(id(0)).load_local_offsets().await.expect("loads");
         assert_eq!(ends(&store), (0, 2, 5));
     });
     assert!(fatals.borrow().is_empty());
@@ -357,18 +357,18 @@ fn what_was_kept_of_a_refused_log_in_spite_of_an_error_does_not_come_back() {
     });
     world.block_on(async {
         let store = open_as(&node, &fatals, Role::Follower, 2).await;
-        store.committed_end(id(0)).await.expect_err("its files cannot be read");
+        store.log(id(0)).committed_end().await.expect_err("its files cannot be read");
         node.disk_faults(|f| f.clear());
-        while store.committed_end(id(0)).await.is_err() {}
+        while store.log(id(0)).committed_end().await.is_err() {}
         let diverged = Diverged { epoch: LeaderEpoch(1), end: Offset(1) };
-        assert_eq!(store.truncate_to(id(0), LeaderEpoch(2), diverged).await, Ok((Offset(1), LeaderEpoch(1))));
+        assert_eq!(store.log(id(0)).truncate_to(LeaderEpoch(2), diverged).await, Ok((Offset(1), LeaderEpoch(1))));
         store.append_fetched(id(0), LeaderEpoch(2), stored(1, &[9], 2).into()).await.expect("committed here");
     });
     restart(&node);
     remove_states(&node);
     world.block_on(async {
         let store = open_as(&node, &fatals, Role::Leader, 3).await;
-        assert_eq!(store.committed_end(id(0)).await, Ok((Offset(2), LeaderEpoch(2))));
+        assert_eq!(store.log(id(0)).committed_end().await, Ok((Offset(2), LeaderEpoch(2))));
     });
     assert!(fatals.borrow().is_empty());
 }

@@ -47,11 +47,11 @@ fn indexes_of_large_segments_are_made_while_the_partition_is_read() {
         let began = rt.now();
         let expected: Vec<_> = (0..60).map(|n| (n as i64, n)).collect();
         assert_eq!(read_all(&store, id(0), 0, 9000).await, expected, "reads do not wait for it");
-        let found = store.list_offset(id(0), OffsetQuery::Timestamp(NOW + 7), None).await.expect("found");
+        let found = store.log(id(0)).list_local_offset(OffsetQuery::Timestamp(NOW + 7), None).await.expect("found");
         assert_eq!(found.map(|f| f.offset.0), Some(7), "nor does a search by time");
         assert!(rt.now().since(began) < Duration::from_secs(10), "it was not made yet");
         // A query that only an index can answer waits until the index is rebuilt.
-        let largest = store.list_offset(id(0), OffsetQuery::MaxTimestamp, None).await.expect("found");
+        let largest = store.log(id(0)).list_local_offset(OffsetQuery::MaxTimestamp, None).await.expect("found");
         assert_eq!(largest.map(|f| f.offset.0), Some(59));
         assert!(rt.now().since(began) >= Duration::from_secs(10));
         node.disk_faults(|f| f.clear());
@@ -96,7 +96,7 @@ fn a_lost_transaction_index(lose: &dyn Fn(&SimNode, &Path, &[u8])) {
         let store = store.clone();
         async move {
             let read = ReadRequest { isolation: Isolation::ReadCommitted, ..request(0, 50_000) };
-            store.read(id(0), read).await.expect("readable").aborted.len()
+            store.log(id(0)).read_local(read).await.expect("readable").aborted.len()
         }
     };
     world.block_on(async {
@@ -139,7 +139,7 @@ fn a_transaction_index_that_cannot_be_read_or_is_damaged_is_made_again() {
                 _ => node.disk_faults(|f| f.fail_next(DiskOp::Read, ".txnindex")),
             }
             let read = ReadRequest { isolation: Isolation::ReadCommitted, ..request(0, 50_000) };
-            assert_eq!(store.read(id(0), read).await.expect("readable").aborted.len(), 1);
+            assert_eq!(store.log(id(0)).read_local(read).await.expect("readable").aborted.len(), 1);
             assert_eq!(files(&node, ".txnindex"), [(path, before)]);
         });
         assert!(fatals.borrow().is_empty());
@@ -167,10 +167,11 @@ fn indexes_are_made_of_what_follows_a_damaged_batch_too() {
     world.block_on(async {
         let store = open(&node, &fatals, 1, 0).await;
         let read = ReadRequest { isolation: Isolation::ReadCommitted, ..request(5, 50_000) };
-        assert_eq!(store.read(id(0), read).await.expect("readable").aborted.len(), 1);
+        assert_eq!(store.log(id(0)).read_local(read).await.expect("readable").aborted.len(), 1);
         // The second search uses what a wrong index is replaced with.
         for _ in 0..2 {
-            let found = store.list_offset(id(0), OffsetQuery::Timestamp(NOW + 8), None).await.expect("an answer");
+            let found =
+                store.log(id(0)).list_local_offset(OffsetQuery::Timestamp(NOW + 8), None).await.expect("an answer");
             assert_eq!(found.map(|found| found.offset), Some(Offset(15)));
             until_rebuilt(&node, &store).await;
         }
@@ -192,7 +193,7 @@ fn nobody_waits_for_an_index_that_cannot_be_made() {
             }
             flush(&store, id(0)).await;
             let read = ReadRequest { isolation: Isolation::ReadCommitted, ..request(0, 50_000) };
-            assert_eq!(store.read(id(0), read).await.expect("readable").aborted.len(), 1);
+            assert_eq!(store.log(id(0)).read_local(read).await.expect("readable").aborted.len(), 1);
             // The records are still in memory after that, and the indexes are not.
             let partition = store.partitions.get_active(id(0)).expect("assigned");
             store.files.forget_dir(&store.files.dir(&partition));
@@ -200,9 +201,9 @@ fn nobody_waits_for_an_index_that_cannot_be_made() {
             let indexes = files(&node, lost).into_iter().filter(|(path, _)| path.to_string_lossy().contains(first));
             indexes.for_each(|(path, _)| assert!(node.remove_path(path)));
             node.disk_faults(|f| f.fail_every(DiskOp::Read, &format!("{first}log")));
-            let error = store.read(id(0), read).await.expect_err("nobody knows what was aborted");
+            let error = store.log(id(0)).read_local(read).await.expect_err("nobody knows what was aborted");
             assert!(error.message.contains("cannot be rebuilt now"), "{error}");
-            let error = store.list_offset(id(0), OffsetQuery::MaxTimestamp, None).await.expect_err("unknown");
+            let error = store.log(id(0)).list_local_offset(OffsetQuery::MaxTimestamp, None).await.expect_err("unknown");
             assert!(error.message.contains("cannot be rebuilt now"), "{error}");
 
             // Nor does the index of another segment.
@@ -214,7 +215,7 @@ fn nobody_waits_for_an_index_that_cannot_be_made() {
 
             node.disk_faults(|f| f.clear());
             until_rebuilt(&node, &store).await;
-            assert_eq!(store.read(id(0), read).await.expect("readable").aborted.len(), 1);
+            assert_eq!(store.log(id(0)).read_local(read).await.expect("readable").aborted.len(), 1);
         });
         assert!(fatals.borrow().is_empty());
     }
@@ -266,8 +267,8 @@ fn a_truncation_keeps_the_indexes_of_what_stays() {
     restart(&node);
     world.block_on(async {
         let store = open(&node, &fatals, 1, 0).await;
-        assert_eq!(store.truncate(id(0), Offset(10)).await.expect("cut").log_end, Offset(10));
-        let found = store.list_offset(id(0), OffsetQuery::Timestamp(NOW + 7), None).await.expect("found");
+        assert_eq!(store.log(id(0)).truncate(Offset(10)).await.expect("cut").log_end, Offset(10));
+        let found = store.log(id(0)).list_local_offset(OffsetQuery::Timestamp(NOW + 7), None).await.expect("found");
         assert_eq!(found.map(|found| found.offset), Some(Offset(7)));
         assert_eq!(read_all(&store, id(0), 8, 10_000).await, [(8, 8), (9, 9)]);
     });
@@ -306,7 +307,7 @@ fn a_damaged_time_index_of_the_last_segment_is_made_again() {
         world.block_on(async {
             let store = open(&node, &fatals, 1, 0).await;
             for query in [OffsetQuery::MaxTimestamp, OffsetQuery::Timestamp(NOW + 50)] {
-                let found = store.list_offset(id(0), query, None).await.expect("an answer");
+                let found = store.log(id(0)).list_local_offset(query, None).await.expect("an answer");
                 assert_eq!(found.map(|found| found.offset), Some(Offset(2)), "{query:?}");
             }
         });

@@ -76,7 +76,7 @@ fn what_is_joined_is_there_together_or_not_at_all() {
         world.block_on(async {
             let store = open(&node, &fatals, 3, 0).await;
             for n in 0..3 {
-                store.load_end_offsets(id(n)).await.expect("loaded");
+                store.log(id(n)).load_local_offsets().await.expect("loaded");
             }
             let mut asked = 0;
             for step in 0..5 + rng.below(55) {

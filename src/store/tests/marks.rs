@@ -57,13 +57,14 @@ fn what_a_mark_knows_is_not_read_again() {
         bytes[70] ^= 1;
         node.put_file(segment(), &bytes);
         with_store(&world, &node, async |store| {
-            let ends = store.load_end_offsets(id(0)).await.expect("loads");
+            let ends = store.log(id(0)).load_local_offsets().await.expect("loads");
             assert_eq!(ends.log_end, Offset(BATCHES as i64 + 2), "records of {size} bytes");
             let found = read_all(&store, id(0), 2, 10_000).await;
             assert_eq!(found, (2..BATCHES + 2).map(|n| (n as i64, n)).collect::<Vec<_>>());
-            let newest = store.list_offset(id(0), OffsetQuery::MaxTimestamp, None).await.expect("found").expect("one");
+            let newest =
+                store.log(id(0)).list_local_offset(OffsetQuery::MaxTimestamp, None).await.expect("found").expect("one");
             assert_eq!(newest.offset, Offset(BATCHES as i64 + 1));
-            let at = store.list_offset(id(0), OffsetQuery::Timestamp(NOW + 20), None).await.expect("found");
+            let at = store.log(id(0)).list_local_offset(OffsetQuery::Timestamp(NOW + 20), None).await.expect("found");
             assert_eq!(at.expect("one").offset, Offset(20));
         });
     }
@@ -78,7 +79,7 @@ fn a_mark_of_what_was_cut_is_not_believed() {
     let (world, node) = world(4);
     with_store(&world, &node, async |store| {
         flush_and_tell(&store, (0..3).map(|n| batch_of(&[n], 100))).await;
-        store.truncate(id(0), Offset(1)).await.expect("cut");
+        store.log(id(0)).truncate(Offset(1)).await.expect("cut");
         for number in [9, 4] {
             store.append(id(0), batch_of(&[number], 100), LOCAL).await.expect("acked");
         }
@@ -87,7 +88,8 @@ fn a_mark_of_what_was_cut_is_not_believed() {
     });
     die(&node);
     with_store(&world, &node, async |store| {
-        let newest = store.list_offset(id(0), OffsetQuery::MaxTimestamp, None).await.expect("found").expect("one");
+        let newest =
+            store.log(id(0)).list_local_offset(OffsetQuery::MaxTimestamp, None).await.expect("found").expect("one");
         assert_eq!((newest.offset, newest.timestamp), (Offset(1), NOW + 9));
         assert_eq!(read_all(&store, id(0), 0, 10_000).await, [(0, 0), (1, 9), (2, 4)]);
     });
@@ -104,7 +106,7 @@ fn what_producers_sent_is_still_known() {
     with_store(&world, &node, async |store| {
         let again = store.append(id(0), with_producer(&[2], 100, Some((7, 0, 2))), LOCAL).await.expect("a duplicate");
         assert_eq!(again.base_offset, Offset(2));
-        assert_eq!(store.end_offsets(id(0)).expect("loaded").log_end, Offset(3));
+        assert_eq!(store.log(id(0)).local_end_offsets().expect("loaded").log_end, Offset(3));
     });
 }
 
@@ -178,7 +180,7 @@ fn read_by_loads(compacted: bool, end: End, idempotent: bool) -> u64 {
     world.block_on(async {
         let (store, read) = start().await;
         for n in 0..PARTITIONS {
-            assert_eq!(store.load_end_offsets(id(n)).await.expect("loads").log_end, Offset(BATCHES as i64));
+            assert_eq!(store.log(id(n)).load_local_offsets().await.expect("loads").log_end, Offset(BATCHES as i64));
         }
         node.read_bytes() - read
     })
@@ -230,7 +232,11 @@ fn the_time_index_of_a_large_segment_is_right_after_a_restart() {
         }
         with_store(&world, &node, async |store| {
             for n in (0..COUNT).step_by(7) {
-                let found = store.list_offset(id(0), OffsetQuery::Timestamp(FIRST + n), None).await.expect("it reads");
+                let found = store
+                    .log(id(0))
+                    .list_local_offset(OffsetQuery::Timestamp(FIRST + n), None)
+                    .await
+                    .expect("it reads");
                 assert_eq!(found.map(|found| found.offset), Some(Offset(n)), "clean: {is_clean}");
             }
             store.assign(spec(0, 0, config.clone()));

@@ -71,6 +71,7 @@ mod replica_moves;
 mod replica_simulation;
 mod replicas;
 mod retention;
+mod routes;
 mod sealed_indexes;
 mod shared_cleaner;
 mod short_logs;

@@ -88,7 +88,7 @@ impl Run {
         for n in 0..PARTITIONS {
             let model = &self.models[n as usize];
             let store = &stores[usize::from(model.owner.get())];
-            let ends = store.load_end_offsets(id(n)).await.expect("loads");
+            let ends = store.log(id(n)).load_local_offsets().await.expect("loads");
             assert!(ends.log_start.0 >= model.start.get(), "partition {n} begins at {}", ends.log_start);
             model.start.set(ends.log_start.0);
             let found = read_all(store, id(n), ends.log_start.0, 50_000).await;
@@ -232,9 +232,9 @@ impl Client {
     }
 
     async fn cut(&self, store: &Store) {
-        let Some(ends) = store.end_offsets(id(self.n)) else { return };
+        let Some(ends) = store.log(id(self.n)).local_end_offsets() else { return };
         let to = ends.log_start.0 + self.rng.below((ends.high_watermark.0 - ends.log_start.0) as u64 / 2 + 1) as i64;
-        match store.delete_records(id(self.n), Offset(to)).await {
+        match store.log(id(self.n)).delete_local_records(Offset(to)).await {
             Ok(start) => self.model().start.set(start.0),
             // The partition is leaving this shard, or has left it.
             Err(error) if error.code == ErrorCode::UnknownTopicOrPartition => {}
@@ -262,14 +262,14 @@ impl Client {
             let handed = old.hand_over(withdrawn).await.expect("is handed over");
             assert_eq!(late.await.map(drop).expect_err("nobody finds it").code, ErrorCode::UnknownTopicOrPartition);
             if from == to || self.rng.one_in(4) {
-                assert!(old.take_back(id(n)));
+                assert!(old.log(id(n)).take_back());
             } else {
                 new.expect(id(n), handed);
                 // The metadata record with the new owner is committed.
                 model.owner.set(to);
                 new.assign(spec(n, 0, config_of(n)));
                 old.move_is_over(id(n));
-                new.load_end_offsets(id(n)).await.expect("loads");
+                new.log(id(n)).load_local_offsets().await.expect("loads");
                 new.move_is_over(id(n));
             }
             self.counts.moves.set(self.counts.moves.get() + 1);
@@ -307,7 +307,7 @@ fn what_was_handed_over_can_be_deleted() {
         let (deleted, handed) = futures_util::join!(store.delete(id(0)), store.hand_over(withdrawn));
         deleted.expect("is deleted");
         handed.expect("is handed over");
-        assert!(!store.take_back(id(0)) && !store.has(id(0)));
+        assert!(!store.log(id(0)).take_back() && !store.log(id(0)).is_here());
         let dir = |path: &std::path::Path| path.to_string_lossy().contains("/topic0-0/");
         assert!(!node.files().iter().any(|(path, _)| dir(path)), "{:?}", node.files());
         store.shutdown().await.expect("closes");
@@ -320,7 +320,7 @@ async fn moved(n: u32, old: &Store, new: &Store) {
     new.expect(id(n), handed);
     new.assign(spec(n, 0, small_config()));
     old.move_is_over(id(n));
-    new.load_end_offsets(id(n)).await.expect("loads");
+    new.log(id(n)).load_local_offsets().await.expect("loads");
     new.move_is_over(id(n));
 }
 
@@ -334,7 +334,7 @@ fn a_leaving_partition_makes_room_in_the_journal() {
     world.block_on(async {
         let store = open(&node, &fatals, OTHERS + 1, 0).await;
         for n in 0..=OTHERS {
-            store.load_end_offsets(id(n)).await.expect("loads");
+            store.log(id(n)).load_local_offsets().await.expect("loads");
         }
         store.append(id(0), batch_of(&[1], 100), LOCAL).await.expect("appends");
         // More bytes than the ring holds are queued before the second batch.
@@ -353,7 +353,7 @@ fn a_leaving_partition_makes_room_in_the_journal() {
         let in_time =
             matches!(futures_util::future::select(all, too_long).await, futures_util::future::Either::Left(_));
         assert!(in_time, "the journal and the partition wait for each other");
-        assert!(store.take_back(id(0)));
+        assert!(store.log(id(0)).take_back());
         assert_eq!(read_all(&store, id(0), 0, 50_000).await, [(0, 1), (1, 2)]);
         store.shutdown().await.expect("closes");
     });
@@ -368,9 +368,9 @@ fn a_partition_that_is_taken_back_has_its_newest_role() {
         store.append(id(0), batch_of(&[1], 100), LOCAL).await.expect("acked");
         store.hand_over(store.withdraw(id(0)).expect("it is here")).await.expect("is handed over");
         store.assign(PartitionSpec { role: Role::Leader, ..spec(0, 0, small_config()) });
-        assert!(store.take_back(id(0)));
+        assert!(store.log(id(0)).take_back());
         store.append(id(0), batch_of(&[2], 100), LOCAL).await.expect("acked");
-        let ends = store.load_end_offsets(id(0)).await.expect("loads");
+        let ends = store.log(id(0)).load_local_offsets().await.expect("loads");
         assert_eq!(ends.log_end, Offset(2));
         assert!(ends.high_watermark < ends.log_end, "nobody else has the second record");
     });
@@ -408,7 +408,7 @@ fn moved_beside_a_swap(after: Option<Duration>) -> (Duration, bool) {
             let again = store.hand_over(store.withdraw(id(0)).expect("it is here")).await;
             again.expect("there is room");
         }
-        assert!(store.take_back(id(0)));
+        assert!(store.log(id(0)).take_back());
         let found = survivors(&store, 0, 0, 100_000).await;
         assert_eq!(found.last().map(|(offset, _)| *offset), Some(39), "{waited:?}: {found:?}");
         store.append(id(0), of_one_key(40), LOCAL).await.expect("acked");
@@ -445,7 +445,7 @@ fn what_the_journal_has_of_a_first_stay_counts_no_more() {
             here.append(id(0), batch_of(&[n], 100), LOCAL).await.expect("appends");
         }
         moved(0, &here, &there).await;
-        there.truncate(id(0), Offset(4)).await.expect("is cut");
+        there.log(id(0)).truncate(Offset(4)).await.expect("is cut");
         there.append(id(0), batch_of(&[100], 100), LOCAL).await.expect("appends");
         moved(0, &there, &here).await;
     });
@@ -573,7 +573,7 @@ async fn go_on_elsewhere(node: &SimNode, fatals: &Fatals) {
     let there = LogStore::open(node.runtime(), dying_options(1, fatals)).await.expect("opens");
     there.assign(spec(0, 1, small_config()));
     there.assignments_complete();
-    there.truncate(id(0), Offset(4)).await.expect("is cut");
+    there.log(id(0)).truncate(Offset(4)).await.expect("is cut");
     there.append(id(0), batch_of(&[100], 100), LOCAL).await.expect("appends");
     flush(&there, id(0)).await;
 }
@@ -711,7 +711,7 @@ fn a_log_moves_that_could_not_be_loaded_before() {
     node.disk_faults(|f| f.fail_every(DiskOp::Read, "topic0-0"));
     world.block_on(async {
         let store = open(&node, &fatals, 1, 0).await;
-        store.load_end_offsets(id(0)).await.expect_err("its files cannot be read");
+        store.log(id(0)).load_local_offsets().await.expect_err("its files cannot be read");
     });
     die();
     node.disk_faults(|f| f.clear());

@@ -32,9 +32,9 @@ fn followers_see_uncommitted_batches_only_if_they_are_offered() {
             assert!(appended.as_mut().now_or_never().is_none());
             assert_eq!(*offers.borrow(), Vec::from_iter(is_offered.then_some(Offer::Extended { is_light: false })));
             assert_eq!(bytes_of(&store, 0).await.len() > committed, is_offered);
-            let diverged = store.find_divergence(id(0), LeaderEpoch(1), (Offset(2), LeaderEpoch(1)), true).await;
+            let diverged = store.log(id(0)).find_divergence(LeaderEpoch(1), (Offset(2), LeaderEpoch(1)), true).await;
             assert_eq!(diverged.expect("it leads").is_none(), is_offered);
-            store.set_high_watermark(id(0), LeaderEpoch(1), Offset(2));
+            store.log(id(0)).set_high_watermark(LeaderEpoch(1), Offset(2));
             assert_eq!(ends(&store), (0, 1, 1), "the high watermark waits for the leader's disk");
             node.disk_faults(DiskFaults::clear);
             appended.await.expect("committed here");
@@ -70,13 +70,14 @@ fn a_follower_receives_while_it_commits_but_leaves_no_gap() {
     let (world, node) = world(3);
     world.block_on(async {
         let store = open_as(&node, &Fatals::default(), Role::Follower, 1).await;
-        store.committed_end(id(0)).await.expect("it loads");
-        let receive =
-            |base: i64| store.receive_fetched(id(0), LeaderEpoch(1), stored(base, &[7], 1).into(), LeadingGap::Refuse);
+        store.log(id(0)).committed_end().await.expect("it loads");
+        let receive = |base: i64| {
+            store.log(id(0)).receive_fetched(LeaderEpoch(1), stored(base, &[7], 1).into(), LeadingGap::Refuse)
+        };
         node.disk_faults(|faults| faults.stuck(DiskOp::Sync, ""));
         let (first, second) = (receive(0).await.expect("added"), receive(1).await.expect("added"));
         assert_eq!(receive(3).await.err().map(|error| error.code), Some(ErrorCode::OffsetNotAvailable));
-        assert_eq!((store.appended_end(id(0)), ends(&store)), (Some(2), (0, 0, 0)));
+        assert_eq!((store.log(id(0)).appended_end(), ends(&store)), (Some(2), (0, 0, 0)));
         node.disk_faults(DiskFaults::clear);
         assert_eq!((first.await, second.await), (Ok((Offset(1), LeaderEpoch(1))), Ok((Offset(2), LeaderEpoch(1)))));
     });

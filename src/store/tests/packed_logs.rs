@@ -72,7 +72,7 @@ fn a_packed_log_knows_all_that_it_knew() {
         produce_v(&store, id(0), txn_batch(&[8], 8, (8, 0, 0)), false).await.expect("acked");
         let asked =
             TxnProducer { producer_id: ProducerId(9), producer_epoch: ProducerEpoch(0), base_sequence: 0, v2: false };
-        store.txn_state(id(0), asked, NOW).await.expect("a state");
+        store.log(id(0)).txn_state(asked, NOW).await.expect("a state");
         flush(&store, id(0)).await;
         let before = described(&store);
         store.retention.retain_all().await;
@@ -81,7 +81,11 @@ fn a_packed_log_knows_all_that_it_knew() {
         // A snapshot of the producers would have only the last batch.
         assert_eq!(append(&store, 4).await, Offset(4), "it is sent again");
         assert_eq!(append(&store, 8).await, Offset(9));
-        assert_eq!(store.end_offsets(id(0)).expect("loaded").last_stable, Offset(8), "the transaction is open");
+        assert_eq!(
+            store.log(id(0)).local_end_offsets().expect("loaded").last_stable,
+            Offset(8),
+            "the transaction is open"
+        );
     });
 }
 
@@ -96,7 +100,7 @@ fn a_log_with_many_producers_is_not_packed() {
         flush(&store, id(0)).await;
         store.retention.retain_all().await;
         assert_eq!(packed_bytes(&store), None);
-        assert_eq!(store.producers(id(0)).await.expect("loaded").len(), 100);
+        assert_eq!(store.log(id(0)).producers().await.expect("loaded").len(), 100);
     });
 }
 
@@ -107,7 +111,7 @@ fn an_append_that_waits_for_other_replicas_keeps_its_log_unpacked() {
         let store = open_packing_above(&node, 0).await;
         store.assign(PartitionSpec { role: Role::Leader, ..spec(0, 1, small_config()) });
         let waiting = store.append(id(0), batch_of(&[0], 100), AppendOrigin { acks: Acks::All, now_ms: NOW });
-        until(&node, || store.end_offsets(id(0)).is_some_and(|ends| ends.committed == Offset(1))).await;
+        until(&node, || store.log(id(0)).local_end_offsets().is_some_and(|ends| ends.committed == Offset(1))).await;
         flush(&store, id(0)).await;
         store.retention.retain_all().await;
         assert_eq!(packed_bytes(&store), None);

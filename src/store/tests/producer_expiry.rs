@@ -10,7 +10,7 @@ use std::time::Duration;
 const EXPIRATION: Duration = Duration::from_secs(86_400);
 
 async fn known(store: &Store, n: u32) -> Vec<i64> {
-    store.producers(id(n)).await.expect("loaded").iter().map(|p| p.producer_id.0).collect()
+    store.log(id(n)).producers().await.expect("loaded").iter().map(|p| p.producer_id.0).collect()
 }
 
 #[test]
@@ -29,7 +29,7 @@ fn an_idle_producer_is_forgotten_without_another_append() {
         produce_v(&store, id(1), txn_batch(&[2], 8, (8, 0, 0)), false).await.expect("acked");
         let asked =
             TxnProducer { producer_id: ProducerId(9), producer_epoch: ProducerEpoch(0), base_sequence: 0, v2: false };
-        store.txn_state(id(1), asked, rt.wall_ms()).await.expect("a state");
+        store.log(id(1)).txn_state(asked, rt.wall_ms()).await.expect("a state");
         rt.sleep(EXPIRATION / 2).await;
         assert_eq!((known(&store, 0).await.len(), known(&store, 1).await), (1_200, vec![7, 8]));
         store.append(id(0), with_producer(&[2], 8, Some((5, 0, 1))), now()).await.expect("acked");

@@ -23,7 +23,7 @@ async fn cold(node: &SimNode, fatals: &Fatals) -> Store {
     store.shutdown().await.expect("closes");
     restart(node);
     let store = open(node, fatals, 1, 0).await;
-    store.load_end_offsets(id(0)).await.expect("loads");
+    store.log(id(0)).load_local_offsets().await.expect("loads");
     store
 }
 
@@ -57,14 +57,14 @@ fn readers_of_one_cold_range_share_what_is_read() {
     world.block_on(async {
         let store = cold(&node, &fatals).await;
         assert_eq!(store.stats().device_read_bytes, 0);
-        let reads = [0, 0, 3, 5].map(|offset| store.read(id(0), request(offset, 30_000)));
+        let reads = [0, 0, 3, 5].map(|offset| store.log(id(0)).read_local(request(offset, 30_000)));
         let found: Vec<_> = join_all(reads).await.into_iter().map(numbers).collect();
         assert_eq!(found, [0, 0, 3, 5].map(|first| (first..first + 7).collect::<Vec<u64>>()));
         // The segment is shorter than a piece of 256 KiB, so one read gets all of it.
         let once = store.stats().device_read_bytes;
         assert!((80_000..100_000).contains(&once), "{once}");
         assert_eq!(store.stats().shared_read_bytes, 3 * once);
-        let later = numbers(store.read(id(0), request(7, 30_000)).await);
+        let later = numbers(store.log(id(0)).read_local(request(7, 30_000)).await);
         assert_eq!(later, (7..14).collect::<Vec<u64>>());
         assert_eq!(store.stats().device_read_bytes, once, "it was there still");
     });
@@ -82,16 +82,16 @@ fn what_could_be_read_besides_is_told() {
             let len: usize = result.records.iter().map(bytes::Bytes::len).sum();
             (len / size, result.available / size, result.behind)
         };
-        assert_eq!(told(store.read(id(0), request(0, 30_000)).await), (7, 8, true), "one more did not fit");
-        assert_eq!(told(store.read(id(0), request(35, 10_000)).await), (2, 3, false));
-        assert_eq!(told(store.read(id(0), request(35, 30_000)).await), (5, 5, false));
+        assert_eq!(told(store.log(id(0)).read_local(request(0, 30_000)).await), (7, 8, true), "one more did not fit");
+        assert_eq!(told(store.log(id(0)).read_local(request(35, 10_000)).await), (2, 3, false));
+        assert_eq!(told(store.log(id(0)).read_local(request(35, 30_000)).await), (5, 5, false));
         // These batches are in memory. They belong to the same segment as the last ones on disk.
         for n in 40..43 {
             store.append(id(0), batch_of(&[n], 4000), LOCAL).await.expect("acked");
         }
-        assert_eq!(told(store.read(id(0), request(35, 60_000)).await), (5, 8, false));
-        assert_eq!(told(store.read(id(0), request(40, 5000)).await), (1, 2, false));
-        assert_eq!(told(store.read(id(0), request(41, 60_000)).await), (2, 2, false));
+        assert_eq!(told(store.log(id(0)).read_local(request(35, 60_000)).await), (5, 8, false));
+        assert_eq!(told(store.log(id(0)).read_local(request(40, 5000)).await), (1, 2, false));
+        assert_eq!(told(store.log(id(0)).read_local(request(41, 60_000)).await), (2, 2, false));
     });
 }
 
@@ -104,7 +104,7 @@ fn a_read_without_room_needs_no_disk() {
         let store = cold(&node, &fatals).await;
         for (offset, behind) in [(0, true), (39, true), (40, false)] {
             let without_room = ReadRequest { at_least_one: false, ..request(offset, 0) };
-            let found = store.read(id(0), without_room).await.expect("readable");
+            let found = store.log(id(0)).read_local(without_room).await.expect("readable");
             assert_eq!((found.records.len(), found.behind), (0, behind), "from offset {offset}");
         }
         assert_eq!(store.stats().device_read_bytes, 0);
@@ -132,7 +132,7 @@ fn a_batch_that_does_not_fit_leaves_the_result_empty() {
         restart(&node);
         let store = open().await;
         let asked = ReadRequest { at_least_one: false, ..request(2, 1000) };
-        let found = store.read(id(0), asked).await.expect("readable");
+        let found = store.log(id(0)).read_local(asked).await.expect("readable");
         assert_eq!((found.records.len(), found.available), (0, batch_of(&[2], 4000).len()));
     });
 }
@@ -144,7 +144,7 @@ fn a_search_for_a_time_after_all_records_reads_none() {
     let fatals = Fatals::default();
     world.block_on(async {
         let store = cold(&node, &fatals).await;
-        let found = store.list_offset(id(0), OffsetQuery::Timestamp(i64::MAX), None).await;
+        let found = store.log(id(0)).list_local_offset(OffsetQuery::Timestamp(i64::MAX), None).await;
         assert_eq!((found, store.stats().cold_bytes), (Ok(None), 0));
     });
 }
@@ -156,7 +156,7 @@ fn a_search_by_time_reads_the_index_of_an_earlier_segment_once() {
     let fatals = Fatals::default();
     world.block_on(async {
         let store = cold(&node, &fatals).await;
-        let search = async || store.list_offset(id(0), OffsetQuery::Timestamp(i64::MAX), None).await;
+        let search = async || store.log(id(0)).list_local_offset(OffsetQuery::Timestamp(i64::MAX), None).await;
         assert_eq!(search().await, Ok(None));
         // Others need the room in the cache.
         store.files.forget_dir(&store.files.dir(&store.partitions.get_active(id(0)).expect("assigned")));
@@ -174,8 +174,8 @@ fn a_reader_that_goes_away_takes_nothing_from_the_others() {
         let store = cold(&node, &fatals).await;
         // The device is slow, so that both readers wait for it at the same time.
         node.disk_faults(|f| f.slow(DiskOp::Read, ".log", Duration::from_millis(10)));
-        let mut first = Box::pin(store.read(id(0), request(0, 30_000)));
-        let mut second = Box::pin(store.read(id(0), request(0, 30_000)));
+        let mut first = Box::pin(store.log(id(0)).read_local(request(0, 30_000)));
+        let mut second = Box::pin(store.log(id(0)).read_local(request(0, 30_000)));
         while store.stats().shared_read_bytes == 0 {
             assert!(first.as_mut().now_or_never().is_none(), "the device has not answered");
             assert!(second.as_mut().now_or_never().is_none());
@@ -193,12 +193,12 @@ fn a_read_that_failed_is_tried_again_by_the_next() {
     world.block_on(async {
         let store = cold(&node, &fatals).await;
         node.disk_faults(|f| f.fail_every(DiskOp::Read, ".log"));
-        let reads = [0, 0].map(|offset| store.read(id(0), request(offset, 30_000)));
+        let reads = [0, 0].map(|offset| store.log(id(0)).read_local(request(offset, 30_000)));
         for failed in join_all(reads).await {
             assert_eq!(failed.expect_err("EIO").code, ErrorCode::KafkaStorageError);
         }
         node.disk_faults(|f| f.clear());
-        assert_eq!(numbers(store.read(id(0), request(0, 30_000)).await), (0..7).collect::<Vec<u64>>());
+        assert_eq!(numbers(store.log(id(0)).read_local(request(0, 30_000)).await), (0..7).collect::<Vec<u64>>());
     });
     assert!(fatals.borrow().is_empty());
 }
@@ -229,7 +229,7 @@ fn beside_a_commit(seed: u64, takes: Duration) -> (Duration, bool) {
         assert!(commit.as_mut().now_or_never().is_none());
         until_hit(&node).await;
         let began = node.runtime().now();
-        let read = numbers(store.read(id(0), request(0, 30_000)).await);
+        let read = numbers(store.log(id(0)).read_local(request(0, 30_000)).await);
         assert_eq!(read, (0..7).collect::<Vec<u64>>());
         let took = node.runtime().now().since(began);
         (took, commit.now_or_never().is_some_and(|done| done.is_ok()))
@@ -251,11 +251,11 @@ fn who_goes_on_where_he_stopped_finds_the_next_pieces_read() {
     world.block_on(async {
         let store = cold_logs(&node, &fatals, 1, 80).await;
         for first in [0, 6] {
-            assert_eq!(numbers(store.read(id(0), request(first, 310_000)).await)[0], first as u64);
+            assert_eq!(numbers(store.log(id(0)).read_local(request(first, 310_000)).await)[0], first as u64);
         }
         until(&node, || store.reader.is_idle()).await;
         let read = store.stats().device_read_bytes;
-        assert_eq!(numbers(store.read(id(0), request(12, 310_000)).await), [12, 13, 14, 15, 16, 17]);
+        assert_eq!(numbers(store.log(id(0)).read_local(request(12, 310_000)).await), [12, 13, 14, 15, 16, 17]);
         assert_eq!(store.stats().device_read_bytes, read, "it was there");
         until(&node, || store.reader.is_idle()).await;
         let ahead = store.stats().device_read_bytes;
@@ -273,7 +273,7 @@ fn readers_who_take_turns_do_not_have_everything_read_again() {
         let mut ends = [0; 3];
         while ends.iter().any(|end| *end < 120) {
             for (log, end) in (0..).zip(&mut ends) {
-                *end += numbers(store.read(id(log), request(*end, 1_000_000)).await).len() as i64;
+                *end += numbers(store.log(id(log)).read_local(request(*end, 1_000_000)).await).len() as i64;
             }
         }
         let (read, size) = (store.stats().device_read_bytes, 3 * 120 * 50_000);
@@ -289,7 +289,7 @@ fn followers_get_old_records() {
     world.block_on(async {
         let store = cold_logs(&node, &fatals, 1, 12).await;
         let asked = ReadRequest { isolation: Isolation::Replica, ..request(0, 1 << 20) };
-        assert_eq!(numbers(store.read(id(0), asked).await), (0..12).collect::<Vec<u64>>());
+        assert_eq!(numbers(store.log(id(0)).read_local(asked).await), (0..12).collect::<Vec<u64>>());
         assert!(store.stats().device_read_bytes > 0, "they were in memory");
     });
 }
@@ -311,17 +311,18 @@ fn a_consumer_gets_records_if_there_are_any() {
         for later_ms in 8..25 {
             store.append(id(0), of_one_key(later_ms), LOCAL).await.expect("acked");
         }
-        store.compact_now(id(0)).await.expect("begun");
-        until(&node, || store.compacted_end(id(0)) == Some(Offset(25))).await;
+        store.log(id(0)).compact_now().await.expect("begun");
+        until(&node, || store.log(id(0)).compacted_end() == Some(Offset(25))).await;
         let read = async |isolation| {
-            let found = store.read(id(0), ReadRequest { isolation, ..request(8, 50_000) }).await.expect("readable");
+            let found =
+                store.log(id(0)).read_local(ReadRequest { isolation, ..request(8, 50_000) }).await.expect("readable");
             let bytes = found.records.concat();
             batch::batches(&bytes).map(|found| found.expect("whole batches").0.base_offset.0).collect::<Vec<_>>()
         };
         assert_eq!(read(Isolation::ReadUncommitted).await, [24]);
         assert_eq!(read(Isolation::Replica).await, [8], "a follower learns where the epoch began");
         // Consumers must get past the batch also if nothing follows.
-        assert_eq!(store.truncate(id(0), Offset(9)).await.expect("cut").log_end, Offset(9));
+        assert_eq!(store.log(id(0)).truncate(Offset(9)).await.expect("cut").log_end, Offset(9));
         assert_eq!(read(Isolation::ReadUncommitted).await, [8]);
     });
     assert!(fatals.borrow().is_empty());

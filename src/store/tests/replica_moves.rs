@@ -32,7 +32,7 @@ async fn move_to([old, new]: &[Store; 2], role: Role) {
     assert_eq!(handed.leadership(), (role, LeaderEpoch(1)));
     new.expect(id(0), handed);
     new.assign(replica(role, 2, small_config()));
-    new.load_end_offsets(id(0)).await.expect("loads");
+    new.log(id(0)).load_local_offsets().await.expect("loads");
     [old, new].into_iter().for_each(|store| store.move_is_over(id(0)));
 }
 
@@ -42,7 +42,7 @@ fn a_leader_takes_its_high_watermark_along() {
     world.block_on(async {
         let stores = open_two(&node, Role::Leader, 1).await;
         append(&stores[0], 0..5).await;
-        stores[0].set_high_watermark(id(0), LeaderEpoch(1), Offset(3));
+        stores[0].log(id(0)).set_high_watermark(LeaderEpoch(1), Offset(3));
         let waiting = stores[0].append(id(0), batch_of(&[5], 100), AppendOrigin { acks: Acks::All, ..LOCAL });
         let (waited, ()) = join(waiting, move_to(&stores, Role::Leader)).await;
         assert_eq!(waited.map_err(|error| error.code).err(), Some(ErrorCode::NotLeaderOrFollower));
@@ -53,7 +53,7 @@ fn a_leader_takes_its_high_watermark_along() {
     world.block_on(async {
         let store = LogStore::open(node.runtime(), dying_options(1, &Fatals::default())).await.expect("opens");
         store.assign(replica(Role::Leader, 3, small_config()));
-        store.load_end_offsets(id(0)).await.expect("loads");
+        store.log(id(0)).load_local_offsets().await.expect("loads");
         assert_eq!(ends(&store), (0, 3, 6), "the new shard has a checkpoint");
     });
 }
@@ -83,7 +83,7 @@ fn a_replica_stays_while_it_is_truncated_or_corrupt() {
     world.block_on(async {
         let [store, _] = open_two(&node, Role::Leader, 1).await;
         append(&store, 0..5).await;
-        let (truncated, handed) = join(store.truncate(id(0), Offset(2)), hand_over(&store)).await;
+        let (truncated, handed) = join(store.log(id(0)).truncate(Offset(2)), hand_over(&store)).await;
         assert!(truncated.is_ok() && matches!(handed, Err(StoreError::Unsettled(_))), "{handed:?}");
         store.damage.found_damage(id(0));
         assert!(matches!(hand_over(&store).await, Err(StoreError::Unsettled(_))));
@@ -91,7 +91,7 @@ fn a_replica_stays_while_it_is_truncated_or_corrupt() {
         hand_over(&store).await.expect("is handed over");
         // Compaction would remove tombstones that a replica lacks.
         store.set_all_in_sync(id(0), false);
-        assert!(store.take_back(id(0)));
+        assert!(store.log(id(0)).take_back());
         assert!(!store.partitions.get(id(0)).expect("it is back").spec.borrow().all_in_sync);
     });
 }

@@ -71,7 +71,7 @@ async fn produce(store: Store, epoch: i32, rt: SimRuntime, rng: SimRng, shared: 
 /// Follows a leader until the leader epoch ends.
 async fn follow(leader: Store, follower: Store, epoch: i32, rt: SimRuntime, shared: Rc<Shared>) {
     while shared.epoch.get() == epoch {
-        let Ok(mut end) = follower.committed_end(id(0)).await else { return };
+        let Ok(mut end) = follower.log(id(0)).committed_end().await else { return };
         while let Ok((next, has_changed)) = fetch(&leader, &follower, epoch, end).await {
             end = next;
             if !has_changed {
@@ -147,7 +147,7 @@ impl Run {
         let epoch = self.shared.epoch.get();
         let logs = self.world.block_on(async {
             // Some appends may still be on their way to the disk.
-            leading.committed_end(id(0)).await.expect("loads");
+            leading.log(id(0)).committed_end().await.expect("loads");
             catch_up(&leading, &following, epoch).await;
             [bytes_of(&leading, 0).await, bytes_of(&following, 0).await]
         });

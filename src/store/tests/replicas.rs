@@ -40,45 +40,45 @@ pub(super) async fn open_as(node: &SimNode, fatals: &Fatals, role: Role, epoch: 
 /// its new end, and whether anything has changed.
 pub(super) async fn fetch(leader: &Store, follower: &Store, epoch: i32, end: End) -> Result<(End, bool), ErrorCode> {
     let epoch = LeaderEpoch(epoch);
-    match leader.find_divergence(id(0), epoch, end, false).await {
+    match leader.log(id(0)).find_divergence(epoch, end, false).await {
         Ok(None) => {
             if let Some(snapshot) =
-                follower.lacks_producers(id(0)).then(|| leader.producers_before(id(0), end.0)).flatten()
+                follower.log(id(0)).lacks_producers().then(|| leader.log(id(0)).producers_before(end.0)).flatten()
             {
-                follower.take_over_producers(id(0), epoch, end.0, snapshot).await.map_err(|error| error.code)?;
-                return Ok((follower.committed_end(id(0)).await.map_err(|error| error.code)?, true));
+                follower.log(id(0)).take_over_producers(epoch, end.0, snapshot).await.map_err(|error| error.code)?;
+                return Ok((follower.log(id(0)).committed_end().await.map_err(|error| error.code)?, true));
             }
-            leader.set_high_watermark(id(0), epoch, end.0);
+            leader.log(id(0)).set_high_watermark(epoch, end.0);
         }
         Ok(Some(diverged)) => {
-            let end = follower.truncate_to(id(0), epoch, diverged).await.map_err(|error| error.code)?;
+            let end = follower.log(id(0)).truncate_to(epoch, diverged).await.map_err(|error| error.code)?;
             return Ok((end, true));
         }
         Err(ReadError { code: ErrorCode::OffsetOutOfRange, offsets: Some(ends), .. }) => {
-            follower.follow_log_start(id(0), epoch, ends.log_start).await.map_err(|error| error.code)?;
-            return Ok((follower.committed_end(id(0)).await.map_err(|error| error.code)?, true));
+            follower.log(id(0)).follow_log_start(epoch, ends.log_start).await.map_err(|error| error.code)?;
+            return Ok((follower.log(id(0)).committed_end().await.map_err(|error| error.code)?, true));
         }
         Err(error) => return Err(error.code),
     }
     let (isolation, current_leader_epoch) = (Isolation::Replica, Some(epoch));
     let asked = ReadRequest { isolation, current_leader_epoch, ..request(end.0.0, 20_000) };
-    let read = leader.read(id(0), asked).await.map_err(|error| error.code)?;
+    let read = leader.log(id(0)).read_local(asked).await.map_err(|error| error.code)?;
     let records = Bytes::from(read.records.concat());
     let has_records = !records.is_empty();
     let end = match has_records {
         true => follower.append_fetched(id(0), epoch, records).await.map_err(|error| error.code)?,
         false => end,
     };
-    follower.set_high_watermark(id(0), epoch, read.high_watermark);
-    if follower.end_offsets(id(0)).is_some_and(|ends| ends.log_start < read.log_start_offset) {
-        follower.follow_log_start(id(0), epoch, read.log_start_offset).await.map_err(|error| error.code)?;
+    follower.log(id(0)).set_high_watermark(epoch, read.high_watermark);
+    if follower.log(id(0)).local_end_offsets().is_some_and(|ends| ends.log_start < read.log_start_offset) {
+        follower.log(id(0)).follow_log_start(epoch, read.log_start_offset).await.map_err(|error| error.code)?;
     }
     Ok((end, has_records))
 }
 
 /// Replicates until the follower has everything, and both know it.
 pub(super) async fn catch_up(leader: &Store, follower: &Store, epoch: i32) {
-    let mut end = follower.committed_end(id(0)).await.expect("it loads");
+    let mut end = follower.log(id(0)).committed_end().await.expect("it loads");
     loop {
         let (next, has_changed) = fetch(leader, follower, epoch, end).await.expect("replicated");
         if !has_changed {
@@ -93,7 +93,7 @@ pub(super) async fn bytes_of(store: &Store, from: i64) -> Vec<u8> {
     let (mut bytes, mut next) = (Vec::new(), from);
     loop {
         let asked = ReadRequest { isolation: Isolation::Replica, ..request(next, 50_000) };
-        let records = store.read(id(0), asked).await.expect("readable").records.concat();
+        let records = store.log(id(0)).read_local(asked).await.expect("readable").records.concat();
         let Some(last) = batch::batches(&records).map(|found| found.expect("whole batches").0).last() else {
             return bytes;
         };
@@ -104,7 +104,7 @@ pub(super) async fn bytes_of(store: &Store, from: i64) -> Vec<u8> {
 
 /// Returns log start, high watermark and committed end.
 pub(super) fn ends(store: &Store) -> (i64, i64, i64) {
-    let ends = store.end_offsets(id(0)).expect("loaded");
+    let ends = store.log(id(0)).local_end_offsets().expect("loaded");
     (ends.log_start.0, ends.high_watermark.0, ends.committed.0)
 }
 
@@ -137,8 +137,8 @@ fn only_a_leader_takes_appends() {
         assert_eq!(markers[0].as_ref().map_err(|error| error.code), Err(refused));
         let producer =
             TxnProducer { producer_id: ProducerId(1), producer_epoch: ProducerEpoch(0), base_sequence: 0, v2: false };
-        assert_eq!(store.txn_state(id(0), producer, NOW).await.map_err(|error| error.code), Err(refused));
-        assert_eq!(store.delete_records(id(0), Offset(0)).await.map_err(|error| error.code), Err(refused));
+        assert_eq!(store.log(id(0)).txn_state(producer, NOW).await.map_err(|error| error.code), Err(refused));
+        assert_eq!(store.log(id(0)).delete_local_records(Offset(0)).await.map_err(|error| error.code), Err(refused));
         store.assign(replica(Role::Leader, 2, small_config()));
         append(&store, 0..2).await;
         assert_eq!(ends(&store), (0, 0, 2));
@@ -155,22 +155,24 @@ fn acks_all_waits_for_the_other_replicas() {
         let hook = Rc::clone(&told);
         store.on_commit(Rc::new(move |_, end| hook.borrow_mut().push(end.0)));
         append(&store, [0]).await;
-        let all = || store.append_timed(id(0), with_producer(&[1], 100, Some((7, 0, 1))), ALL, TxnAppend::default());
+        let all = || {
+            store.log(id(0)).append(Append::batch(with_producer(&[1], 100, Some((7, 0, 1))), ALL, TxnAppend::default()))
+        };
         let mut waiting = [Box::pin(all()), Box::pin(all())];
         append(&store, [2]).await;
         assert!(waiting.iter_mut().all(|append| append.now_or_never().is_none()), "also a duplicate waits");
         for epoch in [0, 2] {
-            store.set_high_watermark(id(0), LeaderEpoch(epoch), Offset(3));
+            store.log(id(0)).set_high_watermark(LeaderEpoch(epoch), Offset(3));
             assert_eq!(ends(&store), (0, 0, 3), "leader epoch {epoch}");
         }
-        store.set_high_watermark(id(0), LeaderEpoch(1), Offset(2));
+        store.log(id(0)).set_high_watermark(LeaderEpoch(1), Offset(2));
         for append in waiting {
             let (appended, times) = append.await.expect("replicated");
             assert_eq!(appended.base_offset.0, 1);
             assert!(times.replicated >= times.done && times.replicated.nanos > 0, "{times:?}");
         }
-        store.set_high_watermark(id(0), LeaderEpoch(1), Offset(9));
-        store.set_high_watermark(id(0), LeaderEpoch(1), Offset(1));
+        store.log(id(0)).set_high_watermark(LeaderEpoch(1), Offset(9));
+        store.log(id(0)).set_high_watermark(LeaderEpoch(1), Offset(1));
         assert_eq!(ends(&store), (0, 3, 3), "neither beyond the end nor back");
         assert_eq!((told.borrow().first(), told.borrow().last()), (Some(&0), Some(&3)));
 
@@ -180,7 +182,7 @@ fn acks_all_waits_for_the_other_replicas() {
         assert_eq!(refused.await.expect_err("another broker leads").code, ErrorCode::NotLeaderOrFollower);
         // It is written, but the next leader will not have it: an acknowledgement would lose it.
         assert_eq!(kept.await.expect_err("also with acks=1").code, ErrorCode::NotLeaderOrFollower);
-        assert_eq!(store.committed_end(id(0)).await, Ok((Offset(5), LeaderEpoch(1))));
+        assert_eq!(store.log(id(0)).committed_end().await, Ok((Offset(5), LeaderEpoch(1))));
         assert_eq!(ends(&store), (0, 3, 5));
         store.assign(replica(Role::Alone, 3, small_config()));
         assert_eq!(ends(&store), (0, 5, 5));
@@ -196,13 +198,13 @@ fn the_memory_of_a_batch_counts_until_it_is_committed_here() {
         let memory = Rc::new(());
         let append = |number| {
             let records = batch_of(&[number], 100);
-            store.append_counted(id(0), records, ALL, TxnAppend::default(), Some(memory.clone()))
+            store.log(id(0)).append(Append::batch(records, ALL, TxnAppend::default()).holding(Some(memory.clone())))
         };
         let mut waiting = Box::pin(append(0));
         assert_eq!(Rc::strong_count(&memory), 2, "the log is not loaded");
-        store.committed_end(id(0)).await.expect("loads");
+        store.log(id(0)).committed_end().await.expect("loads");
         assert_eq!((waiting.as_mut().now_or_never().is_none(), Rc::strong_count(&memory)), (true, 1));
-        store.set_high_watermark(id(0), LeaderEpoch(1), Offset(1));
+        store.log(id(0)).set_high_watermark(LeaderEpoch(1), Offset(1));
         waiting.await.expect("replicated");
         store.assign(replica(Role::Follower, 2, small_config()));
         append(1).await.expect_err("another broker leads");
@@ -221,19 +223,22 @@ fn consumers_see_what_all_replicas_have() {
             if flushed {
                 flush(&store, id(0)).await;
             }
-            store.set_high_watermark(id(0), LeaderEpoch(1), Offset(2));
-            assert_eq!(decode(&store.read(id(0), request(0, 10_000)).await.expect("a read")), [(0, 0), (1, 1)]);
+            store.log(id(0)).set_high_watermark(LeaderEpoch(1), Offset(2));
+            assert_eq!(
+                decode(&store.log(id(0)).read_local(request(0, 10_000)).await.expect("a read")),
+                [(0, 0), (1, 1)]
+            );
             for offset in 2..=4 {
-                let read = store.read(id(0), request(offset, 10_000)).await.expect("it is in the log");
+                let read = store.log(id(0)).read_local(request(offset, 10_000)).await.expect("it is in the log");
                 assert!(read.records.is_empty(), "at {offset}");
             }
-            let beyond = store.read(id(0), request(5, 10_000)).await.expect_err("after the end");
+            let beyond = store.log(id(0)).read_local(request(5, 10_000)).await.expect_err("after the end");
             assert_eq!(beyond.code, ErrorCode::OffsetOutOfRange);
             let follower = ReadRequest { isolation: Isolation::Replica, ..request(2, 10_000) };
-            assert_eq!(decode(&store.read(id(0), follower).await.expect("a read")), [(2, 2), (3, 3)]);
+            assert_eq!(decode(&store.log(id(0)).read_local(follower).await.expect("a read")), [(2, 2), (3, 3)]);
 
             let find = async |query| {
-                let found = store.list_offset(id(0), query, None).await;
+                let found = store.log(id(0)).list_local_offset(query, None).await;
                 found.map(|found| found.map(|found| found.offset.0)).map_err(|error| error.code)
             };
             let latest = OffsetQuery::Latest(Isolation::ReadUncommitted);
@@ -246,7 +251,7 @@ fn consumers_see_what_all_replicas_have() {
             assert_eq!(find(OffsetQuery::Timestamp(NOW + 3)).await, Err(ErrorCode::OffsetNotAvailable));
             assert_eq!(find(OffsetQuery::Timestamp(NOW + 1)).await, Ok(Some(1)));
             assert_eq!(find(OffsetQuery::Earliest).await, Ok(Some(0)));
-            store.set_high_watermark(id(0), LeaderEpoch(2), Offset(4));
+            store.log(id(0)).set_high_watermark(LeaderEpoch(2), Offset(4));
             assert_eq!(find(latest).await, Ok(Some(4)));
         });
     }
@@ -262,14 +267,14 @@ fn a_search_by_time_skips_nothing_while_the_high_watermark_advances() {
             store.append(id(0), batch_of(&[number], 4000), LOCAL).await.expect("acked");
         }
         flush(&store, id(0)).await;
-        store.set_high_watermark(id(0), LeaderEpoch(1), Offset(20));
+        store.log(id(0)).set_high_watermark(LeaderEpoch(1), Offset(20));
         // Offset 21 is in the first of 3 segments. This loads its index, and not that of the second one.
-        store.list_offset(id(0), OffsetQuery::Timestamp(NOW), None).await.expect("it reads");
+        store.log(id(0)).list_local_offset(OffsetQuery::Timestamp(NOW), None).await.expect("it reads");
         node.disk_faults(|faults| faults.slow(DiskOp::Read, ".timeindex", Duration::from_secs(1)));
-        let mut search = pin!(store.list_offset(id(0), OffsetQuery::Timestamp(NOW + 21), None));
+        let mut search = pin!(store.log(id(0)).list_local_offset(OffsetQuery::Timestamp(NOW + 21), None));
         let meanwhile = pin!(node.runtime().sleep(Duration::from_millis(500)));
         assert!(matches!(select(search.as_mut(), meanwhile).await, Either::Right(_)), "it loads the second index");
-        store.set_high_watermark(id(0), LeaderEpoch(1), Offset(40));
+        store.log(id(0)).set_high_watermark(LeaderEpoch(1), Offset(40));
         assert_eq!(search.await.expect("it reads").map(|found| found.offset), Some(Offset(21)));
     });
 }
@@ -289,15 +294,15 @@ fn the_size_of_what_a_follower_lacks_is_known() {
         let check = |when: &str, size: u64| {
             for offset in 0..=RECORDS + 1 {
                 let expected = size / RECORDS as u64 * (RECORDS - offset).max(0) as u64;
-                assert_eq!(store.bytes_from(id(0), Offset(offset)), expected, "{when}: from offset {offset} on");
+                assert_eq!(store.log(id(0)).bytes_from(Offset(offset)), expected, "{when}: from offset {offset} on");
             }
         };
-        let size = store.log_size(id(0)).await.expect("loaded");
+        let size = store.log(id(0)).size().await.expect("loaded");
         assert!(size > 6 * small_config().segment_bytes, "it has several segments");
         check("written", size);
         flush(&store, id(0)).await;
         check("flushed", size);
-        assert_eq!(store.bytes_from(id(1), Offset(0)), 0, "not assigned");
+        assert_eq!(store.log(id(1)).bytes_from(Offset(0)), 0, "not assigned");
     });
 }
 
@@ -312,7 +317,7 @@ fn logs_part_where_their_leader_epochs_do() {
         append(&store, 5..8).await;
         let compare = async |end, epoch, may_lead| {
             let end = (Offset(end), LeaderEpoch(epoch));
-            let parted = store.find_divergence(id(0), LeaderEpoch(4), end, may_lead).await;
+            let parted = store.log(id(0)).find_divergence(LeaderEpoch(4), end, may_lead).await;
             parted.map(|found| found.map(|found| (found.epoch.0, found.end.0))).map_err(|error| error.code)
         };
         let part = async |end, epoch| compare(end, epoch, false).await;
@@ -332,14 +337,14 @@ fn logs_part_where_their_leader_epochs_do() {
             assert_eq!(part(end, epoch).await, Ok(expected), "a log that ends at {end} in epoch {epoch}");
         }
         assert_eq!(compare(5, -1, true).await, Ok(None), "what an in-sync replica lacks was deleted");
-        store.set_high_watermark(id(0), LeaderEpoch(4), Offset(8));
-        store.delete_records(id(0), Offset(6)).await.expect("deleted");
+        store.log(id(0)).set_high_watermark(LeaderEpoch(4), Offset(8));
+        store.log(id(0)).delete_local_records(Offset(6)).await.expect("deleted");
         // Nothing is known any more of the epochs before the log start.
         assert_eq!(part(5, 1).await, Err(ErrorCode::OffsetOutOfRange));
         for (end, epoch, expected) in [(6, 1, None), (7, 1, Some((1, 6))), (7, 4, None), (6, -1, None)] {
             assert_eq!(part(end, epoch).await, Ok(expected), "a log that ends at {end} in epoch {epoch}");
         }
-        let old = store.find_divergence(id(0), LeaderEpoch(3), (Offset(7), LeaderEpoch(4)), false).await;
+        let old = store.log(id(0)).find_divergence(LeaderEpoch(3), (Offset(7), LeaderEpoch(4)), false).await;
         assert_eq!(old.expect_err("an older leader").code, ErrorCode::FencedLeaderEpoch);
     });
 }
@@ -366,8 +371,8 @@ fn a_follower_begins_where_its_leader_does() {
             leader.append(id(0), batch_of(&[3, 4, 5], 100), LOCAL).await.expect("committed here");
             leader.append(id(0), batch_of(&[6], 100), LOCAL).await.expect("committed here");
             // The other replicas that are in sync have it.
-            leader.set_high_watermark(id(0), LeaderEpoch(1), Offset(7));
-            assert_eq!(leader.delete_records(id(0), Offset(4)).await, Ok(Offset(4)));
+            leader.log(id(0)).set_high_watermark(LeaderEpoch(1), Offset(7));
+            assert_eq!(leader.log(id(0)).delete_local_records(Offset(4)).await, Ok(Offset(4)));
             catch_up(&leader, &follower, 1).await;
             assert_eq!(ends(&follower), (4, 7, 7));
             assert_eq!(
@@ -375,7 +380,7 @@ fn a_follower_begins_where_its_leader_does() {
                 bytes_of(&follower, 4).await,
                 "the whole batch that holds the start"
             );
-            assert_eq!(leader.delete_records(id(0), Offset(-1)).await, Ok(Offset(7)));
+            assert_eq!(leader.log(id(0)).delete_local_records(Offset(-1)).await, Ok(Offset(7)));
             catch_up(&leader, &follower, 1).await;
             assert_eq!(ends(&follower), (7, 7, 7));
             append(&leader, 2..4).await;
@@ -385,7 +390,7 @@ fn a_follower_begins_where_its_leader_does() {
         crash_all(&[&one, &two]);
         world.block_on(async {
             let follower = open_as(&two, &fatals, Role::Follower, 2).await;
-            assert_eq!(follower.load_end_offsets(id(0)).await.expect("loads").log_start, Offset(7));
+            assert_eq!(follower.log(id(0)).load_local_offsets().await.expect("loads").log_start, Offset(7));
             // Elected although it lacks nearly all.
             let leader = open_as(&three, &fatals, Role::Leader, 2).await;
             append(&leader, 0..2).await;
@@ -395,7 +400,7 @@ fn a_follower_begins_where_its_leader_does() {
         crash_all(&[&two]);
         world.block_on(async {
             let follower = open_as(&two, &fatals, Role::Follower, 2).await;
-            let end = follower.committed_end(id(0)).await;
+            let end = follower.log(id(0)).committed_end().await;
             assert_eq!(end, Ok((Offset(2), LeaderEpoch(2))), "nobody misses the old segments");
         });
         assert!(fatals.borrow().is_empty());
@@ -412,7 +417,7 @@ fn a_follower_deletes_what_its_leader_has_deleted_although_its_disk_is_full() {
         let store = LogStore::open(node.runtime(), dying_options(0, &fatals)).await.expect("the store opens");
         store.assign(replica(Role::Follower, 1, config));
         store.assignments_complete();
-        assert_eq!(store.committed_end(id(0)).await, Ok((Offset(0), LeaderEpoch(-1))));
+        assert_eq!(store.log(id(0)).committed_end().await, Ok((Offset(0), LeaderEpoch(-1))));
         for number in 0..9 {
             let mut records = batch_of(&[number], 4_000);
             batch::assign(&mut records, Offset(number as i64), LeaderEpoch(1), None);
@@ -423,7 +428,7 @@ fn a_follower_deletes_what_its_leader_has_deleted_although_its_disk_is_full() {
         }
         let before = segments();
         node.disk_faults(|f| f.no_room(DiskOp::Write, ".log"));
-        assert_eq!(store.follow_log_start(id(0), LeaderEpoch(1), Offset(9)).await, Ok(()));
+        assert_eq!(store.log(id(0)).follow_log_start(LeaderEpoch(1), Offset(9)).await, Ok(()));
         assert_eq!(ends(&store), (9, 9, 9));
         assert!(segments() < before, "{:?}", node.files());
     });
@@ -450,8 +455,8 @@ fn a_follower_that_begins_anew_keeps_the_producers_of_its_leader() {
                     catch_up(&leader, &follower, 1).await;
                 }
             }
-            leader.set_high_watermark(id(0), LeaderEpoch(1), Offset(4));
-            leader.delete_records(id(0), Offset(start)).await.expect("deleted");
+            leader.log(id(0)).set_high_watermark(LeaderEpoch(1), Offset(4));
+            leader.log(id(0)).delete_local_records(Offset(start)).await.expect("deleted");
             catch_up(&leader, &follower, 1).await;
             if is_flushed {
                 follower.shutdown().await.expect("closes");
@@ -465,7 +470,7 @@ fn a_follower_that_begins_anew_keeps_the_producers_of_its_leader() {
         }
         world.block_on(async {
             let store = open_as(&two, &fatals, Role::Follower, 1).await;
-            store.committed_end(id(0)).await.expect("it loads");
+            store.log(id(0)).committed_end().await.expect("it loads");
             store.assign(replica(Role::Leader, 2, small_config()));
             for next in batches {
                 let appended = store.append(id(0), batch(next), LOCAL).await.expect("a duplicate");
@@ -514,8 +519,8 @@ fn a_follower_with_damaged_files_begins_anew() {
 
         let mut follower = world.block_on(open(&two, Role::Follower));
         if rng.one_in(2) {
-            world.block_on(follower.committed_end(id(0))).expect_err("damaged");
-            follower.give_up_damaged(id(0), true);
+            world.block_on(follower.log(id(0)).committed_end()).expect_err("damaged");
+            follower.log(id(0)).give_up_damaged(true);
             let store = follower.clone();
             drop(two.runtime().spawn(TaskGroup::Background, "set aside", async move {
                 let _ = store.set_damaged_aside(id(0), |_, _| false).await;
@@ -525,10 +530,10 @@ fn a_follower_with_damaged_files_begins_anew() {
             follower = world.block_on(open(&two, Role::Follower));
         }
         world.block_on(async {
-            while follower.committed_end(id(0)).await.is_err() {
+            while follower.log(id(0)).committed_end().await.is_err() {
                 assert_eq!(follower.damaged(), [id(0)], "seed {seed}");
-                follower.give_up_damaged(id(0), true);
-                follower.committed_end(id(0)).await.expect_err("nothing loads it meanwhile");
+                follower.log(id(0)).give_up_damaged(true);
+                follower.log(id(0)).committed_end().await.expect_err("nothing loads it meanwhile");
                 follower.set_damaged_aside(id(0), |_, _| false).await.expect("set aside");
                 assert!(follower.damaged().is_empty());
             }
@@ -548,8 +553,8 @@ fn a_flush_does_not_wait_for_files_that_are_being_set_aside() {
     with_damaged_log_start(&world, &node, &fatals);
     world.block_on(async {
         let store = open_as(&node, &fatals, Role::Follower, 2).await;
-        store.committed_end(id(0)).await.expect_err("damaged");
-        store.give_up_damaged(id(0), true);
+        store.log(id(0)).committed_end().await.expect_err("damaged");
+        store.log(id(0)).give_up_damaged(true);
         let partition = store.partitions.get_active(id(0)).expect("assigned");
         let mut setting_aside = pin!(store.set_damaged_aside(id(0), |_, _| false));
         while !partition.with_phase(|phase| matches!(phase, Phase::Loading(_))) {
@@ -581,16 +586,16 @@ fn a_log_that_leads_keeps_its_damaged_files() {
     let log_start = with_damaged_log_start(&world, &node, &fatals);
     world.block_on(async {
         let store = open_as(&node, &fatals, Role::Leader, 2).await;
-        store.load_end_offsets(id(0)).await.expect_err("it ends before its start");
-        store.give_up_damaged(id(0), true);
+        store.log(id(0)).load_local_offsets().await.expect_err("it ends before its start");
+        store.log(id(0)).give_up_damaged(true);
         let refused = store.set_damaged_aside(id(0), |_, _| false).await.expect_err("it leads");
         assert_eq!(refused.code, ErrorCode::NotLeaderOrFollower);
         assert!(node.file_contents(&log_start).is_some());
         // No other replica can take over, so somebody puts the file back.
         assert!(node.remove_path(&log_start));
-        store.load_end_offsets(id(0)).await.expect_err("the others were told that this log is lost");
-        store.give_up_damaged(id(0), false);
-        assert_eq!(store.load_end_offsets(id(0)).await.expect("whole again").log_end, Offset(3));
+        store.log(id(0)).load_local_offsets().await.expect_err("the others were told that this log is lost");
+        store.log(id(0)).give_up_damaged(false);
+        assert_eq!(store.log(id(0)).load_local_offsets().await.expect("whole again").log_end, Offset(3));
         assert!(store.damaged().is_empty());
     });
 }
@@ -610,7 +615,7 @@ fn gaps_of_a_compacted_log_survive_crashes() {
         let records = [stored(3, &[3, 4], 1), stored(9, &[9], 1), stored(20, &[20, 21], 2)].concat();
         world.block_on(async {
             let store = open_as(&node, &fatals, Role::Follower, 2).await;
-            assert_eq!(store.committed_end(id(0)).await, Ok((Offset(0), LeaderEpoch(-1))));
+            assert_eq!(store.log(id(0)).committed_end().await, Ok((Offset(0), LeaderEpoch(-1))));
             for _ in 0..2 {
                 let appended = store.append_fetched(id(0), LeaderEpoch(2), records.clone().into()).await;
                 assert_eq!(appended, Ok((Offset(22), LeaderEpoch(2))), "twice is as good as once");
@@ -623,11 +628,11 @@ fn gaps_of_a_compacted_log_survive_crashes() {
         node.restart();
         world.block_on(async {
             let store = open_as(&node, &fatals, Role::Follower, 3).await;
-            assert_eq!(store.committed_end(id(0)).await, Ok((Offset(22), LeaderEpoch(2))));
+            assert_eq!(store.log(id(0)).committed_end().await, Ok((Offset(22), LeaderEpoch(2))));
             assert_eq!(bytes_of(&store, 0).await, records, "{flushed} {kind:?}");
             let in_gap = bytes_of(&store, 5).await;
             assert_eq!(batch::parse_header(&in_gap).expect("a batch").base_offset, Offset(9));
-            let ends = store.truncate(id(0), Offset(15)).await.expect("cut in a gap");
+            let ends = store.log(id(0)).truncate(Offset(15)).await.expect("cut in a gap");
             assert_eq!(ends.log_end, Offset(10));
         });
         assert!(fatals.borrow().is_empty());
@@ -646,7 +651,7 @@ fn wrong_batches_of_a_leader_are_refused() {
         };
         let first = stored(0, &[0, 1], 2);
         assert_eq!(append(2, first.clone()).await, Err(ErrorCode::OffsetOutOfRange), "nobody has asked for the end");
-        store.committed_end(id(0)).await.expect("loads");
+        store.log(id(0)).committed_end().await.expect("loads");
         assert_eq!(append(2, first.clone()).await, Ok(2));
         let mut damaged = stored(2, &[2], 2);
         *damaged.last_mut().expect("bytes") ^= 1;
@@ -659,7 +664,11 @@ fn wrong_batches_of_a_leader_are_refused() {
             (2, [stored(2, &[2, 3], 2), stored(3, &[3], 2)].concat(), ErrorCode::CorruptMessage),
         ] {
             assert_eq!(append(epoch, records).await, Err(code));
-            assert_eq!(store.end_offsets(id(0)).expect("loaded").log_end, Offset(2), "nothing of it is there");
+            assert_eq!(
+                store.log(id(0)).local_end_offsets().expect("loaded").log_end,
+                Offset(2),
+                "nothing of it is there"
+            );
         }
         assert_eq!(append(2, stored(2, &[2], 2)).await, Ok(3));
     });
@@ -671,21 +680,21 @@ fn a_start_shows_what_the_last_checkpoint_says() {
     let fatals = Fatals::default();
     let open_at = async |role, epoch| {
         let store = open_as(&node, &fatals, role, epoch).await;
-        store.load_end_offsets(id(0)).await.expect("loads");
+        store.log(id(0)).load_local_offsets().await.expect("loads");
         store
     };
     world.block_on(async {
         let store = open_at(Role::Leader, 1).await;
         append(&store, 0..4).await;
-        store.set_high_watermark(id(0), LeaderEpoch(1), Offset(2));
+        store.log(id(0)).set_high_watermark(LeaderEpoch(1), Offset(2));
         node.runtime().sleep(Duration::from_secs(6)).await;
-        store.set_high_watermark(id(0), LeaderEpoch(1), Offset(3));
+        store.log(id(0)).set_high_watermark(LeaderEpoch(1), Offset(3));
     });
     crash_all(&[&node]);
     world.block_on(async {
         let store = open_at(Role::Follower, 2).await;
         assert_eq!(ends(&store), (0, 2, 4));
-        store.set_high_watermark(id(0), LeaderEpoch(2), Offset(3));
+        store.log(id(0)).set_high_watermark(LeaderEpoch(2), Offset(3));
         store.shutdown().await.expect("closes");
     });
     crash_all(&[&node]);
@@ -716,7 +725,7 @@ fn a_partition_that_gets_replicas_while_it_moves_has_them_when_it_comes_back() {
         let withdrawn = store.withdraw(id(0)).expect("it is here");
         store.hand_over(withdrawn).await.expect("handed over");
         store.assign(replica(Role::Leader, 1, small_config()));
-        assert!(store.take_back(id(0)));
+        assert!(store.log(id(0)).take_back());
         append(&store, [1]).await;
         assert_eq!(ends(&store), (0, 0, 2), "the others decide how far the high watermark is");
     });

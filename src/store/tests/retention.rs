@@ -28,7 +28,7 @@ fn files(node: &SimNode, suffix: &str) -> Vec<i64> {
 }
 
 fn start(store: &Store) -> i64 {
-    store.end_offsets(id(0)).expect("loaded").log_start.0
+    store.log(id(0)).local_end_offsets().expect("loaded").log_start.0
 }
 
 fn in_world(seed: u64, test: impl AsyncFnOnce(&SimWorld, &SimNode)) {
@@ -47,7 +47,7 @@ fn by_size_the_oldest_go_and_their_files_later() {
         assert_eq!(start(&store), 6);
         assert_eq!((files(node, ".log"), files(node, ".log.deleted")), (vec![6, 8, 10], vec![0, 2, 4]));
         assert_eq!(files(node, ".index.deleted"), [0, 2, 4]);
-        let error = store.read(id(0), request(5, 100)).await.expect_err("it is gone");
+        let error = store.log(id(0)).read_local(request(5, 100)).await.expect_err("it is gone");
         assert_eq!(error.code, ErrorCode::OffsetOutOfRange);
         assert_eq!(read_all(&store, id(0), 6, 100_000).await.len(), 5);
         until(node, || [".log.deleted", ".timeindex.deleted"].iter().all(|suffix| files(node, suffix).is_empty()))
@@ -226,7 +226,7 @@ fn what_is_not_loaded_is_looked_at_and_an_empty_log_keeps_its_place() {
         let store = open(&node, &fatals, 1, 1).await;
         store.reconfigure(id(0), Arc::new(config()));
         store.retention.retain_all().await;
-        assert_eq!(store.end_offsets(id(0)), None, "it was not loaded to see that nothing is due");
+        assert_eq!(store.log(id(0)).local_end_offsets(), None, "it was not loaded to see that nothing is due");
         store.reconfigure(id(0), Arc::new(LogConfig { retention_ms: 0, ..small_config() }));
         node.set_clock_offset_ms(1_000_000);
         store.retention.retain_all().await;
@@ -236,7 +236,7 @@ fn what_is_not_loaded_is_looked_at_and_an_empty_log_keeps_its_place() {
     node.restart();
     world.block_on(async {
         let store = open(&node, &fatals, 1, 2).await;
-        let ends = store.load_end_offsets(id(0)).await.expect("loads");
+        let ends = store.log(id(0)).load_local_offsets().await.expect("loads");
         assert_eq!((ends.log_start, ends.log_end), (Offset(5), Offset(5)));
         // The load removes what the crash has left.
         until(&node, || !node.files().iter().any(|(path, _)| path.extension().is_some_and(|end| end == "deleted")))
@@ -266,7 +266,7 @@ fn new_settings_count_for_a_log_that_is_being_looked_at() {
         futures_util::join!(store.retention.retain_all(), change);
         node.disk_faults(|f| f.clear());
         store.retention.retain_all().await;
-        assert_eq!(store.end_offsets(id(0)).map(|ends| ends.log_start), Some(Offset(5)));
+        assert_eq!(store.log(id(0)).local_end_offsets().map(|ends| ends.log_start), Some(Offset(5)));
     });
 }
 
@@ -362,7 +362,7 @@ fn a_deleted_segment_that_cannot_be_renamed_goes_at_once() {
     restart(&node);
     world.block_on(async {
         let store = open(&node, &fatals, 1, 1).await;
-        let ends = store.load_end_offsets(id(0)).await.expect("loads");
+        let ends = store.log(id(0)).load_local_offsets().await.expect("loads");
         assert_eq!((ends.log_start, ends.log_end), (Offset(5), Offset(5)));
     });
     assert!(fatals.borrow().is_empty());
@@ -388,7 +388,7 @@ fn retention_loads_a_log_again_that_could_not_be_loaded() {
                 false => f.fail_every(DiskOp::Read, "topic0-0"),
             });
             store.retention.retain_all().await;
-            store.load_end_offsets(id(0)).await.expect_err("it cannot be loaded");
+            store.log(id(0)).load_local_offsets().await.expect_err("it cannot be loaded");
             node.runtime().sleep(coreline_jobs::PATIENCE).await;
             let stuck = || Vec::from_iter(store.options.jobs.stuck().into_iter().map(|job| (job.kind, job.subject)));
             assert_eq!(stuck(), [(coreline_jobs::Kind::Retention, "topic0-0".to_owned())], "full: {is_full}");
@@ -404,7 +404,8 @@ fn records_are_deleted_on_request() {
     in_world(73, async |_, node| {
         let fatals = Fatals::default();
         let store = filled(node, &fatals, 9, small_config()).await;
-        let delete = async |to| store.delete_records(id(0), Offset(to)).await.map(|o| o.0).map_err(|e| e.code);
+        let delete =
+            async |to| store.log(id(0)).delete_local_records(Offset(to)).await.map(|o| o.0).map_err(|e| e.code);
         assert_eq!(delete(5).await, Ok(5));
         assert_eq!(delete(2).await, Ok(5), "an earlier offset is no error, and changes nothing");
         assert_eq!(files(node, ".log"), [4, 6, 8]);
@@ -438,7 +439,7 @@ fn largest_step_of_a_deletion(has_light_client: bool) -> u64 {
         }
         flush(&store, id(0)).await;
         if has_light_client {
-            store.favour(id(0), rt.now());
+            store.log(id(0)).favour(rt.now());
         }
         let sizes = || -> Vec<u64> {
             let files = node.files().into_iter();
@@ -515,13 +516,13 @@ fn a_segment_is_not_as_old_as_the_one_in_whose_place_it_is() {
             ..small_config()
         };
         store.reconfigure(id(0), Arc::new(config));
-        store.load_end_offsets(id(0)).await.expect("loads");
+        store.log(id(0)).load_local_offsets().await.expect("loads");
         // The time index is compared with the batches, for which the other index is read.
         node.disk_faults(|f| f.slow(DiskOp::Read, ".index", Duration::from_secs(5)));
         let began = node.runtime().now();
         let compaction = async {
-            store.compact_now(id(0)).await.expect("begins");
-            while store.compaction_state(id(0)).await.expect("a state").pending {
+            store.log(id(0)).compact_now().await.expect("begins");
+            while store.log(id(0)).compaction_state().await.expect("a state").pending {
                 node.runtime().sleep(Duration::from_millis(1)).await;
             }
             assert_eq!(files(&node, ".log"), [0], "all segments are one");
@@ -540,7 +541,7 @@ fn a_log_is_compacted_once_deletions_have_made_its_dirty_share_large_enough() {
         let fatals = Fatals::default();
         let config = LogConfig { min_cleanable_dirty_ratio: Ratio::new(0.5), ..ten_batches_a_segment() };
         let store = open_cleaning(node, &fatals, [spec(0, 0, config)]).await;
-        let compacted_end = || store.compacted_end(id(0));
+        let compacted_end = || store.log(id(0)).compacted_end();
         for key in 0..21 {
             if key == 11 {
                 until(node, || compacted_end() == Some(Offset(10))).await;
@@ -549,7 +550,7 @@ fn a_log_is_compacted_once_deletions_have_made_its_dirty_share_large_enough() {
         }
         node.runtime().sleep(Duration::from_secs(5)).await;
         assert_eq!(compacted_end(), Some(Offset(10)), "only half of it is dirty");
-        store.delete_records(id(0), Offset(10)).await.expect("deleted");
+        store.log(id(0)).delete_local_records(Offset(10)).await.expect("deleted");
         until(node, || compacted_end() == Some(Offset(20))).await;
     });
 }

@@ -86,11 +86,13 @@ async fn ask(store: &Store, rng: &SimRng) {
             }
             1 => {
                 let n = rng.below(RECORDS) as i64;
-                let found = store.list_offset(id(0), OffsetQuery::Timestamp(NOW + n), None).await.expect("an answer");
+                let found =
+                    store.log(id(0)).list_local_offset(OffsetQuery::Timestamp(NOW + n), None).await.expect("an answer");
                 assert_eq!(found.map(|f| f.offset.0), Some(n), "the record of that time");
             }
             _ => {
-                let found = store.list_offset(id(0), OffsetQuery::MaxTimestamp, None).await.expect("an answer");
+                let found =
+                    store.log(id(0)).list_local_offset(OffsetQuery::MaxTimestamp, None).await.expect("an answer");
                 assert_eq!(found.map(|f| f.offset.0), Some(RECORDS as i64 - 1), "the latest record");
             }
         }
@@ -127,9 +129,10 @@ fn damage_indexes(seed: u64) -> usize {
         let all: Vec<_> = (0..RECORDS).map(|n| (n as i64, n)).collect();
         assert_eq!(read_all(&store, id(0), 0, 5000).await, all, "{what}");
         for n in 0..RECORDS as i64 {
-            let found = store.list_offset(id(0), OffsetQuery::Timestamp(NOW + n), None).await.expect("an answer");
+            let found =
+                store.log(id(0)).list_local_offset(OffsetQuery::Timestamp(NOW + n), None).await.expect("an answer");
             assert_eq!(found.map(|f| f.offset.0), Some(n), "{what}: the record of that time");
-            let read = store.read(id(0), request(n, 1)).await.expect("readable");
+            let read = store.log(id(0)).read_local(request(n, 1)).await.expect("readable");
             assert!(decode(&read).iter().any(|r| r.0 == n), "{what}: the batch with {n}");
         }
         until_rebuilt(&node, &store).await;
@@ -178,7 +181,7 @@ fn an_offset_index_that_is_much_too_short_is_made_anew() {
     world.block_on(async {
         let store = open(&node, &fatals, 0, 0).await;
         store.assign(spec(0, 0, config.clone()));
-        let read = store.read(id(0), request(70, 1)).await.expect("readable");
+        let read = store.log(id(0)).read_local(request(70, 1)).await.expect("readable");
         assert_eq!(decode(&read)[0], (70, 70));
         until_rebuilt(&node, &store).await;
     });
@@ -205,7 +208,7 @@ fn an_index_is_whole_although_the_topic_allows_only_smaller_batches_now() {
     world.block_on(async {
         let store = open(&node, &fatals, 0, 0).await;
         store.assign(spec(0, 0, config(64 << 10)));
-        store.load_end_offsets(id(0)).await.expect("loads");
+        store.log(id(0)).load_local_offsets().await.expect("loads");
         let partition = store.partitions.get_active(id(0)).expect("assigned");
         store.indexes.sealed_index(&partition, 0, FileKind::OffsetIndex).await.expect("readable");
         let is_whole = partition.with(|log| log.segments.at(0).is_some_and(|segment| segment.offsets_are_checked()));
@@ -225,14 +228,14 @@ fn an_index_that_cannot_be_read_is_made_anew() {
     let (path, _) = sealed_indexes(&node).swap_remove(0);
     world.block_on(async {
         let store = open(&node, &fatals, 1, 0).await;
-        store.load_end_offsets(id(0)).await.expect("loads");
+        store.log(id(0)).load_local_offsets().await.expect("loads");
         let name = path.file_name().expect("named").to_string_lossy().into_owned();
         node.disk_faults(|f| f.fail_after(DiskOp::Read, &name, 0));
         ask(&store, &rng).await;
-        let read = store.read(id(0), request(10, 1)).await.expect("readable");
+        let read = store.log(id(0)).read_local(request(10, 1)).await.expect("readable");
         assert!(decode(&read).iter().any(|r| r.0 == 10));
         let began = node.runtime().now();
-        let found = store.list_offset(id(0), OffsetQuery::MaxTimestamp, None).await.expect("an answer");
+        let found = store.log(id(0)).list_local_offset(OffsetQuery::MaxTimestamp, None).await.expect("an answer");
         assert_eq!(found.map(|f| f.offset.0), Some(RECORDS as i64 - 1));
         assert!(node.runtime().now().since(began) < Duration::from_secs(9), "it was made at the first attempt");
     });
@@ -255,7 +258,7 @@ fn an_index_of_records_at_time_zero_is_whole() {
         let partition = store.partitions.get_active(id(0)).expect("assigned");
         let index = store.indexes.sealed_index(&partition, 0, FileKind::TimeIndex).await.expect("readable");
         assert_eq!(index.len(), 12, "its only entry");
-        let found = store.list_offset(id(0), OffsetQuery::MaxTimestamp, None).await.expect("an answer");
+        let found = store.log(id(0)).list_local_offset(OffsetQuery::MaxTimestamp, None).await.expect("an answer");
         assert_eq!(found.map(|f| (f.offset, f.timestamp)), Some((Offset(0), 0)));
     });
     assert!(fatals.borrow().is_empty());

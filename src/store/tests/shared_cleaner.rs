@@ -45,7 +45,7 @@ async fn open_dirty(node: &SimNode, stores: u16, dedupe_buffers: usize) -> Vec<S
 async fn compact(node: &SimNode, stores: &[Store]) -> (f64, usize) {
     let (begun, mut most) = (node.runtime().now(), 0);
     for (store, n) in stores.iter().zip(0..) {
-        store.compact_now(id(n)).await.expect("requested");
+        store.log(id(n)).compact_now().await.expect("requested");
     }
     let stats = || stores.iter().map(|store| store.stats());
     while stats().any(|stats| stats.compactions == 0) {
@@ -76,7 +76,7 @@ fn a_cleaner_that_waits_for_memory_delays_no_shutdown() {
     world.block_on(async {
         let store = open_dirty(&node, 1, 1).await.remove(0);
         let _all = store.options.shared_cleaner.request(6000, 6000);
-        store.compact_now(id(0)).await.expect("requested");
+        store.log(id(0)).compact_now().await.expect("requested");
         until(&node, || store.cleaner_queue.is_cleaning(id(0))).await;
         store.shutdown().await.expect("closes");
         store.cleaner_queue.has_left(id(0)).await;

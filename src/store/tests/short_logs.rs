@@ -36,7 +36,7 @@ async fn open_log(node: &SimNode, role: Role, durability: Durability) -> Store {
 async fn append(store: &Store, numbers: Range<u64>, size: usize) {
     for number in numbers {
         store.append(id(0), batch_of(&[number], size), LOCAL).await.expect("acked");
-        store.set_high_watermark(id(0), LeaderEpoch(1), Offset(number as i64 + 1));
+        store.log(id(0)).set_high_watermark(LeaderEpoch(1), Offset(number as i64 + 1));
     }
 }
 
@@ -64,7 +64,7 @@ fn load(world: &SimWorld, node: &SimNode, role: Role, durability: Durability) ->
     restart(node);
     world.block_on(async {
         let store = open_log(node, role, durability).await;
-        let loaded = store.load_end_offsets(id(0)).await;
+        let loaded = store.log(id(0)).load_local_offsets().await;
         assert_eq!(store.damaged() == [id(0)], loaded.is_err() && role != Role::Alone, "{loaded:?}");
         loaded.map(|ends| ends.log_end.0).map_err(|error| error.message)
     })
@@ -132,7 +132,7 @@ fn a_sole_replica_must_reach_what_was_flushed_also_after_a_shutdown() {
         shorten(&node, 60_000);
         world.block_on(async {
             let store = open_log(&node, Role::Alone, Durability::Durable).await;
-            store.load_end_offsets(id(0)).await.expect_err("records are missing");
+            store.log(id(0)).load_local_offsets().await.expect_err("records are missing");
             wrap_journal(&store).await;
             store.shutdown().await.expect("closes");
         });
@@ -163,7 +163,7 @@ fn a_state_that_is_not_used_still_says_how_far_the_log_was() {
     world.block_on(async {
         let compacted = spec(0, 1, LogConfig { compacted: true, ..small_config() });
         let store = open_cleaning(&node, &Fatals::default(), [compacted, spec(1, 1, small_config())]).await;
-        let refused = store.load_end_offsets(id(0)).await.expect_err("records are missing");
+        let refused = store.log(id(0)).load_local_offsets().await.expect_err("records are missing");
         assert!(refused.message.contains("flushed up to offset 5"), "{refused}");
     });
 }
@@ -214,12 +214,12 @@ fn a_crash_during_a_truncation_is_no_corruption() {
             let store = open_log(&node, Role::Leader, Durability::Durable).await;
             append(&store, 0..5, LARGE).await;
             if deletes {
-                store.delete_records(id(0), Offset(3)).await.expect("deleted");
+                store.log(id(0)).delete_local_records(Offset(3)).await.expect("deleted");
             }
             node.runtime().sleep(CHECKPOINTED).await;
             store.assign(replica(Role::Follower, 2, config(Durability::Durable)));
             let truncating =
-                store.truncate_to(id(0), LeaderEpoch(2), Diverged { epoch: LeaderEpoch(1), end: Offset(2) });
+                store.log(id(0)).truncate_to(LeaderEpoch(2), Diverged { epoch: LeaderEpoch(1), end: Offset(2) });
             select(pin!(truncating), pin!(node.runtime().sleep(Duration::from_micros(seed * 400)))).await;
         });
         let loaded = load(&world, &node, Role::Follower, Durability::Durable);
@@ -232,11 +232,11 @@ fn a_torn_write_above_the_high_watermark_is_cut_off() {
     let (world, node) = world(6);
     world.block_on(async {
         let store = open_log(&node, Role::Follower, Durability::Durable).await;
-        let mut end = store.committed_end(id(0)).await.expect("loads");
+        let mut end = store.log(id(0)).committed_end().await.expect("loads");
         for number in 0..3 {
             end = store.append_fetched(id(0), LeaderEpoch(1), stored(number, &[0], 1).into()).await.expect("acked");
         }
-        store.set_high_watermark(id(0), LeaderEpoch(1), end.0);
+        store.log(id(0)).set_high_watermark(LeaderEpoch(1), end.0);
         store.shutdown().await.expect("closes");
         restart(&node);
         open_log(&node, Role::Follower, Durability::Durable).await;
@@ -258,8 +258,8 @@ fn a_short_replica_is_fetched_again() {
         restart(&two);
         shorten(&two, 60_000);
         let follower = open_log(&two, Role::Follower, Durability::Durable).await;
-        follower.committed_end(id(0)).await.expect_err("no leader learns its end");
-        follower.give_up_damaged(id(0), true);
+        follower.log(id(0)).committed_end().await.expect_err("no leader learns its end");
+        follower.log(id(0)).give_up_damaged(true);
         follower.set_damaged_aside(id(0), |_, _| false).await.expect("set aside");
         catch_up(&leader, &follower, 1).await;
         assert_eq!(ends(&follower), (0, 5, 5));
@@ -314,7 +314,7 @@ fn an_older_copy_of_the_leader_epoch_checkpoint_is_rebuilt() {
     world.block_on(async {
         let store = lead(4).await;
         for epoch in 1..=3 {
-            let end = store.offset_for_leader_epoch(id(0), LeaderEpoch(epoch), None).await.expect("a response");
+            let end = store.log(id(0)).local_epoch_end(LeaderEpoch(epoch), None).await.expect("a response");
             assert_eq!((end.leader_epoch.0, end.end_offset.0), (epoch, i64::from(4 * epoch)));
         }
         append(&store, 0..1, 5_000).await;

@@ -166,7 +166,7 @@ impl Run {
     async fn verify(&self, stores: &[Store], power_lost: bool) {
         for n in 0..self.partitions {
             let store = self.store_of(stores, n);
-            let ends = store.load_end_offsets(id(n)).await.expect("loads");
+            let ends = store.log(id(n)).load_local_offsets().await.expect("loads");
             let max_bytes = 1 + self.rng.below(60_000) as usize;
             let found = read_all(store, id(n), ends.log_start.0, max_bytes).await;
             let mut model = self.model.borrow_mut();
@@ -352,7 +352,7 @@ impl Client {
             let (count, size) = self.shape();
             let numbers = self.model.borrow_mut().numbers(self.n, count);
             if self.n == 0 && size < 100 {
-                self.store.favour(id(self.n), self.rt.now());
+                self.store.log(id(self.n)).favour(self.rt.now());
             }
             let answer = self.store.append(id(self.n), batch_of(&numbers, size), LOCAL);
             waiting.push((numbers, answer));
@@ -410,14 +410,14 @@ impl Client {
     }
 
     async fn delete_records(&self) {
-        let Some(ends) = self.store.end_offsets(id(self.n)) else { return };
+        let Some(ends) = self.store.log(id(self.n)).local_end_offsets() else { return };
         let room = ends.high_watermark.0 - ends.log_start.0;
         let to = ends.log_start.0 + self.rng.below(room as u64 / 2 + 1) as i64;
         {
             let start = &mut self.model.borrow_mut().partitions[self.n as usize].log_start;
             start.1 = start.1.max(to);
         }
-        let Ok(start) = self.store.delete_records(id(self.n), Offset(to)).await else { return };
+        let Ok(start) = self.store.log(id(self.n)).delete_local_records(Offset(to)).await else { return };
         let model = &mut self.model.borrow_mut().partitions[self.n as usize];
         model.log_start.0 = model.log_start.0.max(start.0);
     }
@@ -426,11 +426,11 @@ impl Client {
     async fn read(self) {
         loop {
             self.rt.sleep(Duration::from_micros(self.rng.below(3000))).await;
-            let Ok(ends) = self.store.load_end_offsets(id(self.n)).await else { continue };
+            let Ok(ends) = self.store.log(id(self.n)).load_local_offsets().await else { continue };
             let span = (ends.high_watermark.0 - ends.log_start.0) as u64;
             let offset = ends.log_start.0 + self.rng.below(span + 1) as i64;
             let asked = request(offset, 1 + self.rng.below(80_000) as usize);
-            let result = match self.store.read(id(self.n), asked).await {
+            let result = match self.store.log(id(self.n)).read_local(asked).await {
                 Ok(result) => result,
                 // The log start moved past the offset, or the simulated disk failed.
                 Err(error) => {

@@ -42,7 +42,7 @@ fn die(node: &SimNode, how: CrashKind) {
 
 /// Returns the numbers of the records from offset `from` on. Tests skip damaged records this way.
 async fn numbers(store: &Store, from: i64) -> Vec<u64> {
-    store.load_end_offsets(id(0)).await.expect("loads");
+    store.log(id(0)).load_local_offsets().await.expect("loads");
     read_all(store, id(0), from, 10_000).await.into_iter().map(|(_, number)| number).collect()
 }
 
@@ -70,7 +70,7 @@ fn what_is_known_is_not_looked_at() {
         bytes[70] ^= 1;
         node.put_file(&last, &bytes);
         with_store(&world, &node, async |store| {
-            let ends = store.load_end_offsets(id(0)).await.expect("loads");
+            let ends = store.log(id(0)).load_local_offsets().await.expect("loads");
             assert_eq!(ends.log_end, Offset(count as i64 + 3));
             assert_eq!(numbers(&store, count as i64 - 2).await, (count - 2..count + 3).collect::<Vec<_>>());
         });
@@ -94,7 +94,7 @@ fn others_run_while_many_partitions_with_states_are_loaded() {
     world.block_on(async {
         let store = open(&node, &Fatals::default(), PARTITIONS, 0).await;
         assert_eq!(store.states.recovered_ends().len(), PARTITIONS as usize);
-        (0..PARTITIONS).for_each(|n| store.start_load(id(n)));
+        (0..PARTITIONS).for_each(|n| store.log(id(n)).start_load());
         let loaded =
             || (0..PARTITIONS).filter(|n| store.partitions.get_active(id(*n)).expect("assigned").is_ready()).count();
         while loaded() == 0 {
@@ -191,14 +191,14 @@ fn what_was_touched_since_is_looked_at() {
                 match case {
                     0 => append(&store, [batch_of(&[5], 30_000)].into_iter()).await,
                     1 => {
-                        store.truncate(id(0), Offset(2)).await.expect("cut");
+                        store.log(id(0)).truncate(Offset(2)).await.expect("cut");
                         append(&store, [batch_of(&[7], 100)].into_iter()).await;
                         return vec![0, 1, 7];
                     }
                     2 => {
                         append(&store, (5..30).map(|n| batch_of(&[n], 4_000))).await;
                         flush(&store, id(0)).await;
-                        store.delete_records(id(0), Offset(29)).await.expect("deleted");
+                        store.log(id(0)).delete_local_records(Offset(29)).await.expect("deleted");
                         return vec![29];
                     }
                     // A direct write, then a flush, after which the journal drops its copy of the partition's batches.
@@ -213,7 +213,7 @@ fn what_was_touched_since_is_looked_at() {
             die(&node, how);
             for _ in 0..2 {
                 with_store(&world, &node, async |store| {
-                    let start = store.load_end_offsets(id(0)).await.expect("loads").log_start.0;
+                    let start = store.log(id(0)).load_local_offsets().await.expect("loads").log_start.0;
                     assert_eq!(numbers(&store, start).await, expected, "case {case} {how:?}");
                 });
                 die(&node, how);
@@ -296,7 +296,7 @@ fn the_file_is_written_anew() {
     with_store(&world, &node, async |store| {
         assert_eq!(numbers(&store, 0).await, (0..rounds).collect::<Vec<_>>());
         assert!([0, 1].into_iter().all(|n| store.partitions.get_active(id(n)).expect("assigned").has_checkpoint.get()));
-        store.load_end_offsets(id(1)).await.expect("loads");
+        store.log(id(1)).load_local_offsets().await.expect("loads");
         assert!(
             store.partitions.get_active(id(1)).expect("assigned").has_checkpoint.get(),
             "its directory was not looked at"
@@ -546,7 +546,7 @@ fn where_the_log_begins_is_known() {
         with_store(&world, &node, async |store| {
             append(&store, (0..4).map(|n| batch_of(&[n], 100))).await;
             flush(&store, id(0)).await;
-            store.delete_records(id(0), Offset(2)).await.expect("deleted");
+            store.log(id(0)).delete_local_records(Offset(2)).await.expect("deleted");
             flush(&store, id(0)).await;
             assert!(store.partitions.get_active(id(0)).expect("assigned").has_checkpoint.get());
             assert_eq!(wrap_journal(&world, &store, id(1)).await, WRAPS);
@@ -554,7 +554,7 @@ fn where_the_log_begins_is_known() {
         die(&node, how);
         with_store(&world, &node, async |store| {
             assert!(!store.contents.holds(id(0)), "the journal knows nothing of it");
-            let ends = store.load_end_offsets(id(0)).await.expect("loads");
+            let ends = store.log(id(0)).load_local_offsets().await.expect("loads");
             assert_eq!((ends.log_start, ends.log_end), (Offset(2), Offset(4)));
             assert!(
                 store.partitions.get_active(id(0)).expect("assigned").has_checkpoint.get(),
@@ -642,12 +642,12 @@ fn a_cut_takes_snapshots_that_are_not_known() {
     let snapshot = segment(0).with_file_name(file_name(3, FileKind::Snapshot));
     node.put_file(&snapshot, &coreline_formats::log::producer_state::ProducerStates::default().encode_snapshot());
     with_store(&world, &node, async |store| {
-        store.load_end_offsets(id(0)).await.expect("loads");
+        store.log(id(0)).load_local_offsets().await.expect("loads");
         assert!(
             store.partitions.get_active(id(0)).expect("assigned").has_checkpoint.get(),
             "its directory was not looked at"
         );
-        store.truncate(id(0), Offset(2)).await.expect("cut");
+        store.log(id(0)).truncate(Offset(2)).await.expect("cut");
     });
     die(&node, CrashKind::Kill);
     with_store(&world, &node, async |store| assert_eq!(numbers(&store, 0).await, [0, 1]));
@@ -670,7 +670,7 @@ fn a_cut_that_a_crash_ends_leaves_no_hole() {
             flush(&store, id(0)).await;
             node.disk_faults(|f| f.stuck(op, path));
             let cutting = store.clone();
-            let cut = async move { cutting.truncate(id(0), Offset(1)).await };
+            let cut = async move { cutting.log(id(0)).truncate(Offset(1)).await };
             drop(node.runtime().spawn(TaskGroup::Requests, "cut", cut));
             until_hit(&node).await;
         });
@@ -703,7 +703,7 @@ fn a_cut_over_segments_that_a_crash_ends_is_no_damage() {
             flush(&store, id(0)).await;
             node.disk_faults(|f| f.stuck(DiskOp::Meta, file));
             let cutting = store.clone();
-            let cut = async move { cutting.truncate(id(0), Offset(1)).await };
+            let cut = async move { cutting.log(id(0)).truncate(Offset(1)).await };
             drop(node.runtime().spawn(TaskGroup::Requests, "cut", cut));
             until_hit(&node).await;
         });
@@ -752,7 +752,7 @@ fn a_half_deleted_segment_is_not_taken_for_the_rest_of_a_log() {
         append(&store, (0..30).map(|n| batch_of(&[n], 4_000))).await;
         flush(&store, id(0)).await;
         let old = node.file_contents(segment(0)).expect("the first segment");
-        store.delete_records(id(0), Offset(29)).await.expect("deleted");
+        store.log(id(0)).delete_local_records(Offset(29)).await.expect("deleted");
         assert_eq!(node.file_contents(segment(0)), None);
         append(&store, (30..33).map(|n| batch_of(&[n], 100))).await;
         flush(&store, id(0)).await;
@@ -761,7 +761,7 @@ fn a_half_deleted_segment_is_not_taken_for_the_rest_of_a_log() {
     die(&node, CrashKind::PowerLoss);
     node.put_file(segment(0), &old);
     with_store(&world, &node, async |store| {
-        store.load_end_offsets(id(0)).await.expect("loads");
+        store.log(id(0)).load_local_offsets().await.expect("loads");
         let partition = store.partitions.get_active(id(0)).expect("assigned");
         assert!(partition.with(|log| log.segments[0].base > 0) == Some(true), "the directory was not looked at");
         store.reconfigure(id(0), Arc::new(LogConfig { retention_ms: 0, ..small_config() }));
@@ -771,7 +771,7 @@ fn a_half_deleted_segment_is_not_taken_for_the_rest_of_a_log() {
     });
     die(&node, CrashKind::Kill);
     with_store(&world, &node, async |store| {
-        let ends = store.load_end_offsets(id(0)).await.expect("loads");
+        let ends = store.log(id(0)).load_local_offsets().await.expect("loads");
         assert_eq!((ends.log_start, ends.log_end), (Offset(33), Offset(33)));
     });
 }
@@ -784,13 +784,13 @@ fn a_closed_store_deletes_no_segments_any_more() {
     with_store(&world, &node, async |store| {
         append(&store, (0..30).map(|n| batch_of(&[n], 4_000))).await;
         flush(&store, id(0)).await;
-        store.delete_records(id(0), Offset(29)).await.expect("deleted");
+        store.log(id(0)).delete_local_records(Offset(29)).await.expect("deleted");
         append(&store, (30..33).map(|n| batch_of(&[n], 100))).await;
         flush(&store, id(0)).await;
     });
     die(&node, CrashKind::PowerLoss);
     with_store(&world, &node, async |store| {
-        store.load_end_offsets(id(0)).await.expect("loads");
+        store.log(id(0)).load_local_offsets().await.expect("loads");
         assert!(
             store.partitions.get_active(id(0)).expect("assigned").with(|log| log.segments[0].base > 0) == Some(true)
         );

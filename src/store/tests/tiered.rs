@@ -21,8 +21,7 @@ fn a_leader_continues_after_the_uploaded_records_also_after_a_crash() {
         world.block_on(async {
             let store = open_tiered(&node, &fatals, 1).await;
             append(&store, 0..kept).await;
-            let rewinder = Rewinder::from(&*store);
-            let skip = |end: u64| rewinder.skip_uploaded(id(0), LeaderEpoch(1), Offset(end as i64)..Offset(300));
+            let skip = |end: u64| store.log(id(0)).skip_uploaded(LeaderEpoch(1), Offset(end as i64)..Offset(300));
             assert_eq!(skip(kept + 1).await, Ok(false), "the log does not end there");
             assert_eq!(skip(kept).await, Ok(true));
             assert_eq!(ends(&store), (300, 300, 300));
@@ -31,7 +30,7 @@ fn a_leader_continues_after_the_uploaded_records_also_after_a_crash() {
         crash_all(&[&node]);
         world.block_on(async {
             let store = open_tiered(&node, &fatals, 2).await;
-            let read = store.read(id(0), request(300, usize::MAX)).await.expect("readable");
+            let read = store.log(id(0)).read_local(request(300, usize::MAX)).await.expect("readable");
             assert_eq!(decode(&read), [(300, kept), (301, kept + 1)]);
             assert_eq!(ends(&store), (300, 302, 302));
         });
@@ -51,10 +50,13 @@ fn an_append_during_the_skip_prevents_it_or_follows_it() {
                 coreline_io::Clock::sleep(&node.runtime(), std::time::Duration::from_micros(delay.pow(3))).await;
                 append(&store, 1..2).await;
             };
-            let rewinder = Rewinder::from(&*store);
-            let (skipped, ()) = join(rewinder.skip_uploaded(id(0), LeaderEpoch(1), Offset(1)..Offset(300)), late).await;
+            let (skipped, ()) =
+                join(store.log(id(0)).skip_uploaded(LeaderEpoch(1), Offset(1)..Offset(300)), late).await;
             let offset = if skipped.expect("it leads") { 300 } else { 1 };
-            assert_eq!(decode(&store.read(id(0), request(offset, usize::MAX)).await.expect("readable")), [(offset, 1)]);
+            assert_eq!(
+                decode(&store.log(id(0)).read_local(request(offset, usize::MAX)).await.expect("readable")),
+                [(offset, 1)]
+            );
             outcomes.insert(offset);
         });
         assert!(fatals.borrow().is_empty());

@@ -46,7 +46,7 @@ pub(super) async fn produce_v<R: Runtime>(
         base_sequence: header.base_sequence,
         v2,
     };
-    let guard = match store.txn_state(partition, producer, NOW).await {
+    let guard = match store.log(partition).txn_state(producer, NOW).await {
         Ok(TxnState::Ongoing) => None,
         Ok(TxnState::Unverified(guard)) => Some(guard),
         Err(error) => return Err(error.into()),
@@ -70,8 +70,8 @@ async fn end<R: Runtime>(store: &Rc<LogStore<R>>, marker: TxnMarker) -> Result<i
     results.pop().expect("an answer").map(|offset| offset.0).map_err(|error| error.code)
 }
 
-fn stable<R: Runtime>(store: &LogStore<R>, n: u32) -> (i64, i64) {
-    let ends = store.end_offsets(id(n)).expect("loaded");
+fn stable<R: Runtime>(store: &Rc<LogStore<R>>, n: u32) -> (i64, i64) {
+    let ends = store.log(id(n)).local_end_offsets().expect("loaded");
     (ends.last_stable.0, ends.high_watermark.0)
 }
 
@@ -91,7 +91,9 @@ fn only_who_was_verified_begins_a_transaction() {
         assert_eq!(code(plain), Err(ErrorCode::InvalidTxnState), "not outside of its transaction");
         let producer =
             TxnProducer { producer_id: ProducerId(8), producer_epoch: ProducerEpoch(0), base_sequence: 0, v2: false };
-        let Ok(TxnState::Unverified(guard)) = store.txn_state(id(0), producer, NOW).await else { panic!("not open") };
+        let Ok(TxnState::Unverified(guard)) = store.log(id(0)).txn_state(producer, NOW).await else {
+            panic!("not open")
+        };
         assert_eq!(end(&store, marker(0, (8, 0), 1, false)).await, Ok(2));
         let txn = TxnAppend { guard: Some(guard), by_coordinator: false };
         let late = store.append_transactional(id(0), txn_batch(&[3], 10, (8, 0, 0)), LOCAL, txn).await;
@@ -131,7 +133,9 @@ fn a_coordinators_batch_needs_no_sequence() {
         let store = open(&node, &fatals, 1, 1).await;
         let producer =
             TxnProducer { producer_id: ProducerId(8), producer_epoch: ProducerEpoch(0), base_sequence: -1, v2: false };
-        let Ok(TxnState::Unverified(guard)) = store.txn_state(id(0), producer, NOW).await else { panic!("not open") };
+        let Ok(TxnState::Unverified(guard)) = store.log(id(0)).txn_state(producer, NOW).await else {
+            panic!("not open")
+        };
         let client = TxnAppend { guard: Some(guard), by_coordinator: false };
         let refused = store.append_transactional(id(0), txn_batch(&[1], 10, (8, 0, -1)), LOCAL, client).await;
         assert_eq!(refused.expect_err("a client's needs one").code, ErrorCode::InvalidRecord);
@@ -194,7 +198,7 @@ fn markers_are_checked_by_epochs() {
         assert_eq!(end(&store, TxnMarker { v2: true, ..marker(0, (1, 7), 9, false) }).await, Ok(3));
         let unknown = TxnMarker { partition: id(9), ..late };
         assert_eq!(end(&store, unknown).await, Err(ErrorCode::UnknownTopicOrPartition));
-        let result = store.read(id(0), request(3, 1000)).await.expect("a read");
+        let result = store.log(id(0)).read_local(request(3, 1000)).await.expect("a read");
         let bytes = result.records.concat();
         let header = batch::parse_header(&bytes).expect("a header");
         assert_eq!((header.base_offset.0, header.producer_epoch.0, header.base_sequence), (3, 7, -1));

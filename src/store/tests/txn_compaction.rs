@@ -56,7 +56,7 @@ async fn view(store: &Store, from: i64, max_bytes: usize) -> (View, BTreeSet<u64
     let mut next = from;
     loop {
         let asked = ReadRequest { isolation: Isolation::ReadCommitted, ..request(next, max_bytes) };
-        let result = store.read(id(0), asked).await.expect("a read");
+        let result = store.log(id(0)).read_local(asked).await.expect("a read");
         if result.records.is_empty() {
             return (view, all);
         }
@@ -212,7 +212,7 @@ fn of_each_key_the_last_committed_record_stays() {
 async fn commit_offset(store: &Store, number: u64) {
     let producer =
         TxnProducer { producer_id: ProducerId(8), producer_epoch: ProducerEpoch(0), base_sequence: -1, v2: false };
-    let Ok(TxnState::Unverified(guard)) = store.txn_state(id(0), producer, NOW).await else { panic!("not ended") };
+    let Ok(TxnState::Unverified(guard)) = store.log(id(0)).txn_state(producer, NOW).await else { panic!("not ended") };
     let txn = TxnAppend { guard: Some(guard), by_coordinator: true };
     let commit = keyed(&[(1, number)], 300, Some((8, 0, -1)));
     store.append_transactional(id(0), commit, LOCAL, txn).await.expect("appended");
@@ -234,8 +234,8 @@ fn markers_of_committed_offsets_go() {
             for number in 0..10 {
                 commit_offset(&store, 10 * round + number).await;
             }
-            store.compact_now(id(0)).await.expect("begun");
-            while store.compaction_state(id(0)).await.expect("a state").pending {
+            store.log(id(0)).compact_now().await.expect("begun");
+            while store.log(id(0)).compaction_state().await.expect("a state").pending {
                 world.handle().sleep(Duration::from_millis(1)).await;
             }
         }
@@ -266,12 +266,12 @@ fn a_follower_compacts_what_an_open_transaction_held_back() {
         flush(&follower, id(0)).await;
         // The cleaner looks at the segments, and at nothing else afterwards.
         world.handle().sleep(Duration::from_secs(10)).await;
-        assert_eq!(follower.compacted_end(id(0)), Some(Offset(0)));
+        assert_eq!(follower.log(id(0)).compacted_end(), Some(Offset(0)));
         let ended = leader.write_txn_markers(vec![marker(0, (7, 0), 1, true)], NOW);
-        until(&one, || leader.end_offsets(id(0)).is_some_and(|ends| ends.committed == Offset(26))).await;
+        until(&one, || leader.log(id(0)).local_end_offsets().is_some_and(|ends| ends.committed == Offset(26))).await;
         catch_up(&leader, &follower, 1).await;
         assert!(ended.await[0].is_ok());
-        until(&two, || follower.compacted_end(id(0)) == Some(Offset(20))).await;
+        until(&two, || follower.log(id(0)).compacted_end() == Some(Offset(20))).await;
     });
     assert!(fatals.borrow().is_empty());
 }
@@ -308,9 +308,9 @@ fn an_index_that_cannot_be_rebuilt_now_only_delays_a_compaction() {
         assert!(node.remove_path(first_segment(0, "txnindex")));
         node.disk_faults(|f| f.no_room(DiskOp::Write, "topic0-0"));
         let read = ReadRequest { isolation: Isolation::ReadCommitted, ..request(0, 50_000) };
-        store.read(id(0), read).await.expect_err("nobody knows what was aborted");
+        store.log(id(0)).read_local(read).await.expect_err("nobody knows what was aborted");
         node.disk_faults(|f| f.clear());
-        let is_compacted = || store.compacted_end(id(0)).is_some_and(|end| end.0 > 0);
+        let is_compacted = || store.log(id(0)).compacted_end().is_some_and(|end| end.0 > 0);
         until(&node, || is_compacted() || store.stats().uncleanable_partitions > 0).await;
         assert!(is_compacted());
     });

@@ -83,12 +83,12 @@ fn numbers_of(header: &RecordBatchHeader, bytes: &[u8]) -> Vec<(i64, u64)> {
 }
 
 async fn read_whole(store: &Store, n: u32) -> Whole {
-    let ends = store.load_end_offsets(id(n)).await.expect("loads");
+    let ends = store.log(id(n)).load_local_offsets().await.expect("loads");
     let mut whole = Whole { stable: ends.high_watermark.0, ..Whole::default() };
     let mut open: BTreeMap<i64, (i64, BTreeMap<i64, u64>)> = BTreeMap::new();
     let mut next = 0;
     while next < ends.high_watermark.0 {
-        let result = store.read(id(n), request(next, 40_000)).await.expect("a read");
+        let result = store.log(id(n)).read_local(request(next, 40_000)).await.expect("a read");
         for (header, bytes) in batches_of(&result) {
             assert_eq!(header.base_offset.0, next, "offsets are contiguous");
             next = header.next_offset().0;
@@ -167,14 +167,14 @@ impl Run {
     async fn verify(&self, store: &Store) {
         for n in 0..PARTITIONS {
             let whole = read_whole(store, n).await;
-            let ends = store.end_offsets(id(n)).expect("loaded");
+            let ends = store.log(id(n)).local_end_offsets().expect("loaded");
             assert_eq!(ends.last_stable.0, whole.stable, "partition {n}");
             let from = if self.rng.one_in(2) { 0 } else { self.rng.below(whole.stable as u64 + 1) as i64 };
             let mut found = BTreeMap::new();
             let mut next = from;
             while next < whole.stable {
                 let asked = committed_request(next, 1 + self.rng.below(60_000) as usize);
-                let result = store.read(id(n), asked).await.expect("a read");
+                let result = store.log(id(n)).read_local(asked).await.expect("a read");
                 let end = batches_of(&result).last().expect("something").0.next_offset().0;
                 let touches = |(_, first, last): &&(i64, i64, i64)| *last >= next && *first < end;
                 let mut expected: Vec<_> = whole.aborted.iter().filter(touches).map(|t| (t.0, t.1)).collect();
@@ -449,10 +449,10 @@ impl Client {
         loop {
             self.pause(3000).await;
             let n = self.rng.below(u64::from(PARTITIONS)) as u32;
-            let Ok(ends) = self.store.load_end_offsets(id(n)).await else { continue };
+            let Ok(ends) = self.store.log(id(n)).load_local_offsets().await else { continue };
             let offset = self.rng.below(ends.last_stable.0 as u64 + 1) as i64;
             let asked = committed_request(offset, 1 + self.rng.below(60_000) as usize);
-            let Ok(result) = self.store.read(id(n), asked).await else { continue };
+            let Ok(result) = self.store.log(id(n)).read_local(asked).await else { continue };
             assert!(result.last_stable_offset >= ends.last_stable, "it goes back");
             let records = filtered(&result).into_iter().filter(|r| r.0 >= offset);
             let mut model = self.model.borrow_mut();

@@ -37,12 +37,12 @@ async fn cold(node: &SimNode, fatals: &Fatals, role: Role, follower: Option<&Sto
     store.shutdown().await.expect("closes");
     restart(node);
     let store = open_in(node, fatals, role, 1).await;
-    store.load_end_offsets(id(0)).await.expect("the end of the log can be read");
+    store.log(id(0)).load_local_offsets().await.expect("the end of the log can be read");
     store
 }
 
 async fn can_read(store: &Store, offset: i64) -> bool {
-    store.read(id(0), ReadRequest { isolation: Isolation::Replica, ..request(offset, 1_000) }).await.is_ok()
+    store.log(id(0)).read_local(ReadRequest { isolation: Isolation::Replica, ..request(offset, 1_000) }).await.is_ok()
 }
 
 /// The byte of a batch's header that names its format. Readers notice another one.
@@ -72,9 +72,9 @@ async fn leads_no_more(node: &SimNode, store: &Store) {
         look(node, store, true).await;
     }
     assert_eq!(store.damaged(), [id(0)]);
-    store.give_up_damaged(id(0), true);
+    store.log(id(0)).give_up_damaged(true);
     store.assign(replica(Role::Follower, 2, two_batches_a_segment()));
-    store.committed_end(id(0)).await.expect_err("the new leader must not take it for in sync");
+    store.log(id(0)).committed_end().await.expect_err("the new leader must not take it for in sync");
 }
 
 /// Half of the runs lose power while the files are set aside. The next process finds the damage again, or an empty log.
@@ -160,8 +160,8 @@ fn a_log_that_the_other_replicas_need_stays_in_use() {
         assert!(!look(&node, &store, true).await);
         assert_eq!(store.damaged(), [id(0)]);
         // The controller knows better.
-        store.give_up_damaged(id(0), true);
-        store.give_up_damaged(id(0), false);
+        store.log(id(0)).give_up_damaged(true);
+        store.log(id(0)).give_up_damaged(false);
         assert!(store.damaged().is_empty());
         assert!(can_read(&store, 4).await);
     });
@@ -253,9 +253,9 @@ fn consumers_get_the_good_records_before_a_damaged_header() {
             if !is_first_good {
                 damage(&node, VALUE);
             }
-            let both = store.read(id(0), request(0, 9_000)).await;
+            let both = store.log(id(0)).read_local(request(0, 9_000)).await;
             assert_eq!(both.map(|read| decode(&read)).unwrap_or_default(), expected);
-            store.read(id(0), request(1, 9_000)).await.expect_err("it is corrupt");
+            store.log(id(0)).read_local(request(1, 9_000)).await.expect_err("it is corrupt");
         });
     }
 }
@@ -288,8 +288,8 @@ fn a_compaction_finds_damage() {
         flush(&store, id(0)).await;
         damage(&node, VALUE);
         // Until then, nothing is compacted.
-        store.set_high_watermark(id(0), LeaderEpoch(1), Offset(40));
-        store.compact_now(id(0)).await.expect("begins");
+        store.log(id(0)).set_high_watermark(LeaderEpoch(1), Offset(40));
+        store.log(id(0)).compact_now().await.expect("begins");
         until(&node, || store.stats().uncleanable_partitions == 1).await;
         look(&node, &store, true).await;
         assert_eq!(store.damaged(), [id(0)]);
@@ -345,7 +345,7 @@ fn a_sealed_segment_without_its_last_batches_is_not_served_as_a_gap() {
             let index_path = first_segment().replace(".log", ".index");
             let index = node.file_contents(&index_path);
             // The time index does not match the segment either, so this has the indexes rebuilt.
-            let _ = store.list_offset(id(0), OffsetQuery::Timestamp(NOW + 4), None).await;
+            let _ = store.log(id(0)).list_local_offset(OffsetQuery::Timestamp(NOW + 4), None).await;
             for _ in 0..2 {
                 for offset in 0..12 {
                     let is_lost = (batches_left as i64..5).contains(&offset);
@@ -353,7 +353,7 @@ fn a_sealed_segment_without_its_last_batches_is_not_served_as_a_gap() {
                 }
                 node.runtime().sleep(Duration::from_secs(30)).await;
             }
-            let error = store.read(id(0), request(4, 1_000)).await.expect_err("it is lost");
+            let error = store.log(id(0)).read_local(request(4, 1_000)).await.expect_err("it is lost");
             assert!(error.message.contains(&format!("offsets {batches_left} to 4 are missing")), "{}", error.message);
             assert_eq!(node.file_contents(&index_path), index, "the proof is kept");
             assert!(node.remove_path(&index_path));

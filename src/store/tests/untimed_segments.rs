@@ -26,7 +26,7 @@ async fn append(store: &Store, batches: usize, size: usize) {
 
 /// Returns the log start offset, if the log is loaded.
 fn start(store: &Store) -> Option<i64> {
-    store.end_offsets(id(0)).map(|ends| ends.log_start.0)
+    store.log(id(0)).local_end_offsets().map(|ends| ends.log_start.0)
 }
 
 #[test]
@@ -89,9 +89,9 @@ fn they_are_compacted_when_their_files_are_old_enough() {
         append(&store, 40, 700).await;
         let appended_ms = rt.wall_ms();
         let compacted = async || {
-            store.compact_now(id(0)).await.expect("begins");
+            store.log(id(0)).compact_now().await.expect("begins");
             rt.sleep(Duration::from_secs(60)).await;
-            store.compacted_end(id(0)).expect("it was looked at").0
+            store.log(id(0)).compacted_end().expect("it was looked at").0
         };
         assert_eq!(compacted().await, 0, "all of it is too young");
         rt.sleep(2 * HOUR).await;

@@ -25,6 +25,7 @@ use coreline_formats::ids::{ProducerEpoch, ProducerId};
 use coreline_formats::protocol::ApiKey;
 use coreline_io::Runtime;
 use coreline_shards::activity::Work;
+use coreline_store::MarkerHook;
 use rebalance_log::RebalanceLog;
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -59,13 +60,14 @@ pub(crate) fn start<R: Runtime>(shard: &Rc<Shard<R>>) -> Rc<Groups<R>> {
         log.add(clock.now(), &rebalance);
     }));
     let notified = Rc::downgrade(&groups);
-    shard.store.on_marker(Rc::new(move |marker| {
+    let hook: MarkerHook = Rc::new(move |marker| {
         if let Some(groups) = notified.upgrade() {
             let ended = Ended::by_marker(marker.producer_epoch, marker.v2, marker.commit);
             let ended = Event::TransactionEnded { producer: marker.producer_id, ended };
             groups.notify(marker.partition, ended);
         }
-    }));
+    });
+    shard.store.set_up(move |store| store.on_marker(Rc::clone(&hook)));
     groups
 }
 

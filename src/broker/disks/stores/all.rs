@@ -1,47 +1,18 @@
-//! Calls that concern all stores of a shard: hooks, metrics, corrupt replicas and shutdown.
+//! Calls that concern all stores of a shard: metrics, corrupt replicas and shutdown.
 
 use super::assignment::patiently;
-use super::requests::routed;
 use super::{Layout, Stores};
-use crate::disks::alarm::Patience;
 use coreline_cluster::controller::core_balancing::PartitionLoad;
 use coreline_cluster::stalls::write_times::WriteTimes;
 use coreline_formats::ids::{PartitionId, TopicId};
 use coreline_io::Runtime;
 use coreline_pacing::fair_share::disk_window::DeviceModel;
-use coreline_store::{
-    CommitHook, LogStore, MarkerHook, OfferHook, ReadError, StoreError, StoreStats, Survey, TopicIntake,
-};
+use coreline_store::{LogStore, Patience, ReadError, StoreError, StoreStats, Survey, TopicIntake};
 use futures_util::future::{FutureExt, LocalBoxFuture, join_all, select_all};
 use std::rc::Rc;
 use std::time::Duration;
 
-/// Defines methods that call each store, also those that open later.
-macro_rules! for_each_store {
-    ($(fn $name:ident($($argument:ident: $type:ty)?);)*) => {$(
-        #[doc = concat!("See [`LogStore::", stringify!($name), "`].")]
-        pub fn $name(&self $(, $argument: $type)?) {
-            self.set_up(move |store| store.$name($(Clone::clone(&$argument))?));
-        }
-    )*};
-}
-
 impl<R: Runtime> Stores<R> {
-    for_each_store! {
-        fn on_marker(hook: MarkerHook);
-        fn on_commit(hook: CommitHook);
-        fn offer_uncommitted(hook: OfferHook);
-        fn count_activity(counted: bool);
-        fn keep_reserve();
-        fn preallocate_journal();
-    }
-
-    routed! { of:
-        fn hold_for_backup(id) -> (Option<Rc<()>>, Option<coreline_formats::log::leader_epochs::LeaderEpochs>);
-        fn is_given_up(id) -> bool;
-        fn give_up_damaged(id, is_given_up: bool);
-    }
-
     /// See [`LogStore::forget_low_watermark`]. A store that the partition has left may have it, too.
     pub fn forget_low_watermark(&self, id: PartitionId) {
         self.all().for_each(|(store, _)| store.forget_low_watermark(id));

@@ -1,14 +1,12 @@
 //! Which partitions a shard has: assignment, settings, deletion, and moves between cores.
 
-use super::requests::routed;
 use super::{Layout, Stores};
-use crate::disks::alarm::{Alarm, Patience};
 use coreline_config::{BrokerConfig, DynamicValues};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{PartitionId, TopicId};
 use coreline_formats::log::log_config::LogConfig;
 use coreline_io::Runtime;
-use coreline_store::{CleanerOptions, Handed, LogStore, PartitionSpec, StoreError, Withdrawn};
+use coreline_store::{Alarm, CleanerOptions, Handed, LogStore, PartitionSpec, Patience, Routed, StoreError, Withdrawn};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -27,11 +25,6 @@ pub(super) async fn patiently<T>(
 }
 
 impl<R: Runtime> Stores<R> {
-    routed! { of:
-        fn moves_away(id);
-        fn take_back(id) -> bool;
-    }
-
     /// See [`LogStore::assign`]. With several disks, a new replica has no store before [`Self::place`].
     pub fn assign(&self, spec: PartitionSpec) {
         spec.config.tiering.inspect(|_| self.1.begins());
@@ -174,7 +167,7 @@ impl<R: Runtime> Stores<R> {
     }
 
     /// Not by its route: a deletion removes that, and then waits until the store has the partition back or has handed it over.
-    fn holder_of(&self, withdrawn: &Withdrawn) -> Option<super::Routed<'_, R>> {
+    fn holder_of(&self, withdrawn: &Withdrawn) -> Option<Routed<'_, R>> {
         self.of(withdrawn.id()).or_else(|| self.all().find(|(store, _)| store.spec(withdrawn.id()).is_some()))
     }
 
@@ -221,7 +214,7 @@ impl<R: Runtime> Stores<R> {
         if let Some(store) = shard.route(id).filter(|_| !is_switching).and_then(|disk| shard.slot(disk).store.get()) {
             store.move_is_over(id);
             if store.spec(id).is_none() {
-                store.moves_away(id);
+                store.log(id).moves_away();
                 shard.routes.borrow_mut().remove(&id);
             }
         }

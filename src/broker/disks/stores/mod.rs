@@ -1,23 +1,22 @@
-//! The stores of one shard. Each method is that of [`LogStore`], for the store of the partition or for all stores. With one
-//! log directory, a call goes straight to the only store.
+//! The stores of one shard. [`Stores::log`] is the way to the log of a partition, on whichever disk it is. The other methods
+//! need more than that one log. With one log directory, a call goes straight to the only store.
 //!
 //! | file | methods about |
 //! | --- | --- |
-//! | `requests` | appends and replication |
+//! | `appends` | appends to several partitions at once |
 //! | `whole_log` | reads, offsets and DeleteRecords, which include the object store of tiered logs |
 //! | `assignment` | which partitions the shard has |
-//! | `all` | all stores: hooks, metrics, corrupt replicas, shutdown |
+//! | `all` | all stores: metrics, corrupt replicas, shutdown |
 
 mod all;
+mod appends;
 mod assignment;
-mod requests;
 mod whole_log;
 
-use super::alarm::Alarm;
 use super::shard_disks::ShardDisks;
 use coreline_formats::ids::PartitionId;
 use coreline_io::Runtime;
-use coreline_store::{LogStore, ReadError};
+use coreline_store::{LogStore, PartitionLog, Routed};
 use std::rc::Rc;
 
 /// See the [module](self). Owned by the shard, and lives as long as the shard.
@@ -27,9 +26,6 @@ enum Layout<R: Runtime> {
     One(Rc<LogStore<R>>),
     Several(Rc<ShardDisks<R>>),
 }
-
-/// The store of a partition, and the alarm of its disk if that is one of several.
-type Routed<'a, R> = (&'a Rc<LogStore<R>>, Option<&'a Rc<Alarm>>);
 
 impl<R: Runtime> std::fmt::Debug for Stores<R> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -63,32 +59,19 @@ impl<R: Runtime> Stores<R> {
         self.several().and_then(|shard| shard.route(id)).unwrap_or(0)
     }
 
-    #[cfg(test)]
-    pub(crate) fn store_of(&self, id: PartitionId) -> &Rc<LogStore<R>> {
-        self.of(id).expect("its disk is online").0
+    /// Returns the log of a partition.
+    #[inline]
+    pub fn log(&self, id: PartitionId) -> PartitionLog<'_, R> {
+        match &self.0 {
+            Layout::One(store) => store.log(id),
+            Layout::Several(shard) => PartitionLog::routed(&**shard, id),
+        }
     }
 
     /// Returns the store of a partition, unless its disk is offline.
     #[inline]
     fn of(&self, id: PartitionId) -> Option<Routed<'_, R>> {
-        match &self.0 {
-            Layout::One(store) => Some((store, None)),
-            Layout::Several(shard) => shard.routed(shard.route(id)?),
-        }
-    }
-
-    /// As [`Self::of`], for appends: at the end of a move, they change stores first.
-    #[inline]
-    fn appending(&self, id: PartitionId) -> Option<Routed<'_, R>> {
-        match self.several().and_then(|shard| Some((shard, shard.switch.get().filter(|switch| switch.id == id)?))) {
-            Some((shard, switch)) => shard.routed(switch.to),
-            None => self.of(id),
-        }
-    }
-
-    /// Returns the error for a partition without a store.
-    fn refusal(&self, id: PartitionId) -> ReadError {
-        self.several().expect("the only store answers for all partitions").refusal(id)
+        self.log(id).store()
     }
 
     /// Returns the stores whose disks are online.
@@ -99,17 +82,11 @@ impl<R: Runtime> Stores<R> {
         only.into_iter().chain(several)
     }
 
-    /// Does something with each store, also with those that open later.
-    fn set_up(&self, setup: impl Fn(&Rc<LogStore<R>>) + 'static) {
+    /// Does something with each store, also with those that open later: adds a hook, for example.
+    pub fn set_up(&self, setup: impl Fn(&Rc<LogStore<R>>) + 'static) {
         self.all().for_each(|(store, _)| setup(store));
         if let Some(shard) = self.several() {
             shard.setups.borrow_mut().push(Rc::new(setup));
         }
-    }
-}
-
-impl<R: Runtime> ShardDisks<R> {
-    fn routed(&self, disk: u16) -> Option<Routed<'_, R>> {
-        Some((self.live(disk)?, Some(&self.slot(disk).alarm)))
     }
 }

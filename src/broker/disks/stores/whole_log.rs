@@ -1,25 +1,21 @@
 //! Reads, offsets and deletions of whole logs, including the part of a tiered log that is only in the object store.
 //!
 //! A store knows only the local part, and calls its start the log start. No reader may take that for the start of the whole
-//! log, or it would skip records. So these methods never report it, except for [`Stores::local_end_offsets`] and reads with
-//! [`Isolation::Replica`], which are for replication. Where the start of a tiered log is not known, as on followers, they report
-//! a lower bound or a retriable error.
+//! log, or it would skip records. So these methods never report it, except for reads with [`Isolation::Replica`], which are
+//! for replication. Where the start of a tiered log is not known, as on followers, they report a lower bound or a retriable error.
 
 use super::Stores;
-use crate::disks::alarm::Patience;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
-use coreline_formats::log::retention::{LocalFacts, Policy};
 use coreline_io::{Monotonic, Runtime};
 use coreline_store::{
     AbortedTransaction, EndOffsets, EpochEnd, HighWatermarkHook, Isolation, LogStore, LogsById, OffsetFound,
-    OffsetQuery, PartitionSpec, ReadError, ReadRequest, ReadResult, Rewinder, Role,
+    OffsetQuery, PartitionSpec, ReadError, ReadRequest, ReadResult, Role,
 };
 use coreline_tiering::{Manifest, TierError, Tiers};
 use futures_util::FutureExt;
 use futures_util::future::{Either, select};
 use std::cell::{Cell, OnceCell};
-use std::ops::Range;
 use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
@@ -116,18 +112,6 @@ fn too_slow(code: ErrorCode) -> ReadError {
     ReadError::new(code, format!("the object store has not responded within {} s", REMOTE_WITHIN.as_secs()))
 }
 
-/// Calls the store of a partition, with this patience for its disk.
-macro_rules! local {
-    ($this:ident, $patience:ident, $name:ident($id:ident $(, $argument:expr)*)) => {{
-        let (store, alarm) = $this.of($id).ok_or_else(|| $this.refusal($id))?;
-        let work = pin!(store.$name($id $(, $argument)*));
-        match alarm {
-            None => work.await,
-            Some(alarm) => alarm.watch(Patience::$patience, work).await?,
-        }
-    }};
-}
-
 impl<R: Runtime> Stores<R> {
     /// Sets the tiered storage of the shard, once.
     pub(crate) fn use_tiers(&self, tiers: Option<Rc<Tiers<R>>>, runtime: &R) {
@@ -141,7 +125,7 @@ impl<R: Runtime> Stores<R> {
 
     /// Returns the manifest of a tiered partition that this shard leads, if it is in memory.
     pub(crate) fn known_manifest(&self, id: PartitionId) -> Option<Rc<Manifest>> {
-        self.1.manifest(&self.tiered_spec(id)?, self.local_end_offsets(id)?.log_start)
+        self.1.manifest(&self.tiered_spec(id)?, self.log(id).local_end_offsets()?.log_start)
     }
 
     /// Returns the log start offset of each tiered one of these partitions, as [`Self::end_offsets`] does, with its position.
@@ -160,30 +144,20 @@ impl<R: Runtime> Stores<R> {
         if self.1.is_used.get() { self.of(id)?.0.tiered_spec(id) } else { None }
     }
 
-    /// See [`LogStore::end_offsets`]. The log start offset is that of the local part of the log.
-    #[inline]
-    pub fn local_end_offsets(&self, id: PartitionId) -> Option<EndOffsets> {
-        self.of(id)?.0.end_offsets(id)
-    }
-
-    /// See [`LogStore::end_offsets`]. The log start offset of a tiered log is 0 while it is not known.
+    /// See [`coreline_store::PartitionLog::local_end_offsets`]. The log start offset of a tiered log is 0 while it is not known.
     #[inline]
     pub fn end_offsets(&self, id: PartitionId) -> Option<EndOffsets> {
         let (store, _) = self.of(id)?;
-        Some(self.1.whole(store, id, store.end_offsets(id)?))
+        Some(self.1.whole(store, id, store.log(id).local_end_offsets()?))
     }
 
     /// As [`Self::end_offsets`], but loads the partition if necessary.
     ///
     /// # Errors
-    /// As [`LogStore::load_end_offsets`]; `KAFKA_STORAGE_ERROR` if the partition's disk is offline.
+    /// As [`coreline_store::PartitionLog::load_local_offsets`]; `KAFKA_STORAGE_ERROR` if the partition's disk is offline.
     pub async fn load_end_offsets(&self, id: PartitionId) -> Result<EndOffsets, ReadError> {
-        let ends = self.load_local_offsets(id).await?;
-        Ok(self.1.whole(self.of(id).ok_or_else(|| self.refusal(id))?.0, id, ends))
-    }
-
-    async fn load_local_offsets(&self, id: PartitionId) -> Result<EndOffsets, ReadError> {
-        local!(self, UntilHung, load_end_offsets(id))
+        let ends = self.log(id).load_local_offsets().await?;
+        Ok(self.1.whole(self.of(id).ok_or_else(|| self.log(id).refusal())?.0, id, ends))
     }
 
     /// See [`LogStore::on_high_watermark`]. The hook gets offsets as from [`Self::end_offsets`].
@@ -198,7 +172,7 @@ impl<R: Runtime> Stores<R> {
         });
     }
 
-    /// See [`LogStore::read`]. The log start offset of a tiered log is -1 while it is not known.
+    /// See [`coreline_store::PartitionLog::read_local`]. The log start offset of a tiered log is -1 while it is not known.
     ///
     /// # Errors
     /// As there; `KAFKA_STORAGE_ERROR` if the partition's disk is offline, or the object store fails or is slow.
@@ -213,7 +187,7 @@ impl<R: Runtime> Stores<R> {
         request: ReadRequest,
         until: Option<Monotonic>,
     ) -> Result<ReadResult, ReadError> {
-        let local = local!(self, UntilHung, read(id, request));
+        let local = self.log(id).read_local(request).await;
         match self.tiered_spec(id).filter(|_| request.isolation != Isolation::Replica) {
             None => local,
             // In a box: otherwise the future of each read would have space for it.
@@ -228,11 +202,6 @@ impl<R: Runtime> Stores<R> {
         tiers.map_or_else(Monotonic::default, |(_, runtime)| runtime.now().plus(FETCH_WITHIN))
     }
 
-    /// Reads only the local part of a log.
-    pub(crate) async fn read_local(&self, id: PartitionId, request: ReadRequest) -> Result<ReadResult, ReadError> {
-        local!(self, UntilHung, read(id, request))
-    }
-
     /// See [`Tiering::remote`]. Tiered storage takes a partition whose store has gone for one that another broker leads. The
     /// client gets the error of a local read instead, which tells an offline disk from a move or a deletion.
     async fn remote<T>(
@@ -242,7 +211,7 @@ impl<R: Runtime> Stores<R> {
         work: impl AsyncFnOnce(&Rc<Tiers<R>>) -> Result<T, TierError>,
     ) -> Result<Option<T>, ReadError> {
         let result = self.1.remote(spec, until, work).await;
-        result.map_err(|error| if self.of(spec.id).is_some() { error } else { self.refusal(spec.id) })
+        result.map_err(|error| if self.of(spec.id).is_some() { error } else { self.log(spec.id).refusal() })
     }
 
     /// Completes what the local part of a tiered log has returned.
@@ -269,7 +238,7 @@ impl<R: Runtime> Stores<R> {
             }
             Err(error) => {
                 let ends = match error.offsets {
-                    None if error.code == ErrorCode::OffsetOutOfRange => Some(self.load_local_offsets(id).await?),
+                    None if error.code == ErrorCode::OffsetOutOfRange => Some(self.log(id).load_local_offsets().await?),
                     known => known,
                 };
                 match ends.filter(|ends| error.code == ErrorCode::OffsetOutOfRange && offset < ends.log_start) {
@@ -312,21 +281,26 @@ impl<R: Runtime> Stores<R> {
                 })
             }
             // A gap, left by unclean elections. If the local start moves meanwhile, the reader tries again.
-            Some((start, None)) => match self.read_local(id, ReadRequest { offset: ends.log_start, ..request }).await {
-                Ok(result) => {
-                    Ok(ReadResult { log_start_offset: Offset(start), followers_begin: empty.followers_begin, ..result })
+            Some((start, None)) => {
+                match self.log(id).read_local(ReadRequest { offset: ends.log_start, ..request }).await {
+                    Ok(result) => Ok(ReadResult {
+                        log_start_offset: Offset(start),
+                        followers_begin: empty.followers_begin,
+                        ..result
+                    }),
+                    Err(error) => Err(ReadError::new(ErrorCode::KafkaStorageError, error.message)),
                 }
-                Err(error) => Err(ReadError::new(ErrorCode::KafkaStorageError, error.message)),
-            },
+            }
         }
     }
 
     /// Begins to load a partition, or to download the records at `offset`, so that the partitions of a fetch do so together.
     #[inline]
     pub(crate) fn start_read(&self, id: PartitionId, offset: Offset) {
-        self.start_load(id);
+        self.log(id).start_load();
         let Some(Some((tiers, _))) = self.1.tiers.get() else { return };
-        let Some(ends) = self.tiered_spec(id).and(self.local_end_offsets(id)).filter(|ends| offset < ends.log_start)
+        let Some(ends) =
+            self.tiered_spec(id).and(self.log(id).local_end_offsets()).filter(|ends| offset < ends.log_start)
         else {
             return;
         };
@@ -337,7 +311,7 @@ impl<R: Runtime> Stores<R> {
         download.now_or_never();
     }
 
-    /// See [`LogStore::list_offset`].
+    /// See [`coreline_store::PartitionLog::list_local_offset`].
     ///
     /// # Errors
     /// As there; `OFFSET_NOT_AVAILABLE` if the object store is slow, `KAFKA_STORAGE_ERROR` if it or the disk fails.
@@ -347,7 +321,7 @@ impl<R: Runtime> Stores<R> {
         query: OffsetQuery,
         current_leader_epoch: Option<LeaderEpoch>,
     ) -> Result<Option<OffsetFound>, ReadError> {
-        let local = local!(self, UntilHung, list_offset(id, query, current_leader_epoch))?;
+        let local = self.log(id).list_local_offset(query, current_leader_epoch).await?;
         match self.tiered_spec(id).filter(|_| !matches!(query, OffsetQuery::Latest(_) | OffsetQuery::EarliestLocal)) {
             None => Ok(local),
             Some(spec) => Box::pin(self.list_tiered(spec, query, local)).await,
@@ -361,7 +335,7 @@ impl<R: Runtime> Stores<R> {
         query: OffsetQuery,
         local: Option<OffsetFound>,
     ) -> Result<Option<OffsetFound>, ReadError> {
-        let (id, local_start) = (spec.id, self.load_local_offsets(spec.id).await?.log_start.0);
+        let (id, local_start) = (spec.id, self.log(spec.id).load_local_offsets().await?.log_start.0);
         let at = |manifest: &Manifest, offset: i64| {
             let known = manifest.epochs.epoch_of(Offset(offset)).or(local.map(|found| found.leader_epoch));
             OffsetFound { offset: Offset(offset), timestamp: -1, leader_epoch: known.unwrap_or(spec.leader_epoch) }
@@ -388,7 +362,7 @@ impl<R: Runtime> Stores<R> {
         self.remote(&spec, None, search).await?.ok_or_else(|| too_slow(ErrorCode::OffsetNotAvailable))
     }
 
-    /// See [`LogStore::offset_for_leader_epoch`].
+    /// See [`coreline_store::PartitionLog::local_epoch_end`].
     ///
     /// # Errors
     /// As [`Self::read`].
@@ -398,9 +372,9 @@ impl<R: Runtime> Stores<R> {
         epoch: LeaderEpoch,
         current_leader_epoch: Option<LeaderEpoch>,
     ) -> Result<EpochEnd, ReadError> {
-        let local = local!(self, UntilHung, offset_for_leader_epoch(id, epoch, current_leader_epoch))?;
+        let local = self.log(id).local_epoch_end(epoch, current_leader_epoch).await?;
         let Some(spec) = self.tiered_spec(id).filter(|spec| epoch < spec.leader_epoch) else { return Ok(local) };
-        let local_start = self.load_local_offsets(id).await?.log_start;
+        let local_start = self.log(id).load_local_offsets().await?.log_start;
         if !(Offset(0)..=local_start).contains(&local.end_offset) {
             return Ok(local);
         }
@@ -414,13 +388,13 @@ impl<R: Runtime> Stores<R> {
         Ok(found.map_or(local, |(leader_epoch, end_offset)| EpochEnd { leader_epoch, end_offset }))
     }
 
-    /// See [`LogStore::delete_records`].
+    /// See [`coreline_store::PartitionLog::delete_local_records`].
     ///
     /// # Errors
     /// As there; `REQUEST_TIMED_OUT` if the object store is slow, `KAFKA_STORAGE_ERROR` if it or the disk fails.
     pub async fn delete_records(&self, id: PartitionId, to: Offset) -> Result<Offset, ReadError> {
-        let Some(spec) = self.tiered_spec(id) else { return local!(self, UntilOffline, delete_records(id, to)) };
-        let high_watermark = self.load_local_offsets(id).await?.high_watermark;
+        let Some(spec) = self.tiered_spec(id) else { return self.log(id).delete_local_records(to).await };
+        let high_watermark = self.log(id).load_local_offsets().await?.high_watermark;
         let to = if to.0 == -1 { high_watermark } else { to };
         if spec.role != Role::Follower && !(Offset(0)..=high_watermark).contains(&to) {
             return Err(ReadError::new(
@@ -433,42 +407,6 @@ impl<R: Runtime> Stores<R> {
             .await?
             .map(Offset)
             .ok_or_else(|| too_slow(ErrorCode::RequestTimedOut))
-    }
-
-    /// See [`LogStore::local_facts`].
-    pub(crate) async fn local_facts(
-        &self,
-        id: PartitionId,
-        epoch: LeaderEpoch,
-        policy: Policy,
-    ) -> Result<LocalFacts, ReadError> {
-        local!(self, UntilHung, local_facts(id, epoch, policy))
-    }
-
-    /// See [`LogStore::advance_local_start`].
-    pub(crate) async fn advance_local_start(
-        &self,
-        id: PartitionId,
-        epoch: LeaderEpoch,
-        start: Offset,
-    ) -> Result<(), ReadError> {
-        local!(self, UntilOffline, advance_local_start(id, epoch, start))
-    }
-
-    /// See [`Rewinder::skip_uploaded`].
-    pub(crate) async fn skip_uploaded(
-        &self,
-        id: PartitionId,
-        epoch: LeaderEpoch,
-        skipped: Range<Offset>,
-    ) -> Result<bool, ReadError> {
-        let (store, alarm) = self.of(id).ok_or_else(|| self.refusal(id))?;
-        let rewinder = Rewinder::from(&**store);
-        let work = pin!(rewinder.skip_uploaded(id, epoch, skipped));
-        match alarm {
-            None => work.await,
-            Some(alarm) => alarm.watch(Patience::UntilOffline, work).await?,
-        }
     }
 
     /// Replaces the local starts of tiered logs by those of [`Self::end_offsets`].

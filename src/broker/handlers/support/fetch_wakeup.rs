@@ -98,7 +98,7 @@ impl Watches {
         };
         let ends = move |id: PartitionId| match store.end_offsets(id) {
             // The partition has moved to another shard or was deleted: the fetch must look it up again.
-            None if !store.has(id) => Some(BEYOND_ALL),
+            None if !store.log(id).is_here() => Some(BEYOND_ALL),
             ends => ends,
         };
         let watches = Rc::new(Self::with(shard.id, Box::new(post), Box::new(ends)));

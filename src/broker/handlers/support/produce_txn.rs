@@ -158,7 +158,7 @@ impl<R: Runtime> ProduceHandler<R> {
             return None;
         }
         let mut batches = routed.by_target.values().flat_map(|of_target| &of_target.batches);
-        if !batches.all(|(id, batch, _)| self.shard.store.takes_at_once(*id, batch)) {
+        if !batches.all(|(id, batch, _)| self.shard.store.log(*id).takes_at_once(batch)) {
             return None;
         }
         let partitions = VerifyPartitions {

@@ -203,13 +203,13 @@ fn first_partition(node: &Node) -> (PartitionId, Rc<crate::disks::Stores<SimRunt
     let id = node.image().topic("t").unwrap().partition_id(0);
     let cores = node.handlers.borrow();
     let mut stores = cores.iter().map(|core| &core.shard().store);
-    (id, stores.find(|store| store.has(id)).cloned().unwrap())
+    (id, stores.find(|store| store.log(id).is_here()).cloned().unwrap())
 }
 
 /// Returns the partitions of a topic with nine that are on the core of the first one.
 fn three_on_one_core(node: &Node) -> Vec<i32> {
     let (first, store) = first_partition(node);
-    let is_here = |index: &i32| store.has(PartitionId { index: PartitionIndex(*index), ..first });
+    let is_here = |index: &i32| store.log(PartitionId { index: PartitionIndex(*index), ..first }).is_here();
     let here: Vec<i32> = (0..9).filter(is_here).collect();
     assert_eq!(here.len(), 3);
     here
@@ -233,7 +233,7 @@ fn a_fetch_that_waits_for_more_holds_no_records() {
             ReadRequest { offset: Offset(0), max_bytes: 1 << 20, at_least_one: true, isolation, current_leader_epoch };
         let records = store.read(id, all).await.unwrap().records;
         // The log frees what it has in memory.
-        store.store_of(id).truncate(id, Offset(1)).await.unwrap();
+        store.log(id).truncate(Offset(1)).await.unwrap();
         let free = records.iter().filter(|records| records.is_unique()).count();
         assert_eq!((free, records.len()), (2, 2), "only this test holds them");
         assert_eq!(node.waiting_fetches(), 1);
@@ -249,7 +249,7 @@ fn a_fetch_that_waits_for_more_reads_only_what_is_new() {
         let (mut reader, mut writer) = (node.connect().await, node.connect().await);
         put(&mut writer, 0, &"v".repeat(100_000)).await;
         let (_, store) = first_partition(&node);
-        store.count_activity(true);
+        store.set_up(|store| store.count_activity(true));
         reader.send(12, &fetch(10_000, vec![wanted(0, 0)]).with_min_bytes(1 << 20)).await;
         node.until(|| node.waiting_fetches() == 1).await;
         for _ in 0..10 {

@@ -7,7 +7,7 @@ use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId, PartitionIndex, Pr
 use coreline_formats::log::batch::BatchBuilder;
 use coreline_formats::protocol::ApiKey;
 use coreline_formats::protocol::codec::text;
-use coreline_store::{Acks, AppendOrigin, TxnAppend, TxnProducer, TxnState};
+use coreline_store::{Acks, Append, AppendOrigin, TxnAppend, TxnProducer, TxnState};
 use futures_util::future::join;
 use kafka_protocol::messages::describe_producers_request::TopicRequest;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
@@ -34,7 +34,7 @@ async fn append(node: &Node, value: &str, producer: Option<(i64, i32)>) {
         builder = builder.attributes(0x10).producer(ProducerId(id), ProducerEpoch(0), sequence);
         let (producer_id, producer_epoch) = (ProducerId(id), ProducerEpoch(0));
         let producer = TxnProducer { producer_id, producer_epoch, base_sequence: sequence, v2: false };
-        if let TxnState::Unverified(given) = store.txn_state(partition, producer, TIME).await.expect("loaded") {
+        if let TxnState::Unverified(given) = store.log(partition).txn_state(producer, TIME).await.expect("loaded") {
             guard = Some(given);
         }
     }
@@ -42,7 +42,7 @@ async fn append(node: &Node, value: &str, producer: Option<(i64, i32)>) {
     let records = BytesMut::from(&builder.build(Offset(0), LeaderEpoch(-1))[..]);
     let origin = AppendOrigin { acks: Acks::Local, now_ms: TIME };
     let txn = TxnAppend { guard, by_coordinator: false };
-    store.append_timed(partition, records, origin, txn).await.expect("appended");
+    store.log(partition).append(Append::batch(records, origin, txn)).await.expect("appended");
 }
 
 async fn end(client: &mut Client, topic: &str, producer: i64, coordinator_epoch: i32, commit: bool) -> i16 {

@@ -48,8 +48,8 @@ fn a_node_has_only_its_own_partitions() {
         let shards = with_another_broker(&node).await;
         let image = node.image();
         let topic = image.topic("t").expect("created");
-        let owners =
-            [0, 1].map(|index| shards.iter().filter(|shard| shard.store.has(topic.partition_id(index))).count());
+        let owners = [0, 1]
+            .map(|index| shards.iter().filter(|shard| shard.store.log(topic.partition_id(index)).is_here()).count());
         assert_eq!(owners, [1, 0]);
         let mut client = node.connect().await;
         let dirs = client.ask(1, &DescribeLogDirsRequest::default().with_topics(None)).await;
@@ -139,7 +139,7 @@ fn a_partition_that_was_handed_over_does_not_count_as_unknown() {
         let mut client = node.connect().await;
         let id = node.image().topic("t").expect("the topic exists").partition_id(0);
         let shards: Vec<_> = node.handlers.borrow().iter().map(|handlers| Rc::clone(handlers.shard())).collect();
-        let owner = shards.into_iter().find(|shard| shard.store.has(id)).expect("a shard has the partition");
+        let owner = shards.into_iter().find(|shard| shard.store.log(id).is_here()).expect("a shard has the partition");
         let moved = owner.runtime.clone().spawn(TaskGroup::Requests, "move", async move {
             for step in [MoveStep::HandOver(id), MoveStep::Open(id)] {
                 assert!(carry_out(&owner, step, drop).await.is_ok());

@@ -60,7 +60,7 @@ fn a_schema_that_was_registered_a_moment_ago_is_accepted_and_the_order_is_kept()
         let mut other = node.connect().await;
         other.send(9, &record_with(1)).await;
         let id = node.image().topic("t").expect("the topic exists").partition_id(0);
-        let waits = || node.handlers.borrow().iter().any(|core| core.shard().store.pending_appends(id) == 2);
+        let waits = || node.handlers.borrow().iter().any(|core| core.shard().store.log(id).pending_appends() == 2);
         node.until(waits).await;
         answer_core(&node, &[1, 2]).await;
         assert_eq!((answer_to(&mut other).await.base_offset, answer_to(&mut client).await.base_offset), (2, 1));

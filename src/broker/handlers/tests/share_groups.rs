@@ -325,7 +325,8 @@ fn local_records_do_not_wait_for_an_object_store_that_hangs() {
             .collect();
         runtime.sleep(Duration::from_secs(20)).await;
         let is_remote = |id| {
-            all.iter().any(|each| each.shard().store.local_end_offsets(id).is_some_and(|ends| ends.log_start.0 == 1))
+            all.iter()
+                .any(|each| each.shard().store.log(id).local_end_offsets().is_some_and(|ends| ends.log_start.0 == 1))
         };
         assert!(ids.iter().copied().all(is_remote), "the archive is only in the object store");
 

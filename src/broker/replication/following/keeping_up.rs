@@ -152,7 +152,7 @@ impl<R: Runtime> Follower<R> {
         let bytes_max = self.response_bytes_max().unsigned_abs() as usize;
         in_flight.pace.received(now.since_start(), received, committing, bytes_max);
         for news in all.iter().filter(|news| is_light(news)) {
-            store.favour(PartitionId { topic: TopicId(news.topic), index: PartitionIndex(news.index) }, now);
+            store.log(PartitionId { topic: TopicId(news.topic), index: PartitionIndex(news.index) }).favour(now);
         }
         // Few records are committed in one group, and acknowledged by one request.
         if received.has_light && received.bytes + committing > SHORT_COMMIT_BYTES {

@@ -14,7 +14,7 @@ impl<R: Runtime> Leader<R> {
     /// timeouts for followers that have another leader.
     pub(crate) fn refuse_in_doubt(&self) {
         let in_doubt: Vec<_> = self.watched.borrow().iter().copied().filter(|id| !self.is_followed(*id)).collect();
-        in_doubt.into_iter().for_each(|id| self.shard.store.refuse_waiting(id, IN_DOUBT));
+        in_doubt.into_iter().for_each(|id| self.shard.store.log(id).refuse_waiting(IN_DOUBT));
     }
 
     /// Returns true if the leadership of some partition of this shard is [in doubt](crate::lease).

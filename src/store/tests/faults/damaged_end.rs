@@ -50,7 +50,7 @@ fn nothing_is_cut_off_while_records_are_missing() {
         let (world, node) = world(12);
         with_store(&world, &node, async |store| {
             let delete = async || {
-                store.delete_records(id(0), Offset(5)).await.expect("deleted");
+                store.log(id(0)).delete_local_records(Offset(5)).await.expect("deleted");
                 flush(&store, id(0)).await;
             };
             append(&store, 0..10).await;
@@ -71,13 +71,13 @@ fn nothing_is_cut_off_while_records_are_missing() {
         let [good, damaged] = damage(&node, 3, 1_000);
         with_store(&world, &node, async |store| {
             for _ in 0..2 {
-                let error = store.load_end_offsets(id(0)).await.expect_err(sign);
+                let error = store.log(id(0)).load_local_offsets().await.expect_err(sign);
                 assert!(error.message.contains(sign), "{error}");
             }
             assert!(node.file_contents(file("log")).is_some_and(|now| now == damaged), "{sign}: the file has changed");
             node.put_file(file("log"), &good);
             // The flusher may have begun another load before.
-            while store.load_end_offsets(id(0)).await.is_err() {}
+            while store.log(id(0)).load_local_offsets().await.is_err() {}
             let expected = if case == 0 { 0..13 } else { 5..10 };
             let found = read_all(&store, id(0), expected.start, 10_000).await;
             assert_eq!(found, expected.map(|n| (n, n as u64)).collect::<Vec<_>>(), "{sign}");
@@ -112,7 +112,7 @@ fn what_the_index_names_is_missed() {
         world.block_on(async {
             let store = open_indexed(&node).await;
             if at_once == batches {
-                let error = store.load_end_offsets(id(0)).await.expect_err("records are missing");
+                let error = store.log(id(0)).load_local_offsets().await.expect_err("records are missing");
                 assert!(error.message.contains("the index contains offset 512"), "{error}");
                 if accepts_loss {
                     assert!(node.remove_path(file("index")));

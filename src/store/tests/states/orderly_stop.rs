@@ -46,7 +46,7 @@ fn a_stop_without_time_leaves_the_states_of_other_partitions() {
             .count() as u32;
         let before = node.read_bytes();
         for n in 0..PARTITIONS {
-            assert_eq!(store.load_end_offsets(id(n)).await.expect("loads").log_end, Offset(BATCHES as i64));
+            assert_eq!(store.log(id(n)).load_local_offsets().await.expect("loads").log_end, Offset(BATCHES as i64));
         }
         let (read, records) = (node.read_bytes() - before, u64::from(PARTITIONS) * BATCHES * VALUE_BYTES as u64);
         assert!((PARTITIONS / 2..PARTITIONS).contains(&known), "{known} states");
@@ -101,7 +101,7 @@ fn crash_during_stop(after: Duration, how: CrashKind) -> bool {
     die(&node, how);
     with_store(&world, &node, async |store| {
         assert_eq!(numbers(&store, 0).await, expected, "second start, {how:?} after {after:?}");
-        store.load_end_offsets(id(1)).await.expect("loads");
+        store.log(id(1)).load_local_offsets().await.expect("loads");
         assert_eq!(read_all(&store, id(1), 0, 10_000).await, [(0, 0)]);
     });
     has_stopped
@@ -148,7 +148,7 @@ fn a_stop_waits_until_a_log_is_cut() {
         node.disk_faults(|f| f.slow(DiskOp::Write, "leader-epoch", Duration::from_secs(1)));
         let is_cut = Cell::new(false);
         let cutting = async {
-            store.truncate(id(0), Offset(3)).await.expect("cut");
+            store.log(id(0)).truncate(Offset(3)).await.expect("cut");
             is_cut.set(true);
         };
         let stopping = async {
@@ -171,7 +171,7 @@ fn a_stop_waits_for_a_log_that_is_cut_after_it_has_begun() {
             flush(&store, id(0)).await;
             node.disk_faults(|f| f.slow(DiskOp::Write, ".journal", Duration::from_millis(5)));
             let (partition, cutting) = (store.partitions.get_active(id(0)).expect("assigned"), store.clone());
-            let cut = async move { cutting.truncate(id(0), Offset(3)).await };
+            let cut = async move { cutting.log(id(0)).truncate(Offset(3)).await };
             drop(node.runtime().spawn(TaskGroup::Requests, "cut", cut));
             until(&node, || store.commits.is_busy()).await;
             store.shutdown_within(Duration::from_secs(10)).await.expect("closes");
@@ -199,7 +199,7 @@ fn a_truncation_that_a_stop_interrupts_is_durable() {
             let before = len();
             node.disk_faults(|f| f.slow(DiskOp::Sync, "0.log", Duration::from_secs(1)));
             let truncating =
-                store.truncate_to(id(0), LeaderEpoch(2), Diverged { epoch: LeaderEpoch(1), end: Offset(3) });
+                store.log(id(0)).truncate_to(LeaderEpoch(2), Diverged { epoch: LeaderEpoch(1), end: Offset(3) });
             let is_cut = until(&node, || len() < before);
             if let Either::Left((truncated, _)) = select(pin!(truncating), pin!(is_cut)).await {
                 panic!("it is done before it is durable: {truncated:?}");
@@ -210,7 +210,7 @@ fn a_truncation_that_a_stop_interrupts_is_durable() {
         node.disk_faults(|f| f.clear());
         world.block_on(async {
             let store = open_as(&node, &fatals, Role::Follower, 3).await;
-            assert_eq!(store.committed_end(id(0)).await, Ok((Offset(3), LeaderEpoch(1))), "seed {seed}");
+            assert_eq!(store.log(id(0)).committed_end().await, Ok((Offset(3), LeaderEpoch(1))), "seed {seed}");
             let fetched = store.append_fetched(id(0), LeaderEpoch(3), stored(3, &[7], 3).into()).await;
             assert_eq!(fetched, Ok((Offset(4), LeaderEpoch(3))), "seed {seed}");
         });

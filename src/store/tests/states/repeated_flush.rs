@@ -133,7 +133,7 @@ fn segments_begin_where_they_did_before_a_crash() {
     die(&node, CrashKind::Kill);
     world.block_on(async {
         let store = open().await;
-        store.load_end_offsets(id(0)).await.expect("loads");
+        store.log(id(0)).load_local_offsets().await.expect("loads");
         assert_eq!(bases(&store), before);
     });
 }

@@ -74,7 +74,7 @@ fn list_of_earlier_replica() -> SegmentList {
 fn refused(world: &SimWorld, node: &SimNode, what: &str) -> String {
     let message = world.block_on(async {
         let store = open(node, &Fatals::default(), 2, 0).await;
-        let error = store.load_end_offsets(id(0)).await.expect_err(what);
+        let error = store.log(id(0)).load_local_offsets().await.expect_err(what);
         assert_eq!(error.code, ErrorCode::KafkaStorageError, "{what}");
         let append = store.append(id(0), batch_of(&[99], 10), LOCAL).await.expect_err(what);
         assert_eq!(append.code, ErrorCode::KafkaStorageError, "{what}");
@@ -89,7 +89,7 @@ fn refused(world: &SimWorld, node: &SimNode, what: &str) -> String {
 fn served(world: &SimWorld, node: &SimNode, from: i64, end: i64) {
     world.block_on(async {
         let store = open(node, &Fatals::default(), 2, 0).await;
-        let ends = store.load_end_offsets(id(0)).await.expect("loads");
+        let ends = store.log(id(0)).load_local_offsets().await.expect("loads");
         assert_eq!((ends.log_start, ends.log_end), (Offset(from), Offset(end)));
         assert_eq!(read_all(&store, id(0), from, 50_000).await.len() as i64, end - from);
     });
@@ -159,12 +159,12 @@ fn partitions_that_are_assigned_after_the_first_load_are_checked_too() {
         world.block_on(async {
             let store = LogStore::open(node.runtime(), dying_options(0, &Fatals::default())).await.expect("opens");
             store.assign(spec(1, 0, small_config()));
-            store.load_end_offsets(id(1)).await.expect("loads");
+            store.log(id(1)).load_local_offsets().await.expect("loads");
             store.assign(spec(0, 0, small_config()));
             store.assignments_complete();
             // The next start must find the list, too.
             store.lists.write().await;
-            store.load_end_offsets(id(0)).await.expect_err("a segment is lost");
+            store.log(id(0)).load_local_offsets().await.expect_err("a segment is lost");
         });
         restart(&node);
     }
@@ -195,7 +195,7 @@ fn a_lost_directory_ends_the_process_only_once() {
                 flush(&store, id(n)).await;
             }
             if moves_start {
-                store.delete_records(id(0), Offset(1)).await.expect("deleted");
+                store.log(id(0)).delete_local_records(Offset(1)).await.expect("deleted");
             }
         });
         restart(&node);
@@ -236,7 +236,7 @@ fn the_journal_goes_on_without_a_refused_partition() {
     node.remove_path(&path);
     world.block_on(async {
         let store = open(&node, &Fatals::default(), 2, 0).await;
-        store.load_end_offsets(id(0)).await.expect_err("a segment is lost");
+        store.log(id(0)).load_local_offsets().await.expect_err("a segment is lost");
         assert_eq!(wrap_journal(&world, &store, id(1)).await, WRAPS, "appends that are taken");
         store.shutdown().await.expect("closes");
     });
@@ -246,7 +246,7 @@ fn the_journal_goes_on_without_a_refused_partition() {
     // A clean shutdown brings these records into segments and removes the file that kept them.
     world.block_on(async {
         let store = open(&node, &Fatals::default(), 2, 0).await;
-        store.load_end_offsets(id(0)).await.expect("loads");
+        store.log(id(0)).load_local_offsets().await.expect("loads");
         store.shutdown().await.expect("closes");
     });
     restart(&node);
@@ -262,7 +262,7 @@ fn the_journal_goes_on_without_an_unreadable_partition() {
     node.disk_faults(|f| f.fail_every(DiskOp::Read, "topic0-0"));
     world.block_on(async {
         let store = open(&node, &Fatals::default(), 2, 0).await;
-        store.load_end_offsets(id(0)).await.expect_err("EIO");
+        store.log(id(0)).load_local_offsets().await.expect_err("EIO");
         assert_eq!(wrap_journal(&world, &store, id(1)).await, WRAPS, "appends that are taken");
     });
     node.disk_faults(|f| f.clear());
@@ -278,11 +278,14 @@ fn a_partition_is_served_again_after_read_errors_that_also_hit_its_part_of_the_j
         let store = open(&node, &Fatals::default(), 2, 0).await;
         node.disk_faults(|f| f.fail_every(DiskOp::Read, ""));
         for _ in 0..2 {
-            store.load_end_offsets(id(0)).await.expect_err("EIO");
+            store.log(id(0)).load_local_offsets().await.expect_err("EIO");
             node.runtime().sleep(Duration::from_secs(10)).await;
         }
         node.disk_faults(|f| f.clear());
-        assert_eq!(store.load_end_offsets(id(0)).await.map(|ends| ends.log_end), Ok(Offset(RECORDS as i64 + 3)));
+        assert_eq!(
+            store.log(id(0)).load_local_offsets().await.map(|ends| ends.log_end),
+            Ok(Offset(RECORDS as i64 + 3))
+        );
     });
 }
 
@@ -296,7 +299,7 @@ fn a_damaged_file_of_a_refused_partition_is_kept() {
         node.remove_path(&segment);
         world.block_on(async {
             let store = open(&node, &Fatals::default(), 2, 0).await;
-            store.load_end_offsets(id(0)).await.expect_err("a segment is lost");
+            store.log(id(0)).load_local_offsets().await.expect_err("a segment is lost");
             if is_wrapped {
                 assert_eq!(wrap_journal(&world, &store, id(1)).await, WRAPS);
             }
@@ -312,7 +315,7 @@ fn a_damaged_file_of_a_refused_partition_is_kept() {
         let load = || {
             let end = world.block_on(async {
                 let store = open(&node, &Fatals::default(), 2, 0).await;
-                store.load_end_offsets(id(0)).await.map(|ends| ends.log_end)
+                store.log(id(0)).load_local_offsets().await.map(|ends| ends.log_end)
             });
             restart(&node);
             end
@@ -340,7 +343,7 @@ fn without_a_list_a_partition_is_taken_as_it_is() {
     node.remove_path(&segments[0].0);
     world.block_on(async {
         let store = open(&node, &Fatals::default(), 2, 0).await;
-        assert_eq!(store.load_end_offsets(id(0)).await.expect("loads").log_end, Offset(RECORDS as i64));
+        assert_eq!(store.log(id(0)).load_local_offsets().await.expect("loads").log_end, Offset(RECORDS as i64));
         store.shutdown().await.expect("closes");
     });
 }
@@ -351,7 +354,7 @@ fn what_was_taken_away_on_purpose_is_not_missed() {
     let (world, node) = filled(63);
     world.block_on(async {
         let store = open(&node, &Fatals::default(), 2, 0).await;
-        store.delete_records(id(0), Offset(40)).await.expect("deleted");
+        store.log(id(0)).delete_local_records(Offset(40)).await.expect("deleted");
     });
     restart(&node);
     assert!(!files(&node, ".log").iter().any(|(path, _)| path.ends_with("00000000000000000000.log")));
@@ -360,7 +363,7 @@ fn what_was_taken_away_on_purpose_is_not_missed() {
     let (world, node) = filled(64);
     world.block_on(async {
         let store = open(&node, &Fatals::default(), 2, 0).await;
-        store.truncate(id(0), Offset(10)).await.expect("cut");
+        store.log(id(0)).truncate(Offset(10)).await.expect("cut");
     });
     restart(&node);
     served(&world, &node, 0, 10);
@@ -398,13 +401,13 @@ fn segments_that_a_compaction_joined_are_not_missed() {
     restart(&node);
     world.block_on(async {
         let store = open().await;
-        store.load_end_offsets(id(0)).await.expect("loads");
+        store.log(id(0)).load_local_offsets().await.expect("loads");
         store.shutdown().await.expect("closes");
     });
     restart(&node);
     // The first segment keeps its name through all compactions, so its loss is noticed.
     node.remove_path(&files(&node, ".log")[0].0);
-    world.block_on(async { open().await.load_end_offsets(id(0)).await.expect_err("a segment is lost") });
+    world.block_on(async { open().await.log(id(0)).load_local_offsets().await.expect_err("a segment is lost") });
 }
 
 /// A load after a crash uses the partition's state, and does not read that its segments were rewritten. To see it fail, let
@@ -414,7 +417,7 @@ fn the_list_of_a_log_that_was_cut_stays_complete() {
     let (world, node) = filled(79);
     world.block_on(async {
         let store = open(&node, &Fatals::default(), 2, 0).await;
-        store.truncate(id(0), Offset(50)).await.expect("cut");
+        store.log(id(0)).truncate(Offset(50)).await.expect("cut");
         store.lists.write().await;
         store.append(id(0), batch_of(&[50], 100), LOCAL).await.expect("acked");
         flush(&store, id(0)).await;
@@ -422,7 +425,7 @@ fn the_list_of_a_log_that_was_cut_stays_complete() {
     restart(&node);
     world.block_on(async {
         let store = open(&node, &Fatals::default(), 2, 0).await;
-        store.load_end_offsets(id(0)).await.expect("loads");
+        store.log(id(0)).load_local_offsets().await.expect("loads");
         assert!(
             store.partitions.get_active(id(0)).expect("assigned").has_checkpoint.get(),
             "its directory was not looked at"
@@ -458,18 +461,19 @@ fn a_partition_that_moved_takes_its_list_along() {
         to.shutdown().await.expect("closes");
     });
     restart(&node);
-    world.block_on(async { store(1, true).await.load_end_offsets(id(0)).await.expect("nothing is missing") });
+    world.block_on(async { store(1, true).await.log(id(0)).load_local_offsets().await.expect("nothing is missing") });
     restart(&node);
     let segments = files(&node, ".log");
     node.remove_path(&segments[1].0);
-    world.block_on(async { store(1, true).await.load_end_offsets(id(0)).await.expect_err("a segment is lost") });
+    world
+        .block_on(async { store(1, true).await.log(id(0)).load_local_offsets().await.expect_err("a segment is lost") });
     restart(&node);
     // Start with another number of cores.
     world.block_on(async {
         let names = |_| Some(spec(0, 0, small_config()));
         let options = dying_options(0, &Fatals::default());
         LogStore::drain_journals(&node.runtime(), &options, &names).await.expect("drained");
-        store(2, true).await.load_end_offsets(id(0)).await.expect_err("a segment is lost");
+        store(2, true).await.log(id(0)).load_local_offsets().await.expect_err("a segment is lost");
     });
 }
 
@@ -479,10 +483,10 @@ fn a_replica_that_came_back_does_not_miss_its_old_segments() {
     let (world, node) = filled(68);
     world.block_on(async {
         let store = open(&node, &Fatals::default(), 2, 0).await;
-        store.load_end_offsets(id(0)).await.expect("loads");
+        store.log(id(0)).load_local_offsets().await.expect("loads");
         store.delete(id(0)).await.expect("deleted");
         store.assign(PartitionSpec { role: Role::Follower, ..spec(0, 1, small_config()) });
-        assert_eq!(store.committed_end(id(0)).await, Ok((Offset(0), LeaderEpoch(-1))));
+        assert_eq!(store.log(id(0)).committed_end().await, Ok((Offset(0), LeaderEpoch(-1))));
         let mut records = batch_of(&[7], 100);
         batch::assign(&mut records, Offset(0), LeaderEpoch(1), None);
         store.append_fetched(id(0), LeaderEpoch(1), records.freeze()).await.expect("committed");
@@ -503,10 +507,10 @@ fn a_replica_that_came_back_takes_nothing_before_that_is_noted() {
             store.begins_anew(id(0)).await;
             store.assign(PartitionSpec { role: Role::Follower, ..spec(0, 1, small_config()) });
             node.disk_faults(|f| f.no_room(DiskOp::Write, file));
-            let refused = store.committed_end(id(0)).await.expect_err("there is no room to note it");
+            let refused = store.log(id(0)).committed_end().await.expect_err("there is no room to note it");
             assert_eq!(refused.code, ErrorCode::KafkaStorageError, "{file}: {refused}");
             node.disk_faults(|f| f.clear());
-            assert_eq!(store.committed_end(id(0)).await, Ok((Offset(0), LeaderEpoch(-1))), "{file}");
+            assert_eq!(store.log(id(0)).committed_end().await, Ok((Offset(0), LeaderEpoch(-1))), "{file}");
         });
     }
 }
@@ -536,7 +540,7 @@ fn a_replica_that_came_back_to_another_core_does_not_miss_its_old_segments() {
         let first = open(&node, &Fatals::default(), 2, 0).await;
         first.delete(id(0)).await.expect("deleted");
         let second = open_second(&node, 1, true).await;
-        assert_eq!(second.committed_end(id(0)).await, Ok((Offset(0), LeaderEpoch(-1))));
+        assert_eq!(second.log(id(0)).committed_end().await, Ok((Offset(0), LeaderEpoch(-1))));
         let mut records = batch_of(&[0], 100);
         batch::assign(&mut records, Offset(0), LeaderEpoch(1), None);
         second.append_fetched(id(0), LeaderEpoch(1), records.freeze()).await.expect("committed");
@@ -545,7 +549,7 @@ fn a_replica_that_came_back_to_another_core_does_not_miss_its_old_segments() {
     restart(&node);
     world.block_on(async {
         let second = open_second(&node, 2, false).await;
-        assert_eq!(second.load_end_offsets(id(0)).await.expect("loads").log_end, Offset(1));
+        assert_eq!(second.log(id(0)).load_local_offsets().await.expect("loads").log_end, Offset(1));
         for n in 1..RECORDS {
             second.append(id(0), batch_of(&[n], 4_000), LOCAL).await.expect("acked");
         }
@@ -563,7 +567,7 @@ fn a_replica_that_came_back_to_another_core_does_not_miss_its_old_segments() {
     assert!(node.remove_path(&files(&node, ".log")[1].0));
     world.block_on(async {
         let second = open_second(&node, 4, false).await;
-        second.load_end_offsets(id(0)).await.expect_err("a segment is lost");
+        second.log(id(0)).load_local_offsets().await.expect_err("a segment is lost");
     });
 }
 
@@ -575,7 +579,7 @@ fn a_third_core_does_not_miss_the_segments_of_an_earlier_replica() {
         let first = open(&node, &Fatals::default(), 2, 0).await;
         first.delete(id(0)).await.expect("deleted");
         let second = open_second(&node, 1, true).await;
-        assert_eq!(second.committed_end(id(0)).await, Ok((Offset(0), LeaderEpoch(-1))));
+        assert_eq!(second.log(id(0)).committed_end().await, Ok((Offset(0), LeaderEpoch(-1))));
         let mut records = batch_of(&[0], 100);
         batch::assign(&mut records, Offset(0), LeaderEpoch(1), None);
         second.append_fetched(id(0), LeaderEpoch(1), records.freeze()).await.expect("committed");
@@ -588,7 +592,7 @@ fn a_third_core_does_not_miss_the_segments_of_an_earlier_replica() {
             let third = LogStore::open(node.runtime(), dying_options(2, &Fatals::default())).await.expect("opens");
             third.assign(spec(0, epoch, small_config()));
             third.assignments_complete();
-            assert_eq!(third.load_end_offsets(id(0)).await.expect("loads").log_end, Offset(1));
+            assert_eq!(third.log(id(0)).load_local_offsets().await.expect("loads").log_end, Offset(1));
             third.shutdown().await.expect("closes");
         });
     }

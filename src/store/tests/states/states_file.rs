@@ -47,7 +47,7 @@ fn a_frame_that_is_damaged_in_the_middle_says_that_nothing_is_known() {
             // The first start must not use any state. Its flushes may write new ones, which the second start finds.
             assert!(!is_damaged || store.states.recovered_ends().is_empty());
             assert_eq!(numbers(&store, 0).await, [0, 1, 2]);
-            store.load_end_offsets(id(1)).await.expect("loads");
+            store.log(id(1)).load_local_offsets().await.expect("loads");
             assert_eq!(read_all(&store, id(1), 0, 10_000).await, [(0, 0)]);
         });
         die(&node, CrashKind::PowerLoss);

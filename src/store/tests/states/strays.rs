@@ -95,7 +95,7 @@ fn records_of_an_unknown_topic_are_kept_beside_its_segments() {
         let store = LogStore::open(node.runtime(), dying_options(0, &Fatals::default())).await.expect("opens");
         store.keep_unknown(|_| false);
         store.assignments_complete();
-        store.load_end_offsets(id(0)).await.expect("loads");
+        store.log(id(0)).load_local_offsets().await.expect("loads");
         // The topic may have kept its records for ever.
         node.set_clock_offset_ms(30 * 24 * 3_600_000);
         store.retention.retain_all().await;
@@ -122,7 +122,7 @@ fn a_partition_that_comes_back_has_its_segments() {
         let store = LogStore::open(node.runtime(), dying_options(0, &Fatals::default())).await.expect("opens");
         store.keep_unknown(|_| false);
         store.assignments_complete();
-        store.load_end_offsets(id(0)).await.expect("loads");
+        store.log(id(0)).load_local_offsets().await.expect("loads");
         // As for each new replica.
         store.delete(id(0)).await.expect("deleted");
         store.lists.write().await;
@@ -174,7 +174,7 @@ fn a_partition_that_comes_back_does_not_begin_with_its_last_records() {
     world.block_on(async {
         node.disk_faults(|f| f.fail_every(DiskOp::Read, "topic0-0"));
         let store = open(&node, &fatals, 1, 0).await;
-        store.load_end_offsets(id(0)).await.expect_err("its files cannot be read");
+        store.log(id(0)).load_local_offsets().await.expect_err("its files cannot be read");
         store.shutdown().await.expect("closes");
     });
     assert!(is_refused());
@@ -187,7 +187,7 @@ fn a_partition_that_comes_back_does_not_begin_with_its_last_records() {
         store.assignments_complete();
         store.begins_anew(id(0)).await;
         store.assign(replica(Role::Follower, 1, small_config()));
-        assert_eq!(store.committed_end(id(0)).await, Ok((Offset(0), LeaderEpoch(-1))));
+        assert_eq!(store.log(id(0)).committed_end().await, Ok((Offset(0), LeaderEpoch(-1))));
     });
     assert!(!is_refused());
 }
@@ -211,14 +211,14 @@ fn the_incomplete_files_of_an_earlier_replica_are_stray_and_not_corrupt() {
         let store = open(&node, &fatals, 0, 0).await;
         store.begins_anew(id(0)).await;
         store.assign(replica(Role::Follower, 3, small_config()));
-        store.committed_end(id(0)).await.expect_err("the files are no whole log");
-        store.give_up_damaged(id(0), true);
+        store.log(id(0)).committed_end().await.expect_err("the files are no whole log");
+        store.log(id(0)).give_up_damaged(true);
         node.set_disk_capacity(Some(0));
         let refused = store.set_damaged_aside(id(0), |_, _| false).await.expect_err("the disk is full");
         assert!(format!("{refused:?}").contains("not enough disk space"), "{refused:?}");
         node.set_disk_capacity(None);
         store.set_damaged_aside(id(0), |_, _| false).await.expect("set aside");
-        assert_eq!(store.committed_end(id(0)).await, Ok((Offset(0), LeaderEpoch(-1))));
+        assert_eq!(store.log(id(0)).committed_end().await, Ok((Offset(0), LeaderEpoch(-1))));
     });
     let has = |suffix: &str| paths(&node).iter().any(|path| path.contains(suffix));
     assert_eq!([has("-stray/"), has("-damaged/")], [true, false]);
@@ -232,7 +232,7 @@ fn the_next_checkpoint_is_without_a_deleted_partition() {
     world.block_on(async {
         let store = open_as(&node, &fatals, Role::Leader, 1).await;
         append(&store, 0..5).await;
-        store.set_high_watermark(id(0), LeaderEpoch(1), Offset(5));
+        store.log(id(0)).set_high_watermark(LeaderEpoch(1), Offset(5));
         let noted = async || {
             // Checkpoints are written some seconds after a change.
             node.runtime().sleep(Duration::from_secs(10)).await;
@@ -266,14 +266,14 @@ fn a_partition_that_comes_back_has_not_its_old_high_watermark() {
         second.assignments_complete();
         append(&first, 0..5).await;
         for confirmed in [4, 5] {
-            first.set_high_watermark(id(0), LeaderEpoch(1), Offset(confirmed));
+            first.log(id(0)).set_high_watermark(LeaderEpoch(1), Offset(confirmed));
             // Checkpoints are written some seconds after a change.
             node.runtime().sleep(Duration::from_secs(10)).await;
         }
         first.delete(id(0)).await.expect("deleted");
         second.begins_anew(id(0)).await;
         second.assign(replica(Role::Follower, 3, small_config()));
-        second.committed_end(id(0)).await.expect("loads");
+        second.log(id(0)).committed_end().await.expect("loads");
         second.append_fetched(id(0), LeaderEpoch(3), stored(0, &[7, 8, 9], 2).into()).await.expect("committed here");
     });
     restart(&node);
@@ -281,7 +281,7 @@ fn a_partition_that_comes_back_has_not_its_old_high_watermark() {
         let second = LogStore::open(node.runtime(), dying_options(1, &fatals)).await.expect("opens");
         second.assign(replica(Role::Leader, 4, small_config()));
         second.assignments_complete();
-        second.load_end_offsets(id(0)).await.expect("loads");
+        second.log(id(0)).load_local_offsets().await.expect("loads");
         assert_eq!(ends(&second), (0, 0, 3));
     });
     assert!(fatals.borrow().is_empty());
@@ -296,7 +296,7 @@ fn a_partition_that_was_lost_during_a_stop_has_not_its_old_high_watermark() {
     world.block_on(async {
         let store = open_as(&node, &fatals, Role::Leader, 1).await;
         append(&store, 0..5).await;
-        store.set_high_watermark(id(0), LeaderEpoch(1), Offset(5));
+        store.log(id(0)).set_high_watermark(LeaderEpoch(1), Offset(5));
         store.shutdown().await.expect("closes");
     });
     restart(&node);
@@ -305,13 +305,13 @@ fn a_partition_that_was_lost_during_a_stop_has_not_its_old_high_watermark() {
         let store = open(&node, &fatals, 0, 0).await;
         store.begins_anew(id(0)).await;
         store.assign(replica(Role::Follower, 3, small_config()));
-        assert_eq!(store.committed_end(id(0)).await, Ok((Offset(0), LeaderEpoch(-1))));
+        assert_eq!(store.log(id(0)).committed_end().await, Ok((Offset(0), LeaderEpoch(-1))));
         store.append_fetched(id(0), LeaderEpoch(3), stored(0, &[7, 8, 9], 2).into()).await.expect("committed here");
     });
     restart(&node);
     world.block_on(async {
         let store = open_as(&node, &fatals, Role::Leader, 4).await;
-        store.load_end_offsets(id(0)).await.expect("loads");
+        store.log(id(0)).load_local_offsets().await.expect("loads");
         assert_eq!(ends(&store), (0, 0, 3));
     });
     assert!(fatals.borrow().is_empty());
@@ -338,7 +338,7 @@ fn a_topic_with_the_longest_name_is_deleted_and_made_again() {
     world.block_on(async {
         let store = open(&node, &Fatals::default(), 0, 0).await;
         store.assign(named(4));
-        assert_eq!(store.load_end_offsets(id(4)).await.expect("loads").log_end, Offset(0));
+        assert_eq!(store.log(id(4)).load_local_offsets().await.expect("loads").log_end, Offset(0));
     });
     assert!(paths(&node).iter().any(|p| p.contains("-stray/")), "{:?}", paths(&node));
 }

@@ -1,18 +1,44 @@
 //! Ends the waits of a shard for a disk that has failed or hangs. Responses on a connection keep their order, so a request
 //! that waited for ever would also hold up those for partitions on other disks.
 
-use super::log_dir::Trouble;
+use crate::types::ReadError;
 use coreline_formats::error_code::ErrorCode;
 use coreline_io::sync::Notify;
-use coreline_store::ReadError;
 use std::cell::Cell;
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
 use std::task::Poll;
 
+/// What is wrong with a disk, from the most severe to the least.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Trouble {
+    /// It has failed, or is missing. It is not used again before a restart.
+    Offline,
+    /// A write has not finished for seconds.
+    Hung,
+    /// It refuses writes for lack of space.
+    Full,
+    /// Several writes were slow.
+    Slow,
+}
+
+impl Trouble {
+    /// Returns the state of a disk in a word, for metrics.
+    #[must_use]
+    pub const fn state(trouble: Option<Self>) -> &'static str {
+        match trouble {
+            None => "online",
+            Some(Self::Offline) => "offline",
+            Some(Self::Hung) => "hung",
+            Some(Self::Full) => "full",
+            Some(Self::Slow) => "slow",
+        }
+    }
+}
+
 /// For how long a call waits for its disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Patience {
+pub enum Patience {
     /// A client waits, and can retry.
     UntilHung,
     /// The caller must learn the outcome if the disk recovers.
@@ -21,23 +47,26 @@ pub(super) enum Patience {
 
 /// What one shard knows of the trouble of one disk.
 #[derive(Debug)]
-pub(super) struct Alarm {
+pub struct Alarm {
     name: String,
     trouble: Cell<Option<Trouble>>,
     changed: Notify,
 }
 
 impl Alarm {
-    pub(super) fn new(name: String) -> Self {
+    /// Creates the alarm of the log directory with this name.
+    #[must_use]
+    pub fn new(name: String) -> Self {
         Self { name, trouble: Cell::new(None), changed: Notify::default() }
     }
 
-    pub(super) fn trouble(&self) -> Option<Trouble> {
+    /// Returns what is wrong with the disk.
+    pub fn trouble(&self) -> Option<Trouble> {
         self.trouble.get()
     }
 
-    /// Returns true if the trouble is a new one.
-    pub(super) fn set(&self, trouble: Option<Trouble>) -> bool {
+    /// Sets the trouble. Returns true if it is a new one.
+    pub fn set(&self, trouble: Option<Trouble>) -> bool {
         let has_changed = self.trouble.replace(trouble) != trouble;
         if has_changed {
             self.changed.notify_all();
@@ -56,7 +85,10 @@ impl Alarm {
     }
 
     /// Waits for work, unless the caller gives up first. A disk that hangs still serves what is in memory.
-    pub(super) async fn watch<T>(
+    ///
+    /// # Errors
+    /// `KAFKA_STORAGE_ERROR` if the caller gives up.
+    pub async fn watch<T>(
         &self,
         patience: Patience,
         mut work: Pin<&mut (dyn Future<Output = T> + '_)>,
