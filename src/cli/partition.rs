@@ -2,7 +2,7 @@
 
 use super::CommonArgs;
 use crate::dry_run::DryRun;
-use coreline_client::in_words::{not_found, not_hosted};
+use coreline_client::in_words::not_hosted;
 use coreline_client::{call_coreline, error_reason};
 use coreline_connection::Client;
 use coreline_formats::error_code::ErrorCode;
@@ -81,7 +81,7 @@ pub fn run(args: &PartitionArgs) -> Result<String, String> {
     let mut verb = "is";
     if let Action::Move { to_core, dry_run: DryRun { is_on: true }, .. } = args.action {
         if i32::from(to_core) >= found.cores {
-            return Err(format!("{}: the broker has cores 0 to {}", not_found("core", to_core), found.cores - 1));
+            return Err(format!("core {to_core} does not exist: the broker has cores 0 to {}", found.cores - 1));
         }
         found.partitions.iter_mut().for_each(|placed| placed.core = to_core.into());
         verb = "would be";

@@ -115,9 +115,8 @@ pub(crate) fn run(args: &ReassignmentArgs) -> Result<String, String> {
             replicas_of(client, std::slice::from_ref(topic))?;
             going_on.retain(|(name, index), _| name == topic && (partitions.is_empty() || partitions.contains(index)));
             if going_on.is_empty() {
-                return Err(
-                    not_found("reassignment of", topic) + "; 'coreline reassignment list' shows those in progress"
-                );
+                return Err(not_found("a reassignment of topic", topic)
+                    + "; 'coreline reassignment list' shows those in progress");
             }
             dry_run.or_else(|| send(client, &going_on.keys().map(|at| (at.clone(), None)).collect()))?;
             Ok(listed(&going_on, dry_run.words("Cancelled:\n", "Would cancel:\n"), as_json))

@@ -208,7 +208,7 @@ pub fn run(args: &TransactionArgs) -> Result<String, String> {
         }
         Action::Producers { topic, partition } => {
             let found = cluster.producers(&(topic.clone(), *partition), None);
-            let found = found.map_err(|why| of_partition(&format!("{topic}-{partition}"), &why))?;
+            let found = found.map_err(|why| explained("partition", &format!("{topic}-{partition}"), &why))?;
             Ok(show(args.common.json, &PRODUCERS, &producer_rows(&found)))
         }
         Action::Abort { id: Some(id), dry_run, .. } => {
@@ -224,7 +224,9 @@ pub fn run(args: &TransactionArgs) -> Result<String, String> {
                 return Err("expected a transactional id, or --topic, --partition and --start-offset".to_owned());
             };
             let at = format!("{topic}-{partition}");
-            let open = cluster.open_at(&(topic.clone(), *partition), *offset).map_err(|why| of_partition(&at, &why))?;
+            let open = cluster
+                .open_at(&(topic.clone(), *partition), *offset)
+                .map_err(|why| explained("partition", &at, &why))?;
             let open = open.ok_or_else(|| format!("{at}: no open transaction starts at offset {offset}"))?;
             dry_run.or_else(|| cluster.abort(&open)).map_err(|e| format!("{at}: {e}"))?;
             let text = format!(
@@ -241,7 +243,11 @@ pub fn run(args: &TransactionArgs) -> Result<String, String> {
                 (Some(topic), Some(partition)) => vec![(topic.clone(), *partition)],
                 _ => {
                     // To ask for the others would end the search.
-                    let (partitions, others) = cluster.partitions_with_leader(topic.as_deref())?;
+                    let (partitions, others) =
+                        cluster.partitions_with_leader(topic.as_deref()).map_err(|why| match topic {
+                            Some(topic) => explained("topic", topic, &why),
+                            None => why,
+                        })?;
                     if others > 0 {
                         note(format_args!("partitions that were not searched, because they have no leader: {others}"));
                     }
@@ -255,13 +261,9 @@ pub fn run(args: &TransactionArgs) -> Result<String, String> {
     }
 }
 
-/// Explains why a request about a partition has failed.
-fn of_partition(partition: &str, why: &str) -> String {
-    if why == ErrorCode::UnknownTopicOrPartition.name() {
-        not_hosted("partition", partition)
-    } else {
-        format!("{partition}: {why}")
-    }
+/// Explains why a request about a topic or a partition has failed.
+fn explained(kind: &str, name: &str, why: &str) -> String {
+    if why == ErrorCode::UnknownTopicOrPartition.name() { not_hosted(kind, name) } else { format!("{name}: {why}") }
 }
 
 fn aborted(as_json: bool, row: &Value, text: &str) -> String {

@@ -5,7 +5,7 @@ use super::output::{Report, Status};
 use super::{TaskArgs, WINDOW, connect};
 use crate::CommonArgs;
 use coreline_client::balance::{Balancer, moves_in_words};
-use coreline_client::in_words::counted;
+use coreline_client::in_words::{counted, not_found};
 use coreline_formats::protocol::balance::{Action, BrokerRow, DescribeBalanceResponse, Scope};
 use std::time::Duration;
 
@@ -72,7 +72,7 @@ pub fn run(args: &BrokerArgs) -> Result<String, String> {
             state: balancer.describe(Scope::Current, -1, WINDOW)?,
         },
         Command::Decommission { node, cancel: true, task } if task.dry_run.is_on => {
-            balancer.alter(Action::CancelDecommission, *node, true)?;
+            alter(balancer, Action::CancelDecommission, *node, true)?;
             let state = current(balancer)?;
             let is_leaving =
                 find(&state, *node).is_some_and(|broker| broker.mode.as_deref() == Some("decommissioning"));
@@ -83,7 +83,7 @@ pub fn run(args: &BrokerArgs) -> Result<String, String> {
             Report { status: Status::DryRun, summary, state }
         }
         Command::Decommission { node, cancel: true, .. } => {
-            let has_changed = balancer.alter(Action::CancelDecommission, *node, false)?;
+            let has_changed = alter(balancer, Action::CancelDecommission, *node, false)?;
             let summary =
                 format!("broker {node} is {} being decommissioned", if has_changed { "no longer" } else { "not" });
             Report { status: Status::Cancelled, summary, state: current(balancer)? }
@@ -93,6 +93,17 @@ pub fn run(args: &BrokerArgs) -> Result<String, String> {
         Command::Maintenance { node, switch: Switch::Off, task } => end_maintenance(balancer, *node, task)?,
     };
     Ok(report.format(args.common.json))
+}
+
+/// Gives the balancer a task for a broker. Returns true if that has changed something.
+fn alter(balancer: &mut Balancer, action: Action, node: i32, validate_only: bool) -> Result<bool, String> {
+    balancer.alter(action, node, validate_only).map_err(|why| match current(balancer) {
+        Ok(state) if find(&state, node).is_none() => {
+            let known: Vec<String> = state.brokers.iter().map(|broker| broker.id.to_string()).collect();
+            format!("{}: the cluster has {}", not_found("broker", node), known.join(", "))
+        }
+        _ => why,
+    })
 }
 
 fn current(balancer: &mut Balancer) -> Result<DescribeBalanceResponse, String> {
@@ -108,7 +119,7 @@ fn leaders(state: &DescribeBalanceResponse, node: i32) -> i64 {
 }
 
 fn decommission(balancer: &mut Balancer, node: i32, task: &TaskArgs) -> Result<Report, String> {
-    balancer.alter(Action::Decommission, node, task.dry_run.is_on)?;
+    alter(balancer, Action::Decommission, node, task.dry_run.is_on)?;
     let before = balancer.describe(Scope::Decommission, node, Duration::ZERO)?;
     let plan = moves_in_words(&before.planned);
     let is_voter = find(&before, node).is_some_and(|broker| broker.is_voter);
@@ -140,7 +151,7 @@ fn decommission(balancer: &mut Balancer, node: i32, task: &TaskArgs) -> Result<R
 }
 
 fn begin_maintenance(balancer: &mut Balancer, node: i32, task: &TaskArgs) -> Result<Report, String> {
-    balancer.alter(Action::BeginMaintenance, node, task.dry_run.is_on)?;
+    alter(balancer, Action::BeginMaintenance, node, task.dry_run.is_on)?;
     if task.dry_run.is_on || task.no_wait {
         let state = current(balancer)?;
         let (status, verb) =
@@ -164,7 +175,7 @@ fn begin_maintenance(balancer: &mut Balancer, node: i32, task: &TaskArgs) -> Res
 }
 
 fn end_maintenance(balancer: &mut Balancer, node: i32, task: &TaskArgs) -> Result<Report, String> {
-    balancer.alter(Action::EndMaintenance, node, task.dry_run.is_on)?;
+    alter(balancer, Action::EndMaintenance, node, task.dry_run.is_on)?;
     let (status, verb, state) = match (task.dry_run.is_on, task.no_wait) {
         (true, _) => (Status::DryRun, "would leave", current(balancer)?),
         (_, true) => (Status::Started, "has left", current(balancer)?),

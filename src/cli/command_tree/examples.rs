@@ -51,7 +51,7 @@ pub(super) const EXAMPLES: &[&str] = &[
     "setting set log.retention.ms=3d",
     "setting reset log.retention.ms --broker 2",
     "feature list",
-    "feature upgrade --release-version 4.2 --dry-run",
+    "feature upgrade --release-version 4.4 --dry-run",
     "feature downgrade share.version=0",
     "reassignment list",
     "reassignment plan orders --brokers 1,2,3",

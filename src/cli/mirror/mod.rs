@@ -287,11 +287,9 @@ fn execute(MirrorArgs { command, common }: &MirrorArgs) -> Result<String, String
     if command.is_dry_run() {
         return Ok(output::messages(&preview::of(client, action, request)?, common.json));
     }
-    let is_missing = |client: &mut Client| {
-        !matches!(action, Action::Plan | Action::Create | Action::Reverse)
-            && describe(client, "").is_ok_and(|all| all.iter().all(|mirror| mirror.name != name))
-    };
-    let mut messages = alter(client, &request).map_err(|why| if is_missing(client) { missing(name) } else { why })?;
+    let is_new = matches!(action, Action::Plan | Action::Create | Action::Reverse);
+    let mut messages =
+        alter(client, &request).map_err(|why| if is_new { why } else { explained(client, name, why) })?;
     messages.extend(done.map(|done| format!("Mirror {name} {done}.")));
     Ok(output::messages(&messages, common.json))
 }
@@ -300,7 +298,13 @@ fn missing(name: &str) -> String {
     not_found("mirror", name) + "; 'coreline mirror list' shows all mirrors"
 }
 
+/// Explains why a request about a mirror has failed.
+fn explained(client: &mut Client, name: &str, why: String) -> String {
+    let is_missing = describe(client, "").is_ok_and(|all| all.iter().all(|mirror| mirror.name != name));
+    if is_missing { missing(name) } else { why }
+}
+
 fn describe_one(client: &mut Client, name: &str) -> Result<coreline_formats::protocol::mirror::MirrorRow, String> {
-    let found = describe(client, name)?.into_iter().find(|mirror| mirror.name == name);
-    found.ok_or_else(|| missing(name))
+    let found = describe(client, name).map_err(|why| explained(client, name, why))?;
+    found.into_iter().find(|mirror| mirror.name == name).ok_or_else(|| missing(name))
 }

@@ -8,7 +8,7 @@ use crate::dry_run::DryRun;
 use crate::units::duration;
 use coreline_client::each_node::{NodeClient, brokers, on_each};
 use coreline_client::error_reason;
-use coreline_client::in_words::bytes;
+use coreline_client::in_words::{bytes, counted};
 use coreline_client::traffic::{Order, Traffic, View};
 use coreline_formats::protocol::self_test::{GRACE_MS, Measurement, SelfTestRequest, SelfTestResponse, Step};
 use report::{Report, Subject, Tested};
@@ -99,7 +99,11 @@ fn test(args: &SelfTestArgs) -> Result<(String, bool), String> {
     if args.dry_run.is_on {
         let (count, ms) =
             (rounds.iter().map(Round::len).sum::<usize>(), report.measurement_ms * 2 * rounds.len() as u64);
-        let text = format!("would saturate {count} disks and links for {ms} ms in all\n{}", report.untested_in_words());
+        let text = format!(
+            "would make {} of disks and links, in {ms} ms\n{}",
+            counted(count, "test"),
+            report.untested_in_words()
+        );
         return Ok((if args.common.json { format!("{}\n", report.to_json()) } else { text }, report.has_passed()));
     }
     report.tested = measure(&mut nodes, rounds, report.measurement_ms);

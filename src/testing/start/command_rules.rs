@@ -192,7 +192,10 @@ fn what_does_not_exist_has_one_wording() {
     let node = Node::start(dir.path(), &SETTINGS);
     for (kind, commands) in [
         ("topic", "topic describe 7, topic delete 7, topic delete 7 --dry-run, topic alter 7 --partitions 2"),
-        ("topic", "topic alter 7 --config retention.ms=1, topic delete-records 7 --before 1, consume 7 --exit"),
+        (
+            "topic",
+            "topic alter 7 --config retention.ms=1, topic delete-records 7 --before 1, transaction find-hanging --topic 7",
+        ),
         ("topic", "log compact 7, partition describe --topic 7, reassignment plan 7, group delete-offsets g --topic 7"),
         ("group", "group describe 7, group members 7, group delete 7, group delete 7 --dry-run"),
         ("transactional id", "transaction describe 7, transaction abort 7"),

@@ -95,7 +95,7 @@ fn quotas_are_those_of_kafka_configs() {
     for (wrong, expected) in [
         ("quota set producer_byte_rate=1", "name the entity"),
         ("quota set --ip 10.0.0.1 producer_byte_rate=1", "producer_byte_rate"),
-        ("quota delete --user alice producer_byte_rate", "no producer_byte_rate quota"),
+        ("quota delete --user alice producer_byte_rate", "quota \"producer_byte_rate\" does not exist"),
         ("quota delete --default-user", "no quotas"),
     ] {
         assert!(node.fails(&words(wrong), "").contains(expected), "{wrong}");
