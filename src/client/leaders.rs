@@ -114,6 +114,9 @@ impl Leaders {
         for (name, topic) in &cluster.topics {
             match topics {
                 Topics::Matching(regex) if topic.internal || !regex.is_match(name) => continue,
+                Topics::Named(_) if topic.error_code == ErrorCode::UnknownTopicOrPartition.code() => {
+                    return Err(Trouble::Passing(not_hosted("topic", name)));
+                }
                 Topics::Named(_) if topic.error_code != 0 => return Err(trouble(name, topic.error_code)),
                 _ => {}
             }

@@ -197,6 +197,7 @@ fn what_does_not_exist_has_one_wording() {
             "topic alter 7 --config retention.ms=1, topic delete-records 7 --before 1, transaction find-hanging --topic 7",
         ),
         ("topic", "log compact 7, partition describe --topic 7, reassignment plan 7, group delete-offsets g --topic 7"),
+        ("topic", "consume 7 --exit"),
         ("group", "group describe 7, group members 7, group delete 7, group delete 7 --dry-run"),
         ("transactional id", "transaction describe 7, transaction abort 7"),
         ("user", "user delete 7, user set-password 7"),
