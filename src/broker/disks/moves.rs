@@ -24,7 +24,6 @@ use coreline_store::{Departed, LogStore, PartitionSpec, Patience, ReadError, Sto
 use std::cell::Cell;
 use std::pin::pin;
 use std::rc::Rc;
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 /// The switch begins when no more flushed bytes than this are missing. Clients wait while they are copied.
@@ -135,19 +134,19 @@ impl<R: Runtime> ShardDisks<R> {
 
 impl<R: Runtime> Pace for Attempt<'_, R> {
     fn chunk_bytes(&self) -> u64 {
-        self.shard.disks.move_rate.load(Relaxed) / 10
+        self.shard.disks.move_rate.rate() / 10
     }
 
     async fn before(&self, bytes: u64) -> IoResult<()> {
         let (rt, disks) = (&self.shard.rt, &self.shard.disks);
         while self.is_wanted() {
-            if disks.may_copy(bytes, rt.now()) {
+            if disks.move_rate.try_book(rt.now().since_start(), bytes) {
                 self.copied.set(self.copied.get() + bytes);
                 self.note_progress();
                 self.shard.progress().copies();
                 return Ok(());
             }
-            let pause = disks.until_next_copy(rt.now());
+            let pause = disks.move_rate.wait(rt.now().since_start());
             rt.sleep(if pause.is_zero() { PAUSE } else { pause.min(PAUSE) }).await;
         }
         Err(IoError::new("copy", std::io::Error::other("the move is cancelled")))

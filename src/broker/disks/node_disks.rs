@@ -7,13 +7,13 @@ use coreline_cluster::disks::choice::{Candidate, choose};
 use coreline_cluster::disks::placement_file::Placement;
 use coreline_formats::ids::PartitionId;
 use coreline_io::{IoErrorKind, Monotonic, Runtime, TaskGroup};
+use coreline_pacing::rate_limiter::RateLimiter;
 use coreline_store::{FatalReason, StoreOptions};
 use futures_util::future::{Either, select};
 use std::any::Any;
 use std::collections::BTreeMap;
 use std::pin::pin;
 use std::rc::Rc;
-use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -43,9 +43,8 @@ pub struct Disks {
     moves: Mutex<BTreeMap<PartitionId, Move>>,
     /// Directories that are being removed or renamed, with their disks. No replica may get such a name meanwhile.
     busy: Mutex<BTreeMap<(Name, u16), usize>>,
-    /// When the next bytes may be copied between disks, in nanoseconds.
-    next_copy: AtomicU64,
-    pub(super) move_rate: AtomicU64,
+    /// Limits the copies between disks.
+    pub(super) move_rate: RateLimiter,
     /// Whether startup has found a record of placements, and whether that lists the disks as they are.
     pub(super) record_at_startup: (bool, bool),
     fatal: FatalHandler,
@@ -83,9 +82,8 @@ impl Disks {
         record_at_startup: (bool, bool),
         fatal: FatalHandler,
     ) -> Arc<Self> {
-        let (moves, busy, next_copy) = (Mutex::default(), Mutex::default(), AtomicU64::new(0));
-        let move_rate = AtomicU64::new(u64::MAX);
-        Arc::new(Self { dirs, placements, moves, busy, next_copy, move_rate, record_at_startup, fatal, _locks: locks })
+        let (moves, busy, move_rate) = Default::default();
+        Arc::new(Self { dirs, placements, moves, busy, move_rate, record_at_startup, fatal, _locks: locks })
     }
 
     /// Returns the disk with this index.
@@ -280,25 +278,5 @@ impl Disks {
     /// Drops the requests for partitions that do not `exist`.
     pub(super) fn keep_moves(&self, exist: impl Fn(PartitionId) -> bool) {
         locked(&self.moves).retain(|id, _| exist(*id));
-    }
-
-    /// Takes the turn to copy bytes between disks. Returns false if the throttle does not allow it yet.
-    pub(super) fn may_copy(&self, bytes: u64, now: Monotonic) -> bool {
-        let Some(nanos) = bytes.saturating_mul(1_000_000_000).checked_div(self.move_rate.load(Relaxed)) else {
-            return false;
-        };
-        self.next_copy.fetch_update(Relaxed, Relaxed, |next| (next <= now.nanos).then_some(now.nanos + nanos)).is_ok()
-    }
-
-    /// Returns how long the throttle still holds back the next copy.
-    pub(super) fn until_next_copy(&self, now: Monotonic) -> Duration {
-        Monotonic { nanos: self.next_copy.load(Relaxed) }.since(now)
-    }
-
-    /// Sets the throttle. A pause that the old rate has imposed ends.
-    pub(super) fn set_move_rate(&self, bytes_per_second: u64) {
-        if self.move_rate.swap(bytes_per_second, Relaxed) != bytes_per_second {
-            self.next_copy.store(0, Relaxed);
-        }
     }
 }

@@ -230,7 +230,7 @@ impl<R: Runtime> Replication<R> {
         if image.features.level(REPLICATION_VERSION) >= 1 && self.follower.overlap_fsyncs() {
             self.offer_uncommitted();
         }
-        self.throttles.borrow_mut().update(&seen, &image, self.shard.node_id());
+        self.throttles.borrow_mut().update(&seen, &image, self.shard.node_id(), self.shard.runtime.now().since_start());
         // The address of a leader or `min.insync.replicas` may have changed.
         let is_same = has_same_settings
             && image.brokers == seen.brokers

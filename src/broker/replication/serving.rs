@@ -4,7 +4,7 @@ use super::common::{is_in_sync, setting};
 use super::leading::Leader;
 use super::removed_tombstones::tell_removed_end;
 use super::sessions::{Serving, Sessions};
-use super::throttles::Throttles;
+use super::throttles::{ASKED_EVERY, Throttles};
 use crate::Shard;
 use crate::controller::settings::dynamic_values;
 use bytes::Bytes;
@@ -145,7 +145,11 @@ impl<R: Runtime> Server<R> {
                 break;
             }
             let is_throttled = !serving.throttled.borrow().is_empty();
-            let wait = if is_throttled { self.throttles.borrow_mut().sent.wait(self.now()).min(left) } else { left };
+            let wait = if is_throttled {
+                self.throttles.borrow().sent.wait(self.now()).min(ASKED_EVERY).min(left)
+            } else {
+                left
+            };
             if let Either::Left(_) = select(pin!(woken), pin!(runtime.sleep(wait))).await {
                 // Other partitions of the same group commit may follow.
                 runtime.yield_now().await;
@@ -312,7 +316,7 @@ impl<R: Runtime> Server<R> {
             }
             // Followers fetch throttled partitions only where they are far behind.
             let is_throttled = lag_bytes_max.is_none() && self.is_throttled(id, serving.follower.0);
-            if is_throttled && !self.throttles.borrow_mut().sent.wait(self.now()).is_zero() {
+            if is_throttled && !self.throttles.borrow().sent.wait(self.now()).is_zero() {
                 serving.throttled.borrow_mut().push(id);
                 continue;
             }
@@ -354,7 +358,7 @@ impl<R: Runtime> Server<R> {
             left = left.saturating_sub(sent);
             is_first &= sent == 0;
             if is_throttled {
-                self.throttles.borrow_mut().sent.passed(self.now(), sent as u64);
+                self.throttles.borrow().sent.book(self.now(), sent as u64);
             }
             let offsets = SentOffsets { high_watermark: found.high_watermark, log_start: found.log_start };
             match sent {

@@ -6,10 +6,14 @@
 
 use crate::controller::settings::dynamic_values;
 use coreline_cluster::controller::ClusterImage;
-use coreline_cluster::replication::throttle::Throttle;
 use coreline_config::{ReplicationRates, ThrottledReplicas, resolve_replication_rates};
 use coreline_formats::ids::{BrokerId, PartitionId, TopicId};
+use coreline_pacing::rate_limiter::RateLimiter;
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// The longest time to wait before a throttle is asked again: its rate may have changed.
+pub(super) const ASKED_EVERY: Duration = Duration::from_secs(1);
 
 /// The throttles of one core.
 #[derive(Debug, Default)]
@@ -17,14 +21,14 @@ pub(super) struct Throttles {
     /// Topics with throttled replicas.
     topics: BTreeMap<TopicId, ThrottledReplicas>,
     /// What this core sends as a leader.
-    pub(super) sent: Throttle,
+    pub(super) sent: RateLimiter,
     /// What it takes in as a follower.
-    pub(super) fetched: Throttle,
+    pub(super) fetched: RateLimiter,
 }
 
 impl Throttles {
     /// Takes over newer metadata.
-    pub(super) fn update(&mut self, before: &ClusterImage, after: &ClusterImage, me: BrokerId) {
+    pub(super) fn update(&mut self, before: &ClusterImage, after: &ClusterImage, me: BrokerId, now: Duration) {
         for (old, new) in after.changed_topics(before) {
             if old.zip(new).is_some_and(|(old, new)| old.id == new.id && old.configs == new.configs) {
                 continue;
@@ -40,8 +44,8 @@ impl Throttles {
         }
         let ReplicationRates { leader, follower } = resolve_replication_rates(dynamic_values(after, me));
         let (sending, fetching) = self.cores(after, me);
-        self.sent.set_rate(leader / sending);
-        self.fetched.set_rate(follower / fetching);
+        self.sent.set_rate(now, leader / sending);
+        self.fetched.set_rate(now, follower / fetching);
     }
 
     /// Returns true if a leader must limit what it sends for a partition.
@@ -81,7 +85,6 @@ mod tests {
     use super::*;
     use coreline_cluster::controller::{ConfigResource, MetadataRecord, PartitionImage};
     use coreline_formats::ids::PartitionIndex;
-    use std::time::Duration;
     use uuid::Uuid;
 
     const TOPIC: TopicId = TopicId(Uuid::from_u128(1));
@@ -102,11 +105,9 @@ mod tests {
 
     /// Returns how long the throttles hold after 1000 bytes each way, in milliseconds.
     fn held_ms(throttles: &Throttles) -> (u128, u128) {
-        let held = |mut throttle: Throttle| {
-            throttle.passed(Duration::ZERO, 1000);
-            throttle.wait(Duration::ZERO).as_millis()
-        };
-        (held(throttles.sent), held(throttles.fetched))
+        let held =
+            |throttle: &RateLimiter| RateLimiter::new(throttle.rate()).book(Duration::ZERO, 1000).ends_in.as_millis();
+        (held(&throttles.sent), held(&throttles.fetched))
     }
 
     /// Broker 1 leads partitions on four cores. Broker 3 has all of them, and is in sync in the first one.
@@ -131,13 +132,15 @@ mod tests {
         let brokers = [1, 2, 3].map(BrokerId);
         let mut all = [(); 3].map(|()| Throttles::default());
         for (throttles, me) in all.iter_mut().zip(brokers) {
-            throttles.update(&ClusterImage::default(), &image, me);
+            throttles.update(&ClusterImage::default(), &image, me, Duration::ZERO);
             assert!(!throttles.hold_for_leader(partition(1), me) && !throttles.hold_for_follower(partition(1), me));
             assert_eq!(held_ms(throttles), (83, 83), "nothing is shared");
         }
         let mut next = |name: &str, value: Option<&str>| {
             let after = changed(&image, &set(ConfigResource::Topic(TOPIC), name, value));
-            all.iter_mut().zip(brokers).for_each(|(throttles, me)| throttles.update(&image, &after, me));
+            all.iter_mut()
+                .zip(brokers)
+                .for_each(|(throttles, me)| throttles.update(&image, &after, me, Duration::ZERO));
             image = after;
             let holds = all[0].hold_for_leader(partition(1), BrokerId(1));
             let holds_fetched = all[2].hold_for_follower(partition(1), BrokerId(3));

@@ -12,7 +12,7 @@ use std::time::Duration;
 /// How often a waiting cleaner checks whether it may go on, or must give up.
 const CHECKED_EVERY: Duration = Duration::from_millis(20);
 /// The longest time for which one read or write uses the rate, however low that is.
-const COST_SECONDS_MAX: f64 = 60.0;
+const COST_SECONDS_MAX: u64 = 60;
 
 impl<R: Runtime> Compactor<R> {
     /// Waits for the memory of a map for `records` records. The loan must outlive the map.
@@ -32,12 +32,11 @@ impl<R: Runtime> Compactor<R> {
     /// Counts `bytes` that were read or written, and waits until the rate allows more
     /// (`log.cleaner.io.max.bytes.per.second`).
     pub(super) async fn throttle(&self, job: &Job, bytes: usize) -> Result<(), CleanError> {
-        let rate = self.settings.borrow().bytes_per_second;
-        let cost = Duration::from_secs_f64((bytes as f64 / rate).clamp(0.0, COST_SECONDS_MAX));
-        if cost.is_zero() {
-            return Ok(());
-        }
-        let until = self.shared.book(self.rt.now(), cost);
+        // The default, the largest floating-point number, becomes the rate without a limit.
+        let (rate, now) = ((self.settings.borrow().bytes_per_second as u64).max(1), self.rt.now());
+        self.shared.rate().set_rate(now.since_start(), rate);
+        let bytes = (bytes as u64).min(rate.saturating_mul(COST_SECONDS_MAX));
+        let until = now.plus(self.shared.rate().book(now.since_start(), bytes).begins_in);
         while self.rt.now() < until {
             self.rt.sleep(until.since(self.rt.now()).min(CHECKED_EVERY)).await;
             self.check_still_valid(job)?;

@@ -3,25 +3,22 @@
 //! Equal parts would shrink with the number of cores, although few cleaners run at a time. Instead, each cleaning borrows
 //! the memory that it needs, up to a whole buffer, and the cleanings that run share the whole rate.
 
-use coreline_io::Monotonic;
+use coreline_pacing::rate_limiter::RateLimiter;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
 
 /// The most cleanings of a node at a time, however small their maps. This limits their I/O buffers.
 const CLEANINGS_MAX: usize = 16;
 
 /// A handle to the memory and the rate for compaction. All stores of a node have the same.
 #[derive(Clone, Debug, Default)]
-pub struct SharedCleaner(Arc<Mutex<State>>);
+pub struct SharedCleaner(Arc<(Mutex<State>, RateLimiter)>);
 
 #[derive(Debug, Default)]
 struct State {
     /// The bytes of each loan, granted or not, in the order of the requests.
     loans: BTreeMap<u64, usize>,
     requests: u64,
-    /// When the rate allows the next read or write.
-    free_at: Monotonic,
 }
 
 /// Memory for a key map, or a place in the queue for it. Dropping it gives either back.
@@ -34,7 +31,7 @@ pub(crate) struct Loan {
 
 impl SharedCleaner {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Requests `bytes` out of the node's `capacity`.
@@ -47,12 +44,9 @@ impl SharedCleaner {
         Loan { lender: self.clone(), number, capacity }
     }
 
-    /// Books a read or write that uses the rate for the time `cost`. Returns when those booked before it are paid for.
-    pub(crate) fn book(&self, now: Monotonic, cost: Duration) -> Monotonic {
-        let mut state = self.state();
-        let from = state.free_at.max(now);
-        state.free_at = from.plus(cost);
-        from
+    /// Returns the limit on the reads and writes of all cleanings.
+    pub(crate) fn rate(&self) -> &RateLimiter {
+        &self.0.1
     }
 }
 

@@ -154,7 +154,7 @@ impl<R: Runtime> Stores<R> {
     /// Takes over the settings about log directories.
     pub fn configure_disks(&self, config: &BrokerConfig, dynamic: DynamicValues<'_>) {
         let Some(shard) = self.several() else { return };
-        shard.disks.set_move_rate(config.move_rate(dynamic));
+        shard.disks.move_rate.set_rate(shard.rt.now().since_start(), config.move_rate(dynamic));
         for (_, dir) in shard.disks.configured() {
             dir.is_cordoned.store(config.is_cordoned(dynamic, &dir.path), Relaxed);
         }

@@ -4,6 +4,7 @@
 use super::{End, Fetcher, Follower, Purpose, Terms};
 use crate::peers::Connection;
 use crate::replication::common::{LeaderCore, is_in_sync, setting};
+use crate::replication::throttles::ASKED_EVERY;
 use coreline_balancer::pace;
 use coreline_cluster::controller::PartitionImage;
 use coreline_cluster::replication::catching_up::{Behind, Urgency, is_behind};
@@ -84,7 +85,7 @@ impl<R: Runtime> Follower<R> {
 
     /// Asks the leader for the partitions whose turn it is. Returns how long the throttle holds back others.
     fn take_turns(&self, fetcher: &Fetcher) -> Duration {
-        let throttled_for = self.throttles.borrow_mut().fetched.wait(self.now());
+        let throttled_for = self.throttles.borrow().fetched.wait(self.now()).min(ASKED_EVERY);
         let (mut behind, mut following) = (fetcher.behind.borrow_mut(), fetcher.following.borrow_mut());
         if !throttled_for.is_zero() {
             for id in behind.hold_back() {
@@ -139,7 +140,7 @@ impl<R: Runtime> Follower<R> {
     ) {
         let throttled = self.throttled(id, fetcher.leader);
         if throttled.by_follower {
-            self.throttles.borrow_mut().fetched.passed(self.now(), taken);
+            self.throttles.borrow().fetched.book(self.now(), taken);
         }
         // The next position may be told on the other connection.
         fetcher.following.borrow_mut().remove(id);
