@@ -162,7 +162,7 @@ impl<H: MirrorHost> Mirrors<H> {
         submit(&*self.host, name, MirrorCommand::Create(Box::new(link.clone()))).await?;
         // The link exists now, and tries again by itself.
         Ok(match self.follow((name, &link), (&source, &cluster), &mut Surveyor::default(), true).await {
-            Ok(left) => [warnings, left.notes, left.failures].concat(),
+            Ok(left) => warnings.into_iter().chain(left.into_messages()).collect(),
             Err(why) => [warnings, vec![why]].concat(),
         })
     }

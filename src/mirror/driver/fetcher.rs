@@ -4,7 +4,8 @@
 use super::fetch_memory::Share;
 use super::partition::{Partition, SourceOffsets, Step};
 use super::running::Running;
-use super::source::{EARLIEST, LATEST, check, version};
+use super::source::{EARLIEST, LATEST, version};
+use super::source_error::{SourceError, check};
 use crate::cursor::{Cursor, Fault, LocalEnd};
 use crate::fetch_session::{FetchSession, Key, Position};
 use crate::host::MirrorHost;
@@ -257,7 +258,7 @@ impl<H: MirrorHost> Fetcher<H> {
 
     /// Handles one partition of a response.
     fn receive(&self, partition: &Rc<Partition>, data: &PartitionData) -> Option<Append> {
-        if let Err(why) = check(&format!("a fetch of topic {}", partition.key.0), data.error_code) {
+        if let Err(SourceError { why, .. }) = check(&format!("a fetch of topic {}", partition.key.0), data.error_code) {
             if !is_routine(ErrorCode::from(data.error_code)) {
                 self.mirror.note_problem(why.clone());
             }

@@ -6,6 +6,7 @@ use super::commands::submit;
 use super::health::see_describe;
 use super::running::Running;
 use super::source::{Listing, Source};
+use super::source_error::SourceError;
 use crate::first_few;
 use crate::host::MirrorHost;
 use crate::reversal::reversed_at_source;
@@ -34,7 +35,14 @@ pub(super) struct Leftovers {
     /// What a mirror does not copy.
     pub(super) notes: Vec<String>,
     /// What has failed, and is tried again.
-    pub(super) failures: Vec<String>,
+    pub(super) failures: Vec<SourceError>,
+}
+
+impl Leftovers {
+    /// Returns the notes and the failures, for the operator.
+    pub(super) fn into_messages(self) -> impl Iterator<Item = String> {
+        self.notes.into_iter().chain(self.failures.into_iter().map(String::from))
+    }
 }
 
 /// Describes the names that are in use here, and the settings that are not supported, each with its topics.
@@ -98,13 +106,13 @@ impl<H: MirrorHost> Mirrors<H> {
         let cluster = running.source.metadata(Listing::All).await?;
         if link.state == LinkState::Active {
             let left = self.follow((&running.name, link), (&running.source, &cluster), surveyor, is_full).await?;
-            match left.failures.first() {
-                Some(why) => job.waits_for(why, see_describe(&running.name)),
+            match left.failures.iter().find(|failure| failure.is_forbidden).or(left.failures.first()) {
+                Some(failure) => failure.report(job, &running.name),
                 // Other rounds leave out what may have failed.
                 None if is_full => job.idle(),
                 None => {}
             }
-            left.failures.into_iter().for_each(|why| running.note_problem(why));
+            left.failures.into_iter().for_each(|failure| running.note_problem(failure.why));
             if is_full {
                 running.notes.replace(left.notes);
             }
@@ -151,10 +159,10 @@ impl<H: MirrorHost> Mirrors<H> {
                         }
                     }
                     Some(Err(why)) => left.failures.push(why),
-                    None => left.failures.push(format!("the source did not describe topic {}", topic.name)),
+                    None => left.failures.push(format!("the source did not describe topic {}", topic.name).into()),
                 }
             }
-            left.failures.extend(self.create_or_update(name, due).await.err());
+            left.failures.extend(self.create_or_update(name, due).await.err().map(SourceError::from));
         }
         left.notes.extend(notes(&survey.conflicts, &unsupported));
         Ok(left)

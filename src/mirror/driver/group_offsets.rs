@@ -3,12 +3,11 @@
 
 use super::Mirrors;
 use super::following::INTERVAL;
-use super::health::see_describe;
 use super::local_groups::Local;
 use super::messages::{MirrorCall, MirrorReply};
 use super::offsets_state::{Group, Offsets};
 use super::running::Running;
-use super::source::check;
+use super::source_error::{SourceError, check};
 use super::source_groups::SourceGroups;
 use crate::first_few;
 use crate::group_offsets::{self as rules, Owner, Step};
@@ -178,7 +177,7 @@ impl<H: MirrorHost> Mirrors<H> {
             match self.copy_offsets(&running, false).await {
                 Ok(_) => job.idle(),
                 Err(why) => {
-                    job.waits_for(&why, see_describe(&running.name));
+                    why.report(&job, &running.name);
                     running.note_problem(format!("group offsets: {why}"));
                 }
             }
@@ -190,7 +189,7 @@ impl<H: MirrorHost> Mirrors<H> {
         self: &Rc<Self>,
         running: &Running<H>,
         is_final: bool,
-    ) -> Result<Vec<String>, String> {
+    ) -> Result<Vec<String>, SourceError> {
         let _turn = running.offsets.turn.acquire(1).await;
         let link = self.host.image().mirrors.links.get(&running.name).cloned();
         if !link.is_some_and(|link| link.extras.groups && link.state == LinkState::Active) {
@@ -215,7 +214,7 @@ impl<H: MirrorHost> Mirrors<H> {
                     groups.extend(local);
                     running.offsets.seen.borrow_mut().retain(|group, _| groups.contains(group));
                 }
-                Err(why) => failure = Some(why),
+                Err(why) => failure = Some(why.into()),
             }
         }
         let mut pass = Pass { running, source, ends: Offsets::new(), is_final };
@@ -230,7 +229,7 @@ impl<H: MirrorHost> Mirrors<H> {
         let mut remarks: BTreeMap<Remark, Vec<String>> = BTreeMap::new();
         for (group, result) in groups.iter().zip(results) {
             match result {
-                Err(why) => failure = Some(format!("group {}: {why}", group.id)),
+                Err(error) => failure = Some(SourceError { why: format!("group {}: {error}", group.id), ..error }),
                 Ok(Some(remark)) => remarks.entry(remark).or_default().push(group.id.to_string()),
                 Ok(None) => {}
             }
@@ -239,7 +238,7 @@ impl<H: MirrorHost> Mirrors<H> {
         failure.map_or_else(|| Ok(remarks.iter().map(|(remark, groups)| remark.about(groups)).collect()), Err)
     }
 
-    async fn copy_group(&self, pass: &Pass<'_, H>, group: &Group) -> Result<Option<Remark>, String> {
+    async fn copy_group(&self, pass: &Pass<'_, H>, group: &Group) -> Result<Option<Remark>, SourceError> {
         let (Pass { running, ends, .. }, listed) = (pass, pass.source.listed.get(group));
         let before = running.offsets.seen.borrow().get(group).cloned().unwrap_or_default();
         let local = self.read_local(group).await?;
@@ -282,7 +281,7 @@ impl<H: MirrorHost> Mirrors<H> {
             let (source, before) = (there.get(&id).map(|(offset, _)| *offset), before.get(&id).copied());
             let Some(end) = ends.get(&id).copied() else {
                 seen.extend(before.map(|before| (id, before)));
-                failure = pass.is_final.then(|| format!("{} has no leader", image.partition_name(id)));
+                failure = pass.is_final.then(|| format!("{} has no leader", image.partition_name(id)).into());
                 continue;
             };
             seen.extend(source.map(|source| (id, source)));

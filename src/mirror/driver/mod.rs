@@ -46,6 +46,7 @@ mod running;
 mod sealing;
 mod sharing;
 mod source;
+mod source_error;
 mod source_groups;
 mod throttle;
 
@@ -167,7 +168,7 @@ impl<H: MirrorHost> Mirrors<H> {
             }
             MirrorCall::RewindOffsets(topics) => MirrorReply::Copied(Box::pin(self.rewind_offsets(&topics)).await),
             MirrorCall::CopyOffsets(name) => MirrorReply::Copied(match self.find(&name) {
-                Some(running) => Box::pin(self.copy_offsets(&running, true)).await,
+                Some(running) => Box::pin(self.copy_offsets(&running, true)).await.map_err(String::from),
                 None => Err(format!("broker {} does not run the mirror yet", self.host.node_id())),
             }),
         }

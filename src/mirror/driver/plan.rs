@@ -2,7 +2,8 @@
 
 use super::Mirrors;
 use super::following::{TOPICS_AT_ONCE, notes};
-use super::source::{EARLIEST, Source, check};
+use super::source::{EARLIEST, Source};
+use super::source_error::{SourceError, check};
 use crate::fetch_session::Key;
 use crate::first_few;
 use crate::host::MirrorHost;
@@ -151,8 +152,9 @@ impl<H: MirrorHost> Mirrors<H> {
 /// Names the users whose passwords must be set here.
 async fn scram_users<H: MirrorHost>(source: &Source<H>) -> Option<String> {
     let listed = source.call_any(&DescribeUserScramCredentialsRequest::default().with_users(None)).await;
-    let listed =
-        listed.and_then(|found| check("DescribeUserScramCredentials", found.error_code).map(|()| found.results));
+    let listed = listed
+        .map_err(SourceError::from)
+        .and_then(|found| check("DescribeUserScramCredentials", found.error_code).map(|()| found.results));
     let users: Vec<String> = match listed {
         Ok(users) => users.iter().map(|user| user.user.to_string()).collect(),
         Err(why) => return Some(format!("Not checked: SCRAM users; {why}")),

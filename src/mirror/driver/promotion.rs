@@ -155,9 +155,10 @@ impl<H: MirrorHost> Promotion<'_, H> {
             .await
             .map_err(unreachable)?;
         if self.request.topics.is_empty() && !left.failures.is_empty() {
-            return Err(invalid(format!("Not everything is mirrored: {}.", first_few(&left.failures, "; "))));
+            let failures: Vec<String> = left.failures.into_iter().map(String::from).collect();
+            return Err(invalid(format!("Not everything is mirrored: {}.", first_few(&failures, "; "))));
         }
-        self.messages.extend(left.notes.into_iter().chain(left.failures));
+        self.messages.extend(left.into_messages());
         let mut quiet = (Ends::new(), mirrors.host.runtime().now());
         loop {
             self.caller.check_waits()?;

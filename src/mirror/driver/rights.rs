@@ -5,6 +5,7 @@ use super::actions::invalid;
 use super::commands::submit;
 use super::following::Leftovers;
 use super::source::{Source, all_acls};
+use super::source_error::SourceError;
 use crate::copies::{Copies, keep_for_topics_that_stayed};
 use crate::first_few;
 use crate::host::MirrorHost;
@@ -29,7 +30,12 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 
 impl<H: MirrorHost> Mirrors<H> {
     /// Returns the ACLs and quotas of the source, and which of them came from here.
-    async fn read_rights(&self, link: &Link, source: &Source<H>, cluster: &Cluster) -> Result<SourceSecurity, String> {
+    async fn read_rights(
+        &self,
+        link: &Link,
+        source: &Source<H>,
+        cluster: &Cluster,
+    ) -> Result<SourceSecurity, SourceError> {
         if !link.extras.acls && !link.extras.quotas {
             return Ok(SourceSecurity::default());
         }
@@ -39,7 +45,7 @@ impl<H: MirrorHost> Mirrors<H> {
         let topics = selection.topics(cluster).map(|(name, _)| name).chain(cluster.topics.keys());
         let topics: Vec<&str> = topics.take(10).map(String::as_str).collect();
         let copies = async || match source.origins(&own_id, &topics).await {
-            Ok(found) => Copies::decode(&found.unwrap_or_default().copies.0),
+            Ok(found) => Ok(Copies::decode(&found.unwrap_or_default().copies.0)?),
             // A mirror that copies only quotas need not have the permission to ask.
             Err(_) if !link.extras.acls || !selects_any && !source.is_known_as_coreline() => Ok(Copies::default()),
             Err(why) => Err(why),
@@ -67,7 +73,7 @@ impl<H: MirrorHost> Mirrors<H> {
         (name, link): (&str, &Link),
         (source, cluster): (&Source<H>, &Cluster),
         left: &mut Leftovers,
-    ) -> Result<(), String> {
+    ) -> Result<(), SourceError> {
         let mut security = self.read_rights(link, source, cluster).await?;
         let (image, guard) = (self.host.image(), Guard::of(self.host.config()));
         if guard.is_none() && security.acls.as_ref().is_some_and(|acls| !acls.is_empty()) {
@@ -77,7 +83,7 @@ impl<H: MirrorHost> Mirrors<H> {
             return Ok(());
         }
         if let Some(why) = guard.and_then(|guard| guard.locked_out(&image, &acls_after(&image, name, &security))) {
-            left.failures.push(format!("the ACLs on the cluster resource are not copied, because {why}"));
+            left.failures.push(format!("the ACLs on the cluster resource are not copied, because {why}").into());
             spare_cluster(&image, &mut security);
         }
         if !security_records(&image, name, &security).is_empty() {

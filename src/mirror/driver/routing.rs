@@ -4,7 +4,8 @@ use super::commands::submit;
 use super::fetcher::Fetcher;
 use super::partition::{Duty, Partition, Step};
 use super::running::Running;
-use super::source::{Listing, check};
+use super::source::Listing;
+use super::source_error::{SourceError, check};
 use crate::host::MirrorHost;
 use crate::source::Cluster;
 use crate::topics::CREATED_AGAIN;
@@ -86,7 +87,7 @@ impl<H: MirrorHost> Running<H> {
             let (Some(topic), Some(mirrored)) = (cluster.topics.get(&**name), image.mirrors.topic(id)) else {
                 continue;
             };
-            if let Err(why) = check(&format!("the metadata of topic {name}"), topic.error_code) {
+            if let Err(SourceError { why, .. }) = check(&format!("the metadata of topic {name}"), topic.error_code) {
                 partition.note_failure(why.clone());
                 self.note_problem(why);
             } else if topic.replaces(mirrored.source_id) {

@@ -1,5 +1,6 @@
 //! Requests to the source of a mirror, other than fetches. All of them only read.
 
+use super::source_error::{SourceError, check};
 use crate::access;
 use crate::fetch_session::Key;
 use crate::host::Connections;
@@ -57,15 +58,6 @@ pub(super) struct Source<H: MirrorHost> {
     /// Selects the broker for requests that any can answer. It moves on after each failure.
     turn: Cell<usize>,
     is_coreline: Cell<Option<bool>>,
-}
-
-/// Returns an error for a code of the source, unless that means success.
-pub(super) fn check(what: &str, code: i16) -> Result<(), String> {
-    match ErrorCode::from_code(code) {
-        Some(ErrorCode::None) => Ok(()),
-        Some(code) => Err(format!("the source refused {what} with {}", code.name())),
-        None => Err(format!("the source refused {what} with error {code}")),
-    }
 }
 
 pub(super) fn version<Q: Request>() -> i16 {
@@ -206,7 +198,7 @@ impl<H: MirrorHost> Source<H> {
         &self,
         cluster_id: &str,
         topics: &[&str],
-    ) -> Result<Option<DescribeMirrorResponse>, String> {
+    ) -> Result<Option<DescribeMirrorResponse>, SourceError> {
         if self.is_coreline.get().is_none() && !topics.is_empty() {
             let resources = topics.iter().copied().map(all_settings_of).collect();
             let described = self.call_any(&DescribeConfigsRequest::default().with_resources(resources)).await?.results;
@@ -279,7 +271,10 @@ impl<H: MirrorHost> Source<H> {
     }
 
     /// Returns the settings of topics, or why they cannot be read.
-    pub(super) async fn settings(&self, names: &[&str]) -> Result<BTreeMap<String, Result<Settings, String>>, String> {
+    pub(super) async fn settings(
+        &self,
+        names: &[&str],
+    ) -> Result<BTreeMap<String, Result<Settings, SourceError>>, String> {
         let request =
             DescribeConfigsRequest::default().with_resources(names.iter().copied().map(all_settings_of).collect());
         let results = self.call_any(&request).await?.results.into_iter().map(|result| {
@@ -291,7 +286,7 @@ impl<H: MirrorHost> Source<H> {
     }
 
     /// Returns the ACLs and the quotas, as far as a link copies them.
-    pub(super) async fn security(&self, extras: Extras) -> Result<SourceSecurity, String> {
+    pub(super) async fn security(&self, extras: Extras) -> Result<SourceSecurity, SourceError> {
         let mut security = SourceSecurity::default();
         if extras.acls {
             let response = self.call_any(&all_acls()).await?;

@@ -1,7 +1,8 @@
 //! Reads the groups of a source, and their offsets.
 
 use super::offsets_state::Group;
-use super::source::{Listing, Source, check};
+use super::source::{Listing, Source};
+use super::source_error::{SourceError, check};
 use crate::host::MirrorHost;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::codec::text;
@@ -21,7 +22,7 @@ pub(super) struct SourceGroups {
     /// The brokers that are online.
     pub(super) brokers: Vec<i32>,
     /// Why the list may be incomplete.
-    pub(super) failure: Option<String>,
+    pub(super) failure: Option<SourceError>,
 }
 
 /// The offset of a group in one partition of the source.
@@ -67,7 +68,7 @@ impl<H: MirrorHost> Source<H> {
         group: &Group,
         brokers: &[i32],
         is_final: bool,
-    ) -> Result<(Vec<SourceOffset>, i32), String> {
+    ) -> Result<(Vec<SourceOffset>, i32), SourceError> {
         let mut failure = "it has no coordinator at the source".to_owned();
         for broker in brokers {
             match self.ask_for_offsets(group, *broker, is_final).await {
@@ -77,7 +78,7 @@ impl<H: MirrorHost> Source<H> {
                 Err(why) => failure = why,
             }
         }
-        Err(failure)
+        Err(failure.into())
     }
 
     /// Returns the error code of the group, too.
