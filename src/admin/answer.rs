@@ -2,6 +2,8 @@
 
 use bytes::Bytes;
 use coreline_broker::http_link::NotAnswered;
+use coreline_client::Trouble;
+use coreline_connection::Cause;
 use hyper::body::{Body, Frame, SizeHint};
 use hyper::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderName, HeaderValue, LOCATION, WWW_AUTHENTICATE};
 use hyper::{Response, StatusCode};
@@ -174,14 +176,6 @@ impl Refusal {
         Self::new(StatusCode::NOT_FOUND, format!("{what}: not found"))
     }
 
-    /// Passes on what went wrong at a broker. The text begins with the name of Kafka's error, if there is one.
-    #[must_use]
-    pub fn of_broker(why: impl Into<String>) -> Self {
-        let why = why.into();
-        let is_forbidden = why.contains("_AUTHORIZATION_FAILED");
-        Self::new(if is_forbidden { StatusCode::FORBIDDEN } else { StatusCode::BAD_GATEWAY }, why)
-    }
-
     /// Answers with a line of text, and asks for a password if that was the reason.
     #[must_use]
     pub fn into_text(self) -> Answer {
@@ -199,6 +193,14 @@ impl Refusal {
     }
 }
 
+/// Passes on what went wrong at a broker.
+impl From<Trouble> for Refusal {
+    fn from(trouble: Trouble) -> Self {
+        let is_forbidden = matches!(trouble, Trouble::Refused(code, _) if Cause::of(code) == Cause::Forbidden);
+        Self::new(if is_forbidden { StatusCode::FORBIDDEN } else { StatusCode::BAD_GATEWAY }, trouble)
+    }
+}
+
 impl From<NotAnswered> for Refusal {
     fn from(NotAnswered { why, passes }: NotAnswered) -> Self {
         let status = if passes { StatusCode::SERVICE_UNAVAILABLE } else { StatusCode::BAD_GATEWAY };
@@ -209,6 +211,8 @@ impl From<NotAnswered> for Refusal {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use coreline_client::{check_code, str_bytes, topic_changes};
+    use coreline_formats::error_code::ErrorCode;
 
     #[test]
     fn every_answer_forbids_scripts_of_others() {
@@ -224,8 +228,17 @@ mod tests {
     fn only_a_missing_login_asks_for_a_password() {
         let asks = |refusal: Refusal| refusal.into_text().into_response().headers().contains_key("www-authenticate");
         assert!(asks(Refusal::new(StatusCode::UNAUTHORIZED, "who are you?")));
-        let refused = Refusal::of_broker("t: TOPIC_AUTHORIZATION_FAILED: no");
+        let refused = Refusal::from(Trouble::with_reason(ErrorCode::TopicAuthorizationFailed.code(), Some("no")));
         assert_eq!(refused.status, StatusCode::FORBIDDEN);
         assert!(!asks(refused));
+    }
+
+    #[test]
+    fn the_error_code_of_a_broker_selects_the_status_whatever_its_message_says() {
+        let refusal = |checked: Result<(), Trouble>| Refusal::from(checked.expect_err("an error code"));
+        let denied = check_code(ErrorCode::TopicAuthorizationFailed.code(), Some(&str_bytes("Not allowed.")));
+        assert_eq!(refusal(denied), Refusal::new(StatusCode::FORBIDDEN, "Not allowed."));
+        let exists = topic_changes::check("X_AUTHORIZATION_FAILED", ErrorCode::TopicAlreadyExists.code(), None);
+        assert_eq!(refusal(exists).status, StatusCode::BAD_GATEWAY);
     }
 }

@@ -8,7 +8,7 @@ use super::registry::SharedRegistry;
 use super::{sampler, to_cores};
 use coreline_broker::http_link::HttpLink;
 use coreline_broker::net::on_behalf::Asker;
-use coreline_client::ClusterAccess;
+use coreline_client::{ClusterAccess, Trouble};
 use coreline_cluster::controller::ClusterImage;
 use coreline_config::BrokerConfig;
 use hyper::StatusCode;
@@ -121,11 +121,11 @@ impl App {
     /// ```
     ///
     /// # Errors
-    /// The work fails ([`Refusal::of_broker`]), or there are no free threads.
+    /// The work fails, or there are no free threads.
     pub async fn on_thread<T: Send + 'static>(
         &self,
         asker: Asker,
-        work: impl FnOnce(&Work) -> Result<T, String> + Send + 'static,
+        work: impl FnOnce(&Work) -> Result<T, Trouble> + Send + 'static,
     ) -> Result<T, Refusal> {
         let Ok(Ok(place)) = timeout(WAIT_MAX, Arc::clone(&self.work).acquire_owned()).await else {
             let why = "too many page requests are waiting for brokers: try again shortly";
@@ -137,9 +137,9 @@ impl App {
             let _place = place;
             work(&given)
         });
-        let done = done.await.unwrap_or_else(|_| Err("the node is shutting down".to_owned()));
+        let done = done.await.unwrap_or_else(|_| Err("the node is shutting down".into()));
         drop(waiting);
-        done.map_err(Refusal::of_broker)
+        Ok(done?)
     }
 
     /// Takes a place for a page that is kept up to date.

@@ -6,7 +6,7 @@ use super::app::{App, Work};
 use super::history::EVERY;
 use coreline_broker::net::on_behalf::Asker;
 use coreline_client::groups::{Groups, Lags};
-use coreline_client::now_ms;
+use coreline_client::{Trouble, now_ms};
 use coreline_connection::{Client, ClientResult};
 use coreline_formats::protocol::describe_latency::{DescribeLatencyRequest, DescribeLatencyResponse};
 use coreline_formats::protocol::describe_load::{DescribeLoadRequest, DescribeLoadResponse};
@@ -69,7 +69,7 @@ struct Answers {
     objectives: BTreeMap<i32, DescribeObjectiveResponse>,
 }
 
-fn ask_brokers(work: &Work, has_objective: bool) -> Result<Answers, String> {
+fn ask_brokers(work: &Work, has_objective: bool) -> Result<Answers, Trouble> {
     let access = &work.access;
     let ask = |address: &str| -> ClientResult<_> {
         let mut client = Client::connect(address, &access.options)?;
@@ -94,7 +94,7 @@ fn ask_brokers(work: &Work, has_objective: bool) -> Result<Answers, String> {
     Ok(found)
 }
 
-fn ask_for_lags(work: &Work) -> Result<Lags, String> {
+fn ask_for_lags(work: &Work) -> Result<Lags, Trouble> {
     let mut groups = Groups::connect(&work.access.servers, &work.access.options)?;
     let listed = groups.list(&[], &[])?;
     groups.lags(&listed, &mut |_| work.check())

@@ -7,8 +7,8 @@ use super::terminal::note;
 use crate::dry_run::DryRun;
 use crate::units::{MINUTE_MS, milliseconds};
 use coreline_client::in_words::{not_found, not_hosted, printable};
-use coreline_client::now_ms;
 use coreline_client::transactions::{Description, Filter, Listed, Open, Producer, Transactions};
+use coreline_client::{Trouble, now_ms};
 use coreline_formats::error_code::ErrorCode;
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -246,7 +246,7 @@ pub fn run(args: &TransactionArgs) -> Result<String, String> {
                     let (partitions, others) =
                         cluster.partitions_with_leader(topic.as_deref()).map_err(|why| match topic {
                             Some(topic) => explained("topic", topic, &why),
-                            None => why,
+                            None => why.into(),
                         })?;
                     if others > 0 {
                         note(format_args!("partitions that were not searched, because they have no leader: {others}"));
@@ -262,8 +262,11 @@ pub fn run(args: &TransactionArgs) -> Result<String, String> {
 }
 
 /// Explains why a request about a topic or a partition has failed.
-fn explained(kind: &str, name: &str, why: &str) -> String {
-    if why == ErrorCode::UnknownTopicOrPartition.name() { not_hosted(kind, name) } else { format!("{name}: {why}") }
+fn explained(kind: &str, name: &str, why: &Trouble) -> String {
+    match why {
+        Trouble::Refused(code, _) if *code == ErrorCode::UnknownTopicOrPartition.code() => not_hosted(kind, name),
+        _ => format!("{name}: {why}"),
+    }
 }
 
 fn aborted(as_json: bool, row: &Value, text: &str) -> String {
@@ -277,6 +280,13 @@ fn show<const N: usize>(as_json: bool, headers: &[&str; N], rows: &[[String; N]]
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_missing_partition_is_recognized_by_its_error_code() {
+        let explain = |code: ErrorCode| explained("partition", "t-0", &Trouble::Refused(code.code(), "No.".to_owned()));
+        assert_eq!(explain(ErrorCode::UnknownTopicOrPartition), not_hosted("partition", "t-0"));
+        assert_eq!(explain(ErrorCode::TopicAuthorizationFailed), "t-0: No.");
+    }
 
     #[test]
     fn tables_are_formatted_like_kafkas() {

@@ -1,6 +1,6 @@
 //! Lists, creates and deletes ACLs.
 
-use super::str_bytes;
+use super::{Trouble, str_bytes};
 use coreline_connection::Client;
 use coreline_security::acl::{Operation, Permission, ResourceKind};
 use kafka_protocol::messages::create_acls_request::AclCreation;
@@ -87,7 +87,7 @@ impl fmt::Display for Entry {
 pub type Bindings = BTreeMap<Resource, BTreeSet<Entry>>;
 
 /// Returns the ACLs of some resources; of all if none is named.
-pub fn describe(client: &mut Client, wanted: &BTreeSet<Resource>, explain: Explain) -> Result<Bindings, String> {
+pub fn describe(client: &mut Client, wanted: &BTreeSet<Resource>, explain: Explain) -> Result<Bindings, Trouble> {
     let all = DescribeAclsRequest::default()
         .with_resource_type_filter(ANY)
         .with_resource_name_filter(None)
@@ -107,7 +107,10 @@ pub fn describe(client: &mut Client, wanted: &BTreeSet<Resource>, explain: Expla
     for request in requests {
         let response = client.call(&request)?;
         if response.error_code != 0 {
-            return Err(explain(response.error_code, response.error_message.as_deref()));
+            return Err(Trouble::Refused(
+                response.error_code,
+                explain(response.error_code, response.error_message.as_deref()),
+            ));
         }
         for described in response.resources {
             let name = described.resource_name.to_string();
@@ -130,7 +133,7 @@ pub fn create(
     resource: &Resource,
     entries: &BTreeSet<Entry>,
     explain: Explain,
-) -> Result<(), String> {
+) -> Result<(), Trouble> {
     let creation = |entry: &Entry| {
         AclCreation::default()
             .with_resource_type(resource.kind)
@@ -143,7 +146,9 @@ pub fn create(
     };
     let response = client.call(&CreateAclsRequest::default().with_creations(entries.iter().map(creation).collect()))?;
     let refused = response.results.iter().find(|result| result.error_code != 0);
-    refused.map_or(Ok(()), |refused| Err(explain(refused.error_code, refused.error_message.as_deref())))
+    refused.map_or(Ok(()), |refused| {
+        Err(Trouble::Refused(refused.error_code, explain(refused.error_code, refused.error_message.as_deref())))
+    })
 }
 
 /// Deletes ACLs of the resources that `resource` selects; all of them if `entries` is empty. Returns those that existed.
@@ -152,7 +157,7 @@ pub fn delete(
     resource: &Resource,
     entries: &BTreeSet<Entry>,
     explain: Explain,
-) -> Result<Vec<(Resource, Entry)>, String> {
+) -> Result<Vec<(Resource, Entry)>, Trouble> {
     let filter = DeleteAclsFilter::default()
         .with_resource_type_filter(resource.kind)
         .with_resource_name_filter(Some(str_bytes(&resource.name)))
@@ -169,8 +174,9 @@ pub fn delete(
     };
     let all = || filter.clone().with_principal_filter(None).with_host_filter(None);
     let filters = if entries.is_empty() { vec![all()] } else { entries.iter().map(of).collect() };
-    let check =
-        |code, message: &Option<StrBytes>| if code == 0 { Ok(()) } else { Err(explain(code, message.as_deref())) };
+    let check = |code, message: &Option<StrBytes>| {
+        if code == 0 { Ok(()) } else { Err(Trouble::Refused(code, explain(code, message.as_deref()))) }
+    };
     let mut deleted = Vec::new();
     for result in client.call(&DeleteAclsRequest::default().with_filters(filters))?.filter_results {
         check(result.error_code, &result.error_message)?;

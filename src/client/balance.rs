@@ -3,7 +3,7 @@
 use super::each_node::NodeClient;
 use super::in_words::{bytes, counted};
 use super::status::describe as describe_cluster;
-use super::{ClusterAccess, error_name};
+use super::{ClusterAccess, Trouble, check_coreline};
 use coreline_connection::{Client, host_port};
 use coreline_formats::protocol::balance::{
     Action, AlterBalanceRequest, DescribeBalanceRequest, DescribeBalanceResponse, MoveRow, Moves, Scope,
@@ -44,21 +44,22 @@ impl Balancer {
 
     /// Returns the brokers with rates over a window, the moves in progress, and a plan. `broker` is that of
     /// [`Scope::Decommission`].
-    pub fn describe(&mut self, scope: Scope, broker: i32, window: Duration) -> Result<DescribeBalanceResponse, String> {
+    pub fn describe(
+        &mut self,
+        scope: Scope,
+        broker: i32,
+        window: Duration,
+    ) -> Result<DescribeBalanceResponse, Trouble> {
         let window_ms = i32::try_from(window.as_millis()).unwrap_or(i32::MAX);
         let response = self.call(&DescribeBalanceRequest { scope: scope as i8, broker, window_ms })?;
-        check(response.error_code, response.error_message.as_ref()).map(|()| response)
+        check_coreline(response.error_code, response.error_message.as_deref()).map(|()| response)
     }
 
     /// Asks for an action, or only checks it. Returns true if it has changed something.
-    pub fn alter(&mut self, action: Action, broker: i32, validate_only: bool) -> Result<bool, String> {
+    pub fn alter(&mut self, action: Action, broker: i32, validate_only: bool) -> Result<bool, Trouble> {
         let response = self.call(&AlterBalanceRequest { action: action as i8, broker, validate_only })?;
-        check(response.error_code, response.error_message.as_ref()).map(|()| response.has_changed)
+        check_coreline(response.error_code, response.error_message.as_deref()).map(|()| response.has_changed)
     }
-}
-
-fn check(code: i16, message: Option<&String>) -> Result<(), String> {
-    if code == 0 { Ok(()) } else { Err(message.cloned().unwrap_or_else(|| error_name(code))) }
 }
 
 /// Returns how long `bytes` take at a rate per second; `None` while nothing is being copied.

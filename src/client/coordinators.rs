@@ -95,8 +95,8 @@ impl CoordinatorClients {
         let kind = self.kind;
         let found = self.with_bootstrap(|client| client.find_coordinator(kind, key))?;
         if found.error_code != 0 {
-            let why = error_reason(found.error_code, found.error_message.as_deref());
-            return Err(if is_retriable(found.error_code) { Trouble::Passing(why) } else { Trouble::Lasting(why) });
+            let (code, why) = (found.error_code, error_reason(found.error_code, found.error_message.as_deref()));
+            return Err(if is_retriable(code) { Trouble::Passing(why) } else { Trouble::Refused(code, why) });
         }
         let place = (host_port(&found.host, found.port), found.node_id.0);
         self.found.insert(key.to_owned(), place.clone());
@@ -143,7 +143,7 @@ impl CoordinatorClients {
                 }
             };
             self.found.remove(key);
-            if matches!(trouble, Trouble::Lasting(_)) || Instant::now() >= deadline {
+            if !matches!(trouble, Trouble::Passing(_)) || Instant::now() >= deadline {
                 return Err(trouble);
             }
             std::thread::sleep(RETRY);

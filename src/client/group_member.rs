@@ -34,7 +34,7 @@ impl GroupMember {
     }
 
     fn refused(&self, code: i16) -> Trouble {
-        Trouble::Lasting(format!("group {}: {}", self.member.group(), error_reason(code, None)))
+        Trouble::Refused(code, format!("group {}: {}", self.member.group(), error_reason(code, None)))
     }
 
     fn answered(&mut self, code: i16) -> Result<Membership, Trouble> {

@@ -96,7 +96,7 @@ impl GroupReader {
                 std::thread::sleep(RETRY.min(wait));
                 return Ok(Vec::new());
             }
-            Err(Trouble::Lasting(why)) => return Err(why),
+            Err(Trouble::Refused(_, why) | Trouble::Lasting(why)) => return Err(why),
         }
         if self.joined && self.has_partitions {
             return self.reader.poll(wait);

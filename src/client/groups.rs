@@ -12,7 +12,7 @@ pub use many::Lags;
 pub use rows::{Row, rows};
 
 use super::coordinators::CoordinatorClients;
-use super::{Trouble, check_code, error_name, str_bytes, topic_name};
+use super::{Trouble, check_code, str_bytes, topic_name};
 use committed::committed_offsets;
 use coreline_connection::{
     Client, ClientResult, Cluster, Commit, ConnectOptions, CoordinatorKind, OffsetSpec, classic_assignment,
@@ -133,7 +133,7 @@ impl Groups {
 
     /// Lists the groups of the cluster in the given states and of the given types, ordered by name. An empty filter
     /// selects all groups.
-    pub fn list(&mut self, states: &[String], kinds: &[String]) -> Result<Vec<Listed>, String> {
+    pub fn list(&mut self, states: &[String], kinds: &[String]) -> Result<Vec<Listed>, Trouble> {
         let request = ListGroupsRequest::default()
             .with_states_filter(states.iter().map(|s| str_bytes(s)).collect())
             .with_types_filter(kinds.iter().map(|s| str_bytes(s)).collect());
@@ -141,7 +141,7 @@ impl Groups {
         for (node, address) in self.cluster.brokers()? {
             let response = self.cluster.call_broker(&address, |client| client.call(&request), |a| a.error_code)?;
             if response.error_code != 0 {
-                return Err(error_name(response.error_code));
+                return Err(Trouble::named(response.error_code));
             }
             for group in response.groups.iter().map(listed) {
                 self.cluster.remember(&group.group, (address.clone(), node));
@@ -153,23 +153,23 @@ impl Groups {
 
     /// Returns a group as its coordinator lists it, because other brokers may be gone; `None` if there is none that the
     /// client may describe.
-    pub fn find(&mut self, group: &str) -> Result<Option<Listed>, String> {
+    pub fn find(&mut self, group: &str) -> Result<Option<Listed>, Trouble> {
         let request = ListGroupsRequest::default();
         let found = self.cluster.call_coordinator(group, |client| client.call(&request), |a| a.error_code)?;
         if found.error_code != 0 {
-            return Err(error_name(found.error_code));
+            return Err(Trouble::named(found.error_code));
         }
         Ok(found.groups.iter().find(|g| g.group_id.0.as_str() == group).map(listed))
     }
 
     /// Describes a group of any type.
-    pub fn describe(&mut self, group: &str) -> Result<Description, String> {
+    pub fn describe(&mut self, group: &str) -> Result<Description, Trouble> {
         let kind = self.find(group)?.map(|found| found.kind);
         self.describe_as(kind.as_deref().unwrap_or_default(), group)
     }
 
     /// Describes a group whose type is known from a list.
-    pub fn describe_as(&mut self, kind: &str, group: &str) -> Result<Description, String> {
+    pub fn describe_as(&mut self, kind: &str, group: &str) -> Result<Description, Trouble> {
         let described = match kind {
             "Consumer" => self.describe_consumer(group)?,
             "Streams" => self.describe_streams(group)?,
@@ -179,7 +179,7 @@ impl Groups {
         Ok(Description { coordinator: self.cluster.coordinator(group)?, ..described })
     }
 
-    fn describe_consumer(&mut self, group: &str) -> Result<Description, String> {
+    fn describe_consumer(&mut self, group: &str) -> Result<Description, Trouble> {
         let request = ConsumerGroupDescribeRequest::default().with_group_ids(vec![group_id(group)]);
         let code =
             |r: &<ConsumerGroupDescribeRequest as Request>::Response| r.groups.first().map_or(0, |g| g.error_code);
@@ -209,7 +209,7 @@ impl Groups {
         })
     }
 
-    fn describe_classic(&mut self, group: &str) -> Result<Description, String> {
+    fn describe_classic(&mut self, group: &str) -> Result<Description, Trouble> {
         let request = DescribeGroupsRequest::default().with_groups(vec![group_id(group)]);
         let code = |r: &<DescribeGroupsRequest as Request>::Response| r.groups.first().map_or(0, |g| g.error_code);
         let response = self.cluster.call_coordinator(group, |client| client.call(&request), code)?;
@@ -242,7 +242,7 @@ impl Groups {
         let groups = self.cluster.call_coordinator(group, |client| committed_offsets(client, &wanted), code)?;
         let found = the_group(groups, "OffsetFetch")?;
         if found.error_code != 0 {
-            return Err(error_name(found.error_code).into());
+            return Err(Trouble::named(found.error_code));
         }
         let mut offsets = BTreeMap::new();
         for topic in &found.topics {
@@ -259,19 +259,19 @@ impl Groups {
     }
 
     /// Commits offsets for a group that has no members.
-    pub fn commit(&mut self, group: &str, offsets: &BTreeMap<TopicPartition, i64>) -> Result<(), String> {
+    pub fn commit(&mut self, group: &str, offsets: &BTreeMap<TopicPartition, i64>) -> Result<(), Trouble> {
         let request =
             commit_request(group, offsets.iter().map(|((topic, index), next)| (&**topic, *index, Commit::at(*next))));
         let first = |response: &OffsetCommitResponse| commit_errors(response).next().map_or(0, |(_, _, code)| code);
         let response = self.cluster.call_coordinator(group, |client| client.call(&request), first)?;
         match first(&response) {
             0 => Ok(()),
-            code => Err(error_name(code)),
+            code => Err(Trouble::named(code)),
         }
     }
 
     /// Deletes a group and its offsets. The inner error is Kafka's error code.
-    pub fn delete(&mut self, group: &str) -> Result<Result<(), i16>, String> {
+    pub fn delete(&mut self, group: &str) -> Result<Result<(), i16>, Trouble> {
         let request = DeleteGroupsRequest::default().with_groups_names(vec![group_id(group)]);
         let call = |client: &mut Client| {
             let response = client.call(&request)?;
@@ -286,7 +286,7 @@ impl Groups {
         &mut self,
         group: &str,
         partitions: &[TopicPartition],
-    ) -> Result<(i16, BTreeMap<TopicPartition, i16>), String> {
+    ) -> Result<(i16, BTreeMap<TopicPartition, i16>), Trouble> {
         let mut topics: BTreeMap<&str, Vec<OffsetDeleteRequestPartition>> = BTreeMap::new();
         for (topic, partition) in partitions {
             topics
@@ -320,7 +320,7 @@ impl Groups {
         &mut self,
         partitions: &[TopicPartition],
         spec: OffsetSpec,
-    ) -> Result<BTreeMap<TopicPartition, i64>, String> {
+    ) -> Result<BTreeMap<TopicPartition, i64>, Trouble> {
         self.look_up(partitions, spec, false)
     }
 
@@ -329,7 +329,7 @@ impl Groups {
     pub fn last_stable_offsets(
         &mut self,
         partitions: &[TopicPartition],
-    ) -> Result<BTreeMap<TopicPartition, i64>, String> {
+    ) -> Result<BTreeMap<TopicPartition, i64>, Trouble> {
         self.look_up(partitions, OffsetSpec::Latest, true)
     }
 
@@ -338,7 +338,7 @@ impl Groups {
         partitions: &[TopicPartition],
         spec: OffsetSpec,
         read_committed: bool,
-    ) -> Result<BTreeMap<TopicPartition, i64>, String> {
+    ) -> Result<BTreeMap<TopicPartition, i64>, Trouble> {
         let topics: BTreeSet<&str> = partitions.iter().map(|(topic, _)| topic.as_str()).collect();
         let (topics, mut cluster) = (topics.into_iter().collect::<Vec<_>>(), Cluster::default());
         for some in topics.chunks(PARTITIONS_MAX) {

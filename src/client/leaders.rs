@@ -50,7 +50,7 @@ pub fn trouble(what: &str, code: i16) -> Trouble {
     let why = format!("{what}: {}", error_reason(code, None));
     match Cause::of(code) {
         Cause::Leader | Cause::UnknownTopic => Trouble::Passing(why),
-        _ => Trouble::Lasting(why),
+        _ => Trouble::Refused(code, why),
     }
 }
 

@@ -79,6 +79,7 @@ pub use coreline_connection::topic_name;
 use coreline_connection::{Client, ClientError, ConnectOptions};
 use coreline_formats::error_code::ErrorCode;
 use kafka_protocol::protocol::{Request, StrBytes};
+use std::fmt;
 use std::time::{Duration, Instant, SystemTime};
 
 /// The pause before a request is repeated.
@@ -99,8 +100,30 @@ pub enum Trouble {
     /// A reason that passes: the broker restarts, or a partition or group has another leader or coordinator than
     /// before.
     Passing(String),
+    /// An error code of a broker after which the request is not repeated. Callers decide by the code, since the text may
+    /// be the broker's own.
+    Refused(i16, String),
     /// Any other reason.
     Lasting(String),
+}
+
+impl Trouble {
+    /// Returns a refusal whose text is Kafka's name of the code.
+    fn named(code: i16) -> Self {
+        Self::Refused(code, error_name(code))
+    }
+
+    /// Returns a refusal with the text of [`error_reason`].
+    pub fn with_reason(code: i16, message: Option<&str>) -> Self {
+        Self::Refused(code, error_reason(code, message))
+    }
+}
+
+impl fmt::Display for Trouble {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (Self::Passing(why) | Self::Refused(_, why) | Self::Lasting(why)) = self;
+        f.write_str(why)
+    }
 }
 
 impl From<ClientError> for Trouble {
@@ -115,11 +138,16 @@ impl From<String> for Trouble {
     }
 }
 
+impl From<&str> for Trouble {
+    fn from(why: &str) -> Self {
+        Self::Lasting(why.to_owned())
+    }
+}
+
+/// For callers that only print the error.
 impl From<Trouble> for String {
     fn from(trouble: Trouble) -> Self {
-        match trouble {
-            Trouble::Passing(why) | Trouble::Lasting(why) => why,
-        }
+        trouble.to_string()
     }
 }
 
@@ -172,8 +200,17 @@ pub fn error_message(code: i16, message: Option<&StrBytes>) -> String {
 }
 
 /// Returns the error of a response or of a part of it, see [`error_message`].
-pub fn check_code(code: i16, message: Option<&StrBytes>) -> Result<(), String> {
-    if code == 0 { Ok(()) } else { Err(error_message(code, message)) }
+pub fn check_code(code: i16, message: Option<&StrBytes>) -> Result<(), Trouble> {
+    if code == 0 { Ok(()) } else { Err(Trouble::Refused(code, error_message(code, message))) }
+}
+
+/// Returns the error of a response to a request that only Coreline knows. Its message is written for the user.
+fn check_coreline(code: i16, message: Option<&str>) -> Result<(), Trouble> {
+    if code == 0 {
+        Ok(())
+    } else {
+        Err(Trouble::Refused(code, message.map_or_else(|| error_name(code), str::to_owned)))
+    }
 }
 
 /// Sends a request that only Coreline knows.

@@ -1,23 +1,19 @@
 //! Describes and changes mirrors. Any broker responds for the whole cluster.
 
-use super::{call_coreline, error_name};
+use super::{Trouble, call_coreline, check_coreline};
 use coreline_connection::Client;
 use coreline_formats::protocol::mirror::{AlterMirrorRequest, DescribeMirrorRequest, MirrorRow, TopicRow};
 
 /// Returns the mirror with this name, or all if it is empty.
-pub fn describe(client: &mut Client, name: &str) -> Result<Vec<MirrorRow>, String> {
+pub fn describe(client: &mut Client, name: &str) -> Result<Vec<MirrorRow>, Trouble> {
     let response = call_coreline(client, &DescribeMirrorRequest { name: name.to_owned(), ..Default::default() })?;
-    check(response.error_code, response.error_message).map(|()| response.mirrors)
+    check_coreline(response.error_code, response.error_message.as_deref()).map(|()| response.mirrors)
 }
 
 /// Asks for an action. Returns what was done or found.
-pub fn alter(client: &mut Client, request: &AlterMirrorRequest) -> Result<Vec<String>, String> {
+pub fn alter(client: &mut Client, request: &AlterMirrorRequest) -> Result<Vec<String>, Trouble> {
     let response = call_coreline(client, request)?;
-    check(response.error_code, response.error_message).map(|()| response.messages)
-}
-
-fn check(code: i16, message: Option<String>) -> Result<(), String> {
-    if code == 0 { Ok(()) } else { Err(message.unwrap_or_else(|| error_name(code))) }
+    check_coreline(response.error_code, response.error_message.as_deref()).map(|()| response.messages)
 }
 
 /// Returns the sum of the topics' lags in offsets, and their largest lag in milliseconds.

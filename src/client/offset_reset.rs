@@ -1,5 +1,6 @@
 //! Plans new offsets for a group without members: nothing is changed until they are committed.
 
+use super::Trouble;
 use super::groups::{Groups, TopicPartition};
 use coreline_connection::OffsetSpec;
 use std::collections::BTreeMap;
@@ -60,13 +61,13 @@ impl fmt::Display for Limit {
 
 /// Returns the state of a group that has members; `None` if it has no members or does not exist. A commit creates a
 /// group that does not exist.
-pub fn state_with_members(groups: &mut Groups, group: &str) -> Result<Option<String>, String> {
+pub fn state_with_members(groups: &mut Groups, group: &str) -> Result<Option<String>, Trouble> {
     let state = groups.find(group)?.map(|found| found.state);
     Ok(state.filter(|state| !["Empty", "Dead"].contains(&state.as_str())))
 }
 
 /// Sets the committed offsets of a group without members, or the start offsets of a share group.
-pub fn apply(groups: &mut Groups, group: &str, offsets: &Offsets) -> Result<(), String> {
+pub fn apply(groups: &mut Groups, group: &str, offsets: &Offsets) -> Result<(), Trouble> {
     if groups.is_share_group(group)? {
         groups.alter_share_offsets(group, offsets)
     } else {
@@ -75,7 +76,7 @@ pub fn apply(groups: &mut Groups, group: &str, offsets: &Offsets) -> Result<(), 
 }
 
 /// Returns the committed offsets of a group, or the start offsets of a share group.
-pub fn committed(groups: &mut Groups, group: &str) -> Result<Offsets, String> {
+pub fn committed(groups: &mut Groups, group: &str) -> Result<Offsets, Trouble> {
     if groups.is_share_group(group)? {
         return Ok(groups
             .share_offsets(group)?
@@ -95,7 +96,7 @@ pub fn plan(
     target: Target,
     partitions: &[TopicPartition],
     committed: &Offsets,
-) -> Result<Plan, String> {
+) -> Result<Plan, Trouble> {
     let without_limits = |offsets: Offsets| Plan { offsets, limits: Vec::new() };
     let plan = match target {
         Target::Earliest => groups.log_offsets(partitions, OffsetSpec::Earliest).map(without_limits),
@@ -115,12 +116,13 @@ pub fn plan(
 }
 
 /// Refuses a plan that leaves out some of these partitions: the group would go on there where it is, and nobody would know.
-fn with_all(partitions: &[TopicPartition], plan: Plan) -> Result<Plan, String> {
+fn with_all(partitions: &[TopicPartition], plan: Plan) -> Result<Plan, Trouble> {
     match partitions.iter().find(|partition| !plan.offsets.contains_key(*partition)) {
         None => Ok(plan),
         Some((topic, index)) => Err(format!(
             "failed to list the offsets of {topic}-{index}: it has no leader, or the leader returned an error"
-        )),
+        )
+        .into()),
     }
 }
 
@@ -136,18 +138,18 @@ fn shifted(partitions: &[TopicPartition], committed: &Offsets, by: i64) -> Resul
 }
 
 /// Limits offsets to the range of each log.
-pub fn within_logs(groups: &mut Groups, wanted: &Offsets) -> Result<Plan, String> {
+pub fn within_logs(groups: &mut Groups, wanted: &Offsets) -> Result<Plan, Trouble> {
     let partitions: Vec<TopicPartition> = wanted.keys().cloned().collect();
     let first = groups.log_offsets(&partitions, OffsetSpec::Earliest)?;
     let last = groups.log_offsets(&partitions, OffsetSpec::Latest)?;
     limited(wanted, &first, &last)
 }
 
-fn limited(wanted: &Offsets, first: &Offsets, last: &Offsets) -> Result<Plan, String> {
+fn limited(wanted: &Offsets, first: &Offsets, last: &Offsets) -> Result<Plan, Trouble> {
     let mut plan = Plan::default();
     for (partition, &wanted) in wanted {
         let (Some(first), Some(last)) = (first.get(partition), last.get(partition)) else {
-            return Err(format!("{}-{}: UNKNOWN_TOPIC_OR_PARTITION", partition.0, partition.1));
+            return Err(format!("{}-{}: UNKNOWN_TOPIC_OR_PARTITION", partition.0, partition.1).into());
         };
         // A log may be cut between the two answers.
         let given = wanted.min(*last).max(*first);
@@ -159,7 +161,7 @@ fn limited(wanted: &Offsets, first: &Offsets, last: &Offsets) -> Result<Plan, St
     Ok(plan)
 }
 
-fn by_time(groups: &mut Groups, partitions: &[TopicPartition], ms: i64) -> Result<Plan, String> {
+fn by_time(groups: &mut Groups, partitions: &[TopicPartition], ms: i64) -> Result<Plan, Trouble> {
     let mut offsets = groups.log_offsets(partitions, OffsetSpec::At(ms))?;
     let late: Vec<TopicPartition> = offsets.iter().filter(|(_, o)| **o < 0).map(|(p, _)| p.clone()).collect();
     let ends = groups.log_offsets(&late, OffsetSpec::Latest)?;
@@ -196,7 +198,7 @@ mod tests {
         let partitions = [0, 1].map(|index| ("t".to_owned(), index));
         let plan = |list| with_all(&partitions, Plan { offsets: offsets(list), limits: Vec::new() });
         assert!(plan(&[(0, 5), (1, 7)]).is_ok());
-        assert!(plan(&[(0, 5)]).is_err_and(|why| why.contains("t-1")));
+        assert!(plan(&[(0, 5)]).is_err_and(|why| why.to_string().contains("t-1")));
     }
 
     #[test]

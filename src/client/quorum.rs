@@ -199,7 +199,7 @@ pub fn remove_voter(client: &mut Client, id: i32, directory: Uuid) -> Result<(),
     let request =
         RemoveRaftVoterRequest::default().with_cluster_id(None).with_voter_id(id).with_voter_directory_id(directory);
     let response = client.call(&request)?;
-    check_code(response.error_code, response.error_message.as_ref())
+    Ok(check_code(response.error_code, response.error_message.as_ref())?)
 }
 
 /// Asks a controller for all controllers, and who is active.

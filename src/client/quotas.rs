@@ -2,7 +2,7 @@
 
 use super::in_words::parse_bytes;
 use super::topic_changes::Mode;
-use super::{check_code, str_bytes};
+use super::{Trouble, check_code, str_bytes};
 use coreline_connection::Client;
 use coreline_security::quota::QuotaKey;
 use kafka_protocol::messages::AlterClientQuotasRequest;
@@ -31,7 +31,7 @@ pub fn change_quotas<'a>(
     entity: impl Iterator<Item = (&'a str, &'a str)>,
     changes: &[(&str, Option<f64>)],
     mode: Mode,
-) -> Result<(), String> {
+) -> Result<(), Trouble> {
     let part = |(kind, name): (&str, &str)| {
         let name = Some(str_bytes(name)).filter(|name| !name.is_empty());
         EntityData::default().with_entity_type(str_bytes(kind)).with_entity_name(name)

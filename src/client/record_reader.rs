@@ -217,13 +217,13 @@ impl Reader {
         let sought = self.begin.map_or(Ok(()), |start| self.seek(start));
         self.look_for_partitions();
         let (found, mut trouble) = self.fetch(wait);
-        if !matches!(trouble, Some(Trouble::Lasting(_))) {
+        if matches!(trouble, None | Some(Trouble::Passing(_))) {
             trouble = sought.err().or(trouble);
         }
         match trouble {
             None => self.outage.end(),
-            Some(Trouble::Lasting(why)) if found.is_empty() => return Err(why),
-            Some(Trouble::Lasting(why)) => self.failed = Some(why),
+            Some(Trouble::Refused(_, why) | Trouble::Lasting(why)) if found.is_empty() => return Err(why),
+            Some(Trouble::Refused(_, why) | Trouble::Lasting(why)) => self.failed = Some(why),
             Some(Trouble::Passing(why)) => {
                 self.outage.note(&why);
                 if found.is_empty() {

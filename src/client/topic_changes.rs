@@ -2,7 +2,7 @@
 
 use super::in_words::not_hosted;
 use super::leaders::Leaders;
-use super::{error_reason, str_bytes, topic_name};
+use super::{Trouble, error_reason, str_bytes, topic_name};
 use coreline_connection::Client;
 use coreline_formats::error_code::ErrorCode;
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
@@ -37,8 +37,8 @@ pub fn refusal(name: &str, code: i16, message: Option<&StrBytes>) -> String {
 }
 
 /// Returns the error of a part of a response, see [`refusal`].
-pub fn check(name: &str, code: i16, message: Option<&StrBytes>) -> Result<(), String> {
-    if code == 0 { Ok(()) } else { Err(refusal(name, code, message)) }
+pub fn check(name: &str, code: i16, message: Option<&StrBytes>) -> Result<(), Trouble> {
+    if code == 0 { Ok(()) } else { Err(Trouble::Refused(code, refusal(name, code, message))) }
 }
 
 /// Creates topics with these numbers of partitions and replicas; -1 stands for the default. Returns the result of each.
@@ -64,7 +64,7 @@ pub fn create_topics<'a>(
 }
 
 /// Raises the number of partitions of a topic to `count`.
-pub fn add_partitions(client: &mut Client, name: &str, count: i32, mode: Mode) -> Result<(), String> {
+pub fn add_partitions(client: &mut Client, name: &str, count: i32, mode: Mode) -> Result<(), Trouble> {
     let topic = CreatePartitionsTopic::default().with_name(topic_name(name)).with_count(count).with_assignments(None);
     let request = CreatePartitionsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS);
     let response = client.call(&request.with_validate_only(mode == Mode::ValidateOnly))?;
@@ -78,12 +78,12 @@ pub fn delete_records(
     name: &str,
     before: i64,
     partitions: &[i32],
-) -> Result<BTreeMap<i32, i64>, String> {
+) -> Result<BTreeMap<i32, i64>, Trouble> {
     let all: Vec<i32> = match leaders.refresh(Some(&[name]))?.topics.get(name) {
         _ if !partitions.is_empty() => partitions.to_vec(),
         Some(topic) if topic.error_code == 0 => (0..).zip(&topic.leaders).map(|(index, _)| index).collect(),
-        Some(topic) => return Err(refusal(name, topic.error_code, None)),
-        None => return Err(refusal(name, ErrorCode::UnknownTopicOrPartition.code(), None)),
+        Some(topic) => return Err(Trouble::Refused(topic.error_code, refusal(name, topic.error_code, None))),
+        None => return Err(refusal(name, ErrorCode::UnknownTopicOrPartition.code(), None).into()),
     };
     let mut by_leader: BTreeMap<i32, Vec<DeleteRecordsPartition>> = BTreeMap::new();
     for index in all {

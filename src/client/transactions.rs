@@ -2,7 +2,7 @@
 
 use super::coordinators::CoordinatorClients;
 use super::groups::TopicPartition;
-use super::{check_code, error_name, str_bytes, topic_name};
+use super::{Trouble, check_code, str_bytes, topic_name};
 use coreline_connection::{Client, Cluster, ConnectOptions, CoordinatorKind};
 use coreline_formats::error_code::ErrorCode;
 use kafka_protocol::messages::describe_producers_request::TopicRequest;
@@ -128,11 +128,11 @@ fn producer(state: &ProducerState) -> Producer {
 
 /// Returns the leader and the replicas of each partition. Internal topics count: transactions also write the offsets of
 /// groups.
-fn replicas(cluster: Cluster) -> Result<BTreeMap<TopicPartition, (i32, Vec<i32>)>, String> {
+fn replicas(cluster: Cluster) -> Result<BTreeMap<TopicPartition, (i32, Vec<i32>)>, Trouble> {
     let mut found = BTreeMap::new();
     for (name, t) in cluster.topics {
         if t.error_code != 0 {
-            return Err(error_name(t.error_code));
+            return Err(Trouble::named(t.error_code));
         }
         let partitions = (0..).zip(t.leaders.into_iter().zip(t.replicas));
         found.extend(partitions.map(|(index, placed)| ((name.clone(), index), placed)));
@@ -164,7 +164,7 @@ impl Transactions {
     }
 
     /// Lists the transactional ids of all coordinators, in alphabetical order.
-    pub fn list(&mut self, filter: &Filter) -> Result<Vec<Listed>, String> {
+    pub fn list(&mut self, filter: &Filter) -> Result<Vec<Listed>, Trouble> {
         let mut request = ListTransactionsRequest::default()
             .with_state_filters(filter.states.iter().map(|s| str_bytes(s)).collect())
             .with_producer_id_filters(filter.producer_ids.iter().map(|id| (*id).into()).collect());
@@ -178,10 +178,10 @@ impl Transactions {
         for (coordinator, address) in self.cluster.brokers()? {
             let response = self.cluster.call_broker(&address, |client| client.call(&request), |a| a.error_code)?;
             if response.error_code != 0 {
-                return Err(error_name(response.error_code));
+                return Err(Trouble::named(response.error_code));
             }
             if let Some(unknown) = response.unknown_state_filters.first() {
-                return Err(format!("unknown transaction state {unknown}"));
+                return Err(format!("unknown transaction state {unknown}").into());
             }
             for state in &response.transaction_states {
                 let listed = Listed {
@@ -198,7 +198,7 @@ impl Transactions {
     }
 
     /// Describes a transactional id; `None` if its coordinator does not know it.
-    pub fn describe(&mut self, id: &str) -> Result<Option<Description>, String> {
+    pub fn describe(&mut self, id: &str) -> Result<Option<Description>, Trouble> {
         let (_, coordinator) = self.cluster.coordinator(id)?;
         let request = describe_request([id]);
         let code = |r: &DescribeTransactionsResponse| r.transaction_states.first().map_or(0, |t| t.error_code);
@@ -208,12 +208,12 @@ impl Transactions {
         match found.error_code {
             0 => Ok(Some(description(coordinator, found))),
             code if code == ErrorCode::TransactionalIdNotFound.code() => Ok(None),
-            code => Err(error_name(code)),
+            code => Err(Trouble::named(code)),
         }
     }
 
     /// Describes listed transactional ids, with one request for many of them. Those that are gone are missing.
-    pub fn describe_listed(&mut self, listed: &[Listed]) -> Result<BTreeMap<String, Description>, String> {
+    pub fn describe_listed(&mut self, listed: &[Listed]) -> Result<BTreeMap<String, Description>, Trouble> {
         let mut by_coordinator: BTreeMap<i32, Vec<&str>> = BTreeMap::new();
         listed.iter().for_each(|one| by_coordinator.entry(one.coordinator).or_default().push(&one.id));
         let (brokers, mut found) = (self.cluster.brokers()?, BTreeMap::new());
@@ -236,12 +236,12 @@ impl Transactions {
     }
 
     /// Aborts the open transaction of a transactional id in all partitions, and fences its producer.
-    pub fn abort_and_fence(&mut self, id: &str) -> Result<(), String> {
+    pub fn abort_and_fence(&mut self, id: &str) -> Result<(), Trouble> {
         self.init_producer(id, self.timeout).map(drop)
     }
 
     /// Does the same, and returns the id and the epoch of the next producer, whose transactions may take `longest`.
-    pub fn init_producer(&mut self, id: &str, longest: Duration) -> Result<(i64, i16), String> {
+    pub fn init_producer(&mut self, id: &str, longest: Duration) -> Result<(i64, i16), Trouble> {
         let request = InitProducerIdRequest::default()
             .with_transactional_id(Some(TransactionalId(str_bytes(id))))
             .with_transaction_timeout_ms(i32::try_from(longest.as_millis()).unwrap_or(i32::MAX))
@@ -257,18 +257,18 @@ impl Transactions {
                 code if code == concurrent && std::time::Instant::now() < deadline => {
                     std::thread::sleep(Duration::from_millis(20));
                 }
-                code => return Err(error_name(code)),
+                code => return Err(Trouble::named(code)),
             }
         }
     }
 
     /// Returns the leader and the replicas of each partition of some topics; of all if `topics` is `None`.
-    fn replicas(&mut self, topics: Option<&[&str]>) -> Result<BTreeMap<TopicPartition, (i32, Vec<i32>)>, String> {
+    fn replicas(&mut self, topics: Option<&[&str]>) -> Result<BTreeMap<TopicPartition, (i32, Vec<i32>)>, Trouble> {
         replicas(self.cluster.metadata(topics)?)
     }
 
     /// Returns the partitions of a topic that have a replica on `broker`. `None` means all topics, or any broker.
-    pub fn partitions(&mut self, topic: Option<&str>, broker: Option<i32>) -> Result<Vec<TopicPartition>, String> {
+    pub fn partitions(&mut self, topic: Option<&str>, broker: Option<i32>) -> Result<Vec<TopicPartition>, Trouble> {
         let mut found = self.replicas(topic.as_ref().map(std::slice::from_ref))?;
         found.retain(|_, (_, replicas)| broker.is_none_or(|b| replicas.contains(&b)));
         Ok(found.into_keys().collect())
@@ -276,29 +276,29 @@ impl Transactions {
 
     /// Returns the partitions of a topic that have a leader, and the number of the others, whose producers nobody knows
     /// now. `None` means all topics.
-    pub fn partitions_with_leader(&mut self, topic: Option<&str>) -> Result<(Vec<TopicPartition>, usize), String> {
+    pub fn partitions_with_leader(&mut self, topic: Option<&str>) -> Result<(Vec<TopicPartition>, usize), Trouble> {
         Ok(with_leader(self.replicas(topic.as_ref().map(std::slice::from_ref))?))
     }
 
     /// Returns the address of `broker`, or of the partition's leader if `broker` is `None`.
-    fn address(&mut self, (topic, index): &TopicPartition, broker: Option<i32>) -> Result<String, String> {
+    fn address(&mut self, (topic, index): &TopicPartition, broker: Option<i32>) -> Result<String, Trouble> {
         let node = match broker {
             Some(broker) => broker,
             None => {
-                let unknown = || ErrorCode::UnknownTopicOrPartition.name().to_owned();
+                let unknown = || Trouble::named(ErrorCode::UnknownTopicOrPartition.code());
                 let found = self.replicas(Some(&[topic.as_str()]))?;
                 found.get(&(topic.clone(), *index)).ok_or_else(unknown)?.0
             }
         };
-        self.cluster.brokers()?.remove(&node).ok_or_else(|| format!("there is no broker {node}"))
+        self.cluster.brokers()?.remove(&node).ok_or_else(|| format!("there is no broker {node}").into())
     }
 
     /// Returns the producers of a partition, as the replica on `broker` knows them, or the leader if `broker` is `None`.
-    pub fn producers(&mut self, partition: &TopicPartition, broker: Option<i32>) -> Result<Vec<Producer>, String> {
+    pub fn producers(&mut self, partition: &TopicPartition, broker: Option<i32>) -> Result<Vec<Producer>, Trouble> {
         let found = self.producers_of_all(std::slice::from_ref(partition), broker)?.into_iter().next();
         found
             .map(|(_, producers)| producers)
-            .ok_or_else(|| "the partition is missing from the DescribeProducers response".to_owned())
+            .ok_or_else(|| "the partition is missing from the DescribeProducers response".into())
     }
 
     /// Does the same for many partitions, with one request to each broker for many of them.
@@ -306,7 +306,7 @@ impl Transactions {
         &mut self,
         partitions: &[TopicPartition],
         broker: Option<i32>,
-    ) -> Result<Vec<(TopicPartition, Vec<Producer>)>, String> {
+    ) -> Result<Vec<(TopicPartition, Vec<Producer>)>, Trouble> {
         let mut by_node: BTreeMap<i32, Vec<&TopicPartition>> = BTreeMap::new();
         match broker {
             Some(broker) => drop(by_node.insert(broker, partitions.iter().collect())),
@@ -314,7 +314,7 @@ impl Transactions {
                 let topics: BTreeSet<&str> = partitions.iter().map(|(topic, _)| topic.as_str()).collect();
                 let leaders = self.replicas(Some(&topics.into_iter().collect::<Vec<_>>()))?;
                 for partition in partitions {
-                    let unknown = || ErrorCode::UnknownTopicOrPartition.name().to_owned();
+                    let unknown = || Trouble::named(ErrorCode::UnknownTopicOrPartition.code());
                     let (leader, _) = leaders.get(partition).ok_or_else(unknown)?;
                     by_node.entry(*leader).or_default().push(partition);
                 }
@@ -334,7 +334,7 @@ impl Transactions {
         &mut self,
         address: &str,
         partitions: &[&TopicPartition],
-    ) -> Result<Vec<(TopicPartition, Vec<Producer>)>, String> {
+    ) -> Result<Vec<(TopicPartition, Vec<Producer>)>, Trouble> {
         let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
         partitions.iter().for_each(|(topic, index)| topics.entry(topic).or_default().push(*index));
         let topics = topics.into_iter().map(|(topic, indexes)| {
@@ -354,7 +354,7 @@ impl Transactions {
     }
 
     /// Finds the open transaction of a partition that begins at `offset`.
-    pub fn open_at(&mut self, partition: &TopicPartition, offset: i64) -> Result<Option<Abort>, String> {
+    pub fn open_at(&mut self, partition: &TopicPartition, offset: i64) -> Result<Option<Abort>, Trouble> {
         let found = self.producers(partition, None)?.into_iter().find(|p| p.open_since == Some(offset));
         Ok(found.map(|p| Abort {
             partition: partition.clone(),
@@ -365,7 +365,7 @@ impl Transactions {
     }
 
     /// Writes the control batch that aborts a transaction in its partition.
-    pub fn abort(&mut self, abort: &Abort) -> Result<(), String> {
+    pub fn abort(&mut self, abort: &Abort) -> Result<(), Trouble> {
         let address = self.address(&abort.partition, None)?;
         let (topic, index) = &abort.partition;
         let topic = WritableTxnMarkerTopic::default().with_name(topic_name(topic)).with_partition_indexes(vec![*index]);
@@ -380,8 +380,8 @@ impl Transactions {
         let code = response.markers.iter().flat_map(|m| &m.topics).flat_map(|t| &t.partitions).map(|p| p.error_code);
         match code.max() {
             Some(0) => Ok(()),
-            Some(code) => Err(error_name(code)),
-            None => Err("the WriteTxnMarkers response does not have the partition".to_owned()),
+            Some(code) => Err(Trouble::named(code)),
+            None => Err("the WriteTxnMarkers response does not have the partition".into()),
         }
     }
 
@@ -391,7 +391,7 @@ impl Transactions {
         partitions: Vec<TopicPartition>,
         broker: Option<i32>,
         (now_ms, age_ms): (i64, i64),
-    ) -> Result<Vec<Open>, String> {
+    ) -> Result<Vec<Open>, Trouble> {
         let mut open = Vec::new();
         for (partition, producers) in self.producers_of_all(&partitions, broker)? {
             let producers = producers.into_iter();

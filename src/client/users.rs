@@ -1,6 +1,6 @@
 //! The users who authenticate by SCRAM. Passwords are salted and hashed here: they are never sent.
 
-use super::{check_code, error_reason, str_bytes};
+use super::{Trouble, check_code, str_bytes};
 use coreline_connection::Client;
 use coreline_formats::error_code::ErrorCode;
 use coreline_security::Secret;
@@ -24,7 +24,7 @@ pub type Credentials = Vec<(Option<ScramHash>, i32)>;
 pub type DescribedUser = (String, Result<Credentials, (i16, Option<String>)>);
 
 /// Returns the credentials of those of these users that exist; of all users if none is named.
-pub fn credentials_of(client: &mut Client, names: &[String]) -> Result<Vec<DescribedUser>, String> {
+pub fn credentials_of(client: &mut Client, names: &[String]) -> Result<Vec<DescribedUser>, Trouble> {
     let users = names.iter().map(|name| UserName::default().with_name(str_bytes(name))).collect();
     let request = DescribeUserScramCredentialsRequest::default().with_users(Some(users).filter(|_| !names.is_empty()));
     let response = client.call(&request)?;
@@ -45,7 +45,7 @@ pub fn change_credentials(
     user: &str,
     set: &[(ScramHash, NonZeroU32, Secret)],
     delete: &[ScramHash],
-) -> Result<(), String> {
+) -> Result<(), Trouble> {
     let mut upsertions = Vec::with_capacity(set.len());
     for (hash, iterations, password) in set {
         let salt = random_salt()?;
@@ -67,16 +67,16 @@ pub fn change_credentials(
 }
 
 /// Returns these users, or all if none is named. Fails if the credentials of one cannot be described.
-pub fn users(client: &mut Client, names: &[String]) -> Result<Vec<(String, Credentials)>, String> {
+pub fn users(client: &mut Client, names: &[String]) -> Result<Vec<(String, Credentials)>, Trouble> {
     let checked = |(name, found): DescribedUser| match found {
         Ok(credentials) => Ok((name, credentials)),
-        Err((code, message)) => Err(error_reason(code, message.as_deref())),
+        Err((code, message)) => Err(Trouble::with_reason(code, message.as_deref())),
     };
     credentials_of(client, names)?.into_iter().map(checked).collect()
 }
 
 /// Returns the credentials of a user; `None` if there is no such user.
-pub fn credentials(client: &mut Client, name: &String) -> Result<Option<Credentials>, String> {
+pub fn credentials(client: &mut Client, name: &String) -> Result<Option<Credentials>, Trouble> {
     Ok(users(client, std::slice::from_ref(name))?.pop().map(|(_, credentials)| credentials))
 }
 
@@ -96,7 +96,7 @@ pub fn set_password(
     known: &Credentials,
     (mechanisms, iterations): (&[ScramHash], Option<NonZeroU32>),
     password: &Secret,
-) -> Result<(), String> {
+) -> Result<(), Trouble> {
     for hash in mechanisms {
         let before =
             known.iter().find(|(known, _)| *known == Some(*hash)).map(|(_, iterations)| iterations.unsigned_abs());
@@ -108,7 +108,7 @@ pub fn set_password(
 }
 
 /// Deletes the credentials of a user for these mechanisms.
-pub fn delete_credentials(client: &mut Client, name: &str, mechanisms: &[ScramHash]) -> Result<(), String> {
+pub fn delete_credentials(client: &mut Client, name: &str, mechanisms: &[ScramHash]) -> Result<(), Trouble> {
     mechanisms.iter().try_for_each(|hash| change_credentials(client, name, &[], &[*hash]))
 }
 

@@ -26,7 +26,8 @@ pub(super) async fn page(app: &App, asked: &Asked) -> Result<Page, Refusal> {
         nodes.retain(|broker| !broker.is_fenced || node.is_some());
         let responses = on_each(&mut nodes, |broker| {
             let response = broker.call(&request)?;
-            check_code(response.error_code, None).map(|()| response)
+            check_code(response.error_code, None)?;
+            Ok(response)
         });
         Ok(nodes.iter().map(|broker| broker.id).zip(responses).collect::<Vec<_>>())
     };

@@ -6,7 +6,7 @@ use crate::answer::Refusal;
 use crate::app::{App, Work};
 use crate::request::Asked;
 use coreline_client::each_node::brokers;
-use coreline_client::{check_code, str_bytes};
+use coreline_client::{Trouble, check_code, str_bytes};
 use coreline_connection::Client;
 use coreline_security::Resource;
 use coreline_security::acl::Operation;
@@ -30,7 +30,7 @@ pub(super) struct Setting {
     about: String,
 }
 
-pub(super) fn describe(client: &mut Client, kind: i8, name: &str) -> Result<Vec<Setting>, String> {
+pub(super) fn describe(client: &mut Client, kind: i8, name: &str) -> Result<Vec<Setting>, Trouble> {
     let resource = DescribeConfigsResource::default().with_resource_type(kind).with_resource_name(str_bytes(name));
     let request = DescribeConfigsRequest::default().with_resources(vec![resource]).with_include_documentation(true);
     let found = client.call(&request)?.results.pop().ok_or("the DescribeConfigs response has no result")?;

@@ -172,7 +172,7 @@ fn appended(produced: Result<Result<i64, ProduceRefusal>, Trouble>) -> Appended 
         Ok(Ok(offset)) => return Appended::At(offset),
         Ok(Err(refusal)) => refusal,
         Err(Trouble::Passing(why)) => return Appended::Unknown(why),
-        Err(Trouble::Lasting(why)) => return Appended::Refused(why),
+        Err(Trouble::Refused(_, why) | Trouble::Lasting(why)) => return Appended::Refused(why),
     };
     let why = format!("{TOPIC}: {}", error_reason(refusal.code, Some(&refusal.message)));
     match (ErrorCode::from(refusal.code), Cause::of(refusal.code)) {

@@ -39,7 +39,7 @@ impl Reader {
                 self.outage.end();
                 Ok(fetched)
             }
-            Err(Trouble::Lasting(why)) => Err(why),
+            Err(Trouble::Refused(_, why) | Trouble::Lasting(why)) => Err(why),
             Err(Trouble::Passing(why)) => {
                 self.outage.note(&why);
                 std::thread::sleep(PAUSE);

@@ -102,12 +102,12 @@ fn alter(balancer: &mut Balancer, action: Action, node: i32, validate_only: bool
             let known: Vec<String> = state.brokers.iter().map(|broker| broker.id.to_string()).collect();
             format!("{}: the cluster has {}", not_found("broker", node), known.join(", "))
         }
-        _ => why,
+        _ => why.into(),
     })
 }
 
 fn current(balancer: &mut Balancer) -> Result<DescribeBalanceResponse, String> {
-    balancer.describe(Scope::Current, -1, Duration::ZERO)
+    Ok(balancer.describe(Scope::Current, -1, Duration::ZERO)?)
 }
 
 fn find(state: &DescribeBalanceResponse, node: i32) -> Option<&BrokerRow> {

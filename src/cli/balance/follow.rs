@@ -48,7 +48,7 @@ pub(super) fn follow(
                 return Err(format!("{why}. The task continues in the cluster: repeat the command to follow it"));
             }
             Err(why) => {
-                outage.note(&why);
+                outage.note(&why.to_string());
                 std::thread::sleep(WINDOW);
             }
         }

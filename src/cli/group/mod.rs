@@ -107,7 +107,7 @@ pub fn run(args: &GroupArgs) -> Result<String, String> {
 }
 
 /// Explains why a request about a group has failed.
-fn explained(groups: &mut Groups, name: &str, why: String) -> String {
+fn explained(groups: &mut Groups, name: &str, why: impl std::fmt::Display) -> String {
     // A client that may not describe the group does not find it either, but may not read its offsets.
     let is_missing = groups.find(name).is_ok_and(|found| found.is_none()) && groups.offsets(name).is_ok();
     if is_missing { not_found("group", name) } else { format!("{name}: {why}") }
@@ -135,7 +135,7 @@ fn show(groups: &mut Groups, names: &[String], what: Section, verbose: bool, as_
             }
             Ok(())
         };
-        add(groups).map_err(|why| explained(groups, name, why))?;
+        add(groups).map_err(|why: String| explained(groups, name, why))?;
     }
     Ok(if as_json { format!("{}\n", Value::Array(rows)) } else { out })
 }
@@ -242,7 +242,7 @@ fn delete_share_offsets(
         return Err(format!("{group}: {}", error_reason(code, None)));
     } else {
         let found = |topic: &String| {
-            Ok((topic.clone(), groups.partitions(topic)?.map(drop).ok_or_else(|| not_hosted("topic", topic))))
+            Ok((topic.clone(), groups.partitions(topic)?.map(drop).ok_or_else(|| not_hosted("topic", topic).into())))
         };
         topics.iter().map(found).collect::<Result<_, String>>()?
     };

@@ -8,6 +8,7 @@ use super::java_exceptions::in_words;
 use super::{ToolResult, print};
 use bindings::{check, entries_by_resource, parse_principals, resources};
 use clap::Parser;
+use coreline_client::Trouble;
 use coreline_client::acls::{Bindings, Entry, Pattern, Resource, create, delete, describe};
 use coreline_client::in_words::printable;
 use coreline_client::quorum::connect_to_any;
@@ -125,6 +126,12 @@ pub(crate) enum Failure {
 impl From<String> for Failure {
     fn from(why: String) -> Self {
         Self::Error(why)
+    }
+}
+
+impl From<Trouble> for Failure {
+    fn from(trouble: Trouble) -> Self {
+        Self::Error(trouble.into())
     }
 }
 

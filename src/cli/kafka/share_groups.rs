@@ -8,10 +8,10 @@ use super::{ToolResult, print};
 use crate::table::{Layout, fit};
 use crate::terminal::note;
 use clap::{ArgGroup, Parser};
-use coreline_client::error_name;
 use coreline_client::groups::{Description, Groups, Member};
 use coreline_client::in_words::printable;
 use coreline_client::offset_reset::state_with_members;
+use coreline_client::{Trouble, error_name};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::path::PathBuf;
@@ -195,7 +195,7 @@ fn delete(groups: &mut Groups, names: &BTreeSet<String>) -> ToolResult {
     let (mut deleted, mut kept) = (Vec::new(), String::new());
     for name in names {
         // DeleteGroups would also delete a group of another type.
-        let result = groups.describe_as("Share", name).and_then(|_| groups.delete(name)?.map_err(error_name));
+        let result = groups.describe_as("Share", name).and_then(|_| Ok(groups.delete(name)?.map_err(error_name)?));
         match result {
             Ok(()) => deleted.push(format!("'{}'", printable(name))),
             Err(why) => drop(write!(kept, "\n* Group '{}' could not be deleted due to: {why}", printable(name))),
@@ -215,10 +215,11 @@ fn delete(groups: &mut Groups, names: &BTreeSet<String>) -> ToolResult {
 fn delete_offsets(groups: &mut Groups, name: &str, topics: &[String]) -> ToolResult {
     let results = match groups.delete_share_offsets(name, topics) {
         Ok(results) => results,
-        Err(why) => return report("", Err(why)),
+        Err(why) => return report("", Err(why.into())),
     };
-    let status =
-        |result: &ToolResult| result.as_ref().map_or_else(|why| format!("Error: {why}"), |()| "Successful".to_owned());
+    let status = |result: &Result<(), Trouble>| {
+        result.as_ref().map_or_else(|why| format!("Error: {why}"), |()| "Successful".to_owned())
+    };
     let rows: Vec<_> = results.iter().map(|(topic, result)| [topic.clone(), status(result)]).collect();
     print(&format!("\n{}", Layout::Trimmed.table(&[fit("TOPIC", 15), fit("STATUS", 0)], rows)));
     if results.values().all(Result::is_ok) { Ok(()) } else { Err(String::new()) }

@@ -244,7 +244,7 @@ fn delete(client: &mut Client, names: &[String]) -> ToolResult {
     let topics = names.iter().map(|n| DeleteTopicState::default().with_name(Some(topic_name(n)))).collect();
     let request = DeleteTopicsRequest::default().with_timeout_ms(TIMEOUT_MS).with_topics(topics);
     let response = client.call(&request)?;
-    response.responses.iter().try_for_each(|r| check_code(r.error_code, r.error_message.as_ref()))
+    Ok(response.responses.iter().try_for_each(|r| check_code(r.error_code, r.error_message.as_ref()))?)
 }
 
 fn partitions_of(client: &mut Client, name: &str) -> Result<Vec<Partition>, String> {

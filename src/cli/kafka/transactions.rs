@@ -7,8 +7,8 @@ use super::{ToolResult, print};
 use crate::table::tabbed;
 use crate::transaction;
 use clap::{Parser, Subcommand};
-use coreline_client::now_ms;
 use coreline_client::transactions::{Abort, Filter, Transactions};
+use coreline_client::{Trouble, now_ms};
 
 /// Print the state of transactions and producers, and abort hanging transactions.
 #[derive(Debug, Parser)]
@@ -110,9 +110,9 @@ pub(super) fn run(args: &Args) -> ToolResult {
             let what = format!("Failed to describe transaction state of transactional-id `{transactional_id}`");
             let found = cluster.describe(transactional_id).map_err(failed(&what))?;
             let unknown = || {
-                failed(&what)(format!(
+                failed(&what)(Trouble::Lasting(format!(
                     "DescribeTransactions request for transactionalId `{transactional_id}` failed because the ID could not be found"
-                ))
+                )))
             };
             let row = transaction::description_row(&found.ok_or_else(unknown)?, now_ms());
             print(&tabbed(&transaction::DESCRIBE, &[row]));
@@ -168,6 +168,6 @@ pub(super) fn run(args: &Args) -> ToolResult {
 }
 
 /// Formats an error like Kafka's tool.
-fn failed(what: &str) -> impl Fn(String) -> String + '_ {
+fn failed(what: &str) -> impl Fn(Trouble) -> String + '_ {
     move |why| format!("{what}: {why}.")
 }

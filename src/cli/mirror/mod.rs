@@ -14,6 +14,7 @@ use super::CommonArgs;
 use super::kafka::client_config::security_of_file;
 use crate::dry_run::DryRun;
 use crate::units::{duration, size};
+use coreline_client::Trouble;
 use coreline_client::in_words::not_found;
 use coreline_client::mirrors::{alter, describe};
 use coreline_connection::Client;
@@ -289,7 +290,7 @@ fn execute(MirrorArgs { command, common }: &MirrorArgs) -> Result<String, String
     }
     let is_new = matches!(action, Action::Plan | Action::Create | Action::Reverse);
     let mut messages =
-        alter(client, &request).map_err(|why| if is_new { why } else { explained(client, name, why) })?;
+        alter(client, &request).map_err(|why| if is_new { why.into() } else { explained(client, name, why) })?;
     messages.extend(done.map(|done| format!("Mirror {name} {done}.")));
     Ok(output::messages(&messages, common.json))
 }
@@ -299,9 +300,9 @@ fn missing(name: &str) -> String {
 }
 
 /// Explains why a request about a mirror has failed.
-fn explained(client: &mut Client, name: &str, why: String) -> String {
+fn explained(client: &mut Client, name: &str, why: Trouble) -> String {
     let is_missing = describe(client, "").is_ok_and(|all| all.iter().all(|mirror| mirror.name != name));
-    if is_missing { missing(name) } else { why }
+    if is_missing { missing(name) } else { why.into() }
 }
 
 fn describe_one(client: &mut Client, name: &str) -> Result<coreline_formats::protocol::mirror::MirrorRow, String> {

@@ -66,7 +66,8 @@ impl Side<'_> {
             self.call(&ListOffsetsRequest::default().with_replica_id((-1).into()).with_topics(vec![topic]), i16::MAX)?;
         let found =
             response.topics.first().and_then(|topic| topic.partitions.first()).ok_or("the response is empty")?;
-        check_code(found.error_code, None).map(|()| found.offset)
+        check_code(found.error_code, None)?;
+        Ok(found.offset)
     }
 
     fn headers(&mut self, offset: i64) -> Result<Vec<RecordBatchHeader>, String> {

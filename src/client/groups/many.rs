@@ -3,6 +3,7 @@
 
 use super::committed::committed_offsets;
 use super::{Groups, Listed, TopicPartition, group_id};
+use crate::Trouble;
 use coreline_connection::OffsetSpec;
 use coreline_formats::protocol::streams_group::DescribeRequest;
 use kafka_protocol::messages::offset_fetch_response::OffsetFetchResponseTopics;
@@ -30,7 +31,7 @@ impl Groups {
     fn by_coordinator<'a>(
         &mut self,
         groups: impl Iterator<Item = &'a Listed>,
-    ) -> Result<Vec<(String, Vec<GroupId>)>, String> {
+    ) -> Result<Vec<(String, Vec<GroupId>)>, Trouble> {
         let mut found: BTreeMap<String, Vec<GroupId>> = BTreeMap::new();
         for Listed { group, .. } in groups {
             let (address, _) = self.cluster.coordinator(group)?;
@@ -43,7 +44,7 @@ impl Groups {
         Ok(portions)
     }
 
-    fn committed(&mut self, groups: &[Listed], tell: Tell<'_>) -> Result<Offsets, String> {
+    fn committed(&mut self, groups: &[Listed], tell: Tell<'_>) -> Result<Offsets, Trouble> {
         let (mut committed, mut asked) = (Offsets::new(), 0);
         // Share groups have no committed offsets.
         for (address, groups) in self.by_coordinator(groups.iter().filter(|group| group.kind != "Share"))? {
@@ -57,7 +58,7 @@ impl Groups {
     }
 
     /// Returns how far groups are behind.
-    pub fn lags(&mut self, groups: &[Listed], tell: Tell<'_>) -> Result<Lags, String> {
+    pub fn lags(&mut self, groups: &[Listed], tell: Tell<'_>) -> Result<Lags, Trouble> {
         let committed = self.committed(groups, tell)?;
         let mut partitions: BTreeSet<TopicPartition> = BTreeSet::new();
         for topic in committed.values().flatten() {
@@ -74,12 +75,12 @@ impl Groups {
         ends: impl IntoIterator<Item = (&'a TopicPartition, i64)>,
         groups: &[Listed],
         tell: Tell<'_>,
-    ) -> Result<Lags, String> {
+    ) -> Result<Lags, Trouble> {
         Ok(lags(&self.committed(groups, tell)?, ends))
     }
 
     /// Returns the number of members of groups. Those that cannot be described are missing.
-    pub fn member_counts(&mut self, groups: &[Listed]) -> Result<BTreeMap<String, usize>, String> {
+    pub fn member_counts(&mut self, groups: &[Listed]) -> Result<BTreeMap<String, usize>, Trouble> {
         let (empty, others): (Vec<&Listed>, Vec<&Listed>) = groups.iter().partition(|group| group.state == "Empty");
         let mut counts: BTreeMap<String, usize> = empty.iter().map(|group| (group.group.clone(), 0)).collect();
         let of_type = |kind: &'static str| others.iter().copied().filter(move |group| group.kind == kind);

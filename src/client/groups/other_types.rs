@@ -2,7 +2,7 @@
 
 use super::{Description, Groups, Member, group_id, the_group};
 use crate::topic_changes::{check, delete_topics};
-use crate::{check_code, str_bytes};
+use crate::{Trouble, check_code, str_bytes};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::streams_group::{DescribeRequest, DescribeResponse, DescribedGroup, TaskIds};
 use kafka_protocol::messages::{ShareGroupDescribeRequest, ShareGroupDescribeResponse};
@@ -24,7 +24,7 @@ fn input_partitions(group: &DescribedGroup, tasks: &[TaskIds]) -> BTreeMap<Strin
 
 impl Groups {
     /// Describes a Streams group with its topology and its tasks.
-    pub fn describe_tasks(&mut self, group: &str) -> Result<DescribedGroup, String> {
+    pub fn describe_tasks(&mut self, group: &str) -> Result<DescribedGroup, Trouble> {
         let request = DescribeRequest { group_ids: vec![group.into()], ..DescribeRequest::default() };
         let code = |response: &DescribeResponse| response.groups.first().map_or(0, |group| group.error_code);
         let response = self.cluster.call_coordinator(group, |client| client.call(&request), code)?;
@@ -34,7 +34,7 @@ impl Groups {
     }
 
     /// Describes a Streams group. A member has the input partitions of its active tasks.
-    pub(super) fn describe_streams(&mut self, group: &str) -> Result<Description, String> {
+    pub(super) fn describe_streams(&mut self, group: &str) -> Result<Description, Trouble> {
         let found = self.describe_tasks(group)?;
         let members = found.members.iter().map(|member| Member {
             id: member.member_id.to_string(),
@@ -57,7 +57,7 @@ impl Groups {
     }
 
     /// Deletes internal topics of a Streams group. Those that do not exist are skipped.
-    pub fn delete_internal_topics(&mut self, group: &str, topics: &BTreeSet<String>) -> Result<(), String> {
+    pub fn delete_internal_topics(&mut self, group: &str, topics: &BTreeSet<String>) -> Result<(), Trouble> {
         if topics.is_empty() {
             return Ok(());
         }
@@ -70,7 +70,7 @@ impl Groups {
     }
 
     /// Describes a share group. Several members may have the same partition.
-    pub(super) fn describe_share_members(&mut self, group: &str) -> Result<Description, String> {
+    pub(super) fn describe_share_members(&mut self, group: &str) -> Result<Description, Trouble> {
         let request = ShareGroupDescribeRequest::default().with_group_ids(vec![group_id(group)]);
         let code = |response: &ShareGroupDescribeResponse| response.groups.first().map_or(0, |group| group.error_code);
         let response = self.cluster.call_coordinator(group, |client| client.call(&request), code)?;

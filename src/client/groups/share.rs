@@ -1,7 +1,7 @@
 //! The start offsets and the lag of share groups.
 
 use super::{Groups, TopicPartition, group_id, the_group};
-use crate::{Trouble, check_code, error_reason, topic_name};
+use crate::{Trouble, check_code, topic_name};
 use coreline_connection::Client;
 use coreline_formats::protocol::share::client::OffsetsRequest;
 use coreline_formats::protocol::share::offsets::GroupOffsets;
@@ -34,7 +34,7 @@ pub fn total_lag(partitions: &BTreeMap<TopicPartition, Progress>) -> Option<i64>
 
 impl Groups {
     /// Returns true if there is a share group with this id that the client may describe.
-    pub fn is_share_group(&mut self, group: &str) -> Result<bool, String> {
+    pub fn is_share_group(&mut self, group: &str) -> Result<bool, Trouble> {
         Ok(self.find(group)?.is_some_and(|found| found.kind == SHARE))
     }
 
@@ -50,7 +50,7 @@ impl Groups {
         let groups = groups.map_err(|error| format!("invalid DescribeShareGroupOffsets response: {error}"))?;
         let (_, topics) = the_group(groups, "DescribeShareGroupOffsets")?;
         let mut found = BTreeMap::new();
-        for topic in topics.map_err(|error| error_reason(error.code.code(), Some(&error.message)))? {
+        for topic in topics.map_err(|error| Trouble::with_reason(error.code.code(), Some(&error.message)))? {
             for each in topic.partitions {
                 let [start, lag] = [each.start_offset, each.lag].map(|number| (number >= 0).then_some(number));
                 found.insert(
@@ -63,7 +63,7 @@ impl Groups {
     }
 
     /// Sets start offsets of a share group without members, and creates the group if it does not exist.
-    pub fn alter_share_offsets(&mut self, group: &str, offsets: &BTreeMap<TopicPartition, i64>) -> Result<(), String> {
+    pub fn alter_share_offsets(&mut self, group: &str, offsets: &BTreeMap<TopicPartition, i64>) -> Result<(), Trouble> {
         let mut topics: BTreeMap<&str, Vec<_>> = BTreeMap::new();
         for ((topic, index), offset) in offsets {
             let partition = AlterShareGroupOffsetsRequestPartition::default().with_partition_index(*index);
@@ -78,7 +78,9 @@ impl Groups {
         check_code(response.error_code, response.error_message.as_ref())?;
         for topic in &response.responses {
             for each in &topic.partitions {
-                let named = |why| format!("{}-{}: {why}", topic.topic_name.0, each.partition_index);
+                let named = |why| {
+                    Trouble::Refused(each.error_code, format!("{}-{}: {why}", topic.topic_name.0, each.partition_index))
+                };
                 check_code(each.error_code, each.error_message.as_ref()).map_err(named)?;
             }
         }
@@ -90,7 +92,7 @@ impl Groups {
         &mut self,
         group: &str,
         topics: &[String],
-    ) -> Result<BTreeMap<String, Result<(), String>>, String> {
+    ) -> Result<BTreeMap<String, Result<(), Trouble>>, Trouble> {
         let topic = |name: &String| DeleteShareGroupOffsetsRequestTopic::default().with_topic_name(topic_name(name));
         let request = DeleteShareGroupOffsetsRequest::default().with_group_id(group_id(group));
         let request = request.with_topics(topics.iter().map(topic).collect());

@@ -105,7 +105,7 @@ impl ShareReader {
                 self.is_stale = true;
                 std::thread::sleep(PAUSE);
             }
-            Err(Trouble::Lasting(why)) => return Err(why),
+            Err(Trouble::Refused(_, why) | Trouble::Lasting(why)) => return Err(why),
         }
         Ok(parts)
     }

@@ -35,6 +35,7 @@ use crate::User;
 use crate::answer::{Answer, Refusal};
 use crate::app::{App, Work};
 use crate::request::{Asked, Params};
+use coreline_client::Trouble;
 use coreline_cluster::controller::{ClusterImage, TopicImage};
 use coreline_connection::Client;
 use coreline_registry::access::TOPIC as SCHEMAS;
@@ -146,7 +147,7 @@ impl Input {
     /// Returns work that waits for brokers, with the user's permissions. It does not start before it is awaited.
     pub(super) fn work<T: Send + 'static>(
         &self,
-        work: impl FnOnce(&Work) -> Result<T, String> + Send + 'static,
+        work: impl FnOnce(&Work) -> Result<T, Trouble> + Send + 'static,
     ) -> LocalBoxFuture<'static, Result<T, Refusal>> {
         let (app, asker) = (Arc::clone(&self.app), self.user.asker());
         Box::pin(async move { app.on_thread(asker, work).await })
@@ -155,7 +156,7 @@ impl Input {
     /// Does the same with a connection to this node.
     pub(super) fn call<T: Send + 'static>(
         &self,
-        work: impl FnOnce(&mut Client) -> Result<T, String> + Send + 'static,
+        work: impl FnOnce(&mut Client) -> Result<T, Trouble> + Send + 'static,
     ) -> LocalBoxFuture<'static, Result<T, Refusal>> {
         self.work(|given| work(&mut Client::connect(&given.access.servers, &given.access.options)?))
     }

@@ -9,7 +9,7 @@ use crate::console::page_elements::{address, bytes, facts};
 use bytes::Bytes;
 use coreline_client::leaders::Leaders;
 use coreline_client::record_json::{from_hex, text_or_hex};
-use coreline_client::{error_reason, now_ms};
+use coreline_client::{Trouble, now_ms};
 use coreline_connection::{Compression, NewRecord, ProduceOptions, partition_of_key};
 use coreline_security::Resource;
 use coreline_security::acl::Operation;
@@ -89,7 +89,7 @@ fn plan(input: &Input) -> Result<Plan, Refusal> {
         let sent = leaders.client(leader)?.produce(&name, partition, &[record], options);
         let offset =
             sent.map_err(|why| format!("{why}. The record may have been stored: check before you send it again"))?;
-        let offset = offset.map_err(|refusal| error_reason(refusal.code, Some(refusal.reason())))?;
+        let offset = offset.map_err(|refusal| Trouble::with_reason(refusal.code, Some(refusal.reason())))?;
         let record =
             address(&["console", "topics", &name, "records", &partition.to_string(), &offset.to_string()], &[]);
         Ok(if may_read { record } else { page_of(&name) })

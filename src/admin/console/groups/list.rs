@@ -8,6 +8,7 @@ use crate::console::{Page, Tab};
 use crate::history::History;
 use crate::login::User;
 use crate::request::{Asked, Params};
+use coreline_client::Trouble;
 use coreline_client::groups::share::{SHARE, total_lag};
 use coreline_client::groups::{Groups, Listed};
 use coreline_security::Resource;
@@ -48,7 +49,7 @@ pub(super) async fn page(app: &App, asked: &Asked) -> Result<Page, Refusal> {
 
 /// Asks only about the groups of one page, because there may be thousands. `known` are the last lags that were measured:
 /// they sort the whole list.
-fn ask(work: &Work, user: &User, query: &Params, known: &BTreeMap<String, i64>) -> Result<Found, String> {
+fn ask(work: &Work, user: &User, query: &Params, known: &BTreeMap<String, i64>) -> Result<Found, Trouble> {
     let mut cluster = Groups::connect(&work.access.servers, &work.access.options)?;
     let wanted = query.get("q").unwrap_or_default();
     let mut groups = cluster.list(&[], &[])?;

@@ -8,6 +8,7 @@ use crate::console::page_elements::{address, badge, chart, facts, number, pager,
 use crate::console::{Page, Tab};
 use crate::history::History;
 use crate::request::{Asked, Params};
+use coreline_client::Trouble;
 use coreline_client::groups::share::{Progress, SHARE};
 use coreline_client::groups::{Committed, Description, Groups, Member, TopicPartition, rows};
 use coreline_connection::OffsetSpec;
@@ -64,7 +65,7 @@ pub(super) async fn page(app: &App, asked: &Asked) -> Result<Page, Refusal> {
 /// The progress of a share group, which has no committed offsets.
 type Shared = BTreeMap<TopicPartition, Progress>;
 
-fn ask(work: &Work, name: &str) -> Result<Option<(Found, Shared)>, String> {
+fn ask(work: &Work, name: &str) -> Result<Option<(Found, Shared)>, Trouble> {
     let mut groups = Groups::connect(&work.access.servers, &work.access.options)?;
     let Some(listed) = groups.find(name)? else { return Ok(None) };
     let group = groups.describe_as(&listed.kind, name)?;

@@ -7,6 +7,7 @@ use crate::console::actions::{self, Command};
 use crate::console::page_elements::{Mood, notice, number, pager, rows_of_page};
 use crate::console::{Page, Tab};
 use crate::request::{Asked, Params};
+use coreline_client::Trouble;
 use coreline_client::groups::{Groups, Member, TopicPartition};
 use coreline_client::in_words::parse_time;
 use coreline_client::offset_reset::{self, Offsets, Plan, Target, state_with_members};
@@ -69,7 +70,7 @@ fn target(query: &Params) -> Result<Option<Target>, Refusal> {
     }
 }
 
-fn preview(work: &Work, group: &str, topic: Option<&str>, target: Option<Target>) -> Result<Option<Preview>, String> {
+fn preview(work: &Work, group: &str, topic: Option<&str>, target: Option<Target>) -> Result<Option<Preview>, Trouble> {
     let mut groups = Groups::connect(&work.access.servers, &work.access.options)?;
     let Some(listed) = groups.find(group)? else { return Ok(None) };
     let members = groups.describe_as(&listed.kind, group)?.members;
@@ -78,7 +79,7 @@ fn preview(work: &Work, group: &str, topic: Option<&str>, target: Option<Target>
     if let Some(target) = target {
         let partitions = partitions(&mut groups, &committed, topic)?;
         if partitions.len() > PARTITIONS_MAX {
-            return Err(format!("{} partitions are too many for one page: choose a topic", partitions.len()));
+            return Err(format!("{} partitions are too many for one page: choose a topic", partitions.len()).into());
         }
         plan = Some(offset_reset::plan(&mut groups, target, &partitions, &committed)?);
     }
@@ -86,7 +87,7 @@ fn preview(work: &Work, group: &str, topic: Option<&str>, target: Option<Target>
 }
 
 /// Returns the partitions of a topic, or all that the group has read.
-fn partitions(groups: &mut Groups, committed: &Offsets, topic: Option<&str>) -> Result<Vec<TopicPartition>, String> {
+fn partitions(groups: &mut Groups, committed: &Offsets, topic: Option<&str>) -> Result<Vec<TopicPartition>, Trouble> {
     let Some(topic) = topic else { return Ok(committed.keys().cloned().collect()) };
     let count = groups.partitions(topic)?.ok_or_else(|| format!("there is no topic {topic}"))?;
     Ok((0..count).map(|partition| (topic.to_owned(), partition)).collect())
@@ -227,7 +228,7 @@ pub(super) async fn act(app: &App, asked: &Asked) -> Result<Answer, Refusal> {
     asked.user.check(Operation::Read, Resource::Group(&name))?;
     let offsets = parse_offsets(form.get("offsets").unwrap_or_default())?;
     let (group, command) = (name.clone(), command(&name, &offsets));
-    let commit = move |work: &Work| -> Result<Option<String>, String> {
+    let commit = move |work: &Work| -> Result<Option<String>, Trouble> {
         let mut groups = Groups::connect(&work.access.servers, &work.access.options)?;
         let state = state_with_members(&mut groups, &group)?;
         if state.is_none() {

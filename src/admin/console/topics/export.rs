@@ -12,9 +12,9 @@ use crate::console::actions::{Action, Command, Field, Input, Needs, Outcome, Pla
 use crate::console::page_elements::number;
 use crate::request::Params;
 use bytes::Bytes;
-use coreline_client::fetched_records;
 use coreline_client::in_words::{counted, parse_time};
 use coreline_client::record_json::{text_or_hex, to_hex, write_line};
+use coreline_client::{Trouble, fetched_records};
 use coreline_connection::OffsetSpec;
 use coreline_formats::log::batch::{Record, RecordBatchHeader};
 use coreline_registry::wire::{id_headers, with_prefix};
@@ -60,7 +60,7 @@ enum Start {
 }
 
 /// Returns the offsets to read in each partition.
-fn ranges(logs: &mut Logs, partitions: &[i32], start: Start) -> Result<Vec<(i32, Range<i64>)>, String> {
+fn ranges(logs: &mut Logs, partitions: &[i32], start: Start) -> Result<Vec<(i32, Range<i64>)>, Trouble> {
     let mut at_time =
         if let Start::Time(ms) = start { logs.look_up(partitions, OffsetSpec::At(ms)) } else { Default::default() };
     let range = |(partition, all): (i32, Result<Range<i64>, String>)| {
@@ -144,16 +144,16 @@ struct Writer<'a> {
 }
 
 impl Writer<'_> {
-    fn write(mut self, topic: &str, ranges: &[(i32, Range<i64>)]) -> Result<Vec<u8>, String> {
+    fn write(mut self, topic: &str, ranges: &[(i32, Range<i64>)]) -> Result<Vec<u8>, Trouble> {
         let mut logs = Logs::open(&self.work.access, topic)?;
         for (partition, offsets) in ranges {
             self.partition = *partition;
             let is_complete = logs.read(*partition, offsets, &mut self)?;
             match self.failure {
-                Some(why) => return Err(why),
+                Some(why) => return Err(why.into()),
                 None if self.left == 0 => break,
                 None if !is_complete => {
-                    return Err("the export timed out: select fewer records, or use the command".to_owned());
+                    return Err("the export timed out: select fewer records, or use the command".into());
                 }
                 None => {}
             }

@@ -2,7 +2,7 @@
 //! log: it bears whatever a producer has sent, and this is the broker's process.
 
 use coreline_client::leaders::Leaders;
-use coreline_client::{ClusterAccess, error_reason, topic_name};
+use coreline_client::{ClusterAccess, Trouble, error_reason, topic_name};
 use coreline_config::PAGE_BATCH_BYTES;
 use coreline_config::tiering::REMOTE_SIZE_TAG;
 use coreline_connection::{FetchLimits, OffsetSpec, Positions};
@@ -127,7 +127,7 @@ impl Logs {
         partition: i32,
         offsets: &Range<i64>,
         visitor: &mut dyn Visitor,
-    ) -> Result<bool, String> {
+    ) -> Result<bool, Trouble> {
         let leader = self.leaders.of(&self.topic, partition)?;
         let bytes = (offsets.end - offsets.start).saturating_mul(RECORD_BYTES).clamp(BYTES_MIN, BYTES_MAX);
         let limits = FetchLimits { wait: Duration::ZERO, partition_bytes: i32::try_from(bytes).unwrap_or(i32::MAX) };
@@ -145,7 +145,7 @@ impl Logs {
                     visitor.miss_deleted();
                     return Ok(true);
                 }
-                code => return Err(error_reason(code, None)),
+                code => return Err(Trouble::with_reason(code, None)),
             }
             let after = read_batches(&fetched.batches, offsets, visitor);
             // Without a whole batch, there is no further record.

@@ -11,6 +11,7 @@ use crate::console::actions::{Offer, produce::PRODUCE, topics};
 use crate::console::settings::{Setting, by_source, describe};
 use crate::history::History;
 use crate::request::Asked;
+use coreline_client::Trouble;
 use coreline_client::settings::TOPIC;
 use coreline_cluster::controller::{ClusterImage, PartitionImage, TopicImage};
 use coreline_config::tiering::is_enabled;
@@ -27,7 +28,7 @@ const REFRESH: Duration = Duration::from_secs(10);
 
 /// What this node has to ask brokers for: the metadata do not have it.
 struct Details {
-    settings: Result<Vec<Setting>, String>,
+    settings: Result<Vec<Setting>, Trouble>,
     offsets: ByPartition<Range<i64>>,
     /// Bytes of the logs of leaders.
     sizes: BTreeMap<i32, Size>,
@@ -38,9 +39,9 @@ fn ask(
     topic: &str,
     partitions: &[i32],
     (sees_sizes, sees_settings): (bool, bool),
-) -> Result<Details, String> {
+) -> Result<Details, Trouble> {
     let mut logs = Logs::open(&work.access, topic)?;
-    let needed = || Err(format!("viewing them requires an ACL that allows DESCRIBE_CONFIGS on TOPIC {topic}"));
+    let needed = || Err(format!("viewing them requires an ACL that allows DESCRIBE_CONFIGS on TOPIC {topic}").into());
     Ok(Details {
         // An open page asks again and again, and each refusal gets a line in the log.
         settings: if sees_settings {

@@ -8,6 +8,7 @@ use crate::answer::Refusal;
 use crate::app::{App, Work};
 use crate::login::User;
 use crate::request::Asked;
+use coreline_client::Trouble;
 use coreline_client::groups::{Groups, Listed, TopicPartition};
 use coreline_cluster::controller::TopicImage;
 use coreline_connection::OffsetSpec;
@@ -23,7 +24,7 @@ struct Reader {
     lag: i64,
 }
 
-fn find(work: &Work, user: &User, topic: &str, partitions: &[i32]) -> Result<Vec<Reader>, String> {
+fn find(work: &Work, user: &User, topic: &str, partitions: &[i32]) -> Result<Vec<Reader>, Trouble> {
     let ends = Logs::open(&work.access, topic)?.look_up(partitions, OffsetSpec::Latest);
     let known = ends.into_iter().filter_map(|(partition, end)| Some(((topic.to_owned(), partition), end.ok()?)));
     let ends: BTreeMap<TopicPartition, i64> = known.collect();

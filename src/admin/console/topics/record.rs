@@ -85,7 +85,7 @@ pub(super) async fn page(
         let mut reading = Reading { decode: &decode, found: None, trouble: None };
         Logs::open(&work.access, &name)?.read(partition, &(offset..offset + 1), &mut reading)?;
         match (reading.found, reading.trouble) {
-            (None, Some(why)) => Err(why),
+            (None, Some(why)) => Err(why.into()),
             (found, _) => Ok(found),
         }
     });

@@ -10,6 +10,7 @@ use super::wanted::{Start, Wanted, start_of, write_rest};
 use crate::answer::Refusal;
 use crate::app::{App, Work};
 use crate::request::{Asked, Params};
+use coreline_client::Trouble;
 use coreline_client::in_words::counted;
 use coreline_cluster::controller::TopicImage;
 use coreline_connection::OffsetSpec;
@@ -108,7 +109,13 @@ fn places(logs: &mut Logs, partitions: &[i32], wanted: &Wanted, troubles: &mut V
     places
 }
 
-fn search(work: &Work, decode: Decode<'_>, topic: &str, partitions: &[i32], wanted: &Wanted) -> Result<Listed, String> {
+fn search(
+    work: &Work,
+    decode: Decode<'_>,
+    topic: &str,
+    partitions: &[i32],
+    wanted: &Wanted,
+) -> Result<Listed, Trouble> {
     let (mut logs, mut troubles, mut is_late) = (Logs::open(&work.access, topic)?, Vec::new(), false);
     let places = places(&mut logs, partitions, wanted, &mut troubles);
     let mut search = Search::new(wanted.start.order(), RECORDS_MAX, places);
@@ -122,7 +129,7 @@ fn search(work: &Work, decode: Decode<'_>, topic: &str, partitions: &[i32], want
                 break;
             }
             Err(why) => {
-                reading.miss(why);
+                reading.miss(why.into());
                 search.give_up(partition);
             }
         }

@@ -8,6 +8,7 @@ use crate::console::actions::{self, Command};
 use crate::console::page_elements::{address, facts, moment, number};
 use crate::console::{Page, Tab};
 use crate::request::{Asked, Params};
+use coreline_client::Trouble;
 use coreline_client::groups::TopicPartition;
 use coreline_client::transactions::{Abort, Description, Transactions};
 use coreline_security::Resource;
@@ -46,7 +47,7 @@ pub(super) async fn page(app: &App, asked: &Asked) -> Result<Page, Refusal> {
             of_id(&found.filter(|found| is_open(&found.state)).ok_or_else(gone)?)
         }
         Which::At(partition, offset) => {
-            let find = move |work: &Work| -> Result<_, String> {
+            let find = move |work: &Work| -> Result<_, Trouble> {
                 let found = connect(work)?.open_at(&partition, offset)?;
                 let held = held_back(work, std::slice::from_ref(&partition))?;
                 Ok(found.map(|found| (found, held.get(&partition).copied())))
@@ -152,7 +153,7 @@ pub(super) async fn act(app: &App, asked: &Asked) -> Result<Answer, Refusal> {
 }
 
 /// Returns false if there is another transaction than the one of this producer id and epoch, or none.
-fn end(cluster: &mut Transactions, which: &Which, shown: (i64, i16)) -> Result<bool, String> {
+fn end(cluster: &mut Transactions, which: &Which, shown: (i64, i16)) -> Result<bool, Trouble> {
     match which {
         Which::Id(id) => {
             let found = cluster.describe(id)?.filter(|found| is_open(&found.state));

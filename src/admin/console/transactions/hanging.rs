@@ -11,8 +11,8 @@ use crate::request::{Asked, Params};
 use coreline_broker::net::on_behalf::Asker;
 use coreline_client::groups::TopicPartition;
 use coreline_client::in_words::counted;
-use coreline_client::now_ms;
 use coreline_client::transactions::{Open, Transactions};
+use coreline_client::{Trouble, now_ms};
 use coreline_cluster::controller::{ClusterImage, TopicImage};
 use coreline_security::Resource;
 use coreline_security::acl::Operation;
@@ -67,7 +67,7 @@ fn topics(image: &ClusterImage, query: &Params, is_seen: impl Fn(&str) -> bool) 
     partitions.collect()
 }
 
-fn search(work: &Work, topics: Vec<Vec<TopicPartition>>, minutes: i64) -> Result<Found, String> {
+fn search(work: &Work, topics: Vec<Vec<TopicPartition>>, minutes: i64) -> Result<Found, Trouble> {
     let mut cluster = Transactions::connect(&work.access.servers, &work.access.options)?;
     let (mut found, mut portion) = (Found::default(), Vec::new());
     let mut topics = topics.into_iter().filter(|topic| !topic.is_empty()).peekable();

@@ -6,8 +6,8 @@ use crate::app::{App, Work};
 use crate::console::page_elements::{Mood, address, badge, filter, moment, pager, rows_of_page};
 use crate::console::{Page, Tab};
 use crate::request::{Asked, Params};
-use coreline_client::now_ms;
 use coreline_client::transactions::{Description, Filter, Listed, Transactions};
+use coreline_client::{Trouble, now_ms};
 use maud::{Markup, html};
 
 /// Open transactions whose age is looked up, to sort them by it. Of more, the others follow without an age.
@@ -24,7 +24,7 @@ pub(super) async fn page(app: &App, asked: &Asked) -> Result<Page, Refusal> {
     Ok(Page { title, tab: Tab::Transactions, above: None, content, refresh: Some(REFRESH) })
 }
 
-fn ask(work: &Work, wanted: &str) -> Result<Vec<Shown>, String> {
+fn ask(work: &Work, wanted: &str) -> Result<Vec<Shown>, Trouble> {
     let mut cluster = Transactions::connect(&work.access.servers, &work.access.options)?;
     let mut listed = cluster.list(&Filter::default())?;
     listed.retain(|one| one.id.contains(wanted));

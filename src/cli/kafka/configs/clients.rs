@@ -193,7 +193,7 @@ pub(crate) fn alter_quotas(
     }
     ops.extend(delete.iter().map(|key| (key.as_str(), None)));
     let entity = entities.types.iter().zip(&entities.names).map(|(kind, name)| (part(*kind).0, name.as_str()));
-    change_quotas(client, entity, &ops, mode)
+    Ok(change_quotas(client, entity, &ops, mode)?)
 }
 
 fn alter_credentials(client: &mut Client, user: &str, Changes { set, delete }: &Changes) -> ToolResult {
@@ -202,7 +202,7 @@ fn alter_credentials(client: &mut Client, user: &str, Changes { set, delete }: &
         Ok((scram_hash(key).expect("the keys are checked"), iterations, password))
     };
     let set = set.iter().map(credential).collect::<Result<Vec<_>, String>>()?;
-    change_credentials(client, user, &set, &delete.iter().filter_map(|key| scram_hash(key)).collect::<Vec<_>>())
+    Ok(change_credentials(client, user, &set, &delete.iter().filter_map(|key| scram_hash(key)).collect::<Vec<_>>())?)
 }
 
 /// Parses `iterations=8192,password=secret`; 4096 iterations without the first part.

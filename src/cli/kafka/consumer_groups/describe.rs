@@ -72,7 +72,7 @@ pub(crate) fn text(
 
 fn end_offsets(groups: &mut Groups, rows: &[Row<'_>]) -> Result<BTreeMap<TopicPartition, i64>, String> {
     let partitions: Vec<TopicPartition> = rows.iter().filter_map(|r| r.partition.clone()).collect();
-    groups.log_offsets(&partitions, OffsetSpec::Latest)
+    Ok(groups.log_offsets(&partitions, OffsetSpec::Latest)?)
 }
 
 /// Returns the description of a group as JSON.

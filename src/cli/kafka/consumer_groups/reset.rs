@@ -57,7 +57,7 @@ pub(super) fn run(groups: &mut Groups, args: &Args, names: &[String]) -> ToolRes
     let scope = Scope { topics: &args.topic, all_topics: args.all_topics };
     let (mut planned, mut result) = (BTreeMap::new(), Ok(()));
     for name in names {
-        if let Some(state) = state_with_members(groups, name).map_err(failed)? {
+        if let Some(state) = state_with_members(groups, name).map_err(|why| failed(why.into()))? {
             print(&format!(
                 "\nError: Assignments can only be reset if the group '{}' is inactive, but the current state is {state}.\n",
                 printable(name)
@@ -67,7 +67,7 @@ pub(super) fn run(groups: &mut Groups, args: &Args, names: &[String]) -> ToolRes
         }
         let plan = plan(groups, &args.target, scope, name, names.len() == 1).map_err(failed)?;
         if args.execute {
-            groups.commit(name, &plan).map_err(failed)?;
+            groups.commit(name, &plan).map_err(|why| failed(why.into()))?;
         }
         planned.insert(name.clone(), plan);
     }
