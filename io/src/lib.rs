@@ -42,7 +42,7 @@ pub use error::{IoError, IoErrorKind, IoResult, WriteSyncError};
 pub use give_way::{be_punctual, give_way};
 pub use net::{ListenOptions, Listener, Net, Stream};
 pub use prefetch::prefetch;
-pub use runtime::{Clock, Entropy, JoinHandle, Meter, Monotonic, Runtime, TaskGroup, Tasks};
+pub use runtime::{Clock, Entropy, JoinHandle, Meter, Monotonic, Runtime, TaskGroup, Tasks, within};
 
 /// Alignment of every direct-I/O offset, length and buffer, in bytes.
 ///

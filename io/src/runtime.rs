@@ -5,8 +5,8 @@ use crate::disk::Disk;
 use crate::net::Net;
 #[cfg(feature = "uring")]
 use crate::sync::OneshotReceiver;
-use futures_util::future::LocalBoxFuture;
-use std::pin::Pin;
+use futures_util::future::{Either, LocalBoxFuture, select};
+use std::pin::{Pin, pin};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -45,6 +45,14 @@ pub trait Clock {
     fn wall_ms(&self) -> i64;
     /// Waits at least `duration`.
     fn sleep(&self, duration: Duration) -> impl Future<Output = ()> + 'static;
+}
+
+/// Returns the output of a future, or `None` if it takes longer than `limit`. The future is polled before the timer.
+pub async fn within<T>(clock: &impl Clock, limit: Duration, future: impl Future<Output = T>) -> Option<T> {
+    match select(pin!(future), pin!(clock.sleep(limit))).await {
+        Either::Left((output, _)) => Some(output),
+        Either::Right(_) => None,
+    }
 }
 
 /// Random numbers, for ids and jitter. The simulator seeds them.

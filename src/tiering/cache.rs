@@ -5,11 +5,11 @@
 
 use crate::TierError;
 use crate::bucket::{Bucket, Part};
-use crate::metered::{admit, within};
+use crate::metered::admit;
 use crate::shard::RETRY_AFTER;
 use bytes::Bytes;
 use coreline_io::sync::Notify;
-use coreline_io::{Monotonic, Runtime, TaskGroup};
+use coreline_io::{Monotonic, Runtime, TaskGroup, within};
 use coreline_pacing::rate_limiter::RateLimiter;
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};

@@ -4,14 +4,12 @@ use crate::bucket::topic_of;
 use crate::shard::Stats;
 use bytes::Bytes;
 use coreline_formats::ids::TopicId;
-use coreline_io::Clock;
 use coreline_io::objects::{Condition, ObjectError, ObjectStore, Response, Version};
+use coreline_io::{Clock, within};
 use coreline_pacing::rate_limiter::RateLimiter;
-use futures_util::future::{Either, select};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -24,14 +22,6 @@ pub struct Requests {
     pub errors: u64,
     /// The bytes of objects in the successful ones.
     pub bytes: u64,
-}
-
-/// Waits for a future; `None` if that takes longer than `time`.
-pub(crate) async fn within<T>(clock: &impl Clock, time: Duration, future: impl Future<Output = T>) -> Option<T> {
-    match select(pin!(future), pin!(clock.sleep(time))).await {
-        Either::Left((value, _)) => Some(value),
-        Either::Right(_) => None,
-    }
 }
 
 pub(crate) struct Metered<C> {

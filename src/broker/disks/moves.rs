@@ -15,11 +15,10 @@ use super::copy::{Copier, FutureReplica, Pace, remove_directory, set_stray_aside
 use super::move_progress::{MoveProgress, Obstacle};
 use super::node_disks::{Busy, Move};
 use super::shard_disks::{ShardDisks, Switch};
-use super::space::within;
 use coreline_cluster::disks::placement_file::Placement;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::PartitionId;
-use coreline_io::{IoError, IoErrorKind, IoResult, Runtime, TaskGroup};
+use coreline_io::{IoError, IoErrorKind, IoResult, Runtime, TaskGroup, within};
 use coreline_store::{Departed, LogStore, PartitionSpec, Patience, ReadError, StoreError, Trouble};
 use std::cell::Cell;
 use std::pin::pin;

@@ -5,10 +5,9 @@
 //! ```
 
 use super::shard_disks::{Parked, ShardDisks};
-use super::space::within;
 use coreline_cluster::disks::placement_file::Placement;
 use coreline_formats::ids::PartitionId;
-use coreline_io::{Runtime, TaskGroup};
+use coreline_io::{Runtime, TaskGroup, within};
 use coreline_store::{PartitionSpec, Patience, StoreError};
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;

@@ -1,10 +1,7 @@
 //! The free space of a disk.
 
 use coreline_io::{File, IoErrorKind, OpenOptions, Runtime};
-use futures_util::future::{Either, select};
 use std::path::Path;
-use std::pin::pin;
-use std::time::Duration;
 
 /// Free bytes with which a disk that was full has room again, although no write has succeeded since.
 const ROOM_BYTES: u64 = 16 << 20;
@@ -44,12 +41,4 @@ pub(crate) async fn disk_space<R: Runtime>(runtime: &R, directory: &Path) -> Opt
     let free_bytes = runtime.free_bytes(directory).await.ok()?;
     let size_bytes = runtime.total_bytes(directory).await.ok()?;
     Some(DiskSpace { free_bytes, size_bytes })
-}
-
-/// Returns the output of a future, or `None` if it takes longer than `limit`.
-pub(crate) async fn within<R: Runtime, T>(runtime: &R, limit: Duration, future: impl Future<Output = T>) -> Option<T> {
-    match select(pin!(future), pin!(runtime.sleep(limit))).await {
-        Either::Left((output, _)) => Some(output),
-        Either::Right(_) => None,
-    }
 }

@@ -22,7 +22,7 @@ use coreline_formats::ids::{BrokerId, LeaderEpoch, Offset, PartitionId};
 use coreline_formats::protocol::ApiKey;
 use coreline_formats::protocol::backup::{BackupCallRequest, BackupCallResponse};
 use coreline_host::ShardCall;
-use coreline_io::{Runtime, TaskGroup};
+use coreline_io::{Runtime, TaskGroup, within};
 use coreline_jobs::Kind;
 use coreline_monitoring::metrics::Family;
 use coreline_security::Resource;
@@ -30,7 +30,7 @@ use coreline_security::acl::Operation;
 use coreline_shards::ShardId;
 use coreline_store::{Isolation, OffsetQuery, ReadRequest};
 use coreline_tiering::Tiers;
-use futures_util::future::{Either, LocalBoxFuture, join, join_all, select};
+use futures_util::future::{LocalBoxFuture, join, join_all, select};
 use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -150,11 +150,8 @@ impl<R: Runtime> Brokers<R> {
 
     async fn call_broker(&self, broker: BrokerId, call: &Call, timeout: Duration) -> Result<Report, String> {
         if broker == self.shard.node_id() {
-            return match select(Box::pin(self.call_shards(call.clone())), pin!(self.shard.runtime.sleep(timeout))).await
-            {
-                Either::Left((report, _)) => Ok(report),
-                Either::Right(_) => Err(format!("no response within {} s", timeout.as_secs())),
-            };
+            let report = within(&self.shard.runtime, timeout, Box::pin(self.call_shards(call.clone()))).await;
+            return report.ok_or_else(|| format!("no response within {} s", timeout.as_secs()));
         }
         let to = self.shard.address_of(broker).ok_or("it is not registered")?;
         let request = BackupCallRequest { payload: encode(call) };

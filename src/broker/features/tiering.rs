@@ -11,13 +11,13 @@ use coreline_config::tiering::{CACHE_BYTES, COPY_RATE, FETCH_RATE, INTERVAL, URL
 use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId, TopicId};
 use coreline_formats::log::retention::{LocalFacts, Policy};
 use coreline_io::objects::{ObjectError, SharedObjectStore};
-use coreline_io::{Runtime, TaskGroup};
+use coreline_io::{Runtime, TaskGroup, within};
 use coreline_shards::ShardId;
 use coreline_store::{Isolation, ReadError, ReadRequest, Role};
 use coreline_tiering::{
     BackupFacts, Batches, Fate, Identity, Incarnation, Leadership, LocalLogs, Options, TierError, Tiers,
 };
-use futures_util::future::{Either, LocalBoxFuture, join, select};
+use futures_util::future::{LocalBoxFuture, join, select};
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -91,10 +91,8 @@ pub(crate) async fn check_at_startup<R: Runtime>(shard: &Shard<R>) -> Result<(),
     let (runtime, Some(tiers)) = (&shard.runtime, shard.store.tiers()) else { return Ok(()) };
     let obstacle = async || {
         let checking = Box::pin(tiers.obstacle_to_start(shard.image().topic_count() > 0));
-        match select(checking, pin!(runtime.sleep(CHECK_WITHIN))).await {
-            Either::Left((checked, _)) => checked,
-            Either::Right(_) => Err(ObjectError::Unavailable("no response".to_owned()).into()),
-        }
+        let late = || Err(ObjectError::Unavailable("no response".to_owned()).into());
+        within(runtime, CHECK_WITHIN, checking).await.unwrap_or_else(late)
     };
     let mut checked = obstacle().await;
     // Other brokers of a new cluster may have begun to use the store since this one got its metadata. Only a second check with

@@ -2,13 +2,13 @@
 
 use crate::Shard;
 use crate::cores::messages::{Reply, Request};
-use crate::disks::space::{accepts_data, within};
+use crate::disks::space::accepts_data;
 use crate::disks::{Disks, Trouble};
 use crate::security::ServerSecurity;
 use coreline_cluster::stalls::self_check::Symptom;
 use coreline_cluster::stalls::{THRESHOLD_KEY, Thresholds};
 use coreline_formats::protocol::describe_health::SLOW_DISK;
-use coreline_io::{Monotonic, Runtime};
+use coreline_io::{Monotonic, Runtime, within};
 use coreline_shards::ShardId;
 use futures_util::future::join_all;
 use std::path::Path;

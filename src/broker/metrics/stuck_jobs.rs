@@ -3,8 +3,7 @@
 use super::problems::RESPONSE_MAX;
 use crate::Shard;
 use crate::cores::messages::{Reply, Request};
-use crate::disks::space::within;
-use coreline_io::Runtime;
+use coreline_io::{Runtime, within};
 use coreline_jobs::Report;
 use coreline_shards::ShardId;
 use futures_util::future::join_all;

@@ -7,7 +7,6 @@ mod reads;
 mod recovery;
 mod simulation;
 
-use crate::metered::within;
 use crate::{
     BackupFacts, Batches, Fate, Identity, Incarnation, Leadership, LocalLogs, Options, Stats, TierError, Tiers,
 };
@@ -19,7 +18,7 @@ use coreline_formats::log::log_config::{LogConfig, Tiering};
 use coreline_formats::log::retention::{LocalFacts, Policy};
 use coreline_io::objects::{SimBucket, SimObjects};
 use coreline_io::sim::{SimOptions, SimRuntime, SimWorld};
-use coreline_io::{Clock, Entropy};
+use coreline_io::{Clock, Entropy, within};
 use coreline_jobs::Jobs;
 use futures_util::future::LocalBoxFuture;
 use std::cell::{Cell, RefCell};
