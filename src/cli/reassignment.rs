@@ -81,10 +81,15 @@ struct StartArgs {
     file: Option<PathBuf>,
     /// The most bytes per second that a broker sends and receives for new replicas, such as 50MiB. The limit stays until
     /// `finish` removes it.
-    #[arg(long, value_name = "SIZE", value_parser = size::<u64>)]
+    #[arg(long, value_name = "SIZE", value_parser = parse_throttle)]
     throttle: Option<u64>,
     #[command(flatten)]
     dry_run: DryRun,
+}
+
+fn parse_throttle(text: &str) -> Result<u64, String> {
+    let refusal = "a rate of 0 would stop the copies: expected at least 1, or leave the flag out for no limit";
+    Some(size(text)?).filter(|rate| *rate > 0).ok_or_else(|| refusal.to_owned())
 }
 
 fn parse_move(text: &str) -> Result<(TopicPartition, Vec<i32>), String> {
@@ -119,7 +124,8 @@ pub(crate) fn run(args: &ReassignmentArgs) -> Result<String, String> {
                     + "; 'coreline reassignment list' shows those in progress");
             }
             dry_run.or_else(|| send(client, &going_on.keys().map(|at| (at.clone(), None)).collect()))?;
-            Ok(listed(&going_on, dry_run.words("Cancelled:\n", "Would cancel:\n"), as_json))
+            let next = if as_json { "" } else { "A throttle stays until you run 'coreline reassignment finish'.\n" };
+            Ok(listed(&going_on, dry_run.words("Cancelled:\n", "Would cancel:\n"), as_json) + next)
         }
         Action::Finish { topics, dry_run } => {
             let replicas = replicas_of(client, topics)?;
@@ -130,7 +136,7 @@ pub(crate) fn run(args: &ReassignmentArgs) -> Result<String, String> {
                     counted(going_on.len(), "reassignment")
                 ));
             }
-            dry_run.or_else(|| throttles::clear(client, &brokers, &replicas, |_| {}))?;
+            dry_run.or_else(|| throttles::clear_copies(client, &brokers, &replicas))?;
             let verb = dry_run.words("removed", "would remove");
             Ok(if as_json {
                 format!("{}\n", json!({ "topics": topics }))

@@ -1,7 +1,7 @@
 //! `coreline schema`: lists, registers and checks schemas. It works on the topic `_schemas` as a schema registry does, so no address of
 //! one is needed.
 
-use super::table::tabbed;
+use super::table::{lines, tabbed};
 use super::terminal::with_clock;
 use super::text_input::{decode, with_line_feeds};
 use super::{CommonArgs, print_error, print_output};
@@ -9,7 +9,7 @@ use crate::dry_run::DryRun;
 use coreline_admin::registry::SharedRegistry;
 use coreline_admin::{self, User};
 use coreline_client::ClusterAccess;
-use coreline_client::in_words::not_found;
+use coreline_client::in_words::{not_found, printable};
 use coreline_connection::ConnectOptions;
 use coreline_formats::log::schema_ids::KnownSchemas;
 use coreline_registry::rest::{RestMethod, RestRequest};
@@ -177,7 +177,7 @@ impl Registry {
             Some(_) if !has_body && answer.body["error_code"] == VERSION_NOT_FOUND => {
                 Err(not_found("version", named("versions")))
             }
-            Some(why) if answer.status >= 400 => Err(why.to_owned()),
+            Some(why) if answer.status >= 400 => Err(printable(why)),
             None if answer.status >= 400 => Err(answer.body.to_string()),
             _ => Ok(answer.body),
         }
@@ -259,6 +259,8 @@ fn execute(args: &SchemaArgs) -> Result<(String, bool), String> {
     let registry = with_clock(None, || Registry::open(&args.common.bootstrap_server, options))?;
     let as_json = args.common.json;
     let show = |body: &Value, text: String| (if as_json { format!("{body}\n") } else { text }, true);
+    // A subject may have any character.
+    let line = |body: &Value, text: String| show(body, lines([text]));
     match &args.action {
         Action::List => {
             let found = registry.latest()?;
@@ -268,24 +270,27 @@ fn execute(args: &SchemaArgs) -> Result<(String, bool), String> {
             let version = version.map_or_else(|| "latest".to_owned(), |version| version.to_string());
             let found = registry.get(&["subjects", subject, "versions", &version], &[])?;
             let text = found["schema"].as_str().unwrap_or_default();
-            Ok(show(&found, format!("{}\n", text.trim_end())))
+            if !as_json {
+                super::terminal::print_document(&format!("{}\n", text.trim_end()))?;
+            }
+            Ok(show(&found, String::new()))
         }
         Action::Register { schema, dry_run } if dry_run.is_on => {
             let (subject, body) = (&schema.subject, schema.body()?);
             if let Ok(found) = registry.ask(RestMethod::Post, &["subjects", subject], &[], Some(&body)) {
-                return Ok(show(&found, format!("already in {subject} as version {}\n", found["version"])));
+                return Ok(line(&found, format!("already in {subject} as version {}", found["version"])));
             }
             let found = registry.check(subject, &body)?;
             if found["is_compatible"] != true {
                 return Err(problems(&found).trim_end().to_owned());
             }
-            Ok(show(&json!({ "subject": subject }), format!("would register a new version in {subject}\n")))
+            Ok(line(&json!({ "subject": subject }), format!("would register a new version in {subject}")))
         }
         Action::Register { schema, .. } => {
             let found = registry.register(&schema.subject, &schema.body()?)?;
             let text =
-                format!("registered in {} as version {}, with id {}\n", schema.subject, found["version"], found["id"]);
-            Ok(show(&found, text))
+                format!("registered in {} as version {}, with id {}", schema.subject, found["version"], found["id"]);
+            Ok(line(&found, text))
         }
         Action::Check(schema) => {
             let found = registry.check(&schema.subject, &schema.body()?)?;
@@ -304,7 +309,7 @@ fn execute(args: &SchemaArgs) -> Result<(String, bool), String> {
             } else {
                 registry.ask(RestMethod::Delete, &path, query, None)?
             };
-            Ok(show(&deleted, format!("{} from {subject}: {deleted}\n", dry_run.words("deleted", "would delete"))))
+            Ok(line(&deleted, format!("{} from {subject}: {deleted}", dry_run.words("deleted", "would delete"))))
         }
         Action::Level { subject, level, dry_run } => {
             let (subject, level) = subject_and_level(subject.as_deref(), *level);

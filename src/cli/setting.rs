@@ -4,6 +4,7 @@ use super::CommonArgs;
 use super::dry_run::DryRun;
 use super::kafka::configs::{Kind, is_set_on_entity, settings};
 use super::table::{lines, table};
+use super::terminal::note;
 use super::units::setting;
 use crate::secret_text::SecretText;
 use coreline_client::each_node::{NodeClient, brokers};
@@ -86,11 +87,29 @@ pub(crate) fn run(args: &SettingArgs) -> Result<String, String> {
     }
     // The values are not repeated: they may be passwords.
     let keys: Vec<&str> = changes.iter().map(|(key, _)| *key).collect();
+    if args.broker.is_none() {
+        note_own_values(&mut nodes, &keys);
+    }
     if args.common.json {
         return Ok(format!("{}\n", json!({ "broker": args.broker, "keys": keys })));
     }
     let whom = args.broker.map_or_else(|| "all brokers".to_owned(), |id| format!("broker {id}"));
     Ok(lines(keys.iter().map(|key| format!("{verb} {key} for {whom}"))))
+}
+
+/// Names the brokers on which a change for all brokers has no effect.
+fn note_own_values(nodes: &mut [NodeClient], keys: &[&str]) {
+    for node in nodes {
+        let id = node.id;
+        let found = node.client().and_then(|client| settings(client, Kind::Broker, &id.to_string()));
+        for own in found.iter().flatten().filter(|one| one.config_source == Source::DynamicBroker.wire()) {
+            if let Some(key) = keys.iter().find(|key| **key == own.name.as_str()) {
+                note(format_args!(
+                    "broker {id} keeps its own value: to remove it, run 'coreline setting reset {key} --broker {id}'"
+                ));
+            }
+        }
+    }
 }
 
 /// Names the brokers that cannot be asked on standard error, and fails only if none can.

@@ -23,7 +23,17 @@ pub(super) fn note(line: impl Display) {
 
 /// Prints to standard output. A closed pipe is not an error: its reader, `head` for example, wants no more.
 pub(super) fn print(text: &str) -> Result<(), String> {
-    match write_after("", text) {
+    printed(write_after("", text))
+}
+
+/// Prints a text that may be saved and used as it is, such as a schema. Only a terminal gets it escaped.
+pub(super) fn print_document(text: &str) -> Result<(), String> {
+    let mut out = std::io::stdout();
+    if out.is_terminal() { print(text) } else { printed(out.write_all(text.as_bytes()).and_then(|()| out.flush())) }
+}
+
+fn printed(written: std::io::Result<()>) -> Result<(), String> {
+    match written {
         Err(cause) if cause.kind() != ErrorKind::BrokenPipe => {
             Err(format!("failed to write to standard output: {cause}"))
         }

@@ -14,6 +14,10 @@ pub(crate) fn parse_duration(text: &str) -> Result<i64, String> {
     // Months and years have no fixed length, so they have no total either.
     let total = |span: Span| span.total((Unit::Millisecond, SpanRelativeTo::days_are_24_hours()));
     let expected = "expected a duration such as 500ms, 30s, 5m, 2h, 7d or PnDTnHnMnS";
+    // ISO 8601 allows a decimal comma, which would make 86,400s less than 2 minutes.
+    if text.contains(',') {
+        return Err(format!("{expected}, without a comma"));
+    }
     text.trim().parse().and_then(total).map(|ms| ms.round() as i64).map_err(|_| expected.to_owned())
 }
 
@@ -68,7 +72,7 @@ mod tests {
         for (text, ms) in [("15", 900_000), ("0.5", 30_000), ("-1", -60_000), ("1.5s", 1500), ("P1DT1M", 86_460_000)] {
             assert_eq!(milliseconds(text, MINUTE_MS), Ok(ms), "{text}");
         }
-        for wrong in ["", "soon", "P1M", "1y", "NaN", "inf", "5MiB"] {
+        for wrong in ["", "soon", "P1M", "1y", "NaN", "inf", "5MiB", "86,400s"] {
             assert!(milliseconds(wrong, 1).is_err(), "{wrong}");
         }
         let parsed = ["1", "2m", "999ms", "121", "-5"].map(|text| duration(1..=120)(text).ok().map(|d| d.as_secs()));

@@ -41,7 +41,7 @@ pub fn reference_markdown() -> String {
          also read. They take precedence over the file, and `--override` takes precedence over them. Kafka's \
          `server.properties` can be used unchanged: settings that have no effect in Coreline are listed in one \
          warning at startup. An unknown key is rejected, and the error suggests the closest known name.\n\nTwo \
-         commands work without starting a node. `coreline config check FILE` reports errors and settings that have no \
+         commands work without starting a node. `coreline config check --config FILE` reports errors and settings that have no \
          effect, and `coreline config show FILE [--json]` prints the effective value and the source of each \
          setting.\n\n## Broker\n\n| key | type | default | valid values | dynamic | description |\n| --- | --- | --- \
          | --- | --- | --- |\n",

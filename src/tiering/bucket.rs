@@ -118,6 +118,14 @@ impl Bucket {
         Ok(())
     }
 
+    /// Checks that the store has no id of another cluster. Unlike [`Self::check`], it writes nothing.
+    ///
+    /// # Errors
+    /// [`TierError::OtherCluster`]; any other error if that is not known.
+    pub async fn check_read_only(&self) -> Result<(), TierError> {
+        Self::of_owner(Rc::clone(&self.store)).await?.map_or(Ok(()), |owner| self.check_id(&owner))
+    }
+
     /// Checks that the store has the id of this cluster.
     pub(crate) fn check_id(&self, found: &Self) -> Result<(), TierError> {
         let (theirs, ours) = (&found.cluster_id, &self.cluster_id);

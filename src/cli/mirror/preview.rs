@@ -44,6 +44,9 @@ fn of_existing(mirror: &MirrorRow, action: Action, request: &AlterMirrorRequest)
         }
         Action::Pause => Ok(vec![format!("Would pause mirror {name}.")]),
         Action::Resume => Ok(vec![format!("Would resume mirror {name}.")]),
+        Action::Promote if mirror.state == "paused" && request.flags & flag::FORCE == 0 => {
+            Err(format!("Mirror '{name}' is paused. Resume it, or use --force."))
+        }
         Action::Promote => {
             let line = |topic: &&TopicRow| {
                 let note = topic.note.as_ref().map(|note| format!(" Note: {note}")).unwrap_or_default();

@@ -52,7 +52,7 @@ pub(super) async fn take_over(args: &TakeOverArgs) -> Result<String, String> {
     let backup_index = archive.head().await?.map_or(0, |(head, _)| head.metadata_index);
     let incarnation = args.incarnation;
     let previous = if args.dry_run.is_on {
-        bucket.check().await.map_err(|error| error.to_string())?;
+        bucket.check_read_only().await.map_err(|error| error.to_string())?;
         let present = bucket.owner().await.map_err(|error| error.to_string())?.map(|(owner, _)| owner);
         present
             .and_then(|owner| if owner.incarnation == incarnation { owner.previous } else { Some(owner.incarnation) })

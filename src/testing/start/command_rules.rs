@@ -99,6 +99,11 @@ fn names_cannot_forge_lines_or_control_the_terminal() {
     member.wait().expect("the consumer ends");
     node.ok(&["produce", "t"], &lines(0..3));
     ["status", "group reset NAME --topic t --to-earliest", "group delete NAME"].into_iter().for_each(run);
+    let schema = dir.path().join("schema.proto");
+    std::fs::write(&schema, "syntax = \"proto3\";\n// \u{202b}\nmessage M {}\n").expect("written");
+    run(&format!("schema register sNAME {}", schema.display()));
+    ok(&node, dir.path(), &format!("schema register exact {}", schema.display()));
+    assert!(ok(&node, dir.path(), "schema show exact").contains('\u{202b}'), "a schema is data");
     check("the log", &node.log());
     node.stop();
 }
@@ -165,6 +170,8 @@ fn a_dry_run_changes_nothing_and_predicts_the_command() {
         "setting set log.retention.ms=soon",
         "feature upgrade share.version=99",
         "reassignment start t-0=7",
+        "reassignment start t-0=1 --throttle 0",
+        "topic alter t --config retention.ms=86,400s",
         "log compact t",
     ] {
         assert!(
@@ -179,6 +186,14 @@ fn a_dry_run_changes_nothing_and_predicts_the_command() {
 fn a_dry_run_writes_no_files() {
     let dir = directory();
     std::fs::write(dir.path().join("node"), "log.dirs=one,two\n").expect("written");
+    let bucket = directory();
+    let take_over = format!(
+        "tier take-over --override coreline.remote.storage.url=file://{} --cluster-id c --incarnation 5f0c2a9be1d34c77-0 --dry-run",
+        bucket.path().display()
+    );
+    let output = coreline().args(take_over.split(' ')).output().expect("the binary runs");
+    assert!(output.status.success(), "{output:?}");
+    assert_eq!(std::fs::read_dir(bucket.path()).expect("the directory").count(), 0, "the bucket must not be claimed");
     for line in ["storage format --config node --cluster-id c --dry-run", "tls init tls --host h --dry-run"] {
         let output = coreline().args(line.split(' ')).current_dir(dir.path()).output().expect("the binary runs");
         assert!(output.status.success() && text(&output.stdout).to_lowercase().starts_with("would "), "{output:?}");
@@ -231,7 +246,11 @@ fn settings_show_their_source_and_plans_can_be_started() {
     assert_eq!(source(), json!(["3600000", "cluster"]));
     assert_eq!(run("setting set log.retention.ms=1m --broker 1"), "set log.retention.ms for broker 1\n");
     assert_eq!(source(), json!(["60000", "broker"]));
+    assert!(run("setting reset log.retention.ms").contains("broker 1 keeps its own value"));
     run("topic create t");
+    run("setting set replica.alter.log.dirs.io.max.bytes.per.second=1MiB --broker 1");
+    run("reassignment finish t");
+    assert!(run("setting list").contains("replica.alter.log.dirs"), "finish removes only what start sets");
     let plan = dir.path().join("plan.json");
     std::fs::write(&plan, run("reassignment plan t --brokers 1")).expect("written");
     let started = run(&format!("reassignment start --file {}", plan.display()));

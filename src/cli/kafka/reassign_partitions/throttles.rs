@@ -89,11 +89,26 @@ pub(crate) fn throttle_directories(
 /// Removes all throttles of these partitions' topics, and of all brokers: which ones were involved is not known any
 /// more. `tell` gets a line before each step.
 pub(crate) fn clear(client: &mut Client, brokers: &Brokers, replicas: &Replicas, tell: fn(&str)) -> Result<(), String> {
+    clear_rates(client, brokers, replicas, &[LEADER_RATE, FOLLOWER_RATE, DIRECTORY_RATE], tell)
+}
+
+/// As [`clear`], but keeps the limit on moves between the disks of a broker.
+pub(crate) fn clear_copies(client: &mut Client, brokers: &Brokers, replicas: &Replicas) -> Result<(), String> {
+    clear_rates(client, brokers, replicas, &[LEADER_RATE, FOLLOWER_RATE], |_| {})
+}
+
+fn clear_rates(
+    client: &mut Client,
+    brokers: &Brokers,
+    replicas: &Replicas,
+    rates: &[&'static str],
+    tell: fn(&str),
+) -> Result<(), String> {
     let ids: BTreeSet<i32> = brokers.ids().chain(replicas.values().flatten().copied()).collect();
     let names: Vec<String> = ids.iter().map(i32::to_string).collect();
     let end = plural(ids.len());
     tell(&format!("Clearing broker-level throttles on broker{end} {}\n", names.join(",")));
-    brokers.change_settings(client, &ids, &[LEADER_RATE, FOLLOWER_RATE, DIRECTORY_RATE].map(Change::remove))?;
+    brokers.change_settings(client, &ids, &Vec::from_iter(rates.iter().copied().map(Change::remove)))?;
     let topics: BTreeSet<&str> = replicas.keys().map(|(topic, _)| topic.as_str()).collect();
     let (end, names) = (plural(topics.len()), Vec::from_iter(topics.iter().copied()).join(","));
     tell(&format!("Clearing topic-level throttles on topic{end} {names}\n"));
